@@ -104,3 +104,20 @@ fn a_pause_blocks() {
         assert!(!client.line("CLIENT LIST").text().contains(" flags=b "));
     });
 }
+
+#[test]
+fn a_killed_or_unblocked_client_takes_no_later_job() {
+    on_both(|server| {
+        let mut client = server.client();
+        for (round, end) in (1..).zip(["KILL ID", "UNBLOCK"].repeat(10)) {
+            let mut worker = server.client();
+            let id = worker.run("CLIENT ID").int();
+            worker.send(&["BLPOP", &format!("jobs{round}"), "0"]).unwrap();
+            wait_blocked(server, 1);
+            let lines = format!("CLIENT {end} {id}\r\nRPUSH jobs{round} a\r\nLLEN jobs{round}\r\n");
+            client.send_raw(lines.as_bytes()).unwrap();
+            assert_eq!([0; 3].map(|_| client.read().unwrap().int()), [1; 3], "{end}");
+            wait_blocked(server, 0);
+        }
+    });
+}

@@ -1,6 +1,7 @@
 //! Clients of different nodes see one server: the same events, counts and clients.
 
 use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::needs::{TestNeed, require};
 use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::scripts::node;
@@ -172,6 +173,7 @@ fn clients_of_all_nodes_are_listed_once_and_reached_by_id() {
 fn replicas_keep_as_few_evaluated_scripts_as_the_primary() {
     let mut all = TestDeployment::start(3, &[]);
     let (primary, other) = (all.primary(), (all.primary() + 1) % 3);
+    until("no node may be of an earlier version", || all.nodes[primary].field("ha", "ha_shared_key") == "0");
     let mut client = all.nodes[primary].client();
     let loaded = client.call(&["SCRIPT", "LOAD", "return 'loaded'"]).text();
     let mut evaluate = |numbers: std::ops::Range<u32>| {
@@ -194,6 +196,23 @@ fn replicas_keep_as_few_evaluated_scripts_as_the_primary() {
     until("it has taken over", || all.primary() == other);
     assert_eq!(client.call(&["EVALSHA", &loaded, "0"]).text(), "loaded");
     assert_eq!(client.call(&["EVALSHA", &last, "0"]), ok());
+}
+
+#[test]
+fn a_released_replica_knows_the_scripts_that_a_newer_primary_has_evaluated() {
+    let need = TestNeed::Other("the server of an earlier version in REDOUBT_RELEASED");
+    let Some(released) = require(std::env::var_os("REDOUBT_RELEASED"), need) else { return };
+    let mut all = TestDeployment::new(3, &[]);
+    all.nodes.iter_mut().for_each(|node| node.start_program(released.as_ref()));
+    let old = all.wait_ready();
+    let new = (old + 1) % 3;
+    all.nodes[new].kill();
+    all.nodes[new].start();
+    until("it has synced", || all.nodes[new].field("ha", "ha_ready") == "1");
+    assert_eq!(all.nodes[old].client().line(&format!("FAILOVER TO {} 6379", all.nodes[new].ip)), ok());
+    until("it has taken over", || all.primary() == new);
+    assert_eq!(all.nodes[new].client().call(&["EVAL", "return redis.call('SET', 'k', 1)", "0"]), ok());
+    until("the released node has it", || number(&all.nodes[old], "memory", "number_of_cached_scripts") == 1);
 }
 
 #[test]

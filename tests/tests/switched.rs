@@ -176,11 +176,14 @@ fn the_folder_is_renamed_or_emptied_while_the_server_runs() {
         let server = start("data");
         let mut client = server.client();
         client.line("SET before v");
+        // Otherwise it may write new files into the folder that is being removed.
+        server.signal("STOP");
         match change {
             "renamed" => fs::rename(at("data"), at("renamed")).expect("nobody is in the way"),
             "emptied" => fs::remove_dir_all(at("data/appendonlydir")).expect("it is there"),
             _ => fs::remove_dir_all(at("data")).expect("it is there"),
         }
+        server.signal("CONT");
         let folder = if change == "renamed" { "renamed" } else { "data" };
         // Nobody has to ask for it.
         until("the append-only file is there again", || {

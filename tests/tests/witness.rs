@@ -74,7 +74,11 @@ fn await_messages(publisher: &mut TestClient, subscriber: &mut TestClient) {
         publisher.line("PUBLISH news first");
         subscriber.has_data(Duration::from_millis(50)).unwrap()
     });
-    assert_eq!(publisher.line("PUBLISH news last").int(), 0, "the witness counts as no subscriber");
+    assert_eq!(
+        publisher.line("PUBLISH news last").int(),
+        1,
+        "the subscriber counts, and the witness does not"
+    );
     while !subscriber.read().unwrap().to_string().contains("last") {}
 }
 

@@ -38,6 +38,8 @@ pub trait Blocked: Send + Sync {
     fn has_deadline(&self) -> bool;
     /// Database and name of the keys it waits for.
     fn named_keys(&self) -> Vec<(usize, Box<[u8]>)>;
+    /// Keeps later writes from serving the call, which its client is about to end.
+    fn withdraw(&self);
 }
 
 /// Counts, sums and maxima over all clients for INFO: replicas, buffer sizes, memory, watched keys and blocking keys.
@@ -278,6 +280,12 @@ impl Client {
     /// Sets the callback that closes the connection if no task reads its mailbox.
     pub fn set_cutter(&self, cut: impl Fn() + Send + Sync + 'static) {
         let _ = self.cutter.set(Box::new(cut));
+    }
+
+    /// Posts a message that ends the parked call. From now on no write serves that call, whenever the message is read.
+    pub fn interrupt(&self, mail: Mail) {
+        self.parked.lock().iter().for_each(|call| call.withdraw());
+        self.mailbox.post(mail);
     }
 
     /// Ends the connection, if it has no task that reads its mail.

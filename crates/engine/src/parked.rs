@@ -7,7 +7,9 @@ use redoubt_commands::table::Command;
 use redoubt_commands::{Args, Deadline};
 use redoubt_store::{Txn, Waiter};
 use std::any::Any;
-use std::sync::atomic::{AtomicI64, AtomicU8, Ordering::AcqRel, Ordering::Acquire, Ordering::Release};
+use std::sync::atomic::{
+    AtomicBool, AtomicI64, AtomicU8, Ordering::AcqRel, Ordering::Acquire, Ordering::Release,
+};
 use std::sync::{Arc, OnceLock};
 
 const WAITING: u8 = 0;
@@ -39,19 +41,28 @@ pub(crate) struct ParkedCall {
 
 /// Atomic state of a parked call, which lets only one thread answer it.
 #[derive(Default)]
-pub(crate) struct CallState(AtomicU8);
+pub(crate) struct CallState {
+    phase: AtomicU8,
+    /// True after CLIENT KILL or UNBLOCK.
+    is_withdrawn: AtomicBool,
+}
 
 impl CallState {
+    /// True if other clients' writes must pass the call over.
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.is_withdrawn.load(Acquire)
+    }
+
     /// Claims the call in order to run it; false if it has ended. The partitions of its keys are held, so nobody else runs it.
     pub(crate) fn begin(&self) -> bool {
-        self.0.compare_exchange(WAITING, SERVING, AcqRel, Acquire).is_ok()
+        self.phase.compare_exchange(WAITING, SERVING, AcqRel, Acquire).is_ok()
     }
 
     /// Claims the call in order to end it unserved, and returns false if it has been served. Waits for a thread that is
     /// running it just now, which takes microseconds and may find nothing for it. No partition may be held.
     pub(crate) fn give_up(&self) -> bool {
         loop {
-            match self.0.compare_exchange(WAITING, ENDED, AcqRel, Acquire) {
+            match self.phase.compare_exchange(WAITING, ENDED, AcqRel, Acquire) {
                 Ok(_) => return true,
                 Err(SERVING) => std::thread::yield_now(),
                 Err(_) => return false,
@@ -61,12 +72,12 @@ impl CallState {
 
     /// Returns the call to waiting after it ran and found nothing.
     pub(crate) fn wait_on(&self) {
-        self.0.store(WAITING, Release);
+        self.phase.store(WAITING, Release);
     }
 
     /// Marks the call as answered.
     pub(crate) fn end(&self) {
-        self.0.store(ENDED, Release);
+        self.phase.store(ENDED, Release);
     }
 }
 
@@ -79,6 +90,10 @@ impl Blocked for ParkedCall {
 
     fn has_deadline(&self) -> bool {
         self.deadline_ms.is_some()
+    }
+
+    fn withdraw(&self) {
+        self.state.is_withdrawn.store(true, Release);
     }
 
     fn named_keys(&self) -> Vec<(usize, Box<[u8]>)> {

@@ -94,6 +94,8 @@ pub struct Scripts {
     evicted: AtomicU64,
     /// Grows when all are forgotten.
     generation: AtomicU64,
+    /// True while the deployment may have nodes of earlier versions, which get a script only as SCRIPT LOAD.
+    pub has_earlier_nodes: AtomicBool,
     /// Memory of the interpreters.
     pub memory: VmMemory,
     /// Interpreters that long scripts have left.
@@ -108,11 +110,6 @@ impl Script {
         Script { body: body.into(), flags, keeps_to_keys, loaded: AtomicBool::new(loaded) }
     }
 
-    /// Returns the name of the field of a snapshot that has this script.
-    pub fn field(&self) -> &'static str {
-        SCRIPT_FIELDS[usize::from(!self.loaded.load(Relaxed))]
-    }
-
     /// Creates the stand-in script through which a function with these flags runs.
     pub(crate) fn of_function(flags: ScriptFlags) -> Script {
         Script::new(b"", flags, false, false)
@@ -120,6 +117,11 @@ impl Script {
 }
 
 impl Scripts {
+    /// Returns the name of the field of a snapshot that has this script.
+    pub fn field_of(&self, script: &Script) -> &'static str {
+        SCRIPT_FIELDS[usize::from(!script.loaded.load(Relaxed) && !self.has_earlier_nodes.load(Relaxed))]
+    }
+
     /// Returns a counter that grows with each flush of the script cache. Interpreters drop their compiled scripts when
     /// it changes.
     pub(crate) fn generation(&self) -> u64 {

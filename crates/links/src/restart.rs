@@ -112,7 +112,7 @@ impl Replication {
         if core.gate.is_some() {
             let bodies = core.scripts.bodies().into_iter();
             aux.extend(bodies.filter_map(|script| {
-                Some((script.field().into(), str::from_utf8(&script.body).ok()?.into()))
+                Some((core.scripts.field_of(&script).into(), str::from_utf8(&script.body).ok()?.into()))
             }));
         }
         aux

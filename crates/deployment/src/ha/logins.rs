@@ -57,6 +57,7 @@ impl NodeLogins {
         }
         self.shared = key.cloned();
         nodes.set_shared_key(self.shared.as_deref());
+        shared.scripts.has_earlier_nodes.store(key.is_some(), std::sync::atomic::Ordering::Relaxed);
         match derive(self.shared.iter().cloned().collect()).await.pop() {
             Some(secret) => group.set_agreed_secret(secret),
             None => group.drop_agreed_secret(),

@@ -116,7 +116,7 @@ impl Session {
             return call.client.mailbox.post(Mail::Recheck);
         }
         self.hold(&mut ctx.txn, &needed);
-        if self.is_refused(call) {
+        if self.is_refused(call) || call.state.is_withdrawn() {
             return;
         }
         if !call.state.begin() {

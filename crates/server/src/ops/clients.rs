@@ -93,7 +93,7 @@ impl<'a> ClientQuery<'a> {
                 ClientQuery::List(_) => {}
                 ClientQuery::Kill(_) => call.shared.kill(client),
                 ClientQuery::Unblock { with_error, .. } => {
-                    client.mailbox.post(Mail::Unblock { with_error: *with_error })
+                    client.interrupt(Mail::Unblock { with_error: *with_error })
                 }
             }
         }
