@@ -201,3 +201,42 @@ fn protected_keys_are_not_evicted() {
     assert!(number(&server, "stats", "evicted_keys") > 1000);
     assert!((0..100).all(|number| client.line(&format!("EXISTS kept:{number}")) == TestReply::Int(1)));
 }
+
+/// Sets the keys `<prefix>1` and so on, with further arguments of SET.
+fn set_many(client: &mut TestClient, prefix: &str, count: usize, rest: &[&str]) {
+    let script = "for i = ARGV[2], ARGV[2] + 99 do redis.call('SET', ARGV[1] .. i, unpack(ARGV, 3)) end";
+    for first in (1..=count).step_by(100) {
+        assert!(client.call(&[&["EVAL", script, "0", prefix, &first.to_string()], rest].concat()).is_nil());
+    }
+}
+
+#[test]
+fn keys_of_one_hash_tag_are_evicted_like_all_others() {
+    let value = "x".repeat(400);
+    for (policy, least) in [("volatile-ttl", 9000), ("allkeys-random", 6000)] {
+        let server = TestServer::ours(&[("maxmemory-policy", policy)]);
+        let mut client = server.client();
+        set_many(&mut client, "{old}", 40_000, &[&value, "EX", "3000"]);
+        set_many(&mut client, "kept", 10_000, &[&value, "EX", "90000"]);
+        client.run(&format!("CONFIG SET maxmemory {}", number(&server, "memory", "used_memory")));
+        set_many(&mut client, "new", 15_000, &[&value, "EX", "90000"]);
+        let kept = client.run("KEYS kept*").list().len();
+        assert!(kept >= least, "{policy}: {kept} of 10000");
+    }
+}
+
+#[test]
+fn eviction_keeps_up_with_large_values_and_catches_up_without_commands() {
+    let server = TestServer::ours(&[("maxmemory-policy", "allkeys-lru"), ("hz", "1")]);
+    let (mut client, used) = (server.client(), || number(&server, "memory", "used_memory"));
+    set_many(&mut client, "key", 600_000, &["0123456789"]);
+    let limit = used();
+    client.run(&format!("CONFIG SET maxmemory {limit}"));
+    for page in 0..12 {
+        assert_eq!(client.call(&["SET", &format!("page{page}"), &"x".repeat(1_000_000)]).text(), "OK");
+    }
+    client.run("SET last 1");
+    assert!(used() < limit * 5 / 4, "{} with a limit of {limit}", used());
+    client.run(&format!("CONFIG SET maxmemory {}", limit / 2));
+    until("memory is within the lower limit", || used() < limit * 6 / 10);
+}

@@ -16,28 +16,37 @@ use std::sync::atomic::{Ordering::Acquire, Ordering::Relaxed};
 const ATTEMPTS_MAX: usize = 8;
 /// Keys that one call of `make_room` removes at most, so that no command stalls for long.
 const REMOVALS_MAX: usize = 1024;
+/// The same while memory is far above its limit. Otherwise large values would come in faster than small keys go.
+const REMOVALS_FAR_OVER_MAX: usize = 64 * REMOVALS_MAX;
 
 /// Time for which `maxmemory` must be exceeded before keys go although no command asks for memory, microseconds.
 const LASTING_MICROS: u64 = 200_000;
 
-/// Evicts keys until memory is within its limit or nothing more may go. Nothing is held before or after.
-pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize) {
+/// Evicts keys until memory is within its limit or nothing more may go. Nothing is held before or after. Returns true if it
+/// has stopped before that, so as not to take long.
+pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize) -> bool {
     // What this pipeline has deleted may be room enough.
     txn.garbage.drain(..).for_each(|garbage| core.free_lazily(garbage));
     // A flushed database gives its memory back in a moment: no key goes for that, and no write is refused.
     if core.lazy_freed.databases.load(Acquire) > 0 {
-        return core.memory.note_exhausted(false);
+        core.memory.note_exhausted(false);
+        return false;
     }
     let policy = Core::eviction_policy(values);
     if policy == EvictionPolicy::NoEviction {
-        return core.memory.note_exhausted(true);
+        core.memory.note_exhausted(true);
+        return false;
     }
     txn.lazy = values.lazy();
     let started = core.start_latency(values);
     let db = txn.db();
     let mut removed = 0;
     let mut is_exhausted = false;
-    while core.memory.is_over() && removed < REMOVALS_MAX && !is_exhausted {
+    let goes_on = |removed| match removed {
+        ..REMOVALS_MAX => core.memory.is_over(),
+        _ => removed < REMOVALS_FAR_OVER_MAX && core.memory.is_far_over(),
+    };
+    while goes_on(removed) && !is_exhausted {
         is_exhausted = !evict_one(core, txn, policy, values);
         removed += usize::from(!is_exhausted);
         txn.garbage.drain(..).for_each(|garbage| core.free_lazily(garbage));
@@ -49,6 +58,7 @@ pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize)
     core.stats.evicted(worker, removed as u64);
     txn.set_db(db);
     core.note_latency("eviction-cycle", started);
+    !is_exhausted && core.memory.is_over()
 }
 
 /// True if keys may be evicted here now. During a pause or a handover the data stays as it is, and a replica has what its primary has.
@@ -58,21 +68,24 @@ pub fn is_allowed(core: &Core, values: &Values) -> bool {
 }
 
 /// Evicts keys if memory has stayed above `maxmemory` although no command asks for any, as after the limit was lowered.
-pub fn make_room_idle(core: &Core, values: &Values) {
+/// Returns true if more keys have to go.
+pub fn make_room_idle(core: &Core, values: &Values) -> bool {
     let serves = core.gate.as_ref().is_none_or(|gate| gate.is_serving());
     if !core.memory.is_over() || core.loading.is_on() || !serves || !is_allowed(core, values) {
-        return;
+        return false;
     }
     // Replies that a client is about to take, or that cost it its connection, cost no keys.
     if core.memory.exceeded_micros().1 < LASTING_MICROS {
-        return core.memory.note_exceeded(true);
+        core.memory.note_exceeded(true);
+        return false;
     }
     evict_clients_first(core, values.maxmemory_clients);
     let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::new());
     txn.clock.lfu = values.commands.lfu;
     txn.clock.decay_minutes = values.lfu_decay_time;
-    make_room(core, &mut txn, values, core.stats.background());
+    let is_behind = make_room(core, &mut txn, values, core.stats.background());
     core.log.wake_reader();
+    is_behind
 }
 
 /// Like `evict_clients`, for when `maxmemory` is exceeded, so that oversized clients cause no eviction of keys.
@@ -171,7 +184,7 @@ fn evict(
 /// Adds candidates of one partition to the pool. False if no partition has any, or none can be locked in time.
 fn sample(core: &Core, txn: &mut Txn<'_>, policy: EvictionPolicy, values: &Values) -> bool {
     let count = core.keyspace.partitions();
-    let first = txn.rng.usize(0..count);
+    let first = core.evictable.lock().draw_partition(&core.keyspace, policy, &mut txn.rng);
     (first..first + count).any(|partition| {
         txn.acquire_one_in_time(partition % count) && {
             let is_any = txn.sample(policy, values.maxmemory_samples, &mut core.evictable.lock());

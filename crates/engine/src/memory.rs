@@ -206,6 +206,12 @@ impl Memory {
             && used > self.taken_over.load(Relaxed)
     }
 
+    /// True if memory use exceeds `maxmemory` by more than an eighth.
+    pub(crate) fn is_far_over(&self) -> bool {
+        let limit = self.limit.load(Relaxed).max(self.taken_over.load(Relaxed));
+        self.is_over() && self.used().saturating_sub(self.not_counted()) > limit.saturating_add(limit / 8)
+    }
+
     /// Sets `maxmemory` and returns the previous limit.
     pub fn set_limit(&self, limit: u64) -> u64 {
         let available = redoubt_config::available_memory().filter(|_| limit != 0);

@@ -72,7 +72,7 @@ fn run(shared: &Arc<Shared>) {
         shared.aof.bound(shared);
         indexer.look(shared);
         // No command may come for a while.
-        make_room_idle(shared, &values);
+        let is_behind = evict(shared, period);
         if !shared.memory.is_over() {
             shared.memory.note_exceeded(false);
         }
@@ -112,8 +112,19 @@ fn run(shared: &Arc<Shared>) {
             }
         }
         // A timer of Tokio would wake the thread twice for this.
-        std::thread::park_timeout(period);
+        std::thread::park_timeout(if is_behind { Duration::ZERO } else { period });
     }
+}
+
+/// Evicts keys for about `budget`. Returns true if more have to go.
+fn evict(shared: &Shared, budget: Duration) -> bool {
+    let started = Instant::now();
+    while make_room_idle(shared, &shared.values()) {
+        if started.elapsed() > budget {
+            return true;
+        }
+    }
+    false
 }
 
 /// Removes expired keys, partition by partition, within `budget`. Returns true if the time ran out or more keys may become

@@ -3,8 +3,10 @@
 
 use crate::entry::KeyEntry;
 use crate::key::slot_of;
+use crate::keyspace::Keyspace;
 use crate::table::KeyTable;
 use crate::txn::Txn;
+use std::ops::ControlFlow;
 
 /// The value of `maxmemory-policy`: which keys may be evicted when memory is full, and how they are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -47,6 +49,12 @@ const POOL_MAX: usize = 16;
 
 /// Attempts to draw a key with an expiry from a table that has some.
 const DRAWS_MAX: usize = 16;
+/// Most keys of a table that is walked to find its few evictable ones.
+const WALKED_KEYS_MAX: usize = 64;
+/// Partitions that are drawn before their keys are counted again.
+const DRAWS_PER_COUNT: usize = 16;
+/// Keys that can be looked at in the time of one removal.
+const LOOKS_PER_REMOVAL: usize = 16;
 
 /// The best candidates for eviction that were sampled so far, over all partitions.
 #[derive(Debug, Default)]
@@ -54,9 +62,35 @@ pub struct EvictionPool {
     policy: EvictionPolicy,
     /// By ascending score.
     candidates: Vec<Candidate>,
+    /// Partitions that were drawn for the next samples.
+    partitions: Vec<usize>,
 }
 
 impl EvictionPool {
+    /// Returns a partition to sample. Its chance follows the number of its evictable keys, which a hash tag makes uneven.
+    pub fn draw_partition(
+        &mut self,
+        space: &Keyspace,
+        policy: EvictionPolicy,
+        rng: &mut fastrand::Rng,
+    ) -> usize {
+        if self.partitions.is_empty() {
+            let databases: Vec<_> = (0..space.databases()).filter_map(|db| space.database(db)).collect();
+            let mut total = 0;
+            let sum_up_to = |partition: usize| {
+                total += databases
+                    .iter()
+                    .map(|db| db.counts[partition].evictable(policy.is_volatile()))
+                    .sum::<usize>();
+                total
+            };
+            let sums: Vec<usize> = (0..space.partitions()).map(sum_up_to).collect();
+            let ranks = (0..DRAWS_PER_COUNT).filter(|_| total > 0).map(|_| rng.usize(0..total));
+            self.partitions.extend(ranks.map(|rank| sums.partition_point(|sum| *sum <= rank)));
+        }
+        self.partitions.pop().unwrap_or(0)
+    }
+
     /// Takes the best candidate out.
     pub fn pop(&mut self) -> Option<Candidate> {
         self.candidates.pop()
@@ -84,11 +118,11 @@ impl Txn<'_> {
     pub fn sample(&mut self, policy: EvictionPolicy, samples: usize, pool: &mut EvictionPool) -> bool {
         if pool.policy != policy {
             // Scores of different policies cannot be compared.
-            *pool = EvictionPool { policy, candidates: Vec::new() };
+            *pool = EvictionPool { policy, ..EvictionPool::default() };
         }
         let mut is_any = false;
         for db in 0..self.keyspace().databases() {
-            self.draw(db, policy, samples, &mut |key, score| {
+            self.draw(db, (policy, samples), true, &mut |key, score| {
                 is_any = true;
                 pool.offer(db, key, score);
             });
@@ -108,43 +142,48 @@ impl Txn<'_> {
     }
 
     /// Draws up to `samples` evictable keys of a database at random from one of the held partitions, and calls `found`
-    /// with each key and its eviction score.
-    fn draw(&mut self, db: usize, policy: EvictionPolicy, samples: usize, found: &mut dyn FnMut(&[u8], u64)) {
+    /// with each key and its eviction score. If it `insists`, it searches a large slot in which few keys have an expiry.
+    fn draw(
+        &mut self,
+        db: usize,
+        (policy, samples): (EvictionPolicy, usize),
+        insists: bool,
+        found: &mut dyn FnMut(&[u8], u64),
+    ) {
         let Some(database) = self.database_of(db) else { return };
         let volatile = policy.is_volatile();
-        let held: Vec<usize> = self
-            .held()
-            .iter()
-            .filter(|p| {
-                let count = &database.counts[*p];
-                if volatile { count.expires.get() > 0 } else { count.keys.get() > 0 }
-            })
-            .collect();
+        let held: Vec<usize> =
+            self.held().iter().filter(|p| database.counts[*p].evictable(volatile) > 0).collect();
         if held.is_empty() {
             return;
         }
         let partition = held[self.rng.usize(0..held.len())];
         let tables = &database.tables[self.keyspace().slots_of(partition)];
-        let count = &database.counts[partition];
+        let total = database.counts[partition].evictable(volatile);
         let hidden = self.keyspace().hidden();
         // Of what comes from another server, that decides.
         let is_own = |entry: &KeyEntry| hidden.is_empty() || !hidden.has(slot_of(entry.key()));
         let fits = |entry: &KeyEntry| {
             (!volatile || entry.expire_ms().is_some()) && !entry.is_blessed() && is_own(entry)
         };
-        let mut drawn = Vec::with_capacity(samples);
-        if (if volatile { count.expires.get() } else { count.keys.get() }) <= samples {
-            let mut add = |entry| drawn.extend(Some(entry).filter(fits));
-            tables.iter().for_each(|table| table.for_each(&mut add));
-        } else {
-            // A slot has few keys, so each comes from another one.
-            for _ in 0..samples {
-                let start = self.rng.usize(0..tables.len());
-                let mut from_there = tables[start..].iter().chain(&tables[..start]);
-                let has_any =
-                    |table: &&KeyTable| if volatile { table.expires() > 0 } else { table.len() > 0 };
-                let Some(table) = from_there.find(has_any) else { break };
-                drawn.extend((0..DRAWS_MAX).find_map(|_| table.random(&mut self.rng).filter(fits)));
+        // Each key has the same chance, however many its slot has.
+        let mut ranks: Vec<usize> = match total <= samples {
+            true => (0..total).collect(),
+            false => (0..samples).map(|_| self.rng.usize(0..total)).collect(),
+        };
+        ranks.sort_unstable();
+        let (mut drawn, mut ranks, mut passed) = (Vec::with_capacity(samples), &ranks[..], 0);
+        for table in tables {
+            let Some(next) = ranks.first() else { break };
+            let evictable = if volatile { table.expires() } else { table.len() };
+            passed += evictable;
+            if *next < passed {
+                let wanted = ranks.partition_point(|rank| *rank < passed);
+                draw_from(table, (wanted, evictable), &fits, (&mut self.rng, &mut drawn));
+                if insists && drawn.is_empty() && evictable < table.len() / 2 {
+                    drawn.extend(search(table, &fits, &mut self.rng));
+                }
+                ranks = &ranks[wanted..];
             }
         }
         drawn.into_iter().for_each(|entry| found(entry.key(), self.score(entry, policy)));
@@ -154,7 +193,7 @@ impl Txn<'_> {
     /// expired, and the sum of their times to live in milliseconds.
     pub fn sample_ttl(&mut self, db: usize, samples: usize) -> (i64, i64) {
         let (now, mut alive) = (self.now_ms(), (0, 0i64));
-        self.draw(db, EvictionPolicy::VolatileTtl, samples, &mut |_, score| {
+        self.draw(db, (EvictionPolicy::VolatileTtl, samples), false, &mut |_, score| {
             let left = (u64::MAX - score) as i64 - now;
             if left > 0 {
                 alive = (alive.0 + 1, alive.1.saturating_add(left));
@@ -175,39 +214,74 @@ impl Txn<'_> {
         }
     }
 
-    /// Removes expired keys and hash fields from one locked partition of every database, up to `removals_max`. Returns
+    /// Removes expired keys and hash fields from one locked partition of every database, about `removals_max` of them. Returns
     /// the number removed and whether more may remain.
     pub fn expire_partition(&mut self, partition: usize, removals_max: usize) -> (usize, bool) {
-        let mut removed = 0;
-        let before = self.db();
+        let (mut work, before) = (ExpiryWork::default(), self.db());
         for db in 0..self.keyspace().databases() {
             self.set_db(db);
-            removed += self.expire_keys(partition, removals_max - removed);
-            if removed < removals_max {
-                removed += self.expire_fields_of(partition, removals_max - removed);
-            }
-            if removed >= removals_max {
+            self.expire_keys(partition, removals_max, &mut work);
+            if work.reaches(removals_max) {
                 break;
             }
+            work.removed += self.expire_fields_of(partition, removals_max - work.removed);
         }
         self.set_db(before);
-        (removed, removed >= removals_max)
+        (work.removed, work.reaches(removals_max))
     }
 
-    /// Removes expired keys of the current database. May exceed `removals_max` by the keys of one slot.
-    fn expire_keys(&mut self, partition: usize, removals_max: usize) -> usize {
+    /// Removes expired keys of the current database. May exceed `removals_max` by the keys of a small slot.
+    fn expire_keys(&mut self, partition: usize, removals_max: usize, work: &mut ExpiryWork) {
         let database = self.database_of(self.db());
-        if database.is_none_or(|database| database.counts[partition].expires.get() == 0) {
-            return 0;
-        }
-        let mut removed = 0;
+        let Some(database) = database.filter(|database| database.counts[partition].expires.get() > 0) else {
+            return;
+        };
         let hidden = self.keyspace().hidden();
         for slot in self.keyspace().slots_of(partition).filter(|slot| !hidden.has(*slot as u16)) {
-            removed += self.expire_slot(slot);
-            if removed >= removals_max {
-                break;
+            while database.next_expire[slot].get() <= self.judged_ms() && !work.reaches(removals_max) {
+                let (removed, seen) = self.expire_in_slot(database, slot);
+                *work = ExpiryWork { removed: work.removed + removed, seen: work.seen + seen + 1 };
             }
         }
-        removed
     }
+}
+
+/// Numbers of the keys that a step of expiry has removed, and of those that it has looked at.
+#[derive(Default)]
+struct ExpiryWork {
+    removed: usize,
+    seen: usize,
+}
+
+impl ExpiryWork {
+    /// True if the work has taken as long as this many removals.
+    fn reaches(&self, removals: usize) -> bool {
+        self.removed + self.seen / LOOKS_PER_REMOVAL >= removals
+    }
+}
+
+/// Draws `wanted` keys of a table that has `evictable` ones, and adds those that fit.
+fn draw_from(
+    table: &KeyTable,
+    (wanted, evictable): (usize, usize),
+    fits: &impl Fn(&KeyEntry) -> bool,
+    (rng, drawn): (&mut fastrand::Rng, &mut Vec<KeyEntry>),
+) {
+    if wanted >= evictable && table.len() <= WALKED_KEYS_MAX {
+        return table.for_each(|entry| drawn.extend(Some(entry).filter(fits)));
+    }
+    drawn.extend((0..wanted).filter_map(|_| (0..DRAWS_MAX).find_map(|_| table.random(rng).filter(fits))));
+}
+
+/// Returns the first key that fits from a random place of a table on.
+fn search(table: &KeyTable, fits: &impl Fn(&KeyEntry) -> bool, rng: &mut fastrand::Rng) -> Option<KeyEntry> {
+    let start = rng.u64(1..1 << 32);
+    [start..1 << 32, 0..start].into_iter().find_map(|places| {
+        let mut found = None;
+        table.visit_places(places, &mut |entry| {
+            found = Some(entry).filter(fits);
+            if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        found
+    })
 }

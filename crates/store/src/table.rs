@@ -14,6 +14,7 @@ use crate::prefetch::{NOW, SOON, prefetch};
 use bucket::{Bucket, tag_of};
 use crossbeam_epoch::{self as epoch};
 use std::cell::Cell;
+use std::ops::{ControlFlow, Range};
 use std::ptr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
 
@@ -333,6 +334,19 @@ impl KeyTable {
         array.visit(index, visit);
         let next = index + 1;
         if next == array.len() { 0 } else { (next << 32).div_ceil(array.len()) }
+    }
+
+    /// Visits the buckets that have these places, until `visit` breaks.
+    pub(crate) fn visit_places(
+        &self,
+        places: Range<u64>,
+        visit: &mut dyn FnMut(KeyEntry) -> ControlFlow<()>,
+    ) {
+        let (mut cursor, mut goes_on) = (places.start, true);
+        while goes_on {
+            cursor = self.scan(cursor, &mut |entry| goes_on = goes_on && visit(entry).is_continue());
+            goes_on &= cursor != 0 && cursor < places.end;
+        }
     }
 
     /// Visits every entry.

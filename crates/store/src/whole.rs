@@ -9,6 +9,20 @@ use crate::value::ValueRef;
 use crate::watchers::Signal;
 use redoubt_search::Catalog;
 
+/// Places in a table at which SCAN can stop. Few enough for clients that keep the whole cursor in a double, and a multiple of
+/// the number of buckets of all tables below 25 million keys.
+const PLACES: u64 = 3 << 20;
+
+/// Returns the last place that is not behind a cursor of a table.
+fn place_of(table_cursor: u64) -> u64 {
+    (table_cursor * PLACES) >> 32
+}
+
+/// Returns the cursor of a table at a place. A client may send any number.
+fn table_cursor(place: u64) -> u64 {
+    ((place % PLACES) << 32).div_ceil(PLACES)
+}
+
 // SAFETY note for the whole file: as in `txn`.
 impl Txn<'_> {
     /// Marks as changed each WATCHed key of `db` that exists there or in database `also`. Called before a flush or a swap.
@@ -48,6 +62,7 @@ impl Txn<'_> {
         let removed = database.counts.iter().map(|count| count.keys.take()).sum();
         database.counts.iter().for_each(|count| count.expires.set(0));
         database.next_expire.iter().for_each(|at| at.set(i64::MAX));
+        database.expiry_ranges.iter().for_each(|ranges| drop(ranges.take()));
         database.due_parts.iter().for_each(|due| drop(due.take()));
         let tables =
             database.tables.iter().filter(|table| table.len() > 0).map(|table| table.take()).collect();
@@ -79,6 +94,7 @@ impl Txn<'_> {
         let (first, second) = (self.space.database_or_create(a), self.space.database_or_create(b));
         first.tables.iter().zip(&second.tables).for_each(|(x, y)| x.swap(y));
         first.next_expire.iter().zip(&second.next_expire).for_each(|(x, y)| x.swap(y));
+        first.expiry_ranges.iter().zip(&second.expiry_ranges).for_each(|(x, y)| x.swap(y));
         first.due_parts.iter().zip(&second.due_parts).for_each(|(x, y)| x.swap(y));
         for (x, y) in first.counts.iter().zip(&second.counts) {
             x.keys.swap(&y.keys);
@@ -199,7 +215,7 @@ impl Txn<'_> {
     /// `count` were seen, and returns the next cursor, 0 at the end. Either all partitions are held or none: then it
     /// takes them one after the other, in ascending order, and the last is still held afterwards.
     ///
-    /// The cursor is the slot in its low 14 bits and the place in the slot's table above. A key never changes its
+    /// The cursor is the slot in its low 14 bits and the place in the slot's table in 22 bits above. A key never changes its
     /// slot and a slot is visited under its lock, so the guarantee of a table's scan is that of the whole.
     pub fn scan(&mut self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], ValueRef<'_>)) -> u64 {
         self.scan_entries(cursor, count, |entry| visit(entry.key(), entry.view(&ViewCell::new())))
@@ -221,7 +237,7 @@ impl Txn<'_> {
         }
         let Some(database) = self.database_of(self.db) else { return 0 };
         let mut lapsed = std::mem::take(&mut self.lapsed);
-        let (mut slot, mut bucket_cursor) = ((cursor & 0x3fff) as usize, cursor >> 14);
+        let (mut slot, mut bucket_cursor) = ((cursor & 0x3fff) as usize, table_cursor(cursor >> 14));
         let (mut seen, mut buckets) = (0, 0);
         while slot < crate::key::SLOTS {
             self.walk_to(slot, walks);
@@ -242,12 +258,13 @@ impl Txn<'_> {
             if bucket_cursor == 0 {
                 slot += 1;
             }
-            if seen >= count || buckets >= count.saturating_mul(10) {
+            let is_enough = seen >= count || buckets >= count.saturating_mul(10);
+            if is_enough && table_cursor(place_of(bucket_cursor)) == bucket_cursor {
                 break;
             }
         }
         self.lapsed = lapsed;
-        if slot >= crate::key::SLOTS { 0 } else { bucket_cursor << 14 | slot as u64 }
+        if slot >= crate::key::SLOTS { 0 } else { place_of(bucket_cursor) << 14 | slot as u64 }
     }
 
     /// Number of keys of the current database in a slot. Either all partitions are held or none.
@@ -371,6 +388,16 @@ mod tests {
             }
         }
         assert_eq!((seen.len(), partitions.len()), (2000, 8));
+    }
+
+    #[test]
+    fn a_scan_can_stop_at_every_bucket_of_a_table() {
+        for buckets in [1, 2, 3, 96, 1 << 20, 3 << 20] {
+            for bucket in [0, buckets / 3, buckets / 2, buckets - 1] {
+                let cursor = u64::div_ceil(bucket << 32, buckets);
+                assert_eq!(super::table_cursor(super::place_of(cursor)), cursor, "{bucket} of {buckets}");
+            }
+        }
     }
 
     #[test]

@@ -45,3 +45,81 @@ fn protected_keys_stay() {
     assert_eq!(evicted(EvictionPolicy::AllkeysLrm, &["a", "c"]), "bd");
     assert_eq!(evicted(EvictionPolicy::VolatileTtl, &["c"]), "d");
 }
+
+fn set_all(txn: &mut Txn<'_>, prefix: &str, count: usize, expiry: Expiry) {
+    for number in 0..count {
+        txn.set_string(&txn.key(format!("{prefix}{number}").as_bytes()), b"v", expiry);
+    }
+}
+
+#[test]
+fn the_only_key_with_an_expiry_is_found_among_many_of_its_hash_tag() {
+    let space = Keyspace::new(1, 1, 1);
+    let mut txn = Txn::new(&space, 0, fastrand::Rng::with_seed(1));
+    txn.acquire(space.all_partitions());
+    set_all(&mut txn, "{q}job", 20_000, Expiry::Clear);
+    for count in [30, 1] {
+        set_all(&mut txn, "{q}lock", count, Expiry::At(5000));
+        let mut pool = EvictionPool::default();
+        while txn.sample(EvictionPolicy::VolatileLru, 5, &mut pool) {
+            let candidate = pool.pop().expect("there are keys");
+            txn.evict_candidate(EvictionPolicy::VolatileLru, &candidate);
+        }
+        assert_eq!(txn.len(0), 20_000);
+    }
+}
+
+/// Runs steps of expiry until none is due. Returns the numbers of removed keys and of steps.
+fn expire_all(txn: &mut Txn<'_>) -> (usize, usize) {
+    let (mut sum, mut steps) = (0, 0);
+    loop {
+        let (removed, more) = txn.expire_partition(0, 256);
+        assert!(removed <= 256 + 1024, "{removed} in one step");
+        (sum, steps) = (sum + removed, steps + 1);
+        if !more {
+            return (sum, steps);
+        }
+    }
+}
+
+#[test]
+fn expiry_under_a_hash_tag_takes_short_steps_and_only_as_many_as_keys_are_due() {
+    let space = Keyspace::new(1, 1, 1);
+    let mut txn = Txn::new(&space, 0, fastrand::Rng::with_seed(1));
+    txn.acquire(space.all_partitions());
+    set_all(&mut txn, "{q}job", 50_000, Expiry::At(100));
+    for now in 1..100 {
+        set_all(&mut txn, &format!("{{q}}lock{now}:"), 3, Expiry::At(now));
+        txn.set_now_ms(now);
+        let (removed, steps) = expire_all(&mut txn);
+        // The first key that is due costs one walk over the slot.
+        assert_eq!((removed, steps > 1), (3, now == 1), "at {now}");
+    }
+    txn.set_now_ms(100);
+    assert_eq!(expire_all(&mut txn).0, 50_000);
+}
+
+#[test]
+fn no_due_key_is_missed_while_a_slot_grows_shrinks_and_changes_its_database() {
+    let space = Keyspace::new(2, 1, 1);
+    let (mut txn, mut rng) = (Txn::new(&space, 0, fastrand::Rng::with_seed(1)), fastrand::Rng::with_seed(2));
+    txn.acquire(space.all_partitions());
+    for now in 0..300 {
+        txn.set_db(rng.usize(0..2));
+        let (prefix, count) = (format!("{{q}}{}:", rng.u8(0..40)), 1 << rng.u32(0..13));
+        set_all(&mut txn, &prefix, count, Expiry::At(now + rng.i64(1..40)));
+        match rng.u8(0..50) {
+            0 => drop(txn.flush(0)),
+            1..5 => txn.swap_databases(0, 1),
+            _ => {}
+        }
+        txn.set_now_ms(now + 1);
+        expire_all(&mut txn);
+        for db in 0..2 {
+            let mut live = 0;
+            txn.set_db(db);
+            txn.for_each(|_, _, _| live += 1);
+            assert_eq!(txn.len(db), live, "at {now}");
+        }
+    }
+}

@@ -3,11 +3,13 @@
 
 mod cuts;
 mod due;
+mod expiry_ranges;
 mod indexes;
 
 pub use cuts::{CutKey, CutSink};
 pub(crate) use cuts::{CutState, OwnedEntry, RemovedData, RunningCut, UnsavedRemoval};
 pub(crate) use due::{DueKeys, FieldExpiryIndex};
+pub(crate) use expiry_ranges::ExpiryRanges;
 pub use indexes::Indexes;
 
 use crate::events::Class;
@@ -19,7 +21,8 @@ use crate::watchers::KeyWatchers;
 use crossbeam_epoch as epoch;
 use parking_lot::RawMutex;
 use parking_lot::lock_api::{RawMutex as _, RawMutexTimed as _};
-use std::cell::{Cell, UnsafeCell};
+use std::cell::{Cell, RefCell, UnsafeCell};
+use std::collections::BTreeMap;
 use std::ptr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
@@ -109,8 +112,39 @@ impl PartitionSet {
 /// Numbers of keys and of expiring keys of one database in one partition.
 #[derive(Default)]
 pub(crate) struct KeyCounts {
-    pub(crate) keys: Cell<usize>,
-    pub(crate) expires: Cell<usize>,
+    pub(crate) keys: KeyCount,
+    pub(crate) expires: KeyCount,
+}
+
+impl KeyCounts {
+    /// Returns the number of keys that a policy may evict, protected ones included.
+    pub(crate) fn evictable(&self, is_volatile: bool) -> usize {
+        if is_volatile { self.expires.get() } else { self.keys.get() }
+    }
+}
+
+/// A number that changes under the lock of its partition. Eviction reads it without the lock, to choose a partition.
+#[derive(Default)]
+pub(crate) struct KeyCount(AtomicUsize);
+
+impl KeyCount {
+    #[inline]
+    pub(crate) fn get(&self) -> usize {
+        self.0.load(Relaxed)
+    }
+
+    #[inline]
+    pub(crate) fn set(&self, count: usize) {
+        self.0.store(count, Relaxed);
+    }
+
+    pub(crate) fn take(&self) -> usize {
+        self.0.swap(0, Relaxed)
+    }
+
+    pub(crate) fn swap(&self, other: &KeyCount) {
+        self.set(other.0.swap(self.get(), Relaxed));
+    }
 }
 
 /// One numbered database. Per hash slot it has a key table and the earliest expiry in it; per partition, key counts and
@@ -119,12 +153,14 @@ pub(crate) struct Database {
     pub(crate) tables: Box<[KeyTable]>,
     /// Lower bound of the expiries in each slot, Unix ms; `i64::MAX` when there is none.
     pub(crate) next_expire: Box<[Cell<i64>]>,
+    /// For each partition, the finer bounds of its large slots.
+    pub(crate) expiry_ranges: Box<[RefCell<BTreeMap<u16, ExpiryRanges>>]>,
     pub(crate) counts: Box<[KeyCounts]>,
     pub(crate) due_parts: Box<[Cell<FieldExpiryIndex>]>,
 }
 
-// SAFETY: everything in a `Database` is touched under the lock of its slot's partition, save `KeyTable::prefetch_*`, which
-// read atomics only.
+// SAFETY: everything in a `Database` is touched under the lock of its slot's partition, save `KeyTable::prefetch_*` and
+// `KeyCount::get`, which read atomics only.
 unsafe impl Sync for Database {}
 // SAFETY: it owns what it points to; values are Send.
 unsafe impl Send for Database {}
@@ -134,6 +170,7 @@ impl Database {
         Database {
             tables: (0..SLOTS).map(|_| KeyTable::new()).collect(),
             next_expire: (0..SLOTS).map(|_| Cell::new(i64::MAX)).collect(),
+            expiry_ranges: (0..partitions).map(|_| RefCell::default()).collect(),
             counts: (0..partitions).map(|_| KeyCounts::default()).collect(),
             due_parts: (0..partitions).map(|_| Cell::default()).collect(),
         }

@@ -313,8 +313,12 @@ impl Txn<'_> {
         let database = self.database(key.slot).expect("the entry is in it");
         let slot = usize::from(key.slot);
         database.tables[slot].add_expires(delta);
-        let count = &database.counts[self.space.partition_of(key.slot)];
+        let partition = self.space.partition_of(key.slot);
+        let count = &database.counts[partition];
         count.expires.set(count.expires.get().wrapping_add_signed(delta as isize));
+        if let Some(ranges) = database.expiry_ranges[partition].borrow_mut().get_mut(&key.slot) {
+            ranges.note(key.place(), at);
+        }
         if at < database.next_expire[slot].get() {
             database.next_expire[slot].set(at);
         }

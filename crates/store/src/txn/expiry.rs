@@ -4,7 +4,12 @@ use super::Txn;
 use crate::events::Class;
 use crate::garbage::Lazy;
 use crate::key::Key;
+use crate::keyspace::{Database, ExpiryRanges};
 use crate::table::EntryLocation;
+use std::ops::{ControlFlow, Range};
+
+/// Most keys of a slot that is walked as a whole when one of them is due.
+const WALKED_KEYS_MAX: usize = 1024;
 
 impl Txn<'_> {
     pub(super) fn expire(&mut self, key: &Key<'_>, location: EntryLocation) {
@@ -14,24 +19,40 @@ impl Txn<'_> {
         self.notify(key, Class::Expired, "expired");
     }
 
-    /// Removes the expired keys of one slot if any can be due; returns how many.
-    pub(crate) fn expire_slot(&mut self, slot: usize) -> usize {
-        let Some(database) = self.database_of(self.db) else { return 0 };
-        if database.next_expire[slot].get() > self.judged_ms {
-            return 0;
+    /// Removes expired keys of a slot in which some may be due; of a large slot, those of one range. Returns the numbers of keys
+    /// that it has removed, and that it has looked at.
+    pub(crate) fn expire_in_slot(&mut self, database: &Database, slot: usize) -> (usize, usize) {
+        let (table, bound) = (&database.tables[slot], &database.next_expire[slot]);
+        let (mut due, mut seen) = (Vec::<Box<[u8]>>::new(), 0);
+        let mut next_expiry = |places: Range<u64>| {
+            let mut next = i64::MAX;
+            table.visit_places(places, &mut |entry| {
+                seen += 1;
+                match entry.expire_ms() {
+                    Some(at) if at <= self.judged_ms => due.push(entry.key().into()),
+                    Some(at) => next = next.min(at),
+                    None => {}
+                }
+                ControlFlow::Continue(())
+            });
+            next
+        };
+        let mut all = database.expiry_ranges[self.space.partition_of(slot as u16)].borrow_mut();
+        if table.len() <= WALKED_KEYS_MAX {
+            all.remove(&(slot as u16));
+            bound.set(next_expiry(0..1 << 32));
+        } else {
+            let ranges = all.remove(&(slot as u16)).filter(|ranges| ranges.suits(table.len()));
+            let mut ranges = ranges.unwrap_or_else(|| ExpiryRanges::new(table.len(), bound.get()));
+            ranges.renew_earliest(next_expiry);
+            bound.set(ranges.earliest());
+            all.insert(slot as u16, ranges);
         }
-        let mut due: Vec<Box<[u8]>> = Vec::new();
-        let mut next = i64::MAX;
-        database.tables[slot].for_each(|entry| match entry.expire_ms() {
-            Some(at) if at <= self.judged_ms => due.push(entry.key().into()),
-            Some(at) => next = next.min(at),
-            None => {}
-        });
-        database.next_expire[slot].set(next);
+        drop(all);
         for bytes in &due {
             self.contains(&self.space.key(bytes));
         }
-        due.len()
+        (due.len(), seen)
     }
 
     /// Removes a key chosen for eviction; true if it was still there.
