@@ -175,7 +175,7 @@ impl Session {
     /// Has the client wait until somebody finishes the job: its command runs again then.
     pub fn wait_for_job(&mut self, job: Arc<BackgroundJob>) -> RunStatus {
         self.set_job(Some(job));
-        // It is counted when it has its answer.
+        // The call is counted when it has its answer.
         self.ran = None;
         RunStatus::NotYet
     }

@@ -112,8 +112,8 @@ impl PartitionSet {
 /// Numbers of keys and of expiring keys of one database in one partition.
 #[derive(Default)]
 pub(crate) struct KeyCounts {
-    pub(crate) keys: KeyCount,
-    pub(crate) expires: KeyCount,
+    pub(crate) keys: PartitionCount,
+    pub(crate) expires: PartitionCount,
 }
 
 impl KeyCounts {
@@ -125,9 +125,9 @@ impl KeyCounts {
 
 /// A number that changes under the lock of its partition. Eviction reads it without the lock, to choose a partition.
 #[derive(Default)]
-pub(crate) struct KeyCount(AtomicUsize);
+pub(crate) struct PartitionCount(AtomicUsize);
 
-impl KeyCount {
+impl PartitionCount {
     #[inline]
     pub(crate) fn get(&self) -> usize {
         self.0.load(Relaxed)
@@ -142,7 +142,7 @@ impl KeyCount {
         self.0.swap(0, Relaxed)
     }
 
-    pub(crate) fn swap(&self, other: &KeyCount) {
+    pub(crate) fn swap(&self, other: &PartitionCount) {
         self.set(other.0.swap(self.get(), Relaxed));
     }
 }
@@ -160,7 +160,7 @@ pub(crate) struct Database {
 }
 
 // SAFETY: everything in a `Database` is touched under the lock of its slot's partition, save `KeyTable::prefetch_*` and
-// `KeyCount::get`, which read atomics only.
+// `PartitionCount::get`, which read atomics only.
 unsafe impl Sync for Database {}
 // SAFETY: it owns what it points to; values are Send.
 unsafe impl Send for Database {}

@@ -1,6 +1,6 @@
 //! Workers that wait for jobs with BLPOP, as Sidekiq and Celery do by default.
 //!
-//! What users count: no job is handed out twice, and each one that was accepted is handed out. Only a BLPOP with an unknown
+//! Checks that no job is handed out twice, and each one that was accepted is handed out. Only a BLPOP with an unknown
 //! outcome may take one with it.
 
 use super::world::lock;

@@ -1,6 +1,6 @@
 //! Clients that pipeline INCRs on counters of their own, in several slots.
 //!
-//! What users count: each INCR that was answered has run exactly once, one that was refused never, and any other at most once.
+//! Checks that each INCR that was answered has run exactly once, one that was refused never, and any other at most once.
 
 use super::world::lock;
 use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};

@@ -1,6 +1,6 @@
 //! A connection whose client has calls that other nodes run.
 //!
-//! Those go to its `Forwarder`, as many as come. Any other runs here when nothing is under way any more, so that replies keep
+//! Such calls go to its `Forwarder`, as many as come. Any other runs here when nothing is under way any more, so that replies keep
 //! their order and the state of the connection has one owner: the session.
 
 use super::ClientConnection;

@@ -635,7 +635,7 @@ impl ClientConnection {
         let is_quiet = traffic == self.traffic();
         let exempt =
             self.session.is_waiting() || self.client.has(flag::PUBSUB) || self.client.has(flag::REPLICA);
-        // Who forwards a client knows better when that was idle for too long.
+        // The forwarding node applies the idle timeout to its own client.
         let exempt = exempt || self.client.has(flag::NODE);
         let exempt = exempt || self.forwarder.as_ref().is_some_and(|forwarder| !forwarder.is_idle());
         limit.is_none_or(|limit| exempt || !is_quiet || since.elapsed() < limit)
@@ -710,7 +710,7 @@ impl ClientConnection {
             self.state.shared.stats.query_buffer_limit(&self.client);
             return false;
         }
-        // What another node forwards belongs to many clients, each of whom has its limits there.
+        // A forwarding connection serves many clients, whose limits their own node applies.
         let pending =
             if self.state.forwarding.is_forwarded { 0 } else { self.replies.output.pending() as u64 };
         let is_within = self.replies.is_within(pending, &limit, self.session.is_authenticated());
