@@ -417,6 +417,27 @@ fn a_slot_moves_beside_cached_estimates_and_stored_sorts() {
     assert_eq!(sorted, ["1", "2", "3"]);
 }
 
+#[test]
+fn every_node_knows_the_new_owner_once_a_move_shows_success() {
+    let options = [("cluster-auto-rebalance", "no"), ("ha-node-timeout", "6000")];
+    let cluster = TestDeployment::start_cluster(3, 0, &options);
+    let from = cluster.primary_of(3300);
+    let others = [1, 2].map(|step| (from + step) % 3);
+    let is_leader = cluster.nodes[others[0]].field("ha", "ha_raft_role") == "leader";
+    let (to, late) = if is_leader { (others[0], others[1]) } else { (others[1], others[0]) };
+    let (source, late) = (&cluster.nodes[from], &cluster.nodes[late]);
+    let moved = format!("MOVED 3300 {}:{}", cluster.nodes[to].ip, cluster.nodes[to].port);
+    let (id, mut asker) = (cluster.nodes[to].client().run("CLUSTER MYID").text(), late.client());
+    let is_done = || source.client().run("CLUSTER GETSLOTMIGRATIONS").to_string().contains("success");
+    late.signal("STOP");
+    source.client().run(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {id}"));
+    until("the source has handed over", || source.client().line("GET b").is_error());
+    assert!(!(0..20).any(|_| is_done()), "a node that is up does not know the new owner");
+    late.signal("CONT");
+    until("the move shows success", is_done);
+    assert_eq!(asker.line("GET b").text(), moved);
+}
+
 /// Each reply shows that its request has run once and in order, although the slot of the request before has moved.
 #[test]
 fn forwarded_pipelines_run_once_while_one_of_their_slots_moves() {

@@ -74,6 +74,23 @@ fn subscribers_hear_the_same_events_in_the_same_order_on_every_node() {
 }
 
 #[test]
+fn a_setting_or_a_user_holds_on_every_node_once_its_change_is_answered() {
+    let all = TestDeployment::start(3, &[]);
+    let mut clients: Vec<TestClient> = all.nodes.iter().map(TestNode::client).collect();
+    for round in 1..=90 {
+        let (change, question, shown) = match round % 2 {
+            0 => ("CONFIG SET stream-node-max-entries ", "CONFIG GET stream-node-max-entries", ""),
+            _ => ("ACL SETUSER app resetkeys ~", "ACL GETUSER app", "~"),
+        };
+        assert_eq!(clients[round % 3].run(&format!("{change}{round}")), ok());
+        for client in &mut clients {
+            let answer = client.run(question).to_string();
+            assert!(answer.contains(&format!("\"{shown}{round}\"")), "{change}{round}: {answer}");
+        }
+    }
+}
+
+#[test]
 fn subscribers_of_all_nodes_are_counted() {
     let mut all = TestDeployment::start(3, &[]);
     let lines = ["SUBSCRIBE news", "PSUBSCRIBE n*", "SSUBSCRIBE part"];

@@ -7,6 +7,7 @@ mod forwarding_state;
 pub mod ha;
 mod info;
 mod node_link;
+pub mod other_nodes;
 mod placement;
 mod role;
 mod secrets;

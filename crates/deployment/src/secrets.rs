@@ -6,7 +6,7 @@
 //!   by ACL SETUSER stays.
 
 use super::Shared;
-use super::users::{UserChange, agree, renew_default};
+use super::users::{UserChange, commit, renew_default};
 use crate::ha::hex;
 use crate::settings::change;
 use redoubt_acl::{DEFAULT, User, Users};
@@ -170,7 +170,7 @@ fn take_over(shared: &Shared, text: &str) -> Result<Vec<String>, UsersReloadErro
     if shared.ha.is_some() {
         let entries = changes.iter().map(UserChange::entry).collect::<Result<Vec<_>, _>>();
         let entries = entries.map_err(|error| UsersReloadError::File(error.to_string()))?;
-        agree(shared, entries).map_err(|_| UsersReloadError::Later)?;
+        commit(shared, entries).map_err(|_| UsersReloadError::Later)?;
     } else {
         shared.change_users(None, |users| changes.into_iter().for_each(|change| change.apply(users)));
     }

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 const KINDS: [ChannelKind; 3] = [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard];
 /// Names in one report.
 const NAMES_MAX: usize = 1000;
-/// Time for connecting, and for an answer.
+/// Time for connecting and for an answer, besides the time for which clients wait.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The pause after a connection has failed, at first and at most.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
@@ -58,10 +58,8 @@ pub async fn await_reported(shared: &Arc<Shared>) {
     let (number, mut confirmed) = (others.last_change(), shared.reports.confirmed.subscribe());
     if *confirmed.borrow() < number {
         start(shared);
-        let timing = &ha.view().timing;
         // The client's subscription holds in any case.
-        let _ =
-            timeout(timing.with_slack(timing.lease).into(), confirmed.wait_for(|last| *last >= number)).await;
+        let _ = timeout(ha.view().answer_time(), confirmed.wait_for(|last| *last >= number)).await;
     }
 }
 
@@ -157,8 +155,8 @@ async fn keep_reporting(shared: Arc<Shared>, to: Endpoint, link: Rc<ReportLink>)
 
 /// Reports on one connection until it fails.
 async fn report(shared: &Shared, to: &Endpoint, link: &ReportLink) -> io::Result<std::convert::Infallible> {
-    let (mut socket, _) =
-        timeout(PATIENCE, node_link::connect(shared, to, NodeCommand::Subscribers)).await??;
+    let limit = PATIENCE + shared.ha.as_ref().map_or(Duration::ZERO, |ha| ha.view().answer_time());
+    let (mut socket, _) = timeout(limit, node_link::connect(shared, to, NodeCommand::Subscribers)).await??;
     let all = KINDS
         .into_iter()
         .flat_map(|kind| shared.hub.channels(kind, None).into_iter().map(move |name| (kind, name)));
@@ -166,7 +164,7 @@ async fn report(shared: &Shared, to: &Endpoint, link: &ReportLink) -> io::Result
     loop {
         let (number, names) = (link.given.get(), Vec::from_iter(link.unsent.take()));
         for names in names.chunks(NAMES_MAX) {
-            timeout(PATIENCE, send(shared, &mut socket, names)).await??;
+            timeout(limit, send(shared, &mut socket, names)).await??;
         }
         link.confirmed.set(number);
         link.is_lost.set(false);

@@ -7,6 +7,7 @@ use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_commands::CommandError;
 use redoubt_ha::entry::TopologyEntry;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Timeout for this node to apply a committed change.
@@ -47,11 +48,16 @@ impl UserChange {
     }
 }
 
-/// Commits changes of users through Raft. Returns when they hold here.
+/// Commits changes of users through Raft. Returns when they hold on all nodes that answer.
 ///
 /// # Errors
-/// Returns why they do not.
-pub fn agree(shared: &Shared, entries: Vec<TopologyEntry>) -> Result<(), String> {
+/// Returns why they do not hold here.
+pub fn agree(shared: &Arc<Shared>, entries: Vec<TopologyEntry>) -> Result<(), String> {
+    commit(shared, entries).map(|()| crate::other_nodes::await_decisions(shared))
+}
+
+/// Commits changes of users through Raft. Returns when they hold here.
+pub(crate) fn commit(shared: &Shared, entries: Vec<TopologyEntry>) -> Result<(), String> {
     let Some(ha) = &shared.ha else { return Ok(()) };
     let mut last = 0;
     for entry in entries {
@@ -67,7 +73,7 @@ pub(crate) fn renew_default(shared: &Shared, user: &User) -> Result<(), String> 
     if !shared.users.0.lock().facts.contains_key(&*String::from_utf8_lossy(DEFAULT)) {
         return Ok(());
     }
-    agree(shared, vec![UserChange::Set(user.clone()).entry().map_err(|error| error.to_string())?])
+    commit(shared, vec![UserChange::Set(user.clone()).entry().map_err(|error| error.to_string())?])
 }
 
 /// Makes this the only password in the agreed rules of the default user, if there are any.

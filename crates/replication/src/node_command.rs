@@ -46,10 +46,12 @@ pub enum NodeCommand {
     Subscribers,
     /// `<deployment> <subcommand> <argument>...`: CLIENT LIST, KILL or UNBLOCK for the receiver's own clients.
     Client,
+    /// `<deployment>`: answered with the index up to which the Raft log is in effect on the receiver.
+    InEffect,
 }
 
 /// Each verb with its option in version 0. The last one is only received.
-const VERBS: [(NodeCommand, &str); 14] = [
+const VERBS: [(NodeCommand, &str); 15] = [
     (NodeCommand::Member, "redoubt-member"),
     (NodeCommand::Forward, "redoubt-relay"),
     (NodeCommand::User, "redoubt-user"),
@@ -63,6 +65,7 @@ const VERBS: [(NodeCommand, &str); 14] = [
     (NodeCommand::Channels, "redoubt-channels"),
     (NodeCommand::Subscribers, "redoubt-subscribers"),
     (NodeCommand::Client, "redoubt-client"),
+    (NodeCommand::InEffect, "redoubt-in-effect"),
     (NodeCommand::SlotStream, "redoubt-slots"),
 ];
 

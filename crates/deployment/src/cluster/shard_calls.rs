@@ -1,15 +1,13 @@
-//! Calls to the primaries of all shards, or to all nodes, for commands that answer for all of them. They block the thread of their caller.
+//! Calls to the primaries of all shards, for commands that answer for all of them. They block the thread of their caller.
 
 use super::moving::MigrationLink;
 use super::slot_route::UNSERVED;
 use crate::Shared;
 use crate::ha::{Endpoint, View};
-use crate::node_link;
 use parking_lot::Mutex;
 use redoubt_commands::CommandError;
 use redoubt_commands::search_call::ShardCaller;
 use redoubt_ha::ShardId;
-use redoubt_replication::NodeCommand;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -18,8 +16,6 @@ use std::time::{Duration, Instant};
 /// Time for which a call begins again, after its first failure, and the pause before each attempt.
 const RETRY_FOR: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
-/// Time after which a node that is up is left out of an answer for all nodes.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Most connections that are kept for later calls.
 const IDLE_MAX: usize = 64;
 /// Errors of a node that is not, or not yet, the serving primary of the slots, or that wants another login.
@@ -54,11 +50,11 @@ fn primary_of(view: &View, shard: ShardId) -> Option<Endpoint> {
 }
 
 impl ShardLinks {
-    fn take(&self, to: &Endpoint) -> Option<MigrationLink> {
+    pub(crate) fn take(&self, to: &Endpoint) -> Option<MigrationLink> {
         self.0.lock().extract_if(.., |(known, _)| known == to).next().map(|(_, link)| link)
     }
 
-    fn keep(&self, to: Endpoint, link: MigrationLink) {
+    pub(crate) fn keep(&self, to: Endpoint, link: MigrationLink) {
         let mut idle = self.0.lock();
         if idle.len() == IDLE_MAX {
             idle.remove(0);
@@ -68,35 +64,10 @@ impl ShardLinks {
 }
 
 /// Returns the text of a bulk reply, or the first line of any other.
-fn bulk_text(reply: &[u8]) -> Result<Vec<u8>, String> {
+pub(crate) fn bulk_text(reply: &[u8]) -> Result<Vec<u8>, String> {
     let head = reply.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
     let body = reply[head.len()..].strip_suffix(b"\r\n").filter(|_| head[0] == b'$');
     body.map(<[u8]>::to_vec).ok_or_else(|| String::from_utf8_lossy(&head[1..]).trim_end().to_owned())
-}
-
-/// Sends a command between nodes to every other node that is up, and returns the texts of those that answer with one.
-pub fn ask_other_nodes(shared: &Arc<Shared>, command: NodeCommand, arguments: &[&[u8]]) -> Vec<Vec<u8>> {
-    let Some(ha) = &shared.ha else { return Vec::new() };
-    let is_up =
-        |to: &Endpoint| !ha.view().is_down(to.node, redoubt_consensus::now()) && !*shared.stop.borrow();
-    let mut request = Vec::new();
-    node_link::add_request(&mut request, shared, command, arguments);
-    let ask = |to: &Endpoint, mut link: MigrationLink| {
-        let began = Instant::now();
-        link.add_frames(0, &request);
-        let reply =
-            link.send().and_then(|()| link.receive(|| is_up(to) && began.elapsed() < ANSWER_WITHIN)).ok()?;
-        shared.shard_links.keep(to.clone(), link);
-        Some(reply)
-    };
-    let answer = |to: Endpoint| {
-        // An idle connection may have ended.
-        let reply = shared.shard_links.take(&to).and_then(|link| ask(&to, link));
-        let reply =
-            reply.or_else(|| ask(&to, is_up(&to).then(|| MigrationLink::connect(shared, &to))?.ok()?))?;
-        bulk_text(&reply).ok()
-    };
-    ha.view().others().filter(is_up).filter_map(answer).collect()
 }
 
 impl AllShards {

@@ -55,8 +55,8 @@ pub(crate) struct HaDriver {
     pub(super) invitation: Invitation,
     /// Addresses at which to look for other nodes, besides `ha-peers`.
     pub(super) named_addresses: Vec<String>,
-    /// The last entry of the log that this node was told of.
-    applied: u64,
+    /// The number of the last order that changes settings.
+    settings_order: u64,
     /// Slots that nobody serves and this node is to have, and when it last asked for them.
     pub(super) claims: Vec<(u16, u16)>,
     /// Number of requests for slots.
@@ -165,7 +165,7 @@ impl HaDriver {
             departure: None,
             invitation,
             named_addresses: Vec::new(),
-            applied: 0,
+            settings_order: 0,
             claims: Vec::new(),
             asked_for_slots: shared.ha.as_ref().map_or(0, |ha| ha.claims.0.load(Acquire)),
             claimed: None,
@@ -227,7 +227,11 @@ impl HaDriver {
             }
             self.group.set_idle(self.is_idle());
             self.publish();
-            self.ha().applied.store(self.applied, Release);
+            let index = self.ha().received();
+            self.ha().applied.store(index, Release);
+            if self.data_events.last_done() >= self.settings_order {
+                self.ha().in_effect.store(index, Release);
+            }
         }
         if self.ha().gate.leads() {
             // Once: what was released before a fence may still be on its way to clients, and a second one stops it.
@@ -350,7 +354,7 @@ impl HaDriver {
 
     /// Updates this node's state (users, addresses and more) after a Raft entry or snapshot was applied.
     async fn on_applied(&mut self, applied: redoubt_consensus::Applied<Topology>) {
-        self.applied = applied.index;
+        self.ha().received.store(applied.index, Release);
         if matches!(applied.outcome, Some(Err(_))) {
             return;
         }
@@ -685,6 +689,9 @@ impl HaDriver {
     }
 
     fn order(&mut self, number: u64, order: DataOrder) {
+        if matches!(order, DataOrder::Settings(_)) {
+            self.settings_order = number;
+        }
         let address = match &order {
             DataOrder::Follow { primary, .. } => self.node.topology().members.get(&primary.node),
             _ => None,

@@ -175,6 +175,10 @@ pub struct Ha {
     pub missing: Mutex<String>,
     /// Index of the last Raft entry that the view reflects.
     applied: AtomicU64,
+    /// Index of the last Raft entry that the driver has begun to apply.
+    received: AtomicU64,
+    /// Index of the last Raft entry whose settings hold as well.
+    in_effect: AtomicU64,
     /// Number of requests for slots in transactions, and of those that are settled.
     claims: (AtomicU64, AtomicU64),
     /// This node knew its deployment when it started.
@@ -202,6 +206,8 @@ impl Ha {
             data_events: OnceLock::new(),
             missing: Mutex::default(),
             applied: AtomicU64::new(0),
+            received: AtomicU64::new(0),
+            in_effect: AtomicU64::new(0),
             claims: Default::default(),
             had_record: AtomicBool::new(true),
             founders: Mutex::default(),
@@ -324,6 +330,16 @@ impl Ha {
     /// Index of the last Raft entry that the view reflects.
     pub(crate) fn applied(&self) -> u64 {
         self.applied.load(Acquire)
+    }
+
+    /// Returns an index of the Raft log that covers every decision whose effect can be seen on this node.
+    pub(crate) fn received(&self) -> u64 {
+        self.received.load(Acquire)
+    }
+
+    /// Returns the index up to which the view, the users and the settings of this node follow the Raft log.
+    pub fn in_effect(&self) -> u64 {
+        self.in_effect.load(Acquire)
     }
 
     /// As `request`, for threads that may block.

@@ -23,7 +23,7 @@ const TAKE_OVER: Duration = Duration::from_secs(5);
 /// Between two tries while a new deployment has no leader.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Commits these settings through Raft. Returns when they hold here.
+/// Commits these settings through Raft. Returns when they hold on all nodes that answer.
 ///
 /// # Errors
 /// Returns why they do not.
@@ -53,6 +53,7 @@ pub fn agree(shared: &Arc<Shared>, settings: Vec<(String, String)>) -> Result<()
             std::thread::sleep(Duration::from_millis(1));
         }
     }
+    crate::other_nodes::await_decisions(shared);
     Ok(())
 }
 

@@ -133,6 +133,11 @@ pub struct View {
 }
 
 impl View {
+    /// Returns the time for which a client waits for the answer of another node that is up.
+    pub(crate) fn answer_time(&self) -> std::time::Duration {
+        self.timing.with_slack(self.timing.lease).into()
+    }
+
     #[doc(hidden)]
     pub fn new(values: &HaValues) -> View {
         View {

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use redoubt_commands::operation::ClientOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::join_host_port;
-use redoubt_deployment::cluster::ask_other_nodes;
 use redoubt_deployment::is_one_server;
+use redoubt_deployment::other_nodes;
 use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_engine::client_line::describe;
 use redoubt_engine::session::{OpResult, RunStatus};
@@ -144,7 +144,7 @@ fn ask_others(call: &mut ServerCall<'_, '_>) -> RunStatus {
     call.forwarding.answers = Some(Arc::clone(&answers));
     call.session.wait_for("clients", move || {
         *answers.lock() =
-            ask_other_nodes(&shared, NodeCommand::Client, &Vec::from_iter(words.iter().map(|word| &**word)));
+            other_nodes::ask(&shared, NodeCommand::Client, &Vec::from_iter(words.iter().map(|word| &**word)));
         Ok(())
     })
 }

@@ -106,7 +106,7 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
 /// Runs a command of another node, whose arguments begin at index `first`. Returns nothing if it does not apply to this
 /// server or connection, or is part of a replica's handshake.
 fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) -> Option<OpResult> {
-    call.shared.ha.as_ref()?;
+    let ha = call.shared.ha.as_ref()?;
     let (args, in_cluster) = (call.args, call.batch.values.ha.cluster.enabled);
     let is_allowed = match command {
         NodeCommand::Unblock => call.forwarding.is_forwarded,
@@ -155,6 +155,9 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         (NodeCommand::Client, [deployment, _, ..]) => {
             check_deployment(call, deployment).and_then(|()| super::clients::run_for_node(call, first))
         }
+        (NodeCommand::InEffect, [deployment]) => check_deployment(call, deployment)
+            .map(|()| call.reply().bulk(ha.in_effect().to_string().as_bytes()))
+            .map(done),
         (NodeCommand::SlotsKept, [_, _, _]) if in_cluster => super::cluster::confirm_kept(call, first),
         _ => return None,
     })

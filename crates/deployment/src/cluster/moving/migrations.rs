@@ -196,7 +196,10 @@ fn run(shared: &Arc<Shared>, task: &MigrationTask, is_gentle: bool) -> Result<()
         None => Ok(()),
     };
     match &outcome {
-        Ok(()) => task.enter(MigrationState::Success, String::new()),
+        Ok(()) => {
+            crate::other_nodes::await_decisions(shared);
+            task.enter(MigrationState::Success, String::new());
+        }
         Err(_) if task.is_cancelled() => task.enter(MigrationState::Cancelled, String::new()),
         Err(why) => {
             tracing::warn!("slots did not move: {why}");

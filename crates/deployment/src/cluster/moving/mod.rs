@@ -36,7 +36,7 @@ mod task;
 
 pub use digest::ComparedKeys;
 pub use imports::{VOID, clean, empty};
-pub(super) use link::MigrationLink;
+pub(crate) use link::MigrationLink;
 pub(crate) use migrations::Migrations;
 pub use rebalance::rebalance;
 pub(crate) use replica_migration::ReplicaMigration;
