@@ -5,7 +5,7 @@ use redoubt_tests::needs::{TestNeed, require};
 use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::scripts::node;
-use redoubt_tests::wait::{number, until};
+use redoubt_tests::wait::{number, until, until_some};
 use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -322,4 +322,23 @@ fn socket_io_and_bullmq_find_the_applications_of_all_nodes_over_a_failover() {
     until("the application of the restarted node is back", || count() == complete);
     drop(input);
     assert!(program.wait().unwrap().success());
+}
+
+#[test]
+fn a_node_that_has_just_started_holds_calls_until_it_hears_the_others() {
+    // The Raft leader's first heartbeat comes well after the port is open.
+    let options = [("ha-node-timeout", "3000"), ("ha-route", "forward")];
+    for is_cluster in [false, true] {
+        let mut all = if is_cluster {
+            TestDeployment::start_cluster(1, 2, &options)
+        } else {
+            TestDeployment::start(3, &options)
+        };
+        let other = (all.primary() + 1) % 3;
+        all.nodes[other].kill();
+        all.nodes[other].start();
+        let is_loading = |reply: &TestReply| reply.to_string().starts_with("-LOADING");
+        let answer = || all.nodes[other].ask("SET k v").filter(|reply| !is_loading(reply));
+        assert_eq!(until_some("the node answers", answer), ok(), "in a cluster: {is_cluster}");
+    }
 }

@@ -143,6 +143,12 @@ impl Timing {
         }
     }
 
+    /// Returns the time without a word from a Raft leader after which a node counts as cut off.
+    #[must_use]
+    pub fn cut_off_after(&self) -> TimeSpan {
+        self.with_slack(self.lease.times(2))
+    }
+
     /// Lengthens the waits for decisions by the time that they take on these disks and links. The times for noticing a failure stay.
     #[must_use]
     pub fn allowing_for(&self, latency: Latency) -> Timing {

@@ -89,7 +89,10 @@ impl HeldCall {
         let waiter = (cell.kind == Kind::Woken).then(|| {
             let mut waiter = entry.client();
             waiter.send_raw(&request(&format!("BLMOVE {t}a {t}b LEFT LEFT 0"))).unwrap();
-            until("BLMOVE waits", || has_waiter(node));
+            until("BLMOVE waits", || {
+                assert_eq!(read_outcome(&mut waiter, Duration::ZERO), Outcome::Silent);
+                has_waiter(node)
+            });
             waiter
         });
         HeldCall { cell, tag: t, serial, client: entry.client(), waiter, hold: None }

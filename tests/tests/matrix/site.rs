@@ -161,10 +161,9 @@ impl Site {
     }
 }
 
-/// True if a client of this node is blocked in BLMOVE.
+/// True if a call is blocked on this node. CLIENT LIST would show a replica's client as soon as its call is on the way.
 pub(super) fn has_waiter(node: &TestNode) -> bool {
-    let clients = node.client().run("CLIENT LIST").text();
-    clients.lines().any(|client| client.contains(" flags=b") && client.contains(" cmd=blmove "))
+    node.field("clients", "blocked_clients") != "0"
 }
 
 /// Waits until a node that was started has read its files.

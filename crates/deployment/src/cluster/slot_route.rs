@@ -112,6 +112,9 @@ pub fn moved(shared: &Shared, slot: u16) -> Option<String> {
 }
 
 fn direct(view: &View, values: &ClusterValues, serves: bool, slot: u16, intent: SlotAccess) -> Route {
+    if view.is_starting() {
+        return Route::Wait;
+    }
     let now = redoubt_consensus::now();
     let Some(owner) = view.topology.owner_of(slot) else { return Route::Down(UNSERVED) };
     let Some(shard) = view.topology.shards.get(&owner) else { return Route::Down(UNSERVED) };

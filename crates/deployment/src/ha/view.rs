@@ -363,11 +363,18 @@ impl View {
         self.endpoint(self.topology.shards.get(&owner)?.primary.node)
     }
 
+    /// True while a node that has just started has not heard a Raft leader. That says nothing about the majority yet, so
+    /// calls wait instead of failing.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.is_cut_off && redoubt_consensus::now().since(self.began) <= self.timing.cut_off_after()
+    }
+
     /// Returns the destination of commands on a slot; without a slot, on this node's shard.
     pub fn route_of(&self, slot: Option<u16>) -> Route {
         let Some(slot) = slot.filter(|slot| !self.has_slot(*slot)) else { return self.route() };
         let owner = self.topology.owner_of(slot).and_then(|shard| self.topology.shards.get(&shard));
         match owner {
+            _ if self.is_starting() => Route::Wait,
             None => Route::Down("Hash slot not served"),
             Some(_) if self.is_cut_off => Route::Down(CUT_OFF),
             Some(shard) if self.is_lost(shard, redoubt_consensus::now()) => {
@@ -385,6 +392,7 @@ impl View {
     pub fn route(&self) -> Route {
         let primary = match self.role {
             Role::Primary { serving: true, .. } => return Route::Local,
+            _ if self.is_starting() => return Route::Wait,
             _ if self.is_cut_off => return Route::Down(CUT_OFF),
             Role::Replica { primary, .. } => Some(primary),
             Role::Nobody if self.is_witness() => self.shard().map(|shard| shard.primary),

@@ -409,7 +409,7 @@ impl HaNode {
     /// nobody looks for it.
     #[must_use]
     pub fn is_lonely(&self) -> bool {
-        let limit = self.timing.with_slack(self.timing.lease.times(2));
+        let limit = self.timing.cut_off_after();
         let listened = self.ticked.since(self.awake_since);
         self.status.leader_heard.is_none_or(|heard| heard.min(listened) > limit)
             || self.leader_lacks_majority(limit)
