@@ -8,6 +8,7 @@ mod backup;
 mod backup_series;
 mod before_auth;
 mod blocked;
+mod cache;
 mod certificates;
 mod chart;
 mod check_tools;

@@ -226,6 +226,19 @@ fn keys_of_one_hash_tag_are_evicted_like_all_others() {
 }
 
 #[test]
+fn no_command_has_to_evict_all_that_a_lower_limit_asks_for() {
+    let server = TestServer::ours(&[("maxmemory-policy", "allkeys-lru"), ("hz", "1")]);
+    let mut client = server.client();
+    set_many(&mut client, "key", 100_000, &[&"x".repeat(200)]);
+    // The cron thread begins only 200 ms after the first of these calls, and evicts in small steps.
+    let calls = ["CONFIG SET maxmemory 8mb", "GET key1", "SET key1 v", "DBSIZE"];
+    client.send_raw(&redoubt_tests::client::encode_lines(&calls)).unwrap();
+    let left = calls.map(|_| client.read().unwrap())[3].int();
+    assert!((50_000..100_000).contains(&left), "{left} keys are left");
+    until("the rest is evicted", || number(&server, "memory", "used_memory") < 9 << 20);
+}
+
+#[test]
 fn eviction_keeps_up_with_large_values_and_catches_up_without_commands() {
     let server = TestServer::ours(&[("maxmemory-policy", "allkeys-lru"), ("hz", "1")]);
     let (mut client, used) = (server.client(), || number(&server, "memory", "used_memory"));

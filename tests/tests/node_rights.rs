@@ -20,6 +20,7 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
             "member" => format!("{deployment} 0 1 2 1"),
             "relay" | "messages" | "channels" | "subscribers" | "in-effect" => deployment.into(),
             "client" => format!("{deployment} LIST"),
+            "key-use" => format!("{deployment} lru -"),
             "user" => "default".into(),
             "unblock" => "error".into(),
             "slot-stream" | "slots" => format!("{deployment} 0 1 9000 9000 1 1"),

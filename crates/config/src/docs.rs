@@ -58,6 +58,7 @@ fn row(page: &mut String, setting: &Setting) {
     let default = match setting.default {
         "" => "none".into(),
         "cores" => "the cores available".into(),
+        super::WITH_MAXMEMORY => "`yes` with `maxmemory`, else `no`".into(),
         text => format!("`{text}`"),
     };
     let change = match setting.change {

@@ -37,8 +37,8 @@ pub use source::Source;
 pub use table::{Change, Effect, GROUPS, Group, SETTINGS, Scope, Setting, Verify};
 pub use text::{decode_text, split_words};
 pub use typed::{
-    Allow, AuthClients, CertificateName, LargeCallValues, LogFormat, LogLevel, OutputLimits, SnapshotValues,
-    TlsValues, Values,
+    Allow, AuthClients, CertificateName, DefragValues, LargeCallValues, LogFormat, LogLevel, OutputLimits,
+    SnapshotValues, TlsValues, Values,
 };
 #[allow(deprecated)]
 pub use value::Kind;
@@ -47,6 +47,7 @@ pub use value::{OutputLimit, Value, ValueKind, os_reason};
 use redoubt_acl::User;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use table::WITH_MAXMEMORY;
 
 /// A server's configuration: the value of every setting, the path of its file, and the renamed commands and users in it.
 #[derive(Clone, Debug)]
@@ -118,6 +119,7 @@ fn default_value(setting: &Setting) -> Value {
         (_, "cores") => {
             Value::Int(std::thread::available_parallelism().map_or(1, |cores| cores.get().min(128) as i64))
         }
+        (_, WITH_MAXMEMORY) => Value::Choice(WITH_MAXMEMORY),
         // Not checked or resolved here: printing does it, and a folder that is gone fails where it is used.
         // `replicaof` without value is no line a file may hold.
         (ValueKind::Folder | ValueKind::ReplicaOf, path) => Value::Text(path.into()),
@@ -173,11 +175,25 @@ impl Config {
                 let shown =
                     patterns.iter().find_map(|pattern| shown_as(pattern.as_ref(), name, setting.hidden));
                 if let Some(shown) = shown {
-                    found.push((shown, self.values[index].print(&setting.kind)));
+                    found.push((shown, self.in_effect(&self.values[index]).print(&setting.kind)));
                 }
             }
         }
         found
+    }
+
+    /// True if the setting has this value, as `of_deployment` prints it. A default that follows another setting is no value.
+    pub fn holds(&self, name: &str, value: &str) -> bool {
+        table::find(name).is_some_and(|(index, _)| self.values[index].print(&SETTINGS[index].kind) == value)
+    }
+
+    /// Returns a value, or what it stands for if it is a default that follows another setting.
+    fn in_effect<'c>(&self, value: &'c Value) -> &'c Value {
+        static FLAGS: [Value; 2] = [Value::Bool(false), Value::Bool(true)];
+        match value {
+            Value::Choice(WITH_MAXMEMORY) => &FLAGS[usize::from(*self.value("maxmemory") != Value::Bytes(0))],
+            value => value,
+        }
     }
 
     /// Sets several settings at once, all or none, as CONFIG SET does. `local` says whether the client is connected over
@@ -299,7 +315,7 @@ impl Config {
     /// The value of the setting called `name` (today's name).
     pub fn value(&self, name: &str) -> &Value {
         let (index, _) = table::find(name).expect("callers name settings of the table");
-        &self.values[index]
+        self.in_effect(&self.values[index])
     }
 
     /// Parses and checks a setting's value from the single text that CONFIG SET gives. A list is split at blanks and

@@ -41,12 +41,33 @@ fn names_are_unique_and_lower_case() {
 fn every_default_reads_prints_and_reads_again() {
     let config = Config::new();
     for (index, setting) in SETTINGS.iter().enumerate() {
-        for line in config.values[index].lines(&setting.kind) {
+        for line in config.in_effect(&config.values[index]).lines(&setting.kind) {
             read(&format!("{} {line}", setting.name))
                 .unwrap_or_else(|error| panic!("{}: {error}", setting.name));
         }
     }
     assert_eq!(config.values().port, 6379);
+}
+
+#[test]
+fn defragmentation_follows_maxmemory_until_it_is_set() {
+    for (text, is_on) in [
+        ("", false),
+        ("maxmemory 1gb", true),
+        ("activedefrag yes", true),
+        ("activedefrag no\nmaxmemory 1gb", false),
+    ] {
+        let config = read(text).unwrap();
+        assert_eq!(config.values().defrag.is_on, is_on, "{text}");
+        assert_eq!(config.get(&["activedefrag"])[0].1 == "yes", is_on, "{text}");
+        assert_eq!(config.holds("activedefrag", "no"), text.starts_with("activedefrag no"), "{text}");
+    }
+}
+
+#[test]
+fn more_databases_than_a_server_can_have_are_refused() {
+    assert_eq!(read("databases 32768").unwrap().values().databases, 32768);
+    assert!(read("databases 32769").unwrap_err().to_string().contains("between 1 and 32768"));
 }
 
 #[test]

@@ -135,6 +135,7 @@ pub struct Values {
     pub active_expire_effort: u32,
     /// Kinds of deletion that free memory in the background.
     pub lazyfree: Lazy,
+    pub defrag: DefragValues,
     pub jemalloc_bg_thread: bool,
     pub disable_thp: bool,
     pub daemonize: bool,
@@ -231,6 +232,21 @@ pub enum CertificateName {
     Uri,
 }
 
+/// Typed settings of active defragmentation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DefragValues {
+    /// `activedefrag`.
+    pub is_on: bool,
+    /// `active-defrag-ignore-bytes`.
+    pub ignore_bytes: u64,
+    /// `active-defrag-threshold-lower` and `-upper`: waste in percent of the memory in use.
+    pub thresholds: (u64, u64),
+    /// `active-defrag-cycle-min` and `-max`: percent of one core.
+    pub efforts: (u64, u64),
+    /// `active-defrag-cycle-us`: time of work between two pauses.
+    pub slice: Duration,
+}
+
 /// Typed TLS settings: port, certificate files, protocols, ciphers, session cache, and which connections use TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each is the setting of the same name")]
@@ -316,6 +332,7 @@ impl Config {
             lfu_decay_time: self.number("lfu-decay-time"),
             active_expire_effort: self.number("active-expire-effort"),
             lazyfree: self.lazyfree(),
+            defrag: self.defrag(),
             jemalloc_bg_thread: self.flag("jemalloc-bg-thread"),
             disable_thp: self.flag("disable-thp"),
             daemonize: self.flag("daemonize"),
@@ -424,6 +441,19 @@ impl Config {
 
     fn databases(&self) -> usize {
         self.number(if self.flag("cluster-enabled") { "cluster-databases" } else { "databases" })
+    }
+
+    fn defrag(&self) -> DefragValues {
+        DefragValues {
+            is_on: self.flag("activedefrag"),
+            ignore_bytes: self.bytes("active-defrag-ignore-bytes") as u64,
+            thresholds: (
+                self.number("active-defrag-threshold-lower"),
+                self.number("active-defrag-threshold-upper"),
+            ),
+            efforts: (self.number("active-defrag-cycle-min"), self.number("active-defrag-cycle-max")),
+            slice: Duration::from_micros(self.number("active-defrag-cycle-us")),
+        }
     }
 
     fn lazyfree(&self) -> Lazy {

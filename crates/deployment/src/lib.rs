@@ -1,11 +1,14 @@
 //! A server as one of a deployment: failover, the Sentinel API that tells of it, clients forwarded to the primary.
 
 mod admit;
+pub mod agreed_settings;
+mod blocking_link;
 pub mod cluster;
 pub mod forward;
 mod forwarding_state;
 pub mod ha;
 mod info;
+pub mod key_use;
 mod node_link;
 pub mod other_nodes;
 mod placement;
@@ -23,7 +26,8 @@ pub use role::reported_role;
 pub use secrets::SecretFiles;
 pub use secrets::follow as follow_secrets;
 
-use cluster::{Broadcast, Migrations, ReplicaMigration, ShardLinks};
+use blocking_link::IdleLinks;
+use cluster::{Broadcast, Migrations, ReplicaMigration};
 use forward::Figures;
 use ha::Ha;
 use redoubt_config::{Config, Routing, Values};
@@ -62,7 +66,7 @@ pub struct Shared {
     /// Copies of shards that can be spared.
     pub(crate) spares: ReplicaMigration,
     /// Idle connections for calls to other nodes.
-    pub(crate) shard_links: ShardLinks,
+    pub(crate) idle_links: IdleLinks,
     /// Users that the deployment has agreed on.
     pub(crate) users: AgreedUsers,
     /// Activity statistics of the workers.
@@ -115,7 +119,7 @@ impl Shared {
             reports: SubscriberReports::default(),
             jobs: Migrations::default(),
             spares: ReplicaMigration::default(),
-            shard_links: ShardLinks::default(),
+            idle_links: IdleLinks::default(),
             users: AgreedUsers::default(),
             activities: Activities::default(),
         }
@@ -164,5 +168,6 @@ impl Shared {
         self.lazy_freed.done.store(0, Relaxed);
         self.acl.reset_counts();
         self.memory.reset_exceeded();
+        self.defrag.reset();
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::acl::Acl;
 use crate::client::{Client, ClientTotals, Mail, flag};
+use crate::defrag_stats::DefragStats;
 use crate::garbage::{LazyFreeQueue, LazyFreed};
 use crate::gate::Gate;
 use crate::hotkeys::HotKeys;
@@ -101,6 +102,8 @@ pub struct Core {
     pub pool: Arc<CallPool>,
     /// Memory figures.
     pub memory: Memory,
+    /// Figures of active defragmentation.
+    pub defrag: DefragStats,
     /// Lua scripts.
     pub scripts: Scripts,
     bin: LazyFreeQueue,
@@ -190,6 +193,7 @@ impl Core {
             flush_holds: Mutex::new(0),
             pool: CallPool::new(workers),
             memory: Memory::default(),
+            defrag: DefragStats::default(),
             scripts: Scripts::default(),
             lazy_freed: Arc::clone(bin.freed()),
             bin,
@@ -251,10 +255,6 @@ impl Core {
         self.acl.follow_password(&values.requirepass);
         self.acl.limit_log(values.acl_log_max);
         let limit = self.memory.set_limit(values.maxmemory);
-        if limit != values.maxmemory {
-            // A new limit holds at once, for what INFO says is in use.
-            self.memory.recalibrate();
-        }
         if limit == 0 && values.maxmemory != 0 && !memory::is_measured() {
             tracing::warn!(
                 "maxmemory has no effect in this program: its allocator is not jemalloc, which says what is in use"
@@ -381,8 +381,7 @@ impl Core {
 
     /// Returns the number of keys in all databases.
     pub fn count_keys(&self) -> usize {
-        let databases = self.keyspace.databases();
-        self.while_all_held(|txn| (0..databases).map(|db| txn.len(db)).sum())
+        self.while_all_held(|txn| txn.databases().map(|db| txn.len(db)).sum())
     }
 
     /// Calls the function while all partitions are locked, that is between two commands.

@@ -14,17 +14,17 @@ use std::sync::atomic::{Ordering::Acquire, Ordering::Relaxed};
 
 /// Rounds of sampling before the call gives up: candidates go, or are used again, at any time.
 const ATTEMPTS_MAX: usize = 8;
-/// Keys that one call of `make_room` removes at most, so that no command stalls for long.
-const REMOVALS_MAX: usize = 1024;
-/// The same while memory is far above its limit. Otherwise large values would come in faster than small keys go.
-const REMOVALS_FAR_OVER_MAX: usize = 64 * REMOVALS_MAX;
+/// Keys that go at most before a write, and otherwise, so that no command stalls for long.
+const REMOVALS_MAX: (usize, usize) = (1024, 128);
+/// The same for a write while memory grows far above its limit. Otherwise large values would come in faster than small keys go.
+const REMOVALS_GROWING_MAX: usize = 64 * 1024;
 
 /// Time for which `maxmemory` must be exceeded before keys go although no command asks for memory, microseconds.
 const LASTING_MICROS: u64 = 200_000;
 
 /// Evicts keys until memory is within its limit or nothing more may go. Nothing is held before or after. Returns true if it
 /// has stopped before that, so as not to take long.
-pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize) -> bool {
+pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize, for_write: bool) -> bool {
     // What this pipeline has deleted may be room enough.
     txn.garbage.drain(..).for_each(|garbage| core.free_lazily(garbage));
     // A flushed database gives its memory back in a moment: no key goes for that, and no write is refused.
@@ -42,9 +42,10 @@ pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize)
     let db = txn.db();
     let mut removed = 0;
     let mut is_exhausted = false;
-    let goes_on = |removed| match removed {
-        ..REMOVALS_MAX => core.memory.is_over(),
-        _ => removed < REMOVALS_FAR_OVER_MAX && core.memory.is_far_over(),
+    let usual = if for_write { REMOVALS_MAX.0 } else { REMOVALS_MAX.1 };
+    let goes_on = |removed| match removed < usual {
+        true => core.memory.is_over(),
+        false => for_write && removed < REMOVALS_GROWING_MAX && core.memory.grows_far_over(),
     };
     while goes_on(removed) && !is_exhausted {
         is_exhausted = !evict_one(core, txn, policy, values);
@@ -52,6 +53,7 @@ pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize)
         txn.garbage.drain(..).for_each(|garbage| core.free_lazily(garbage));
         core.memory.report();
     }
+    core.memory.note_progress();
     // Behind a call that holds every key nothing is known: writes wait for it, and make room then.
     let is_locked_out = || core.pool.read(|queue| queue.claimed(true)) == core.keyspace.all_partitions();
     core.memory.note_exhausted(is_exhausted && !is_locked_out());
@@ -83,7 +85,7 @@ pub fn make_room_idle(core: &Core, values: &Values) -> bool {
     let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::new());
     txn.clock.lfu = values.commands.lfu;
     txn.clock.decay_minutes = values.lfu_decay_time;
-    let is_behind = make_room(core, &mut txn, values, core.stats.background());
+    let is_behind = make_room(core, &mut txn, values, core.stats.background(), false);
     core.log.wake_reader();
     is_behind
 }

@@ -17,28 +17,25 @@ const EXPIRE_SLICE: usize = 256;
 /// Updates the average time to live of each database from a few of its keys, weighting old and new as Redis does.
 pub fn sample_ttls(core: &Core) {
     let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::new());
-    let databases = core.keyspace.databases();
-    let mut missing: Vec<usize> = (0..databases).collect();
+    let mut is_sampled = vec![false; core.average_ttl.len()];
     let first = txn.rng.usize(0..core.keyspace.partitions());
     for step in 0..core.keyspace.partitions() {
         if !txn.acquire_one_in_time((first + step) % core.keyspace.partitions()) {
             return;
         }
-        missing.retain(|db| {
-            let (count, sum) = txn.sample_ttl(*db, TTL_SAMPLES);
+        for db in txn.databases().filter(|db| *db < core.average_ttl.len()) {
+            let (count, sum) = if is_sampled[db] { (0, 0) } else { txn.sample_ttl(db, TTL_SAMPLES) };
             if count > 0 {
                 let now = sum / count;
                 let average = |before| Some(if before == 0 { now } else { before / 50 * 49 + now / 50 });
-                if let Some(ttl) = core.average_ttl.get(*db) {
-                    let _ = ttl.fetch_update(Relaxed, Relaxed, average);
-                }
+                let _ = core.average_ttl[db].fetch_update(Relaxed, Relaxed, average);
+                is_sampled[db] = true;
             }
-            count == 0
-        });
+        }
         txn.release();
     }
-    let unknown = missing.into_iter().filter_map(|db| core.average_ttl.get(db));
-    unknown.for_each(|ttl| ttl.store(0, Relaxed));
+    let unknown = core.average_ttl.iter().zip(is_sampled).filter(|(_, is_sampled)| !is_sampled);
+    unknown.for_each(|(ttl, _)| ttl.store(0, Relaxed));
 }
 
 /// Result of one step of active expiry in one partition: how much was removed, and whether more is or will be due.
@@ -65,9 +62,8 @@ pub fn expire_slice(core: &Core, values: &Values, partition: usize, rng: fastran
     if core.follows() || !core.active_expire.load(Relaxed) {
         return ExpiryStep::default();
     }
-    let databases = || 0..core.keyspace.databases();
-    let volatile = databases().map(|db| txn.expires(db)).sum();
-    let waits = volatile > 0 || databases().any(|db| txn.expiring_hashes(db) > 0);
+    let volatile = txn.databases().map(|db| txn.expires(db)).sum();
+    let waits = volatile > 0 || txn.databases().any(|db| txn.expiring_hashes(db) > 0);
     // In Redis the whole cycle holds clients up, here a slice of it those of one partition.
     let started = core.start_latency(values);
     let name = if volatile > 0 { "expiry" } else { "" };

@@ -11,6 +11,8 @@ pub mod client_line;
 mod client_totals;
 mod commit;
 pub mod core;
+pub mod defrag;
+pub mod defrag_stats;
 pub mod drain;
 pub mod errors;
 pub mod eviction;

@@ -59,6 +59,8 @@ pub struct Memory {
     headroom: AtomicU64,
     /// Bytes that were in use when this server took over from one with a higher limit: nothing is removed for those.
     taken_over: AtomicU64,
+    /// The fewest bytes that have counted against `maxmemory` at its last change, or after an eviction since.
+    lowest: AtomicU64,
     /// Time since which `maxmemory` has been exceeded, by `micros`; 0 = not exceeded.
     exceeded_since: AtomicU64,
     /// Total length of earlier periods above `maxmemory`, microseconds.
@@ -200,16 +202,25 @@ impl Memory {
     pub fn is_over(&self) -> bool {
         let limit = self.limit.load(Relaxed);
         let used = self.used();
-        limit != 0
-            && used > limit
-            && used.saturating_sub(self.not_counted()) > limit
-            && used > self.taken_over.load(Relaxed)
+        limit != 0 && used > limit && self.counted() > limit && used > self.taken_over.load(Relaxed)
     }
 
-    /// True if memory use exceeds `maxmemory` by more than an eighth.
-    pub(crate) fn is_far_over(&self) -> bool {
-        let limit = self.limit.load(Relaxed).max(self.taken_over.load(Relaxed));
-        self.is_over() && self.used().saturating_sub(self.not_counted()) > limit.saturating_add(limit / 8)
+    /// True if memory use exceeds `maxmemory`, and the lowest use since that was set, by more than an eighth of `maxmemory`.
+    pub(crate) fn grows_far_over(&self) -> bool {
+        let limit = self.limit.load(Relaxed);
+        let level = limit.max(self.taken_over.load(Relaxed)).max(self.lowest.load(Relaxed));
+        self.is_over() && self.counted() > level.saturating_add(limit / 8)
+    }
+
+    /// Notes how far eviction has come.
+    pub(crate) fn note_progress(&self) {
+        if self.counted() < self.lowest.load(Relaxed) {
+            self.lowest.store(self.counted(), Relaxed);
+        }
+    }
+
+    fn counted(&self) -> u64 {
+        self.used().saturating_sub(self.not_counted())
     }
 
     /// Sets `maxmemory` and returns the previous limit.
@@ -219,6 +230,9 @@ impl Memory {
         let before = self.limit.swap(limit, Relaxed);
         if before != limit {
             self.taken_over.store(0, Relaxed);
+            // A new limit holds at once, for what INFO says is in use.
+            self.recalibrate();
+            self.lowest.store(self.counted(), Relaxed);
         }
         before
     }
@@ -315,10 +329,14 @@ pub fn muzzy_bytes() -> usize {
 
 /// Empties this thread's cache of freed blocks, which count as used memory. For threads that free much once and then rest.
 pub fn flush_thread_cache() {
+    switch_thread_cache(switch_thread_cache(false));
+}
+
+/// Switches this thread's cache of blocks on or off, and returns whether it was on.
+pub(crate) fn switch_thread_cache(on: bool) -> bool {
     // SAFETY: this control has the C type bool, and the name ends with a zero byte.
     #[allow(unsafe_code)]
-    let enable = |on: bool| unsafe { tikv_jemalloc_ctl::raw::update(b"thread.tcache.enabled\0", on) };
-    let _ = enable(false).and_then(enable);
+    unsafe { tikv_jemalloc_ctl::raw::update(b"thread.tcache.enabled\0", on) }.unwrap_or(false)
 }
 
 /// Makes the allocator return unused pages to the system (MEMORY PURGE). Without jemalloc nothing happens.

@@ -82,6 +82,11 @@ impl Document {
     pub fn shrink(&mut self) {
         self.bytes.shrink_to_fit();
     }
+
+    /// Lets `relocate` give the document another allocation with the same bytes.
+    pub fn reallocate(&mut self, relocate: impl FnOnce(&mut Vec<u8>)) {
+        relocate(&mut self.bytes);
+    }
 }
 
 /// Packs a text, given in parts.

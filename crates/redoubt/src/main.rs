@@ -23,12 +23,13 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: allocator::AlignedJemalloc = allocator::AlignedJemalloc;
 
-/// Startup options of the allocator, which ask for huge pages and one arena (docs/decisions/0014-huge-pages.md).
+/// Startup options of the allocator, which ask for huge pages, one arena (docs/decisions/0014-huge-pages.md), and no extra page for
+/// each large value.
 // SAFETY: this is the symbol jemalloc reads its options from, once, as the address of a text that ends in a zero byte;
 // the address is the first word of a slice.
 #[allow(unsafe_code)]
 #[unsafe(export_name = "_rjem_malloc_conf")]
-static ALLOCATOR_OPTIONS: &[u8] = b"thp:always,narenas:1\0";
+static ALLOCATOR_OPTIONS: &[u8] = b"thp:always,narenas:1,cache_oblivious:false\0";
 
 fn main() -> ExitCode {
     let mut args = std::env::args();

@@ -389,12 +389,21 @@ fn log_of_a_start(args: &[&str]) -> String {
 
 #[test]
 fn what_has_no_effect_is_said_in_one_line() {
-    let ineffective =
-        ["--list-compress-depth", "1", "--activedefrag", "yes", "--hide-user-data-from-log", "yes"];
+    let ineffective = [
+        "--list-compress-depth",
+        "1",
+        "--maxmemory-eviction-tenacity",
+        "20",
+        "--hide-user-data-from-log",
+        "yes",
+    ];
     let log = log_of_a_start(&ineffective);
     let lines: Vec<&str> = log.lines().filter(|line| line.contains("no effect")).collect();
     assert_eq!(lines.len(), 1, "{log}");
-    assert!(lines[0].contains("list-compress-depth (") && lines[0].contains("activedefrag ("), "{log}");
+    assert!(
+        lines[0].contains("list-compress-depth (") && lines[0].contains("maxmemory-eviction-tenacity ("),
+        "{log}"
+    );
     assert!(!lines[0].contains("hide-user-data-from-log"), "it holds: {log}");
     assert!(!log_of_a_start(&["--list-compress-depth", "0"]).contains("no effect"));
     assert_eq!(log_of_a_start(&["--loglevel", "nothing"]), "");

@@ -48,10 +48,12 @@ pub enum NodeCommand {
     Client,
     /// `<deployment>`: answered with the index up to which the Raft log is in effect on the receiver.
     InEffect,
+    /// `<deployment> lru|lfu <report>`: the idle times or frequencies of keys on the primary.
+    KeyUse,
 }
 
 /// Each verb with its option in version 0. The last one is only received.
-const VERBS: [(NodeCommand, &str); 15] = [
+const VERBS: [(NodeCommand, &str); 16] = [
     (NodeCommand::Member, "redoubt-member"),
     (NodeCommand::Forward, "redoubt-relay"),
     (NodeCommand::User, "redoubt-user"),
@@ -66,6 +68,7 @@ const VERBS: [(NodeCommand, &str); 15] = [
     (NodeCommand::Subscribers, "redoubt-subscribers"),
     (NodeCommand::Client, "redoubt-client"),
     (NodeCommand::InEffect, "redoubt-in-effect"),
+    (NodeCommand::KeyUse, "redoubt-key-use"),
     (NodeCommand::SlotStream, "redoubt-slots"),
 ];
 

@@ -4,10 +4,13 @@
 use redoubt_config::Values;
 use redoubt_deployment::Shared;
 use redoubt_deployment::cluster::{announce_name, clean, rebalance, use_spares};
+use redoubt_deployment::key_use::KeyUseSender;
+use redoubt_engine::defrag::Defragmenter;
 use redoubt_engine::eviction::{evict_clients, make_room_idle};
 use redoubt_engine::expiry::{expire_own_key, expire_slice, sample_ttls};
 use redoubt_engine::indexes::IndexBuilder;
 use redoubt_engine::vital::VitalThread;
+use redoubt_store::Txn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
@@ -15,6 +18,9 @@ use std::time::{Duration, Instant};
 
 /// Share of the time that active expiry may take, as in Redis: 25% at effort 1, 2% more for each further step.
 const EXPIRE_SHARE: f64 = 0.25;
+
+/// Time of expiry or eviction without a break, and the length of the break.
+const BURST: (Duration, Duration) = (Duration::from_micros(400), Duration::from_micros(30));
 
 /// Time between two looks at idle connections.
 const SHRINK_EVERY: Duration = Duration::from_secs(1);
@@ -51,6 +57,7 @@ impl IdleDetector {
 fn run(shared: &Arc<Shared>) {
     let mut shrunk = Instant::now();
     let mut indexer = IndexBuilder::default();
+    let (mut defragmenter, mut key_use) = (Defragmenter::default(), KeyUseSender::default());
     let mut quiet = IdleDetector::default();
     // Whether the last look found anything that will expire.
     let mut may_expire = true;
@@ -71,6 +78,10 @@ fn run(shared: &Arc<Shared>) {
         redoubt_files::aof::rewrite::look(shared);
         shared.aof.bound(shared);
         indexer.look(shared);
+        if defragmenter.look(shared) {
+            redoubt_system::process::end_huge_pages();
+        }
+        key_use.look(shared);
         // No command may come for a while.
         let is_behind = evict(shared, period);
         if !shared.memory.is_over() {
@@ -79,16 +90,7 @@ fn run(shared: &Arc<Shared>) {
         evict_clients(shared, values.maxmemory_clients);
         if shrunk.elapsed() >= SHRINK_EVERY {
             shrunk = Instant::now();
-            shared.shrink_idle();
-            shared.count_clients();
-            shared.tls.follow_files(&values.tls);
-            shared.limit_tracking(values.tracking_table_max);
-            shared.snapshots.kept.look(shared, &values);
-            clean(shared);
-            redoubt_deployment::subscribers::follow_members(shared);
-            rebalance(shared);
-            use_spares(shared);
-            announce_name(shared);
+            each_second(shared, &values);
         }
         shared.snapshots.saves.look(shared, &values);
         shared.rates.sample(Instant::now(), || {
@@ -116,10 +118,33 @@ fn run(shared: &Arc<Shared>) {
     }
 }
 
+fn each_second(shared: &Arc<Shared>, values: &Values) {
+    shared.shrink_idle();
+    Txn::new(&shared.keyspace, 0, fastrand::Rng::new()).trim_databases();
+    shared.count_clients();
+    shared.tls.follow_files(&values.tls);
+    shared.limit_tracking(values.tracking_table_max);
+    shared.snapshots.kept.look(shared, values);
+    clean(shared);
+    redoubt_deployment::subscribers::follow_members(shared);
+    rebalance(shared);
+    use_spares(shared);
+    announce_name(shared);
+}
+
+/// Takes a break if the work has gone on for a while `since` the last one. Clients may wait for the core or the partition.
+fn give_way(since: &mut Instant) {
+    if since.elapsed() >= BURST.0 {
+        std::thread::sleep(BURST.1);
+        *since = Instant::now();
+    }
+}
+
 /// Evicts keys for about `budget`. Returns true if more have to go.
 fn evict(shared: &Shared, budget: Duration) -> bool {
-    let started = Instant::now();
+    let (started, mut burst) = (Instant::now(), Instant::now());
     while make_room_idle(shared, &shared.values()) {
+        give_way(&mut burst);
         if started.elapsed() > budget {
             return true;
         }
@@ -130,7 +155,7 @@ fn evict(shared: &Shared, budget: Duration) -> bool {
 /// Removes expired keys, partition by partition, within `budget`. Returns true if the time ran out or more keys may become
 /// due.
 fn expire_cycle(shared: &Shared, values: &Values, budget: Duration) -> bool {
-    let started = Instant::now();
+    let (started, mut burst) = (Instant::now(), Instant::now());
     let (mut removed, mut volatile, mut waits) = (0, 0, false);
     let mut rng = fastrand::Rng::new();
     let first = rng.usize(0..shared.keyspace.partitions());
@@ -139,6 +164,7 @@ fn expire_cycle(shared: &Shared, values: &Values, budget: Duration) -> bool {
         let mut is_first = true;
         loop {
             let step = expire_slice(shared, values, partition, rng.fork());
+            give_way(&mut burst);
             removed += step.removed;
             waits |= step.waits;
             volatile += if std::mem::take(&mut is_first) { step.volatile } else { 0 };

@@ -314,7 +314,8 @@ impl Handle {
         if shared.ha.is_some() {
             let agreed = shared.config.read().of_deployment(&pairs, true)?;
             if !agreed.is_empty() {
-                return ha::agree(shared, agreed).map_err(|reason| ConfigError::refused(name, reason));
+                return redoubt_deployment::agreed_settings::agree(shared, agreed)
+                    .map_err(|reason| ConfigError::refused(name, reason));
             }
         }
         settings::change(shared, &shared.control, &pairs, true)

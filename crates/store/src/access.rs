@@ -82,6 +82,22 @@ impl AccessClock {
         Some(self.lru.wrapping_sub(idle) & CLOCK_MASK)
     }
 
+    /// Returns the LFU counter or else the idle time of an entry that may have been accessed in the last `seconds`. Under LFU, an entry
+    /// that was only created is left out.
+    pub(crate) fn use_within(&self, bits: u32, seconds: u32) -> Option<u32> {
+        if !self.lfu {
+            return Some(self.idle_seconds(bits)).filter(|idle| *idle <= seconds);
+        }
+        let is_recent = self.minutes.wrapping_sub(bits >> 8) & 0xffff <= seconds / 60 + 1;
+        (is_recent && bits & 0xff != LFU_INITIAL).then(|| self.frequency(bits))
+    }
+
+    /// Returns the access bits with the higher of two uses: that of `bits`, and a result of `use_within`.
+    pub(crate) fn merged(&self, bits: u32, used: u32) -> u32 {
+        let is_higher = if self.lfu { used > self.frequency(bits) } else { used < self.idle_seconds(bits) };
+        self.known(Some(used.into()), u8::try_from(used).ok()).filter(|_| is_higher).unwrap_or(bits)
+    }
+
     /// LFU counter now, after decay.
     pub fn frequency(&self, bits: u32) -> u32 {
         let counter = bits & 0xff;

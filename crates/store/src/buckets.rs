@@ -57,6 +57,11 @@ impl<T: Default, const SLOTS: usize, const META: usize> TaggedBucket<T, SLOTS, M
         &self.slots
     }
 
+    /// Returns all slots, for changes that keep their hashes.
+    pub(crate) fn slots_mut(&mut self) -> &mut [T; SLOTS] {
+        &mut self.slots
+    }
+
     /// Returns all slots by value.
     pub(crate) fn into_slots(self) -> [T; SLOTS] {
         self.slots

@@ -1,6 +1,7 @@
 //! The bytes of a small collection: owned, or borrowed from the entry that stores it inline.
 #![allow(unsafe_code)]
 
+use crate::mover::Mover;
 use std::ptr::NonNull;
 
 /// A buffer up to this size is not given back when most of it is unused: it is likely to serve the next change.
@@ -61,6 +62,13 @@ impl Buffer {
     /// Converts the buffer into a vector, copying the bytes if they are lent.
     pub(crate) fn into_vec(mut self) -> Vec<u8> {
         std::mem::take(self.to_mut())
+    }
+
+    /// Moves the allocation where that defragments memory.
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        if let Buffer::Own(bytes) = self {
+            mover.vec(bytes);
+        }
     }
 }
 

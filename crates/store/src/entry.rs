@@ -12,6 +12,7 @@
 #![allow(unsafe_code)]
 
 use crate::alloc_size::alloc_size;
+use crate::mover::Mover;
 use crate::types::{array::Array, hash::Hash, list::List, set::Set, sorted_set::SortedSet, stream::Stream};
 use bytes::Bytes;
 use redoubt_json::Document;
@@ -621,6 +622,23 @@ impl KeyEntry {
         }
     }
 
+    /// Moves the entry and the buffer of its string where that defragments memory. Returns the entry to use from now on.
+    ///
+    /// # Safety
+    /// No reference into the entry lives.
+    pub(crate) unsafe fn defragment(self, mover: &mut Mover) -> KeyEntry {
+        // SAFETY: by the caller; the payloads do not point into the entry.
+        unsafe {
+            self.raw_mut().into_iter().for_each(|text| mover.vec(text));
+            KeyEntry(mover.block(self.0, self.layout()))
+        }
+    }
+
+    #[inline]
+    fn layout(self) -> Layout {
+        Layout::from_size_align(self.size(), 8).expect("it was allocated with this layout")
+    }
+
     /// Bytes of the allocation.
     pub(crate) fn size(self) -> usize {
         if self.meta() & ALIGNED == 0 {
@@ -631,9 +649,8 @@ impl KeyEntry {
     }
 
     unsafe fn release(self) {
-        let layout = Layout::from_size_align(self.size(), 8).expect("it was allocated with this layout");
         // SAFETY: allocated in `new` with the same size, which no change in place alters.
-        unsafe { dealloc(self.0.as_ptr(), layout) }
+        unsafe { dealloc(self.0.as_ptr(), self.layout()) }
     }
 }
 

@@ -6,6 +6,7 @@ use crate::key::slot_of;
 use crate::keyspace::Keyspace;
 use crate::table::KeyTable;
 use crate::txn::Txn;
+use smallvec::SmallVec;
 use std::ops::ControlFlow;
 
 /// The value of `maxmemory-policy`: which keys may be evicted when memory is full, and how they are chosen.
@@ -75,13 +76,11 @@ impl EvictionPool {
         rng: &mut fastrand::Rng,
     ) -> usize {
         if self.partitions.is_empty() {
-            let databases: Vec<_> = (0..space.databases()).filter_map(|db| space.database(db)).collect();
+            let (databases, guard) = (Vec::from_iter(space.used_from(0)), crossbeam_epoch::pin());
             let mut total = 0;
             let sum_up_to = |partition: usize| {
-                total += databases
-                    .iter()
-                    .map(|db| db.counts[partition].evictable(policy.is_volatile()))
-                    .sum::<usize>();
+                let parts = databases.iter().filter_map(|(_, database)| database.peek(partition, &guard));
+                total += parts.map(|part| part.evictable(policy.is_volatile())).sum::<usize>();
                 total
             };
             let sums: Vec<usize> = (0..space.partitions()).map(sum_up_to).collect();
@@ -121,7 +120,7 @@ impl Txn<'_> {
             *pool = EvictionPool { policy, ..EvictionPool::default() };
         }
         let mut is_any = false;
-        for db in 0..self.keyspace().databases() {
+        for db in self.databases() {
             self.draw(db, (policy, samples), true, &mut |key, score| {
                 is_any = true;
                 pool.offer(db, key, score);
@@ -152,14 +151,13 @@ impl Txn<'_> {
     ) {
         let Some(database) = self.database_of(db) else { return };
         let volatile = policy.is_volatile();
-        let held: Vec<usize> =
-            self.held().iter().filter(|p| database.counts[*p].evictable(volatile) > 0).collect();
+        let parts = self.held().iter().filter_map(|partition| database.part(partition));
+        let held: Vec<_> = parts.filter(|part| part.evictable(volatile) > 0).collect();
         if held.is_empty() {
             return;
         }
-        let partition = held[self.rng.usize(0..held.len())];
-        let tables = &database.tables[self.keyspace().slots_of(partition)];
-        let total = database.counts[partition].evictable(volatile);
+        let part = held[self.rng.usize(0..held.len())];
+        let total = part.evictable(volatile);
         let hidden = self.keyspace().hidden();
         // Of what comes from another server, that decides.
         let is_own = |entry: &KeyEntry| hidden.is_empty() || !hidden.has(slot_of(entry.key()));
@@ -172,18 +170,32 @@ impl Txn<'_> {
             false => (0..samples).map(|_| self.rng.usize(0..total)).collect(),
         };
         ranks.sort_unstable();
-        let (mut drawn, mut ranks, mut passed) = (Vec::with_capacity(samples), &ranks[..], 0);
-        for table in tables {
+        let (mut drawn, mut picks) = (SmallVec::<[KeyEntry; 16]>::new(), SmallVec::<[_; 16]>::new());
+        let (mut ranks, mut passed) = (&ranks[..], 0);
+        for (_, table) in part.tables_from(0) {
             let Some(next) = ranks.first() else { break };
             let evictable = if volatile { table.expires() } else { table.len() };
             passed += evictable;
             if *next < passed {
                 let wanted = ranks.partition_point(|rank| *rank < passed);
-                draw_from(table, (wanted, evictable), &fits, (&mut self.rng, &mut drawn));
-                if insists && drawn.is_empty() && evictable < table.len() / 2 {
-                    drawn.extend(search(table, &fits, &mut self.rng));
+                if wanted >= evictable && table.len() <= WALKED_KEYS_MAX {
+                    table.for_each(|entry| drawn.extend(Some(entry).filter(fits)));
+                } else {
+                    picks.extend(
+                        (0..wanted).map(|_| (table, evictable, table.prefetch_random(&mut self.rng))),
+                    );
                 }
                 ranks = &ranks[wanted..];
+            }
+        }
+        // In stages, so that the cache misses of all picks overlap.
+        let firsts: SmallVec<[_; 16]> =
+            picks.iter().map(|(table, _, hash)| table.random_at(*hash, &mut self.rng)).collect();
+        for ((table, evictable, _), first) in picks.into_iter().zip(firsts) {
+            let again = || (1..DRAWS_MAX).find_map(|_| table.random(&mut self.rng).filter(fits));
+            drawn.extend(first.filter(fits).or_else(again));
+            if insists && drawn.is_empty() && evictable < table.len() / 2 {
+                drawn.extend(search(table, &fits, &mut self.rng));
             }
         }
         drawn.into_iter().for_each(|entry| found(entry.key(), self.score(entry, policy)));
@@ -218,7 +230,7 @@ impl Txn<'_> {
     /// the number removed and whether more may remain.
     pub fn expire_partition(&mut self, partition: usize, removals_max: usize) -> (usize, bool) {
         let (mut work, before) = (ExpiryWork::default(), self.db());
-        for db in 0..self.keyspace().databases() {
+        for db in self.databases() {
             self.set_db(db);
             self.expire_keys(partition, removals_max, &mut work);
             if work.reaches(removals_max) {
@@ -232,14 +244,13 @@ impl Txn<'_> {
 
     /// Removes expired keys of the current database. May exceed `removals_max` by the keys of a small slot.
     fn expire_keys(&mut self, partition: usize, removals_max: usize, work: &mut ExpiryWork) {
-        let database = self.database_of(self.db());
-        let Some(database) = database.filter(|database| database.counts[partition].expires.get() > 0) else {
+        let Some(part) = self.part_of(self.db(), partition).filter(|part| part.expires.get() > 0) else {
             return;
         };
         let hidden = self.keyspace().hidden();
-        for slot in self.keyspace().slots_of(partition).filter(|slot| !hidden.has(*slot as u16)) {
-            while database.next_expire[slot].get() <= self.judged_ms() && !work.reaches(removals_max) {
-                let (removed, seen) = self.expire_in_slot(database, slot);
+        for (slot, next_expiry) in part.next_expiries().filter(|(slot, _)| !hidden.has(*slot)) {
+            while next_expiry.get() <= self.judged_ms() && !work.reaches(removals_max) {
+                let (removed, seen) = self.expire_in_slot(part, slot);
                 *work = ExpiryWork { removed: work.removed + removed, seen: work.seen + seen + 1 };
             }
         }
@@ -258,19 +269,6 @@ impl ExpiryWork {
     fn reaches(&self, removals: usize) -> bool {
         self.removed + self.seen / LOOKS_PER_REMOVAL >= removals
     }
-}
-
-/// Draws `wanted` keys of a table that has `evictable` ones, and adds those that fit.
-fn draw_from(
-    table: &KeyTable,
-    (wanted, evictable): (usize, usize),
-    fits: &impl Fn(&KeyEntry) -> bool,
-    (rng, drawn): (&mut fastrand::Rng, &mut Vec<KeyEntry>),
-) {
-    if wanted >= evictable && table.len() <= WALKED_KEYS_MAX {
-        return table.for_each(|entry| drawn.extend(Some(entry).filter(fits)));
-    }
-    drawn.extend((0..wanted).filter_map(|_| (0..DRAWS_MAX).find_map(|_| table.random(rng).filter(fits))));
 }
 
 /// Returns the first key that fits from a random place of a table on.

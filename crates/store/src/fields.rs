@@ -89,7 +89,7 @@ struct FieldExpiryNames {
 
 impl Txn<'_> {
     fn with_due<R>(&self, key: &Key<'_>, work: impl FnOnce(&mut FieldExpiryIndex) -> R) -> Option<R> {
-        let cell = &self.database(key.slot)?.due_parts[self.space.partition_of(key.slot)];
+        let cell = &self.database(key.slot)?.part_of(key.slot)?.field_expiries;
         let mut due = cell.take();
         let result = work(&mut due);
         cell.set(due);
@@ -193,11 +193,11 @@ impl Txn<'_> {
     /// that no longer have one.
     pub fn any_field_expires(&mut self) -> bool {
         let Some(database) = self.database_of(self.db) else { return false };
-        for partition in self.held().iter() {
+        for part in self.held().iter().filter_map(|partition| database.part(partition)) {
             loop {
-                let due = database.due_parts[partition].take();
+                let due = part.field_expiries.take();
                 let first = due.hashes.first();
-                database.due_parts[partition].set(due);
+                part.field_expiries.set(due);
                 let Some(bytes) = first else { break };
                 let key = self.space.key(&bytes);
                 let Some(entry) = self.find_entry(&key) else { break };
@@ -254,8 +254,8 @@ impl Txn<'_> {
     /// Removes up to `removals_max` expired hash fields and set members from a held partition of the current database.
     /// Returns the number removed.
     pub(crate) fn expire_fields_of(&mut self, partition: usize, removals_max: usize) -> usize {
-        let Some(database) = self.database_of(self.db) else { return 0 };
-        let cell = &database.due_parts[partition];
+        let Some(part) = self.part_of(self.db, partition) else { return 0 };
+        let cell = &part.field_expiries;
         let (mut removed, mut hidden) = (0, Vec::new());
         while removed < removals_max {
             let mut due = cell.take();

@@ -23,7 +23,7 @@ impl Txn<'_> {
         if samples <= SAMPLES {
             return Some(usual);
         }
-        let entry = self.database(key.slot)?.tables[usize::from(key.slot)].find(key.hash, key.bytes)?.entry();
+        let entry = self.database(key.slot)?.find(key)?.entry();
         Some(usual - entry.memory_usage() + entry.memory_estimate(samples))
     }
 }

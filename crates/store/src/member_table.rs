@@ -8,6 +8,7 @@
 
 use crate::alloc_size::alloc_size;
 use crate::buckets::{BucketArray, TaggedBucket};
+use crate::mover::Mover;
 use crate::prefetch::{NOW, SOON, prefetch};
 use smallvec::SmallVec;
 use std::hash::BuildHasher;
@@ -392,6 +393,23 @@ impl<T: Member> MemberTable<T> {
         let buckets = |table: &Buckets<T>| alloc_size(size_of_val(&*table.all));
         let leaving = self.leaving.as_ref().map_or(0, |leaving| buckets(&leaving.buckets));
         buckets(&self.main) + leaving + (average * self.len as f64) as usize
+    }
+
+    /// Moves the allocations of the part with this number where that defragments memory; `member` moves those of a member. False if no
+    /// part follows.
+    pub(crate) fn defragment(
+        &mut self,
+        part: usize,
+        mover: &mut Mover,
+        member: fn(&mut T, &mut Mover),
+    ) -> bool {
+        self.settle();
+        if part == 0 {
+            mover.slice(&mut self.main.all);
+        }
+        let Some(bucket) = self.main.all.get_mut(part) else { return false };
+        bucket.slots_mut().iter_mut().flatten().for_each(|one| member(one, mover));
+        true
     }
 }
 

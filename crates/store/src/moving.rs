@@ -27,7 +27,7 @@ impl Txn<'_> {
     ) -> u64 {
         assert!(self.holds(self.space.partition_of(slot)), "the slot's partition is not held");
         let Some(database) = self.database_of(self.db()) else { return 0 };
-        database.tables[usize::from(slot)].scan(cursor, &mut |entry| {
+        database.table(slot).scan(cursor, &mut |entry| {
             if self.is_live(entry) {
                 let holder = ViewCell::new();
                 let value = (entry.elements() < elements).then(|| entry.view(&holder));

@@ -13,6 +13,7 @@ mod from;
 
 use crate::alloc_size::alloc_size;
 use crate::buffer::{Buffer, SPARE_BYTES};
+use crate::mover::Mover;
 pub(crate) use format::{EncodedEntry, decode};
 pub use format::{Needle, PackedValue, Pos};
 use format::{entry_at, entry_before};
@@ -452,6 +453,11 @@ impl<const BACK: bool> PackedSequence<BACK> {
         // The back end of a part is sought only when the iteration is taken from that side.
         let back = if from + left >= self.len() { self.end() } else { UNSOUGHT };
         Iter { data: self.as_encoded(), front, back, left }
+    }
+
+    /// Moves the allocation where that defragments memory.
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        self.inner.buf.defragment(mover);
     }
 }
 

@@ -5,14 +5,18 @@
 //!
 //! The buckets share the range of hashes between them, in order: the upper half of a hash says which one it belongs to,
 //! however many there are. So their number need not be a power of two, and a scan goes by hashes.
+//!
+//! A large table, such as that of a hash tag, is resized in steps: the changes that follow move its buckets over in order.
 #![allow(unsafe_code)]
 
 mod bucket;
 
 use crate::entry::KeyEntry;
+use crate::mover::Mover;
 use crate::prefetch::{NOW, SOON, prefetch};
 use bucket::{Bucket, tag_of};
 use crossbeam_epoch::{self as epoch};
+use smallvec::SmallVec;
 use std::cell::Cell;
 use std::ops::{ControlFlow, Range};
 use std::ptr;
@@ -24,6 +28,13 @@ const GROW_LOAD: usize = 8;
 const SMALLEST: u32 = 1;
 /// Buckets of an array that is worth freeing soon.
 const LARGE_ARRAY: u64 = 64;
+
+/// Arrays of up to this many buckets are resized in one go.
+const AT_ONCE: u64 = 256;
+/// Buckets of a larger one that move with each change.
+const STEP: u64 = 8;
+/// The size in a table's word that marks the address of a `Resize`.
+const RESIZING: u64 = 63;
 
 /// Number of replaced arrays that wait for concurrent readers before they are freed.
 static REPLACED: AtomicUsize = AtomicUsize::new(0);
@@ -47,6 +58,25 @@ pub fn free_replaced_arrays() -> bool {
     fruitful > 0
 }
 
+/// Calls `free` once no prefetch can look at the memory that it frees. Without `soon`, that waits for many others of this thread.
+///
+/// # Safety
+/// The memory is unpublished, and `free` may run on any thread.
+pub(crate) unsafe fn retire(soon: bool, free: impl FnOnce() + 'static) {
+    REPLACED.fetch_add(1, Relaxed);
+    let guard = epoch::pin();
+    // SAFETY: by the caller; readers that still see the memory hold older guards.
+    unsafe {
+        guard.defer_unchecked(move || {
+            free();
+            REPLACED.fetch_sub(1, Relaxed);
+        });
+    }
+    if soon {
+        guard.flush();
+    }
+}
+
 /// The position of an entry in a `KeyTable`: its bucket and its way (index) there. Valid until the table is next changed.
 #[derive(Clone, Copy)]
 pub(crate) struct EntryLocation {
@@ -56,7 +86,7 @@ pub(crate) struct EntryLocation {
 
 /// The hash table that holds the keys and values of one hash slot of one database.
 pub(crate) struct KeyTable {
-    /// Address of the array (64-byte aligned) with its size in the low six bits; 0 = no array.
+    /// Address of the array (64-byte aligned) with its size in the low six bits, or of a `Resize`; 0 = no array.
     word: AtomicU64,
     len: Cell<u32>,
     expires: Cell<u32>,
@@ -64,7 +94,7 @@ pub(crate) struct KeyTable {
 
 /// The bucket array taken out of a table. Its new owner frees the entries one by one.
 pub(crate) struct DetachedTable {
-    array: Option<KeyBuckets>,
+    word: u64,
 }
 
 // SAFETY: a detached array is reachable only through this handle; entries are Send (their values are).
@@ -156,25 +186,73 @@ impl KeyBuckets {
         (0..self.len()).for_each(|index| self.visit(index, &mut visit));
     }
 
-    /// Frees the array and its chained buckets once nobody can be prefetching through it.
-    fn retire(self) {
-        let free = move || {
-            // SAFETY: nobody can reach the array any more.
-            unsafe {
-                (0..self.len()).for_each(|index| self.bucket(index).free_chain());
-                bucket::free(self.first().cast_mut(), self.len() as usize);
-            }
-            REPLACED.fetch_sub(1, Relaxed);
-        };
-        REPLACED.fetch_add(1, Relaxed);
-        let guard = epoch::pin();
-        // SAFETY: the word has been unpublished; readers that still see the array hold older guards.
-        unsafe { guard.defer_unchecked(free) };
-        if self.len() >= LARGE_ARRAY {
-            // Else it would wait for many others of this thread.
-            guard.flush();
-        }
+    /// Empties a bucket, and visits the entries that it had.
+    fn drain(self, index: u64, visit: &mut dyn FnMut(KeyEntry)) {
+        self.visit(index, visit);
+        // SAFETY: as in `visit`.
+        unsafe { self.bucket(index) }.reset();
     }
+
+    /// Moves the entries of these buckets to another array.
+    fn move_to(self, new: KeyBuckets, buckets: Range<u64>, rehash: impl Fn(&[u8]) -> u64) {
+        buckets.for_each(|index| self.drain(index, &mut |entry| new.add(rehash(entry.key()), entry)));
+    }
+
+    /// Returns the lowest cursor of the bucket after `index`; 2^32 after the last.
+    fn end_of(self, index: u64) -> u64 {
+        ((index + 1) << 32).div_ceil(self.len())
+    }
+
+    /// Frees the array, which is unpublished and owns no chained buckets any more.
+    fn retire(self) {
+        // SAFETY: the array came from `allocate`, and nobody can reach it when the closure runs.
+        unsafe {
+            retire(self.len() >= LARGE_ARRAY, move || {
+                bucket::free(self.first().cast_mut(), self.len() as usize)
+            })
+        };
+    }
+}
+
+/// The two arrays of a table that is being resized.
+#[repr(align(64))]
+struct Resize {
+    old: KeyBuckets,
+    new: KeyBuckets,
+    /// Number of buckets of `old` whose keys are in `new`.
+    moved: AtomicU64,
+}
+
+impl Resize {
+    /// Returns the resize that a table's word points to. The caller holds the lock, or an epoch guard.
+    #[inline]
+    fn of<'a>(word: u64) -> Option<&'a Resize> {
+        // SAFETY: such a word is made of a box, which is freed through epochs once it is unpublished.
+        (word & 63 == RESIZING).then(|| unsafe { &*ptr::with_exposed_provenance((word & !63) as usize) })
+    }
+
+    /// Frees the resize that an unpublished word points to, without its arrays.
+    fn retire(word: u64) {
+        let resize: *mut Resize = ptr::with_exposed_provenance_mut((word & !63) as usize);
+        // SAFETY: as in `of`.
+        unsafe { retire(false, move || drop(Box::from_raw(resize))) };
+    }
+}
+
+/// Returns the array that has the keys of this hash, given the word of a table.
+#[inline(always)]
+fn array_for(word: u64, hash: u64) -> Option<KeyBuckets> {
+    match Resize::of(word) {
+        None => KeyBuckets::from_word(word),
+        Some(resize) if resize.old.index_of(hash) < resize.moved.load(Relaxed) => Some(resize.new),
+        Some(resize) => Some(resize.old),
+    }
+}
+
+/// Returns all arrays of a table, given its word.
+fn arrays(word: u64) -> impl Iterator<Item = KeyBuckets> {
+    let both = Resize::of(word).map(|resize| [Some(resize.new), Some(resize.old)]);
+    both.unwrap_or([KeyBuckets::from_word(word), None]).into_iter().flatten()
 }
 
 impl EntryLocation {
@@ -216,10 +294,10 @@ impl KeyTable {
         self.expires.set(self.expires.get().wrapping_add_signed(delta));
     }
 
-    /// Returns the bucket array. The caller holds the partition's lock.
-    #[inline]
-    fn array(&self) -> Option<KeyBuckets> {
-        KeyBuckets::from_word(self.word.load(Relaxed))
+    /// Returns the array that has the keys of this hash. The caller holds the partition's lock.
+    #[inline(always)]
+    fn array(&self, hash: u64) -> Option<KeyBuckets> {
+        array_for(self.word.load(Relaxed), hash)
     }
 
     /// Asks the processor for the bucket a scan begins with.
@@ -230,7 +308,7 @@ impl KeyTable {
     /// Asks the processor for the bucket of `hash`. Needs no lock, but an epoch guard.
     #[inline]
     pub(crate) fn prefetch_bucket(&self, hash: u64, _guard: &epoch::Guard) {
-        if let Some(array) = KeyBuckets::from_word(self.word.load(Acquire)) {
+        if let Some(array) = array_for(self.word.load(Acquire), hash) {
             prefetch::<SOON>(array.first().wrapping_add(array.index_of(hash) as usize).cast());
         }
     }
@@ -238,7 +316,7 @@ impl KeyTable {
     /// Asks the processor for the entry that probably belongs to `hash`. Needs no lock, but an epoch guard.
     #[inline]
     pub(crate) fn prefetch_entry<const WHEN: bool>(&self, hash: u64, _guard: &epoch::Guard) {
-        let Some(array) = KeyBuckets::from_word(self.word.load(Acquire)) else { return };
+        let Some(array) = array_for(self.word.load(Acquire), hash) else { return };
         // SAFETY: the guard keeps any array seen through `word` from being freed.
         let bucket = unsafe { array.bucket(array.index_of(hash)) };
         if let Some(way) = bucket.matching(tag_of(hash)).next() {
@@ -249,7 +327,7 @@ impl KeyTable {
     /// Finds a key.
     #[inline(always)]
     pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<EntryLocation> {
-        let array = self.array()?;
+        let array = self.array(hash)?;
         let tag = tag_of(hash);
         // SAFETY: the lock is held: the array is this table's own and live.
         let mut bucket = unsafe { array.bucket(array.index_of(hash)) };
@@ -265,14 +343,16 @@ impl KeyTable {
 
     /// Adds an entry whose key is not in the table. `rehash` gives the hash of a key, for growing.
     pub(crate) fn insert(&self, hash: u64, entry: KeyEntry, rehash: impl Fn(&[u8]) -> u64) {
-        let array = match self.array() {
-            None => self.resize(SMALLEST, rehash),
-            Some(array) if self.len() >= array.len() as usize * GROW_LOAD => {
-                self.resize(array.size() + 1, rehash)
+        let word = self.word.load(Relaxed);
+        match (Resize::of(word), KeyBuckets::from_word(word)) {
+            (Some(_), _) => self.resize_on(rehash),
+            (None, None) => self.word.store(KeyBuckets::new(SMALLEST).word, Release),
+            (None, Some(array)) if self.len() >= array.len() as usize * GROW_LOAD => {
+                self.resize(array, array.size() + 1, rehash);
             }
-            Some(array) => array,
-        };
-        array.add(hash, entry);
+            (None, Some(_)) => {}
+        }
+        self.array(hash).expect("there is one now").add(hash, entry);
         self.len.set(self.len.get() + 1);
     }
 
@@ -281,26 +361,43 @@ impl KeyTable {
         let entry = location.entry();
         location.bucket().clear(location.way);
         self.len.set(self.len.get() - 1);
-        let array = self.array().expect("the entry was in it");
+        let word = self.word.load(Relaxed);
+        let array = KeyBuckets { word };
         if self.len() == 0 {
-            self.word.store(0, Release);
-            array.retire();
+            drop(self.take());
+        } else if word & 63 == RESIZING {
+            self.resize_on(rehash);
         } else if array.size() > SMALLEST && self.len() < array.len() as usize {
-            self.resize(array.size().saturating_sub(2).max(SMALLEST), rehash);
+            self.resize(array, array.size().saturating_sub(2).max(SMALLEST), rehash);
         }
         entry
     }
 
-    fn resize(&self, size: u32, rehash: impl Fn(&[u8]) -> u64) -> KeyBuckets {
-        let (old, new) = (self.array(), KeyBuckets::new(size));
-        if let Some(old) = old {
-            old.for_each(|entry| new.add(rehash(entry.key()), entry));
+    /// Moves the entries to an array of another size, or begins to.
+    #[cold]
+    fn resize(&self, old: KeyBuckets, size: u32, rehash: impl Fn(&[u8]) -> u64) {
+        let new = KeyBuckets::new(size);
+        if old.len() <= AT_ONCE {
+            old.move_to(new, 0..old.len(), rehash);
+            self.word.store(new.word, Release);
+            return old.retire();
         }
-        self.word.store(new.word, Release);
-        if let Some(old) = old {
+        let resize = Box::new(Resize { old, new, moved: AtomicU64::new(0) });
+        self.word.store(Box::into_raw(resize).expose_provenance() as u64 | RESIZING, Release);
+    }
+
+    /// Moves the next buckets of a running resize. After the last, the new array takes the place of the old one.
+    #[cold]
+    fn resize_on(&self, rehash: impl Fn(&[u8]) -> u64) {
+        let word = self.word.load(Relaxed);
+        let Some(&Resize { old, new, ref moved }) = Resize::of(word) else { return };
+        let end = old.len().min(moved.load(Relaxed) + STEP);
+        old.move_to(new, moved.swap(end, Relaxed)..end, rehash);
+        if end == old.len() {
+            self.word.store(new.word, Release);
             old.retire();
+            Resize::retire(word);
         }
-        new
     }
 
     /// Moves all entries out into a `DetachedTable` and returns it, leaving this table empty.
@@ -308,7 +405,7 @@ impl KeyTable {
         let word = self.word.swap(0, Release);
         self.len.set(0);
         self.expires.set(0);
-        DetachedTable { array: KeyBuckets::from_word(word) }
+        DetachedTable { word }
     }
 
     /// Exchanges the contents of two tables.
@@ -325,15 +422,49 @@ impl KeyTable {
     /// A cursor is the lowest hash (its upper half) that was not visited yet. So whatever stands in the table during a whole
     /// round is visited at least once, although it may grow or shrink between calls.
     pub(crate) fn scan(&self, cursor: u64, visit: &mut dyn FnMut(KeyEntry)) -> u64 {
-        let Some(array) = self.array() else { return 0 };
-        let index = array.index_of(cursor << 32);
+        let Some((array, index, next)) = self.bucket_at(cursor) else { return 0 };
         if index == 0 {
             // SAFETY: the lock is held, and every array has a first bucket.
             unsafe { array.bucket(0) }.prefetch_all();
         }
         array.visit(index, visit);
-        let next = index + 1;
-        if next == array.len() { 0 } else { (next << 32).div_ceil(array.len()) }
+        next
+    }
+
+    /// Returns the array and the index of the bucket at a cursor, and the next cursor.
+    #[inline]
+    fn bucket_at(&self, cursor: u64) -> Option<(KeyBuckets, u64, u64)> {
+        let array = self.array(cursor << 32)?;
+        let index = array.index_of(cursor << 32);
+        let mut next = array.end_of(index);
+        if let Some(resize) =
+            Resize::of(self.word.load(Relaxed)).filter(|resize| resize.new.word == array.word)
+        {
+            // The later keys of this bucket are still in the old array.
+            next = next.min(resize.old.end_of(resize.moved.load(Relaxed) - 1));
+        }
+        Some((array, index, next % (1 << 32)))
+    }
+
+    /// Like `scan`, but moves the buckets where that defragments memory, and puts the result of `relocate` in place of each entry.
+    pub(crate) fn defragment(
+        &self,
+        cursor: u64,
+        mover: &mut Mover,
+        relocate: &mut dyn FnMut(KeyEntry, &mut Mover) -> KeyEntry,
+    ) -> u64 {
+        let word = self.word.load(Relaxed);
+        if let Some(old) = KeyBuckets::from_word(word).filter(|_| cursor == 0 && word & 63 != RESIZING)
+            // SAFETY: the lock is held, so the array is live. Its copy takes over its entries and chained buckets.
+            && let Some(copy) = unsafe { bucket::moved(old.first(), old.len() as usize, mover) }
+        {
+            self.word.store(copy.expose_provenance() as u64 | u64::from(old.size()), Release);
+            old.retire();
+        }
+        let Some((array, index, next)) = self.bucket_at(cursor) else { return 0 };
+        // SAFETY: the lock is held, and the index is below the length.
+        unsafe { array.bucket(index) }.defragment(mover, relocate);
+        next
     }
 
     /// Visits the buckets that have these places, until `visit` breaks.
@@ -350,32 +481,36 @@ impl KeyTable {
     }
 
     /// Visits every entry.
-    pub(crate) fn for_each(&self, visit: impl FnMut(KeyEntry)) {
-        if let Some(array) = self.array() {
-            array.for_each(visit);
-        }
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(KeyEntry)) {
+        arrays(self.word.load(Relaxed)).for_each(|array| array.for_each(&mut visit));
     }
 
     /// A random entry; buckets are drawn until one is not empty.
     pub(crate) fn random(&self, rng: &mut fastrand::Rng) -> Option<KeyEntry> {
-        let array = self.array().filter(|_| self.len() > 0)?;
-        loop {
-            // SAFETY: the lock is held, and the index is below the length.
-            let bucket = unsafe { array.bucket(rng.u64(0..array.len())) };
-            let mut count = 0;
-            bucket.visit(&mut |_| count += 1);
-            if count > 0 {
-                let mut left = rng.usize(0..count);
-                let mut found = None;
-                bucket.visit(&mut |entry| {
-                    if left == 0 {
-                        found = found.or(Some(entry));
-                    }
-                    left = left.wrapping_sub(1);
-                });
-                return found;
+        while self.len() > 0 {
+            if let Some(entry) = self.random_at(rng.u64(..), rng) {
+                return Some(entry);
             }
         }
+        None
+    }
+
+    /// Returns a random hash, and asks the processor for its bucket.
+    pub(crate) fn prefetch_random(&self, rng: &mut fastrand::Rng) -> u64 {
+        let hash = rng.u64(..);
+        if let Some(array) = self.array(hash) {
+            prefetch::<NOW>(array.first().wrapping_add(array.index_of(hash) as usize).cast());
+        }
+        hash
+    }
+
+    /// Returns a random entry of the bucket of a hash, and asks the processor for it.
+    pub(crate) fn random_at(&self, hash: u64, rng: &mut fastrand::Rng) -> Option<KeyEntry> {
+        let (array, mut entries) = (self.array(hash)?, SmallVec::<[KeyEntry; 32]>::new());
+        // SAFETY: the lock is held, and the index is below the length.
+        unsafe { array.bucket(array.index_of(hash)) }.visit(&mut |entry| entries.push(entry));
+        rng.choice(entries)
+            .inspect(|entry| prefetch::<NOW>(ptr::without_provenance(entry.to_bits() as usize)))
     }
 }
 
@@ -387,21 +522,27 @@ impl Drop for KeyTable {
 
 impl DetachedTable {
     /// Visits the entries of one bucket; false where there is none of this number.
-    pub(crate) fn visit_bucket(&self, number: u64, visit: &mut dyn FnMut(KeyEntry)) -> bool {
-        let array = self.array.filter(|array| number < array.len());
-        if let Some(array) = array {
-            array.visit(number, visit);
+    pub(crate) fn visit_bucket(&self, mut number: u64, visit: &mut dyn FnMut(KeyEntry)) -> bool {
+        for array in arrays(self.word) {
+            if number < array.len() {
+                array.visit(number, visit);
+                return true;
+            }
+            number -= array.len();
         }
-        array.is_some()
+        false
     }
 }
 
 impl Drop for DetachedTable {
     fn drop(&mut self) {
-        if let Some(array) = self.array {
+        for array in arrays(self.word) {
             // SAFETY: the entries are in no table any more.
-            array.for_each(|entry| unsafe { entry.free() });
+            (0..array.len()).for_each(|index| array.drain(index, &mut |entry| unsafe { entry.free() }));
             array.retire();
+        }
+        if self.word & 63 == RESIZING {
+            Resize::retire(self.word);
         }
     }
 }

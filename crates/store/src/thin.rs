@@ -7,6 +7,7 @@
 #![allow(unsafe_code)]
 
 use crate::alloc_size::alloc_size;
+use crate::mover::Mover;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -108,6 +109,15 @@ impl ThinBytes {
     pub fn mem_usage(&self) -> usize {
         let (len, prefix) = self.lengths();
         alloc_size(size(len, prefix))
+    }
+
+    /// Moves the allocation where that defragments memory.
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        if !self.is_shared() {
+            let (len, prefix) = self.lengths();
+            // SAFETY: allocated by `from_parts` with this layout, and this is the only handle.
+            self.ptr = unsafe { mover.block(self.ptr, layout(size(len, prefix))) };
+        }
     }
 }
 

@@ -4,10 +4,12 @@
 use crate::entry::{Collection, KeyEntry};
 use crate::garbage::{FlushedTables, Garbage};
 use crate::inspect::ViewCell;
+use crate::keyspace::DatabasePart;
 use crate::txn::Txn;
 use crate::value::ValueRef;
 use crate::watchers::Signal;
 use redoubt_search::Catalog;
+use smallvec::SmallVec;
 
 /// Places in a table at which SCAN can stop. Few enough for clients that keep the whole cursor in a double, and a multiple of
 /// the number of buckets of all tables below 25 million keys.
@@ -59,13 +61,8 @@ impl Txn<'_> {
         }
         let Some(database) = self.database_of(db) else { return 0 };
         self.touched = true;
-        let removed = database.counts.iter().map(|count| count.keys.take()).sum();
-        database.counts.iter().for_each(|count| count.expires.set(0));
-        database.next_expire.iter().for_each(|at| at.set(i64::MAX));
-        database.expiry_ranges.iter().for_each(|ranges| drop(ranges.take()));
-        database.due_parts.iter().for_each(|due| drop(due.take()));
-        let tables =
-            database.tables.iter().filter(|table| table.len() > 0).map(|table| table.take()).collect();
+        let (removed, mut tables) = (self.len(db), Vec::new());
+        self.held().iter().for_each(|partition| database.take(partition, &mut tables));
         if removed > 0
             && let Some(tables) = self.hand_tables_to_cut(db, tables)
         {
@@ -91,14 +88,10 @@ impl Txn<'_> {
             self.replace_indexes(Catalog::emptied);
         }
         self.put_back();
-        let (first, second) = (self.space.database_or_create(a), self.space.database_or_create(b));
-        first.tables.iter().zip(&second.tables).for_each(|(x, y)| x.swap(y));
-        first.next_expire.iter().zip(&second.next_expire).for_each(|(x, y)| x.swap(y));
-        first.expiry_ranges.iter().zip(&second.expiry_ranges).for_each(|(x, y)| x.swap(y));
-        first.due_parts.iter().zip(&second.due_parts).for_each(|(x, y)| x.swap(y));
-        for (x, y) in first.counts.iter().zip(&second.counts) {
-            x.keys.swap(&y.keys);
-            x.expires.swap(&y.expires);
+        self.space.database_or_create(a).swap(self.space.database_or_create(b));
+        for partition in self.held().iter() {
+            let has_keys = |db: &usize| self.part_of(*db, partition).is_some();
+            [a, b].into_iter().filter(has_keys).for_each(|db| self.space.note_keys(partition, db));
         }
         self.signal_all(a);
         self.signal_all(b);
@@ -139,22 +132,34 @@ impl Txn<'_> {
         assert!(self.held().contains_all(&self.space.all_partitions()), "needs every partition");
     }
 
-    fn held_count(&self, db: usize, of: impl Fn(&crate::keyspace::KeyCounts) -> usize) -> usize {
+    /// Returns the databases that have keys in the held partitions, in ascending order.
+    pub fn databases(&self) -> impl Iterator<Item = usize> + use<> {
+        let mut databases = SmallVec::<[usize; 16]>::new();
+        self.held().iter().for_each(|partition| self.space.databases_in(partition, |db| databases.push(db)));
+        databases.sort_unstable();
+        databases.dedup();
+        databases.into_iter()
+    }
+
+    fn held_count(&self, db: usize, of: impl Fn(&DatabasePart) -> usize) -> usize {
         let Some(database) = self.database_of(db) else { return 0 };
-        self.held().iter().map(|partition| of(&database.counts[partition])).sum()
+        self.held().iter().filter_map(|partition| database.part(partition)).map(of).sum()
     }
 
     /// Returns the number of keys of a database in the held partitions (DBSIZE holds all).
     pub fn len(&self, db: usize) -> usize {
-        self.held_count(db, |count| count.keys.get())
+        self.held_count(db, |part| part.keys.get())
     }
 
     /// Number of keys of a database that clients can see, without hidden ones.
     pub fn visible_len(&self, db: usize) -> usize {
-        let (hidden, space) = (self.space.hidden(), self.space);
-        let Some(database) = self.database_of(db).filter(|_| !hidden.is_empty()) else { return self.len(db) };
-        let slots = self.held().iter().flat_map(|partition| space.slots_of(partition));
-        slots.filter(|slot| !hidden.has(*slot as u16)).map(|slot| database.tables[slot].len()).sum()
+        let hidden = self.space.hidden();
+        if hidden.is_empty() {
+            return self.len(db);
+        }
+        self.held_count(db, |part| {
+            part.tables_from(0).filter(|(slot, _)| !hidden.has(*slot)).map(|(_, table)| table.len()).sum()
+        })
     }
 
     /// True if a database has no key in the held partitions.
@@ -164,22 +169,35 @@ impl Txn<'_> {
 
     /// Returns the number of keys with an expiry in a database's held partitions.
     pub fn expires(&self, db: usize) -> usize {
-        self.held_count(db, |count| count.expires.get())
+        self.held_count(db, |part| part.expires.get())
     }
 
     /// Number of hashes and sets with expiring fields or members in a database's held partitions. One whose expiries
     /// were removed may still count until their time.
     pub fn expiring_hashes(&self, db: usize) -> usize {
-        let Some(database) = self.database_of(db) else { return 0 };
-        self.held()
-            .iter()
-            .map(|partition| {
-                let due = database.due_parts[partition].take();
-                let count = due.len();
-                database.due_parts[partition].set(due);
-                count
-            })
-            .sum()
+        self.held_count(db, |part| {
+            let due = part.field_expiries.take();
+            let count = due.len();
+            part.field_expiries.set(due);
+            count
+        })
+    }
+
+    /// Gives back the memory of the tables that have become empty. Nothing may be held; a partition that is held for long is left out.
+    pub fn trim_databases(&mut self) {
+        let space = self.space;
+        for (_, database) in space.used_from(0) {
+            let guard = crossbeam_epoch::pin();
+            let is_wasteful = |at: &usize| database.peek(*at, &guard).is_some_and(DatabasePart::is_wasteful);
+            let partitions: Vec<usize> = (0..space.partitions()).filter(is_wasteful).collect();
+            drop(guard);
+            for partition in partitions {
+                if self.acquire_one_in_time(partition) {
+                    database.trim(partition);
+                    self.release();
+                }
+            }
+        }
     }
 
     pub(crate) fn is_live(&self, entry: KeyEntry) -> bool {
@@ -189,9 +207,10 @@ impl Txn<'_> {
     /// Visits every live key of the current database in the held partitions.
     pub fn for_each(&self, mut visit: impl FnMut(&[u8], ValueRef<'_>, Option<i64>)) {
         let Some(database) = self.database_of(self.db) else { return };
-        let slots = self.held().iter().flat_map(|partition| self.space.slots_of(partition));
-        for slot in slots.filter(|slot| !self.space.hidden().has(*slot as u16)) {
-            database.tables[slot].for_each(|entry| {
+        let parts = self.held().iter().filter_map(|partition| database.part(partition));
+        let tables = parts.flat_map(|part| part.tables_from(0));
+        for (_, table) in tables.filter(|(slot, _)| !self.space.hidden().has(*slot)) {
+            table.for_each(|entry| {
                 if self.is_live(entry) {
                     visit(entry.key(), entry.view(&ViewCell::new()), entry.expire_ms());
                 }
@@ -241,7 +260,7 @@ impl Txn<'_> {
         let (mut seen, mut buckets) = (0, 0);
         while slot < crate::key::SLOTS {
             self.walk_to(slot, walks);
-            let table = &database.tables[slot];
+            let table = database.table(slot as u16);
             if table.len() > 0 && !self.space.hidden().has(slot as u16) {
                 buckets += 1;
                 bucket_cursor = table.scan(bucket_cursor, &mut |entry| {
@@ -253,6 +272,14 @@ impl Txn<'_> {
                     }
                 });
             } else {
+                // The next slot with keys, or the end of the partition.
+                let mut later = database
+                    .part_of(slot as u16)
+                    .into_iter()
+                    .flat_map(|part| part.tables_from(slot as u16 + 1));
+                let end = self.space.slots_of(self.space.partition_of(slot as u16)).end;
+                slot =
+                    later.find(|(_, table)| table.len() > 0).map_or(end, |(next, _)| usize::from(next)) - 1;
                 bucket_cursor = 0;
             }
             if bucket_cursor == 0 {
@@ -277,7 +304,7 @@ impl Txn<'_> {
     /// Number of keys of the current database in a slot whose partition is held.
     pub fn held_slot_len(&self, slot: u16) -> usize {
         assert!(self.holds(self.space.partition_of(slot)), "the slot's partition is not held");
-        self.database_of(self.db).map_or(0, |database| database.tables[usize::from(slot)].len())
+        self.database_of(self.db).map_or(0, |database| database.table(slot).len())
     }
 
     /// Names of up to `most` keys of the current database in a slot. Either all partitions are held or none.
@@ -292,12 +319,12 @@ impl Txn<'_> {
         assert!(self.holds(self.space.partition_of(slot)), "the slot's partition is not held");
         let (mut found, mut bucket_cursor) = (Vec::new(), 0);
         let Some(database) = self.database_of(self.db) else { return found };
-        if database.tables[usize::from(slot)].len() == 0 {
+        if database.table(slot).len() == 0 {
             return found;
         }
         while found.len() < most {
-            bucket_cursor = database.tables[usize::from(slot)]
-                .scan(bucket_cursor, &mut |entry| found.push(entry.key().into()));
+            bucket_cursor =
+                database.table(slot).scan(bucket_cursor, &mut |entry| found.push(entry.key().into()));
             if bucket_cursor == 0 {
                 break;
             }
@@ -327,20 +354,16 @@ impl Txn<'_> {
                 return None;
             }
             let mut left = self.rng.usize(0..total);
-            let partition = self.held().iter().find(|p| {
-                let keys = database.counts[*p].keys.get();
-                let here = left < keys;
-                left = left.wrapping_sub(if here { 0 } else { keys });
-                here
-            })?;
-            let slot = self.space.slots_of(partition).find(|slot| {
-                let keys = database.tables[*slot].len();
-                let here = left < keys;
-                left = left.wrapping_sub(if here { 0 } else { keys });
-                here
-            })?;
-            let entry = database.tables[slot].random(&mut self.rng)?;
-            if self.space.hidden().has(slot as u16) {
+            let mut has_rank = |keys: usize| {
+                let is_here = left < keys;
+                left -= if is_here { 0 } else { keys };
+                is_here
+            };
+            let mut parts = self.held().iter().filter_map(|partition| database.part(partition));
+            let part = parts.find(|part| has_rank(part.keys.get()))?;
+            let (slot, table) = part.tables_from(0).find(|(_, table)| has_rank(table.len()))?;
+            let entry = table.random(&mut self.rng)?;
+            if self.space.hidden().has(slot) {
                 continue;
             }
             if self.is_live(entry) {

@@ -137,6 +137,9 @@ const HUGE_PAGES_FROM: u64 = 32 * 1024 * 1024;
 /// This process waits until it is large enough for huge pages.
 static AWAITS_HUGE_PAGES: AtomicBool = AtomicBool::new(false);
 
+/// True once `grown_to` has allowed huge pages.
+static HAS_HUGE_PAGES: AtomicBool = AtomicBool::new(false);
+
 /// Keeps the kernel from backing this process with huge pages: for ever, or until `grown_to` hears of enough memory.
 pub fn hold_huge_pages(for_ever: bool) {
     permit_huge_pages(false);
@@ -146,7 +149,17 @@ pub fn hold_huge_pages(for_ever: bool) {
 /// Allows huge pages once memory use (`used`, bytes) is high enough.
 pub fn grown_to(used: u64) {
     if used >= HUGE_PAGES_FROM && AWAITS_HUGE_PAGES.swap(false, Relaxed) {
+        HAS_HUGE_PAGES.store(true, Relaxed);
         permit_huge_pages(true);
+    }
+}
+
+/// Ends the use of new huge pages, if `grown_to` allows or would allow them. The kernel fills the holes that defragmentation has made
+/// otherwise.
+pub fn end_huge_pages() {
+    AWAITS_HUGE_PAGES.store(false, Relaxed);
+    if HAS_HUGE_PAGES.swap(false, Relaxed) {
+        permit_huge_pages(false);
     }
 }
 

@@ -26,7 +26,7 @@ const ROWS: &[Setting] = &[
     ),
     Setting::new("maxmemory-samples", int(1, I32), "5"),
     Setting::new("maxmemory-eviction-tenacity", int(0, 100), "10")
-        .no_effect("a command evicts until memory is within its limit, or 1024 keys are gone"),
+        .no_effect("a command evicts until memory is within its limit, or near it after 1024 keys"),
     Setting::new("lfu-log-factor", int(0, I32), "10"),
     Setting::new("lfu-decay-time", int(0, I32), "1"),
     Setting::new("active-expire-effort", int(1, 10), "1"),
@@ -36,15 +36,18 @@ const ROWS: &[Setting] = &[
     Setting::new("lazyfree-lazy-user-del", ValueKind::Bool, "yes"),
     Setting::new("lazyfree-lazy-user-flush", ValueKind::Bool, "yes"),
     Setting::new("activerehashing", ValueKind::Bool, "yes")
-        .no_effect("tables are small (one per hash slot), so a resize never needs a background task")
+        .no_effect("writes move the keys of a large table that is resized")
         .holds(&["no"]),
-    Setting::new("activedefrag", ValueKind::Bool, "no").no_effect(DEFRAG),
-    Setting::new("active-defrag-ignore-bytes", memory(1, I64), "104857600").no_effect(DEFRAG),
-    Setting::new("active-defrag-threshold-lower", int(0, 1000), "10").no_effect(DEFRAG),
-    Setting::new("active-defrag-threshold-upper", int(0, 1000), "100").no_effect(DEFRAG),
-    Setting::new("active-defrag-cycle-min", int(1, 99), "1").no_effect(DEFRAG),
-    Setting::new("active-defrag-cycle-max", int(1, 99), "25").no_effect(DEFRAG),
-    Setting::new("active-defrag-max-scan-fields", int(1, i64::MAX), "1000").no_effect(DEFRAG),
+    Setting::new("activedefrag", ValueKind::Bool, WITH_MAXMEMORY).about(
+        "without a value, on while `maxmemory` is set: [memory](operations.md#a-cache-and-its-memory)",
+    ),
+    Setting::new("active-defrag-ignore-bytes", memory(1, I64), "104857600"),
+    Setting::new("active-defrag-threshold-lower", int(0, 1000), "10"),
+    Setting::new("active-defrag-threshold-upper", int(0, 1000), "100"),
+    Setting::new("active-defrag-cycle-min", int(1, 99), "1"),
+    Setting::new("active-defrag-cycle-max", int(1, 99), "25"),
+    Setting::new("active-defrag-max-scan-fields", int(1, i64::MAX), "1000")
+        .no_effect("large values are always defragmented in parts"),
     Setting::new("jemalloc-bg-thread", ValueKind::Bool, "yes"),
     Setting::new("disable-thp", ValueKind::Bool, "no").at_start(),
 ];

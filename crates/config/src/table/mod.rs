@@ -30,7 +30,8 @@ pub struct Setting {
     pub aliases: &'static [&'static str],
     /// Type and range of the value.
     pub kind: ValueKind,
-    /// The value without configuration, as CONFIG SET would take it ("cores": as many as the machine offers).
+    /// The value without configuration, as CONFIG SET would take it ("cores": as many as the machine offers; "with
+    /// maxmemory": on while that is set).
     pub default: &'static str,
     /// Mutability: at runtime, only at startup, or protected.
     pub change: Change,
@@ -252,7 +253,9 @@ const I64: u64 = i64::MAX as u64;
 const SHUTDOWN_FLAGS: &[&str] = &["default", "save", "nosave", "now", "force"];
 
 const TLS: &str = "TLS works without it";
-const DEFRAG: &str = "memory is not defragmented in the background";
+const DATABASES: i64 = redoubt_store::DATABASES_MAX as i64;
+/// The default of a flag that is on while `maxmemory` is set.
+pub(crate) const WITH_MAXMEMORY: &str = "with maxmemory";
 const CPU_LISTS: &str = "threads are placed by the operating system; use taskset or a cpuset";
 const TITLE: &str = "the process keeps its command line as title";
 

@@ -11,7 +11,7 @@ const ROWS: &[Setting] = &[
     Setting::new("pidfile", ValueKind::Text, "").at_start(),
     Setting::new("supervised", ValueKind::Choice(&["upstart", "systemd", "auto", "no"]), "no").at_start(),
     Setting::new("dir", ValueKind::Folder, ".").protected().of_data(),
-    Setting::new("databases", int(1, I32), "16").at_start(),
+    Setting::new("databases", int(1, DATABASES), "16").at_start(),
     Setting::new("io-threads", int(1, 128), "cores").at_start(),
     Setting::new("io-threads-do-reads", ValueKind::Bool, "no")
         .at_start()

@@ -11,7 +11,7 @@ const RDMA: &str = "there is no RDMA";
 const ONE_ADDRESS: &str = "clients and nodes are told the same address";
 
 const ROWS: &[Setting] = &[
-    of_valkey("active-defrag-cycle-us", int(0, 100_000), "500", DEFRAG),
+    Setting::new("active-defrag-cycle-us", int(0, 100_000), "500").hidden(),
     Setting::new("availability-zone", ValueKind::Text, "")
         .hidden()
         .of_node()
@@ -27,7 +27,7 @@ const ROWS: &[Setting] = &[
         "sync",
         "what nodes agree on is on the disk first",
     ),
-    Setting::new("cluster-databases", int(1, I32), "1").at_start().hidden(),
+    Setting::new("cluster-databases", int(1, DATABASES), "1").at_start().hidden(),
     of_valkey(
         "cluster-manual-failover-timeout",
         int(1, i64::MAX),

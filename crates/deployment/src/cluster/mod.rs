@@ -22,10 +22,8 @@ pub use moving::{
     ComparedKeys, MigrationPlan, VOID, clean, compare_import, empty, new_name, rebalance, seal_import,
     use_spares,
 };
-pub(crate) use moving::{MigrationLink, Migrations, ReplicaMigration};
+pub(crate) use moving::{Migrations, ReplicaMigration};
 pub use names::announce_name;
 pub use shard_calls::AllShards;
-pub(crate) use shard_calls::ShardLinks;
-pub(crate) use shard_calls::bulk_text;
 pub use slot_route::moved;
 pub(crate) use slot_route::{LATE, place_while_moving, redirection, slot_route};

@@ -1,10 +1,9 @@
 //! Calls to the primaries of all shards, for commands that answer for all of them. They block the thread of their caller.
 
-use super::moving::MigrationLink;
 use super::slot_route::UNSERVED;
 use crate::Shared;
+use crate::blocking_link::BlockingLink;
 use crate::ha::{Endpoint, View};
-use parking_lot::Mutex;
 use redoubt_commands::CommandError;
 use redoubt_commands::search_call::ShardCaller;
 use redoubt_ha::ShardId;
@@ -16,15 +15,9 @@ use std::time::{Duration, Instant};
 /// Time for which a call begins again, after its first failure, and the pause before each attempt.
 const RETRY_FOR: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
-/// Most connections that are kept for later calls.
-const IDLE_MAX: usize = 64;
 /// Errors of a node that is not, or not yet, the serving primary of the slots, or that wants another login.
 const TRANSIENT: [&str; 7] =
     ["TRYAGAIN", "CLUSTERDOWN", "READONLY", "LOADING", "MASTERDOWN", "NOAUTH", "NOPERM"];
-
-/// A pool of idle connections to other nodes, oldest first.
-#[derive(Default)]
-pub(crate) struct ShardLinks(Mutex<Vec<(Endpoint, MigrationLink)>>);
 
 /// The server's `ShardCaller`: sends a command to the primary of every shard and collects the replies, with retries.
 pub struct AllShards(pub Arc<Shared>);
@@ -49,30 +42,9 @@ fn primary_of(view: &View, shard: ShardId) -> Option<Endpoint> {
     view.endpoint(node).filter(|_| !view.is_down(node, redoubt_consensus::now()))
 }
 
-impl ShardLinks {
-    pub(crate) fn take(&self, to: &Endpoint) -> Option<MigrationLink> {
-        self.0.lock().extract_if(.., |(known, _)| known == to).next().map(|(_, link)| link)
-    }
-
-    pub(crate) fn keep(&self, to: Endpoint, link: MigrationLink) {
-        let mut idle = self.0.lock();
-        if idle.len() == IDLE_MAX {
-            idle.remove(0);
-        }
-        idle.push((to, link));
-    }
-}
-
-/// Returns the text of a bulk reply, or the first line of any other.
-pub(crate) fn bulk_text(reply: &[u8]) -> Result<Vec<u8>, String> {
-    let head = reply.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
-    let body = reply[head.len()..].strip_suffix(b"\r\n").filter(|_| head[0] == b'$');
-    body.map(<[u8]>::to_vec).ok_or_else(|| String::from_utf8_lossy(&head[1..]).trim_end().to_owned())
-}
-
 impl AllShards {
-    fn send(&self, to: &Endpoint, words: &[&[u8]]) -> io::Result<MigrationLink> {
-        let mut link = self.0.shard_links.take(to).map_or_else(|| MigrationLink::connect(&self.0, to), Ok)?;
+    fn send(&self, to: &Endpoint, words: &[&[u8]]) -> io::Result<BlockingLink> {
+        let mut link = self.0.idle_links.take(to).map_or_else(|| BlockingLink::connect(&self.0, to), Ok)?;
         link.add(0, words);
         link.send().map(|()| link)
     }
@@ -80,20 +52,15 @@ impl AllShards {
     /// Waits for the reply of a shard, for as long as its primary is the same and alive.
     fn receive(
         &self,
-        (shard, to, mut link): (ShardId, Endpoint, MigrationLink),
+        (shard, to, mut link): (ShardId, Endpoint, BlockingLink),
     ) -> Result<Vec<u8>, ShardFailure> {
         let is_primary =
             || self.0.ha.as_ref().and_then(|ha| primary_of(&ha.view(), shard)).as_ref() == Some(&to);
         let reply = link.receive(|| is_primary() && !*self.0.stop.borrow())?;
-        match bulk_text(&reply) {
-            Err(text) if TRANSIENT.iter().any(|code| text.starts_with(code)) => {
-                Err(ShardFailure::Transient(text))
-            }
-            answer => {
-                self.0.shard_links.keep(to, link);
-                answer.map_err(ShardFailure::Final)
-            }
-        }
+        self.0.idle_links.conclude(to, link, &reply).map_err(|text| {
+            let is_transient = TRANSIENT.iter().any(|code| text.starts_with(code));
+            if is_transient { ShardFailure::Transient(text) } else { ShardFailure::Final(text) }
+        })
     }
 
     fn attempt(

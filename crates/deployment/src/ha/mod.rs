@@ -8,7 +8,7 @@
 //!   and time, and carries out what the node decides.
 //! - `data`: a thread that becomes primary or replica when the driver says so, because that may block.
 //! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
-//! - `seeking` finds the other nodes, `settings` brings CONFIG SET to all of them.
+//! - `seeking` finds the other nodes, `settings` applies the settings that they have agreed on.
 //! - `measures` follows the times of disks and links, and `outage` names the cause of a time without a primary.
 //! - `orchestration`: a node whose orchestrator says how many nodes there are to be.
 
@@ -47,9 +47,9 @@ pub use peers::Invitation;
 #[doc(hidden)]
 pub use peers::new_name;
 pub use redoubt_engine::gate::{Gate, Tenure};
-pub(crate) use settings::HOST_NAME;
 #[doc(hidden)]
-pub use settings::{FOLLOW, agree};
+pub use settings::FOLLOW;
+pub(crate) use settings::HOST_NAME;
 #[doc(hidden)]
 pub use start::{ReadyNode, know_oneself, start};
 pub use view::{Endpoint, Failover, Heard, Role, Route, View};

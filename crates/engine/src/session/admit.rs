@@ -101,7 +101,7 @@ impl Session {
             return Ok(unconditionally(admission, Needs::empty(), batch));
         }
         if self.core.memory.limit.load(Relaxed) != 0 {
-            self.keep_within_memory(batch);
+            self.keep_within_memory(command, batch);
         }
         let queues = self.multi().is_some() && !controls_transaction(command);
         let situation = self.situation(batch.values);
@@ -275,7 +275,7 @@ impl Session {
     }
 
     /// Disconnects clients that take too much memory and evicts keys, if memory use exceeds `maxmemory`.
-    fn keep_within_memory(&mut self, batch: &mut Batch<'_>) {
+    fn keep_within_memory(&mut self, command: &Command, batch: &mut Batch<'_>) {
         let memory = &self.core.memory;
         memory.report();
         if !memory.is_over() {
@@ -286,7 +286,13 @@ impl Session {
         }
         evict_clients_first(&self.core, batch.values.maxmemory_clients);
         batch.ctx.txn.release();
-        make_room(&self.core, &mut batch.ctx.txn, batch.values, batch.worker);
+        make_room(
+            &self.core,
+            &mut batch.ctx.txn,
+            batch.values,
+            batch.worker,
+            command.needs.intersects(Needs::LOG),
+        );
         memory.note_exceeded(memory.is_over());
     }
 }

@@ -69,9 +69,7 @@ pub(super) fn stats(context: &InfoContext<'_>, page: &mut InfoPage) {
     page.same(&["latest_fork_usec", "total_forks"], 0);
     page.field("migrate_cached_sockets", 0);
     page.field("slave_expires_tracked_keys", context.shared.own_keys.len());
-    page.same(&["active_defrag_hits", "active_defrag_misses"], 0);
-    page.same(&["active_defrag_key_hits", "active_defrag_key_misses"], 0);
-    page.same(&["total_active_defrag_time", "current_active_defrag_time"], 0);
+    defragmentation(context, page);
     let [_, keys, items, prefixes] = context.shared.tracking.figures();
     page.field("tracking_total_keys", keys);
     page.field("tracking_total_items", items);
@@ -93,6 +91,17 @@ pub(super) fn stats(context: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("redoubt_long_calls", stats.long_calls.load(Relaxed));
     page.field("redoubt_protocol_errors", stats.protocol_errors.load(Relaxed));
     page.field("redoubt_caught_panics", stats.panics.load(Relaxed));
+}
+
+fn defragmentation(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let figures = context.shared.defrag.get();
+    page.field("active_defrag_hits", figures.counts.hits);
+    page.field("active_defrag_misses", figures.counts.misses);
+    page.field("active_defrag_key_hits", figures.counts.key_hits);
+    page.field("active_defrag_key_misses", figures.counts.key_misses);
+    let current = figures.since.map(|since| since.elapsed()).unwrap_or_default();
+    page.field("total_active_defrag_time", (figures.total + current).as_millis());
+    page.field("current_active_defrag_time", current.as_millis());
 }
 
 fn activity(context: &InfoContext<'_>, rates: &PerSecond, page: &mut InfoPage) {

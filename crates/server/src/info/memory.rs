@@ -46,7 +46,7 @@ pub(super) fn memory(context: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("mem_cluster_links", 0);
     page.field("mem_aof_buffer", context.shared.aof.waiting_bytes());
     page.field("mem_allocator", format_args!("jemalloc-{}", allocator.version));
-    page.field("active_defrag_running", 0);
+    page.field("active_defrag_running", context.shared.defrag.get().effort);
     let lazy = &context.shared.lazy_freed;
     page.field("lazyfree_pending_objects", lazy.pending.load(Relaxed));
     page.field("lazyfreed_objects", lazy.done.load(Relaxed));

@@ -80,7 +80,7 @@ fn set(call: &mut ServerCall<'_, '_>) -> OpResult {
         let password = agreed.iter().find(|(name, _)| name == "requirepass");
         password
             .map_or(Ok(()), |(_, password)| agree_on_password(&shared, password))
-            .and_then(|()| redoubt_deployment::ha::agree(&shared, agreed))
+            .and_then(|()| redoubt_deployment::agreed_settings::agree(&shared, agreed))
             .map_err(|error| CommandError::owned(format!("ERR {error}")))
     }))
 }

@@ -32,7 +32,8 @@ pub(super) fn text(call: &mut ServerCall<'_, '_>, sections: &[&[u8]], sentinel: 
 pub(super) fn count_keys(txn: &mut Txn<'_>, core: &Core) -> Vec<KeyCount> {
     let mut counts = vec![KeyCount::default(); core.keyspace.databases()];
     let mut add = |txn: &Txn<'_>| {
-        for (db, count) in counts.iter_mut().enumerate() {
+        for db in txn.databases() {
+            let Some(count) = counts.get_mut(db) else { break };
             count.keys += txn.visible_len(db);
             count.expires += txn.expires(db);
             count.expiring_hashes += txn.expiring_hashes(db);

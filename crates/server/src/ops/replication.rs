@@ -6,8 +6,9 @@ use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_commands::operation::ReplicationOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Source;
+use redoubt_deployment::agreed_settings::agree;
 use redoubt_deployment::cluster;
-use redoubt_deployment::ha::{FOLLOW, Ha, agree};
+use redoubt_deployment::ha::{FOLLOW, Ha};
 use redoubt_deployment::{Shared, reported_role};
 use redoubt_engine::drain::WriteHold;
 use redoubt_engine::errors::LOADING;
@@ -157,6 +158,10 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         }
         (NodeCommand::InEffect, [deployment]) => check_deployment(call, deployment)
             .map(|()| call.reply().bulk(ha.in_effect().to_string().as_bytes()))
+            .map(done),
+        (NodeCommand::KeyUse, [deployment, measure, report]) => check_deployment(call, deployment)
+            .and_then(|()| redoubt_deployment::key_use::store_report(call.shared, measure, report))
+            .map(|()| call.reply().ok())
             .map(done),
         (NodeCommand::SlotsKept, [_, _, _]) if in_cluster => super::cluster::confirm_kept(call, first),
         _ => return None,

@@ -143,8 +143,7 @@ impl<'k> CutWalk<'k> {
         self.txn.acquire_one(space.partition_of(key.slot));
         let phase = space.cuts.phase();
         let database = space.database(self.running.now(*db));
-        let location =
-            database.and_then(|database| database.tables[usize::from(key.slot)].find(key.hash, key.bytes));
+        let location = database.and_then(|database| database.find(&key));
         let entry = location.map(|location| location.entry()).filter(|entry| entry.phase() != phase);
         let running = &self.running;
         // Whoever changed or removed it has saved it, or has left it to the orphans, which are saved first.
@@ -182,16 +181,16 @@ impl<'k> CutWalk<'k> {
             (self.db, self.slot, self.cursor) = (self.db + 1, 0, 0);
             return;
         };
-        if database.counts[partition].keys.get() == 0 {
+        if database.part(partition).is_none_or(|part| part.keys.get() == 0) {
             (self.slot, self.cursor) = (end, 0);
         }
         let phase = space.cuts.phase();
         let parts_from = self.running.sink.parts_from();
         while self.slot < end && !budget.is_spent() {
-            if let Some(next) = database.tables.get(self.slot + 1).filter(|_| self.cursor == 0) {
-                next.prefetch_first();
+            if self.cursor == 0 && self.slot + 1 < end {
+                database.table(self.slot as u16 + 1).prefetch_first();
             }
-            self.cursor = database.tables[self.slot].scan(self.cursor, &mut |entry| {
+            self.cursor = database.table(self.slot as u16).scan(self.cursor, &mut |entry| {
                 let pending = entry.phase() != phase;
                 if pending && entry.elements() >= parts_from {
                     self.big.push((self.db, entry.key().into()));

@@ -143,6 +143,9 @@ impl RunningCut {
     /// Returns the current number of the database that was `db` when the snapshot began; SWAPDB may have changed it.
     /// Some partition must be held, since swapping takes all.
     pub(crate) fn now(&self, db: usize) -> usize {
+        if self.origin(db) == db {
+            return db;
+        }
         let now = self.origins.iter().position(|origin| origin.load(Relaxed) as usize == db);
         now.expect("exchanging keeps every database")
     }

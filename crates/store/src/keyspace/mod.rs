@@ -2,12 +2,14 @@
 #![allow(unsafe_code)]
 
 mod cuts;
+mod database;
 mod due;
 mod expiry_ranges;
 mod indexes;
 
 pub use cuts::{CutKey, CutSink};
 pub(crate) use cuts::{CutState, OwnedEntry, RemovedData, RunningCut, UnsavedRemoval};
+pub(crate) use database::{Database, DatabasePart};
 pub(crate) use due::{DueKeys, FieldExpiryIndex};
 pub(crate) use expiry_ranges::ExpiryRanges;
 pub use indexes::Indexes;
@@ -19,19 +21,18 @@ use crate::slot_set::SlotSet;
 use crate::table::KeyTable;
 use crate::watchers::KeyWatchers;
 use crossbeam_epoch as epoch;
-use parking_lot::RawMutex;
 use parking_lot::lock_api::{RawMutex as _, RawMutexTimed as _};
-use std::cell::{Cell, RefCell, UnsafeCell};
-use std::collections::BTreeMap;
+use parking_lot::{Mutex, RawMutex};
+use std::cell::UnsafeCell;
 use std::ptr;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Most partitions a keyspace can have.
 pub const PARTITIONS_MAX: usize = 256;
 /// Most databases a keyspace can have.
-pub(crate) const DATABASES_MAX: usize = 1 << 15;
+pub const DATABASES_MAX: usize = 1 << 15;
 /// Time that a thread which serves clients waits for a partition. Then it serves other clients first.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(2);
 /// Time to wait for a partition that has been held for longer than `LOCK_TIMEOUT` already.
@@ -96,85 +97,20 @@ impl PartitionSet {
 
     /// Members in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = usize> + use<> {
-        self.words.into_iter().enumerate().flat_map(|(index, word)| {
-            let mut left = word;
-            std::iter::from_fn(move || {
-                (left != 0).then(|| {
-                    let bit = left.trailing_zeros() as usize;
-                    left &= left - 1;
-                    index * 64 + bit
-                })
-            })
+        let words = self.words.into_iter().enumerate();
+        words.flat_map(|(index, word)| set_bits(word).map(move |bit| index * 64 + bit))
+    }
+}
+
+/// Returns the positions of the bits that are set, from the lowest.
+fn set_bits(mut word: u64) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
+        (word != 0).then(|| {
+            let bit = word.trailing_zeros() as usize;
+            word &= word - 1;
+            bit
         })
-    }
-}
-
-/// Numbers of keys and of expiring keys of one database in one partition.
-#[derive(Default)]
-pub(crate) struct KeyCounts {
-    pub(crate) keys: PartitionCount,
-    pub(crate) expires: PartitionCount,
-}
-
-impl KeyCounts {
-    /// Returns the number of keys that a policy may evict, protected ones included.
-    pub(crate) fn evictable(&self, is_volatile: bool) -> usize {
-        if is_volatile { self.expires.get() } else { self.keys.get() }
-    }
-}
-
-/// A number that changes under the lock of its partition. Eviction reads it without the lock, to choose a partition.
-#[derive(Default)]
-pub(crate) struct PartitionCount(AtomicUsize);
-
-impl PartitionCount {
-    #[inline]
-    pub(crate) fn get(&self) -> usize {
-        self.0.load(Relaxed)
-    }
-
-    #[inline]
-    pub(crate) fn set(&self, count: usize) {
-        self.0.store(count, Relaxed);
-    }
-
-    pub(crate) fn take(&self) -> usize {
-        self.0.swap(0, Relaxed)
-    }
-
-    pub(crate) fn swap(&self, other: &PartitionCount) {
-        self.set(other.0.swap(self.get(), Relaxed));
-    }
-}
-
-/// One numbered database. Per hash slot it has a key table and the earliest expiry in it; per partition, key counts and
-/// an index of the hashes and sets whose fields or members expire.
-pub(crate) struct Database {
-    pub(crate) tables: Box<[KeyTable]>,
-    /// Lower bound of the expiries in each slot, Unix ms; `i64::MAX` when there is none.
-    pub(crate) next_expire: Box<[Cell<i64>]>,
-    /// For each partition, the finer bounds of its large slots.
-    pub(crate) expiry_ranges: Box<[RefCell<BTreeMap<u16, ExpiryRanges>>]>,
-    pub(crate) counts: Box<[KeyCounts]>,
-    pub(crate) due_parts: Box<[Cell<FieldExpiryIndex>]>,
-}
-
-// SAFETY: everything in a `Database` is touched under the lock of its slot's partition, save `KeyTable::prefetch_*` and
-// `PartitionCount::get`, which read atomics only.
-unsafe impl Sync for Database {}
-// SAFETY: it owns what it points to; values are Send.
-unsafe impl Send for Database {}
-
-impl Database {
-    fn new(partitions: usize) -> Database {
-        Database {
-            tables: (0..SLOTS).map(|_| KeyTable::new()).collect(),
-            next_expire: (0..SLOTS).map(|_| Cell::new(i64::MAX)).collect(),
-            expiry_ranges: (0..partitions).map(|_| RefCell::default()).collect(),
-            counts: (0..partitions).map(|_| KeyCounts::default()).collect(),
-            due_parts: (0..partitions).map(|_| Cell::default()).collect(),
-        }
-    }
+    })
 }
 
 /// A lock over a range of slots, with the WATCH marks and blocked clients of its keys. Alone on its cache lines.
@@ -184,6 +120,8 @@ pub(crate) struct Partition {
     /// True after a wait that ended without the lock.
     is_slow: AtomicBool,
     side: UnsafeCell<KeyWatchers>,
+    /// The databases that may have keys here, in ascending order. Used under `lock`, so nobody waits for it.
+    databases: Mutex<Vec<u16>>,
 }
 
 // SAFETY: `side` is reached only through `Keyspace::side`, whose callers hold the lock.
@@ -203,15 +141,20 @@ impl Partition {
 /// fourth right before the lookup. It may read stale memory but never freed memory, because arrays are freed through
 /// epochs.
 pub struct Lookahead<'k> {
-    tables: &'k [KeyTable],
+    database: Option<&'k Database>,
     guard: epoch::Guard,
 }
 
 impl Lookahead<'_> {
+    #[inline]
+    fn table(&self, key: &Key<'_>) -> Option<&KeyTable> {
+        self.database?.peek_table(key.slot, &self.guard)
+    }
+
     /// Prefetches the header of the hash table of the key's slot. This is the first step of a look-ahead.
     #[inline]
     pub fn slot(&self, key: &Key<'_>) {
-        if let Some(table) = self.tables.get(usize::from(key.slot)) {
+        if let Some(table) = self.table(key) {
             prefetch::<SOON>(ptr::from_ref(table).cast());
         }
     }
@@ -219,7 +162,7 @@ impl Lookahead<'_> {
     /// Prefetches the key's bucket. This is the second step.
     #[inline]
     pub fn bucket(&self, key: &Key<'_>) {
-        if let Some(table) = self.tables.get(usize::from(key.slot)) {
+        if let Some(table) = self.table(key) {
             table.prefetch_bucket(key.hash, &self.guard);
         }
     }
@@ -227,7 +170,7 @@ impl Lookahead<'_> {
     /// Prefetches the entry that probably holds the key. This is the third step.
     #[inline]
     pub fn entry(&self, key: &Key<'_>) {
-        if let Some(table) = self.tables.get(usize::from(key.slot)) {
+        if let Some(table) = self.table(key) {
             table.prefetch_entry::<SOON>(key.hash, &self.guard);
         }
     }
@@ -236,7 +179,7 @@ impl Lookahead<'_> {
     /// look-up, which would otherwise wait for each of them in turn under its lock.
     #[inline]
     pub fn entry_now(&self, key: &Key<'_>) {
-        if let Some(table) = self.tables.get(usize::from(key.slot)) {
+        if let Some(table) = self.table(key) {
             table.prefetch_entry::<NOW>(key.hash, &self.guard);
         }
     }
@@ -251,6 +194,8 @@ pub struct Keyspace {
     databases: Box<[OnceLock<Database>]>,
     /// Databases beyond those of the setting: a primary had them, or a file of its.
     further: OnceLock<Box<[OnceLock<Box<Database>>]>>,
+    /// A bit for each database that has ever had a key, and for the first.
+    used: Box<[AtomicU64]>,
     /// Number of databases.
     count: AtomicUsize,
     /// Further ones may come.
@@ -281,11 +226,13 @@ impl Keyspace {
                     lock: RawMutex::INIT,
                     is_slow: AtomicBool::new(false),
                     side: UnsafeCell::new(KeyWatchers::default()),
+                    databases: Mutex::default(),
                 })
                 .collect(),
             shift: (SLOTS / partitions).trailing_zeros(),
             databases: (0..databases).map(|_| OnceLock::new()).collect(),
             further: OnceLock::new(),
+            used: (0..DATABASES_MAX / 64).map(|_| AtomicU64::new(0)).collect(),
             count: AtomicUsize::new(databases),
             grows: AtomicBool::new(false),
             hasher: KeyHasher::new(seed),
@@ -296,7 +243,7 @@ impl Keyspace {
             flushes: AtomicUsize::new(0),
             indexes: Indexes::default(),
         };
-        // Nearly every server uses the first database: its tables are part of what an empty one takes.
+        // Search indexes scan the first database, whether it has had keys or not.
         space.database_or_create(0);
         space
     }
@@ -330,6 +277,29 @@ impl Keyspace {
     /// Number of databases.
     pub fn databases(&self) -> usize {
         self.count.load(Relaxed)
+    }
+
+    /// Notes that a database has keys in a held partition.
+    pub(crate) fn note_keys(&self, partition: usize, db: usize) {
+        let mut databases = self.partitions[partition].databases.lock();
+        if let Err(at) = databases.binary_search(&(db as u16)) {
+            databases.insert(at, db as u16);
+        }
+    }
+
+    /// Gives `found` the databases that have keys in a held partition, in ascending order.
+    pub(crate) fn databases_in(&self, partition: usize, mut found: impl FnMut(usize)) {
+        self.partitions[partition].databases.lock().retain(|db| {
+            let part = self.database(usize::from(*db)).and_then(|database| database.part(partition));
+            part.filter(|part| part.keys.get() > 0).inspect(|_| found(usize::from(*db))).is_some()
+        });
+    }
+
+    /// Returns the databases that have ever had a key, from the number `first` on.
+    pub(crate) fn used_from(&self, first: usize) -> impl Iterator<Item = (usize, &Database)> {
+        let words = (first / 64..self.databases().div_ceil(64)).map(|at| (at, self.used[at].load(Relaxed)));
+        let numbers = words.flat_map(|(at, word)| set_bits(word).map(move |bit| at * 64 + bit));
+        numbers.filter(move |db| *db >= first).filter_map(|db| Some((db, self.database(db)?)))
     }
 
     /// Allows more databases than configured if a primary has or had them, since all nodes of a deployment hold the
@@ -403,7 +373,10 @@ impl Keyspace {
     }
 
     pub(crate) fn database_or_create(&self, db: usize) -> &Database {
-        let new = || Database::new(self.partitions.len());
+        let new = || {
+            self.used[db / 64].fetch_or(1 << (db % 64), Relaxed);
+            Database::new(self.partitions.len())
+        };
         match self.databases.get(db) {
             Some(cell) => cell.get_or_init(new),
             None => {
@@ -417,7 +390,7 @@ impl Keyspace {
     /// Returns a handle that prefetches the memory of keys of `db` without taking locks.
     #[inline]
     pub fn lookahead(&self, db: usize) -> Lookahead<'_> {
-        Lookahead { tables: self.database(db).map_or(&[], |database| &database.tables), guard: epoch::pin() }
+        Lookahead { database: self.database(db), guard: epoch::pin() }
     }
 
     #[inline]

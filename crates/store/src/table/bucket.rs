@@ -5,6 +5,7 @@
 #![allow(unsafe_code)]
 
 use crate::entry::KeyEntry;
+use crate::mover::Mover;
 use crate::prefetch::{NOW, prefetch};
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::ptr;
@@ -135,7 +136,7 @@ impl Bucket {
         if self.is_chained.load(Acquire) == 0 {
             return None;
         }
-        // SAFETY: the flag says that the last way is the address of a live bucket, which is freed with the array.
+        // SAFETY: the flag says that the last way is the address of a live bucket, which only `reset` and `defragment` free.
         Some(unsafe { &*ptr::with_exposed_provenance(self.address(LAST) as usize) })
     }
 
@@ -152,16 +153,42 @@ impl Bucket {
         next
     }
 
-    /// Frees the buckets behind this one.
-    ///
-    /// # Safety
-    /// Nobody can reach them any more.
-    pub(super) unsafe fn free_chain(&self) {
-        let mut link = self.next();
+    /// Forgets all entries and frees the buckets behind this one, which no prefetch looks at. The lock must be held.
+    pub(super) fn reset(&self) {
+        let mut link = self.next().map(|_| self.address(LAST));
+        while let Some(address) = link {
+            let bucket: *mut Bucket = ptr::with_exposed_provenance_mut(address as usize);
+            // SAFETY: `chain` allocated it alone, and only this chain leads to it.
+            unsafe {
+                link = (*bucket).next().map(|_| (*bucket).address(LAST));
+                free(bucket, 1);
+            }
+        }
+        self.tags.store(0, Relaxed);
+        self.last_tag.store(0, Relaxed);
+        self.is_chained.store(0, Relaxed);
+    }
+
+    /// Moves the buckets behind this one where that defragments memory, and puts the result of `relocate` in place of each entry.
+    pub(super) fn defragment(
+        &self,
+        mover: &mut Mover,
+        relocate: &mut dyn FnMut(KeyEntry, &mut Mover) -> KeyEntry,
+    ) {
+        let mut link = Some(self);
         while let Some(bucket) = link {
+            bucket.used().for_each(|way| bucket.replace(way, relocate(bucket.entry(way), mover)));
+            if bucket.next().is_some() {
+                let old: *mut Bucket = ptr::with_exposed_provenance_mut(bucket.address(LAST) as usize);
+                // SAFETY: as in `reset`.
+                unsafe {
+                    if let Some(copy) = moved(old, 1, mover) {
+                        bucket.set_address(LAST, copy.expose_provenance() as u64);
+                        free(old, 1);
+                    }
+                }
+            }
             link = bucket.next();
-            // SAFETY: by the caller; `chain` allocated it alone.
-            unsafe { free(ptr::from_ref(bucket).cast_mut(), 1) };
         }
     }
 
@@ -205,6 +232,15 @@ pub(super) fn allocate(count: usize) -> *mut Bucket {
         handle_alloc_error(layout);
     }
     array.cast()
+}
+
+/// Returns a copy of an array of buckets, if that defragments memory.
+///
+/// # Safety
+/// `array` came from `allocate` with this `count`, is live, and nobody writes to it.
+pub(super) unsafe fn moved(array: *const Bucket, count: usize, mover: &mut Mover) -> Option<*mut Bucket> {
+    // SAFETY: by the caller.
+    unsafe { mover.copy(array.cast(), layout(count)).map(|copy| copy.as_ptr().cast()) }
 }
 
 /// Frees an array of buckets.

@@ -6,6 +6,7 @@ use crate::entry::{EMBED_BYTES_MAX, InitialPayload, KeyEntry};
 use crate::events::Class;
 use crate::garbage::Garbage;
 use crate::key::Key;
+use crate::keyspace::DatabasePart;
 use crate::number;
 use crate::small::OpenedCollection;
 use crate::table::EntryLocation;
@@ -13,7 +14,7 @@ use crate::value::{StrMut, Value, ValueMut, ValueRef};
 use bytes::Bytes;
 
 // SAFETY note for the whole file: as in `txn`.
-impl Txn<'_> {
+impl<'k> Txn<'k> {
     /// Returns the value for modification and counts a write access. Call `changed` afterwards.
     pub fn get_mut(&mut self, key: &Key<'_>) -> Option<ValueMut<'_>> {
         let location = self.find(key)?;
@@ -276,14 +277,13 @@ impl Txn<'_> {
         self.forget_fields(key, location.entry());
         self.signal_lost(key, location.entry());
         let space = self.space;
-        let database = self.database(key.slot).expect("the entry was found in it");
-        let table = &database.tables[usize::from(key.slot)];
-        let count = &database.counts[space.partition_of(key.slot)];
+        let part = self.part_with(key);
+        let (table, _) = part.slot(key.slot);
         if location.entry().expire_ms().is_some() {
             table.add_expires(-1);
-            count.expires.set(count.expires.get() - 1);
+            part.expires.add(-1);
         }
-        count.keys.set(count.keys.get() - 1);
+        part.keys.add(-1);
         table.remove(location, |key| space.hasher.hash(key))
     }
 
@@ -291,12 +291,14 @@ impl Txn<'_> {
         self.touch_for_change(key);
         let space = self.space;
         assert!(self.holds(space.partition_of(key.slot)), "the key's partition is not held");
-        let database = space.database_or_create(self.db);
-        database.tables[usize::from(key.slot)].insert(key.hash, entry, |key| space.hasher.hash(key));
+        let (part, table) = space.database_or_create(self.db).make_table(key.slot);
+        table.insert(key.hash, entry, |key| space.hasher.hash(key));
         // It is new, and has not been accessed besides.
         self.counted.set(Some(entry));
-        let count = &database.counts[space.partition_of(key.slot)];
-        count.keys.set(count.keys.get() + 1);
+        part.keys.add(1);
+        if part.keys.get() == 1 {
+            space.note_keys(space.partition_of(key.slot), self.db);
+        }
         if let Some(at) = entry.expire_ms() {
             self.note_expire(key, at, 1);
         }
@@ -310,17 +312,20 @@ impl Txn<'_> {
         if let Some(own) = self.own_expiries.as_mut().filter(|_| at != i64::MAX) {
             own.push(GivenExpiry { db: self.db, key: key.bytes.into(), at_ms: at });
         }
-        let database = self.database(key.slot).expect("the entry is in it");
-        let slot = usize::from(key.slot);
-        database.tables[slot].add_expires(delta);
-        let partition = self.space.partition_of(key.slot);
-        let count = &database.counts[partition];
-        count.expires.set(count.expires.get().wrapping_add_signed(delta as isize));
-        if let Some(ranges) = database.expiry_ranges[partition].borrow_mut().get_mut(&key.slot) {
+        let part = self.part_with(key);
+        let (table, next_expiry) = part.slot(key.slot);
+        table.add_expires(delta);
+        part.expires.add(delta as isize);
+        if let Some(ranges) = part.expiry_ranges.borrow_mut().get_mut(&key.slot) {
             ranges.note(key.place(), at);
         }
-        if at < database.next_expire[slot].get() {
-            database.next_expire[slot].set(at);
+        if at < next_expiry.get() {
+            next_expiry.set(at);
         }
+    }
+
+    #[inline]
+    fn part_with(&self, key: &Key<'_>) -> &'k DatabasePart {
+        self.database(key.slot).and_then(|database| database.part_of(key.slot)).expect("the key is there")
     }
 }

@@ -4,7 +4,7 @@ use super::Txn;
 use crate::events::Class;
 use crate::garbage::Lazy;
 use crate::key::Key;
-use crate::keyspace::{Database, ExpiryRanges};
+use crate::keyspace::{DatabasePart, ExpiryRanges};
 use crate::table::EntryLocation;
 use std::ops::{ControlFlow, Range};
 
@@ -21,8 +21,8 @@ impl Txn<'_> {
 
     /// Removes expired keys of a slot in which some may be due; of a large slot, those of one range. Returns the numbers of keys
     /// that it has removed, and that it has looked at.
-    pub(crate) fn expire_in_slot(&mut self, database: &Database, slot: usize) -> (usize, usize) {
-        let (table, bound) = (&database.tables[slot], &database.next_expire[slot]);
+    pub(crate) fn expire_in_slot(&mut self, part: &DatabasePart, slot: u16) -> (usize, usize) {
+        let (table, bound) = part.slot(slot);
         let (mut due, mut seen) = (Vec::<Box<[u8]>>::new(), 0);
         let mut next_expiry = |places: Range<u64>| {
             let mut next = i64::MAX;
@@ -37,16 +37,16 @@ impl Txn<'_> {
             });
             next
         };
-        let mut all = database.expiry_ranges[self.space.partition_of(slot as u16)].borrow_mut();
+        let mut all = part.expiry_ranges.borrow_mut();
         if table.len() <= WALKED_KEYS_MAX {
-            all.remove(&(slot as u16));
+            all.remove(&slot);
             bound.set(next_expiry(0..1 << 32));
         } else {
-            let ranges = all.remove(&(slot as u16)).filter(|ranges| ranges.suits(table.len()));
+            let ranges = all.remove(&slot).filter(|ranges| ranges.suits(table.len()));
             let mut ranges = ranges.unwrap_or_else(|| ExpiryRanges::new(table.len(), bound.get()));
             ranges.renew_earliest(next_expiry);
             bound.set(ranges.earliest());
-            all.insert(slot as u16, ranges);
+            all.insert(slot, ranges);
         }
         drop(all);
         for bytes in &due {

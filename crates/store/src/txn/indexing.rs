@@ -115,7 +115,7 @@ impl Txn<'_> {
     /// Finds a key of database 0, expired or not.
     fn find_indexed(&self, key: &Key<'_>) -> Option<EntryLocation> {
         assert!(self.holds(self.space.partition_of(key.slot)), "the key's partition is not held");
-        self.database_of(0)?.tables[usize::from(key.slot)].find(key.hash, key.bytes)
+        self.database_of(0)?.find(key)
     }
 
     /// Runs `work` with the partition of a slot. Either all partitions are held or none, and it is so again afterwards.
@@ -210,7 +210,7 @@ impl Txn<'_> {
                         update(index, (entry.key(), slot), Some(entry), ChangedPart::Value);
                     }
                 };
-                let table = &database.tables[usize::from(slot)];
+                let table = database.table(slot);
                 cursor = if table.len() > 0 { table.scan(cursor, &mut visit) } else { 0 };
                 slot += u16::from(cursor == 0);
             }

@@ -16,7 +16,7 @@ use crate::entry::KeyEntry;
 use crate::events::Event;
 use crate::garbage::{Garbage, Lazy};
 use crate::key::Key;
-use crate::keyspace::{Database, Keyspace, PartitionSet};
+use crate::keyspace::{Database, DatabasePart, Keyspace, PartitionSet};
 use crate::record::Recorder;
 use crate::small::OpenedCollection;
 use crate::table::EntryLocation;
@@ -413,7 +413,7 @@ impl<'k> Txn<'k> {
     #[inline(always)]
     pub(crate) fn find_raw(&self, key: &Key<'_>) -> Option<EntryLocation> {
         self.recorder.note(self.db, key.bytes, false);
-        self.database(key.slot)?.tables[usize::from(key.slot)].find(key.hash, key.bytes)
+        self.database(key.slot)?.find(key)
     }
 
     /// Records that the key's value may be changed from here on.
@@ -496,6 +496,12 @@ impl<'k> Txn<'k> {
     pub(crate) fn database_of(&self, db: usize) -> Option<&'k Database> {
         self.put_back();
         self.space.database(db)
+    }
+
+    /// Returns the keys of a database in a held partition.
+    pub(crate) fn part_of(&self, db: usize, partition: usize) -> Option<&'k DatabasePart> {
+        assert!(self.holds(partition), "the partition is not held");
+        self.database_of(db)?.part(partition)
     }
 
     /// Puts the collection that was being changed back into its entry. Everything that looks at entries begins with this.

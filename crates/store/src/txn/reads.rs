@@ -71,9 +71,7 @@ impl Txn<'_> {
     /// Returns the number of elements of the key's value, or 0 if the key is missing. A long string counts in
     /// proportion to its length. No access is counted.
     pub fn elements(&self, key: &Key<'_>) -> usize {
-        let location = self
-            .database(key.slot)
-            .and_then(|all| all.tables[usize::from(key.slot)].find(key.hash, key.bytes));
+        let location = self.database(key.slot).and_then(|all| all.find(key));
         location.map_or(0, |location| location.entry().elements())
     }
 

@@ -5,6 +5,7 @@
 
 use crate::alloc_size::sampled_sum;
 use crate::buckets::BucketArray;
+use crate::mover::Mover;
 
 /// Entries of a bucket.
 const BUCKET_LEN: usize = 12;
@@ -171,5 +172,14 @@ impl IdIndex {
         let buckets =
             sampled_sum(self.segments.len(), samples, |at| size_of_val(&*self.segments[at].buckets.all));
         buckets + self.segments.capacity() * size_of::<Segment>() + self.directory.capacity() * 4
+    }
+
+    /// Moves the allocations of the part with this number where that defragments memory. False if no part follows.
+    pub(crate) fn defragment(&mut self, part: usize, mover: &mut Mover) -> bool {
+        if part == 0 {
+            mover.vec(&mut self.directory);
+            mover.vec(&mut self.segments);
+        }
+        self.segments.get_mut(part).map(|segment| mover.slice(&mut segment.buckets.all)).is_some()
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::alloc_size::alloc_size;
 use crate::buffer::{Buffer, SPARE_BYTES};
+use crate::mover::Mover;
 
 /// The "intset" encoding of a small set: sorted integers without duplicates in one buffer, little-endian, of equal width.
 #[derive(Clone)]
@@ -134,6 +135,11 @@ impl IntSet {
     /// Bytes on the heap.
     pub(crate) fn mem_usage(&self) -> usize {
         alloc_size(self.bytes.capacity())
+    }
+
+    /// Moves the allocation where that defragments memory.
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        self.bytes.defragment(mover);
     }
 }
 

@@ -5,6 +5,7 @@
 
 use crate::alloc_size::sampled_sum;
 use crate::encoding::EncodingLimits;
+use crate::mover::Mover;
 use crate::packed::{self, Needle, Packed, PackedValue};
 use std::collections::{VecDeque, vec_deque};
 
@@ -403,6 +404,22 @@ impl List {
             ListRepr::Many(nodes) => (None, Some(nodes.nodes.iter())),
         };
         one.into_iter().chain(many.into_iter().flatten())
+    }
+
+    /// Moves the allocations of the part with this number where that defragments memory. False if no part follows.
+    pub(crate) fn defragment(&mut self, part: usize, mover: &mut Mover) -> bool {
+        match &mut self.repr {
+            ListRepr::One(packed) => {
+                packed.defragment(mover);
+                false
+            }
+            ListRepr::Many(many) => {
+                if part == 0 {
+                    mover.boxed(many);
+                }
+                many.nodes.get_mut(part).map(|node| node.defragment(mover)).is_some()
+            }
+        }
     }
 }
 

@@ -9,6 +9,7 @@
 use super::index::IdIndex;
 use crate::alloc_size::{alloc_size, sampled_sum};
 use crate::member_table::{Member, member_hash};
+use crate::mover::Mover;
 use crate::prefetch::{NOW, SOON, prefetch};
 use smallvec::SmallVec;
 use std::ptr;
@@ -266,6 +267,25 @@ impl<M: Member> NumberedMembers<M> {
         });
         let lists = self.pages.capacity() * size_of::<Vec<M>>() + self.holes.capacity() * size_of::<u32>();
         members + pages + lists + self.index.mem_usage(samples)
+    }
+
+    /// Moves the allocations of the part with this number where that defragments memory; `member` moves those of a member. False if no
+    /// part follows.
+    pub(crate) fn defragment(
+        &mut self,
+        part: usize,
+        mover: &mut Mover,
+        member: fn(&mut M, &mut Mover),
+    ) -> bool {
+        if part == 0 {
+            mover.vec(&mut self.pages);
+            mover.vec(&mut self.holes);
+        }
+        if let Some(page) = self.pages.get_mut(part) {
+            mover.vec(page);
+            page.iter_mut().flatten().for_each(|one| member(one, mover));
+        }
+        self.index.defragment(part, mover) || part < self.pages.len()
     }
 }
 

@@ -9,6 +9,7 @@ use super::deadlines::MemberExpiries;
 use super::intset::IntSet;
 use super::numbered::NumberedMembers;
 use crate::EncodingLimits;
+use crate::mover::Mover;
 use crate::number::parse_i64;
 use crate::packed::{self, ForwardPacked, PackedValue};
 use crate::thin::ThinBytes;
@@ -379,6 +380,23 @@ impl Set {
         if let SetRepr::Timed(timed) = &mut self.repr {
             timed.deadlines.registered = at;
         }
+    }
+
+    /// Moves the allocations of the part with this number where that defragments memory. False if no part follows.
+    pub(crate) fn defragment(&mut self, part: usize, mover: &mut Mover) -> bool {
+        match &mut self.repr {
+            SetRepr::Ints(ints) => ints.defragment(mover),
+            SetRepr::Packed(packed) => packed.defragment(mover),
+            SetRepr::Table(table) => {
+                mover.boxed(table);
+                return table.defragment(part, mover, ThinBytes::defragment);
+            }
+            SetRepr::Timed(timed) => {
+                mover.boxed(timed);
+                return timed.members.defragment(part, mover);
+            }
+        }
+        false
     }
 }
 

@@ -32,8 +32,9 @@ pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
         return Ok(());
     };
     let folder = BenchDir::new("forward")?;
-    let nodes = deployment(ours, &folder)?;
-    let (primary, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| says(node.port, "ha_serving:1"));
+    let nodes = deployment(ours, &folder, &[])?;
+    let (primary, others): (Vec<_>, Vec<_>) =
+        nodes.iter().partition(|node| says(node.port, "ha", "ha_serving:1"));
     let [primary] = primary[..] else { bail!("not one node serves") };
     let [through, beside] = others[..] else { bail!("a node is missing") };
     let proxy = HaproxyProcess::start(&program, primary.port)?;
@@ -67,8 +68,8 @@ pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
     Ok(())
 }
 
-/// Starts three nodes and waits until all are in sync.
-fn deployment(ours: &Contender, folder: &BenchDir) -> Result<Vec<BenchServer>> {
+/// Starts three nodes with `more` settings, and waits until all are in sync.
+pub(super) fn deployment(ours: &Contender, folder: &BenchDir, more: &[&str]) -> Result<Vec<BenchServer>> {
     let ports = free_ports();
     let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let peers = peers.join(",");
@@ -79,10 +80,10 @@ fn deployment(ours: &Contender, folder: &BenchDir) -> Result<Vec<BenchServer>> {
         let dir = dir.to_str().context("the temporary folder's name is no text")?.to_owned();
         let settings =
             ["--ha-enabled", "yes", "--ha-peers", &peers, "--ha-sentinel-port", "0", "--dir", &dir];
-        nodes.push(ours.start_at(port, SERVER_CORE, &settings)?);
+        nodes.push(ours.start_at(port, SERVER_CORE, &[&settings, more].concat())?);
     }
     let deadline = Instant::now() + TIMEOUT;
-    while !nodes.iter().all(|node| says(node.port, "ha_in_sync:3")) {
+    while !nodes.iter().all(|node| says(node.port, "ha", "ha_in_sync:3")) {
         if Instant::now() > deadline {
             bail!("the nodes do not get in sync");
         }
@@ -96,9 +97,9 @@ fn free_ports() -> Vec<u16> {
     (20_100..22_700).filter(|port| free(*port) && free(port + PEER_PORT_OFFSET)).take(3).collect()
 }
 
-/// True if INFO ha contains this line.
-fn says(port: u16, line: &str) -> bool {
-    let info = BenchClient::open(port).and_then(|mut link| link.call(&["INFO", "ha"]));
+/// True if a section of INFO contains this line.
+pub(super) fn says(port: u16, section: &str, line: &str) -> bool {
+    let info = BenchClient::open(port).and_then(|mut link| link.call(&["INFO", section]));
     info.is_ok_and(|info| info.lines().any(|other| other.trim() == line))
 }
 

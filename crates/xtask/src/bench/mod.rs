@@ -7,8 +7,8 @@
 mod append;
 mod big_saves;
 mod blocked;
+mod cache;
 mod cluster;
-mod eviction;
 pub(crate) mod floor;
 mod forward;
 mod growth;
@@ -77,9 +77,6 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     if options.memory {
         memory::run(&options, &contenders)?;
     }
-    if options.eviction {
-        eviction::run(&options, &contenders)?;
-    }
     if options.growth {
         growth::run(&options, &contenders)?;
     }
@@ -112,7 +109,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         json::memory(&options, &contenders)?;
     }
     let by_request = options.sketches || options.json || options.vectors || options.search;
-    if options.push || options.blocked || options.latency || by_request {
+    if options.cache || options.push || options.blocked || options.latency || by_request {
         run_from_here(&options, &contenders)?;
     }
     Ok(())
@@ -122,6 +119,9 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 fn run_from_here(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let own = std::process::id().to_string();
     output(Command::new("taskset").args(["-cp", LOAD_CORE, &own]))?;
+    if options.cache {
+        cache::run(options, contenders)?;
+    }
     if options.latency {
         latency::run(options, contenders)?;
     }
@@ -174,6 +174,9 @@ fn contenders(options: &BenchOptions) -> Result<Vec<Contender>> {
     // Only that one has sketches, documents and vector sets, and nobody needs it for anything else.
     let peers = if options.sketches || options.json || options.vectors || options.search {
         vec![with_modules]
+    } else if options.cache {
+        // Debian's builds cannot defragment.
+        vec![("redis8", Some(folder.join("redis8.8/bin/redis-server"))), peers[2].clone()]
     } else {
         peers.into()
     };

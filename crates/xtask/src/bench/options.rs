@@ -7,7 +7,7 @@ use std::path::PathBuf;
 pub(crate) const USAGE: &str = "\
   bench                         speed and memory beside the peers; a Markdown table on stdout
       --only get,set            these tests of redis-benchmark's default run, or of streams, geo, fields and push;
-                                with --search: flat, hnsw, text
+                                with --search: flat, hnsw, text; with --cache: hits, resident, waits
       --pipeline 1,16,64        requests in flight per connection
       --sizes 16,512,16384      value sizes of set and get, bytes
       --repeats 5               interleaved repeats
@@ -18,7 +18,8 @@ pub(crate) const USAGE: &str = "\
       --server PATH             this program as ours, instead of building one
       --speed-only, --memory-only, --latency-only, --stall-only, --push-only, --blocked-only,
       --persistence-only, --forward-only, --replication-only, --resharding-only, --workers-only,
-      --eviction-only, --growth-only (or --growth), --cluster-only
+      --growth-only (or --growth), --cluster-only
+      --cache                   a cache under pressure beside Redis 8.8 and Valkey, which is not part of the other runs
       --json                    JSON documents beside a Redis with modules, which is not part of the other runs
       --sketches                Bloom filters and their kin beside a Redis with modules, which is not part of the other runs
       --search                  search indexes beside a Redis 8, which is not part of the other runs
@@ -42,8 +43,8 @@ pub(super) struct BenchOptions {
     pub(super) server: Option<PathBuf>,
     pub(super) speed: bool,
     pub(super) memory: bool,
-    /// Hit ratio of a cache that is too small.
-    pub(super) eviction: bool,
+    /// Hits, resident memory and waits of a cache.
+    pub(super) cache: bool,
     /// Time at ten times the number of things.
     pub(super) growth: bool,
     /// Streams, geo, field expiry and publishing.
@@ -94,7 +95,7 @@ impl BenchOptions {
             server: None,
             speed: true,
             memory: true,
-            eviction: true,
+            cache: false,
             growth: true,
             push: true,
             blocked: true,
@@ -120,7 +121,7 @@ impl BenchOptions {
                 "--growth" => options.choose("--growth-only"),
                 "--speed-only" | "--memory-only" | "--latency-only" | "--stall-only" | "--push-only"
                 | "--blocked-only" | "--persistence-only" | "--forward-only" | "--replication-only"
-                | "--resharding-only" | "--workers-only" | "--failover-only" | "--eviction-only"
+                | "--resharding-only" | "--workers-only" | "--failover-only" | "--cache"
                 | "--growth-only" | "--cluster-only" | "--json" | "--sketches" | "--vectors" | "--search" => {
                     options.choose(name)
                 }
@@ -136,7 +137,7 @@ impl BenchOptions {
     fn choose(&mut self, name: &str) {
         self.speed = name == "--speed-only";
         self.memory = name == "--memory-only";
-        self.eviction = name == "--eviction-only";
+        self.cache = name == "--cache";
         self.growth = name == "--growth-only";
         self.latency = name == "--latency-only";
         self.stall = name == "--stall-only";

@@ -16,6 +16,7 @@ const UNFINISHED: &[&str] = &["todo", "unimplemented", "dbg"];
 /// The only files that may hold `unsafe`: tables, entries and packed strings of the store, which Miri covers, the
 /// allocator, the system calls of a daemon, products of vectors for the processor at hand, and where Lua calls in.
 const UNSAFE_ALLOWED: &[&str] = &[
+    "crates/engine/src/defrag/hint.rs",
     "crates/engine/src/memory.rs",
     "tests/e2e/src/delay.rs",
     "crates/redoubt/src/allocator.rs",
@@ -25,11 +26,14 @@ const UNSAFE_ALLOWED: &[&str] = &[
     "crates/script/src/stack.rs",
     "crates/store/src/buffer.rs",
     "crates/store/src/cut/mod.rs",
+    "crates/store/src/defrag.rs",
     "crates/store/src/entry.rs",
     "crates/store/src/fields.rs",
     "crates/store/src/inspect.rs",
     "crates/store/src/keyspace/cuts.rs",
+    "crates/store/src/keyspace/database.rs",
     "crates/store/src/keyspace/mod.rs",
+    "crates/store/src/mover.rs",
     "crates/store/src/prefetch.rs",
     "crates/store/src/table.rs",
     "crates/store/src/table/bucket.rs",

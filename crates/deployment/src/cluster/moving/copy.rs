@@ -4,9 +4,9 @@
 use super::changes::SlotChanges;
 use super::comparison::SlotComparison;
 use super::coverage::{CopyCoverage, MigratingKey};
-use super::link::MigrationLink;
 use super::task::MigrationTask;
 use crate::Shared;
+use crate::blocking_link::BlockingLink;
 use redoubt_clock::unix_ms;
 use redoubt_engine::slots::SlotBounds;
 use redoubt_persistence::{aof, rdb};
@@ -62,7 +62,7 @@ impl<'m> SlotCopy<'m> {
     }
 
     /// Ends a complete copy of slots that nobody changes any more.
-    pub(super) fn seal(&self, link: &mut MigrationLink) {
+    pub(super) fn seal(&self, link: &mut BlockingLink) {
         self.comparison.iter().for_each(|comparison| comparison.seal(link));
     }
 
@@ -76,7 +76,7 @@ impl<'m> SlotCopy<'m> {
     ///
     /// # Errors
     /// Returns why it cannot go on.
-    pub(super) fn step(&mut self, link: &mut MigrationLink) -> Result<Duration, String> {
+    pub(super) fn step(&mut self, link: &mut BlockingLink) -> Result<Duration, String> {
         while self.changes.lag() > TAIL_BYTES {
             self.check()?;
             self.changes.read(PIECE_BYTES, &mut self.coverage, link)?;
@@ -111,7 +111,7 @@ impl<'m> SlotCopy<'m> {
     }
 
     /// Adds the next keys to what is sent, those of many slots if there are few.
-    fn walk(&mut self, txn: &mut Txn<'_>, slice: usize, link: &mut MigrationLink) -> Result<(), String> {
+    fn walk(&mut self, txn: &mut Txn<'_>, slice: usize, link: &mut BlockingLink) -> Result<(), String> {
         let (mut bytes, mut failed) = (0, None);
         while let Some((db, slot, cursor)) = self.coverage.next().filter(|_| bytes < slice) {
             txn.set_db(db);
@@ -139,7 +139,7 @@ impl<'m> SlotCopy<'m> {
     }
 
     /// Sends a key that was cloned, a part of its dump at a time.
-    fn send(&self, ((db, name), value): CopiedKey, link: &mut MigrationLink) -> Result<(), String> {
+    fn send(&self, ((db, name), value): CopiedKey, link: &mut BlockingLink) -> Result<(), String> {
         // RESTORE would keep the protection from eviction of the key that it replaces.
         link.add(db, &[b"UNLINK", &name]);
         let Some((value, lasting)) = value else { return Ok(()) };

@@ -1,8 +1,8 @@
 //! The target side of slot migrations, and cleanup of keys left in slots of other shards.
 
-use super::link::MigrationLink;
 use super::task::{MigrationState, MigrationTask};
 use crate::Shared;
+use crate::blocking_link::BlockingLink;
 use parking_lot::Mutex;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::drain::FlushHold;
@@ -171,7 +171,7 @@ fn source_keeps(shared: &Arc<Shared>, plan: &SlotMove) -> bool {
     let view = view.filter(|view| plan.verdict(&view.topology) == MoveOutcome::Open);
     let source = view.and_then(|view| view.endpoint(view.topology.shards.get(&plan.from.0)?.primary.node));
     let numbers = [plan.from.0.0, plan.from.1.0, plan.slots.0.into()].map(|number| number.to_string());
-    let link = source.and_then(|source| MigrationLink::connect(shared, &source).ok());
+    let link = source.and_then(|source| BlockingLink::connect(shared, &source).ok());
     let words = numbers.each_ref().map(String::as_bytes);
     link.is_some_and(|mut link| link.call_node(NodeCommand::SlotsKept, &words).is_ok())
 }

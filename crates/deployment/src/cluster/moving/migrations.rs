@@ -2,10 +2,10 @@
 
 use super::group::{GroupMigration, MigrationRoute};
 use super::imports::SlotImports;
-use super::link::MigrationLink;
 use super::queue::SlotMoveQueue;
 use super::task::{MigrationDirection, MigrationPlan, MigrationState, MigrationTask, new_name};
 use crate::Shared;
+use crate::blocking_link::BlockingLink;
 use crate::ha::{Ha, View};
 use crate::sentinel::run_id;
 use parking_lot::Mutex;
@@ -184,7 +184,7 @@ fn ask(shared: &Arc<Shared>, task: &MigrationTask) -> Result<(), String> {
     let mut words: Vec<&[u8]> = vec![b"CLUSTER", b"MIGRATESLOTS", b"SLOTSRANGE"];
     words.extend(numbers.iter().map(String::as_bytes));
     words.extend([b"NODE", target.as_bytes(), b"NAME", task.name().as_bytes()]);
-    let asked = MigrationLink::connect(shared, &endpoint).and_then(|mut link| link.call(&words));
+    let asked = BlockingLink::connect(shared, &endpoint).and_then(|mut link| link.call(&words));
     asked.map_err(|error| format!("{}:{}: {error}", endpoint.host, endpoint.port))
 }
 
@@ -223,7 +223,7 @@ fn move_all(shared: &Arc<Shared>, ha: &Ha, task: &MigrationTask, is_gentle: bool
     let view = ha.view();
     let route = route_of(&view, task)?;
     let endpoint = view.endpoint(task.target).ok_or("the other node has no address")?;
-    let mut link = MigrationLink::connect(shared, &endpoint).map_err(|error| error.to_string())?;
+    let mut link = BlockingLink::connect(shared, &endpoint).map_err(|error| error.to_string())?;
     for &(first, last) in &task.slots {
         let mut slot = first;
         while slot <= last {

@@ -14,7 +14,6 @@
 //! - `changes`: what clients change of them, out of the log.
 //! - `comparison`, `digest`: whether the other side has the same keys.
 //! - `catch_up`: when it is close enough for the handover.
-//! - `link`: the connection to the primary that gets them.
 //! - `imports`: the other side: slots that are coming, and keys that are left of moves.
 //! - `seal`: the other side's checks of what has come.
 
@@ -26,7 +25,6 @@ mod coverage;
 mod digest;
 mod group;
 mod imports;
-mod link;
 mod migrations;
 mod queue;
 mod rebalance;
@@ -36,7 +34,6 @@ mod task;
 
 pub use digest::ComparedKeys;
 pub use imports::{VOID, clean, empty};
-pub(crate) use link::MigrationLink;
 pub(crate) use migrations::Migrations;
 pub use rebalance::rebalance;
 pub(crate) use replica_migration::ReplicaMigration;

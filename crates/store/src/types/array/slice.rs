@@ -1,6 +1,7 @@
 //! Neighbouring elements of an array.
 
 use crate::alloc_size::alloc_size;
+use crate::mover::Mover;
 use crate::packed::{self, Packed, PackedValue};
 use crate::thin::ThinBytes;
 use std::slice;
@@ -126,6 +127,17 @@ impl Slice {
             SliceValues::Apart(texts) => {
                 let each: usize = texts.iter().map(ThinBytes::mem_usage).sum();
                 each + alloc_size(texts.capacity() * size_of::<ThinBytes>())
+            }
+        }
+    }
+
+    /// Moves the allocations where that defragments memory.
+    pub(super) fn defragment(&mut self, mover: &mut Mover) {
+        match &mut self.values {
+            SliceValues::Packed(packed) => packed.defragment(mover),
+            SliceValues::Apart(values) => {
+                mover.vec(values);
+                values.iter_mut().for_each(|value| value.defragment(mover));
             }
         }
     }

@@ -10,6 +10,7 @@ mod timed;
 
 use crate::encoding::EncodingLimits;
 use crate::member_table::MemberTable;
+use crate::mover::Mover;
 use crate::packed::{ForwardPacked, PackedValue};
 use pair::FieldPair;
 use timed::{ExpiryAction, KeepTtl, NEVER, TimedHash, TimedHashRepr, TimedTable, Triples};
@@ -441,6 +442,28 @@ impl Hash {
     pub(crate) fn set_registered(&mut self, at: Option<i64>) {
         if let HashRepr::Timed(timed) = &mut self.repr {
             timed.registered = at.unwrap_or(NEVER);
+        }
+    }
+
+    /// Moves the allocations of the part with this number where that defragments memory. False if no part follows.
+    pub(crate) fn defragment(&mut self, part: usize, mover: &mut Mover) -> bool {
+        match &mut self.repr {
+            HashRepr::Packed(packed) => {
+                packed.defragment(mover);
+                false
+            }
+            HashRepr::Table(table) => {
+                if part == 0 {
+                    mover.boxed(table);
+                }
+                table.defragment(part, mover, FieldPair::defragment)
+            }
+            HashRepr::Timed(timed) => {
+                if part == 0 {
+                    mover.boxed(timed);
+                }
+                timed.defragment(part, mover)
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Field and value of a hash table in one allocation, with room for an expiry where there is one.
 
 use crate::member_table::Member;
+use crate::mover::Mover;
 use crate::packed::PackedValue;
 use crate::thin::ThinBytes;
 
@@ -115,6 +116,11 @@ impl FieldPair {
     #[inline]
     pub(super) fn parts(&self) -> (PackedValue<'_>, PackedValue<'_>) {
         (PackedValue::Bytes(self.key()), PackedValue::Bytes(self.value()))
+    }
+
+    /// Moves the allocation where that defragments memory.
+    pub(super) fn defragment(&mut self, mover: &mut Mover) {
+        self.0.defragment(mover);
     }
 }
 

@@ -3,6 +3,7 @@
 use super::pair::{ExpiryKey, FieldPair};
 use crate::encoding::EncodingLimits;
 use crate::member_table::{Member, MemberTable, member_hash};
+use crate::mover::Mover;
 use crate::packed::{ForwardPacked, Packed, PackedValue, Pos};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -444,6 +445,22 @@ impl TimedHash {
                 triples.triple_at(pos).map(|((field, value, _), _)| (field, value))
             }
             TimedHashRepr::Table(table) => table.pairs.random(rng).map(FieldPair::parts),
+        }
+    }
+
+    /// Moves the allocations of the part with this number where that defragments memory. False if no part follows.
+    pub(super) fn defragment(&mut self, part: usize, mover: &mut Mover) -> bool {
+        match &mut self.fields {
+            TimedHashRepr::Packed(triples) => {
+                triples.0.defragment(mover);
+                false
+            }
+            TimedHashRepr::Table(table) => {
+                if part == 0 {
+                    mover.boxed(table);
+                }
+                table.pairs.defragment(part, mover, FieldPair::defragment)
+            }
         }
     }
 }

@@ -12,6 +12,7 @@ pub use from::{ByScore, FromScore, MemberRef};
 use super::numbered::NumberedMembers;
 use crate::EncodingLimits;
 use crate::member_table::Member;
+use crate::mover::Mover;
 use crate::packed::{self, Packed, PackedValue};
 use crate::prefetch::{NOW, prefetch};
 use crate::thin::ThinBytes;
@@ -389,6 +390,19 @@ impl SortedSet {
                 size_of::<LargeSortedSet>() + big.members.mem_usage(samples) + big.tree.mem_usage()
             }
         }
+    }
+
+    /// Moves the allocations of the part with this number where that defragments memory. False if no part follows.
+    pub(crate) fn defragment(&mut self, part: usize, mover: &mut Mover) -> bool {
+        match &mut self.repr {
+            SortedSetRepr::Packed(packed) => packed.defragment(mover),
+            SortedSetRepr::Tree(large) => {
+                mover.boxed(large);
+                let has_more = large.members.defragment(part, mover, |one, mover| one.name.defragment(mover));
+                return large.tree.defragment(part, mover) || has_more;
+            }
+        }
+        false
     }
 }
 

@@ -4,6 +4,7 @@
 //! All bounds (an entry, a score, a member) are one primitive: the first entry for which a monotone test fails.
 
 use crate::alloc_size::alloc_size;
+use crate::mover::Mover;
 use crate::prefetch::{NOW, prefetch};
 use std::cmp::Ordering;
 
@@ -565,6 +566,19 @@ impl ScoreTree {
     fn free_inner(&mut self, inner: u32) {
         self.inners[inner as usize] = None;
         self.free_inners.push(inner);
+    }
+
+    /// Moves the allocations of the part with this number where that defragments memory. False if no part follows.
+    pub(crate) fn defragment(&mut self, part: usize, mover: &mut Mover) -> bool {
+        if part == 0 {
+            mover.vec(&mut self.leaves);
+            mover.vec(&mut self.inners);
+            mover.vec(&mut self.free_leaves);
+            mover.vec(&mut self.free_inners);
+        }
+        self.leaves.get_mut(part).into_iter().flatten().for_each(|leaf| mover.boxed(leaf));
+        self.inners.get_mut(part).into_iter().flatten().for_each(|inner| mover.boxed(inner));
+        part < self.leaves.len().max(self.inners.len())
     }
 }
 

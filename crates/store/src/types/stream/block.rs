@@ -10,6 +10,7 @@
 
 use super::id::StreamId;
 use crate::alloc_size::alloc_size;
+use crate::mover::Mover;
 use crate::packed::{EncodedEntry, PackedValue, decode};
 
 /// Every so many entries, the place of one is noted.
@@ -463,6 +464,13 @@ impl StreamBlock {
             Fields { names: None, data: &self.data[at..head.next], left }
         };
         (id, fields)
+    }
+
+    /// Moves the allocations of a block where that defragments memory.
+    pub(super) fn defragment(block: &mut Box<StreamBlock>, mover: &mut Mover) {
+        mover.boxed(block);
+        mover.vec(&mut block.data);
+        mover.vec(&mut block.marks);
     }
 }
 

@@ -23,6 +23,7 @@ pub use trim::{Gone, References, Trim, TrimTo};
 
 use crate::alloc_size::alloc_size;
 use crate::encoding::EncodingLimits;
+use crate::mover::Mover;
 use block::StreamBlock;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -393,6 +394,18 @@ impl Stream {
             Some(read) if !self.has_gap_after(group.last_id()) => Some(added - read as i64),
             _ => self.entries_up_to(group.last_id()).map(|read| added - read as i64),
         }
+    }
+
+    /// Moves the first block from an id on where that defragments memory, and returns the id to go on from. Ids are given as one number.
+    pub(crate) fn defragment(&mut self, from: u128, mover: &mut Mover) -> Option<u128> {
+        let from = StreamId { ms: (from >> 64) as u64, seq: from as u64 };
+        if let Some((id, block)) = self.inner.older.range_mut(from..).next() {
+            StreamBlock::defragment(block, mover);
+            return (u128::from(id.ms) << 64 | u128::from(id.seq)).checked_add(1);
+        }
+        mover.boxed(&mut self.inner);
+        self.inner.tail.iter_mut().for_each(|tail| StreamBlock::defragment(tail, mover));
+        None
     }
 }
 

@@ -76,7 +76,9 @@ fn shortest(contender: &Contender, workload: &GrowthWorkload, repeats: usize) ->
     let mut shortest = vec![[f64::MAX; 2]; workload.steps.len()];
     for _ in 0..repeats {
         for (size, count) in [workload.count, 10 * workload.count].into_iter().enumerate() {
-            let times = measure(&contender.start()?, workload.steps, count)?;
+            let databases = if workload.things == "databases" { count + 1 } else { 16 }.to_string();
+            let server = contender.start_on(super::SERVER_CORE, &["--databases", &databases])?;
+            let times = measure(&server, workload.steps, count)?;
             shortest.iter_mut().zip(times).for_each(|(least, time)| least[size] = least[size].min(time));
         }
     }

@@ -1,7 +1,9 @@
-//! The connection to the primary that gets slots: many commands under way at once.
+//! Connections to the client port of another node, for threads that may block.
 
 use crate::Shared;
 use crate::ha::Endpoint;
+use crate::node_link::is_about_login;
+use parking_lot::Mutex;
 use redoubt_engine::log::frame;
 use redoubt_links::NodeCredentials;
 use redoubt_replication::NodeCommand;
@@ -23,13 +25,14 @@ const BLOCK: usize = 64 * 1024;
 const PART: usize = 256 * 1024;
 /// Bytes that may wait for their answers.
 const UNANSWERED_MAX: usize = 4 * 1024 * 1024;
+/// Most connections that are kept for later calls.
+const IDLE_MAX: usize = 64;
 
 /// Parts of the answers of a node that does not know a command between nodes.
-pub(super) const UNKNOWN: [&str; 2] = ["Unrecognized REPLCONF option", "unknown version or verb"];
+pub(crate) const UNKNOWN: [&str; 2] = ["Unrecognized REPLCONF option", "unknown version or verb"];
 
-/// A blocking, pipelined connection to another shard's primary, with its buffers. Carries migrating slots, and also
-/// calls that go to all shards.
-pub(crate) struct MigrationLink {
+/// A blocking, pipelined connection to another node, with its buffers. Carries migrating slots, and questions to other nodes.
+pub(crate) struct BlockingLink {
     stream: PeerSocket,
     /// Bytes that are sent next.
     out: Vec<u8>,
@@ -47,15 +50,15 @@ pub(crate) struct MigrationLink {
     compares: Option<bool>,
 }
 
-impl MigrationLink {
+impl BlockingLink {
     /// Connects, and logs in as a node does.
-    pub(crate) fn connect(shared: &Arc<Shared>, to: &Endpoint) -> io::Result<MigrationLink> {
+    pub(crate) fn connect(shared: &Arc<Shared>, to: &Endpoint) -> io::Result<BlockingLink> {
         let logins = shared.replication.nodes().all(to.node, &shared.values().replication);
         // A refused login ends its connection: without one, even PING is an error.
         let tries = if logins.is_empty() { vec![None] } else { logins.into_iter().map(Some).collect() };
         let mut last = io::Error::from(io::ErrorKind::PermissionDenied);
         for login in tries {
-            match MigrationLink::begin(shared, shared.dial((&to.host, to.port), "", TIMEOUT)?, login.as_ref())
+            match BlockingLink::begin(shared, shared.dial((&to.host, to.port), "", TIMEOUT)?, login.as_ref())
             {
                 Ok(link) => return Ok(link),
                 Err(error) => last = error,
@@ -68,24 +71,15 @@ impl MigrationLink {
         shared: &Arc<Shared>,
         stream: TcpStream,
         login: Option<&NodeCredentials>,
-    ) -> io::Result<MigrationLink> {
+    ) -> io::Result<BlockingLink> {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
         let stream = PeerSocket::new(stream, shared.tls.to_nodes())?;
         let (out, input, scanner, pings) = (Vec::new(), Vec::new(), ReplyScanner::default(), VecDeque::new());
         let protocol = shared.replication.node_protocol();
-        let mut link = MigrationLink {
-            stream,
-            out,
-            db: 0,
-            input,
-            scanner,
-            pings,
-            unpinged: 0,
-            protocol,
-            compares: None,
-        };
+        let mut link =
+            BlockingLink { stream, out, db: 0, input, scanner, pings, unpinged: 0, protocol, compares: None };
         if let Some(NodeCredentials { user, password }) = login {
             link.call(&[b"AUTH", user.as_bytes(), password.as_bytes()])?;
         }
@@ -99,17 +93,17 @@ impl MigrationLink {
     }
 
     /// Adds a command between nodes to what is sent next.
-    pub(super) fn add_node_command(&mut self, command: NodeCommand, arguments: &[&[u8]]) {
+    pub(crate) fn add_node_command(&mut self, command: NodeCommand, arguments: &[&[u8]]) {
         frame(&mut self.out, &command.request(self.protocol, arguments));
     }
 
     /// Runs a command between nodes, after everything before.
-    pub(super) fn call_node(&mut self, command: NodeCommand, arguments: &[&[u8]]) -> io::Result<()> {
+    pub(crate) fn call_node(&mut self, command: NodeCommand, arguments: &[&[u8]]) -> io::Result<()> {
         self.call(&command.request(self.protocol, arguments))
     }
 
     /// Returns whether the other node, which is being filled, is of a version that compares digests.
-    pub(super) fn compares(&mut self) -> io::Result<bool> {
+    pub(crate) fn compares(&mut self) -> io::Result<bool> {
         if self.compares.is_none() {
             let answer = self.call_node(NodeCommand::SlotsDigest, &[b"0", b"0", b"0"]);
             let is_unknown = |error: &io::Error| UNKNOWN.iter().any(|text| error.to_string().contains(text));
@@ -120,12 +114,12 @@ impl MigrationLink {
     }
 
     /// Gives the other node as much more time for its answers as this many bytes would take.
-    pub(super) fn allow_for(&mut self, bytes: usize) {
+    pub(crate) fn allow_for(&mut self, bytes: usize) {
         self.unpinged += bytes;
     }
 
     /// Sends a command with long words without copying them. If `check` fails between two parts, the connection ends.
-    pub(super) fn send_in_parts(
+    pub(crate) fn send_in_parts(
         &mut self,
         db: usize,
         words: &[&[u8]],
@@ -156,7 +150,7 @@ impl MigrationLink {
     }
 
     /// The buffer of what is sent next, for commands on this database.
-    pub(super) fn select(&mut self, db: usize) -> &mut Vec<u8> {
+    pub(crate) fn select(&mut self, db: usize) -> &mut Vec<u8> {
         if std::mem::replace(&mut self.db, db) != db {
             frame(&mut self.out, &[b"SELECT", db.to_string().as_bytes()]);
         }
@@ -172,7 +166,7 @@ impl MigrationLink {
     }
 
     /// Sends what was added, whole commands. Waits while too much is unanswered.
-    pub(super) fn flow(&mut self) -> io::Result<()> {
+    pub(crate) fn flow(&mut self) -> io::Result<()> {
         self.send()?;
         if self.unpinged >= BLOCK {
             self.ping()?;
@@ -184,7 +178,7 @@ impl MigrationLink {
     }
 
     /// Sends what was added, and waits until all is answered.
-    pub(super) fn settle(&mut self) -> io::Result<()> {
+    pub(crate) fn settle(&mut self) -> io::Result<()> {
         if self.unpinged + self.out.len() > 0 {
             self.ping()?;
         }
@@ -195,7 +189,7 @@ impl MigrationLink {
     }
 
     /// Runs a command, after everything before.
-    pub(super) fn call(&mut self, words: &[&[u8]]) -> io::Result<()> {
+    pub(crate) fn call(&mut self, words: &[&[u8]]) -> io::Result<()> {
         frame(&mut self.out, words);
         self.settle()
     }
@@ -256,4 +250,34 @@ impl MigrationLink {
         self.scanner.rebase(from);
         outcome
     }
+}
+
+/// A pool of idle connections to other nodes, oldest first.
+#[derive(Default)]
+pub(crate) struct IdleLinks(Mutex<Vec<(Endpoint, BlockingLink)>>);
+
+impl IdleLinks {
+    pub(crate) fn take(&self, to: &Endpoint) -> Option<BlockingLink> {
+        self.0.lock().extract_if(.., |(known, _)| known == to).next().map(|(_, link)| link)
+    }
+
+    /// Returns the text of a bulk reply, or the first line of any other. Keeps its connection for later calls, unless the
+    /// reply asks for another login.
+    pub(crate) fn conclude(&self, to: Endpoint, link: BlockingLink, reply: &[u8]) -> Result<Vec<u8>, String> {
+        let answer = bulk_text(reply);
+        if !answer.as_ref().is_err_and(|text| is_about_login(text)) {
+            let mut idle = self.0.lock();
+            if idle.len() == IDLE_MAX {
+                idle.remove(0);
+            }
+            idle.push((to, link));
+        }
+        answer
+    }
+}
+
+fn bulk_text(reply: &[u8]) -> Result<Vec<u8>, String> {
+    let head = reply.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+    let body = reply[head.len()..].strip_suffix(b"\r\n").filter(|_| head[0] == b'$');
+    body.map(<[u8]>::to_vec).ok_or_else(|| String::from_utf8_lossy(&head[1..]).trim_end().to_owned())
 }

@@ -1,0 +1,59 @@
+//! Changes of the settings that all nodes of a deployment have in common. They block the thread of their caller.
+
+use crate::ha::{FOLLOW, Request, await_applied};
+use crate::{Shared, other_nodes};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Timeout for this node to apply a committed value.
+const TAKE_OVER: Duration = Duration::from_secs(5);
+
+/// Commits these settings through Raft. Returns when they hold on all nodes that answer.
+///
+/// # Errors
+/// Returns why they do not.
+pub fn agree(shared: &Arc<Shared>, settings: Vec<(String, String)>) -> Result<(), String> {
+    let Some(ha) = &shared.ha else { return Err("failover is switched off".into()) };
+    let source = settings.iter().find(|(name, _)| name == FOLLOW).map(|(_, source)| source.clone());
+    if source.as_ref().is_some_and(|source| !source.is_empty()) && shared.slots.is_some() {
+        return Err("a cluster follows no other server, because each of its shards has a part of the keys: \
+                    'redoubt-server migrate --copy' writes those of another server into it"
+            .into());
+    }
+    if source.as_ref().is_some_and(String::is_empty) {
+        await_copies(shared);
+    }
+    for (name, value) in &settings {
+        let (name, value) = (name.clone(), Some(value.clone()));
+        ha.request_blocking(|done| Request::Set { name, value, done })?;
+    }
+    let end = Instant::now() + TAKE_OVER;
+    let is_applied = || settings.iter().all(|(name, value)| shared.config.read().holds(name, value));
+    await_applied(is_applied, end)?;
+    if let Some(source) = source {
+        await_primary(shared, || shared.follows() != source.is_empty());
+        // The primary says so in the log once the other nodes have everything.
+        let is_left = || shared.replication.outside_stream().is_none();
+        while source.is_empty() && !is_left() && Instant::now() < end {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+    other_nodes::await_decisions(shared);
+    Ok(())
+}
+
+/// On the primary, waits for a limited time until the other nodes have everything that an external primary has sent. It is
+/// not fetched again once the deployment stops following.
+fn await_copies(shared: &Shared) {
+    let held = shared.log.held(shared.log.end());
+    await_primary(shared, || shared.log.released().frees(held));
+}
+
+/// Blocks until `done` is true, for a limited time and only while this node is the serving primary.
+fn await_primary(shared: &Shared, done: impl Fn() -> bool) {
+    let is_primary = || shared.gate.as_ref().is_some_and(|gate| gate.is_serving());
+    let end = Instant::now() + TAKE_OVER;
+    while is_primary() && !done() && Instant::now() < end {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
