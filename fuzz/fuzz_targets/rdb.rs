@@ -69,7 +69,7 @@ fn split(file: &[u8]) -> (usize, Result<(), Error>) {
                 for raw in waiting.drain(..) {
                     let _ = raw.name(&block);
                     match raw.value(&block, &EncodingLimits::default()) {
-                        Ok(RawValue::Text(_) | RawValue::Value(_)) => count += 1,
+                        Ok(RawValue::Text(_) | RawValue::Value(..)) => count += 1,
                         Err(Error { kind: ErrorKind::Empty, .. }) => {}
                         Err(error) => return (count, Err(error)),
                     }

@@ -1,5 +1,6 @@
 /* Preloaded into a server: delays its syncs and lookups by the milliseconds in the files "sync" and "lookup" of the folder
- * REDOUBT_SLOWNESS. A name that ends in ".test" lists its own IP addresses, with "_" between them. Nothing is sent. */
+ * REDOUBT_SLOWNESS. A name that ends in ".test" lists its own IP addresses, with "_" between them. Nothing is sent.
+ * If that folder has a file "calls", each fsync and unlink is added to it. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <netdb.h>
@@ -7,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 typedef int (*sync_function)(int);
 typedef int (*lookup_function)(const char *, const char *, const struct addrinfo *, struct addrinfo **);
@@ -23,7 +25,24 @@ static void delay(const char *kind) {
     while (nanosleep(&left, &left) != 0) {}
 }
 
+static void record(const char *call, const char *file) {
+    char path[4096];
+    snprintf(path, sizeof path, "%s/calls", getenv("REDOUBT_SLOWNESS"));
+    FILE *calls = access(path, F_OK) == 0 ? fopen(path, "ae") : NULL;
+    if (!calls) return;
+    fprintf(calls, "%s %s\n", call, file);
+    fclose(calls);
+}
+
+int unlink(const char *file) {
+    record("unlink", file);
+    return ((int (*)(const char *))dlsym(RTLD_NEXT, "unlink"))(file);
+}
+
 int fsync(int fd) {
+    char link[64], file[4096] = "";
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    if (readlink(link, file, sizeof file - 1) > 0) record("fsync", file);
     delay("sync");
     return ((sync_function)dlsym(RTLD_NEXT, "fsync"))(fd);
 }

@@ -4,6 +4,7 @@ use crate::data::TestDir;
 use crate::needs;
 use crate::node::TestNode;
 use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 
 /// The library, and the files with its delays.
@@ -25,8 +26,23 @@ impl SlowSystem {
 
     /// Lets a node run with the library. Its names that end in `.test` resolve to the IP addresses before that.
     pub fn install(&self, node: &mut TestNode) {
-        node.environment
-            .extend([("LD_PRELOAD", self.0.0.join("slowness.so")), ("REDOUBT_SLOWNESS", self.0.0.clone())]);
+        node.environment.extend(self.environment());
+    }
+
+    /// Returns the variables with which a program runs with the library.
+    pub fn environment(&self) -> [(&'static str, PathBuf); 2] {
+        [("LD_PRELOAD", self.0.0.join("slowness.so")), ("REDOUBT_SLOWNESS", self.0.0.clone())]
+    }
+
+    /// Returns the calls of `fsync` and `unlink` since this was first called, each with the last part of its path.
+    ///
+    /// # Panics
+    /// When their file cannot be read.
+    pub fn calls(&self) -> Vec<String> {
+        let path = self.0.0.join("calls");
+        fs::File::options().create(true).append(true).open(&path).expect("a file");
+        let short = |line: &str| Some(format!("{} {}", line.split(' ').next()?, line.rsplit('/').next()?));
+        fs::read_to_string(path).expect("a file").lines().filter_map(short).collect()
     }
 
     /// Installs the library, and has the nodes know each other by the names that `name` gives them.

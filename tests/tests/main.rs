@@ -40,6 +40,7 @@ mod job_queues;
 mod joining;
 mod json;
 mod large_values;
+mod limits;
 mod linters;
 mod loading;
 mod loading_aof;

@@ -1,6 +1,6 @@
 //! The context of a handler: the transaction over its keys, the time, the settings and a source of randomness.
 
-use crate::budget::{READ_NS, WorkBudget};
+use crate::budget::{CallBudget, READ_NS};
 use crate::error::CommandError;
 use crate::fieldsets::Fieldsets;
 use crate::search_call::SearchCall;
@@ -91,6 +91,8 @@ pub struct Context<'t> {
     pub on_worker: bool,
     /// For a read in that pool: a flag that is set when its client has left.
     pub cancelled: Option<Arc<AtomicBool>>,
+    /// Bytes that a client's call may build (`maxmemory-per-call`).
+    pub call_bytes: usize,
     /// True if the client may read keys that the call does not name (SORT's patterns).
     pub reads_all: bool,
     /// Fieldsets that this connection has prepared with HIMPORT PREPARE.
@@ -111,6 +113,7 @@ impl<'t> Context<'t> {
             may_block: false,
             on_worker: false,
             cancelled: None,
+            call_bytes: usize::MAX,
             reads_all: true,
             fieldsets: None,
             parked: None,
@@ -154,14 +157,26 @@ impl Context<'_> {
         self.on_worker && self.may_block
     }
 
-    /// Returns the budget for the work of this call. Not for blocking commands, which also run when another client wakes them.
+    /// Returns the budget of this call. Blocking commands charge it no time, since they also run when another client wakes them.
     #[inline]
-    pub(crate) fn budget(&self) -> WorkBudget {
-        WorkBudget::new(self.may_move(), self.cancelled.clone())
+    pub(crate) fn budget(&self) -> CallBudget {
+        CallBudget::new(self.may_move(), self.bytes_max(), self.cancelled.clone())
+    }
+
+    /// Returns the bytes that this call may build. The calls of a file or a primary were accepted already.
+    #[inline]
+    pub(crate) fn bytes_max(&self) -> usize {
+        if self.applies() { isize::MAX as usize } else { self.call_bytes }
+    }
+
+    /// Returns the most bytes of one value that this call makes from numbers, such as a filter or a matrix.
+    #[inline]
+    pub(crate) fn value_bytes_max(&self) -> usize {
+        if self.applies() { isize::MAX as usize } else { self.call_bytes.min(self.settings.bulk_len_max) }
     }
 
     /// Returns the budget of a call that overwrites a key, less the time to free its old value.
-    pub(crate) fn budget_to_replace(&self, key: &Key<'_>) -> WorkBudget {
+    pub(crate) fn budget_to_replace(&self, key: &Key<'_>) -> CallBudget {
         let budget = self.budget();
         // An excess shows in the handler's own announcement.
         let _ = budget.spend(self.txn.elements(key), READ_NS);

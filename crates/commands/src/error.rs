@@ -1,5 +1,6 @@
 //! Errors that more than one command answers with, and their texts on the wire. What only one command says stands with it.
 
+use redoubt_budget::Exceeded;
 use std::borrow::Cow;
 
 /// Result of a command handler. The reply to a successful call has been written already.
@@ -114,7 +115,22 @@ pub enum CommandError {
     Text(Cow<'static, str>),
 }
 
+impl From<Exceeded> for CommandError {
+    fn from(exceeded: Exceeded) -> CommandError {
+        match exceeded {
+            Exceeded::Time => CommandError::OverBudget,
+            Exceeded::Memory => CommandError::over_memory(),
+        }
+    }
+}
+
 impl CommandError {
+    /// Returns the error of a call that would build more than its budget allows.
+    #[cold]
+    pub fn over_memory() -> CommandError {
+        CommandError::owned(format!("ERR {}", Exceeded::Memory))
+    }
+
     /// Error for a cluster command on a server without cluster support.
     pub const NO_CLUSTER: CommandError = CommandError::text("ERR This instance has cluster support disabled");
     /// A client has sent a command or an option that exists for nodes.

@@ -4,7 +4,7 @@ use crate::error::CommandError;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-pub use crate::budget::WORKER_BUDGET_NS;
+pub use redoubt_budget::WORKER_BUDGET_NS;
 
 /// Services of the server for the handler of a search command: elapsed time, thread count, and checks of the client's
 /// key permissions and of slot ownership.

@@ -127,6 +127,8 @@ pub struct Values {
     pub maxmemory_clients: u64,
     /// Bytes; 0: no limit.
     pub maxmemory: u64,
+    /// Bytes that one call may build; 0: as the data and the free memory allow.
+    pub maxmemory_per_call: u64,
     pub maxmemory_policy: &'static str,
     pub maxmemory_samples: usize,
     pub lfu_log_factor: u32,
@@ -326,6 +328,7 @@ impl Config {
             announce_version: Some(self.text("announce-version")).filter(|version| !version.is_empty()),
             maxmemory_clients: self.share("maxmemory-clients", self.bytes("maxmemory") as u64),
             maxmemory: self.bytes("maxmemory") as u64,
+            maxmemory_per_call: self.bytes("maxmemory-per-call") as u64,
             maxmemory_policy: self.choice("maxmemory-policy"),
             maxmemory_samples: self.number("maxmemory-samples"),
             lfu_log_factor: self.number("lfu-log-factor"),

@@ -69,6 +69,14 @@ impl Loaded {
     }
 }
 
+/// Logs the defect of a key's value, if it was repaired while it was read.
+#[inline]
+pub fn tell_repaired(db: u64, key: &[u8], defect: Option<&str>) {
+    if let Some(defect) = defect {
+        tracing::warn!("The key '{}' of database {db} was repaired: {defect}", key.escape_ascii());
+    }
+}
+
 /// The server's state of loading data from a file or a primary: a flag that is set meanwhile, progress counters, and
 /// the last file's auxiliary fields. Every command checks the flag, with a single atomic load.
 /// Also holds the server's function libraries.

@@ -41,6 +41,19 @@ const DATA_MIN: u64 = 4 << 20;
 /// Size that a buffer may reach however little memory `maxmemory` leaves, bytes.
 const BUFFER_MIN: u64 = 4 << 20;
 
+/// The default budget of a call in an empty server follows `maxmemory` within these bounds, bytes.
+const CALL_BYTES: (u64, u64) = (128 << 20, 512 << 20);
+/// The default budget of a call however little memory is free, and before it is measured, bytes.
+const CALL_BYTES_MIN: u64 = 16 << 20;
+
+/// Returns the default of `maxmemory-per-call`. It grows with the data, so that a client can read all of them, but not beyond a
+/// third of the free memory, since a growing buffer is copied.
+fn default_per_call(used: Option<u64>, limit: u64, available: u64) -> u64 {
+    let [limit, available] = [limit, available].map(|bytes| if bytes == 0 { u64::MAX } else { bytes });
+    let usual = used.map_or(u64::MAX, |used| limit.clamp(CALL_BYTES.0, CALL_BYTES.1) + 4 * used.min(limit));
+    usual.min(available.saturating_sub(used.unwrap_or(0)) / 3)
+}
+
 /// Tracks the server's memory use against `maxmemory`.
 #[derive(Debug, Default)]
 pub struct Memory {
@@ -55,8 +68,10 @@ pub struct Memory {
     pub buffers: Arc<Buffers>,
     /// `maxmemory`, bytes; 0 = none.
     pub limit: AtomicU64,
-    /// Bytes that the machine or container has beyond `maxmemory`; 0 = not known, or no limit.
-    headroom: AtomicU64,
+    /// Bytes that the machine or container has; 0 = not known.
+    available: AtomicU64,
+    /// `default_per_call` at the last calibration.
+    per_call: AtomicU64,
     /// Bytes that were in use when this server took over from one with a higher limit: nothing is removed for those.
     taken_over: AtomicU64,
     /// The fewest bytes that have counted against `maxmemory` at its last change, or after an eviction since.
@@ -175,6 +190,7 @@ impl Memory {
         self.used.store(measured as i64, Relaxed);
         // What the start has freed since must not be taken for room under a small limit.
         self.startup.fetch_min(measured, Relaxed);
+        self.follow_use();
     }
 
     /// Corrects the sum toward the allocator's own figure. That figure includes unreported allocations and both copies
@@ -187,6 +203,19 @@ impl Memory {
         let off = self.measured() as i64 - self.used.load(Relaxed);
         let before = self.off.swap(off, Relaxed);
         self.used.fetch_add(lasting(before, off), Relaxed);
+        self.follow_use();
+    }
+
+    fn follow_use(&self) {
+        let (used, limit) = (is_measured().then(|| self.used()), self.limit.load(Relaxed));
+        self.per_call.store(default_per_call(used, limit, self.available.load(Relaxed)), Relaxed);
+    }
+
+    /// Returns the bytes that one call may build, given the value of `maxmemory-per-call`.
+    #[inline]
+    pub fn per_call(&self, setting: u64) -> usize {
+        let bytes = if setting == 0 { self.per_call.load(Relaxed).max(CALL_BYTES_MIN) } else { setting };
+        bytes.min(isize::MAX as u64) as usize
     }
 
     /// Returns the bytes in use that do not count against `maxmemory`: buffers that drain by themselves, and as much of
@@ -225,8 +254,7 @@ impl Memory {
 
     /// Sets `maxmemory` and returns the previous limit.
     pub fn set_limit(&self, limit: u64) -> u64 {
-        let available = redoubt_config::available_memory().filter(|_| limit != 0);
-        self.headroom.store(available.map_or(0, |bytes| bytes.saturating_sub(limit)), Relaxed);
+        self.available.store(redoubt_config::available_memory().unwrap_or(0), Relaxed);
         let before = self.limit.swap(limit, Relaxed);
         if before != limit {
             self.taken_over.store(0, Relaxed);
@@ -234,14 +262,16 @@ impl Memory {
             self.recalibrate();
             self.lowest.store(self.counted(), Relaxed);
         }
+        self.follow_use();
         before
     }
 
     /// Returns the size at which a buffer that `maxmemory` does not count must stop growing: `usual`, or less if the process
     /// could be killed for it. Several such buffers and the allocator's waste share the memory beyond `maxmemory`.
     pub fn buffer_max(&self, usual: u64) -> u64 {
-        match self.headroom.load(Relaxed) {
-            0 => usual,
+        let limit = self.limit.load(Relaxed);
+        match self.available.load(Relaxed).saturating_sub(limit) {
+            headroom if headroom == 0 || limit == 0 => usual,
             headroom => usual.min((headroom / 4).max(BUFFER_MIN)),
         }
     }
@@ -369,6 +399,23 @@ mod tests {
         {
             assert_eq!(lasting(before, now), expected, "{before} {now}");
         }
+    }
+
+    #[test]
+    fn the_budget_of_a_call_follows_the_data_and_fits_into_the_free_memory() {
+        for (used, limit, available, expected) in [
+            (Some(2), 50, 8000, 136),
+            (Some(2), 0, 8000, 520),
+            (Some(1000), 0, 64_000, 4512),
+            (Some(900), 50, 8000, 328),
+            (Some(3000), 3000, 4000, 333),
+            (Some(4000), 0, 4000, 0),
+            (None, 0, 4000, 1333),
+        ] {
+            let bytes = default_per_call(used.map(|mb: u64| mb << 20), limit << 20, available << 20);
+            assert_eq!(bytes >> 20, expected, "{used:?} of {limit} and {available}");
+        }
+        assert_eq!(Memory::default().per_call(0), 16 << 20, "before the first measurement");
     }
 
     #[test]

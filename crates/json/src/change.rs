@@ -31,6 +31,18 @@ pub enum Change<'v> {
     Member(&'v [u8], Cow<'v, [u8]>),
 }
 
+impl Change<'_> {
+    /// Returns the bytes of the values that it puts into a document.
+    pub fn added_bytes(&self) -> usize {
+        match self {
+            Change::Keep | Change::Number(_) | Change::Remove => 0,
+            Change::Put(value) => value.len(),
+            Change::Splice { added, .. } => added.iter().map(|value| value.bytes.len()).sum(),
+            Change::Member(name, value) => name.len() + value.len(),
+        }
+    }
+}
+
 /// Error: a change would make a JSON document too large or too deeply nested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TooLarge {

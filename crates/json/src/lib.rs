@@ -3,6 +3,7 @@
 
 mod ancestors;
 mod apply;
+mod budget;
 mod cbor;
 mod change;
 mod equal;
@@ -17,7 +18,9 @@ mod parse;
 pub mod path;
 mod print;
 mod rewrite;
+mod utf8;
 
+pub use budget::{JsonBudget, PathFailure};
 pub use change::{Change, TooLarge};
 pub use equal::{alike, same};
 pub use float::Float;
@@ -25,8 +28,9 @@ pub use merge::merge;
 pub use node::{Array, Kind, Node, Object, Place, View};
 pub use number::Number;
 pub use parse::ParseError;
-pub use path::Path;
+pub use path::{Path, PathFinder};
 pub use print::{Format, Printer, write_string};
+pub use utf8::as_utf8;
 
 /// Deepest nesting of arrays and objects: what a text may have, and what changes may make.
 pub const NESTING_MAX: usize = 127;

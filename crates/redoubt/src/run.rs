@@ -6,7 +6,7 @@ use redoubt_server::ha::{Founders, WorkloadFollower};
 use redoubt_server::load::LoadError;
 use redoubt_server::shared::Shared;
 use redoubt_server::snapshot::{Shutdown, shut_down};
-use redoubt_server::{Handle, Server, StartError, logging, process};
+use redoubt_server::{Handle, Server, StartError, logging, process, supervisor};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 /// Runs the server until a signal or SHUTDOWN ends it. The error is for the operator.
 pub(crate) fn run(config: Config) -> Result<(), String> {
     let values = config.values();
-    if values.daemonize && !supervised(&values) {
+    if values.daemonize && !supervisor::is_supervised(&values) {
         process::daemonize().map_err(|error| format!("Can't go into the background: {error}"))?;
     }
     logging::init(&values)?;
@@ -93,7 +93,7 @@ fn serve(config: Config, values: &Values, signals: process::Signals) -> Result<(
     }
     let shared = Arc::clone(server.shared());
     server.wait();
-    notify_supervisor(values, "STOPPING=1\n");
+    supervisor::notify_stopping(values);
     if let Some(why) = shared.failure() {
         return Err(format!("The server has ended by itself: {why}"));
     }
@@ -112,7 +112,7 @@ fn announce(server: &Handle, values: &Values) {
     if values.unixsocket.is_some() {
         tracing::info!("Ready to accept connections unix");
     }
-    notify_supervisor(values, "STATUS=Ready to accept connections\nREADY=1\n");
+    supervisor::notify(values, "STATUS=Ready to accept connections\nREADY=1\n");
 }
 
 fn end_by_signal(
@@ -220,39 +220,5 @@ fn write_pidfile(values: &Values) -> Option<PathBuf> {
             tracing::warn!("Failed to write PID file: {error}");
             None
         }
-    }
-}
-
-/// True if a service manager started the process and waits for its notification.
-fn supervised(values: &Values) -> bool {
-    match values.supervised {
-        "systemd" | "auto" => std::env::var_os("NOTIFY_SOCKET").is_some(),
-        "upstart" => std::env::var_os("UPSTART_JOB").is_some(),
-        _ => false,
-    }
-}
-
-/// Tells a supervising systemd what goes on ("READY=1", "STOPPING=1").
-/// Protocol: <https://www.freedesktop.org/software/systemd/man/latest/sd_notify.html>
-fn notify_supervisor(values: &Values, state: &str) {
-    if !supervised(values) {
-        return;
-    }
-    let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
-    let sent = std::os::unix::net::UnixDatagram::unbound().and_then(|socket| {
-        match path.to_string_lossy().strip_prefix('@') {
-            #[cfg(target_os = "linux")]
-            Some(name) => {
-                use std::os::linux::net::SocketAddrExt;
-                socket.send_to_addr(
-                    state.as_bytes(),
-                    &std::os::unix::net::SocketAddr::from_abstract_name(name)?,
-                )
-            }
-            _ => socket.send_to(state.as_bytes(), &path),
-        }
-    });
-    if let Err(error) = sent {
-        tracing::warn!("the supervisor was not told '{state}': {error}");
     }
 }

@@ -358,6 +358,13 @@ fn a_supervisor_is_told() {
         assert_eq!(receive(), "STOPPING=1\n");
         assert!(server.process.0.wait().unwrap().success());
     }
+    // The last save may take any time, and comes after the message.
+    let slow = ["--supervised", "systemd", "--save", "3600", "1", "--rdb-key-save-delay", "600000000"];
+    let server = CliServer::start_in(&[("NOTIFY_SOCKET", &path)], &slow);
+    assert!(receive().contains("READY=1") && server.ask("SET k v").contains("OK"));
+    server.signal("TERM");
+    assert_eq!(receive(), "STOPPING=1\n");
+    drop(server);
     // Nobody is told who did not ask.
     let server = CliServer::start_in(&[("NOTIFY_SOCKET", &path)], &[]);
     server.signal("TERM");

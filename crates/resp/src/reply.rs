@@ -10,6 +10,9 @@ use crate::double::DoubleBuffer;
 pub struct Reply<'a> {
     out: &'a mut Vec<u8>,
     resp3: bool,
+    /// Length of the output from which on byte strings are refused.
+    end: usize,
+    is_over_limit: bool,
 }
 
 /// The output position at which the header of an array, set or map is inserted once its length is known; see `Reply::open`.
@@ -22,7 +25,19 @@ pub struct DeferredHeader {
 impl<'a> Reply<'a> {
     /// A writer that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>, resp3: bool) -> Reply<'a> {
-        Reply { out, resp3 }
+        Reply { out, resp3, end: usize::MAX, is_over_limit: false }
+    }
+
+    /// Takes no further byte string once so many bytes have been written from here on. One string may be of any length.
+    #[inline]
+    pub fn limit_to(&mut self, bytes: usize) {
+        self.end = self.out.len().saturating_add(bytes);
+    }
+
+    /// True if a byte string was refused. The output is then no valid reply, and has to be discarded.
+    #[inline]
+    pub fn is_over_limit(&self) -> bool {
+        self.is_over_limit
     }
 
     /// True if the client uses RESP3.
@@ -77,6 +92,11 @@ impl<'a> Reply<'a> {
     /// Writes a byte string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
+        if self.out.len() >= self.end {
+            // The headers between refused strings must not add up either.
+            self.is_over_limit = true;
+            return self.out.truncate(self.end);
+        }
         // Without link-time optimization `reserve` is a call, also when there is room.
         if self.out.capacity() - self.out.len() < bytes.len() + 24 {
             self.out.reserve(bytes.len() + 24);
@@ -213,6 +233,9 @@ impl<'a> Reply<'a> {
     }
 
     fn insert_header(&mut self, open: DeferredHeader, kind: u8, len: usize) {
+        if self.is_over_limit {
+            return;
+        }
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(len).as_bytes();
         let mut header = [0u8; 24];

@@ -48,6 +48,10 @@ impl NoEngine {
         match *self {}
     }
 
+    pub fn limit_memory(&mut self, _: usize) {
+        match *self {}
+    }
+
     pub fn forget(&mut self) {
         match *self {}
     }

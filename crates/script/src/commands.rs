@@ -3,13 +3,19 @@
 use crate::fault::RaisedError;
 use crate::number::{self, general};
 use crate::reply::ReplyDecoder;
-use crate::state::{CallBuffers, MEMORY_MAX, ScriptState};
+use crate::state::{CallBuffers, ScriptState};
 use mlua::{Lua, MultiValue, Table, Value};
 use smallvec::SmallVec;
 use std::rc::Rc;
 
 /// Largest buffer capacity kept between commands, bytes.
 const BUFFER_KEPT_MAX: usize = 64 << 10;
+
+/// Fails if copies of these arguments would exceed the memory limit. Lua has only one copy of a string that is repeated.
+fn check_size(state: &ScriptState, values: &MultiValue) -> Result<(), RaisedError> {
+    let bytes = values.iter().filter_map(Value::as_string).map(|text| text.as_bytes().len()).sum();
+    if state.may_build(bytes) { Ok(()) } else { Err(RaisedError::OUT_OF_MEMORY) }
+}
 
 /// Converts the Lua arguments of `redis.call` to the words of a command, which are stored in `text`.
 fn words<'t>(values: &MultiValue, text: &'t mut Vec<u8>) -> Result<SmallVec<[&'t [u8]; 8]>, RaisedError> {
@@ -49,6 +55,10 @@ fn call_host(
     values: &MultiValue,
     buffers: &mut CallBuffers,
 ) -> Result<Value, RaisedError> {
+    // Few arguments are at most a small multiple of what Lua holds.
+    if values.len() > 4 {
+        check_size(state, values)?;
+    }
     let words = words(values, &mut buffers.words)?;
     let (resp3, answer) = (state.resp3.get(), &mut buffers.answer);
     answer.clear();
@@ -75,7 +85,7 @@ pub(crate) fn add(lua: &Lua, redis: &Table, state: &Rc<ScriptState>) -> mlua::Re
                 true => Err(fault.raised()),
                 false => fault.as_table(lua).map(Value::Table),
             });
-            lua.set_memory_limit(MEMORY_MAX)?;
+            lua.set_memory_limit(state.heap_max.get())?;
             result
         })?;
         redis.raw_set(name, command)?;
@@ -87,6 +97,7 @@ pub(crate) fn add(lua: &Lua, redis: &Table, state: &Rc<ScriptState>) -> mlua::Re
         }
         let level = values.front().and_then(number::of).filter(|level| (0.0..4.0).contains(level));
         let Some(level) = level else { return Err(RaisedError::general("Invalid log level.").raised()) };
+        check_size(&own, &values).map_err(RaisedError::raised)?;
         let texts: Vec<String> = values.iter().skip(1).filter_map(|value| value.to_string().ok()).collect();
         let told = own.host.borrow(|host| host.log(level as u8, texts.join(" ").as_bytes()));
         told.ok_or_else(|| idle().raised())
@@ -94,6 +105,7 @@ pub(crate) fn add(lua: &Lua, redis: &Table, state: &Rc<ScriptState>) -> mlua::Re
     redis.raw_set("log", log)?;
     let own = Rc::clone(state);
     let check = lua.create_function(move |_, values: MultiValue| {
+        check_size(&own, &values).map_err(RaisedError::raised)?;
         let mut text = Vec::new();
         let words = words(&values, &mut text).map_err(RaisedError::raised)?;
         let known = own.host.borrow(|host| host.may_run(&words)).ok_or_else(|| idle().raised())?;

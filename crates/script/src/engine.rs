@@ -142,7 +142,7 @@ impl Engine {
         self.state.registering.replace(Some(Vec::new()));
         self.state.loads_until.set(Some(Instant::now() + LOAD_TIME));
         let ran: mlua::Result<bool> = self.state.host.lend(host, || {
-            self.lua.set_memory_limit(MEMORY_MAX)?;
+            self.lua.set_memory_limit(self.state.heap_limit(&self.lua))?;
             let ran = self.load.call(function);
             self.lua.set_memory_limit(0)?;
             ran
@@ -150,7 +150,12 @@ impl Engine {
         self.state.loads_until.set(None);
         let registered = self.state.registering.take().unwrap_or_default();
         let failure = self.state.failure.take().map(|(text, _)| text);
-        let failure = failure.or_else(|| Some(RaisedError::of(&ran.err()?).text().to_vec()));
+        let failure = failure.or_else(|| match ran {
+            Ok(true) => None,
+            // Lua calls no error handler when it is out of memory.
+            Ok(false) => Some(RaisedError::OUT_OF_MEMORY.text().to_vec()),
+            Err(error) => Some(RaisedError::of(&error).text().to_vec()),
+        });
         if let Some(text) = failure {
             let text = String::from_utf8_lossy(&text).replace(['\r', '\n'], " ");
             return Err(format!("ERR Error registering functions: {text}"));
@@ -167,7 +172,11 @@ impl Engine {
     /// With Redis's texts.
     pub fn add_library(&mut self, code: &[u8], host: &mut dyn ScriptHost) -> Result<(), String> {
         let before = self.lua.used_memory();
-        let (name, registered) = self.registered(code, host)?;
+        // The library was accepted already, perhaps by another node with a larger budget.
+        let budget = self.state.budget.take();
+        let registered = self.registered(code, host);
+        self.state.budget.set(budget);
+        let (name, registered) = registered?;
         // Less where it made the collector free what others had left.
         let size = self.lua.used_memory().saturating_sub(before).max(code.len());
         let functions = registered.iter().map(|one| one.info.clone()).collect();
@@ -267,6 +276,11 @@ impl Engine {
         self.conclude(ran, reply)
     }
 
+    /// Lets the next scripts and checks of libraries build so many bytes at most, beside what the interpreter has already.
+    pub fn limit_memory(&mut self, bytes: usize) {
+        self.state.budget.set(Some(bytes).filter(|bytes| *bytes < MEMORY_MAX));
+    }
+
     fn conclude(&self, ran: Option<ScriptOutcome>, reply: &mut Reply<'_>) -> Result<(), ScriptError> {
         let ran = ran.ok_or(ScriptError::Suspended)?;
         let failure = self.state.failure.take();
@@ -303,7 +317,8 @@ impl Engine {
         let run = if call.body.is_some() { &self.run } else { &self.call }.clone();
         let work = move || {
             // Only while Lua runs: with a limit every call into it costs more.
-            lua.set_memory_limit(MEMORY_MAX)?;
+            state.heap_max.set(state.heap_limit(&lua));
+            lua.set_memory_limit(state.heap_max.get())?;
             let ran = run.call((function, keys, args));
             lua.set_memory_limit(0)?;
             let (ok, value): (bool, Value) = ran?;

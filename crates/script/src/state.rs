@@ -47,6 +47,10 @@ pub(crate) struct ScriptState {
     pub(crate) buffers: Cell<CallBuffers>,
     /// Steps of work outside Lua until the next look at whether the script is to end.
     pub(crate) steps_left: Cell<u32>,
+    /// Bytes that the running script may build, if that is less than `MEMORY_MAX`.
+    pub(crate) budget: Cell<Option<usize>>,
+    /// Bytes that the interpreter may have while that script runs.
+    pub(crate) heap_max: Cell<usize>,
     /// Deadline for a library to register its functions.
     pub(crate) loads_until: Cell<Option<Instant>>,
     /// Functions registered so far by the library being loaded.
@@ -108,13 +112,24 @@ impl ScriptState {
         }
         *self.failure.borrow_mut() = Some((text, location));
     }
+
+    /// True if so many bytes outside Lua are within the memory limit.
+    pub(crate) fn may_build(&self, bytes: usize) -> bool {
+        bytes <= self.budget.get().unwrap_or(MEMORY_MAX)
+    }
+
+    /// Returns the size that Lua's heap may grow to from now on.
+    pub(crate) fn heap_limit(&self, lua: &Lua) -> usize {
+        self.budget.get().map_or(MEMORY_MAX, |bytes| MEMORY_MAX.min(lua.used_memory() + bytes))
+    }
 }
 
 /// Counts the conversion of one value outside Lua as a step of work. Fails if the script must be aborted, or if
 /// `taken`, the bytes of all converted values, exceeds the memory limit.
 pub(crate) fn converts(lua: &Lua, taken: usize) -> mlua::Result<()> {
-    if taken > MEMORY_MAX {
+    let Some(state) = lua.app_data_ref::<Rc<ScriptState>>() else { return Ok(()) };
+    if !state.may_build(taken) {
         return Err(RaisedError::OUT_OF_MEMORY.raised());
     }
-    lua.app_data_ref::<Rc<ScriptState>>().map_or(Ok(()), |state| state.tick(lua))
+    state.tick(lua)
 }

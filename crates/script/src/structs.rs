@@ -132,6 +132,7 @@ fn pack(lua: &Lua, values: &MultiValue) -> mlua::Result<Vec<u8>> {
                 let len = if size == 0 { text.len() } else { size };
                 // It is the next one that is said to be too short.
                 let part = text.get(..len).ok_or_else(|| arguments.wrong(at + 1, "string too short"))?;
+                crate::state::converts(lua, out.len() + part.len())?;
                 out.extend_from_slice(part);
                 if option == b's' {
                     out.push(0);

@@ -242,5 +242,10 @@ fn altered(schema: &Schema, mut reader: ArgumentReader<'_>) -> Result<Schema> {
     let (mut schema, fields) = (schema.clone(), schema.read_fields(reader)?);
     let has_all = fields.iter().all(|(field, _)| schema.fields.contains(field));
     schema.add(fields).map_err(|error| conflict(has_all, &error.to_string()))?;
+    // Files and full syncs carry the definition as one FT.CREATE, in which the new words follow the last field's options.
+    let words: Vec<&[u8]> = schema.arguments().iter().map(Vec::as_slice).collect();
+    if Schema::parse(&words).ok().as_ref() != Some(&schema) {
+        return Err(refusal!("The name of the new field is an option of the last field"));
+    }
     Ok(schema)
 }

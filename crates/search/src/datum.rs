@@ -53,12 +53,17 @@ impl Datum {
         }
     }
 
-    /// Returns the elements of a list, or else the value itself.
-    pub(crate) fn elements(&self) -> Vec<Datum> {
+    /// Returns the number of elements of a list. Any other value is its own only element.
+    pub(crate) fn element_count(&self) -> usize {
+        if let Datum::List(list) = self { list.len() } else { 1 }
+    }
+
+    /// Returns one of those elements.
+    pub(crate) fn element(&self, at: usize) -> Datum {
         match self {
-            Datum::List(list) => list.iter().cloned().map(Datum::Text).collect(),
-            Datum::Missing => vec![Datum::Null],
-            single => vec![single.clone()],
+            Datum::List(list) => Datum::Text(list[at].clone()),
+            Datum::Missing => Datum::Null,
+            single => single.clone(),
         }
     }
 

@@ -1,10 +1,12 @@
 //! Access to the hashes and JSON documents that an index covers.
 
 use crate::datum::Datum;
+use crate::error::Result;
+use crate::meter::ResultMeter;
 use crate::schema::{FieldKind, Schema};
 use crate::text::lower_case;
 use bytes::Bytes;
-use redoubt_json::{Node, Path, View};
+use redoubt_json::{JsonBudget, Node, Path, PathFailure, PathFinder, View};
 use std::borrow::Cow;
 
 /// Read access to the fields of a hash.
@@ -29,9 +31,21 @@ pub enum DocumentRef<'a> {
 }
 
 /// Returns the values that a path matches; none if the path is malformed.
-pub(crate) fn find<'a>(root: Node<'a>, path: &str) -> Vec<Node<'a>> {
-    let path = Path::parse(path.as_bytes()).ok().filter(|path| !path.is_projection());
-    path.and_then(|path| path.find(root).ok()).into_iter().flatten().map(|place| root.other(place)).collect()
+pub(crate) fn find<'a>(
+    root: Node<'a>,
+    path: &str,
+    budget: &JsonBudget,
+) -> std::result::Result<Vec<Node<'a>>, PathFailure> {
+    let path = match Path::parse(path.as_bytes()) {
+        Ok(path) if !path.is_projection() => path,
+        Err(error) if error.is_beyond_limit() => return Err(PathFailure::TooComplex),
+        _ => return Ok(Vec::new()),
+    };
+    let nodes: Vec<_> =
+        PathFinder::new(root, budget).find(&path)?.iter().map(|place| root.other(*place)).collect();
+    // The caller copies them, and a path may find the same value any number of times.
+    nodes.iter().skip(1).try_for_each(|node| budget.build(node.size()))?;
+    Ok(nodes)
 }
 
 /// The description of a hash field or JSON path that a search loads from each document: the path, and how to convert values.
@@ -57,28 +71,30 @@ impl LoadedField {
         }
     }
 
-    pub(crate) fn read(&self, document: DocumentRef<'_>) -> Datum {
+    pub(crate) fn read(&self, document: DocumentRef<'_>, meter: &ResultMeter<'_>) -> Result<Datum> {
         let value = match document {
             DocumentRef::Hash(hash) => {
                 hash.get(self.path.as_bytes()).map_or(Datum::Missing, |text| Datum::Text(text.into()))
             }
-            DocumentRef::Json(root) => self.read_json(root),
+            DocumentRef::Json(root) => self.read_json(root, meter)?,
         };
-        match &value {
+        Ok(match &value {
             Datum::Text(_) if self.is_numeric => value.number().map_or(value, Datum::Number),
             Datum::Text(text) if self.is_normalized => Datum::Text(lower_case(text)),
             _ => value,
-        }
+        })
     }
 
-    fn read_json(&self, root: Node<'_>) -> Datum {
-        let nodes = find(root, &self.path);
-        let Some(first) = nodes.first() else { return Datum::Missing };
+    fn read_json(&self, root: Node<'_>, meter: &ResultMeter<'_>) -> Result<Datum> {
+        let budget = JsonBudget::new(meter.for_path()).for_search();
+        let nodes = find(root, &self.path, &budget)?;
+        meter.spend(budget.call().spent_ns() + 20 * self.path.len() as u64)?;
+        let Some(first) = nodes.first() else { return Ok(Datum::Missing) };
         if self.as_array {
             let texts: Vec<_> = nodes.iter().map(|node| node.to_text()).collect();
-            return Datum::Text([b"[", &*texts.join(&b','), b"]"].concat());
+            return Ok(Datum::Text([b"[", &*texts.join(&b','), b"]"].concat()));
         }
-        match first.view() {
+        Ok(match first.view() {
             View::Null => Datum::Null,
             View::Bool(value) => value.into(),
             View::String(text) => Datum::Text(text.to_vec()),
@@ -87,16 +103,20 @@ impl LoadedField {
                 Datum::Number(number.as_f64())
             }
             _ => Datum::Text(first.to_text()),
-        }
+        })
     }
 
     /// Returns all fields of a hash, or this path of a JSON document.
-    pub(crate) fn read_whole(&self, document: DocumentRef<'_>) -> Vec<(Vec<u8>, Datum)> {
-        match document {
+    pub(crate) fn read_whole(
+        &self,
+        document: DocumentRef<'_>,
+        meter: &ResultMeter<'_>,
+    ) -> Result<Vec<(Vec<u8>, Datum)>> {
+        Ok(match document {
             DocumentRef::Hash(hash) => {
                 hash.all().into_iter().map(|(name, value)| (name, Datum::Text(value))).collect()
             }
-            DocumentRef::Json(root) => vec![(self.path.clone().into(), self.read_json(root))],
-        }
+            DocumentRef::Json(root) => vec![(self.path.clone().into(), self.read_json(root, meter)?)],
+        })
     }
 }

@@ -1,5 +1,8 @@
 //! Errors of the search commands.
 
+use redoubt_budget::Exceeded;
+use redoubt_json::PathFailure;
+
 /// Reason why a search command has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SearchError {
@@ -15,6 +18,15 @@ pub enum SearchError {
     /// The search needs more work than `SearchScope::budget_ns` allows.
     #[error("The search takes too long for this thread")]
     OverBudget,
+}
+
+impl From<PathFailure> for SearchError {
+    fn from(failure: PathFailure) -> SearchError {
+        match failure {
+            PathFailure::Exceeded(Exceeded::Time) => SearchError::OverBudget,
+            other => SearchError::Refused(other.to_string()),
+        }
+    }
 }
 
 /// Result with a `SearchError` on failure.

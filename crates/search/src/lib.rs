@@ -11,6 +11,7 @@ mod error;
 mod geo;
 mod index;
 mod info;
+mod meter;
 mod pipeline;
 mod query;
 mod request;
@@ -24,9 +25,10 @@ pub use document::{DocumentRef, HashFields};
 pub use error::SearchError;
 pub use index::{IndexStatistics, IndexedKey, SearchIndex};
 pub use info::{reply_info, reply_name};
+pub use meter::SearchScope;
 pub use request::{SearchKind, SearchRequest};
 pub use schema::Schema;
-pub use select::{DocumentReader, Hits, SearchScope};
+pub use select::{DocumentReader, Hits};
 pub use words::OwnedCall;
 
 #[cfg(test)]

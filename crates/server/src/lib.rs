@@ -87,7 +87,7 @@ pub use redoubt_store as store;
 pub use redoubt_system::logging;
 pub use redoubt_system::tls::check as check_certificates;
 #[doc(hidden)]
-pub use redoubt_system::{process, remote};
+pub use redoubt_system::{process, remote, supervisor};
 pub use server::{Builder, Handle, Server, StartError};
 
 /// State shared by all threads of a server.

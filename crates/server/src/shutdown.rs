@@ -7,6 +7,7 @@ use redoubt_deployment::Shared;
 use redoubt_deployment::forward::linger;
 use redoubt_engine::drain::WriteHold;
 use redoubt_files::snapshot;
+use redoubt_system::supervisor;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -51,13 +52,14 @@ pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     let _turn = state.turn.lock();
     state.aborted.store(false, Relaxed);
     state.running.store(true, Relaxed);
+    supervisor::notify_stopping(&shared.values());
     // The handover and the last save wait for scripts.
     shared.hurry_scripts(if how.save == Some(false) { Duration::ZERO } else { GRACE });
     if let Some(ha) = &shared.ha {
         loop {
             let is_copied = await_copies(shared, how);
             ha.leave();
-            // Who has just restarted may have counted as a copy still.
+            // A node that has just restarted may still have counted as a copy.
             if !is_copied || !ha.view().holds_last_copy() {
                 break;
             }

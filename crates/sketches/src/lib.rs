@@ -76,6 +76,23 @@ impl Sketch {
         }
     }
 
+    /// Returns the estimated time to add or look for one item, nanoseconds.
+    #[inline]
+    pub fn item_ns(&self) -> u64 {
+        let steps = match self {
+            Sketch::Bloom(bloom) => bloom.layers().iter().map(|layer| layer.hashes as usize).sum(),
+            Sketch::Cuckoo(cuckoo) => {
+                let shape = cuckoo.shape();
+                (2 * cuckoo.layers().len() + usize::from(shape.iterations) / 8)
+                    * usize::from(shape.bucket_size)
+            }
+            Sketch::CountMin(sketch) => sketch.depth() as usize,
+            Sketch::TopK(top) => top.shape().depth as usize + top.places().len() / 4,
+            Sketch::TDigest(digest) => digest.joined().len() / 4,
+        };
+        50 + 5 * steps as u64
+    }
+
     /// Bytes on the heap.
     pub fn mem_usage(&self) -> usize {
         match self {

@@ -7,5 +7,6 @@ pub mod page;
 pub mod process;
 pub mod remote;
 pub mod socket;
+pub mod supervisor;
 pub mod tls;
 pub mod worker_activity;

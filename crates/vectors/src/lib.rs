@@ -20,7 +20,7 @@ pub use filter::Filter;
 pub use graph::{Exploration, LINKS_MAX, LINKS_MIN};
 pub use metric::{FloatType, Metric, RawVector, VectorFormat};
 pub use near::Near;
-pub use projection::Projection;
+pub use projection::{Projection, finite};
 pub use set::{Element, Mismatch, Query, Records, Search, SearchableSet, Shape, VectorSet};
 pub use space::{Packed, Quantization};
 

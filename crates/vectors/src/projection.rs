@@ -18,6 +18,11 @@ fn next(state: &mut u64) -> u64 {
     mixed ^ mixed >> 31
 }
 
+/// Returns the nearest finite number, since a sum of large ones may overflow.
+pub fn finite(number: f32) -> f32 {
+    if number.is_nan() { 0.0 } else { number.clamp(f32::MIN, f32::MAX) }
+}
+
 impl Projection {
     /// Creates the pseudo-random matrix that projects `input` dimensions to `output`. It is the same each time, since
     /// all nodes of a deployment need the same one.
@@ -49,7 +54,7 @@ impl Projection {
     /// Returns the vector projected to the smaller dimension.
     pub fn apply(&self, vector: &[f32]) -> Vec<f32> {
         let dot = crate::kernel::kernels().dot;
-        self.matrix.chunks_exact(self.input).map(|row| dot(row, vector)).collect()
+        self.matrix.chunks_exact(self.input).map(|row| finite(dot(row, vector))).collect()
     }
 
     pub(crate) fn mem_usage(&self) -> usize {

@@ -70,9 +70,7 @@ pub(crate) fn is_equal(a: &FilterValue<'_>, b: &FilterValue<'_>) -> bool {
 pub(crate) fn is_in(value: &FilterValue<'_>, whole: &FilterValue<'_>) -> bool {
     match (value, whole) {
         (_, FilterValue::List(elements)) => elements.iter().any(|element| is_equal(value, element)),
-        (FilterValue::Text(part), FilterValue::Text(text)) => {
-            part.is_empty() || text.windows(part.len()).any(|window| window == &**part)
-        }
+        (FilterValue::Text(part), FilterValue::Text(text)) => memchr::memmem::find(text, part).is_some(),
         _ => false,
     }
 }

@@ -32,41 +32,33 @@ pub(crate) fn draws(count: i64, len: usize) -> usize {
     if count < 0 { wanted } else { wanted.min(len) }
 }
 
-/// Longest reply to a negative count where no output limit ends the connection before, bytes: no call can ask for more
-/// than memory holds.
-const REPEATED_BYTES_MAX: usize = 512 << 20;
-/// Fewest bytes an element takes in a reply.
-const ELEMENT_BYTES: u64 = 6;
+/// Most elements of a reply to a negative count, where no output limit ends the connection before.
+const REPEATS_MAX: u64 = 89_478_485;
 
 /// Limit on the bytes of a reply with random members. With a negative count they repeat, so a client can ask for any number.
 pub(crate) struct RepeatLimit {
+    /// Position at which the reply has outgrown `client-output-buffer-limit`.
     end: usize,
-    limited: bool,
 }
 
 impl RepeatLimit {
-    /// Creates the size limit for a reply of `count` random elements, from the current end of `reply` on. Fails if no
-    /// reply limit is configured and `count` elements cannot fit the built-in one.
+    /// Creates the limit for a reply of `count` random elements, from the current end of `reply` on. Fails at once if that
+    /// many cannot be sent.
     pub(crate) fn new(
         settings: &Settings,
         count: u64,
         reply: &Reply<'_>,
     ) -> Result<RepeatLimit, CommandError> {
-        let limited = settings.reply_bytes_max != 0;
-        if !limited && count > REPEATED_BYTES_MAX as u64 / ELEMENT_BYTES {
-            return Err(CommandError::OUT_OF_RANGE);
+        match settings.reply_bytes_max {
+            0 if count > REPEATS_MAX => Err(CommandError::OUT_OF_RANGE),
+            0 => Ok(RepeatLimit { end: usize::MAX }),
+            bytes => Ok(RepeatLimit { end: reply.position().saturating_add(bytes) }),
         }
-        let bytes = if limited { settings.reply_bytes_max } else { REPEATED_BYTES_MAX };
-        Ok(RepeatLimit { end: reply.position().saturating_add(bytes), limited })
     }
 
-    /// True while the reply is within the limit. Beyond a configured limit it returns false, since the connection will
-    /// be closed as in Redis; beyond the built-in limit it fails.
-    pub(crate) fn go_on(&self, reply: &Reply<'_>) -> Result<bool, CommandError> {
-        match reply.position() <= self.end {
-            false if !self.limited => Err(CommandError::OUT_OF_RANGE),
-            fits => Ok(fits),
-        }
+    /// True while more elements are of use. Beyond the output limit the connection will be closed, as in Redis.
+    pub(crate) fn go_on(&self, reply: &Reply<'_>) -> bool {
+        reply.position() <= self.end && !reply.is_over_limit()
     }
 }
 

@@ -3,7 +3,7 @@
 use super::members::{RepeatLimit, bulk, draws, positive_count, random_count, sample};
 use super::scan::{self, ExtraScanOption, ScanOptions};
 use crate::args::Args;
-use crate::budget::{LOOK_UP_NS, READ_NS, WorkBudget};
+use crate::budget::{CallBudget, LOOK_UP_NS, READ_NS};
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
 use redoubt_resp::Reply;
@@ -252,7 +252,7 @@ fn repeat_random(
     let Some(set) = ctx.set_view(key)? else { return Ok(()) };
     reply.array(count as usize);
     for _ in 0..count {
-        if !repeats.go_on(reply)? {
+        if !repeats.go_on(reply) {
             break;
         }
         if let Some(member) = set.nth(rng.usize(..len)) {
@@ -296,16 +296,16 @@ pub(super) enum SetOperation {
 
 /// Charges the work budget for a set operation on inputs of these sizes. Fails if that exceeds it.
 pub(super) fn announce(
-    budget: &WorkBudget,
+    budget: &CallBudget,
     how: SetOperation,
     mut sizes: impl ExactSizeIterator<Item = usize>,
 ) -> HandlerResult {
     let inputs = sizes.len() as u64;
-    match how {
+    Ok(match how {
         SetOperation::Inter => budget.spend(sizes.min().unwrap_or(0), inputs * LOOK_UP_NS),
         SetOperation::Union => budget.spend(sizes.sum(), LOOK_UP_NS),
         SetOperation::Diff => budget.spend(sizes.next().unwrap_or(0), inputs * LOOK_UP_NS),
-    }
+    }?)
 }
 
 fn sizes(sets: &[Option<&Set>]) -> impl ExactSizeIterator<Item = usize> {
@@ -322,7 +322,7 @@ fn load<'k>(ctx: &mut Context<'_>, words: &[&'k [u8]]) -> Result<Vec<Key<'k>>, C
 }
 
 /// Calls `each` for the members of the intersection until it answers false, or the budget is spent.
-fn intersect(sets: &[Option<&Set>], budget: &WorkBudget, mut each: impl FnMut(&[u8]) -> bool) {
+fn intersect(sets: &[Option<&Set>], budget: &CallBudget, mut each: impl FnMut(&[u8]) -> bool) {
     let Some(mut sets) = sets.iter().copied().collect::<Option<Vec<&Set>>>() else { return };
     // The fewest members are looked up in the others, small sets first.
     sets.sort_by_key(|set| set.len());
@@ -349,7 +349,7 @@ fn combine(how: SetOperation, sets: &[Option<&Set>], limits: &EncodingLimits) ->
         SetOperation::Inter => {
             let smallest = sets.iter().copied().flatten().min_by_key(|set| set.len());
             let mut result = collector(smallest, limits);
-            intersect(sets, &WorkBudget::new(false, None), |member| {
+            intersect(sets, &CallBudget::unlimited(), |member| {
                 result.insert(member, limits);
                 true
             });
@@ -422,7 +422,7 @@ pub fn sinter(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     announce(&ctx.budget(), SetOperation::Inter, sizes(&sets))?;
     let open = reply.open();
     let mut found = 0;
-    intersect(&sets, &WorkBudget::new(false, None), |member| {
+    intersect(&sets, &CallBudget::unlimited(), |member| {
         reply.bulk(member);
         found += 1;
         true
@@ -561,5 +561,5 @@ pub fn sdiffcard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
         !sets[1..].iter().copied().flatten().any(|set| set.contains(member))
     });
     reply.int(left.take(most).count() as i64);
-    budget.check()
+    Ok(budget.check()?)
 }

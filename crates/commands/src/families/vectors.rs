@@ -35,6 +35,8 @@ const INSERT_EFFORT_MAX: usize = 1_000_000;
 const SEARCH_EFFORT: usize = 100;
 /// Elements that a filter looks at for each one that is wanted.
 const FILTERED_EACH: usize = 100;
+/// Most bytes of a filter. Its compiled form is up to 32 times as large.
+const FILTER_BYTES_MAX: usize = 4 << 20;
 
 /// The set at a key for reading.
 fn read<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<Option<&'c VectorSet>, CommandError> {
@@ -158,12 +160,16 @@ pub fn add(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Han
     let name = cursor.word()?;
     let options = AddOptions::read(&mut cursor)?;
     let dimensions = reduced.unwrap_or(vector.len());
+    let budget = ctx.budget();
     let is_new = match change(ctx, &key)? {
         Some(set) => {
             let shape = set.shape();
             if shape.dimensions != dimensions || set.projection().is_some() != reduced.is_some() {
                 return Err(mismatch(Mismatch { got: vector.len(), expected: shape.dimensions }));
             }
+            let compared = options.effort.saturating_mul(shape.links).min(set.len());
+            budget.spend(reduced.map_or(0, |reduced| reduced * vector.len()), 1)?;
+            budget.spend(compared, (50 + shape.quantization.bytes(dimensions) as u64 / 10) / 4)?;
             let query = set.query(&vector).map_err(mismatch)?;
             if options.quantization != shape.quantization {
                 return Err(OTHER_QUANTIZATION);
@@ -177,11 +183,10 @@ pub fn add(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Han
             let links = options.links.unwrap_or(LINKS);
             let shape = Shape { dimensions, quantization: options.quantization, links };
             let size = vector.len().saturating_mul(4 * dimensions);
-            if reduced.is_some()
-                && (dimensions > DIMENSIONS_MAX || (size > ctx.settings.bulk_len_max && !ctx.applies()))
-            {
+            if reduced.is_some() && (dimensions > DIMENSIONS_MAX || size > ctx.value_bytes_max()) {
                 return Err(BAD_VECTOR);
             }
+            budget.spend(reduced.map_or(0, |_| size), 1)?;
             let mut set =
                 VectorSet::new(shape, reduced.map(|reduced| Projection::new(vector.len(), reduced)));
             let query = set.query(&vector).map_err(mismatch)?;
@@ -388,7 +393,7 @@ pub fn randmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
             reply.array(count.unsigned_abs() as usize);
             for _ in 0..count.unsigned_abs() {
                 reply.bulk(set.name(rng.u32(..set.len() as u32)));
-                if !repeats.go_on(reply)? {
+                if !repeats.go_on(reply) {
                     break;
                 }
             }
@@ -435,6 +440,7 @@ struct SimOptions {
     /// Least score.
     least: f64,
     filter: Option<Filter>,
+    filter_bytes: usize,
     filter_effort: Option<usize>,
     with_scores: bool,
     with_attributes: bool,
@@ -448,6 +454,7 @@ impl SimOptions {
             effort: SEARCH_EFFORT,
             least: 0.0,
             filter: None,
+            filter_bytes: 0,
             filter_effort: None,
             with_scores: false,
             with_attributes: false,
@@ -476,7 +483,12 @@ impl SimOptions {
                 let effort = positive(Some(cursor.word()?), CommandError::text("ERR invalid FILTER-EF"))?;
                 options.filter_effort = Some(effort);
             } else if cursor.token("FILTER") {
-                let filter = Filter::parse(cursor.word()?);
+                let text = cursor.word()?;
+                if text.len() > FILTER_BYTES_MAX {
+                    return Err(CommandError::text("ERR the FILTER expression is longer than 4 MB"));
+                }
+                let filter = Filter::parse(text);
+                options.filter_bytes = text.len();
                 options.filter = Some(filter.map_err(|error| CommandError::owned(format!("ERR {error}")))?);
             } else {
                 return Err(syntax());
@@ -505,8 +517,8 @@ impl SimOptions {
         } else {
             self.effort.max(self.count).saturating_mul(shape.links).min(set.len())
         };
-        ((compared + filtered) * (50 + shape.quantization.bytes(shape.dimensions) / 10) + 300 * filtered)
-            as u64
+        ((compared + filtered) * (50 + shape.quantization.bytes(shape.dimensions) / 10)
+            + (300 + 5 * self.filter_bytes) * filtered) as u64
     }
 
     fn search(&self, set: &SearchableSet, query: &Packed) -> Vec<Near> {

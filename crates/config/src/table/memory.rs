@@ -24,6 +24,10 @@ const ROWS: &[Setting] = &[
         ]),
         "noeviction",
     ),
+    Setting::new("maxmemory-per-call", memory(0, I64), "0").about(
+        "the memory that one call may build, its reply included; 0 follows the data and the free memory: \
+         [limits](limits.md#the-memory-of-a-call)",
+    ),
     Setting::new("maxmemory-samples", int(1, I32), "5"),
     Setting::new("maxmemory-eviction-tenacity", int(0, 100), "10")
         .no_effect("a command evicts until memory is within its limit, or near it after 1024 keys"),

@@ -185,7 +185,15 @@ impl Session {
         reach(CallStage::Locked, command.full_name);
         ctx.txn.begin_call();
         let position = out.len();
-        let called = catch_unwind(AssertUnwindSafe(|| handler(ctx, args, &mut Reply::new(out, resp3))));
+        let (mut reply, changes) = (Reply::new(out, resp3), ctx.txn.counters.dirty);
+        if !command.spec.is_write() {
+            // The reply of a write may have the only copy of what it has removed.
+            reply.limit_to(ctx.call_bytes);
+        }
+        let called = catch_unwind(AssertUnwindSafe(|| match handler(ctx, args, &mut reply) {
+            Ok(()) if reply.is_over_limit() => Err(CommandError::over_memory()),
+            outcome => outcome,
+        }));
         if let Ok(Ok(())) = called {
             reach(CallStage::Written, command.full_name);
             return Ok(None);
@@ -195,6 +203,16 @@ impl Session {
             self.panicked(ctx.txn.touched && command.spec.is_write(), command);
             return Err(());
         };
+        if ctx.txn.counters.dirty != changes && command.spec.is_write() {
+            // Invariant 14. A build with debug assertions ends here, so that every test checks it.
+            tracing::error!(
+                command = command.full_name,
+                "a write was refused after it had changed data: {error}"
+            );
+            if cfg!(debug_assertions) {
+                std::process::abort();
+            }
+        }
         Reply::new(out, resp3).error(&error.to_string());
         Ok(Some(error))
     }

@@ -6,7 +6,7 @@ use crate::permit::Permit;
 use redoubt_acl::{Denial, DenialContext};
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;
-use redoubt_commands::spec::{Propagate, Run, internal};
+use redoubt_commands::spec::{Flags, Propagate, Run, internal};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_store::PartitionSet;
@@ -180,8 +180,9 @@ impl Session {
         let may_block = std::mem::replace(&mut batch.ctx.may_block, false);
         let exec = self.ran;
         self.script.begin_transaction();
-        let step = self.run_queue(&multi, &mut next, permit, batch);
-        (self.ran, batch.ctx.may_block) = (exec, may_block);
+        let call_bytes = batch.ctx.call_bytes;
+        let step = self.run_queue(&multi, (&mut next, position), permit, batch);
+        (self.ran, batch.ctx.may_block, batch.ctx.call_bytes) = (exec, may_block, call_bytes);
         // Whatever its commands say of their own effects.
         batch.ctx.txn.effects.set_apart(false);
         batch.ctx.txn.set_db(self.db);
@@ -199,11 +200,11 @@ impl Session {
     fn run_queue(
         &mut self,
         multi: &Multi,
-        next: &mut usize,
+        (next, position): (&mut usize, usize),
         permit: &mut Permit,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
-        let mut step = RunStatus::Done;
+        let (mut step, call_bytes) = (RunStatus::Done, batch.ctx.call_bytes);
         for (index, queued) in multi.queue().iter().enumerate().skip(*next) {
             *next = index;
             let words = queued.words();
@@ -217,8 +218,13 @@ impl Session {
                 self.core.stats.rejected(batch.worker, Some(queued.command.id), &text);
                 continue;
             }
+            // The reads of a transaction share one budget with its replies so far. Its writes never fail for those.
+            let replied = batch.output.buffer.len().saturating_sub(position);
+            batch.ctx.call_bytes = call_bytes;
             if queued.command.spec.is_write() {
                 permit.note_write();
+            } else if queued.command.spec.flags.has(Flags::READONLY) {
+                batch.ctx.call_bytes = call_bytes.saturating_sub(replied);
             }
             match queued.command.spec.run {
                 Run::Data(_) => {

@@ -92,7 +92,7 @@ impl Session {
         let functions = self.core.loading.functions();
         match op {
             FunctionOp::Load => {
-                let name = self.load_library(args)?;
+                let name = self.load_library(args, batch.ctx.call_bytes)?;
                 self.reply(batch).bulk(name.as_bytes());
             }
             FunctionOp::Delete if !functions.remove(args.get(2)) => {
@@ -104,7 +104,7 @@ impl Session {
                 }
                 functions.set(Vec::new());
             }
-            FunctionOp::Restore => self.restore_libraries(args)?,
+            FunctionOp::Restore => self.restore_libraries(args, batch.ctx.call_bytes)?,
             _ => {}
         }
         if op != FunctionOp::Load {
@@ -135,7 +135,7 @@ impl Session {
         Ok(())
     }
 
-    fn load_library(&self, args: &Args<'_>) -> Result<String, CommandError> {
+    fn load_library(&self, args: &Args<'_>, call_bytes: usize) -> Result<String, CommandError> {
         let replaces = args.len() == 4 && args.is(2, "REPLACE");
         if args.len() != 3 && !replaces {
             let option = String::from_utf8_lossy(args.get(2));
@@ -147,6 +147,7 @@ impl Session {
             if !replaces && engine.libraries().get(&name).is_some() {
                 return Err(format!("ERR Library '{name}' already exists"));
             }
+            engine.limit_memory(call_bytes);
             let library = engine.check_library(code, &mut LibraryLoadHost { is_first: true })?;
             engine.libraries().check(&library)?;
             Ok(library)
@@ -156,7 +157,7 @@ impl Session {
         Ok(library.name)
     }
 
-    fn restore_libraries(&self, args: &Args<'_>) -> Result<(), CommandError> {
+    fn restore_libraries(&self, args: &Args<'_>, call_bytes: usize) -> Result<(), CommandError> {
         let policy = args.len() > 3;
         let (flush, replace) = (policy && args.is(3, "FLUSH"), policy && args.is(3, "REPLACE"));
         if args.len() > 4 || (policy && !flush && !replace && !args.is(3, "APPEND")) {
@@ -167,6 +168,7 @@ impl Session {
         let codes = rdb::restore_functions(args.get(2)).map_err(|_| CommandError::BAD_DUMP)?;
         let checked = with_functions(&self.core, |engine| {
             let mut others = if flush { Libraries::default() } else { engine.libraries().clone() };
+            engine.limit_memory(call_bytes);
             for code in &codes {
                 let library = engine.check_library(code, &mut LibraryLoadHost { is_first: true })?;
                 if !replace && others.get(&library.name).is_some() {

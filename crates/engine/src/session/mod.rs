@@ -515,7 +515,11 @@ impl<'b> Batch<'b> {
         let mut txn = Txn::new(&core.keyspace, unix_ms(), local.rng.fork());
         txn.request = local.request.take();
         Batch {
-            ctx: Context { may_block: true, ..Context::new(txn, &values.commands, &mut local.rng) },
+            ctx: Context {
+                may_block: true,
+                call_bytes: core.memory.per_call(values.maxmemory_per_call),
+                ..Context::new(txn, &values.commands, &mut local.rng)
+            },
             values,
             worker: local.index,
             clock: &local.clock,

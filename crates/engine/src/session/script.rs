@@ -131,6 +131,7 @@ impl Session {
         let until = if self.may_leave { batch.clock.raw() + slice } else { u64::MAX };
         let limits = &running.limits;
         let mut host = SessionScriptHost { session: self, batch, permit, limits, activity, until, stops };
+        engine.limit_memory(host.batch.ctx.call_bytes);
         let outcome = match call {
             Some(call) => engine.run(call, &mut host, &mut Reply::new(&mut answer, resp3)),
             None => engine.resume(&mut host, &mut Reply::new(&mut answer, resp3)),

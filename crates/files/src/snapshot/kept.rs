@@ -67,6 +67,10 @@ fn kept(folder: &Path) -> Vec<(i64, PathBuf)> {
     all
 }
 
+fn sync(path: &Path) -> io::Result<()> {
+    fs::File::open(path)?.sync_all()
+}
+
 fn keep(folder: &Path, file: &Path, count: usize) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let path = folder.join(format!("dump-{}.rdb", unix_ms() / 1000));
@@ -74,8 +78,12 @@ fn keep(folder: &Path, file: &Path, count: usize) -> io::Result<()> {
     if fs::hard_link(file, &path).is_err() {
         let part = path.with_extension("part");
         fs::copy(file, &part)?;
+        sync(&part)?;
         fs::rename(&part, &path)?;
     }
+    // Older ones go only when this one would survive a power cut, and so would the folder, which may be new.
+    sync(folder)?;
+    sync(&folder.join(".."))?;
     tracing::info!("A snapshot is kept in {}", path.display());
     let all = kept(folder);
     all[..all.len().saturating_sub(count)].iter().try_for_each(|(_, old)| fs::remove_file(old))

@@ -1,131 +1,87 @@
-//! The values of expressions.
+//! Evaluation of expressions.
 
 use super::expression::{ArithmeticOp, Comparison, Expression};
-use super::walk::{PathEvaluator, follow};
-use super::{Endless, Places, is_definite};
+use super::finder::PathFinder;
+use super::value::{ExpressionValue, Item};
+use super::walk::PathEvaluator;
+use super::{Path, Places, is_definite};
+use crate::budget::PathFailure;
 use crate::equal::alike;
 use crate::node::{Node, View};
 use crate::number::Number;
-use crate::packer::write_number;
 use crate::{Document, Object};
 use std::cmp::Ordering;
+use std::rc::Rc;
 
-/// Result of evaluating a JSONPath expression: nothing, a boolean, one value or a list of values.
-#[derive(Clone, Debug)]
-pub(super) enum ExpressionValue<'e> {
-    /// The expression has no value, for example because a member is missing.
-    Nothing,
-    /// An answer to a question.
-    Truth(bool),
-    One(Item<'e>),
-    /// List of values, found by a path or returned by a function.
-    Many(Vec<Item<'e>>),
-}
-
-/// Operand of a JSONPath expression: a value in the document, or a computed one.
-#[derive(Clone, Debug)]
-pub(super) enum Item<'e> {
-    Found(Node<'e>),
-    Made(Document),
-}
-
-impl<'e> Item<'e> {
-    pub(super) fn node(&self) -> Node<'_> {
-        match self {
-            Item::Found(node) => *node,
-            Item::Made(document) => document.root(),
+impl PathFinder<'_> {
+    /// Returns the values that a projection computes.
+    pub fn compute(&self, path: &Path<'_>) -> Result<Vec<Document>, PathFailure> {
+        let walk = PathEvaluator::new(self);
+        let value = walk.evaluate(&path.expression, self.root())?;
+        if let ExpressionValue::Truth(truth) = value {
+            return Ok(vec![Document { bytes: vec![truth_tag(truth)] }]);
         }
+        let copy = |item: &Item<'_>| {
+            walk.hold(Item::OVERHEAD + item.node().size()).map(|()| item.node().to_document())
+        };
+        value.items().iter().map(copy).collect()
     }
-
-    pub(super) fn number(number: Number) -> Item<'e> {
-        let mut bytes = Vec::new();
-        write_number(&mut bytes, number);
-        Item::Made(Document { bytes })
-    }
-
-    pub(super) fn string(text: &[u8]) -> Item<'e> {
-        let mut bytes = Vec::new();
-        crate::form::write_string(&mut bytes, text);
-        Item::Made(Document { bytes })
-    }
-
-    fn into_document(self) -> Document {
-        match self {
-            Item::Found(node) => node.to_document(),
-            Item::Made(document) => document,
-        }
-    }
-}
-
-impl<'e> ExpressionValue<'e> {
-    pub(super) fn items(&self) -> &[Item<'e>] {
-        match self {
-            ExpressionValue::Nothing | ExpressionValue::Truth(_) => &[],
-            ExpressionValue::One(item) => std::slice::from_ref(item),
-            ExpressionValue::Many(items) => items,
-        }
-    }
-
-    /// The value, where there is exactly one.
-    pub(super) fn single(&self) -> Option<Node<'_>> {
-        match self.items() {
-            [item] => Some(item.node()),
-            _ => None,
-        }
-    }
-
-    pub(super) fn of(number: Option<Number>) -> ExpressionValue<'e> {
-        number.map_or(ExpressionValue::Nothing, |number| ExpressionValue::One(Item::number(number)))
-    }
-}
-
-/// Evaluates a JSON path that computes values instead of selecting them (a projection) against `root`. Returns each
-/// result as a new document. Fails if the path visits too many values.
-pub(super) fn compute(expression: &Expression<'_>, root: Node<'_>) -> Result<Vec<Document>, Endless> {
-    let walk = PathEvaluator::new(root);
-    Ok(match walk.evaluate(expression, root)? {
-        ExpressionValue::Nothing => Vec::new(),
-        ExpressionValue::Truth(truth) => vec![Document { bytes: vec![truth_tag(truth)] }],
-        ExpressionValue::One(item) => vec![item.into_document()],
-        ExpressionValue::Many(items) => items.into_iter().map(Item::into_document).collect(),
-    })
 }
 
 fn truth_tag(truth: bool) -> u8 {
     if truth { crate::form::tag::TRUE } else { crate::form::tag::FALSE }
 }
 
-impl PathEvaluator<'_> {
+impl<'e> PathEvaluator<'e> {
     /// Returns true if the current value passes the filter.
-    pub(super) fn holds(&self, filter: &Expression<'_>, current: Node<'_>) -> Result<bool, Endless> {
-        Ok(match self.evaluate(filter, current)? {
+    pub(super) fn holds(&self, filter: &'e Expression<'_>, current: Node<'e>) -> Result<bool, PathFailure> {
+        let before = self.temporary.get();
+        let holds = match self.evaluate(filter, current)? {
             ExpressionValue::Truth(truth) => truth,
             // A value that is there, whatever it is.
             other => !other.items().is_empty(),
-        })
+        };
+        self.budget.call().give_back(self.temporary.replace(before) - before);
+        Ok(holds)
     }
 
-    pub(super) fn evaluate<'e>(
-        &'e self,
+    /// Returns the value of an expression that is the same throughout the path.
+    fn constant(
+        &self,
+        number: usize,
+        expression: &'e Expression<'_>,
+    ) -> Result<ExpressionValue<'e>, PathFailure> {
+        if let Some(known) = self.constants.borrow().get(&number) {
+            return Ok(known.clone());
+        }
+        // Its memory stays charged when the filter ends.
+        let before = self.temporary.get();
+        let value = self.evaluate(expression, self.finder.root())?;
+        self.temporary.set(before);
+        self.constants.borrow_mut().insert(number, value.clone());
+        Ok(value)
+    }
+
+    pub(super) fn evaluate(
+        &self,
         expression: &'e Expression<'_>,
         current: Node<'e>,
-    ) -> Result<ExpressionValue<'e>, Endless> {
+    ) -> Result<ExpressionValue<'e>, PathFailure> {
+        self.budget.visit(1)?;
         Ok(match expression {
             Expression::Literal(value) => ExpressionValue::One(Item::Found(value.root())),
+            Expression::Constant(number, inner) => self.constant(*number, inner)?,
             Expression::Query { root, steps } => {
-                let from = if *root { self.root } else { current };
+                let from = if *root { self.finder.root() } else { current };
                 if is_definite(steps) {
-                    self.visit(1)?;
-                    let found = follow(from, steps);
-                    return Ok(found.map_or(ExpressionValue::Many(Vec::new()), |node| {
-                        ExpressionValue::One(Item::Found(node))
-                    }));
+                    return Ok(match self.finder.follow(from, steps)? {
+                        Some(node) => ExpressionValue::One(Item::Found(node)),
+                        None => ExpressionValue::Many(Rc::default()),
+                    });
                 }
                 let mut places = Places::new();
                 self.select(from, steps, &mut places)?;
-                ExpressionValue::Many(
-                    places.into_iter().map(|place| Item::Found(from.other(place))).collect(),
-                )
+                ExpressionValue::Many(places.iter().map(|place| Item::Found(from.other(*place))).collect())
             }
             Expression::Call(function, arguments) => self.call(*function, arguments, current)?,
             Expression::Negative(value) => {
@@ -141,7 +97,6 @@ impl PathEvaluator<'_> {
             }
             Expression::Compare(comparison, sides) => {
                 let (left, right) = (self.evaluate(&sides.0, current)?, self.evaluate(&sides.1, current)?);
-                self.visit(left.items().len().saturating_mul(right.items().len()))?;
                 ExpressionValue::Truth(self.compare(*comparison, &left, &right)?)
             }
             Expression::Not(value) => ExpressionValue::Truth(!self.holds(value, current)?),
@@ -164,59 +119,95 @@ impl PathEvaluator<'_> {
         })
     }
 
+    /// True if a test holds for any pair of values, one from each side.
+    fn any_pair<'n>(
+        &self,
+        left: impl Iterator<Item = Node<'n>>,
+        right: impl Iterator<Item = Node<'n>> + Clone,
+        holds: impl Fn(Node<'_>, Node<'_>) -> Result<bool, PathFailure>,
+    ) -> Result<bool, PathFailure> {
+        for a in left {
+            for b in right.clone() {
+                self.budget.scan(a.size().min(b.size()))?;
+                if holds(a, b)? {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     fn compare(
         &self,
         comparison: Comparison,
         left: &ExpressionValue<'_>,
         right: &ExpressionValue<'_>,
-    ) -> Result<bool, Endless> {
+    ) -> Result<bool, PathFailure> {
         if let (ExpressionValue::Nothing, _) | (_, ExpressionValue::Nothing) = (left, right) {
             return Ok(false);
         }
-        let any = |holds: &dyn Fn(Node<'_>, Node<'_>) -> bool| {
-            left.items().iter().any(|left| right.items().iter().any(|right| holds(left.node(), right.node())))
+        let (lefts, rights) = (left.items().iter().map(Item::node), right.items().iter().map(Item::node));
+        let any = |holds: &dyn Fn(Node<'_>, Node<'_>) -> Result<bool, PathFailure>| {
+            self.budget.visit(lefts.len())?;
+            self.any_pair(lefts.clone(), rights.clone(), holds)
         };
         let ordered =
-            |wanted: &[Ordering]| any(&|a, b| order(a, b).is_some_and(|order| wanted.contains(&order)));
-        let is_empty = left.items().is_empty() || right.items().is_empty();
-        Ok(match comparison {
-            Comparison::Equal => any(&alike),
+            |wanted: &[Ordering]| any(&|a, b| Ok(order(a, b).is_some_and(|order| wanted.contains(&order))));
+        let are_alike = |a: Node<'_>, b: Node<'_>| Ok(alike(a, b));
+        match comparison {
+            Comparison::Equal => any(&are_alike),
             // What is not there is unlike anything.
-            Comparison::Unequal => is_empty || any(&|a, b| !alike(a, b)),
+            Comparison::Unequal if left.items().is_empty() || right.items().is_empty() => Ok(true),
+            Comparison::Unequal => any(&|a, b| Ok(!alike(a, b))),
             Comparison::Less => ordered(&[Ordering::Less]),
             Comparison::LessOrEqual => ordered(&[Ordering::Less, Ordering::Equal]),
             Comparison::Greater => ordered(&[Ordering::Greater]),
             Comparison::GreaterOrEqual => ordered(&[Ordering::Greater, Ordering::Equal]),
-            Comparison::Matches => {
-                any(&|a, b| a.string().zip(b.string()).is_some_and(|(a, b)| self.patterns.matches(a, b)))
-            }
+            Comparison::Matches => any(&|a, b| match a.string().zip(b.string()) {
+                Some((text, pattern)) => self.patterns.matches(text, pattern, self.budget),
+                None => Ok(false),
+            }),
             Comparison::Size => any(&|a, b| {
                 let wanted = b.number().map(|number| number.as_f64().trunc());
-                length(a).is_some_and(|len| wanted == Some(len as f64))
+                Ok(self.length(a)?.is_some_and(|len| wanted == Some(len as f64)))
             }),
             Comparison::Empty => any(&|a, b| {
                 let wanted = if let View::Bool(wanted) = b.view() { Some(wanted) } else { None };
-                length(a).is_some_and(|len| wanted == Some(len == 0))
+                Ok(self.length(a)?.is_some_and(|len| wanted == Some(len == 0)))
             }),
             Comparison::In | Comparison::NotIn => {
+                self.budget.visit(lefts.len())?;
                 let list = right.single().and_then(Node::array);
-                self.visit(list.map_or(0, |list| list.len()))?;
-                let is_in = list.is_some_and(|list| {
-                    left.items().iter().any(|item| list.iter().any(|member| alike(item.node(), member)))
-                });
-                is_in == (comparison == Comparison::In)
+                let is_in =
+                    list.map_or(Ok(false), |list| self.any_pair(lefts.clone(), list.iter(), are_alike))?;
+                Ok(is_in == (comparison == Comparison::In))
             }
             Comparison::SubsetOf | Comparison::AnyOf | Comparison::NoneOf => {
                 let lists = left.single().and_then(Node::array).zip(right.single().and_then(Node::array));
                 let Some((left, right)) = lists else { return Ok(false) };
-                self.visit(left.len().saturating_mul(right.len()))?;
-                let mut members = left.iter().map(|item| right.iter().any(|member| alike(item, member)));
-                match comparison {
-                    Comparison::SubsetOf => members.all(|is_in| is_in),
-                    Comparison::AnyOf => members.any(|is_in| is_in),
-                    _ => !members.any(|is_in| is_in),
+                self.budget.visit(left.len())?;
+                // The first element that is missing decides on a subset, and otherwise the first that is there.
+                let decides = comparison != Comparison::SubsetOf;
+                for element in left.iter() {
+                    if self.any_pair([element].into_iter(), right.iter(), are_alike)? == decides {
+                        return Ok(comparison == Comparison::AnyOf);
+                    }
                 }
+                Ok(comparison != Comparison::AnyOf)
             }
+        }
+    }
+
+    /// Returns the number of characters of a string, elements of an array or members of an object; `None` for other values.
+    pub(super) fn length(&self, node: Node<'_>) -> Result<Option<usize>, PathFailure> {
+        Ok(match node.view() {
+            View::String(text) => {
+                self.budget.scan(text.len())?;
+                Some(text.iter().filter(|byte| !(0x80..0xC0).contains(*byte)).count())
+            }
+            View::Array(array) => Some(array.len()),
+            View::Object(object) => Some(Object::len(object)),
+            _ => None,
         })
     }
 }
@@ -239,16 +230,6 @@ fn order(a: Node<'_>, b: Node<'_>) -> Option<Ordering> {
         (View::String(a), View::String(b)) => Some(a.cmp(b)),
         (View::Bool(a), View::Bool(b)) => Some(a.cmp(&b)),
         (View::Null, View::Null) => Some(Ordering::Equal),
-        _ => None,
-    }
-}
-
-/// Returns the number of characters of a string, elements of an array or members of an object; `None` for other values.
-pub(super) fn length(node: Node<'_>) -> Option<usize> {
-    match node.view() {
-        View::String(text) => Some(text.iter().filter(|byte| !(0x80..0xC0).contains(*byte)).count()),
-        View::Array(array) => Some(array.len()),
-        View::Object(object) => Some(Object::len(object)),
         _ => None,
     }
 }

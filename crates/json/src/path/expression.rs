@@ -12,6 +12,8 @@ pub(crate) enum Expression<'p> {
         root: bool,
         steps: PathSteps<'p>,
     },
+    /// A part of a filter that has no `@`, with its number in the path. It is computed once.
+    Constant(usize, Box<Expression<'p>>),
     Call(Function, Vec<Expression<'p>>),
     Negative(Box<Expression<'p>>),
     Calculate(ArithmeticOp, Box<(Expression<'p>, Expression<'p>)>),
@@ -21,10 +23,43 @@ pub(crate) enum Expression<'p> {
     Any(Vec<Expression<'p>>),
 }
 
-impl Expression<'_> {
+impl<'p> Expression<'p> {
     /// True for a path that may match several values.
     pub(crate) fn is_many(&self) -> bool {
-        matches!(self, Expression::Query { steps, .. } if !is_definite(steps))
+        match self {
+            Expression::Query { steps, .. } => !is_definite(steps),
+            Expression::Constant(_, inner) => inner.is_many(),
+            _ => false,
+        }
+    }
+
+    fn operands(&mut self) -> Vec<&mut Expression<'p>> {
+        match self {
+            Expression::Literal(_) | Expression::Query { .. } | Expression::Constant(..) => Vec::new(),
+            Expression::Negative(inner) | Expression::Not(inner) => vec![inner],
+            Expression::Calculate(_, sides) | Expression::Compare(_, sides) => {
+                vec![&mut sides.0, &mut sides.1]
+            }
+            Expression::Call(_, all) | Expression::All(all) | Expression::Any(all) => {
+                all.iter_mut().collect()
+            }
+        }
+    }
+
+    fn uses_current(&mut self) -> bool {
+        matches!(self, Expression::Query { root: false, .. })
+            || self.operands().into_iter().any(Expression::uses_current)
+    }
+
+    /// Makes constants of the largest parts of a filter that are the same for all values. `count` numbers them.
+    pub(super) fn mark_constants(&mut self, count: &mut usize) {
+        if self.uses_current() {
+            self.operands().into_iter().for_each(|operand| operand.mark_constants(count));
+        } else if !matches!(self, Expression::Literal(_)) {
+            *count += 1;
+            *self =
+                Expression::Constant(*count, Box::new(std::mem::replace(self, Expression::Any(Vec::new()))));
+        }
     }
 }
 

@@ -3,26 +3,25 @@
 
 mod evaluate;
 mod expression;
+mod finder;
 mod function;
 mod parse;
 mod pattern;
+mod value;
 mod walk;
 
 use crate::Document;
+use crate::budget::{JsonBudget, PathFailure};
 use crate::node::{Node, Place};
 use expression::Expression;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
+pub use finder::PathFinder;
 pub use parse::PathError;
 
 /// Positions of the values that a JSONPath has matched.
 pub type Places = SmallVec<[Place; 4]>;
-
-/// Error of a path whose evaluation exceeds the limit on visited or matched values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the path visits too many values")]
-pub struct Endless;
 
 /// The selectors of a JSONPath, in the order in which they are followed.
 type PathSteps<'p> = SmallVec<[PathStep<'p>; 4]>;
@@ -102,19 +101,14 @@ impl<'p> Path<'p> {
         !self.is_projection() && is_definite(self.steps())
     }
 
-    /// The places of all values that it finds, in order.
-    pub fn find(&self, root: Node<'_>) -> Result<Places, Endless> {
-        let mut places = Places::new();
-        match self.is_definite() {
-            true => places.extend(walk::follow(root, self.steps()).map(Node::place)),
-            false => walk::PathEvaluator::new(root).select(root, self.steps(), &mut places)?,
-        }
-        Ok(places)
+    /// As `PathFinder::find`, outside the budget of a call.
+    pub fn find(&self, root: Node<'_>) -> Result<Places, PathFailure> {
+        PathFinder::new(root, &JsonBudget::default()).find(self)
     }
 
-    /// Evaluates the projection on a document, and returns the computed values.
-    pub fn compute(&self, root: Node<'_>) -> Result<Vec<Document>, Endless> {
-        evaluate::compute(&self.expression, root)
+    /// As `PathFinder::compute`, outside the budget of a call.
+    pub fn compute(&self, root: Node<'_>) -> Result<Vec<Document>, PathFailure> {
+        PathFinder::new(root, &JsonBudget::default()).compute(self)
     }
 
     /// Returns the member or element that JSON.SET would create for a path that matches nothing.
@@ -123,10 +117,12 @@ impl<'p> Path<'p> {
             return Missing::Unclear;
         }
         match self.steps().split_last() {
-            Some((PathStep::Member(name), before)) => match walk::follow(root, before) {
-                Some(parent) if parent.object().is_some() => Missing::Member(parent.place(), name),
-                _ => Missing::Parent,
-            },
+            Some((PathStep::Member(name), before)) => {
+                match PathFinder::new(root, &JsonBudget::default()).follow(root, before) {
+                    Ok(Some(parent)) if parent.object().is_some() => Missing::Member(parent.place(), name),
+                    _ => Missing::Parent,
+                }
+            }
             _ => Missing::Element,
         }
     }

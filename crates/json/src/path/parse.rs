@@ -2,7 +2,7 @@
 
 use super::expression::{ArithmeticOp, Comparison, Expression, Function};
 use super::{Path, PathStep, PathSteps};
-use crate::Document;
+use crate::{Document, as_utf8};
 use std::borrow::Cow;
 use std::fmt;
 
@@ -12,12 +12,16 @@ const NESTING_MAX: usize = 64;
 const FILTERS_MAX: usize = 6;
 /// Operators of arithmetic in a path.
 const OPERATORS_MAX: usize = 128;
+/// Steps and operands of a path.
+const PARTS_MAX: usize = 1 << 18;
 
 const NAME: &str = "<string>, '*'";
 const BRACKET: &str = "'<string>[,<string>,...]', '<number>', ['start:end:steps'], '*'";
 const VALUE: &str = "decimal, from_current, from_root, boolean_true, boolean_false, null";
 const END: &str = "EOI, '..'";
 const LESS_NESTING: &str = "less nesting";
+const SHORTER: &str = "a shorter path";
+const FEWER_OPERATORS: &str = "fewer operators";
 
 /// Syntax error in a JSONPath, with its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +30,13 @@ pub struct PathError {
     before: String,
     after: String,
     expected: &'static str,
+}
+
+impl PathError {
+    /// True if the path is beyond a limit of the parser, and may otherwise be well formed.
+    pub fn is_beyond_limit(&self) -> bool {
+        [LESS_NESTING, SHORTER, FEWER_OPERATORS].contains(&self.expected)
+    }
 }
 
 impl fmt::Display for PathError {
@@ -49,7 +60,7 @@ struct ExpectedToken(&'static str);
 type PathResult<T> = std::result::Result<T, ExpectedToken>;
 
 pub(super) fn parse(text: &[u8]) -> std::result::Result<Path<'_>, PathError> {
-    let mut parser = PathParser { text, at: 0, nesting: 0, filters: 0, operators: 0 };
+    let mut parser = PathParser { text, at: 0, nesting: 0, filters: 0, operators: 0, parts: 0, constants: 0 };
     let legacy = !is_json_path(text);
     let read = if legacy { parser.legacy() } else { parser.expression() };
     let read = read.and_then(|expression| match parser.token() {
@@ -101,13 +112,15 @@ fn is_name(byte: u8) -> bool {
     matches!(byte, b'#' | b'$' | b'%' | b'+' | b'-' | b'/' | b'0'..=b':' | b'A'..=b'Z' | b'^'..=b'z')
 }
 
-/// Parser of a JSONPath and its expressions: the text, the position in it, and counts of nesting, filters and operators.
+/// Parser of a JSONPath and its expressions: the text, the position in it, and the counts that have limits.
 struct PathParser<'p> {
     text: &'p [u8],
     at: usize,
     nesting: usize,
     filters: usize,
     operators: usize,
+    parts: usize,
+    constants: usize,
 }
 
 impl<'p> PathParser<'p> {
@@ -142,6 +155,12 @@ impl<'p> PathParser<'p> {
         &rest[..len]
     }
 
+    /// Counts a step or an operand.
+    fn count_part(&mut self) -> PathResult<()> {
+        self.parts += 1;
+        if self.parts > PARTS_MAX { Err(ExpectedToken(SHORTER)) } else { Ok(()) }
+    }
+
     /// Runs `read` one nesting level deeper.
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> PathResult<T>) -> PathResult<T> {
         if self.nesting == NESTING_MAX {
@@ -170,6 +189,7 @@ impl<'p> PathParser<'p> {
     /// stops before its parenthesis.
     fn steps(&mut self, steps: &mut PathSteps<'p>) -> PathResult<Option<Function>> {
         loop {
+            self.count_part()?;
             let end = self.at;
             match self.token() {
                 Some(b'.') => {
@@ -228,7 +248,8 @@ impl<'p> PathParser<'p> {
                     return Err(ExpectedToken(LESS_NESTING));
                 }
                 self.filters += 1;
-                let filter = self.expression()?;
+                let mut filter = self.expression()?;
+                filter.mark_constants(&mut self.constants);
                 self.filters -= 1;
                 PathStep::Filter(Box::new(filter))
             }
@@ -237,6 +258,7 @@ impl<'p> PathParser<'p> {
                 if self.token() == Some(b',') {
                     let mut names = vec![first];
                     while self.take(",") {
+                        self.count_part()?;
                         self.token();
                         names.push(self.string()?);
                     }
@@ -278,6 +300,7 @@ impl<'p> PathParser<'p> {
         }
         let mut numbers = vec![start];
         while self.take(",") {
+            self.count_part()?;
             self.token();
             numbers.push(self.integer()?);
         }
@@ -301,7 +324,7 @@ impl<'p> PathParser<'p> {
         }
     }
 
-    /// Reads a text in quotes of either kind.
+    /// Reads a text in quotes of either kind. It is UTF-8, since it may become a name in a document.
     fn string(&mut self) -> PathResult<Cow<'p, [u8]>> {
         let Some(quote @ (b'"' | b'\'')) = self.peek() else { return Err(ExpectedToken("<string>")) };
         let begin = self.at;
@@ -309,7 +332,7 @@ impl<'p> PathParser<'p> {
         let plain = rest.iter().position(|byte| *byte == quote || *byte == b'\\').unwrap_or(rest.len());
         if rest.get(plain) == Some(&quote) {
             self.at += plain + 2;
-            return Ok(Cow::Borrowed(&rest[..plain]));
+            return Ok(as_utf8(&rest[..plain]));
         }
         let mut text = rest[..plain].to_vec();
         let mut bytes = rest[plain..].iter().copied().enumerate();
@@ -326,7 +349,7 @@ impl<'p> PathParser<'p> {
                 }),
                 _ if byte == quote => {
                     self.at += 1 + plain + at + 1;
-                    return Ok(Cow::Owned(text));
+                    return Ok(Cow::Owned(as_utf8(&text).into_owned()));
                 }
                 _ => text.push(byte),
             }
@@ -390,7 +413,7 @@ impl<'p> PathParser<'p> {
         while let Some((_, operator)) = signs.iter().find(|(sign, _)| self.take(sign)) {
             self.operators += 1;
             if self.operators > OPERATORS_MAX {
-                return Err(ExpectedToken("fewer operators"));
+                return Err(ExpectedToken(FEWER_OPERATORS));
             }
             left = Expression::Calculate(*operator, Box::new((left, operand(self)?)));
         }
@@ -413,6 +436,7 @@ impl<'p> PathParser<'p> {
     }
 
     fn operand(&mut self) -> PathResult<Expression<'p>> {
+        self.count_part()?;
         match self.token() {
             Some(b'(') => {
                 self.at += 1;
@@ -470,7 +494,7 @@ impl<'p> PathParser<'p> {
             };
             self.operators += 1;
             if self.operators > OPERATORS_MAX {
-                return Err(ExpectedToken("fewer operators"));
+                return Err(ExpectedToken(FEWER_OPERATORS));
             }
             value = self.call(function, Some(value))?;
         }

@@ -1,33 +1,29 @@
 //! Regular expressions in paths.
 
-use regex::bytes::{Regex, RegexBuilder};
+use crate::budget::{JsonBudget, PathFailure};
+use redoubt_budget::Pattern;
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 /// Cache of the regular expressions that one evaluation of a path has met, so that each is compiled once.
 #[derive(Default)]
 pub(super) struct Patterns {
-    compiled: RefCell<HashMap<Vec<u8>, Option<Regex>>>,
+    compiled: RefCell<BTreeMap<Vec<u8>, Pattern>>,
 }
 
-/// Patterns that are kept.
-const PATTERNS_MAX: usize = 64;
-/// Most bytes of a compiled pattern.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
-
 impl Patterns {
-    /// Returns true if the regular expression matches part of the text. An invalid one matches nothing.
-    pub(super) fn matches(&self, text: &[u8], pattern: &[u8]) -> bool {
+    /// Returns true if the regular expression matches part of the text.
+    pub(super) fn matches(
+        &self,
+        text: &[u8],
+        pattern: &[u8],
+        budget: &JsonBudget,
+    ) -> Result<bool, PathFailure> {
+        budget.scan(4 * text.len() + pattern.len())?;
         let mut patterns = self.compiled.borrow_mut();
         if !patterns.contains_key(pattern) {
-            if patterns.len() == PATTERNS_MAX {
-                patterns.clear();
-            }
-            let read = std::str::from_utf8(pattern).ok();
-            let compiled = read
-                .and_then(|pattern| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build().ok());
-            patterns.insert(pattern.to_vec(), compiled);
+            patterns.insert(pattern.to_vec(), Pattern::new(pattern, false, budget.call())?);
         }
-        patterns[pattern].as_ref().is_some_and(|pattern| pattern.is_match(text))
+        Ok(patterns[pattern].is_match(text, budget.call())?)
     }
 }

@@ -1,92 +1,87 @@
 //! Following the steps of a path.
 
+use super::finder::{PathFinder, position};
 use super::pattern::Patterns;
-use super::{Endless, PathStep, Places};
-use crate::node::{Array, Node};
-use std::cell::Cell;
+use super::value::ExpressionValue;
+use super::{Path, PathStep, Places};
+use crate::budget::{JsonBudget, PathFailure};
+use crate::node::Node;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 
-/// Values that a path may visit in a small document, and for each byte of a larger one.
-const VISITS: u64 = 1 << 26;
-const VISITS_PER_BYTE: u64 = 16;
-/// The same for values that it finds, of which each takes memory.
-const FOUND: u64 = 1 << 20;
-const FOUND_PER_BYTE: u64 = 2;
-
-/// Follows steps that are all member names or array indexes, and returns the value that they lead to, if it exists.
-pub(super) fn follow<'d>(root: Node<'d>, steps: &[PathStep<'_>]) -> Option<Node<'d>> {
-    steps.iter().try_fold(root, |node, step| match step {
-        PathStep::Member(name) => node.object()?.get(name),
-        PathStep::Element(number) => element(node.array()?, *number),
-        _ => None,
-    })
-}
-
-/// The element of this number. Negative numbers count from the end, and those that go beyond the beginning mean the first one.
-fn element(array: Array<'_>, number: i64) -> Option<Node<'_>> {
-    array.get(position(number, array.len()))
-}
-
-/// Converts an index of a path to a position in an array of this length: negative ones count from the end.
-pub(super) fn position(number: i64, len: usize) -> usize {
-    match usize::try_from(number) {
-        Ok(number) => number,
-        Err(_) => len.saturating_sub(usize::try_from(number.unsigned_abs()).unwrap_or(usize::MAX)),
+impl PathFinder<'_> {
+    /// Returns the places of all values that a path finds, in order.
+    pub fn find(&self, path: &Path<'_>) -> Result<Places, PathFailure> {
+        let mut places = Places::new();
+        match path.is_definite() {
+            true => places.extend(self.follow(self.root(), path.steps())?.map(Node::place)),
+            false => PathEvaluator::new(self).select(self.root(), path.steps(), &mut places)?,
+        }
+        Ok(places)
     }
 }
 
-/// The state of one evaluation of a JSONPath: the document's root, counters that limit visited and matched values, and
-/// the compiled regular expressions.
-pub(super) struct PathEvaluator<'d> {
-    pub(super) root: Node<'d>,
-    /// Number of values that the evaluation may still visit.
-    visits: Cell<u64>,
-    found: Cell<u64>,
+/// Most steps with several matches that may be under way at once. Each takes room on the stack.
+const DEPTH_MAX: usize = 512;
+
+/// The state of one evaluation of a JSONPath.
+pub(super) struct PathEvaluator<'e> {
+    pub(super) finder: &'e PathFinder<'e>,
+    pub(super) budget: &'e JsonBudget,
     pub(super) patterns: Patterns,
+    /// The values of `Expression::Constant` so far, by its number.
+    pub(super) constants: RefCell<BTreeMap<usize, ExpressionValue<'e>>>,
+    /// Bytes of the values that the running filters have built. They are freed when their filter ends.
+    pub(super) temporary: Cell<usize>,
+    depth: Cell<usize>,
 }
 
-impl<'d> PathEvaluator<'d> {
-    pub(super) fn new(root: Node<'d>) -> PathEvaluator<'d> {
-        let bytes = root.size() as u64;
+impl<'e> PathEvaluator<'e> {
+    pub(super) fn new(finder: &'e PathFinder<'e>) -> PathEvaluator<'e> {
         PathEvaluator {
-            root,
-            visits: Cell::new(VISITS + VISITS_PER_BYTE * bytes),
-            found: Cell::new(FOUND + FOUND_PER_BYTE * bytes),
+            finder,
+            budget: finder.budget(),
             patterns: Patterns::default(),
+            constants: RefCell::default(),
+            temporary: Cell::new(0),
+            depth: Cell::new(0),
         }
     }
 
-    /// Charges `count` to a budget of time or memory, and fails if that is exhausted.
-    pub(super) fn spend(left: &Cell<u64>, count: u64) -> Result<(), Endless> {
-        left.set(left.get().checked_sub(count).ok_or(Endless)?);
+    /// Charges the budget for a value that is about to be built.
+    pub(super) fn hold(&self, bytes: usize) -> Result<(), PathFailure> {
+        self.budget.call().take(bytes)?;
+        self.budget.scan(bytes)?;
+        self.temporary.set(self.temporary.get() + bytes);
         Ok(())
-    }
-
-    /// Charges `count` visited values to the evaluation's budget, and fails if that is exhausted.
-    pub(super) fn visit(&self, count: usize) -> Result<(), Endless> {
-        PathEvaluator::spend(&self.visits, count as u64)
     }
 
     /// Adds the places that the steps lead to from a value.
     pub(super) fn select(
         &self,
-        mut node: Node<'_>,
-        mut steps: &[PathStep<'_>],
+        mut node: Node<'e>,
+        mut steps: &'e [PathStep<'_>],
         places: &mut Places,
-    ) -> Result<(), Endless> {
+    ) -> Result<(), PathFailure> {
         loop {
-            self.visit(1)?;
             let Some((step, rest)) = steps.split_first() else {
-                PathEvaluator::spend(&self.found, 1)?;
+                // The caller makes a list of nodes of them.
+                self.hold(size_of::<Node<'_>>())?;
                 places.push(node.place());
                 return Ok(());
             };
             let next = match step {
-                PathStep::Member(name) => node.object().and_then(|object| object.get(name)),
-                PathStep::Element(number) => node.array().and_then(|array| element(array, *number)),
+                PathStep::Member(name) => self.finder.member(node, name)?,
+                PathStep::Element(number) => self.finder.element(node, *number)?,
                 PathStep::Filter(filter) if node.array().is_none() && node.object().is_none() => {
                     self.holds(filter, node)?.then_some(node)
                 }
-                _ => return self.spread(node, steps, places),
+                _ if self.depth.get() == DEPTH_MAX => return Err(PathFailure::TooDeep),
+                _ => {
+                    self.budget.visit(1)?;
+                    self.depth.set(self.depth.get() + 1);
+                    return self.spread(node, steps, places).map(|()| self.depth.set(self.depth.get() - 1));
+                }
             };
             match next {
                 Some(next) => (node, steps) = (next, rest),
@@ -97,36 +92,38 @@ impl<'d> PathEvaluator<'d> {
 
     /// Applies a first step that may match several values, such as a wildcard, slice or filter, then the remaining
     /// steps to each. Adds the matches to `places`.
-    fn spread(&self, node: Node<'_>, steps: &[PathStep<'_>], places: &mut Places) -> Result<(), Endless> {
+    fn spread(
+        &self,
+        node: Node<'e>,
+        steps: &'e [PathStep<'_>],
+        places: &mut Places,
+    ) -> Result<(), PathFailure> {
         let (step, rest) = steps.split_first().expect("the caller has seen it");
+        let mut go_on =
+            |child: Option<Node<'e>>| child.map_or(Ok(()), |child| self.select(child, rest, places));
         match step {
             PathStep::Members(names) => {
-                let found = names.iter().filter_map(|name| node.object()?.get(name));
-                found.into_iter().try_for_each(|child| self.select(child, rest, places))
+                names.iter().try_for_each(|name| go_on(self.finder.member(node, name)?))
             }
             PathStep::Elements(numbers) => {
-                let found = numbers.iter().filter_map(|number| element(node.array()?, *number));
-                found.into_iter().try_for_each(|child| self.select(child, rest, places))
+                numbers.iter().try_for_each(|number| go_on(self.finder.element(node, *number)?))
             }
             PathStep::Slice { start, end, step } => {
                 let Some(array) = node.array() else { return Ok(()) };
                 let start = position(*start, array.len());
                 let end = end.map_or(array.len(), |end| position(end, array.len())).min(array.len());
-                let mut elements = array.iter().take(end).skip(start).step_by(*step);
-                elements.try_for_each(|child| self.select(child, rest, places))
+                self.budget.visit(end / 2)?;
+                array.iter().take(end).skip(start).step_by(*step).map(Some).try_for_each(go_on)
             }
             PathStep::Filter(filter) => {
-                node.children().try_for_each(|child| match self.holds(filter, child)? {
-                    true => self.select(child, rest, places),
-                    false => Ok(()),
-                })
+                node.children().try_for_each(|child| go_on(self.holds(filter, child)?.then_some(child)))
             }
             PathStep::Below => {
-                self.select(node, rest, places)?;
+                go_on(Some(node))?;
                 node.children().try_for_each(|child| self.select(child, steps, places))
             }
             PathStep::All | PathStep::Member(_) | PathStep::Element(_) => {
-                node.children().try_for_each(|child| self.select(child, rest, places))
+                node.children().map(Some).try_for_each(go_on)
             }
         }
     }

@@ -175,7 +175,6 @@ fn filters_choose_values() {
             ("$.arr[?(@ == null)]", "[null]"),
             ("$.arr[?(@.b =~ \"q\")]", r#"[{"a":1,"b":"q"},{"a":2,"b":"xq"}]"#),
             ("$.arr[?(@.b =~ \"(?i)^q\")]", r#"[{"a":1,"b":"q"},{"b":"Q"}]"#),
-            ("$.arr[?(@.b =~ \"[\")]", "[]"),
             ("$[?(@ =~ $.pat)]", r#"["abc","a.c"]"#),
             ("$.arr[?(@..a == 2)]", r#"[{"a":2,"b":"xq"}]"#),
             ("$.arr[?(@[0] == 1)]", "[[1,2]]"),
@@ -356,8 +355,11 @@ fn paths_that_would_never_end_are_refused() {
     let path = Path::parse(&endless).expect("a path");
     assert_eq!(
         path.find(document.root()).expect_err("too many").to_string(),
-        "the path visits too many values"
+        "the call needs more memory than 'maxmemory-per-call' allows"
     );
+    let in_vain = [&endless[..], b".none"].concat();
+    let failure = Path::parse(&in_vain).expect("a path").find(document.root()).expect_err("too many");
+    assert_eq!(failure.to_string(), "the path visits too many values");
     let parentheses = [&b"$[?"[..], &b"(".repeat(100_000)].concat();
     assert!(Path::parse(&parentheses).is_err());
     let many: Vec<String> = (0..5000).map(|number| format!("@=={number}")).collect();

@@ -305,7 +305,10 @@ fn receive(
     let mut loaded = Loaded::default();
     for record in &mut reader {
         match record? {
-            Record::Key(record) => insert(shared, &mut txn, *record, importer)?,
+            Record::Key(record) => {
+                redoubt_engine::loading::tell_repaired(record.db, &record.key, record.repaired);
+                insert(shared, &mut txn, *record, importer)?
+            }
             Record::Aux(name, value) if SCRIPT_FIELDS.iter().any(|field| field.as_bytes() == name) => {
                 match redoubt_engine::interpreter::remember_field(shared, &name, &value) {
                     Some(true) => append_command(importer, &[b"SCRIPT", b"LOAD", &value]),

@@ -49,6 +49,8 @@ pub(super) struct RdbInput<R> {
     /// Bytes of the input before `buf`.
     before: u64,
     digest: Digest,
+    /// The last defect of a value that was repaired while it was read.
+    pub(super) repaired: Option<&'static str>,
 }
 
 impl RdbInput<io::Empty> {
@@ -70,7 +72,7 @@ fn read_some(inner: &mut impl Read, buf: &mut [u8]) -> io::Result<usize> {
 impl<R: Read> RdbInput<R> {
     pub(super) fn new(inner: R) -> RdbInput<R> {
         let digest = Digest::new(CrcAlgorithm::Crc64Redis);
-        RdbInput { inner, buf: Vec::new(), at: 0, hashed: 0, before: 0, digest }
+        RdbInput { inner, buf: Vec::new(), at: 0, hashed: 0, before: 0, digest, repaired: None }
     }
 
     /// Returns the whole buffer, including consumed bytes.

@@ -7,7 +7,7 @@ use super::output::RdbOutput;
 use super::read_value::{ValueReader, located};
 use crate::part_cursor::{JsonCursor, PartPlace};
 use redoubt_store::Value;
-use redoubt_store::json::{Document, Format, Node, Printer};
+use redoubt_store::json::{Document, Format, Node, ParseError, Printer, as_utf8};
 use std::io::{Read, Write};
 
 /// Documents from here on are written in parts, of so many bytes of text.
@@ -82,9 +82,24 @@ impl<R: Read> ValueReader<'_, R> {
     /// Reads a JSON document in this version of the module's format. The module's type id has already been read.
     pub(super) fn json(&mut self, version: u64) -> RdbResult<Value> {
         let offset = self.input.position();
-        let text = self.text()?;
+        let mut text = Vec::new();
+        match version {
+            0 => self.json_tree(&mut text, 0)?,
+            _ => text = self.text()?,
+        }
+        if version == 2 && self.number()? > 0 {
+            // The name of a search index, and of the document in it.
+            self.text().and_then(|_| self.text())?;
+        }
         let document = match version {
-            JSON_VERSION => Document::parse(&text).ok(),
+            ..=JSON_VERSION => match Document::parse(&text) {
+                Err(ParseError::NotUtf8) => {
+                    self.input.repaired =
+                        Some("its JSON document had bytes that are not UTF-8, which were read as Latin-1");
+                    Document::parse(&as_utf8(&text)).ok()
+                }
+                parsed => parsed.ok(),
+            },
             _ => Document::from_cbor(&text),
         };
         let document = located(offset, document.ok_or("a JSON document that cannot be read"))?;

@@ -6,6 +6,7 @@ mod compact;
 mod indexes;
 mod input;
 mod json;
+mod json_tree;
 mod module;
 mod output;
 mod parts;

@@ -37,8 +37,8 @@ pub(super) const VECTORS: &str = "vectorset";
 pub(super) const JSON: &str = "ReJSON-RL";
 /// The version that is written, which every server reads: text.
 pub(super) const JSON_VERSION: u64 = 3;
-/// The newest version that is read: CBOR.
-pub(super) const JSON_VERSION_MAX: u64 = 4;
+/// The versions that are read: the tree of RedisJSON 1.x, text with the name of an index, text, and CBOR.
+const JSON_VERSIONS: [u64; 4] = [0, 2, JSON_VERSION, 4];
 
 /// Returns the format version that is read and written for the module type of this name, or `None` for an unknown type.
 fn version_of(name: &str) -> Option<u64> {
@@ -140,7 +140,7 @@ fn cuckoo_field(cuckoo: &Cuckoo, at: usize) -> Option<Field<'_>> {
         let head = [cuckoo.layers().len() as u64, shape.buckets, cuckoo.len(), cuckoo.deleted()];
         return Some(Field::Number(if at < 4 { head[at] } else { sizes[at - 4] }));
     };
-    let (buckets, slots) = cuckoo.layers().nth(at / 2)?;
+    let (buckets, slots) = cuckoo.layer(at / 2)?;
     Some(if at % 2 == 0 { Field::Number(buckets) } else { text(slots) })
 }
 
@@ -267,7 +267,7 @@ impl<R: Read> ValueReader<'_, R> {
         let id = self.input.length()?;
         let name = name_of(id);
         let version = id & 0x3FF;
-        if kind == kind::MODULE && name == JSON && (JSON_VERSION..=JSON_VERSION_MAX).contains(&version) {
+        if kind == kind::MODULE && name == JSON && JSON_VERSIONS.contains(&version) {
             return self.json(version);
         }
         if kind != kind::MODULE || version_of(&name) != Some(version) {
@@ -314,7 +314,7 @@ impl<R: Read> ValueReader<'_, R> {
         }
     }
 
-    fn float(&mut self) -> RdbResult<f64> {
+    pub(super) fn float(&mut self) -> RdbResult<f64> {
         self.expect(&[mark::DOUBLE])?;
         Ok(f64::from_le_bytes(self.input.array()?))
     }
@@ -340,6 +340,11 @@ impl<R: Read> ValueReader<'_, R> {
                 bits: self.text()?.into_boxed_slice(),
                 items: self.number()?,
             });
+        }
+        for layer in &mut layers {
+            if layer.repair() {
+                self.input.repaired = Some("a layer of its Bloom filter had no hashes");
+            }
         }
         located(offset, Bloom::from_layers(layers, expansion, options))
     }
@@ -416,6 +421,9 @@ impl<R: Read> ValueReader<'_, R> {
         }
         for centroid in &mut centroids {
             centroid.weight = self.float()?;
+            if centroid.repair() {
+                self.input.repaired = Some("the count of its t-digest had overflowed");
+            }
         }
         if centroids.is_empty() && gathered >= 1.0 && min == max {
             // Redis 8.2 leaves out a number that is the only one. It is still known as the least and the greatest.

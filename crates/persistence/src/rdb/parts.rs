@@ -53,8 +53,8 @@ pub struct RawKey {
 pub enum RawValue<'b> {
     /// A string, with digits where it is a number.
     Text(&'b [u8]),
-    /// Anything else.
-    Value(Value),
+    /// Anything else, with the defect that it had in the file, if it was repaired.
+    Value(Value, Option<&'static str>),
 }
 
 fn range(span: &Range<u32>) -> Range<usize> {
@@ -90,7 +90,8 @@ impl RawKey {
             return Ok(RawValue::Text(text));
         }
         let mut input = RdbInput::within(bytes, self.offset(block));
-        ValueReader { input: &mut input, limits }.value(self.kind).map(RawValue::Value)
+        let value = ValueReader { input: &mut input, limits }.value(self.kind)?;
+        Ok(RawValue::Value(value, input.repaired))
     }
 }
 

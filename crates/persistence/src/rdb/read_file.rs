@@ -53,6 +53,8 @@ pub struct KeyRecord {
     pub frequency: Option<u8>,
     /// True if it is never evicted.
     pub is_blessed: bool,
+    /// The defect that the value had in the file, if it was repaired.
+    pub repaired: Option<&'static str>,
 }
 
 /// Result of reading a key from an RDB file: its name and value, its name and an unknown type, or nothing to load.
@@ -153,9 +155,7 @@ impl<R: Read> Reader<R> {
         loop {
             match self.input.byte()? {
                 mark::EXPIRE_MS => expire_ms = Some(self.input.millis()?),
-                mark::EXPIRE_S => {
-                    expire_ms = Some(i64::from(i32::from_le_bytes(self.input.array()?)) * 1000);
-                }
+                mark::EXPIRE_S => expire_ms = Some(i32::from_le_bytes(self.input.array()?) as i64 * 1000),
                 mark::IDLE => idle_s = Some(self.input.length()?),
                 mark::FREQUENCY => frequency = Some(self.input.byte()?),
                 mark::AUX => {
@@ -197,8 +197,17 @@ impl<R: Read> Reader<R> {
                     let db = self.db;
                     match self.key(byte)? {
                         ParsedKey::Value(key, value) => {
-                            let record =
-                                KeyRecord { db, key, value, expire_ms, idle_s, frequency, is_blessed };
+                            let repaired = self.input.repaired;
+                            let record = KeyRecord {
+                                db,
+                                key,
+                                value,
+                                expire_ms,
+                                idle_s,
+                                frequency,
+                                is_blessed,
+                                repaired,
+                            };
                             return Ok(Record::Key(Box::new(record)));
                         }
                         ParsedKey::Unknown(key, what) => return Ok(Record::Unknown { db, key, what }),
@@ -220,6 +229,7 @@ impl<R: Read> Reader<R> {
         if key.len() as u64 > KEY_MAX {
             return self.input.fail(ErrorKind::TooLong(key.len() as u64));
         }
+        self.input.repaired = None;
         let mut reader = ValueReader { input: &mut self.input, limits: &self.limits };
         let value = match kind {
             kind::HASH_TEMPLATE | kind::HASH_TEMPLATE_LISTPACK => self.templates.hash(&mut reader, kind),

@@ -17,6 +17,8 @@ const SAME_FIELDS: i64 = 2;
 type BlockResult<T> = std::result::Result<T, &'static str>;
 
 const DAMAGED: &str = "a block of a stream is damaged";
+/// Some versions of Redis have written such streams, and Redis 7.0 loads them.
+const MISCOUNTED: &str = "its stream had another number of entries than it said";
 
 impl<R: Read> ValueReader<'_, R> {
     pub(super) fn stream(&mut self, kind: u8) -> RdbResult<Stream> {
@@ -28,19 +30,21 @@ impl<R: Read> ValueReader<'_, R> {
             let base = StreamId::new((bits >> 64) as u64, bits as u64);
             let (offset, block) = self.blob()?;
             let block = located(offset, listpack(&block))?;
-            located(offset, add_block(&mut stream, base, &block))?;
+            if !located(offset, add_block(&mut stream, base, &block))? {
+                self.input.repaired = Some(MISCOUNTED);
+            }
         }
         let offset = self.input.position();
         let (len, last_id) = (self.input.length()?, self.input.id()?);
         if len != stream.len() {
-            return located(offset, Err("a stream of another length than it says"));
+            self.input.repaired = Some(MISCOUNTED);
         }
         if last_id < stream.last_id() {
             return located(offset, Err("a stream whose last id is below its entries"));
         }
         stream.set_last_id(last_id);
         if kind == kind::STREAM_1 {
-            stream.set_entries_added(len);
+            stream.set_entries_added(stream.len());
         } else {
             // The first id is known from the entries.
             self.input.id()?;
@@ -177,8 +181,9 @@ impl<'a> BlockElements<'a, '_> {
     }
 }
 
-/// Decodes one listpack of a stream and appends its entries to `stream` as one block.
-fn add_block(stream: &mut Stream, base: StreamId, block: &[PackedValue<'_>]) -> BlockResult<()> {
+/// Decodes one listpack of a stream and appends its entries to `stream` as one block. Returns false if its header
+/// counts them wrong.
+fn add_block(stream: &mut Stream, base: StreamId, block: &[PackedValue<'_>]) -> BlockResult<bool> {
     let mut limits =
         EncodingLimits { stream_node_bytes: 0, stream_node_entries: 1, ..EncodingLimits::default() };
     let mut elements = BlockElements { values: block.iter() };
@@ -219,9 +224,5 @@ fn add_block(stream: &mut Stream, base: StreamId, block: &[PackedValue<'_>]) -> 
         }
         limits.stream_node_entries = 0;
     }
-    if (lives, deads) == (live, deleted) {
-        Ok(())
-    } else {
-        Err("a block of a stream counts its entries wrong")
-    }
+    Ok((lives, deads) == (live, deleted))
 }

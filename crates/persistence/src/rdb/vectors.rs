@@ -9,7 +9,7 @@ use crate::part_cursor::{BYTES, PartPlace};
 use redoubt_store::Value;
 use redoubt_store::vectors::{
     DIMENSIONS_MAX, Element, LINKS_MAX, LINKS_MIN, Near, Packed, Projection, Quantization, Records, Shape,
-    VectorSet,
+    VectorSet, finite,
 };
 use std::io::{Read, Write};
 
@@ -167,8 +167,11 @@ impl<R: Read> ValueReader<'_, R> {
         }
         let scales = next()?;
         let (range, norm) = (f32::from_bits((scales >> 32) as u32), f32::from_bits(scales as u32));
-        let vector = Packed::from_bytes(&numbers, (norm, range), dimensions, quantization);
-        if left != 0 || !norm.is_finite() || !range.is_finite() {
+        if !norm.is_finite() || !range.is_finite() {
+            self.input.repaired = Some("a vector of its set had overflowed");
+        }
+        let vector = Packed::from_bytes(&numbers, (finite(norm), finite(range)), dimensions, quantization);
+        if left != 0 {
             return self.input.corrupt("an element of a vector set with numbers too many or too few");
         }
         let vector = located(offset, vector.ok_or("a vector of another length than its set has"))?;

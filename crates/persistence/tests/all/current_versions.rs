@@ -85,7 +85,7 @@ fn read_in_parts(file: &[u8], skip: bool) -> Result<Vec<String>, Error> {
                 for key in keys.drain(..) {
                     lines.push(match key.value(&block, &limits())? {
                         RawValue::Text(text) => shown(key.name(&block), ValueRef::Str(Str::Bytes(text))),
-                        RawValue::Value(value) => shown(key.name(&block), value.as_ref()),
+                        RawValue::Value(value, _) => shown(key.name(&block), value.as_ref()),
                     });
                 }
             }

@@ -35,7 +35,7 @@ fn text(text: &[u8]) -> Value {
 }
 
 fn key_line(record: KeyRecord) -> String {
-    let KeyRecord { db, key, value, expire_ms, idle_s, frequency, is_blessed } = record;
+    let KeyRecord { db, key, value, expire_ms, idle_s, frequency, is_blessed, .. } = record;
     let is_unordered = matches!(value, Value::Hash(_) | Value::Set(_));
     let mut bytes = dumped(value);
     if is_unordered {
@@ -69,11 +69,12 @@ fn decode(keys: &mut NamedRawKeys, block: &Block, lines: &mut Vec<String>) -> Re
         assert_eq!(raw.name(block).escape_ascii().to_string(), name.escape_ascii().to_string());
         let value = match raw.value(block, &limits()) {
             Ok(RawValue::Text(bytes)) => text(bytes),
-            Ok(RawValue::Value(value)) => value,
+            Ok(RawValue::Value(value, _)) => value,
             Err(Error { kind: ErrorKind::Empty, .. }) => continue,
             Err(error) => return Err(error),
         };
         lines.push(key_line(KeyRecord {
+            repaired: None,
             db: raw.db,
             key: name,
             value,

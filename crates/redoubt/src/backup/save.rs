@@ -55,6 +55,10 @@ fn save(mut client: Client, file: Option<&str>) -> Result<(), String> {
         out.sync_all().map_err(failed)?;
         check(File::open(&part).map_err(failed)?)?;
         std::fs::rename(&part, path).map_err(failed)?;
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        File::open(folder)
+            .and_then(|folder| folder.sync_all())
+            .map_err(|error| format!("{}: {error}", folder.display()))?;
         Ok(bytes)
     });
     match done {

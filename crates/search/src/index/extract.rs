@@ -7,11 +7,17 @@ use crate::schema::{FieldKind, Schema};
 use crate::text::{STEMMED_FROM, TermKind, lower_case, stem, words};
 use crate::words::{lossy, parse};
 use bytes::Bytes;
-use redoubt_json::{Node, View};
+use redoubt_json::{JsonBudget, Node, View};
 use redoubt_vectors::{Neighbours, RawVector, VectorFormat};
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
 
 /// Positions between two texts of a JSON array, so that no phrase spans them.
 const ARRAY_GAP: u32 = 100;
+/// Bytes that all fields together may take from a small document, and for each byte of a larger one. Any number of fields can
+/// name the same value.
+const TAKEN_MAX: usize = 32 << 20;
+const TAKEN_PER_BYTE: usize = 8;
 
 /// One document's entry for a field's column: its numbers, its text for sorting, or its vector with graph neighbours.
 pub(super) enum ColumnValue {
@@ -31,20 +37,43 @@ pub(super) struct Extraction<'s> {
     /// Weighted number of words.
     pub(super) length: u64,
     position: u32,
+    /// Bytes of the values that the fields have taken.
+    taken: usize,
+}
+
+/// Returns the bytes of a JSON document, or of the values of a hash that the schema names.
+fn document_size(schema: &Schema, document: DocumentRef<'_>) -> usize {
+    match document {
+        DocumentRef::Json(root) => root.size(),
+        DocumentRef::Hash(hash) => {
+            let names: BTreeSet<&[u8]> = schema.fields.iter().map(|field| field.path.as_bytes()).collect();
+            names.into_iter().filter_map(|name| hash.get(name)).map(|value| value.len()).sum()
+        }
+    }
 }
 
 impl<'s> Extraction<'s> {
     /// Extracts all fields. The error is the reason why the document cannot be indexed.
     pub(super) fn of(schema: &'s Schema, document: DocumentRef<'_>) -> Result<Extraction<'s>, String> {
         let values = schema.fields.iter().map(|_| ColumnValue::None).collect();
-        let mut extraction = Extraction { schema, terms: Vec::new(), values, length: 0, position: 0 };
+        let mut extraction =
+            Extraction { schema, terms: Vec::new(), values, length: 0, position: 0, taken: 0 };
+        let (budget, size) =
+            (JsonBudget::default().for_search(), LazyCell::new(|| document_size(schema, document)));
         for (number, field) in schema.fields.iter().enumerate() {
             let is_there = match document {
                 DocumentRef::Hash(hash) => extraction.hash_field(number, hash),
-                DocumentRef::Json(root) => extraction.json_field(number, &find(root, &field.path)),
+                DocumentRef::Json(root) => {
+                    let found = find(root, &field.path, &budget);
+                    extraction
+                        .json_field(number, &found.map_err(|why| format!("{why} in field `{}`", field.name))?)
+                }
             };
             if !is_there.map_err(|why| format!("{why} in field `{}`", field.name))? && field.indexes_missing {
                 extraction.term(number, TermKind::Missing(number), b"")?;
+            }
+            if extraction.taken > TAKEN_MAX && extraction.taken > TAKEN_MAX + TAKEN_PER_BYTE * *size {
+                return Err("The fields index the same values too often".into());
             }
         }
         extraction.terms.sort_unstable();
@@ -109,6 +138,7 @@ impl<'s> Extraction<'s> {
 
     fn string(&mut self, number: usize, text: &[u8]) -> Result<(), String> {
         let field = &self.schema.fields[number];
+        self.taken += text.len();
         let invalid = |kind| format!("Invalid {kind} value: '{}'", lossy(&text[..text.len().min(64)]));
         match field.kind {
             FieldKind::Numeric => self.number(number, parse(text).ok_or_else(|| invalid("numeric"))?),
@@ -166,6 +196,7 @@ impl<'s> Extraction<'s> {
     }
 
     fn number(&mut self, field: usize, value: f64) {
+        self.taken += size_of_val(&value);
         match &mut self.values[field] {
             ColumnValue::Numbers(numbers) => numbers.push(value),
             other => *other = ColumnValue::Numbers(vec![value]),
@@ -180,6 +211,7 @@ impl<'s> Extraction<'s> {
                 format.bytes()
             ));
         }
+        self.taken += bytes.len();
         let vector = format.read(bytes).ok_or("Could not add vector whose length is not finite")?;
         self.values[field] = ColumnValue::Vector(vector, Neighbours::new());
         Ok(())

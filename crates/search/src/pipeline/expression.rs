@@ -3,12 +3,15 @@
 use super::functions::{ScalarFunction, find_function, number_of};
 use crate::datum::Datum;
 use crate::error::{Result, SearchError, refusal};
+use crate::meter::ResultMeter;
 use crate::query::{QueryOptions, number_len};
 use crate::text::{first_word, unescape};
 use crate::words::{lossy, parse};
 
 /// Deepest nesting of an expression.
 const DEPTH_MAX: usize = 32;
+/// Most bytes of an expression.
+const BYTES_MAX: usize = 1 << 20;
 
 /// Binary operators, from those that bind least to those that bind most.
 const LEVELS: &[&[&str]] =
@@ -32,13 +35,26 @@ pub(super) enum RowExpression {
 impl RowExpression {
     /// Parses an expression. `column` returns the number of the column with a name.
     pub(super) fn parse(text: &[u8], column: &mut dyn FnMut(&str) -> Result<usize>) -> Result<RowExpression> {
+        if text.len() > BYTES_MAX {
+            return Err(refusal!("The expression is longer than {BYTES_MAX} bytes"));
+        }
         let mut parser = ExpressionParser { len: text.len(), rest: text, column, depth: 0 };
         let expression = parser.chain(0)?;
         if parser.rest.is_empty() { Ok(expression) } else { Err(parser.error()) }
     }
 
-    pub(super) fn evaluate(&self, row: &[Datum], options: &QueryOptions<'_>) -> Result<Datum> {
-        let value = |inner: &RowExpression| inner.evaluate(row, options);
+    pub(super) fn evaluate(
+        &self,
+        row: &[Datum],
+        options: &QueryOptions<'_>,
+        meter: &ResultMeter<'_>,
+    ) -> Result<Datum> {
+        let value = self.compute(row, options, meter)?;
+        meter.pass(value.size()).map(|()| value)
+    }
+
+    fn compute(&self, row: &[Datum], options: &QueryOptions<'_>, meter: &ResultMeter<'_>) -> Result<Datum> {
+        let value = |inner: &RowExpression| inner.evaluate(row, options, meter);
         match self {
             RowExpression::Constant(value) => Ok(value.clone()),
             RowExpression::Parameter(name) => Ok(Datum::Text(options.parameter(name)?.to_vec())),

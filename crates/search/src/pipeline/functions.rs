@@ -65,7 +65,11 @@ fn substring(values: &[Datum]) -> Result<Datum> {
 
 fn split(values: &[Datum]) -> Result<Datum> {
     let (text, separators) = (text_of(&values[0])?, values.get(1).map_or(Ok(b",".into()), text_of)?);
-    let parts =
-        text.split(|byte| separators.contains(byte)).map(<[u8]>::trim_ascii).filter(|part| !part.is_empty());
+    let mut separates = [false; 256];
+    separators.iter().for_each(|byte| separates[usize::from(*byte)] = true);
+    let parts = text
+        .split(|byte| separates[usize::from(*byte)])
+        .map(<[u8]>::trim_ascii)
+        .filter(|part| !part.is_empty());
     Ok(Datum::List(parts.map(<[u8]>::to_vec).collect()))
 }

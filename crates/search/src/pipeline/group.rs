@@ -2,9 +2,12 @@
 
 use crate::datum::Datum;
 use crate::error::{Result, refusal, unsupported};
-use crate::select::ResultSize;
+use crate::meter::ResultMeter;
 use crate::words::{ArgumentReader, lossy};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Bytes that a group takes beside its values and rows.
+const GROUP_BYTES: usize = 160;
 
 /// A REDUCE function of GROUPBY, which computes one value from all rows of a group. Each number is that of a column.
 #[derive(Debug)]
@@ -66,8 +69,12 @@ impl Reducer {
         Ok((reducer, reader.alias()?.map_or(generated, str::to_owned)))
     }
 
-    fn reduce(&self, rows: &[&[Datum]]) -> Datum {
-        let values = |column: usize| rows.iter().map(move |row| &row[column]).filter(|value| value.exists());
+    /// Returns the value for a group. It is incomplete if the meter has failed, which it then does again.
+    fn reduce(&self, rows: &[&[Datum]], meter: &ResultMeter<'_>) -> Datum {
+        let values = |column: usize| {
+            let all = rows.iter().map(move |row| &row[column]).filter(|value| value.exists());
+            all.take_while(|value| meter.pass(4 * value.size()).is_ok())
+        };
         match *self {
             Reducer::Count => Datum::Number(rows.len() as f64),
             Reducer::CountDistinct(column) => {
@@ -77,7 +84,9 @@ impl Reducer {
                 Datum::Number(values(column).filter_map(Datum::number).sum::<f64>() / rows.len() as f64)
             }
             Reducer::ToList(column) => {
-                let distinct: BTreeSet<Datum> = values(column).flat_map(Datum::elements).collect();
+                let distinct: BTreeSet<Datum> = values(column)
+                    .flat_map(|value| (0..value.element_count()).map(|at| value.element(at)))
+                    .collect();
                 Datum::List(distinct.iter().filter_map(|value| Some(value.text()?.into())).collect())
             }
             Reducer::Numbers(column, compute) => {
@@ -86,7 +95,9 @@ impl Reducer {
             }
             Reducer::FirstValue(column, order) => {
                 let first = order.map_or(rows.first(), |(by, descends)| {
-                    rows.iter().min_by(|a, b| a[by].sort_order(&b[by], descends))
+                    rows.iter()
+                        .take_while(|row| meter.pass(row[by].size()).is_ok())
+                        .min_by(|a, b| a[by].sort_order(&b[by], descends))
                 });
                 first.map(|row| row[column].clone()).filter(Datum::exists).unwrap_or(Datum::Null)
             }
@@ -99,25 +110,35 @@ pub(super) fn group<'r>(
     rows: impl Iterator<Item = &'r [Datum]>,
     keys: &[usize],
     reducers: &[Reducer],
-    size: &mut ResultSize,
+    meter: &ResultMeter<'_>,
 ) -> Result<Vec<Vec<Datum>>> {
     let mut groups: BTreeMap<Vec<Datum>, Vec<&[Datum]>> = BTreeMap::new();
-    for row in rows {
-        let mut names = vec![Vec::new()];
-        for elements in keys.iter().map(|key| row[*key].elements()) {
-            let longer = names
-                .iter()
-                .flat_map(|name| elements.iter().map(move |element| name.iter().chain([element])));
-            names = longer
-                .map(|name| name.map(|value| size.count(value.clone())).collect())
-                .collect::<Result<_>>()?;
+    for row in rows.filter(|row| keys.iter().all(|key| row[*key].element_count() > 0)) {
+        // The element of each list that the next group has, counted up like the digits of a number.
+        let mut chosen = vec![0; keys.len()];
+        loop {
+            let name = keys.iter().zip(&chosen).map(|(key, at)| meter.count(row[*key].element(*at)));
+            let name: Vec<Datum> = name.collect::<Result<_>>()?;
+            let bytes = name.iter().map(Datum::size).sum();
+            let members = groups.entry(name).or_default();
+            match members.is_empty() {
+                true => meter.take(GROUP_BYTES)?,
+                false => meter.give_back(bytes),
+            }
+            meter.take(size_of::<&[Datum]>())?;
+            members.push(row);
+            let Some(digit) = (0..keys.len()).rfind(|at| chosen[*at] + 1 < row[keys[*at]].element_count())
+            else {
+                break;
+            };
+            chosen[digit] += 1;
+            chosen[digit + 1..].fill(0);
         }
-        names.into_iter().for_each(|name| groups.entry(name).or_default().push(row));
     }
     let reduced = groups.into_iter().map(|(name, rows)| {
         name.into_iter()
             .map(Ok)
-            .chain(reducers.iter().map(|reducer| size.count(reducer.reduce(&rows))))
+            .chain(reducers.iter().map(|reducer| meter.count(reducer.reduce(&rows, meter))))
             .collect()
     });
     reduced.collect()

@@ -8,12 +8,14 @@ mod group;
 use crate::datum::Datum;
 use crate::document::LoadedField;
 use crate::error::{Result, SearchError, refusal};
+use crate::meter::ResultMeter;
 use crate::query::QueryOptions;
 use crate::schema::Schema;
-use crate::select::{Hit, ResultSize};
+use crate::select::Hit;
 use crate::words::ArgumentReader;
 use expression::RowExpression;
 use group::Reducer;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// Rows that SORTBY keeps without MAX or LIMIT, as in Redis.
@@ -64,6 +66,14 @@ pub(crate) struct AggregatePipeline {
     leading: Vec<usize>,
 }
 
+fn check_columns(count: usize) -> Result<()> {
+    if count > COLUMNS_MAX {
+        Err(refusal!("The pipeline has more than {COLUMNS_MAX} properties"))
+    } else {
+        Ok(())
+    }
+}
+
 impl AggregatePipeline {
     /// Parses the step that begins with this keyword. Returns false if it is no step.
     pub(crate) fn read_step(
@@ -106,6 +116,7 @@ impl AggregatePipeline {
                         names.descends(),
                     ));
                 }
+                check_columns(keys.len())?;
                 let most = reader.accept("MAX").then(|| reader.number("MAX")).transpose()?;
                 self.arrange(keys, most.filter(|most| *most > 0).map(|most| 0..most));
             }
@@ -147,6 +158,7 @@ impl AggregatePipeline {
             reducers.push(reducer);
             names.push(name);
         }
+        check_columns(names.len())?;
         (self.names, self.is_grouped) = (names, true);
         self.steps.push(PipelineStep::Group(keys, reducers));
         Ok(())
@@ -157,9 +169,7 @@ impl AggregatePipeline {
         if let Some(column) = self.names.iter().position(|known| known == name) {
             return Ok(column);
         }
-        if self.names.len() >= COLUMNS_MAX {
-            return Err(refusal!("The pipeline has more than {COLUMNS_MAX} properties"));
-        }
+        check_columns(self.names.len() + 1)?;
         self.names.push(name.to_owned());
         if !self.is_grouped {
             self.sources.push(ColumnSource::Computed);
@@ -243,23 +253,22 @@ impl AggregatePipeline {
         hits: Vec<Hit>,
         mut total: usize,
         options: &QueryOptions<'_>,
+        meter: &ResultMeter<'_>,
     ) -> Result<(usize, Vec<NamedValues>)> {
-        let mut size = ResultSize::default();
-        let mut rows =
-            hits.into_iter().map(|hit| self.first_row(hit, &mut size)).collect::<Result<Vec<_>>>()?;
+        let mut rows = hits.into_iter().map(|hit| self.first_row(hit, meter)).collect::<Result<Vec<_>>>()?;
         let has_limit = self.steps.iter().any(|step| matches!(step, PipelineStep::Arrange(_, Some(_))));
         for step in &self.steps {
             match step {
                 PipelineStep::Apply(expression, column) => {
                     for (row, _) in &mut rows {
                         row.resize(row.len().max(column + 1), Datum::Missing);
-                        row[*column] = size.count(expression.evaluate(row, options)?)?;
+                        row[*column] = meter.count(expression.evaluate(row, options, meter)?)?;
                     }
                 }
                 PipelineStep::Filter(expression) => {
                     let passed = rows.into_iter().filter_map(|row| {
                         expression
-                            .evaluate(&row.0, options)
+                            .evaluate(&row.0, options, meter)
                             .map(|value| value.is_true().then_some(row))
                             .transpose()
                     });
@@ -267,7 +276,7 @@ impl AggregatePipeline {
                     total = rows.len();
                 }
                 PipelineStep::Group(keys, reducers) => {
-                    let groups = group::group(rows.iter().map(|(row, _)| &**row), keys, reducers, &mut size)?;
+                    let groups = group::group(rows.iter().map(|(row, _)| &**row), keys, reducers, meter)?;
                     rows = groups.into_iter().map(|row| (row, Vec::new())).collect();
                     total = rows.len();
                 }
@@ -275,22 +284,29 @@ impl AggregatePipeline {
                     if keys.last().is_some_and(|(_, descends)| *descends) {
                         rows.reverse();
                     }
-                    rows.sort_by(|(a, _), (b, _)| {
+                    meter.sort(&mut rows, |(a, _), (b, _)| {
                         keys.iter().fold(std::cmp::Ordering::Equal, |order, (key, descends)| {
                             order.then_with(|| a[*key].sort_order(&b[*key], *descends))
                         })
-                    });
+                    })?;
                     let kept = kept.clone().unwrap_or(0..if has_limit { usize::MAX } else { SORTED_ROWS });
                     rows.truncate(kept.end);
                     rows.drain(..kept.start.min(rows.len()));
                 }
             }
         }
-        Ok((total, rows.into_iter().map(|(row, content)| self.named(row, content)).collect()))
+        // Each row gets a copy of the names.
+        let names = self.names.iter().map(|name| size_of_val(name) + name.len()).sum();
+        let known: BTreeSet<&[u8]> = self.names.iter().map(String::as_bytes).collect();
+        let named = rows.into_iter().map(|(row, mut content)| {
+            content.retain(|(name, _)| !known.contains(&name[..]));
+            meter.take(names).map(|()| self.named(row, content))
+        });
+        Ok((total, named.collect::<Result<_>>()?))
     }
 
     /// Returns the columns of a hit, and the fields that `LOAD *` has loaded.
-    fn first_row(&self, mut hit: Hit, size: &mut ResultSize) -> Result<(Vec<Datum>, NamedValues)> {
+    fn first_row(&self, mut hit: Hit, meter: &ResultMeter<'_>) -> Result<(Vec<Datum>, NamedValues)> {
         let value = |source: &ColumnSource| match *source {
             ColumnSource::Key => Datum::Text(hit.key.clone()),
             ColumnSource::Score => Datum::Number(hit.score),
@@ -299,13 +315,12 @@ impl AggregatePipeline {
             ColumnSource::Computed => Datum::Missing,
         };
         Ok((
-            self.sources.iter().map(value).map(|value| size.count(value)).collect::<Result<_>>()?,
+            self.sources.iter().map(value).map(|value| meter.count(value)).collect::<Result<_>>()?,
             hit.content,
         ))
     }
 
-    fn named(&self, mut row: Vec<Datum>, mut content: NamedValues) -> NamedValues {
-        content.retain(|(name, _)| self.names.iter().all(|known| known.as_bytes() != name));
+    fn named(&self, mut row: Vec<Datum>, content: NamedValues) -> NamedValues {
         let columns = self.leading.iter().copied().chain(0..row.len());
         columns
             .map(|column| (self.names[column].clone().into(), std::mem::take(&mut row[column])))

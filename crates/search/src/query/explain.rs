@@ -6,6 +6,7 @@ use crate::geo::UNITS;
 use crate::schema::Schema;
 use crate::text::TermKind;
 use crate::words::{lossy, name_of};
+use redoubt_budget::{CallBudget, Exceeded};
 
 /// Returns the children, indented, between braces behind a head.
 fn block(head: &str, children: impl IntoIterator<Item = String>) -> String {
@@ -15,23 +16,26 @@ fn block(head: &str, children: impl IntoIterator<Item = String>) -> String {
 }
 
 impl SearchQuery {
-    pub(crate) fn explain(&self, schema: &Schema) -> String {
-        let root = self.describe(&self.root, schema);
-        let Some((count, vector)) = self.nearest.zip(self.vectors.last()) else { return root + "\n" };
+    pub(crate) fn explain(&self, schema: &Schema, budget: &CallBudget) -> Result<String, Exceeded> {
+        let root = self.describe(&self.root, schema, budget)?;
+        let Some((count, vector)) = self.nearest.zip(self.vectors.last()) else { return Ok(root + "\n") };
         let head = if matches!(self.root, Clause::Everything) {
             "VECTOR".into()
         } else {
             block("VECTOR ", [root]) + " =>"
         };
-        format!("{head} {{K={count} nearest vectors to {}}}\n", describe_vector(vector, schema))
+        Ok(format!("{head} {{K={count} nearest vectors to {}}}\n", describe_vector(vector, schema)))
     }
 
-    fn describe(&self, clause: &Clause, schema: &Schema) -> String {
-        let inner = |clause| self.describe(clause, schema);
-        match clause {
+    fn describe(&self, clause: &Clause, schema: &Schema, budget: &CallBudget) -> Result<String, Exceeded> {
+        let inner = |clause| self.describe(clause, schema, budget);
+        let all = |clauses: &[Clause]| {
+            clauses.iter().map(|clause| self.describe(clause, schema, budget)).collect::<Result<Vec<_>, _>>()
+        };
+        let text = match clause {
             Clause::Nothing => "<empty>".into(),
             Clause::Everything => "<WILDCARD>".into(),
-            Clause::Terms(group) => describe_terms(&self.groups[*group], schema),
+            Clause::Terms(group) => describe_terms(&self.groups[*group], schema, budget)?,
             Clause::Range { field, range, is_open } => {
                 let (start, left) =
                     if is_open[0] { (range.start().next_down(), "<") } else { (*range.start(), "<=") };
@@ -50,20 +54,23 @@ impl SearchQuery {
                 let vector = describe_vector(&self.vectors[*vector], schema);
                 format!("VECTOR {{Vectors that are within {radius} distance radius from {vector}}}")
             }
-            Clause::And(clauses, Proximity::PHRASE) => block("EXACT ", clauses.iter().map(inner)),
+            Clause::And(clauses, Proximity::PHRASE) => block("EXACT ", all(clauses)?),
             Clause::And(clauses, Proximity { slop, in_order }) => {
-                let text = block("INTERSECT ", clauses.iter().map(inner));
+                let text = block("INTERSECT ", all(clauses)?);
                 match slop {
                     Some(slop) => format!("{text} => {{ $slop: {slop}; $inorder: {in_order}; }}"),
                     None if *in_order => format!("{text} => {{ $inorder: true; }}"),
                     None => text,
                 }
             }
-            Clause::Or(clauses) => block("UNION ", clauses.iter().map(inner)),
-            Clause::Not(clause) => block("NOT", [inner(clause)]),
-            Clause::Optional(clause) => block("OPTIONAL", [inner(clause)]),
-            Clause::Weighted(weight, clause) => format!("{} => {{ $weight: {weight}; }}", inner(clause)),
-        }
+            Clause::Or(clauses) => block("UNION ", all(clauses)?),
+            Clause::Not(clause) => block("NOT", [inner(clause)?]),
+            Clause::Optional(clause) => block("OPTIONAL", [inner(clause)?]),
+            Clause::Weighted(weight, clause) => format!("{} => {{ $weight: {weight}; }}", inner(clause)?),
+        };
+        budget.take(text.len())?;
+        budget.spend(text.len(), 2)?;
+        Ok(text)
     }
 }
 
@@ -76,13 +83,15 @@ fn describe_vector(vector: &VectorClause, schema: &Schema) -> String {
     )
 }
 
-fn describe_terms(group: &TermGroup, schema: &Schema) -> String {
+fn describe_terms(group: &TermGroup, schema: &Schema, budget: &CallBudget) -> Result<String, Exceeded> {
     let name = |field: &usize| &*schema.fields[*field].name;
     let fields = match group.fields.as_deref() {
         None => String::new(),
         Some([]) => "@NULL:".into(),
         Some(fields) => format!("@{}:", fields.iter().map(name).collect::<Vec<_>>().join("|")),
     };
+    // Each term repeats the names of the fields.
+    budget.take(fields.len() * (group.keys.len() + group.patterns.len()))?;
     let keys = group.keys.iter().enumerate().map(|(at, key)| {
         match (group.kind, at, lossy(TermKind::text_of(key))) {
             (_, _, text) if text.is_empty() => "\"\"".into(),
@@ -99,10 +108,10 @@ fn describe_terms(group: &TermGroup, schema: &Schema) -> String {
         TermPattern::Fuzzy(text, _) => format!("FUZZY{{{}}}", lossy(text)),
     });
     let terms = keys.chain(patterns).map(|term| format!("{fields}{term}"));
-    match &group.kind {
+    Ok(match &group.kind {
         TermKind::Tag(field) => block(&format!("TAG:@{} ", name(field)), terms),
         TermKind::Missing(field) => format!("ISMISSING{{{}}}", name(field)),
         _ if group.keys.len() > 1 => block(&format!("{fields}UNION "), terms),
         _ => terms.collect(),
-    }
+    })
 }

@@ -27,12 +27,21 @@ impl TermPattern {
         }
     }
 
-    pub(crate) fn matches(&self, term: &[u8]) -> bool {
+    /// True if the pattern stands for a term. `goes_on` is told of the work in nanoseconds, and ends the test if it returns false.
+    pub(crate) fn matches(&self, term: &[u8], mut goes_on: impl FnMut(u64) -> bool) -> bool {
+        let each_ns = match self {
+            TermPattern::Fuzzy(text, edits) => (50 + text.len() + term.len()) * 3usize.pow(*edits as u32),
+            TermPattern::Wildcard(text) | TermPattern::Infix(text) => 50 + text.len() + term.len(),
+            _ => 50,
+        };
+        if !goes_on(each_ns as u64) {
+            return false;
+        }
         match self {
             TermPattern::Prefix(text) => text.len() >= AFFIX_MIN && term.starts_with(text),
             TermPattern::Suffix(text) => text.len() >= AFFIX_MIN && term.ends_with(text),
             TermPattern::Infix(text) => text.len() >= AFFIX_MIN && memchr::memmem::find(term, text).is_some(),
-            TermPattern::Wildcard(text) => fits(&lossy(text), &lossy(term)),
+            TermPattern::Wildcard(text) => fits(&lossy(text), &lossy(term), goes_on),
             TermPattern::Fuzzy(text, edits) => is_close(&lossy(text), &lossy(term), *edits),
         }
     }
@@ -44,9 +53,12 @@ fn tail(text: &str) -> &str {
 }
 
 /// True if a text matches a wildcard pattern. Only the last `*` is ever given more characters.
-fn fits(mut pattern: &str, mut text: &str) -> bool {
+fn fits(mut pattern: &str, mut text: &str, mut goes_on: impl FnMut(u64) -> bool) -> bool {
     let mut star = None;
     while let Some(letter) = text.chars().next() {
+        if !goes_on(4) {
+            return false;
+        }
         (pattern, text) = match (pattern.chars().next(), star) {
             (Some('*'), _) => *star.insert((tail(pattern), text)),
             (Some(wanted), _) if wanted == '?' || wanted == letter => (tail(pattern), tail(text)),

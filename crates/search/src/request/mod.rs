@@ -7,12 +7,14 @@ mod search;
 use crate::error::Result;
 use crate::error::left_out;
 use crate::index::SearchIndex;
+use crate::meter::{ResultMeter, SearchScope};
 use crate::pipeline::{AggregatePipeline, ColumnSource};
 use crate::schema::Schema;
-use crate::select::{DocumentReader, HitSelection, Hits, RankBy, SearchScope};
+use crate::select::{DocumentReader, HitSelection, Hits, RankBy};
 use crate::words::ArgumentReader;
 use hybrid::Fusion;
 use options::{CommonOptions, label, reply_rows, reply_values};
+use redoubt_budget::{CallBudget, Exceeded};
 use redoubt_resp::Reply;
 use search::SearchLayout;
 
@@ -71,8 +73,11 @@ impl<'a> SearchRequest<'a> {
     }
 
     /// Returns the text of FT.EXPLAIN.
-    pub fn explain(&self, schema: &Schema) -> String {
-        self.selections.iter().map(|selection| selection.query.explain(schema)).collect()
+    ///
+    /// # Errors
+    /// If the text is beyond the budget.
+    pub fn explain(&self, schema: &Schema, budget: &CallBudget) -> std::result::Result<String, Exceeded> {
+        self.selections.iter().map(|selection| selection.query.explain(schema, budget)).collect()
     }
 
     /// Finds and loads the hits of each query of the command. With `is_shard` the result is meant for `merge`, otherwise for `reply`.
@@ -111,28 +116,29 @@ impl<'a> SearchRequest<'a> {
             .collect()
     }
 
-    /// Writes the reply. `elapsed_ms` is the time that the command has taken.
+    /// Writes the reply.
     ///
     /// # Errors
-    /// If an expression fails on a row.
-    pub fn reply(&self, mut hits: Vec<Hits>, elapsed_ms: f64, reply: &mut Reply<'_>) -> Result<()> {
+    /// If an expression fails on a row, or the search exceeds a limit of its scope.
+    pub fn reply(&self, mut hits: Vec<Hits>, scope: &SearchScope<'_>, reply: &mut Reply<'_>) -> Result<()> {
         if !cfg!(feature = "indexes") {
             return Err(left_out());
         }
+        let meter = ResultMeter::new(scope, self.options.timeout_ms);
         match &self.form {
-            ReplyForm::Search(layout) => layout.reply(hits.remove(0), reply),
+            ReplyForm::Search(layout) => layout.reply(hits.remove(0), reply, &meter)?,
             ReplyForm::Aggregate(pipeline) => {
                 let Hits { total, page } = hits.remove(0);
-                let (total, rows) = pipeline.run(page, total, &self.options.query)?;
-                reply_rows(total, rows, 1, reply, |row, reply| {
+                let (total, rows) = pipeline.run(page, total, &self.options.query, &meter)?;
+                reply_rows(total, rows, 1, (reply, &meter), |row, reply| {
                     label("extra_attributes", reply);
                     reply_values(&row, reply);
-                });
+                })?;
             }
             ReplyForm::Hybrid(fusion, pipeline) => {
                 let fused = fusion.fuse(hits, &self.selections[1]);
                 let total = fused.len();
-                let (total, rows) = pipeline.run(fused, total, &self.options.query)?;
+                let (total, rows) = pipeline.run(fused, total, &self.options.query, &meter)?;
                 reply.map(4);
                 reply.simple("total_results");
                 reply.int(total as i64);
@@ -142,7 +148,7 @@ impl<'a> SearchRequest<'a> {
                 reply.simple("warnings");
                 reply.array(0);
                 reply.simple("execution_time");
-                reply.double(elapsed_ms);
+                reply.double((scope.elapsed_ms)());
             }
         }
         Ok(())

@@ -3,11 +3,13 @@
 use crate::datum::Datum;
 use crate::document::LoadedField;
 use crate::error::{Result, refusal, unsupported};
+use crate::meter::ResultMeter;
 use crate::pipeline::NamedValues;
 use crate::query::{QueryOptions, SearchQuery};
 use crate::schema::{Schema, read_language};
 use crate::select::{HitSelection, SCORERS, Scorer};
 use crate::words::{ArgumentReader, by_name, lossy};
+use redoubt_budget::Exceeded;
 use redoubt_resp::Reply;
 
 /// Options of Redis that are refused by name.
@@ -114,13 +116,22 @@ pub(super) fn reply_rows<T>(
     total: usize,
     rows: Vec<T>,
     parts: usize,
-    reply: &mut Reply<'_>,
+    (reply, meter): (&mut Reply<'_>, &ResultMeter<'_>),
     write: impl Fn(T, &mut Reply<'_>),
-) {
+) -> Result<()> {
+    let write = |row, reply: &mut Reply<'_>| {
+        let start = reply.position();
+        write(row, reply);
+        if reply.is_over_limit() {
+            Err(refusal!("ERR {}", Exceeded::Memory))
+        } else {
+            meter.pass(reply.position() - start)
+        }
+    };
     if !reply.is_resp3() {
         reply.array(1 + parts * rows.len());
         reply.int(total as i64);
-        return rows.into_iter().for_each(|row| write(row, reply));
+        return rows.into_iter().try_for_each(|row| write(row, reply));
     }
     let empty = |name, reply: &mut Reply<'_>| {
         reply.simple(name);
@@ -134,8 +145,9 @@ pub(super) fn reply_rows<T>(
     reply.array(rows.len());
     for row in rows {
         reply.map(parts + 1);
-        write(row, reply);
+        write(row, reply)?;
         empty("values", reply);
     }
     empty("warning", reply);
+    Ok(())
 }

@@ -4,6 +4,7 @@ use super::options::{CommonOptions, label, reply_rows, reply_values};
 use crate::datum::Datum;
 use crate::document::LoadedField;
 use crate::error::{Result, refusal};
+use crate::meter::ResultMeter;
 use crate::pipeline::NamedValues;
 use crate::schema::Schema;
 use crate::select::{Hit, HitOrder, HitSelection, Hits, RankBy};
@@ -122,12 +123,12 @@ impl SearchLayout {
         values
     }
 
-    pub(super) fn reply(&self, hits: Hits, reply: &mut Reply<'_>) {
+    pub(super) fn reply(&self, hits: Hits, reply: &mut Reply<'_>, meter: &ResultMeter<'_>) -> Result<()> {
         let parts = 1
             + usize::from(self.has_scores)
             + usize::from(self.has_sort_keys)
             + usize::from(self.has_content);
-        reply_rows(hits.total, hits.page, parts, reply, |hit, reply| {
+        reply_rows(hits.total, hits.page, parts, (reply, meter), |hit, reply| {
             label("id", reply);
             reply.bulk(&hit.key);
             if self.has_scores {
@@ -148,6 +149,6 @@ impl SearchLayout {
                 label("extra_attributes", reply);
                 reply_values(&self.content(hit), reply);
             }
-        });
+        })
     }
 }

@@ -22,7 +22,7 @@ impl QueryPlan<'_> {
                 let is_newer = |document: &u32| contents.record(*document).sequence > self.sequence;
                 let newer: Vec<u32> = slice.iter().copied().filter(is_newer).collect();
                 found.extend(
-                    QueryPlan::for_documents(contents, self.query, &newer).matching(contents, &newer),
+                    QueryPlan::for_documents(run, contents, self.query, &newer).matching(contents, &newer),
                 );
             })?;
             candidates.extend(parts.into_iter().flatten());
@@ -32,6 +32,9 @@ impl QueryPlan<'_> {
 
     /// Returns a superset of the unchanged documents that match a clause. `None` stands for all documents.
     fn of_clause(&self, run: &SearchRun<'_>, clause: &Clause) -> Result<Option<RoaringBitmap>> {
+        if is_numeric(clause) {
+            run.spend(self.documents.min(RANGE_MAX as u64))?;
+        }
         Ok(match clause {
             Clause::Nothing => Some(RoaringBitmap::new()),
             Clause::Everything | Clause::Not(_) | Clause::Optional(_) => None,
@@ -54,6 +57,7 @@ impl QueryPlan<'_> {
                 for clause in others.into_iter().chain(numeric) {
                     let documents = match &common {
                         Some(common) if is_numeric(clause) => {
+                            run.spend(common.len().min(RANGE_MAX as u64))?;
                             by_number(run, clause, RANGE_MAX.min(common.len() as usize / 16))
                         }
                         _ => self.of_clause(run, clause)?,

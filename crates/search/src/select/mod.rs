@@ -13,41 +13,24 @@ mod score;
 
 pub use hits::Hits;
 pub(crate) use hits::{Hit, HitOrder, RankBy};
-pub use scope::{DocumentReader, SearchScope};
+pub use scope::DocumentReader;
 pub(crate) use score::{SCORERS, Scorer};
 
 use crate::datum::Datum;
 use crate::document::LoadedField;
-use crate::error::{Result, refusal};
+use crate::error::Result;
 use crate::index::{IndexContents, SearchIndex};
+use crate::meter::{ResultMeter, SearchScope};
 use crate::query::SearchQuery;
 use plan::{DocumentMatcher, QueryPlan};
 use roaring::RoaringBitmap;
 use scope::SearchRun;
 use std::ops::Range;
 
-/// Most bytes of the values that one command may load or compute.
-const RESULT_BYTES_MAX: usize = 2 << 30;
 /// Runs of a search whose page loses documents to writers. The last one returns the shorter page.
 const ATTEMPTS: usize = 4;
 /// Estimated time for loading a document, and for each field, nanoseconds.
 const LOAD_NS: u64 = 500;
-
-/// A running count of the bytes that a search command has loaded or computed, which enforces the limit on a result's size.
-#[derive(Default)]
-pub(crate) struct ResultSize(usize);
-
-impl ResultSize {
-    /// Adds a value's size to the total and returns the value. Fails if the result has become too large.
-    pub(crate) fn count(&mut self, value: Datum) -> Result<Datum> {
-        self.0 += value.size();
-        if self.0 > RESULT_BYTES_MAX {
-            Err(refusal!("The result takes more than {RESULT_BYTES_MAX} bytes"))
-        } else {
-            Ok(value)
-        }
-    }
-}
 
 /// A query to run on an index, with the scorer, order, page, fields to load and timeout for its hits.
 #[derive(Debug, Default)]
@@ -74,7 +57,8 @@ impl HitSelection {
         reader: &mut dyn DocumentReader,
         is_shard: bool,
     ) -> Result<Hits> {
-        let run = SearchRun { index, scope, timeout_ms: self.timeout_ms, spent_ns: 0.into() };
+        let run =
+            SearchRun { index, scope, timeout_ms: self.timeout_ms, spent_ns: 0.into(), bytes: 0.into() };
         let page = if is_shard { 0..self.query.nearest.unwrap_or(self.page.end) } else { self.page.clone() };
         let rank_field = match (self.order.by, index.schema()) {
             (RankBy::Field(field), schema) if !schema.fields[field].sorts_in_index() => {
@@ -140,7 +124,8 @@ impl HitFinder<'_> {
         if self.rank_field.is_some() {
             self.load(&mut hits, reader, (&[], None))?;
         }
-        order.keep_first(&mut hits.page, self.page.end);
+        self.meter().sort(&mut hits.page, |a, b| order.compare((&a.rank, a.sequence), b))?;
+        hits.page.truncate(self.page.end);
         hits.page.drain(..self.page.start.min(hits.page.len()));
         let wanted = hits.page.len();
         if !fields.is_empty() || whole.is_some() {
@@ -150,7 +135,11 @@ impl HitFinder<'_> {
         // A page with all matches has no others that could move up.
         let has_all = query.nearest.is_none() && hits.total == hits.page.len();
         let is_whole = is_whole && (has_all || hits.page.len() == wanted);
-        Ok((hits, is_whole))
+        self.run.spend(0).map(|()| (hits, is_whole))
+    }
+
+    fn meter(&self) -> ResultMeter<'_> {
+        ResultMeter::new(self.run.scope, self.run.timeout_ms)
     }
 
     /// Counts the candidates that match, and returns at least the best of them, in no order.
@@ -186,7 +175,7 @@ impl HitFinder<'_> {
 
     /// Tests changed documents with a fresh plan, and passes those that match to `offer_all`.
     fn offer_changed(&self, best: &mut BestHits, contents: &IndexContents, documents: &[u32]) {
-        let plan = &QueryPlan::for_documents(contents, &self.selection.query, documents);
+        let plan = &QueryPlan::for_documents(&self.run, contents, &self.selection.query, documents);
         self.offer_all(best, (plan, contents), plan.matching(contents, documents));
     }
 
@@ -276,20 +265,21 @@ impl HitFinder<'_> {
         (fields, whole): (&[LoadedField], Option<&LoadedField>),
     ) -> Result<()> {
         self.run.spend(hits.page.len() as u64 * LOAD_NS * (2 + fields.len() as u64))?;
-        let mut size = ResultSize::default();
+        let meter = self.meter();
         hits.total -= hits.page.len();
         for mut hit in std::mem::take(&mut hits.page) {
             let mut loaded = None;
             reader.read(&hit.key.clone(), &mut |document| {
                 loaded = self.refresh(std::mem::take(&mut hit)).map(|mut hit| {
                     if let Some(field) = &self.rank_field {
-                        hit.rank = size.count(field.read(document))?;
+                        hit.rank = meter.count(field.read(document, &meter)?)?;
                     }
-                    hit.values =
-                        fields.iter().map(|field| size.count(field.read(document))).collect::<Result<_>>()?;
-                    let content = whole.into_iter().flat_map(|root| root.read_whole(document));
-                    hit.content =
-                        content.map(|(name, value)| Ok((name, size.count(value)?))).collect::<Result<_>>()?;
+                    hit.values = fields
+                        .iter()
+                        .map(|field| meter.count(field.read(document, &meter)?))
+                        .collect::<Result<_>>()?;
+                    hit.content = whole.map_or(Ok(Vec::new()), |root| root.read_whole(document, &meter))?;
+                    meter.take(hit.content.iter().map(|(name, value)| name.len() + value.size()).sum())?;
                     self.run.spend(0).map(|()| hit)
                 });
             });

@@ -4,9 +4,10 @@ use super::scope::{SLICE_NS, SearchRun};
 use crate::error::Result;
 use crate::geo::GeoPoint;
 use crate::index::{IndexContents, Occurrence};
-use crate::query::{Clause, Proximity, SearchQuery, TermGroup, TermPattern, VectorClause};
+use crate::query::{Clause, Proximity, SearchQuery, TermGroup, VectorClause};
 use crate::text::TermKind;
 use std::ops::Bound;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Most terms that one pattern stands for.
 const EXPANSIONS_MAX: usize = 5000;
@@ -15,27 +16,33 @@ const FIND_NS: u64 = 500;
 
 /// Returns the dictionary keys that the patterns of a group stand for.
 fn expand(run: &SearchRun<'_>, group: &TermGroup) -> Result<Vec<Vec<u8>>> {
-    let mut found = Vec::new();
+    /// Bytes of the keys that are copied while the index is locked. They are tested without the lock, since that may take long.
+    const COPIED_BYTES: usize = 16 << 10;
+    let (mut found, mut pending_ns, mut bytes) = (Vec::new(), 0, 0);
     for pattern in &group.patterns {
-        let each_ns =
-            if let TermPattern::Fuzzy(_, edits) = pattern { 50 * 3u64.pow(*edits as u32) } else { 100 };
         let (prefix, most) = (group.kind.key(pattern.prefix()), found.len() + EXPANSIONS_MAX);
         let mut next = Some(prefix.clone());
         while let Some(from) = next.filter(|_| found.len() < most) {
-            let contents = run.slice();
+            let (contents, mut copies, mut ranges) = (run.slice(), Vec::new(), Vec::new());
             let mut keys = contents
                 .dictionary
                 .keys_from(Bound::Included(&from))
                 .take_while(|key| key.starts_with(&prefix));
-            let slice: Vec<&[u8]> = keys.by_ref().take((SLICE_NS / each_ns) as usize).collect();
-            let spent_ns = each_ns * (1 + slice.len() as u64);
-            found.extend(
-                slice.into_iter().filter(|key| pattern.matches(TermKind::text_of(key))).map(<[u8]>::to_vec),
-            );
+            while let Some(key) = (copies.len() < COPIED_BYTES).then(|| keys.next()).flatten() {
+                ranges.push(copies.len()..copies.len() + key.len());
+                copies.extend_from_slice(key);
+            }
             next = keys.next().map(<[u8]>::to_vec);
             drop(keys);
             drop(contents);
-            run.spend(spent_ns)?;
+            for key in ranges.iter().map(|range| &copies[range.clone()]) {
+                if pattern.matches(TermKind::text_of(key), |ns| run.goes_on(&mut pending_ns, ns)) {
+                    bytes += size_of::<Vec<u8>>() + key.len();
+                    found.push(key.to_vec());
+                }
+            }
+            run.scope.check_memory(bytes)?;
+            run.spend(std::mem::take(&mut pending_ns) + 50 * (1 + ranges.len() as u64))?;
         }
         found.truncate(most);
     }
@@ -71,6 +78,7 @@ impl PlannedTerm {
 /// all documents that have not changed since.
 pub(super) struct QueryPlan<'q> {
     pub(super) query: &'q SearchQuery,
+    run: &'q SearchRun<'q>,
     /// The terms of each group that the dictionary has, sorted by number.
     pub(super) terms: Vec<Vec<PlannedTerm>>,
     /// Number of the last change of the index at that moment.
@@ -83,8 +91,9 @@ pub(super) struct QueryPlan<'q> {
 impl<'q> QueryPlan<'q> {
     /// Looks up the terms of a query, in slices. A term keeps its number for as long as an unchanged document has it, so writes between
     /// the slices do no harm.
-    pub(super) fn new(run: &SearchRun<'_>, query: &'q SearchQuery) -> Result<QueryPlan<'q>> {
-        let mut plan = QueryPlan::without_terms(&run.index.read(), query);
+    pub(super) fn new(run: &'q SearchRun<'q>, query: &'q SearchQuery) -> Result<QueryPlan<'q>> {
+        let mut plan = QueryPlan::without_terms(run, &run.index.read(), query);
+        let mut planned = 0;
         for group in &query.groups {
             let (expansions, mut terms) = (expand(run, group)?, Vec::new());
             let each_slice = (SLICE_NS / FIND_NS) as usize;
@@ -94,6 +103,8 @@ impl<'q> QueryPlan<'q> {
                 let found = keys.iter().filter_map(|key| contents.dictionary.find(key));
                 terms.extend(found.map(|term| PlannedTerm::new(&contents, term, plan.documents)));
             }
+            planned += terms.len();
+            run.scope.check_memory(planned * size_of::<PlannedTerm>())?;
             plan.add_group(terms);
         }
         Ok(plan)
@@ -101,18 +112,23 @@ impl<'q> QueryPlan<'q> {
 
     /// Makes a plan that is valid for these documents only, while the index stays locked. Patterns stand for the documents' own terms.
     pub(super) fn for_documents(
+        run: &'q SearchRun<'q>,
         contents: &IndexContents,
         query: &'q SearchQuery,
         documents: &[u32],
     ) -> QueryPlan<'q> {
-        let (mut plan, dictionary) = (QueryPlan::without_terms(contents, query), &contents.dictionary);
+        let (mut plan, dictionary) = (QueryPlan::without_terms(run, contents, query), &contents.dictionary);
+        let mut pending_ns = 0;
         for group in &query.groups {
             let mut terms: Vec<u32> = group.keys.iter().filter_map(|key| dictionary.find(key)).collect();
             for pattern in &group.patterns {
                 let kind = group.kind.key(b"");
                 let own = documents.iter().flat_map(|document| &contents.record(*document).occurrences);
                 terms.extend(own.map(|at| at.term).filter(|term| {
-                    dictionary.key(*term).strip_prefix(&*kind).is_some_and(|text| pattern.matches(text))
+                    dictionary
+                        .key(*term)
+                        .strip_prefix(&*kind)
+                        .is_some_and(|text| pattern.matches(text, |ns| run.goes_on(&mut pending_ns, ns)))
                 }));
             }
             plan.add_group(
@@ -122,10 +138,14 @@ impl<'q> QueryPlan<'q> {
         plan
     }
 
-    fn without_terms(contents: &IndexContents, query: &'q SearchQuery) -> QueryPlan<'q> {
+    fn without_terms(
+        run: &'q SearchRun<'q>,
+        contents: &IndexContents,
+        query: &'q SearchQuery,
+    ) -> QueryPlan<'q> {
         let documents = contents.live.len();
         let average_length = contents.length as f64 / documents.max(1) as f64;
-        QueryPlan { query, terms: Vec::new(), sequence: contents.sequence, documents, average_length }
+        QueryPlan { query, run, terms: Vec::new(), sequence: contents.sequence, documents, average_length }
     }
 
     fn add_group(&mut self, mut terms: Vec<PlannedTerm>) {
@@ -279,20 +299,29 @@ impl DocumentMatcher<'_> {
             Clause::And(clauses, proximity) => {
                 clauses.iter().all(|clause| self.matches(clause))
                     && (*proximity == Proximity::default()
-                        || are_close(&self.positions(clauses.iter()), *proximity))
+                        || are_close(&self.positions(clauses.iter()), *proximity, self.plan.run))
             }
         }
     }
 
     /// Returns the sorted positions of the words by which each clause matches, for those clauses that have some.
     pub(super) fn positions<'c>(&self, clauses: impl Iterator<Item = &'c Clause>) -> Vec<Vec<u32>> {
-        let of_clause = |clause| {
+        let (run, mut lists, mut bytes, mut pending_ns) = (self.plan.run, Vec::new(), 0, 0);
+        for clause in clauses {
             let mut positions = Vec::new();
             self.add_positions(clause, &mut positions);
+            // A query may repeat a word that the document has many times.
+            bytes += size_of_val(&*positions);
+            if bytes > run.scope.bytes_max {
+                run.bytes.store(bytes, Relaxed);
+            }
+            if !run.goes_on(&mut pending_ns, 10 * positions.len() as u64) {
+                return Vec::new();
+            }
             positions.sort_unstable();
-            (!positions.is_empty()).then_some(positions)
-        };
-        clauses.filter_map(of_clause).collect()
+            lists.extend(Some(positions).filter(|positions| !positions.is_empty()));
+        }
+        lists
     }
 
     fn add_positions(&self, clause: &Clause, positions: &mut Vec<u32>) {
@@ -313,16 +342,21 @@ impl DocumentMatcher<'_> {
 }
 
 /// True if one position can be chosen from each list so that they meet the condition.
-fn are_close(lists: &[Vec<u32>], proximity: Proximity) -> bool {
+fn are_close(lists: &[Vec<u32>], proximity: Proximity, run: &SearchRun<'_>) -> bool {
     let [first, _, ..] = lists else { return true };
     let span = proximity.slop.unwrap_or(u32::MAX).saturating_add(lists.len() as u32 - 1);
     let next =
         |list: &Vec<u32>, from: u32| list.get(list.partition_point(|position| *position < from)).copied();
+    let mut pending_ns = 0;
+    let goes_on = |_: &&u32| run.goes_on(&mut pending_ns, 20 * lists.len() as u64);
     if proximity.in_order {
         let last = |start: u32| lists[1..].iter().try_fold(start, |before, list| next(list, before + 1));
-        return first.iter().any(|start| last(*start).is_some_and(|last| last - start <= span));
+        return first
+            .iter()
+            .take_while(goes_on)
+            .any(|start| last(*start).is_some_and(|last| last - start <= span));
     }
-    lists.iter().flatten().any(|start| {
+    lists.iter().flatten().take_while(goes_on).any(|start| {
         lists.iter().all(|list| next(list, *start).is_some_and(|position| position - start <= span))
     })
 }

@@ -1,11 +1,12 @@
 //! The surroundings of a search: visible documents, limits on its work, and its threads.
 
 use crate::document::DocumentRef;
-use crate::error::{Result, SearchError, refusal};
+use crate::error::{Result, SearchError};
 use crate::index::{DocumentRecord, IndexContents, SearchIndex};
+use crate::meter::SearchScope;
 use parking_lot::RwLockReadGuard;
 use roaring::RoaringBitmap;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// Estimated work for which an index stays locked, nanoseconds.
 pub(super) const SLICE_NS: u64 = 200_000;
@@ -18,38 +19,6 @@ pub trait DocumentReader {
     fn read(&mut self, key: &[u8], visit: &mut dyn FnMut(DocumentRef<'_>));
 }
 
-/// The limits that the server gives a search: the time and hidden slots that decide which documents are visible, a
-/// clock, the work budget and the number of threads.
-#[derive(Clone, Copy)]
-pub struct SearchScope<'a> {
-    /// Unix ms. Documents that have expired by then are not found.
-    pub now_ms: i64,
-    /// Tells if a hash slot belongs to another server. Documents in such slots are not found.
-    pub is_hidden: &'a (dyn Fn(u16) -> bool + Sync),
-    /// Returns the milliseconds since the command began.
-    pub elapsed_ms: &'a (dyn Fn() -> f64 + Sync),
-    /// Tells if nobody waits for the result any more. The search then ends with `SearchError::OverBudget`.
-    pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
-    /// Estimated work, in nanoseconds, beyond which the search ends with `SearchError::OverBudget`.
-    pub budget_ns: u64,
-    /// Threads that may share a long scan.
-    pub threads: usize,
-    /// True if the search has left its worker and holds no keys, so that workers may have its core between slices.
-    pub yields: bool,
-}
-
-impl SearchScope<'_> {
-    pub(crate) fn check_timeout(&self, timeout_ms: u64) -> Result<()> {
-        if (self.is_cancelled)() {
-            Err(SearchError::OverBudget)
-        } else if timeout_ms > 0 && (self.elapsed_ms)() > timeout_ms as f64 {
-            Err(refusal!("Timeout limit was reached"))
-        } else {
-            Ok(())
-        }
-    }
-}
-
 /// The context of one running search: its index, scope and timeout, and the work spent so far against the budget.
 pub(super) struct SearchRun<'a> {
     pub(super) index: &'a SearchIndex,
@@ -57,6 +26,8 @@ pub(super) struct SearchRun<'a> {
     /// TIMEOUT; 0 for none.
     pub(super) timeout_ms: u64,
     pub(super) spent_ns: AtomicU64,
+    /// The most bytes that the test of one document has needed.
+    pub(super) bytes: AtomicUsize,
 }
 
 impl SearchRun<'_> {
@@ -79,7 +50,16 @@ impl SearchRun<'_> {
         if self.spent_ns.fetch_add(nanoseconds, Relaxed).saturating_add(nanoseconds) > self.scope.budget_ns {
             return Err(SearchError::OverBudget);
         }
+        self.scope.check_memory(self.bytes.load(Relaxed))?;
         self.scope.check_timeout(self.timeout_ms)
+    }
+
+    /// Adds work within the test of one document or term to `pending_ns`, and accounts for it now and then. Returns false if the
+    /// search is over. The outcome of that test is then of no use, and the next `spend` fails.
+    #[inline]
+    pub(super) fn goes_on(&self, pending_ns: &mut u64, nanoseconds: u64) -> bool {
+        *pending_ns += nanoseconds;
+        *pending_ns < SLICE_NS || self.spend(std::mem::take(pending_ns)).is_ok()
     }
 
     /// Visits documents in slices, between which writers get the index. Each costs about `each_ns`. Returns one state for each thread that
@@ -97,10 +77,10 @@ impl SearchRun<'_> {
             let (mut state, mut slice) = (S::default(), Vec::new());
             loop {
                 slice.extend(remaining.lock().by_ref().take(SLICE_NS.div_ceil(each_ns) as usize));
+                self.spend(0)?;
                 if slice.is_empty() {
                     return Ok(state);
                 }
-                self.spend(0)?;
                 visit(&mut state, &self.slice(), &slice);
                 slice.clear();
             }

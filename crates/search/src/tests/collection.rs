@@ -28,6 +28,7 @@ pub(super) const SCOPE: SearchScope<'static> = SearchScope {
     is_hidden: &|_| false,
     elapsed_ms: &|| 0.0,
     is_cancelled: &|| false,
+    bytes_max: usize::MAX,
     budget_ns: u64::MAX,
     threads: 2,
     yields: false,

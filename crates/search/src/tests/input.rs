@@ -68,10 +68,10 @@ fn damaged_calls_get_an_answer_or_an_error() {
         let words = mutate(line, rng).into_iter().map(|word| if word == b"?" { &*query } else { word });
         let words: Vec<&[u8]> = words.chain(split("PARAMS 2 v 0000")).collect();
         let Ok(request) = SearchRequest::parse(kind, &schema, &words) else { continue };
-        assert!(request.explain(&schema).ends_with('\n'));
+        assert!(request.explain(&schema, &redoubt_budget::CallBudget::unlimited()).unwrap().ends_with('\n'));
         let hits = request.merge(vec![request.run(&map.index, &SCOPE, &mut &map, true).unwrap()]);
         answered[round % 3] +=
-            usize::from(request.reply(hits, 0.0, &mut Reply::new(&mut Vec::new(), rng.bool())).is_ok());
+            usize::from(request.reply(hits, &SCOPE, &mut Reply::new(&mut Vec::new(), rng.bool())).is_ok());
     }
     assert!(
         answered.iter().all(|count| (1000..9000).contains(count)) && (10_000..29_000).contains(&defined),

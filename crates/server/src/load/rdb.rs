@@ -194,6 +194,7 @@ impl RdbLoader<'_, '_> {
             Record::Key(record) => {
                 let KeyRecord { db, .. } = *record;
                 self.check_database(db, offset)?;
+                redoubt_engine::loading::tell_repaired(db, &record.key, record.repaired);
                 self.delay.key();
                 match self.pool.insert.record(*record, offset).map_err(RdbLoadFailure::At)? {
                     KeyLoadStatus::Loaded => self.loaded.keys += 1,

@@ -110,7 +110,10 @@ impl<'i> KeyInserter<'i> {
             RawValue::Text(text) => {
                 txn.set_string(&key, text, raw.expire_ms.map_or(Expiry::Clear, Expiry::At));
             }
-            RawValue::Value(value) => txn.insert(&key, value, raw.expire_ms),
+            RawValue::Value(value, repaired) => {
+                redoubt_engine::loading::tell_repaired(raw.db, key.bytes, repaired);
+                txn.insert(&key, value, raw.expire_ms);
+            }
         }
         txn.set_access(&key, raw.idle_s, raw.frequency);
         txn.release();

@@ -10,8 +10,10 @@ pub(super) fn run(
     seen: &Index,
     op: CommandOp,
     args: &Args<'_>,
-    reply: &mut Reply<'_>,
+    (reply, call_bytes): (&mut Reply<'_>, usize),
 ) -> Result<(), CommandError> {
+    // A command may be named any number of times.
+    reply.limit_to(call_bytes);
     match op {
         CommandOp::All => introspect::command(seen, args, reply),
         CommandOp::Count => introspect::count(seen, args, reply),
@@ -20,5 +22,6 @@ pub(super) fn run(
         CommandOp::Getkeysandflags => introspect::getkeysandflags(seen, args, reply),
         CommandOp::Info => introspect::info(seen, args, reply),
         CommandOp::List => introspect::list(seen, args, reply),
-    }
+    }?;
+    if reply.is_over_limit() { Err(CommandError::over_memory()) } else { Ok(()) }
 }

@@ -86,7 +86,10 @@ pub(crate) fn run(op: ServerOp, call: &mut ServerCall<'_, '_>) -> OpResult {
         ServerOp::Acl(op) => return acl::run(call, op),
         ServerOp::Client(op) => return client::run(call, op),
         ServerOp::Cluster(op) => return cluster::run(call, op),
-        ServerOp::Command(op) => introspect::run(call.session.seen(), op, args, &mut call.reply()),
+        ServerOp::Command(op) => {
+            let call_bytes = call.batch.ctx.call_bytes;
+            introspect::run(call.session.seen(), op, args, (&mut call.reply(), call_bytes))
+        }
         ServerOp::CommandLog(op) => slowlog::run_kinds(shared, op, args, &mut call.reply()),
         ServerOp::Config(op) => return config::run(call, op),
         ServerOp::Connection(op) => return connection::run(call, op),

@@ -61,7 +61,18 @@ impl Layer {
         })
     }
 
-    /// True if the layer's parameters are valid: a server could have created it.
+    /// Repairs a layer without hashes, which earlier versions added to a filter with an impossible error rate. It claimed to have
+    /// every item, and goes on doing so. Returns true if it was one.
+    pub fn repair(&mut self) -> bool {
+        let lacks_hashes = self.hashes == 0;
+        if lacks_hashes {
+            self.hashes = 1;
+            self.bits.fill(u8::MAX);
+        }
+        lacks_hashes
+    }
+
+    /// True if the layer's parameters are valid. A filter has no others, whether it was loaded or has grown.
     pub(super) fn is_sound(&self) -> bool {
         let bytes = self.bit_count.div_ceil(8);
         self.capacity > 0

@@ -50,7 +50,7 @@ impl Bloom {
     ) -> Result<Bloom, Refusal> {
         let (error, mark) = if fixed { (error, FIXED) } else { (error * TIGHTENING, 0) };
         let layers = vec![Layer::new(capacity, error, limit)?];
-        Ok(Bloom { layers, expansion, options: NOT_ROUNDED | WIDE_HASHES | mark, valkey: None })
+        Bloom::from_layers(layers, expansion, NOT_ROUNDED | WIDE_HASHES | mark).map_err(|_| Refusal::TooLarge)
     }
 
     /// Builds a filter from the layers in a file or dump.
@@ -141,7 +141,7 @@ impl Bloom {
     /// Adds an item. Returns true unless it seems to be there already. With a new layer the filter takes up to `limit` bytes.
     ///
     /// # Errors
-    /// `Full` where the filter is fixed, `TooLarge` where the new layer would be; nothing has changed then.
+    /// `Full` where the filter is fixed, `TooLarge` where the new layer would be, or its error rate is impossible; nothing has changed then.
     #[inline]
     pub fn add(&mut self, item: &[u8], limit: usize) -> Result<bool, Refusal> {
         let probe = self.probe(item);
@@ -171,6 +171,9 @@ impl Bloom {
             None => Layer::new(capacity, newest.error * TIGHTENING, left)?,
             Some(hashing) => hashing.layer(capacity, self.layers.len(), left)?,
         };
+        if !layer.is_sound() {
+            return Err(Refusal::TooLarge);
+        }
         self.layers.reserve_exact(1);
         self.layers.push(layer);
         Ok(())

@@ -208,6 +208,17 @@ impl Cuckoo {
         self.layers.iter().map(|layer| (layer.mask + 1, &layer.slots[..]))
     }
 
+    /// Returns the layer of this number, as `layers` does.
+    pub fn layer(&self, number: usize) -> Option<(u64, &[u8])> {
+        self.layers.get(number).map(|layer| (layer.mask + 1, &layer.slots[..]))
+    }
+
+    /// True if the next removal goes on to join the layers, which takes a pass over them.
+    pub fn is_due_to_join(&self) -> bool {
+        self.layers.len() > 1
+            && self.deleted.wrapping_add(1) as f64 > self.items.wrapping_sub(1) as f64 * REMOVED_MAX
+    }
+
     /// Bytes on the heap.
     pub fn mem_usage(&self) -> usize {
         let slots: usize = self.layers.iter().map(|layer| layer.slots.len()).sum();
@@ -280,7 +291,7 @@ impl Cuckoo {
 
     /// Removes an item once. Returns whether it was there. One that was never added may take another with it.
     pub fn remove(&mut self, item: &[u8]) -> bool {
-        let (size, hashes) = (self.size(), CuckooHash::of(item));
+        let (size, hashes, joins) = (self.size(), CuckooHash::of(item), self.is_due_to_join());
         let found =
             self.layers.iter_mut().rev().find_map(|layer| {
                 layer.find(size, hashes, hashes.fingerprint).map(|at| &mut layer.slots[at])
@@ -289,7 +300,7 @@ impl Cuckoo {
         *slot = 0;
         self.items = self.items.wrapping_sub(1);
         self.deleted = self.deleted.wrapping_add(1);
-        if self.layers.len() > 1 && self.deleted as f64 > self.items as f64 * REMOVED_MAX {
+        if joins {
             self.join_layers(false);
         }
         true

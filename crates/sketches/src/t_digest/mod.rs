@@ -9,6 +9,9 @@ use std::f64::consts::TAU;
 use std::sync::OnceLock;
 use unmerged::UnmergedCentroids;
 
+/// Most observations of a digest, as in Redis. No centroid weighs more.
+pub const WEIGHT_MAX: f64 = i64::MAX as f64;
+
 /// A centroid of a t-digest: the mean and count of a cluster of observations.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Centroid {
@@ -16,6 +19,17 @@ pub struct Centroid {
     pub mean: f64,
     /// Their number.
     pub weight: f64,
+}
+
+impl Centroid {
+    /// Repairs a weight beyond `WEIGHT_MAX`, which earlier versions let merges reach. Returns true if it was.
+    pub fn repair(&mut self) -> bool {
+        let is_too_heavy = self.weight > WEIGHT_MAX;
+        if is_too_heavy {
+            self.weight = WEIGHT_MAX;
+        }
+        is_too_heavy
+    }
 }
 
 /// A t-digest: centroids that summarize many numbers, for estimating their quantiles.
@@ -62,7 +76,7 @@ fn join(centroids: &mut Vec<Centroid>, compression: u64) {
         let current = &mut centroids[last];
         let together = current.weight + next.weight;
         if is_small(together, before / total) && is_small(together, (before + together) / total) {
-            current.weight = together;
+            current.weight = together.min(WEIGHT_MAX);
             let step = (next.mean - current.mean) * next.weight / together;
             let halves = current.mean / 2.0 + next.mean / 2.0;
             // Numbers near the ends of the range are too far apart for a difference.
@@ -105,9 +119,9 @@ impl TDigest {
         gathered: usize,
     ) -> Option<TDigest> {
         let joined = centroids.len().checked_sub(gathered)?;
-        let fits = capacity(compression).is_some_and(|capacity| centroids.len() as u64 <= capacity);
-        let is_sound = |centroid: &Centroid| centroid.weight > 0.0 && centroid.weight.is_finite();
-        if compression == 0 || !fits || !centroids.iter().all(is_sound) {
+        // Centroids that are too heavy to be joined may outnumber the capacity.
+        let is_sound = |centroid: &Centroid| centroid.weight > 0.0 && centroid.weight <= WEIGHT_MAX;
+        if compression == 0 || capacity(compression).is_none() || !centroids.iter().all(is_sound) {
             return None;
         }
         let mut gathered = UnmergedCentroids::default();

@@ -8,16 +8,17 @@ use serde_json::Value;
 /// may use all of them, but none of these may use it. A new edge needs a decision record.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("redoubt-resp", &[]),
-    ("redoubt-json", &[]),
+    ("redoubt-budget", &[]),
+    ("redoubt-json", &["redoubt-budget"]),
     ("redoubt-sketches", &[]),
     ("redoubt-vectors", &["redoubt-json"]),
-    ("redoubt-search", &["redoubt-json", "redoubt-resp", "redoubt-vectors"]),
+    ("redoubt-search", &["redoubt-budget", "redoubt-json", "redoubt-resp", "redoubt-vectors"]),
     ("redoubt-store", &["redoubt-json", "redoubt-search", "redoubt-sketches", "redoubt-vectors"]),
     ("redoubt-ha", &[]),
     ("redoubt-persistence", &["redoubt-store"]),
     ("redoubt-replication", &["redoubt-resp"]),
     ("redoubt-script", &["redoubt-resp"]),
-    ("redoubt-commands", &["redoubt-resp", "redoubt-store", "redoubt-persistence"]),
+    ("redoubt-commands", &["redoubt-budget", "redoubt-resp", "redoubt-store", "redoubt-persistence"]),
     ("redoubt-acl", &["redoubt-commands", "redoubt-store"]),
     (
         "redoubt-config",

@@ -128,5 +128,5 @@ pub fn arop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
             }
         }
     }
-    budget.check()
+    Ok(budget.check()?)
 }

@@ -70,7 +70,7 @@ pub fn arscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         count += 1;
     }
     reply.close_array(open, count);
-    budget.check()
+    Ok(budget.check()?)
 }
 
 /// ARLEN key. <https://redis.io/docs/latest/commands/arlen/>

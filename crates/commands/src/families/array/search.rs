@@ -2,16 +2,14 @@
 
 use super::{between, index, limit, reply_pair, reply_u64};
 use crate::args::{Args, Cursor};
-use crate::budget::READ_NS;
+use crate::budget::{CallBudget, READ_NS};
 use crate::context::Context;
 use crate::error::CommandError;
+use memchr::memmem;
+use redoubt_budget::{Pattern, PatternError};
 use redoubt_resp::Reply;
 use redoubt_store::Array;
 use redoubt_store::glob;
-use regex::bytes::{Regex, RegexBuilder};
-
-/// Most bytes of a compiled pattern.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
 
 /// The keyword of an ARGREP predicate: EXACT, MATCH, GLOB or RE.
 #[derive(Clone, Copy)]
@@ -29,11 +27,13 @@ const KINDS: [(&str, PredicateKind); 4] = [
     ("RE", PredicateKind::Re),
 ];
 
-/// A compiled ARGREP condition on the text of an element: an exact text, a glob or a regular expression.
+/// A compiled ARGREP condition on the text of an element: an exact text, a part, a glob or a regular expression.
 enum GrepPredicate<'a> {
     Exact(&'a [u8]),
     Glob(&'a [u8]),
-    Pattern(Regex),
+    /// In lower case, if case is ignored.
+    Part(Vec<u8>),
+    Pattern(Pattern),
 }
 
 /// Parsed predicates and options of ARGREP.
@@ -69,40 +69,51 @@ impl<'a> GrepOptions<'a> {
         if search.conditions.is_empty() { Err(CommandError::Syntax) } else { Ok(search) }
     }
 
-    fn condition(&self, kind: PredicateKind, text: &'a [u8]) -> Result<GrepPredicate<'a>, CommandError> {
-        let compile = |pattern: &str| {
-            let builder = &mut RegexBuilder::new(pattern);
-            builder.case_insensitive(self.ignores_case).size_limit(PATTERN_BYTES_MAX).build()
-        };
-        let compiled = match kind {
-            PredicateKind::Exact => return Ok(GrepPredicate::Exact(text)),
-            PredicateKind::Glob => return Ok(GrepPredicate::Glob(text)),
-            // Any bytes, each by its number.
-            PredicateKind::Match => {
-                let bytes = text.iter().map(|byte| format!("\\x{byte:02x}"));
-                compile(&format!("(?-u:{})", bytes.collect::<String>()))
-            }
+    fn condition(
+        &self,
+        kind: PredicateKind,
+        text: &'a [u8],
+        budget: &CallBudget,
+    ) -> Result<GrepPredicate<'a>, CommandError> {
+        match kind {
+            PredicateKind::Exact => Ok(GrepPredicate::Exact(text)),
+            PredicateKind::Glob => Ok(GrepPredicate::Glob(text)),
+            PredicateKind::Match if self.ignores_case => Ok(GrepPredicate::Part(text.to_ascii_lowercase())),
+            PredicateKind::Match => Ok(GrepPredicate::Part(text.to_vec())),
             PredicateKind::Re if text.is_empty() => {
-                return Err(CommandError::text("ERR regular expression is empty"));
+                Err(CommandError::text("ERR regular expression is empty"))
             }
-            PredicateKind::Re => compile(std::str::from_utf8(text).map_err(|_| BAD_PATTERN)?),
-        };
-        compiled.map(GrepPredicate::Pattern).map_err(|_| BAD_PATTERN)
+            PredicateKind::Re => match Pattern::new(text, self.ignores_case, budget) {
+                Ok(pattern) => Ok(GrepPredicate::Pattern(pattern)),
+                Err(PatternError::Exceeded(exceeded)) => Err(exceeded.into()),
+                Err(invalid) => Err(CommandError::owned(format!("ERR {invalid}"))),
+            },
+        }
     }
 
-    fn is_met(&self, condition: &GrepPredicate<'_>, text: &[u8]) -> bool {
-        match condition {
+    fn is_met(
+        &self,
+        condition: &GrepPredicate<'_>,
+        text: &[u8],
+        budget: &CallBudget,
+    ) -> Result<bool, CommandError> {
+        if let GrepPredicate::Glob(pattern) = condition {
+            // A star may be retried at every byte of the text.
+            budget.spend(text.len(), pattern.len() as u64 / 4)?;
+        }
+        Ok(match condition {
             GrepPredicate::Exact(wanted) if self.ignores_case => text.eq_ignore_ascii_case(wanted),
             GrepPredicate::Exact(wanted) => text == *wanted,
             GrepPredicate::Glob(pattern) if self.ignores_case => glob::matches_nocase(pattern, text),
             GrepPredicate::Glob(pattern) => glob::matches(pattern, text),
-            GrepPredicate::Pattern(pattern) => pattern.is_match(text),
-        }
+            GrepPredicate::Part(part) if self.ignores_case => {
+                memmem::find(&text.to_ascii_lowercase(), part).is_some()
+            }
+            GrepPredicate::Part(part) => memmem::find(text, part).is_some(),
+            GrepPredicate::Pattern(pattern) => pattern.is_match(text, budget)?,
+        })
     }
 }
-
-const BAD_PATTERN: CommandError =
-    CommandError::text("ERR invalid regular expression, or one that is too long");
 
 /// Reads an end of the range: an index, `-` for the first, or `+` for the last (`None`).
 fn end(word: &[u8]) -> Result<Option<u64>, CommandError> {
@@ -118,19 +129,20 @@ fn end(word: &[u8]) -> Result<Option<u64>, CommandError> {
 pub fn argrep(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let ends = [end(args.get(2))?, end(args.get(3))?];
     let search = GrepOptions::parse(&mut args.cursor(4))?;
-    let conditions = search.conditions.iter().map(|(kind, text)| search.condition(*kind, text));
-    let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
     let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
+    let conditions = search.conditions.iter().map(|(kind, text)| search.condition(*kind, text, &budget));
+    let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
     let array = ctx.array(&key)?;
     let [start, end] = ends.map(|end| end.unwrap_or(array.map_or(0, Array::len).saturating_sub(1)));
     let (open, mut count) = (reply.open(), 0);
-    for (index, value) in
-        budget.meter(array.into_iter().flat_map(|array| between(array, start, end)), 4 * READ_NS)
-    {
+    for (index, value) in array.into_iter().flat_map(|array| between(array, start, end)) {
         let mut digits = itoa::Buffer::new();
         let text = value.as_bytes(&mut digits);
-        let mut met = conditions.iter().map(|condition| search.is_met(condition, text));
-        if !(if search.all { met.all(|met| met) } else { met.any(|met| met) }) {
+        budget.spend(conditions.len(), 4 * READ_NS + text.len() as u64)?;
+        // The first condition that is not met decides for AND, and the first that is met for OR.
+        let mut met = conditions.iter().map(|condition| search.is_met(condition, text, &budget));
+        let decision = met.find(|met| !met.as_ref().is_ok_and(|met| *met == search.all));
+        if !decision.unwrap_or(Ok(search.all))? {
             continue;
         }
         if search.with_values {
@@ -144,5 +156,5 @@ pub fn argrep(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         }
     }
     reply.close_array(open, count);
-    budget.check()
+    Ok(())
 }

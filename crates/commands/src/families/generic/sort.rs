@@ -3,7 +3,7 @@
 //! Rules: <https://redis.io/docs/latest/commands/sort/>
 
 use crate::args::Args;
-use crate::budget::LOOK_UP_NS;
+use crate::budget::{CallBudget, LOOK_UP_NS};
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::number;
@@ -141,7 +141,7 @@ fn run(ctx: &mut Context<'_>, name: &[u8], options: &SortOptions<'_>) -> Result<
     budget.spend(visited, (1 + options.get.len() as u64) * LOOK_UP_NS)?;
     let mut elements = elements(ctx, name, options)?;
     if !options.unsorted() {
-        elements = sorted(ctx, elements, options)?;
+        elements = sorted(ctx, elements, options, &budget)?;
         let window = options.window(elements.len());
         elements = elements.drain(window).collect();
     }
@@ -152,7 +152,7 @@ fn run(ctx: &mut Context<'_>, name: &[u8], options: &SortOptions<'_>) -> Result<
             continue;
         }
         for pattern in &options.get {
-            rows.push(value_at(ctx, pattern, &element));
+            rows.push(value_at(ctx, pattern, &element, &budget)?);
         }
     }
     Ok(rows)
@@ -196,10 +196,11 @@ fn sorted(
     ctx: &mut Context<'_>,
     elements: Vec<Vec<u8>>,
     options: &SortOptions<'_>,
+    budget: &CallBudget,
 ) -> Result<Vec<Vec<u8>>, CommandError> {
     let mut weighted = Vec::with_capacity(elements.len());
     for element in elements {
-        let weight = weight(ctx, &element, options)?;
+        let weight = weight(ctx, &element, options, budget)?;
         weighted.push((weight, element));
     }
     weighted.sort_unstable_by(|a, b| {
@@ -209,8 +210,13 @@ fn sorted(
     Ok(weighted.into_iter().map(|(_, element)| element).collect())
 }
 
-fn weight(ctx: &mut Context<'_>, element: &[u8], options: &SortOptions<'_>) -> Result<Weight, CommandError> {
-    let text = options.by.map(|pattern| value_at(ctx, pattern, element));
+fn weight(
+    ctx: &mut Context<'_>,
+    element: &[u8],
+    options: &SortOptions<'_>,
+    budget: &CallBudget,
+) -> Result<Weight, CommandError> {
+    let text = options.by.map(|pattern| value_at(ctx, pattern, element, budget)).transpose()?;
     if options.alpha {
         return Ok(text.map_or(Weight::Own, Weight::Text));
     }
@@ -235,9 +241,23 @@ fn compare(a: &(Weight, Vec<u8>), b: &(Weight, Vec<u8>)) -> Ordering {
     by_weight.then_with(|| a.1.cmp(&b.1))
 }
 
+/// Returns a copy of what `look_up` finds, and charges the budget for it: many elements and patterns may name one value.
+fn value_at(
+    ctx: &mut Context<'_>,
+    pattern: &[u8],
+    element: &[u8],
+    budget: &CallBudget,
+) -> Result<Option<Vec<u8>>, CommandError> {
+    let value = look_up(ctx, pattern, element);
+    let bytes = value.as_ref().map_or(0, Vec::len);
+    budget.take(size_of_val(&value) + bytes)?;
+    budget.spend((pattern.len() + bytes) / 8, 1)?;
+    Ok(value)
+}
+
 /// The value a BY or GET pattern names for an element: `#` is the element, the first `*` stands for it, and what
 /// follows `->` behind it is a field of a hash.
-fn value_at(ctx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Option<Vec<u8>> {
+fn look_up(ctx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Option<Vec<u8>> {
     if pattern == b"#" {
         return Some(element.to_vec());
     }

@@ -5,7 +5,7 @@ use super::options::{GeoOrder, GeoQuery, GeoSearchKind};
 use super::shape::GeoShape;
 use super::{HandlerResult, write_distance, write_point};
 use crate::args::Args;
-use crate::budget::{LOOK_UP_NS, WorkBudget};
+use crate::budget::{CallBudget, LOOK_UP_NS};
 use crate::context::Context;
 use crate::families::generic::log_protection;
 use crate::families::members::bulk;
@@ -54,7 +54,7 @@ struct GeoMatch<'s> {
 
 /// The members inside the shape, cell by cell, in ascending order of score within each; no more than `limit` if that
 /// is not 0. The search ends early once the budget is spent.
-fn find<'s>(set: &'s SortedSet, shape: &GeoShape, limit: usize, budget: &WorkBudget) -> Vec<GeoMatch<'s>> {
+fn find<'s>(set: &'s SortedSet, shape: &GeoShape, limit: usize, budget: &CallBudget) -> Vec<GeoMatch<'s>> {
     let mut found = Vec::new();
     let walks = set.by_score();
     for cell in shape.cells() {

@@ -44,7 +44,7 @@ pub(crate) fn hrandfield(
         let repeats = RepeatLimit::new(settings, count.unsigned_abs(), writer.reply)?;
         writer.header(wanted);
         for pair in std::iter::repeat_with(|| hash.random(&mut rng)).flatten().take(wanted) {
-            if !repeats.go_on(writer.reply)? {
+            if !repeats.go_on(writer.reply) {
                 break;
             }
             writer.pair(pair);

@@ -76,6 +76,12 @@ pub(crate) fn hgetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
         None => (HgetexExpiry::Nothing, 2),
     };
     let fields = lifetime::fields(args, first, "hgetex")?;
+    // The same field may be named many times, and the reply of a write is never cut off.
+    if let Some(hash) = ctx.hash_view(&key)?.filter(|_| fields.len() > 1) {
+        let mut digits = itoa::Buffer::new();
+        let values = fields.iter().filter_map(|field| hash.get(field, now_ms));
+        ctx.budget().take(values.map(|value| value.as_bytes(&mut digits).len()).sum())?;
+    }
     expire_due(ctx, &key, fields)?;
     // As in Redis the option alone changes the encoding.
     if !matches!(change, HgetexExpiry::Nothing)

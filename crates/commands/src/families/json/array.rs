@@ -4,7 +4,7 @@ use super::change::PathUpdate;
 use super::get::JsonReplyFormat;
 use super::read::{PathErrors, measure};
 use super::reply::{int, wrong_type};
-use super::{ROOT, at_most, no_path, path, shown, value, whole_value};
+use super::{ROOT, at_most, budget, no_path, path, shown, value, whole_value};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -26,9 +26,11 @@ fn clamp(index: i64, len: usize) -> usize {
 
 /// JSON.ARRAPPEND key path value [value ...]. <https://redis.io/docs/latest/commands/json.arrappend/>
 pub fn arrappend(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (key, path) = (ctx.key(args.get(1)), path(args.get(2))?);
-    let added: Vec<Document> = args.rest(3).iter().map(|word| value(word)).collect::<Result<_, _>>()?;
-    let call = PathUpdate { key, path: &path, event: "json.arrappend", words: Some(args.words()) };
+    let budget = budget(ctx, args)?;
+    let (key, path) = (ctx.key(args.get(1)), path(ctx, args.get(2))?);
+    let added: Vec<Document> = args.rest(3).iter().map(|word| value(ctx, word)).collect::<Result<_, _>>()?;
+    let call =
+        PathUpdate { key, path: &path, event: "json.arrappend", words: Some(args.words()), budget: &budget };
     let outcome = call.run(ctx, |node| {
         let change = |from| Change::Splice { from, removed: 0, added: &added };
         Ok(node.array().map(|array| (change(array.len()), (array.len() + added.len()) as i64)))
@@ -40,9 +42,11 @@ pub fn arrappend(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
 
 /// JSON.ARRINSERT key path index value [value ...]. <https://redis.io/docs/latest/commands/json.arrinsert/>
 pub fn arrinsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (key, path, index) = (ctx.key(args.get(1)), path(args.get(2))?, integer(args.get(3))?);
-    let added: Vec<Document> = args.rest(4).iter().map(|word| value(word)).collect::<Result<_, _>>()?;
-    let call = PathUpdate { key, path: &path, event: "json.arrinsert", words: Some(args.words()) };
+    let budget = budget(ctx, args)?;
+    let (key, path, index) = (ctx.key(args.get(1)), path(ctx, args.get(2))?, integer(args.get(3))?);
+    let added: Vec<Document> = args.rest(4).iter().map(|word| value(ctx, word)).collect::<Result<_, _>>()?;
+    let call =
+        PathUpdate { key, path: &path, event: "json.arrinsert", words: Some(args.words()), budget: &budget };
     let outcome = call.run(ctx, |node| {
         let Some(array) = node.array() else { return Ok(None) };
         let len = array.len() as i64;
@@ -57,9 +61,11 @@ pub fn arrinsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
 
 /// JSON.ARRTRIM key path start stop. <https://redis.io/docs/latest/commands/json.arrtrim/>
 pub fn arrtrim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (key, path) = (ctx.key(args.get(1)), path(args.get(2))?);
+    let budget = budget(ctx, args)?;
+    let (key, path) = (ctx.key(args.get(1)), path(ctx, args.get(2))?);
     let (start, stop) = (integer(args.get(3))?, integer(args.get(4))?);
-    let call = PathUpdate { key, path: &path, event: "json.arrtrim", words: Some(args.words()) };
+    let call =
+        PathUpdate { key, path: &path, event: "json.arrtrim", words: Some(args.words()), budget: &budget };
     let outcome = call.run(ctx, |node| {
         let Some(array) = node.array() else { return Ok(None) };
         let last = array.len().saturating_sub(1);
@@ -72,6 +78,7 @@ pub fn arrtrim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
 
 /// JSON.ARRPOP key [FORMAT format] [path [index]]. <https://redis.io/docs/latest/commands/json.arrpop/>
 pub fn arrpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let budget = budget(ctx, args)?;
     let (mut cursor, mut shape) = (args.cursor(2), JsonReplyFormat::Text);
     if cursor.remaining() > 1 && cursor.token("FORMAT") {
         shape = JsonReplyFormat::read(&mut cursor, "STRINGS", reply.is_resp3())?;
@@ -84,15 +91,17 @@ pub fn arrpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     if !cursor.is_done() {
         return Err(CommandError::WrongArity("json.arrpop".into()));
     }
-    let (key, path) = (ctx.key(args.get(1)), path(word)?);
+    let (key, path) = (ctx.key(args.get(1)), path(ctx, word)?);
     if path.is_legacy() && shape != JsonReplyFormat::Text {
         return Err(CommandError::text("Legacy paths are supported only with FORMAT STRINGS"));
     }
-    let call = PathUpdate { key, path: &path, event: "json.arrpop", words: Some(&words) };
+    let call = PathUpdate { key, path: &path, event: "json.arrpop", words: Some(&words), budget: &budget };
     let outcome = call.run(ctx, |node| {
         let Some(array) = node.array() else { return Ok(None) };
         let from = clamp(index, array.len()).min(array.len().saturating_sub(1));
-        Ok(Some(match array.get(from) {
+        let popped = array.get(from);
+        budget.build(popped.map_or(0, Node::size))?;
+        Ok(Some(match popped {
             Some(popped) => (Change::Splice { from, removed: 1, added: &[] }, Some(popped.to_document())),
             None => (Change::Keep, None),
         }))
@@ -129,5 +138,5 @@ pub fn arrindex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
         no_value: Some(no_path(&shown(args.get(2)), "")),
         other_type: &|node| wrong_type(Kind::Array, node.kind().name()),
     };
-    measure(ctx, args, reply, position, int, errors)
+    measure(ctx, args, reply, (position, true), int, errors)
 }

@@ -3,14 +3,14 @@
 use super::effects::{ChangedPaths, outermost};
 use super::reply::{each, int, wrong_type};
 use super::{
-    JsonUpdateError, NO_KEY, ROOT, at_most, document, document_mut, find, no_path, path, shown, whole_value,
-    word_or_root,
+    JsonUpdateError, NO_KEY, ROOT, TEXT_BYTE_NS, at_most, budget, document, document_mut, find, no_path,
+    path, shown, whole_value, word_or_root,
 };
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
-use redoubt_store::json::{Change, Kind, Node, Path, View};
+use redoubt_store::json::{Change, Document, JsonBudget, Kind, Node, Path, Place, View};
 use redoubt_store::{Class, Key};
 use std::borrow::Cow;
 
@@ -52,6 +52,7 @@ pub(super) struct PathUpdate<'a, 'p> {
     pub(super) event: &'static str,
     /// Command to log as it came, if its path names one value by members and indexes. `None`: the log gets the resulting values.
     pub(super) words: Option<&'a [&'a [u8]]>,
+    pub(super) budget: &'a JsonBudget,
 }
 
 impl PathUpdate<'_, '_> {
@@ -64,17 +65,17 @@ impl PathUpdate<'_, '_> {
     ) -> Result<PathResults<T>, CommandError> {
         let is_logged = ctx.txn.effects.is_enabled();
         let document = document_mut(ctx, &self.key)?.ok_or(NO_KEY)?;
-        let places = find(self.path, document.root())?;
+        let places = find(self.path, document.root(), self.budget)?;
         let verbatim = self.words.filter(|_| self.path.is_definite());
         let routes = ChangedPaths::new(is_logged && verbatim.is_none(), document.root(), &places);
         let mut values = Vec::with_capacity(places.len());
-        let changed = document.change(&places, |node| -> Result<Change<'v>, JsonUpdateError> {
+        let changed = change_all(document, &places, self.budget, |node| {
             let decided = node.map(&mut decide).transpose()?.flatten();
             let (change, value) = decided.unzip();
             values.push(value);
             Ok(change.unwrap_or(Change::Keep))
         });
-        if changed.map_err(|JsonUpdateError(error)| error)? {
+        if changed? {
             ctx.txn.changed(&self.key, Class::Module, self.event);
             match verbatim {
                 Some(words) => ctx.txn.effect(words),
@@ -85,16 +86,41 @@ impl PathUpdate<'_, '_> {
     }
 }
 
+/// Applies the change that `decide` chooses at each place, and charges the budget for it. After an error nothing has changed.
+pub(super) fn change_all<'v>(
+    document: &mut Document,
+    places: &[Place],
+    budget: &JsonBudget,
+    mut decide: impl FnMut(Option<Node<'_>>) -> Result<Change<'v>, CommandError>,
+) -> Result<bool, CommandError> {
+    /// Bytes that a change takes until all are applied.
+    const PENDING_BYTES: usize = 128;
+    // One change moves the bytes behind it. After several the document is packed anew, and may be logged as text.
+    let size = document.root().size();
+    budget.call().spend(if places.len() > 1 { size } else { size / 64 }, TEXT_BYTE_NS)?;
+    let mut charged = |node: Option<Node<'_>>| {
+        budget.scan(node.map_or(0, Node::size))?;
+        let change = decide(node)?;
+        budget.build(PENDING_BYTES + change.added_bytes())?;
+        Ok(change)
+    };
+    document
+        .change(places, |node| charged(node).map_err(JsonUpdateError))
+        .map_err(|JsonUpdateError(error)| error)
+}
+
 /// JSON.DEL key [path], and JSON.FORGET. <https://redis.io/docs/latest/commands/json.del/>
 pub fn del(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let budget = budget(ctx, args)?;
     at_most(args, 3)?;
-    let key = ctx.key(args.get(1));
+    // A missing key counts as 0, whatever the path is.
+    let (key, path) = (ctx.key(args.get(1)), path(ctx, word_or_root(args, 2)));
     let Some(root) = document(ctx, &key)? else {
         reply.int(0);
         return Ok(());
     };
-    let path = path(word_or_root(args, 2))?;
-    let places = outermost(root, &find(&path, root)?);
+    let path = path?;
+    let places = outermost(root, &find(&path, root, &budget)?);
     reply.int(places.len() as i64);
     if places.is_empty() {
         return Ok(());
@@ -106,9 +132,7 @@ pub fn del(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
         let is_logged = ctx.txn.effects.is_enabled() && !path.is_definite();
         let document = document_mut(ctx, &key)?.ok_or(NO_KEY)?;
         routes = is_logged.then(|| ChangedPaths::new(true, document.root(), &places));
-        let removed =
-            document.change(&places, |_| -> Result<Change<'_>, JsonUpdateError> { Ok(Change::Remove) });
-        removed.map_err(|JsonUpdateError(error)| error)?;
+        change_all(document, &places, &budget, |_| Ok(Change::Remove))?;
     }
     ctx.txn.changed(&key, Class::Module, "json.del");
     match routes {
@@ -121,9 +145,11 @@ pub fn del(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
 
 /// JSON.CLEAR key [path]. <https://redis.io/docs/latest/commands/json.clear/>
 pub fn clear(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let budget = budget(ctx, args)?;
     at_most(args, 3)?;
-    let (key, path) = (ctx.key(args.get(1)), path(word_or_root(args, 2))?);
-    let call = PathUpdate { key, path: &path, event: "json.clear", words: Some(args.words()) };
+    let (key, path) = (ctx.key(args.get(1)), path(ctx, word_or_root(args, 2))?);
+    let call =
+        PathUpdate { key, path: &path, event: "json.clear", words: Some(args.words()), budget: &budget };
     let empty_array = whole_value(b"[]")?.into_bytes();
     let empty_object = whole_value(b"{}")?.into_bytes();
     let outcome = call.run(ctx, |node| {
@@ -146,8 +172,10 @@ pub fn clear(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
 
 /// JSON.TOGGLE key path. <https://redis.io/docs/latest/commands/json.toggle/>
 pub fn toggle(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (key, path) = (ctx.key(args.get(1)), path(args.get(2))?);
-    let call = PathUpdate { key, path: &path, event: "json.toggle", words: Some(args.words()) };
+    let budget = budget(ctx, args)?;
+    let (key, path) = (ctx.key(args.get(1)), path(ctx, args.get(2))?);
+    let call =
+        PathUpdate { key, path: &path, event: "json.toggle", words: Some(args.words()), budget: &budget };
     let outcome = call.run(ctx, |node| {
         let View::Bool(value) = node.view() else { return Ok(None) };
         let text: &[u8] = if value { b"false" } else { b"true" };
@@ -162,11 +190,13 @@ pub fn toggle(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 
 /// JSON.STRAPPEND key [path] value. <https://redis.io/docs/latest/commands/json.strappend/>
 pub fn strappend(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let budget = budget(ctx, args)?;
     at_most(args, 4)?;
     let (word, added) = if args.len() == 4 { (args.get(2), args.get(3)) } else { (ROOT, args.get(2)) };
-    let (key, path, added) = (ctx.key(args.get(1)), path(word)?, whole_value(added)?);
+    let (key, path, added) = (ctx.key(args.get(1)), path(ctx, word)?, whole_value(added)?);
     let limit = ctx.settings.bulk_len_max;
-    let call = PathUpdate { key, path: &path, event: "json.strappend", words: Some(args.words()) };
+    let call =
+        PathUpdate { key, path: &path, event: "json.strappend", words: Some(args.words()), budget: &budget };
     let outcome = call.run(ctx, |node| {
         let Some(text) = node.string() else { return Ok(None) };
         let added = added.root();

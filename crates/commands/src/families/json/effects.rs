@@ -13,12 +13,12 @@ const ROUTES_MAX: usize = 64;
 pub(super) struct ChangedPaths(Option<Vec<String>>);
 
 impl ChangedPaths {
-    /// Computes the paths to these positions, unless logging is off.
+    /// Computes the paths to the outermost of these positions, unless logging is off.
     pub(super) fn new(is_enabled: bool, root: Node<'_>, places: &[Place]) -> ChangedPaths {
         if !is_enabled || places.len() > ROUTES_MAX {
             return ChangedPaths(None);
         }
-        ChangedPaths(places.iter().map(|place| root.other(*place).route()).collect())
+        ChangedPaths(outermost(root, places).iter().map(|place| root.other(*place).route()).collect())
     }
 
     /// Logs the current value at each path.
@@ -56,8 +56,8 @@ fn text(root: Node<'_>, route: &str) -> Option<Vec<u8>> {
 }
 
 /// Places in the order of the document, each once, without those that lie in another.
-pub(super) fn outermost(root: Node<'_>, places: &Places) -> Places {
-    let mut sorted = places.clone();
+pub(super) fn outermost(root: Node<'_>, places: &[Place]) -> Places {
+    let mut sorted = Places::from_slice(places);
     sorted.sort_unstable();
     let mut end = None;
     sorted.retain(|place| {

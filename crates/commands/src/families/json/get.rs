@@ -1,11 +1,15 @@
 //! JSON.GET and JSON.MGET.
 
-use super::{NO_FORMAT, ROOT, any_path, document, no_path, shown};
+use super::reply::charged;
+use super::{NO_FORMAT, ROOT, TEXT_BYTE_NS, any_path, budget, document, no_path, shown};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
-use redoubt_store::json::{Document, Format, Node, Path, Printer, View, write_string};
+use redoubt_store::json::{
+    Document, Format, JsonBudget, Node, Path, PathFinder, Printer, View, write_string,
+};
+use std::collections::HashSet;
 
 /// Form of the reply to JSON.GET and JSON.MGET: one JSON text, or RESP3 values for the top level or for all levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,31 +66,58 @@ impl JsonReplyFormat {
 }
 
 /// Returns the values that a path matches, or those that a projection computes. `made` owns the computed ones.
-fn found<'d>(
+pub(super) fn found<'d>(
+    finder: &PathFinder<'d>,
     path: &Path<'_>,
-    root: Node<'d>,
     made: &'d mut Vec<Document>,
 ) -> Result<Vec<Node<'d>>, CommandError> {
-    let endless = |error| CommandError::owned(format!("ERR {error}"));
     Ok(if path.is_projection() {
-        *made = path.compute(root).map_err(endless)?;
+        *made = finder.compute(path)?;
         made.iter().map(Document::root).collect()
     } else {
-        path.find(root).map_err(endless)?.into_iter().map(|place| root.other(place)).collect()
+        finder.find(path)?.into_iter().map(|place| finder.root().other(place)).collect()
     })
 }
 
-/// Builds the text of a JSON reply, up to a size limit.
+/// Parses a path that was checked before. Parsed paths are many times as large as their text, so a call keeps one at a time.
+pub(super) fn parsed_again(word: &[u8]) -> Path<'_> {
+    Path::parse(word).expect("the path was checked")
+}
+
+/// Builds the text of a JSON reply, within the budget of its call and up to the length of a string.
 struct JsonTextWriter<'s> {
     out: Vec<u8>,
+    /// Bytes of `out` that the budget was charged for.
+    charged: usize,
     format: Format<'s>,
+    budget: &'s JsonBudget,
     limit: usize,
 }
 
-impl JsonTextWriter<'_> {
+impl<'s> JsonTextWriter<'s> {
+    fn new(format: Format<'s>, budget: &'s JsonBudget, limit: usize) -> JsonTextWriter<'s> {
+        JsonTextWriter { out: Vec::new(), charged: 0, format, budget, limit }
+    }
+
     fn value(&mut self, node: Node<'_>, level: usize) -> Result<(), CommandError> {
-        let more = Printer::new(node.place(), level).write(node, &self.format, &mut self.out, self.limit);
-        if more { Err(CommandError::StringTooLong) } else { Ok(()) }
+        /// Bytes between two looks at the limits. Indentation makes a text any number of times as long as its value.
+        const PIECE: usize = 64 << 10;
+        self.budget.call().spend(node.size(), TEXT_BYTE_NS)?;
+        let mut printer = Printer::new(node.place(), level);
+        loop {
+            let has_more = printer.write(node, &self.format, &mut self.out, self.charged + PIECE);
+            self.charge()?;
+            if !has_more {
+                return Ok(());
+            }
+        }
+    }
+
+    fn charge(&mut self) -> Result<(), CommandError> {
+        if self.out.len() > self.limit {
+            return Err(CommandError::StringTooLong);
+        }
+        Ok(self.budget.build(self.out.len() - std::mem::replace(&mut self.charged, self.out.len()))?)
     }
 
     /// Writes values as an array.
@@ -103,28 +134,31 @@ impl JsonTextWriter<'_> {
             self.format.line(level, &mut self.out);
         }
         self.out.push(b']');
-        Ok(())
+        self.charge()
     }
 
     /// Writes what several paths have found, as an object with a member for each.
-    fn paths(&mut self, root: Node<'_>, words: &[&[u8]], paths: &[Path<'_>]) -> Result<(), CommandError> {
-        let is_legacy = paths.iter().all(Path::is_legacy);
-        let mut count = 0;
+    fn paths(
+        &mut self,
+        finder: &PathFinder<'_>,
+        words: &[&[u8]],
+        is_legacy: bool,
+    ) -> Result<(), CommandError> {
+        let mut seen = HashSet::with_capacity(words.len());
         self.out.push(b'{');
-        for (index, (word, path)) in words.iter().zip(paths).enumerate() {
-            if words[..index].contains(word) {
+        for word in words {
+            if !seen.insert(*word) {
                 continue;
             }
-            if count > 0 {
+            if seen.len() > 1 {
                 self.out.push(b',');
             }
-            count += 1;
             self.format.line(1, &mut self.out);
             write_string(word, &mut self.out);
             self.out.push(b':');
             self.out.extend_from_slice(self.format.space);
             let mut made = Vec::new();
-            let nodes = found(path, root, &mut made)?;
+            let nodes = found(finder, &parsed_again(word), &mut made)?;
             match nodes.first() {
                 Some(node) if is_legacy => self.value(*node, 1)?,
                 None if is_legacy => return Err(no_path(&String::from_utf8_lossy(word), "")),
@@ -162,62 +196,68 @@ pub fn get(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
     if words.is_empty() {
         words.push(ROOT);
     }
-    let limit = ctx.settings.bulk_len_max;
-    let key = ctx.key(args.get(1));
+    let (budget, limit, key) = (budget(ctx, args)?, ctx.settings.bulk_len_max, ctx.key(args.get(1)));
+    // A missing key is null, whatever the paths are.
+    let first = any_path(ctx, words[0]);
+    let are_others_legacy =
+        words[1..].iter().try_fold(true, |all, word| any_path(ctx, word).map(|path| all && path.is_legacy()));
     let Some(root) = document(ctx, &key)? else {
         reply.null();
         return Ok(());
     };
+    let (first, are_others_legacy, finder) = (first?, are_others_legacy?, PathFinder::new(root, &budget));
     if shape != JsonReplyFormat::Text {
         reply.array(words.len());
         for word in &words {
             let mut made = Vec::new();
-            let nodes = found(&any_path(word)?, root, &mut made)?;
+            let nodes = found(&finder, &parsed_again(word), &mut made)?;
             reply.array(nodes.len());
-            nodes.into_iter().for_each(|node| shape.write(reply, node));
+            nodes
+                .into_iter()
+                .try_for_each(|node| charged(reply, node, &budget, |reply, node| shape.write(reply, node)))?;
         }
         return Ok(());
     }
-    let mut text = JsonTextWriter { out: Vec::new(), format, limit };
-    if let [word] = words[..] {
-        one(&mut text, root, word, &any_path(word)?)?;
-    } else {
-        let paths: Vec<Path<'_>> = words.iter().map(|word| any_path(word)).collect::<Result<_, _>>()?;
-        text.paths(root, &words, &paths)?;
+    let mut text = JsonTextWriter::new(format, &budget, limit);
+    match words[..] {
+        [word] if !one(&mut text, &finder, &first)? => return Err(no_path(&shown(word), "")),
+        [_] => {}
+        _ => text.paths(&finder, &words, first.is_legacy() && are_others_legacy)?,
     }
     reply.bulk(&text.out);
     Ok(())
 }
 
-/// Writes the matches of one path as JSON text: an array, or only the first for a legacy path, which fails if it has none.
+/// Writes the matches of one path as JSON text: an array, or only the first for a legacy path. Returns false if that has none.
 fn one(
     text: &mut JsonTextWriter<'_>,
-    root: Node<'_>,
-    word: &[u8],
+    finder: &PathFinder<'_>,
     path: &Path<'_>,
-) -> Result<(), CommandError> {
+) -> Result<bool, CommandError> {
     let mut made = Vec::new();
-    let nodes = found(path, root, &mut made)?;
+    let nodes = found(finder, path, &mut made)?;
     match nodes.first() {
-        Some(node) if path.is_legacy() => text.value(*node, 0),
-        None if path.is_legacy() => Err(no_path(&shown(word), "")),
-        _ => text.list(&nodes, 0),
+        Some(node) if path.is_legacy() => text.value(*node, 0)?,
+        None if path.is_legacy() => return Ok(false),
+        _ => text.list(&nodes, 0)?,
     }
+    Ok(true)
 }
 
 /// JSON.MGET key [key ...] path. <https://redis.io/docs/latest/commands/json.mget/>
 pub fn mget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (word, keys) = args.rest(1).split_last().expect("the arity asks for a path");
-    let path = Path::parse(word).ok();
-    let limit = ctx.settings.bulk_len_max;
+    let (budget, limit) = (budget(ctx, args)?, ctx.settings.bulk_len_max);
+    // As in Redis, a malformed path and a key of another type give null.
+    let path = any_path(ctx, word).ok();
     reply.array(keys.len());
     for key in keys {
         let key = ctx.key(key);
-        // What goes wrong with a key is null for that key alone.
-        let root = document(ctx, &key).ok().flatten();
-        let mut text = JsonTextWriter { out: Vec::new(), format: Format::default(), limit };
-        match path.as_ref().zip(root).map(|(path, root)| one(&mut text, root, word, path)) {
-            Some(Ok(())) => reply.bulk(&text.out),
+        let mut text = JsonTextWriter::new(Format::default(), &budget, limit);
+        match path.as_ref().zip(document(ctx, &key).ok().flatten()) {
+            Some((path, root)) if one(&mut text, &PathFinder::new(root, &budget), path)? => {
+                reply.bulk(&text.out)
+            }
             _ => reply.null(),
         }
     }

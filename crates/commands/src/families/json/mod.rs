@@ -23,7 +23,9 @@ use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_store::json::path::Places;
-use redoubt_store::json::{Document, Node, Path, TooLarge};
+use redoubt_store::json::{
+    Document, JsonBudget, Node, ParseError, Path, PathFailure, PathFinder, TooLarge, as_utf8,
+};
 use redoubt_store::{Key, ValueMut, ValueRef};
 
 /// The outermost value, where a call names no path.
@@ -33,6 +35,25 @@ const WRONG_TYPE: CommandError = CommandError::text("Existing key has wrong Redi
 const NO_KEY: CommandError =
     CommandError::text("ERR could not perform this operation on a key that doesn't exist");
 const NO_FORMAT: CommandError = CommandError::text("ERR FORMAT argument is not supported on RESP2");
+
+/// Estimated time for a byte of a path or a value that is parsed or printed, nanoseconds.
+const TEXT_BYTE_NS: u64 = 4;
+
+impl From<PathFailure> for CommandError {
+    fn from(failure: PathFailure) -> CommandError {
+        match failure {
+            PathFailure::Exceeded(exceeded) => exceeded.into(),
+            other => CommandError::owned(format!("ERR {other}")),
+        }
+    }
+}
+
+/// Returns the budget of a call, less the time to parse its arguments.
+fn budget(ctx: &Context<'_>, args: &Args<'_>) -> Result<JsonBudget, CommandError> {
+    let budget = ctx.budget();
+    budget.spend(args.rest(2).iter().map(|word| word.len()).sum(), TEXT_BYTE_NS)?;
+    Ok(JsonBudget::new(budget))
+}
 
 /// Returns the root of the JSON document at a key; `None` if the key is missing. Fails for another type.
 fn document<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<Option<Node<'c>>, CommandError> {
@@ -55,28 +76,35 @@ fn document_mut<'c>(
     }
 }
 
-/// Reads a path, which may compute a value instead of finding some.
-fn any_path(word: &[u8]) -> Result<Path<'_>, CommandError> {
+/// Reads a path, which may compute a value instead of finding some. Earlier versions have logged paths that are not UTF-8.
+fn any_path<'w>(ctx: &Context<'_>, word: &'w [u8]) -> Result<Path<'w>, CommandError> {
+    if !word.is_ascii() && str::from_utf8(word).is_err() && !ctx.applies() {
+        return Err(CommandError::owned(ParseError::NotUtf8.to_string()));
+    }
     Path::parse(word).map_err(|error| CommandError::owned(error.to_string()))
 }
 
 /// Parses a JSON path argument. Fails if the path is a projection, which computes a value instead of selecting values
 /// of the document.
-fn path(word: &[u8]) -> Result<Path<'_>, CommandError> {
-    let path = any_path(word)?;
+fn path<'w>(ctx: &Context<'_>, word: &'w [u8]) -> Result<Path<'w>, CommandError> {
+    let path = any_path(ctx, word)?;
     if path.is_projection() {
         return Err(CommandError::text("ERR the path computes a value, and finds none in the document"));
     }
     Ok(path)
 }
 
-fn find(path: &Path<'_>, root: Node<'_>) -> Result<Places, CommandError> {
-    path.find(root).map_err(|error| CommandError::owned(format!("ERR {error}")))
+fn find(path: &Path<'_>, root: Node<'_>, budget: &JsonBudget) -> Result<Places, CommandError> {
+    Ok(PathFinder::new(root, budget).find(path)?)
 }
 
-/// Parses an argument as JSON, ignoring any text after the first value.
-fn value(word: &[u8]) -> Result<Document, CommandError> {
-    Document::parse(word).map_err(|error| CommandError::owned(error.to_string()))
+/// Parses an argument as JSON, ignoring any text after the first value. Earlier versions have logged texts that are not UTF-8.
+fn value(ctx: &Context<'_>, word: &[u8]) -> Result<Document, CommandError> {
+    let parsed = match Document::parse(word) {
+        Err(ParseError::NotUtf8) if ctx.applies() => Document::parse(&as_utf8(word)),
+        parsed => parsed,
+    };
+    parsed.map_err(|error| CommandError::owned(error.to_string()))
 }
 
 /// Reads a value that fills the word.

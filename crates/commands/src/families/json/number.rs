@@ -2,7 +2,7 @@
 
 use super::change::PathUpdate;
 use super::reply::{each, reply_number};
-use super::{no_path, path, shown, whole_value};
+use super::{budget, no_path, path, shown, whole_value};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -31,11 +31,12 @@ fn calculate(
     event: &'static str,
     operation: fn(Number, Number) -> Option<Number>,
 ) -> Result<(), CommandError> {
-    let (key, path) = (ctx.key(args.get(1)), path(args.get(2))?);
+    let budget = budget(ctx, args)?;
+    let (key, path) = (ctx.key(args.get(1)), path(ctx, args.get(2))?);
     let operand = whole_value(args.get(3))?;
     let operand = operand.root().number().ok_or(CommandError::text("bad input number"))?;
     // Another machine may round otherwise, and other servers go beyond 64 bits in their own way: the log has the result.
-    let call = PathUpdate { key, path: &path, event, words: None };
+    let call = PathUpdate { key, path: &path, event, words: None, budget: &budget };
     let outcome = call.run(ctx, |node| {
         let Some(number) = node.number() else { return Ok(None) };
         let result = operation(number, operand).ok_or(CommandError::text("ERR result is not a number"))?;

@@ -1,12 +1,13 @@
 //! Read commands that return properties of values: type, length, member names.
 
-use super::reply::{each, int, reply_number, wrong_type};
-use super::{NO_KEY, any_path, at_most, document, find, no_path, path, shown, word_or_root};
+use super::get::found;
+use super::reply::{charged, int, reply_number, wrong_type};
+use super::{NO_KEY, any_path, at_most, budget, document, find, no_path, path, shown, word_or_root};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
-use redoubt_store::json::{Kind, Node, View};
+use redoubt_store::json::{Kind, Node, PathFinder, View};
 
 /// The replies that a JSON read command gives for a missing key, a path without a match, and a value of the wrong type.
 pub(super) struct PathErrors<'e> {
@@ -20,16 +21,17 @@ pub(super) struct PathErrors<'e> {
     pub(super) other_type: &'e dyn Fn(Node<'_>) -> CommandError,
 }
 
-/// Replies with one property of each matched value that has it.
+/// Replies with one property of each matched value that has it. `scans`: finding it takes a pass over the value.
 pub(super) fn measure<T>(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
-    measure: impl Fn(Node<'_>) -> Option<T>,
+    (measure, scans): (impl Fn(Node<'_>) -> Option<T>, bool),
     write: impl Fn(&mut Reply<'_>, &T),
     errors: PathErrors<'_>,
 ) -> Result<(), CommandError> {
-    let (key, path) = (ctx.key(args.get(1)), path(word_or_root(args, 2))?);
+    let budget = budget(ctx, args)?;
+    let (key, path) = (ctx.key(args.get(1)), path(ctx, word_or_root(args, 2))?);
     let Some(root) = document(ctx, &key)? else {
         if !path.is_legacy() || !errors.or_null {
             return Err(errors.no_key);
@@ -37,11 +39,19 @@ pub(super) fn measure<T>(
         reply.null();
         return Ok(());
     };
-    let places = find(&path, root)?;
+    let places = find(&path, root, &budget)?;
     let mut nodes = places.iter().map(|place| root.other(*place));
+    if scans {
+        nodes.clone().try_for_each(|node| budget.scan(4 * node.size()))?;
+    }
     if !path.is_legacy() {
-        let values: Vec<Option<T>> = nodes.map(measure).collect();
-        each(reply, &values, write);
+        reply.array(places.len());
+        for value in nodes.map(measure) {
+            match value {
+                Some(value) => write(reply, &value),
+                None => reply.null(),
+            }
+        }
         return Ok(());
     }
     match (nodes.next(), errors.no_value) {
@@ -62,7 +72,7 @@ pub fn strlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         no_value: Some(no_path(&shown(word_or_root(args, 2)), "")),
         other_type: &|node| wrong_type(Kind::String, node.kind().name()),
     };
-    measure(ctx, args, reply, len, int, errors)
+    measure(ctx, args, reply, (len, false), int, errors)
 }
 
 /// JSON.OBJLEN key [path]. <https://redis.io/docs/latest/commands/json.objlen/>
@@ -75,7 +85,7 @@ pub fn objlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         no_value: None,
         other_type: &|node| wrong_type(Kind::Object, node.kind().name()),
     };
-    measure(ctx, args, reply, len, int, errors)
+    measure(ctx, args, reply, (len, false), int, errors)
 }
 
 /// JSON.OBJKEYS key [path]. <https://redis.io/docs/latest/commands/json.objkeys/>
@@ -89,7 +99,7 @@ pub fn objkeys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
         ctx,
         args,
         reply,
-        names,
+        (names, true),
         write,
         PathErrors { no_key: NO_KEY, or_null: true, no_value: None, other_type: &other_type },
     )
@@ -108,18 +118,19 @@ pub fn arrlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         no_value: Some(no_path(&word, "")),
         other_type: &other_type,
     };
-    measure(ctx, args, reply, len, int, errors)
+    measure(ctx, args, reply, (len, false), int, errors)
 }
 
 /// JSON.TYPE key [path]. <https://redis.io/docs/latest/commands/json.type/>
 pub fn r#type(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let budget = budget(ctx, args)?;
     at_most(args, 3)?;
-    let (key, path) = (ctx.key(args.get(1)), path(word_or_root(args, 2))?);
+    let (key, path) = (ctx.key(args.get(1)), path(ctx, word_or_root(args, 2))?);
     let found = match document(ctx, &key)? {
         None => None,
-        Some(root) => {
-            Some(find(&path, root)?.iter().map(|place| root.other(*place).kind()).collect::<Vec<_>>())
-        }
+        Some(root) => Some(
+            find(&path, root, &budget)?.iter().map(|place| root.other(*place).kind()).collect::<Vec<_>>(),
+        ),
     };
     if reply.is_resp3() {
         reply.array(1);
@@ -139,29 +150,23 @@ pub fn r#type(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 
 /// JSON.RESP key [path]. <https://redis.io/docs/latest/commands/json.resp/>
 pub fn resp(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let budget = budget(ctx, args)?;
     at_most(args, 3)?;
     let word = word_or_root(args, 2);
-    let path = any_path(word)?;
+    let path = any_path(ctx, word)?;
     let key = ctx.key(args.get(1));
     let Some(root) = document(ctx, &key)? else {
         reply.null();
         return Ok(());
     };
-    if path.is_projection() {
-        let values = path.compute(root).map_err(|error| CommandError::owned(format!("ERR {error}")))?;
-        reply.array(values.len());
-        values.iter().for_each(|value| as_resp(reply, value.root()));
-        return Ok(());
+    let mut made = Vec::new();
+    let mut nodes = found(&PathFinder::new(root, &budget), &path, &mut made)?;
+    match path.is_legacy() {
+        true if nodes.is_empty() => return Err(no_path(&shown(word), "")),
+        true => nodes.truncate(1),
+        false => reply.array(nodes.len()),
     }
-    let places = find(&path, root)?;
-    if !path.is_legacy() {
-        reply.array(places.len());
-        places.iter().for_each(|place| as_resp(reply, root.other(*place)));
-        return Ok(());
-    }
-    let first = places.first().ok_or_else(|| no_path(&shown(word), ""))?;
-    as_resp(reply, root.other(*first));
-    Ok(())
+    nodes.into_iter().try_for_each(|node| charged(reply, node, &budget, as_resp))
 }
 
 /// Writes a value as JSON.RESP does: arrays and objects become RESP arrays that begin with an opening bracket or brace.
@@ -193,13 +198,14 @@ pub fn debug_memory(
     args: &Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
+    let budget = budget(ctx, args)?;
     at_most(args, 4)?;
     let word = word_or_root(args, 3);
-    let (key, path) = (ctx.key(args.get(2)), path(word)?);
+    let (key, path) = (ctx.key(args.get(2)), path(ctx, word)?);
     let sizes: Vec<i64> = match document(ctx, &key)? {
         None => Vec::new(),
         Some(root) => {
-            let places = find(&path, root)?;
+            let places = find(&path, root, &budget)?;
             if path.is_legacy() && places.is_empty() {
                 return Err(no_path(&shown(word), ""));
             }

@@ -1,8 +1,9 @@
 //! Parts of replies, and an error that several commands have.
 
+use super::TEXT_BYTE_NS;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
-use redoubt_store::json::{Kind, Number};
+use redoubt_store::json::{JsonBudget, Kind, Node, Number};
 
 /// Answers with a value for each match, null where there is none.
 pub(super) fn each<T>(reply: &mut Reply<'_>, values: &[Option<T>], write: impl Fn(&mut Reply<'_>, &T)) {
@@ -13,6 +14,22 @@ pub(super) fn each<T>(reply: &mut Reply<'_>, values: &[Option<T>], write: impl F
             None => reply.null(),
         }
     }
+}
+
+/// Answers with a value as `write` does, and charges the budget for that.
+pub(super) fn charged(
+    reply: &mut Reply<'_>,
+    node: Node<'_>,
+    budget: &JsonBudget,
+    write: impl FnOnce(&mut Reply<'_>, Node<'_>),
+) -> Result<(), CommandError> {
+    budget.call().spend(node.size(), TEXT_BYTE_NS)?;
+    let start = reply.position();
+    write(reply, node);
+    if reply.is_over_limit() {
+        return Err(CommandError::over_memory());
+    }
+    Ok(budget.call().take(reply.position() - start)?)
 }
 
 /// Answers with an integer.

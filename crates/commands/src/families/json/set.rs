@@ -1,15 +1,18 @@
 //! JSON.SET, JSON.MSET and JSON.MERGE.
 
-use super::change::PathUpdate;
-use super::{JsonUpdateError, document, document_mut, find, path, value};
+use super::change::{PathUpdate, change_all};
+use super::get::parsed_again;
+use super::{budget, document, document_mut, find, path, value};
 use crate::args::Args;
+use crate::budget::CallBudget;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
 use redoubt_store::json::path::Missing;
-use redoubt_store::json::{Change, Document, Float, Node, Path};
-use redoubt_store::{Class, Key, Value};
+use redoubt_store::json::{Change, Document, Float, JsonBudget, Node, Path, Place};
+use redoubt_store::{Class, Value, ValueRef};
 use std::borrow::Cow;
+use std::collections::HashMap;
 
 const NO_ROOT: CommandError = CommandError::text("ERR new objects must be created at the root");
 const NO_ELEMENT: CommandError = CommandError::text("ERR array index out of range");
@@ -25,6 +28,7 @@ enum JsonSetCondition {
 
 /// JSON.SET key path value [NX | XX] [FPHA type] [FORMAT format]. <https://redis.io/docs/latest/commands/json.set/>
 pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let budget = budget(ctx, args)?;
     let (mut only, mut float) = (JsonSetCondition::Any, None);
     let mut cursor = args.cursor(4);
     while !cursor.is_done() {
@@ -43,9 +47,9 @@ pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
             return Err(CommandError::Syntax);
         }
     }
-    let (key, path) = (ctx.key(args.get(1)), path(args.get(2))?);
+    let (key, path) = (ctx.key(args.get(1)), path(ctx, args.get(2))?);
     let value = match float {
-        None => value(args.get(3))?,
+        None => value(ctx, args.get(3))?,
         Some(float) => {
             let read = Document::parse_floats(args.get(3), float);
             read.map_err(|error| CommandError::owned(error.to_string()))?
@@ -54,7 +58,7 @@ pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
     // Not everybody knows all options: the log has what came of them.
     let rounded = float.map(|_| value.root().to_text());
     let words = [args.get(0), args.get(1), args.get(2), rounded.as_deref().unwrap_or(args.get(3))];
-    let call = PathUpdate { key, path: &path, event: "json.set", words: Some(&words) };
+    let call = PathUpdate { key, path: &path, event: "json.set", words: Some(&words), budget: &budget };
     match put(ctx, &call, &value, only)? {
         true => reply.ok(),
         false => reply.null(),
@@ -89,7 +93,7 @@ fn put(
     }
     let packed = value.root().document_bytes();
     let root = document(ctx, key)?.expect("it was there just now");
-    if !find(path, root)?.is_empty() {
+    if !find(path, root, call.budget)?.is_empty() {
         if only == JsonSetCondition::Missing {
             return if path.is_definite() { Ok(false) } else { Err(UNCLEAR) };
         }
@@ -109,18 +113,33 @@ fn add(
     packed: Cow<'_, [u8]>,
 ) -> Result<bool, CommandError> {
     let document = document_mut(ctx, &call.key)?.expect("the caller has seen it");
-    let (parent, name) = match call.path.missing(document.root()) {
-        Missing::Member(parent, name) => (parent, name),
-        Missing::Parent => return Ok(false),
-        Missing::Element => return Err(NO_ELEMENT),
-        Missing::Unclear => return Err(UNCLEAR),
-    };
-    let member = Change::Member(name, packed);
-    let added = document.change(&[parent], |_| -> Result<Change<'_>, JsonUpdateError> { Ok(member.clone()) });
-    added.map_err(|JsonUpdateError(error)| error)?;
+    if !add_member(document, call.path, packed, call.budget)? {
+        return Ok(false);
+    }
     ctx.txn.changed(&call.key, Class::Module, call.event);
     log(ctx, call);
     Ok(true)
+}
+
+/// Returns the object and the name of the member that a path without a match would create; `None` if there is no such object.
+fn new_member<'p>(path: &'p Path<'_>, root: Node<'_>) -> Result<Option<(Place, &'p [u8])>, CommandError> {
+    match path.missing(root) {
+        Missing::Member(parent, name) => Ok(Some((parent, name))),
+        Missing::Parent => Ok(None),
+        Missing::Element => Err(NO_ELEMENT),
+        Missing::Unclear => Err(UNCLEAR),
+    }
+}
+
+fn add_member(
+    document: &mut Document,
+    path: &Path<'_>,
+    packed: Cow<'_, [u8]>,
+    budget: &JsonBudget,
+) -> Result<bool, CommandError> {
+    let Some((parent, name)) = new_member(path, document.root())? else { return Ok(false) };
+    let member = Change::Member(name, packed);
+    change_all(document, &[parent], budget, |_| Ok(member.clone()))
 }
 
 /// Logs the call with the words that it has for the log. Its path leads to a single value.
@@ -130,55 +149,98 @@ fn log(ctx: &mut Context<'_>, call: &PathUpdate<'_, '_>) {
 
 /// JSON.MSET key path value [key path value ...]. <https://redis.io/docs/latest/commands/json.mset/>
 pub fn mset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let budget = budget(ctx, args)?;
     let (triples, rest) = args.rest(1).as_chunks::<3>();
     if !rest.is_empty() {
         return Err(CommandError::WrongArity("json.mset".into()));
     }
-    // Nothing changes unless all of it can.
-    let mut values: Vec<(Key<'_>, Path<'_>, Document)> = Vec::with_capacity(triples.len());
-    for [key, word, text] in triples {
-        values.push((ctx.key(key), path(word)?, value(text)?));
+    let values = triples.iter().map(|[_, word, text]| path(ctx, word).and_then(|_| value(ctx, text)));
+    let values: Vec<Document> = values.collect::<Result<_, _>>()?;
+    // As in Redis, each path has to fit the document as it is before the call.
+    let mut changes_within = false;
+    for [name, word, _] in triples {
+        let (key, path) = (ctx.key(name), parsed_again(word));
+        changes_within |= !path.is_root();
+        match document(ctx, &key)? {
+            None if !path.is_root() => return Err(NO_ROOT),
+            Some(root) if find(&path, root, &budget)?.is_empty() => _ = new_member(&path, root)?,
+            _ => {}
+        }
     }
-    for (key, path, _) in &values {
-        check(path, document(ctx, key)?)?;
+    if changes_within && triples.len() > 1 {
+        rehearse(ctx, triples, &values, &budget)?;
     }
-    for ((key, path, value), [name, word, text]) in values.iter().zip(triples) {
-        let words: [&[u8]; 4] = [b"JSON.SET", name, word, text];
-        let call = PathUpdate { key: *key, path, event: "json.mset", words: Some(&words) };
+    // No change may be refused after the first.
+    let budget = if triples.len() > 1 { JsonBudget::new(CallBudget::unlimited()) } else { budget };
+    for ([name, word, text], value) in triples.iter().zip(&values) {
+        let (words, path): ([&[u8]; 4], _) = ([b"JSON.SET", name, word, text], parsed_again(word));
+        let call = PathUpdate {
+            key: ctx.key(name),
+            path: &path,
+            event: "json.mset",
+            words: Some(&words),
+            budget: &budget,
+        };
         put(ctx, &call, value, JsonSetCondition::Any)?;
     }
     reply.ok();
     Ok(())
 }
 
-/// Returns an error if JSON.SET cannot create a value at this path.
-fn check(path: &Path<'_>, root: Option<Node<'_>>) -> Result<(), CommandError> {
-    let Some(root) = root else { return if path.is_root() { Ok(()) } else { Err(NO_ROOT) } };
-    if !find(path, root)?.is_empty() {
-        return Ok(());
+/// Makes the changes of JSON.MSET on copies, and fails if one is refused. Each may depend on those before it.
+fn rehearse(
+    ctx: &mut Context<'_>,
+    triples: &[[&[u8]; 3]],
+    values: &[Document],
+    budget: &JsonBudget,
+) -> Result<(), CommandError> {
+    let mut copies: HashMap<&[u8], Document> = HashMap::new();
+    for ([name, word, _], value) in triples.iter().zip(values) {
+        let (key, path) = (ctx.key(name), parsed_again(word));
+        if path.is_root() {
+            copies.insert(name, value.clone());
+            continue;
+        }
+        if !copies.contains_key(name) {
+            let Some(ValueRef::Json(root)) = ctx.txn.view(&key) else { return Err(NO_ROOT) };
+            budget.build(root.size())?;
+            copies.insert(name, root.to_document());
+        }
+        let (copy, packed) =
+            (copies.get_mut(name).expect("it was just copied"), value.root().document_bytes());
+        // The change itself finds its places twice.
+        find(&path, copy.root(), budget)?;
+        match find(&path, copy.root(), budget)? {
+            places if places.is_empty() => add_member(copy, &path, packed.into(), budget)?,
+            places => change_all(copy, &places, budget, |node| {
+                Ok(node.map_or(Change::Keep, |_| Change::Put(packed.into())))
+            })?,
+        };
     }
-    match path.missing(root) {
-        Missing::Member(..) | Missing::Parent => Ok(()),
-        Missing::Element => Err(NO_ELEMENT),
-        Missing::Unclear => Err(UNCLEAR),
-    }
+    Ok(())
 }
 
 /// JSON.MERGE key path value. <https://redis.io/docs/latest/commands/json.merge/>
 pub fn merge(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (key, path, patch) = (ctx.key(args.get(1)), path(args.get(2))?, value(args.get(3))?);
-    let call = PathUpdate { key, path: &path, event: "json.merge", words: Some(args.words()) };
+    let budget = budget(ctx, args)?;
+    let (key, path, patch) = (ctx.key(args.get(1)), path(ctx, args.get(2))?, value(ctx, args.get(3))?);
+    let call =
+        PathUpdate { key, path: &path, event: "json.merge", words: Some(args.words()), budget: &budget };
     let Some(root) = document(ctx, &key)? else {
         put(ctx, &call, &patch, JsonSetCondition::Any)?;
         reply.ok();
         return Ok(());
     };
     // What is new stays as it came: only merging leaves out what is null.
-    let done = if find(&path, root)?.is_empty() {
+    let done = if find(&path, root, &budget)?.is_empty() {
         add(ctx, &call, Cow::Borrowed(patch.root().document_bytes()))?
     } else {
         let merged = |node: Node<'_>| redoubt_store::json::merge(Some(node), patch.root()).into_bytes();
-        call.run(ctx, |node| Ok(Some((Change::Put(merged(node).into()), ()))))?;
+        call.run(ctx, |node| {
+            // Members of the patch that are null cost time, and add nothing to the result.
+            budget.scan(4 * patch.root().size())?;
+            Ok(Some((Change::Put(merged(node).into()), ())))
+        })?;
         true
     };
     if done {

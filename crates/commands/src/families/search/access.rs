@@ -10,7 +10,10 @@ use std::sync::Arc;
 
 impl From<SearchError> for CommandError {
     fn from(error: SearchError) -> CommandError {
-        CommandError::owned(error.to_string())
+        match error {
+            SearchError::OverBudget => CommandError::OverBudget,
+            other => CommandError::owned(other.to_string()),
+        }
     }
 }
 

@@ -54,7 +54,7 @@ fn run(
     request: &SearchRequest<'_>,
     slots: Option<&AskedSlots>,
 ) -> Result<Vec<Hits>, SearchError> {
-    let (services, may_move, space) = (services(ctx), ctx.may_move(), ctx.txn.keyspace());
+    let (may_move, space) = (ctx.may_move(), ctx.txn.keyspace());
     if index.scan().is_some() {
         if may_move {
             return Err(SearchError::OverBudget);
@@ -66,24 +66,37 @@ fn run(
             ));
         }
     }
+    with_scope(ctx, slots, |ctx, scope| {
+        // An answer from half an index would be wrong, so the search helps to complete it.
+        while ctx.txn.scan_for_index(index) {
+            request.check_timeout(scope)?;
+            if !space.indexes().catalog().contains(index) {
+                return Err(SearchError::Refused("The index was dropped while it was being built".into()));
+            }
+        }
+        request.run(index, scope, &mut KeyspaceReader(&mut ctx.txn), slots.is_some())
+    })
+}
+
+/// Runs `work` with the limits that this call has for a search.
+fn with_scope<T>(
+    ctx: &mut Context<'_>,
+    slots: Option<&AskedSlots>,
+    work: impl FnOnce(&mut Context<'_>, &SearchScope<'_>) -> T,
+) -> T {
+    let (services, may_move) = (services(ctx), ctx.may_move());
     let cancelled = ctx.cancelled.clone();
     let scope = SearchScope {
         now_ms: ctx.judged_ms(),
         is_hidden: &|slot| slots.is_some_and(|slots| !slots.has(slot)),
         elapsed_ms: &|| services.as_ref().map_or(0.0, |services| services.elapsed_ms()),
         is_cancelled: &|| cancelled.as_ref().is_some_and(|cancelled| cancelled.load(Relaxed)),
+        bytes_max: ctx.bytes_max(),
         budget_ns: if may_move { WORKER_BUDGET_NS } else { u64::MAX },
         threads: services.as_ref().map_or(1, |services| services.threads()),
         yields: !may_move && ctx.txn.held().is_empty(),
     };
-    // An answer from half an index would be wrong, so the search helps to complete it.
-    while ctx.txn.scan_for_index(index) {
-        request.check_timeout(&scope)?;
-        if !space.indexes().catalog().contains(index) {
-            return Err(SearchError::Refused("The index was dropped while it was being built".into()));
-        }
-    }
-    request.run(index, &scope, &mut KeyspaceReader(&mut ctx.txn), slots.is_some())
+    work(ctx, &scope)
 }
 
 /// Result of a query on this server: the definition of the index, the request and its hits.
@@ -96,16 +109,15 @@ fn query_here<'a>(
     arguments: &'a [&'a [u8]],
     slots: Option<&AskedSlots>,
 ) -> Result<Option<LocalQuery<'a>>, CommandError> {
+    // The time to parse them.
+    ctx.budget().spend(arguments.iter().map(|word| 20 + word.len()).sum(), 5)?;
     let mut attempts = 0;
     loop {
         let generation = ctx.txn.search_generation();
         let Some(index) = find(ctx, arguments[0])? else { return Ok(None) };
         let schema = index.schema();
         let request = SearchRequest::parse(kind, &schema, &arguments[1..])?;
-        let hits = match run(ctx, &index, &request, slots) {
-            Err(SearchError::OverBudget) => return Err(CommandError::OverBudget),
-            hits => hits?,
-        };
+        let hits = run(ctx, &index, &request, slots)?;
         if ctx.txn.search_generation() == generation
             && ctx.txn.keyspace().indexes().catalog().contains(&index)
         {
@@ -176,7 +188,7 @@ pub fn query(
         }
         (request, hits)
     };
-    Ok(request.reply(hits, services(ctx).map_or(0.0, |services| services.elapsed_ms()), reply)?)
+    Ok(with_scope(ctx, None, |_, scope| request.reply(hits, scope, reply))?)
 }
 
 /// Returns the definition and the statistics of an index, of all shards together.
@@ -194,7 +206,8 @@ fn describe(
 /// FT.EXPLAIN index query \[options\]. <https://redis.io/docs/latest/commands/ft.explain/>
 pub fn explain(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (schema, _) = describe(ctx, args.get(1))?.ok_or_else(|| no_index(args.get(1)))?;
-    reply.bulk(SearchRequest::parse(SearchKind::Search, &schema, args.rest(2))?.explain(&schema).as_bytes());
+    let request = SearchRequest::parse(SearchKind::Search, &schema, args.rest(2))?;
+    reply.bulk(request.explain(&schema, &ctx.budget())?.as_bytes());
     Ok(())
 }
 

@@ -1,7 +1,9 @@
 //! Commands on Bloom filters.
 
 use super::wrong_arity;
-use super::{EXISTS, NOT_FOUND, TOO_LARGE, at_most, change, change_or_create, items, limit, put, read};
+use super::{
+    EXISTS, NOT_FOUND, TOO_LARGE, announce_items, at_most, change, change_or_create, items, put, read,
+};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
@@ -79,7 +81,7 @@ fn filter<'c>(ctx: &'c mut Context<'_>, key: &redoubt_store::Key<'_>) -> Result<
 
 /// BF.ADD key item. <https://redis.io/docs/latest/commands/bf.add/>
 pub fn add(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (key, limit) = (ctx.key(args.get(1)), limit(ctx));
+    let (key, limit) = (ctx.key(args.get(1)), ctx.value_bytes_max());
     let is_new = filter(ctx, &key)?.add(args.get(2), limit).map_err(refusal)?;
     if is_new {
         ctx.txn.modified(&key);
@@ -90,6 +92,7 @@ pub fn add(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
 
 /// BF.MADD key item [item ...]. <https://redis.io/docs/latest/commands/bf.madd/>
 pub fn madd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    announce_items(ctx, args)?;
     add_all(ctx, args, 2, false, reply)
 }
 
@@ -102,7 +105,7 @@ fn add_all(
     mut changed: bool,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
-    let (key, limit) = (ctx.key(args.get(1)), limit(ctx));
+    let (key, limit) = (ctx.key(args.get(1)), ctx.value_bytes_max());
     let filter = filter(ctx, &key)?;
     let (replies, mut end) = (reply.open(), first);
     let mut refused = 0;
@@ -131,6 +134,7 @@ fn add_all(
 /// BF.INSERT key [CAPACITY n] [ERROR rate] [EXPANSION n] [NOCREATE] [NONSCALING] ITEMS item [item ...].
 /// <https://redis.io/docs/latest/commands/bf.insert/>
 pub fn insert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    announce_items(ctx, args)?;
     let (mut plan, mut creates, applies) = (BloomOptions::default(), true, ctx.applies());
     let (mut tightening, mut seed) = (0.5, None);
     let first = items(args, |words| {
@@ -152,7 +156,7 @@ pub fn insert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     let key = ctx.key(args.get(1));
     let is_new = !ctx.txn.contains(&key);
     if is_new {
-        let limit = limit(ctx);
+        let limit = ctx.value_bytes_max();
         let filter = match seed {
             _ if !creates => return Err(NOT_FOUND),
             None => plan.make(limit)?,
@@ -197,7 +201,8 @@ pub fn reserve(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     if read::<Bloom>(ctx, &key)?.is_some() {
         return Err(EXISTS);
     }
-    let filter = BloomOptions { capacity: capacity as u64, error, expansion, fixed }.make(limit(ctx))?;
+    let filter =
+        BloomOptions { capacity: capacity as u64, error, expansion, fixed }.make(ctx.value_bytes_max())?;
     put(ctx, &key, filter);
     reply.ok();
     Ok(())
@@ -226,6 +231,7 @@ pub fn exists(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 
 /// BF.MEXISTS key item [item ...]. <https://redis.io/docs/latest/commands/bf.mexists/>
 pub fn mexists(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    announce_items(ctx, args)?;
     let key = ctx.key(args.get(1));
     let filter = read::<Bloom>(ctx, &key).unwrap_or_default();
     reply.array(args.len() - 2);
@@ -298,7 +304,7 @@ pub fn scandump(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
 /// BF.LOADCHUNK key iterator data. <https://redis.io/docs/latest/commands/bf.loadchunk/>
 pub fn loadchunk(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let iterator = args.int(2).map_err(|_| CommandError::text("ERR Second argument must be numeric"))?;
-    let (key, data, limit) = (ctx.key(args.get(1)), args.get(3), limit(ctx));
+    let (key, data, limit) = (ctx.key(args.get(1)), args.get(3), ctx.value_bytes_max());
     let refused = |error| CommandError::owned(format!("ERR {error}"));
     match change::<Bloom>(ctx, &key)? {
         None if iterator == 1 => {

@@ -1,6 +1,6 @@
 //! Commands on count-min sketches.
 
-use super::{change, limit, put, read, reply_info, view};
+use super::{announce_items, announce_passes, change, put, read, reply_info, view};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -23,7 +23,7 @@ fn create(
     if ctx.txn.contains(&key) {
         return Err(CommandError::text("CMS: key already exists"));
     }
-    let sketch = make(limit(ctx))?;
+    let sketch = make(ctx.value_bytes_max())?;
     put(ctx, &key, sketch);
     reply.ok();
     Ok(())
@@ -59,6 +59,7 @@ pub fn initbyprob(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
 
 /// CMS.INCRBY key item increment [item increment ...]. <https://redis.io/docs/latest/commands/cms.incrby/>
 pub fn incrby(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    announce_items(ctx, args)?;
     if !args.len().is_multiple_of(2) {
         return Err(super::wrong_arity(args));
     }
@@ -83,6 +84,7 @@ pub fn incrby(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 
 /// CMS.QUERY key item [item ...]. <https://redis.io/docs/latest/commands/cms.query/>
 pub fn query(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    announce_items(ctx, args)?;
     let key = ctx.key(args.get(1));
     let sketch = read::<CountMin>(ctx, &key)?.ok_or(NO_KEY)?;
     reply.array(args.len() - 2);
@@ -123,6 +125,7 @@ pub fn merge(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
         }
         _ => return Err(CommandError::text("CMS: wrong number of keys")),
     };
+    announce_passes(ctx, &args.words()[3..end])?;
     let sources: Vec<_> = args.words()[3..end].iter().map(|word| ctx.key(word)).collect();
     for source in &sources {
         let sketch = read::<CountMin>(ctx, source)?.ok_or(NO_KEY)?;

@@ -1,6 +1,9 @@
 //! Commands on cuckoo filters.
 
-use super::{EXISTS, NOT_FOUND, TOO_LARGE, at_most, change, change_or_create, items, limit, put, read};
+use super::{
+    EXISTS, NOT_FOUND, TOO_LARGE, announce_items, announce_passes, at_most, change, change_or_create, items,
+    put, read,
+};
 use super::{reply_info, wrong_arity};
 use crate::args::Args;
 use crate::context::Context;
@@ -20,6 +23,8 @@ const ITERATIONS: u16 = 20;
 const EXPANSION: u16 = 1;
 /// A filter with so many layers takes no more items: every call looks into each.
 const LAYERS_MAX: usize = 32;
+/// Most layers in a header: Redis counts them in 16 bits.
+const LOADED_LAYERS_MAX: u64 = u16::MAX as u64;
 
 const FULL: CommandError = CommandError::text("Filter is full");
 const TOO_MANY_LAYERS: CommandError = CommandError::text("Maximum expansions reached");
@@ -71,7 +76,7 @@ fn add_one(
     only_new: bool,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
-    let (key, item, limit) = (ctx.key(args.get(1)), args.get(2), limit(ctx));
+    let (key, item, limit) = (ctx.key(args.get(1)), args.get(2), ctx.value_bytes_max());
     let filter = filter(ctx, &key)?;
     let is_added = !(only_new && filter.contains(item));
     if is_added {
@@ -98,6 +103,7 @@ fn add_all(
     only_new: bool,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
+    announce_items(ctx, args)?;
     let (mut capacity, mut creates) = (CAPACITY, true);
     let first = items(args, |words| {
         if words.token("CAPACITY") {
@@ -112,7 +118,7 @@ fn add_all(
     if first == args.len() {
         return Err(wrong_arity(args));
     }
-    let (key, limit) = (ctx.key(args.get(1)), limit(ctx));
+    let (key, limit) = (ctx.key(args.get(1)), ctx.value_bytes_max());
     let shape = default_shape(capacity)?;
     if !ctx.txn.contains(&key) {
         if !creates {
@@ -150,6 +156,9 @@ fn add_all(
 /// CF.DEL key item. <https://redis.io/docs/latest/commands/cf.del/>
 pub fn del(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let key = ctx.key(args.get(1));
+    if super::view::<Cuckoo>(ctx, &key).is_ok_and(|filter| filter.is_some_and(Cuckoo::is_due_to_join)) {
+        announce_passes(ctx, &[args.get(1)])?;
+    }
     // As in Redis, a value of another type is no filter.
     let filter = change::<Cuckoo>(ctx, &key).unwrap_or_default();
     let is_removed = filter.ok_or(CommandError::text("Not found"))?.remove(args.get(2));
@@ -170,6 +179,7 @@ pub fn exists(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 
 /// CF.MEXISTS key item [item ...]. <https://redis.io/docs/latest/commands/cf.mexists/>
 pub fn mexists(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    announce_items(ctx, args)?;
     let key = ctx.key(args.get(1));
     let filter = read::<Cuckoo>(ctx, &key).unwrap_or_default();
     reply.array(args.len() - 2);
@@ -209,7 +219,7 @@ pub fn reserve(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     if read::<Cuckoo>(ctx, &key)?.is_some() {
         return Err(EXISTS);
     }
-    let filter = Cuckoo::new(shape, limit(ctx)).map_err(refusal)?;
+    let filter = Cuckoo::new(shape, ctx.value_bytes_max()).map_err(refusal)?;
     put(ctx, &key, filter);
     reply.ok();
     Ok(())
@@ -261,18 +271,19 @@ pub fn scandump(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
 pub fn loadchunk(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let iterator = args.int(2).ok().filter(|iterator| *iterator != 0);
     let iterator = iterator.ok_or(CommandError::text("Invalid position"))?;
-    let (key, data, limit) = (ctx.key(args.get(1)), args.get(3), limit(ctx));
+    let (key, data, limit) = (ctx.key(args.get(1)), args.get(3), ctx.value_bytes_max());
+    let layers_max = if ctx.applies() { u64::MAX } else { LOADED_LAYERS_MAX };
     match change::<Cuckoo>(ctx, &key)? {
         Some(_) if iterator == 1 => return Err(EXISTS),
         None if iterator == 1 => {
-            let filter = Cuckoo::from_header(data, limit);
+            let filter = Cuckoo::from_header(data, (limit, layers_max));
             let filter = filter.map_err(|error| CommandError::owned(error.to_string()))?;
             put(ctx, &key, filter);
         }
         None => return Err(NOT_FOUND),
         Some(filter) => {
             // The iterator is that of the next piece.
-            let at = u64::try_from(iterator - 1).ok().and_then(|end| end.checked_sub(data.len() as u64));
+            let at = u64::try_from(iterator).ok().and_then(|next| next.checked_sub(1 + data.len() as u64));
             if !at.is_some_and(|at| filter.load_chunk(at, data)) {
                 return Err(CommandError::text("Couldn't load chunk!"));
             }
@@ -285,6 +296,7 @@ pub fn loadchunk(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
 
 /// CF.COMPACT key: moves items to older layers, and drops those that become empty.
 pub fn compact(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    announce_passes(ctx, &[args.get(1)])?;
     let key = ctx.key(args.get(1));
     // As for CF.DEL.
     let filter = change::<Cuckoo>(ctx, &key).unwrap_or_default();

@@ -7,6 +7,7 @@ pub mod t_digest;
 pub mod top_k;
 
 use crate::args::{Args, Cursor};
+use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
@@ -68,9 +69,27 @@ fn put(ctx: &mut Context<'_>, key: &Key<'_>, sketch: impl Family) {
     ctx.txn.modified(key);
 }
 
-/// Returns the size limit of a sketch, in bytes. Sketches from a file or a primary were already accepted there.
-fn limit(ctx: &Context<'_>) -> usize {
-    if ctx.applies() { isize::MAX as usize } else { ctx.settings.bulk_len_max }
+/// Announces the work on the items of a call, which are its words behind the key, before the sketch is looked up.
+#[inline]
+fn announce_items(ctx: &Context<'_>, args: &Args<'_>) -> Result<(), CommandError> {
+    let each_ns = match ctx.txn.view(&ctx.key(args.get(1))) {
+        Some(ValueRef::Sketch(sketch)) => sketch.item_ns(),
+        _ => LOOK_UP_NS,
+    };
+    Ok(ctx.budget().spend(args.len() - 2, each_ns)?)
+}
+
+/// Announces one pass over each of the sketches at these keys.
+fn announce_passes(ctx: &Context<'_>, names: &[&[u8]]) -> Result<(), CommandError> {
+    /// Estimated time for a byte that is sorted, summed or moved to another bucket, nanoseconds.
+    const BYTE_NS: u64 = 3;
+    let budget = ctx.budget();
+    for name in names {
+        if let Some(ValueRef::Sketch(sketch)) = ctx.txn.view(&ctx.key(name)) {
+            budget.spend(sketch.mem_usage(), BYTE_NS)?;
+        }
+    }
+    Ok(())
 }
 
 /// Fails if a call has more words than its command takes.

@@ -1,12 +1,14 @@
 //! Commands on t-digests.
 
-use super::{change, limit, put, read, reply_info, view, wrong_arity};
+use super::{announce_items, announce_passes, change, put, read, reply_info, view, wrong_arity};
 use crate::args::Args;
+use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::number;
 use redoubt_resp::Reply;
 use redoubt_store::sketches::TDigest;
+use redoubt_store::sketches::t_digest::WEIGHT_MAX;
 
 /// The default compression.
 const COMPRESSION: u64 = 100;
@@ -41,7 +43,7 @@ pub fn create(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         _ if !args.is(2, "COMPRESSION") => return Err(WRONG_KEYWORD),
         _ => parse_compression(args, 3)?,
     };
-    let digest = TDigest::new(compression, limit(ctx)).map_err(|_| TOO_LARGE)?;
+    let digest = TDigest::new(compression, ctx.value_bytes_max()).map_err(|_| TOO_LARGE)?;
     put(ctx, &key, digest);
     reply.ok();
     Ok(())
@@ -49,8 +51,11 @@ pub fn create(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 
 /// TDIGEST.ADD key value [value ...]. <https://redis.io/docs/latest/commands/tdigest.add/>
 pub fn add(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let key = ctx.key(args.get(1));
+    let (key, budget, count) = (ctx.key(args.get(1)), ctx.budget(), args.len() - 2);
     let digest = change::<TDigest>(ctx, &key)?.ok_or(NO_KEY)?;
+    // A digest that is full sorts all that it has.
+    let nodes = count + digest.joined().len() + digest.gathered().len();
+    budget.spend(if nodes as u64 >= digest.capacity() { nodes } else { count }, LOOK_UP_NS)?;
     let read = |word: &[u8]| {
         let value = float(word, "ERR T-Digest: error parsing val parameter")?;
         let infinite = CommandError::text("ERR T-Digest: val parameter needs to be a finite number");
@@ -104,13 +109,22 @@ pub fn merge(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
     }
     let before = before.filter(|_| !replaces);
     let sources: Vec<_> = args.words()[3..end].iter().map(|word| ctx.key(word)).collect();
-    let mut greatest = 0;
+    announce_passes(ctx, &[&[args.get(1)], &args.words()[3..end]].concat())?;
+    let (mut greatest, mut weight) =
+        (0, view::<TDigest>(ctx, &key)?.filter(|_| !replaces).map_or(0.0, TDigest::len));
     for source in &sources {
-        greatest = greatest.max(read::<TDigest>(ctx, source)?.ok_or(NO_KEY)?.compression());
+        let digest = read::<TDigest>(ctx, source)?.ok_or(NO_KEY)?;
+        (greatest, weight) = (greatest.max(digest.compression()), weight + digest.len());
+    }
+    if weight > WEIGHT_MAX && !ctx.applies() {
+        return Err(CommandError::text("ERR T-Digest: overflow detected"));
     }
     let compression = compression.or(before).unwrap_or(greatest);
-    let mut digest = TDigest::new(compression, limit(ctx)).map_err(|_| TOO_LARGE)?;
+    let mut digest = TDigest::new(compression, ctx.value_bytes_max()).map_err(|_| TOO_LARGE)?;
+    let budget = ctx.budget();
     for source in before.map(|_| &key).into_iter().chain(&sources) {
+        // Each source sorts all centroids so far.
+        budget.spend(digest.joined().len() + digest.gathered().len(), LOOK_UP_NS)?;
         digest.merge(view::<TDigest>(ctx, source)?.ok_or(NO_KEY)?);
     }
     put(ctx, &key, digest);
@@ -125,6 +139,7 @@ fn reply_one(
     reply: &mut Reply<'_>,
     answer: impl FnOnce(&TDigest) -> Result<f64, CommandError>,
 ) -> Result<(), CommandError> {
+    announce_passes(ctx, &[args.get(1)])?;
     let key = ctx.key(args.get(1));
     reply.double(answer(read::<TDigest>(ctx, &key)?.ok_or(NO_KEY)?)?);
     Ok(())
@@ -139,6 +154,8 @@ fn reply_each<T, A>(
     answer: impl Fn(&TDigest, T) -> A,
     write: impl Fn(&mut Reply<'_>, A),
 ) -> Result<(), CommandError> {
+    announce_items(ctx, args)?;
+    announce_passes(ctx, &[args.get(1)])?;
     let key = ctx.key(args.get(1));
     let digest = read::<TDigest>(ctx, &key)?.ok_or(NO_KEY)?;
     reply.array(args.len() - 2);

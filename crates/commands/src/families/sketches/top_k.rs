@@ -1,7 +1,8 @@
 //! Commands on top-k lists.
 
-use super::{change, limit, put, read, wrong_arity};
+use super::{announce_items, announce_passes, change, put, read, wrong_arity};
 use crate::args::Args;
+use crate::budget::READ_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::number;
@@ -35,7 +36,8 @@ pub fn reserve(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
         let bad_decay = CommandError::text("TopK: invalid decay value. must be '<= 1' & '> 0'");
         (size(3, "TopK: invalid width")?, size(4, "TopK: invalid depth")?, decay.ok_or(bad_decay)?)
     };
-    let list = TopK::new(k, width, depth, decay, limit(ctx));
+    ctx.budget().spend(k as usize, READ_NS)?;
+    let list = TopK::new(k, width, depth, decay, ctx.value_bytes_max());
     put(ctx, &key, list.map_err(|_| CommandError::text("TopK: insufficient memory to create the key"))?);
     reply.ok();
     Ok(())
@@ -51,6 +53,7 @@ fn reply_dropped(reply: &mut Reply<'_>, dropped: Option<Box<[u8]>>) {
 
 /// TOPK.ADD key item [item ...]. <https://redis.io/docs/latest/commands/topk.add/>
 pub fn add(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    announce_items(ctx, args)?;
     let key = ctx.key(args.get(1));
     let list = change::<TopK>(ctx, &key)?.ok_or(NO_KEY)?;
     reply.array(args.len() - 2);
@@ -67,7 +70,13 @@ pub fn incrby(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         return Err(wrong_arity(args));
     }
     let key = ctx.key(args.get(1));
+    announce_items(ctx, args)?;
+    let budget = ctx.budget();
     let list = change::<TopK>(ctx, &key)?.ok_or(NO_KEY)?;
+    // Each step of an increment may lower the count of another item in each row.
+    let steps =
+        (3..args.len()).step_by(2).map(|at| args.int(at).unwrap_or(0).clamp(0, INCREMENT_MAX) as usize);
+    budget.spend(steps.sum(), list.shape().depth.into())?;
     let (replies, mut count) = (reply.open(), 0);
     for at in (2..args.len()).step_by(2) {
         count += 1;
@@ -87,6 +96,7 @@ pub fn incrby(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 
 /// TOPK.QUERY key item [item ...]. <https://redis.io/docs/latest/commands/topk.query/>
 pub fn query(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    announce_items(ctx, args)?;
     let key = ctx.key(args.get(1));
     let list = read::<TopK>(ctx, &key)?.ok_or(NO_KEY)?;
     reply.array(args.len() - 2);
@@ -96,6 +106,7 @@ pub fn query(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
 
 /// TOPK.COUNT key item [item ...]. <https://redis.io/docs/latest/commands/topk.count/>
 pub fn count(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    announce_items(ctx, args)?;
     let key = ctx.key(args.get(1));
     let list = read::<TopK>(ctx, &key)?.ok_or(NO_KEY)?;
     reply.array(args.len() - 2);
@@ -105,6 +116,7 @@ pub fn count(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
 
 /// TOPK.LIST key [WITHCOUNT]. <https://redis.io/docs/latest/commands/topk.list/>
 pub fn list(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    announce_passes(ctx, &[args.get(1)])?;
     super::at_most(args, 3)?;
     let with_counts = args.len() == 3;
     if with_counts && !args.is(2, "WITHCOUNT") {

@@ -2,7 +2,7 @@
 
 use super::{HandlerResult, log_added, open_members, store, write_member};
 use crate::args::{Args, Cursor};
-use crate::budget::{LOOK_UP_NS, WorkBudget};
+use crate::budget::{CallBudget, LOOK_UP_NS};
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::families::generic::log_protection;
@@ -176,7 +176,7 @@ impl<'a> CombineArgs<'a> {
 
     /// Computes the union, intersection or difference, and returns its members with their scores, sorted by score and
     /// member.
-    fn run(&self, ctx: &Context<'_>, budget: &WorkBudget) -> Result<Vec<(Vec<u8>, f64)>, CommandError> {
+    fn run(&self, ctx: &Context<'_>, budget: &CallBudget) -> Result<Vec<(Vec<u8>, f64)>, CommandError> {
         let mut sources = self.sources(ctx);
         announce(budget, self.how, sources.iter().map(|(source, _)| source.len()))?;
         let mut result = match self.how {
@@ -184,7 +184,7 @@ impl<'a> CombineArgs<'a> {
             SetOperation::Inter => {
                 sources.sort_by_key(|(source, _)| source.len());
                 let mut found = Vec::new();
-                intersect(&sources, self.aggregate, &WorkBudget::new(false, None), |member, score| {
+                intersect(&sources, self.aggregate, &CallBudget::unlimited(), |member, score| {
                     found.push((member.to_vec(), score));
                     true
                 });
@@ -215,7 +215,7 @@ impl ScoreOrder for f64 {
 fn intersect(
     sources: &[(CombineInput<'_>, f64)],
     aggregate: Aggregate,
-    budget: &WorkBudget,
+    budget: &CallBudget,
     mut each: impl FnMut(&[u8], f64) -> bool,
 ) {
     let Some(((first, weight), others)) = sources.split_first() else { return };
@@ -353,5 +353,5 @@ pub fn zintercard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
         found != query.limit
     });
     reply.int(found as i64);
-    budget.check()
+    Ok(budget.check()?)
 }

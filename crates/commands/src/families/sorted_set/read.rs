@@ -170,7 +170,7 @@ fn repeat_random(
     let Some(set) = ctx.sorted_set_view(key)? else { return Ok(()) };
     open_members(reply, count as usize, scores);
     for _ in 0..count {
-        if !repeats.go_on(reply)? {
+        if !repeats.go_on(reply) {
             break;
         }
         if let Some((member, score)) = set.nth(rng.usize(..len)) {

@@ -1,5 +1,8 @@
 //! Limits on the reply of XREAD and XREADGROUP: COUNT for each stream, MAXCOUNT and MAXSIZE for all of them.
 
+use crate::budget::CallBudget;
+use crate::error::HandlerResult;
+use redoubt_store::packed::PackedValue;
 use redoubt_store::types::stream::Entry;
 
 /// Limits on the entries and bytes that the reply to a stream read may still hold.
@@ -49,12 +52,7 @@ impl Budget {
             return false;
         }
         if let Some(bytes) = &mut self.bytes {
-            let mut digits = itoa::Buffer::new();
-            let mut size = 0;
-            for (name, value) in entry.fields.clone() {
-                size += name.as_bytes(&mut digits).len();
-                size += value.as_bytes(&mut digits).len();
-            }
+            let size = size_of_entry(entry);
             if size > *bytes && !self.is_first {
                 // What follows is not answered either, so that nothing is left out in between.
                 (*bytes, self.of_all) = (0, 0);
@@ -65,4 +63,22 @@ impl Budget {
         self.take(1);
         true
     }
+}
+
+/// Returns the bytes of an entry's names and values.
+pub(super) fn size_of_entry(entry: &Entry<'_>) -> usize {
+    let mut digits = itoa::Buffer::new();
+    let mut len = |text: PackedValue<'_>| text.as_bytes(&mut digits).len();
+    entry.fields.clone().map(|(name, value)| len(name) + len(value)).sum()
+}
+
+/// Charges the budget for entries that a write may answer once more. The reply of a write is never cut off.
+pub(super) fn charge_repeats<'e>(
+    budget: &CallBudget,
+    mut entries: impl Iterator<Item = Entry<'e>>,
+) -> HandlerResult {
+    /// Bytes of RESP around each text.
+    const FRAME: usize = 12;
+    let bytes = |entry: Entry<'_>| size_of_entry(&entry) + 2 * FRAME * (2 + entry.fields.count());
+    Ok(entries.try_for_each(|entry| budget.take(bytes(entry)))?)
 }

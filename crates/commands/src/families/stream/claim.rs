@@ -168,6 +168,11 @@ pub(crate) fn xclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     let ids: Vec<StreamId> = args.rest(5).iter().map_while(|word| id::parse(word, 0).ok()).collect();
     let now_ms = ctx.now_ms();
     let options = ClaimOptions::parse(args.cursor(5 + ids.len()), now_ms)?;
+    if let Some(stream) =
+        ctx.stream_view(&key)?.filter(|_| !options.just_id && !ids.is_sorted_by(|a, b| a < b))
+    {
+        super::budget::charge_repeats(&ctx.budget(), ids.iter().filter_map(|id| stream.get(*id)))?;
+    }
     let moved = match stream_of(ctx, &key)?.group_mut(args.get(2)) {
         Some(group) if options.last_id.is_some_and(|id| id > group.last_id()) => {
             group.set_last_id(options.last_id.unwrap_or_default());

@@ -1,6 +1,6 @@
 //! XREAD and XREADGROUP.
 
-use super::budget::Budget;
+use super::budget::{Budget, charge_repeats};
 use super::id::{self, IdText};
 use super::read::write_entries;
 use super::reclaim::{Reclaimed, next_idle_ms, reclaim};
@@ -126,12 +126,15 @@ impl<'a> XreadArgs<'a> {
         for (key, word) in self.keys.iter().zip(self.ids) {
             from.push(self.from(ctx, key, word)?);
         }
+        if self.group.is_some() && self.keys.len() > 1 {
+            self.charge_repeated_streams(ctx)?;
+        }
         let open = reply.open();
         let (mut served, mut budget) = (0, Budget::new(self.count_all, self.size_all));
         for (word, from) in self.keys.iter().zip(&from) {
             let key = ctx.key(word);
             budget.begin_stream(self.count);
-            if budget.entries() == 0 {
+            if budget.entries() == 0 || reply.is_over_limit() {
                 break;
             }
             served += usize::from(match from {
@@ -152,6 +155,19 @@ impl<'a> XreadArgs<'a> {
             ctx.block_as(deadline, words, self.group.is_some(), again_ms);
         } else {
             reply.null_array();
+        }
+        Ok(())
+    }
+
+    /// Charges the budget for each stream that the call names once more, since it may answer the same pending entries.
+    fn charge_repeated_streams(&self, ctx: &Context<'_>) -> HandlerResult {
+        let (mut names, budget) = (self.keys.to_vec(), ctx.budget());
+        names.sort_unstable();
+        let count = usize::try_from(self.count).ok().filter(|count| *count > 0).unwrap_or(usize::MAX);
+        for pair in names.windows(2).filter(|pair| pair[0] == pair[1]) {
+            if let Some(stream) = ctx.stream_view(&ctx.key(pair[0]))? {
+                charge_repeats(&budget, stream.range(StreamId::MIN, StreamId::MAX).take(count))?;
+            }
         }
         Ok(())
     }

@@ -56,7 +56,7 @@ fn range(
             write_entries(reply, budget.meter(stream.range(from, to).take(count), LOOK_UP_NS))
         }
     }
-    budget.check()
+    Ok(budget.check()?)
 }
 
 /// Writes entries as an array.

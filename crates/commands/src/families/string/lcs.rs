@@ -55,7 +55,7 @@ pub fn lcs(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
     let options = LcsOptions::parse(args)?;
     // A cell of the table takes about 2 ns.
     ctx.budget().spend(a.len(), 2 * b.len() as u64)?;
-    let lengths = Lengths::compute(a, b, ctx.settings.bulk_len_max)?;
+    let lengths = Lengths::compute(a, b, ctx.value_bytes_max())?;
     let total = lengths.at(a.len(), b.len());
     if options.len {
         reply.int(i64::from(total));

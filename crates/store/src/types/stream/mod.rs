@@ -28,6 +28,9 @@ use block::StreamBlock;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
+/// Counters of entries stop here, because XSETID and XGROUP, which carry them to replicas, take no more.
+const COUNT_MAX: u64 = i64::MAX as u64;
+
 /// Most bytes of a block, whatever the settings say, and of the names and values of one entry.
 pub const BLOCK_BYTES_MAX: u64 = 1 << 30;
 /// Blocks that `mem_usage` looks at.
@@ -103,7 +106,7 @@ impl Stream {
 
     /// Sets the number of entries ever added.
     pub fn set_entries_added(&mut self, count: u64) {
-        self.inner.entries_added = count;
+        self.inner.entries_added = count.min(COUNT_MAX);
     }
 
     /// Id of the oldest entry; 0-0 when there is none.
@@ -165,7 +168,7 @@ impl Stream {
         }
         inner.tail.get_or_insert_with(|| Box::new(StreamBlock::new(id, pairs))).push(id, pairs);
         inner.len += 1;
-        inner.entries_added += 1;
+        inner.entries_added = (inner.entries_added + 1).min(COUNT_MAX);
         inner.last_id = id;
         true
     }
@@ -345,7 +348,7 @@ impl Stream {
         let before = group.last_id();
         let known = group.entries_read().filter(|_| before >= first && !self.has_gap_after(before));
         match known {
-            Some(read) => group.set_entries_read(Some(read + 1)),
+            Some(read) => group.set_entries_read(Some(read.saturating_add(1).min(COUNT_MAX))),
             None if self.entries_added() > 0 => group.set_entries_read(self.entries_up_to(id)),
             None => {}
         }
