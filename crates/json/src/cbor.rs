@@ -2,6 +2,7 @@
 //! as in <https://www.rfc-editor.org/rfc/rfc8746>.
 
 use crate::number::Number;
+use crate::number_format::from_half;
 use crate::packer::Packer;
 use crate::{BYTES_MAX, Document, NESTING_MAX};
 
@@ -100,7 +101,7 @@ impl<'a> CborReader<'a> {
                 20 => self.packer.bool(false),
                 21 => self.packer.bool(true),
                 22 => self.packer.null(),
-                25 => self.packer.number(finite(half(number as u16))?),
+                25 => self.packer.number(finite(from_half(number as u16).into())?),
                 26 => self.packer.number(finite(f32::from_bits(number as u32).into())?),
                 27 => self.packer.number(finite(f64::from_bits(number))?),
                 _ => return None,
@@ -132,7 +133,7 @@ impl<'a> CborReader<'a> {
             let unused = 64 - 8 * width as u32;
             self.packer.number(match width {
                 _ if tag == BFLOAT16_ARRAY => finite(f32::from_bits((bits as u32) << 16).into())?,
-                2 if float => finite(half(bits as u16))?,
+                2 if float => finite(from_half(bits as u16).into())?,
                 4 if float => finite(f32::from_bits(bits as u32).into())?,
                 _ if float => finite(f64::from_bits(bits))?,
                 _ if signed => Number::Int((bits << unused) as i64 >> unused),
@@ -150,17 +151,6 @@ fn unsigned(number: u64) -> Number {
 
 fn finite(number: f64) -> Option<Number> {
     number.is_finite().then_some(Number::Float(number))
-}
-
-/// Converts the bits of a 16-bit float to a double.
-fn half(bits: u16) -> f64 {
-    let (exponent, digits) = (i32::from(bits >> 10 & 0x1F), f64::from(bits & 0x3FF));
-    let magnitude = match exponent {
-        0 => digits * 2f64.powi(-24),
-        0x1F => f64::INFINITY,
-        _ => (digits + 1024.0) * 2f64.powi(exponent - 25),
-    };
-    if bits & 0x8000 == 0 { magnitude } else { -magnitude }
 }
 
 #[cfg(test)]

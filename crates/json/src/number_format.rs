@@ -150,13 +150,15 @@ fn half(value: f32) -> Option<u16> {
     fits.then(|| sign | ((exponent + 15) as u16) << 10 | (bits >> 13 & 0x3FF) as u16)
 }
 
-fn from_half(bits: u16) -> f32 {
-    let sign = u32::from(bits & 0x8000) << 16;
-    if bits & 0x7FFF == 0 {
-        return f32::from_bits(sign);
-    }
-    let exponent = u32::from(bits >> 10 & 0x1F) + 127 - 15;
-    f32::from_bits(sign | exponent << 23 | u32::from(bits & 0x3FF) << 13)
+/// Converts the bits of a 16-bit float. NaN becomes an infinity, since JSON has neither.
+pub(crate) fn from_half(bits: u16) -> f32 {
+    let rest = u32::from(bits & 0x7FFF);
+    let magnitude = match rest >> 10 {
+        0 => rest as f32 / 16_777_216.0,
+        0x1F => f32::INFINITY,
+        _ => f32::from_bits((rest << 13) + ((127 - 15) << 23)),
+    };
+    if bits & 0x8000 == 0 { magnitude } else { -magnitude }
 }
 
 #[cfg(test)]

@@ -11,9 +11,9 @@ fn tail(bytes: &[u8]) -> u64 {
     bytes.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte))
 }
 
-/// MurmurHash64A.
+/// MurmurHash64A, which reads its bytes as little endian on every machine. HyperLogLog uses it too.
 #[inline]
-pub(crate) fn murmur_64(bytes: &[u8], seed: u64) -> u64 {
+pub fn murmur_64(bytes: &[u8], seed: u64) -> u64 {
     let mut hash = seed ^ (bytes.len() as u64).wrapping_mul(FACTOR_64);
     let (words, rest) = bytes.as_chunks::<8>();
     for word in words {

@@ -12,6 +12,7 @@ pub mod top_k;
 pub use bloom::Bloom;
 pub use count_min::CountMin;
 pub use cuckoo::Cuckoo;
+pub use hash::murmur_64;
 pub use pieces::CHUNK_MAX;
 pub use t_digest::TDigest;
 pub use top_k::TopK;

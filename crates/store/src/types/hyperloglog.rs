@@ -372,29 +372,9 @@ fn write_register(registers: &mut [u8], index: usize, value: u8) {
 /// Hashes an element. Returns the index of its register, and the value for it: one more than the run of zeros above the
 /// hash's index bits.
 fn locate(element: &[u8]) -> (usize, u8) {
-    let hash = murmur_hash_64a(element, HASH_SEED);
+    let hash = redoubt_sketches::murmur_64(element, HASH_SEED);
     let pattern = hash >> INDEX_BITS | 1 << PATTERN_BITS;
     (hash as usize & (REGISTERS - 1), pattern.trailing_zeros() as u8 + 1)
-}
-
-/// MurmurHash2 for 64 bits (variant A) by Austin Appleby, read as little endian on every machine.
-fn murmur_hash_64a(bytes: &[u8], seed: u64) -> u64 {
-    const MULTIPLIER: u64 = 0xc6a4_a793_5bd1_e995;
-    const SHIFT: u32 = 47;
-    let mut hash = seed ^ (bytes.len() as u64).wrapping_mul(MULTIPLIER);
-    let (words, tail) = bytes.as_chunks::<8>();
-    for word in words {
-        let mut word = u64::from_le_bytes(*word).wrapping_mul(MULTIPLIER);
-        word ^= word >> SHIFT;
-        hash = (hash ^ word.wrapping_mul(MULTIPLIER)).wrapping_mul(MULTIPLIER);
-    }
-    if !tail.is_empty() {
-        let mut last = [0; 8];
-        last[..tail.len()].copy_from_slice(tail);
-        hash = (hash ^ u64::from_le_bytes(last)).wrapping_mul(MULTIPLIER);
-    }
-    hash = (hash ^ hash >> SHIFT).wrapping_mul(MULTIPLIER);
-    hash ^ hash >> SHIFT
 }
 
 /// Ertl's improved raw estimator over the number of registers of each value.
