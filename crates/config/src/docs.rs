@@ -9,16 +9,16 @@ const HEAD: &str = "\
 <!-- Made by `cargo xtask docs` from crates/config/src/table; edit there. -->
 
 `redoubt-server [file] [--name value ...]` reads a `redis.conf` (`-`: standard input), then the options of the command
-line, which count more. Without either, the defaults below hold. A setting nobody knows, or a value that does not fit,
-stops the start and names file and line. CONFIG SET changes settings while the server runs, CONFIG REWRITE brings the
-file in line with them.
+line, which override it. Without either, the defaults below hold. An unknown setting or an invalid value stops the start
+with an error that names the file and line. CONFIG SET changes settings while the server runs, and CONFIG REWRITE writes
+them to the file.
 
 Files hold one setting per line: `name value`, `#` before comments, values with blanks in quotes (`\"...\"` with escapes
 such as `\\n` and `\\x41`, or `'...'`). Sizes take units: `1k` = 1000, `1kb` = 1024, and so on with `m` and `g`. Also in files:
 
-- `include path`: reads another file here; `*`, `?` and `[...]` in the path stand for all files that fit, in order of name.
+- `include path`: reads another file here; `*`, `?` and `[...]` in the path match several files, in order of name.
 - `rename-command NAME new-name`: the command answers to its new name only; `\"\"` removes it.
-- `user name rules`: a user and what he may do, as `ACL LIST` tells it. If `requirepass` and the line of `user default` name different
+- `user name rules`: a user and its rights, as `ACL LIST` shows them. If `requirepass` and the line of `user default` name different
   passwords, the server does not start.
 - `loadmodule` is refused.
 
@@ -26,10 +26,8 @@ A comment needs a line of its own. Files may be in UTF-8 or UTF-16, with line en
 Redis and Valkey ship, and those they have rewritten, work unchanged.
 
 Where failover is built in (`ha-enabled`), CONFIG SET on any node changes a setting of the whole deployment: the nodes agree
-on it, all take it over, and it outlives restarts and counts more than their files. Settings marked *by node* stay that
+on it, all apply it, and it survives restarts and overrides their files. Settings marked *by node* stay that
 node's own.
-
-Settings of Redoubt's own say what they do, and in which unit. The manuals of Redis and Valkey explain the others.
 
 Every setting of Redis and Valkey is known. Those marked *no effect* are accepted, kept and printed by CONFIG GET, so that
 existing files work, but nothing here reads them: one line of the log names those that were given another value than their
@@ -68,8 +66,7 @@ fn row(page: &mut String, setting: &Setting) {
         Change::Protected => "if `enable-protected-configs`",
     };
     let effect = match setting.effect {
-        Effect::Applied if !setting.about.is_empty() => setting.about.into(),
-        Effect::Applied => "applied".into(),
+        Effect::Applied => setting.about.into(),
         Effect::NoEffect(why) => format!("*no effect*: {why}"),
         Effect::Refused(why) => format!("*other values are refused*: {why}"),
     };

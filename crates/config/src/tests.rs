@@ -373,9 +373,8 @@ fn odd_lines_do_not_panic() {
 }
 
 #[test]
-fn own_settings_say_what_they_do() {
-    let is_own = |name: &str| ["ha-", "http-", "snapshot-"].iter().any(|start| name.starts_with(start));
-    for setting in super::SETTINGS.iter().filter(|setting| is_own(setting.name)) {
+fn settings_that_have_an_effect_say_what_they_do() {
+    for setting in super::SETTINGS.iter().filter(|setting| setting.effect == crate::table::Effect::Applied) {
         assert!(!setting.about.is_empty(), "{}", setting.name);
     }
 }

@@ -31,7 +31,7 @@ impl BackgroundJob {
         });
         if let Err(error) = spawned {
             tracing::error!("could not start a thread: {error}");
-            job.finish(Err(CommandError::text("ERR no thread to be had for this")));
+            job.finish(Err(CommandError::text("ERR the server cannot start a thread for this command")));
         }
         job
     }

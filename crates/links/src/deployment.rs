@@ -448,7 +448,7 @@ impl Replication {
     /// was admitted before.
     ///
     /// # Errors
-    /// When there is no thread to be had.
+    /// If the thread cannot be started.
     pub fn follow_epoch(
         &self,
         shared: &Arc<Replicated>,

@@ -28,7 +28,9 @@ fn node_ids(value: &str) -> Result<(), String> {
 }
 
 const ROWS: &[Setting] = &[
-    Setting::new("cluster-enabled", ValueKind::Bool, "no").at_start(),
+    Setting::new("cluster-enabled", ValueKind::Bool, "no")
+        .at_start()
+        .about("makes this server a node of a cluster"),
     Setting::new("cluster-shards", int(1, 1000), "3")
         .at_start()
         .about("shards that a new cluster begins with"),
@@ -39,27 +41,49 @@ const ROWS: &[Setting] = &[
     Setting::new("cluster-auto-rebalance", ValueKind::Choice(&["auto", "yes", "no"]), "auto").about(
         "whether slots move by themselves until all shards have equally many; auto: if there are `ha-peers`",
     ),
-    Setting::new("cluster-require-full-coverage", ValueKind::Bool, "yes"),
-    Setting::new("cluster-allow-reads-when-down", ValueKind::Bool, "no"),
-    Setting::new("cluster-allow-pubsubshard-when-down", ValueKind::Bool, "yes"),
+    Setting::new("cluster-require-full-coverage", ValueKind::Bool, "yes")
+        .about("all nodes refuse commands while some slots have no live copy"),
+    Setting::new("cluster-allow-reads-when-down", ValueKind::Bool, "no")
+        .about("reads are answered while the cluster is down for that reason"),
+    Setting::new("cluster-allow-pubsubshard-when-down", ValueKind::Bool, "yes")
+        .about("sharded channels work while the cluster is down for that reason"),
     Setting::new(
         "cluster-preferred-endpoint-type",
         ValueKind::Choice(&["ip", "hostname", "unknown-endpoint"]),
         "ip",
+    )
+    .about("how redirections and CLUSTER SLOTS name a node"),
+    Setting::new("cluster-node-timeout", int(0, i64::MAX / 1000), "15000").about(
+        "milliseconds of silence of all its nodes after which a shard counts as missing; failover does \
+         not depend on it",
     ),
-    Setting::new("cluster-node-timeout", int(0, i64::MAX / 1000), "15000"),
-    Setting::new("cluster-port", int(0, 65535), "0").at_start(),
-    Setting::new("cluster-announce-ip", ValueKind::Text, "").of_node(),
-    Setting::new("cluster-announce-port", int(0, 65535), "0").of_node(),
-    Setting::new("cluster-announce-bus-port", int(0, 65535), "0").of_node(),
-    Setting::new("cluster-announce-tls-port", int(0, 65535), "0").of_node(),
-    Setting::new("cluster-announce-hostname", ValueKind::Text, "").verified(host_name).of_node(),
+    Setting::new("cluster-port", int(0, 65535), "0")
+        .at_start()
+        .about("the port for other nodes of a cluster, if `ha-port` is 0"),
+    Setting::new("cluster-announce-ip", ValueKind::Text, "")
+        .of_node()
+        .about("the address at which others reach this node, if not where it listens"),
+    Setting::new("cluster-announce-port", int(0, 65535), "0")
+        .of_node()
+        .about("the port at which clients reach this node; 0: the one it listens on"),
+    Setting::new("cluster-announce-bus-port", int(0, 65535), "0")
+        .of_node()
+        .about("the port at which other nodes reach this node; 0: the one it listens on"),
+    Setting::new("cluster-announce-tls-port", int(0, 65535), "0")
+        .of_node()
+        .about("the port at which clients with TLS reach this node; 0: the one it listens on"),
+    Setting::new("cluster-announce-hostname", ValueKind::Text, "")
+        .verified(host_name)
+        .of_node()
+        .about("this node's host name, for `cluster-preferred-endpoint-type hostname`"),
     Setting::new("cluster-announce-human-nodename", ValueKind::Text, "").no_effect(NAMES),
     Setting::new("cluster-config-file", ValueKind::Text, "nodes.conf")
         .at_start()
         .no_effect("raft.redb has what the nodes agree on"),
-    Setting::new("cluster-migration-barrier", int(0, I32), "1"),
-    Setting::new("cluster-allow-replica-migration", ValueKind::Bool, "yes"),
+    Setting::new("cluster-migration-barrier", int(0, I32), "1")
+        .about("how many replicas a shard keeps when another needs one, in a cluster that was made by hand"),
+    Setting::new("cluster-allow-replica-migration", ValueKind::Bool, "yes")
+        .about("spare replicas go to a shard that needs one, or begin another shard"),
     Setting::new("cluster-replica-no-failover", ValueKind::Bool, "no")
         .aliases(&["cluster-slave-no-failover"])
         .no_effect("replica-priority 0 keeps a node from taking over"),

@@ -7,19 +7,35 @@ use super::*;
 pub(super) const GROUP: Group = Group { title: "Encodings", rows: ROWS };
 
 const ROWS: &[Setting] = &[
-    Setting::new("list-max-listpack-size", int(-I32 - 1, I32), "-2").aliases(&["list-max-ziplist-size"]),
+    Setting::new("list-max-listpack-size", int(-I32 - 1, I32), "-2")
+        .aliases(&["list-max-ziplist-size"])
+        .about("the most elements in a block of a list; -1 to -5: blocks of 4 to 64 KB"),
     Setting::new("list-compress-depth", int(0, I32), "0")
         .no_effect("inner parts of a list are not compressed"),
-    Setting::new("hash-max-listpack-entries", int(0, i64::MAX), "512").aliases(&["hash-max-ziplist-entries"]),
-    Setting::new("hash-max-listpack-value", memory(0, I64), "64").aliases(&["hash-max-ziplist-value"]),
-    Setting::new("set-max-intset-entries", int(0, i64::MAX), "512"),
-    Setting::new("set-max-listpack-entries", int(0, i64::MAX), "128"),
-    Setting::new("set-max-listpack-value", int(0, i64::MAX), "64"),
-    Setting::new("zset-max-listpack-entries", int(0, i64::MAX), "128").aliases(&["zset-max-ziplist-entries"]),
-    Setting::new("zset-max-listpack-value", memory(0, I64), "64").aliases(&["zset-max-ziplist-value"]),
-    Setting::new("hll-sparse-max-bytes", memory(0, I64), "3000"),
-    Setting::new("stream-node-max-bytes", memory(0, I64), "4096"),
-    Setting::new("stream-node-max-entries", int(0, i64::MAX), "100"),
+    Setting::new("hash-max-listpack-entries", int(0, i64::MAX), "512")
+        .aliases(&["hash-max-ziplist-entries"])
+        .about("the most fields of a hash in the compact encoding"),
+    Setting::new("hash-max-listpack-value", memory(0, I64), "64")
+        .aliases(&["hash-max-ziplist-value"])
+        .about("the longest field or value of a hash in the compact encoding"),
+    Setting::new("set-max-intset-entries", int(0, i64::MAX), "512")
+        .about("the most members of a set of integers in the encoding `intset`"),
+    Setting::new("set-max-listpack-entries", int(0, i64::MAX), "128")
+        .about("the most members of another set in the compact encoding"),
+    Setting::new("set-max-listpack-value", int(0, i64::MAX), "64")
+        .about("the longest member of a set in the compact encoding, bytes"),
+    Setting::new("zset-max-listpack-entries", int(0, i64::MAX), "128")
+        .aliases(&["zset-max-ziplist-entries"])
+        .about("the most members of a sorted set in the compact encoding"),
+    Setting::new("zset-max-listpack-value", memory(0, I64), "64")
+        .aliases(&["zset-max-ziplist-value"])
+        .about("the longest member of a sorted set in the compact encoding"),
+    Setting::new("hll-sparse-max-bytes", memory(0, I64), "3000")
+        .about("the size beyond which a HyperLogLog changes to the dense encoding"),
+    Setting::new("stream-node-max-bytes", memory(0, I64), "4096")
+        .about("the size at which a stream begins a new block; 0: not by size"),
+    Setting::new("stream-node-max-entries", int(0, i64::MAX), "100")
+        .about("the number of entries at which a stream begins a new block; 0: not by number"),
     Setting::new("locale-collate", ValueKind::Text, "")
         .no_effect("SORT ALPHA compares bytes, whatever the locale"),
     Setting::new("sanitize-dump-payload", ValueKind::Choice(&["no", "yes", "clients"]), "no")

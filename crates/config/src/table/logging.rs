@@ -12,13 +12,16 @@ const ROWS: &[Setting] = &[
         ValueKind::Choice(&["debug", "verbose", "notice", "warning", "nothing"]),
         "notice",
     )
-    .of_node(),
-    Setting::new("logfile", ValueKind::Text, "").at_start(),
+    .of_node()
+    .about("the least important messages that are logged"),
+    Setting::new("logfile", ValueKind::Text, "")
+        .at_start()
+        .about("the file of the log; empty: standard output"),
     Setting::new("log-format", ValueKind::Choice(&["text", "json", "legacy", "logfmt"]), "text")
         .at_start()
         .about("lines for people (`text`, which Valkey calls `legacy`), or for programs"),
-    Setting::new("syslog-enabled", ValueKind::Bool, "no").at_start(),
-    Setting::new("syslog-ident", ValueKind::Text, "redis").at_start(),
+    Setting::new("syslog-enabled", ValueKind::Bool, "no").at_start().about("the log also goes to syslog"),
+    Setting::new("syslog-ident", ValueKind::Text, "redis").at_start().about("the program's name in syslog"),
     Setting::new(
         "syslog-facility",
         ValueKind::Choice(&[
@@ -26,16 +29,24 @@ const ROWS: &[Setting] = &[
         ]),
         "local0",
     )
-    .at_start(),
-    Setting::new("always-show-logo", ValueKind::Bool, "no").at_start(),
+    .at_start()
+    .about("the facility in syslog"),
+    Setting::new("always-show-logo", ValueKind::Bool, "no").at_start().about("the log begins with the logo"),
     Setting::new("hide-user-data-from-log", ValueKind::Bool, "no")
         .no_effect("user data is never logged")
         .holds(&["yes"]),
     Setting::new("slowlog-log-slower-than", int(-1, i64::MAX), "10000")
-        .aliases(&["commandlog-execution-slower-than"]),
-    Setting::new("slowlog-max-len", int(0, i64::MAX), "128").aliases(&["commandlog-slow-execution-max-len"]),
-    Setting::new("latency-monitor-threshold", int(0, i64::MAX), "0"),
-    Setting::new("latency-tracking", ValueKind::Bool, "yes"),
-    Setting::new("latency-tracking-info-percentiles", ValueKind::Percentiles, "50 99 99.9"),
-    Setting::new("notify-keyspace-events", ValueKind::KeyspaceEvents, ""),
+        .aliases(&["commandlog-execution-slower-than"])
+        .about("microseconds from which a call enters the slow log; -1: none does"),
+    Setting::new("slowlog-max-len", int(0, i64::MAX), "128")
+        .aliases(&["commandlog-slow-execution-max-len"])
+        .about("how many entries the slow log keeps"),
+    Setting::new("latency-monitor-threshold", int(0, i64::MAX), "0")
+        .about("milliseconds from which LATENCY records an event; 0: none"),
+    Setting::new("latency-tracking", ValueKind::Bool, "yes")
+        .about("each command has a histogram of its times, for LATENCY HISTOGRAM and INFO"),
+    Setting::new("latency-tracking-info-percentiles", ValueKind::Percentiles, "50 99 99.9")
+        .about("the percentiles that `INFO latencystats` shows"),
+    Setting::new("notify-keyspace-events", ValueKind::KeyspaceEvents, "")
+        .about("the classes of keyspace events that are published"),
 ];

@@ -7,15 +7,31 @@ use super::*;
 pub(super) const GROUP: Group = Group { title: "Network", rows: ROWS };
 
 const ROWS: &[Setting] = &[
-    Setting::new("bind", ValueKind::Words, "* -::*").of_node(),
-    Setting::new("port", int(0, 65535), "6379").of_node(),
-    Setting::new("unixsocket", ValueKind::Text, "").at_start(),
-    Setting::new("unixsocketperm", ValueKind::Octal, "0").at_start(),
-    Setting::new("protected-mode", ValueKind::Bool, "yes").of_node(),
-    Setting::new("tcp-backlog", int(0, I32), "511").at_start(),
-    Setting::new("tcp-keepalive", int(0, I32), "300"),
-    Setting::new("timeout", int(0, I32), "0"),
-    Setting::new("bind-source-addr", ValueKind::Text, "").of_node(),
+    Setting::new("bind", ValueKind::Words, "* -::*")
+        .of_node()
+        .about("the addresses to listen on; one that begins with `-` may be missing"),
+    Setting::new("port", int(0, 65535), "6379")
+        .of_node()
+        .about("the TCP port for clients without TLS; 0: none"),
+    Setting::new("unixsocket", ValueKind::Text, "")
+        .at_start()
+        .about("the path of a Unix socket to listen on as well"),
+    Setting::new("unixsocketperm", ValueKind::Octal, "0")
+        .at_start()
+        .about("the permissions of that socket; 0: by the umask"),
+    Setting::new("protected-mode", ValueKind::Bool, "yes")
+        .of_node()
+        .about("while the default user has no password, only clients on this machine are served"),
+    Setting::new("tcp-backlog", int(0, I32), "511")
+        .at_start()
+        .about("how many new connections the kernel queues"),
+    Setting::new("tcp-keepalive", int(0, I32), "300")
+        .about("seconds of silence after which TCP probes a client; 0: never"),
+    Setting::new("timeout", int(0, I32), "0")
+        .about("seconds after which an idle client is disconnected; 0: never"),
+    Setting::new("bind-source-addr", ValueKind::Text, "")
+        .of_node()
+        .about("the local address of outgoing connections; empty: the system chooses"),
     Setting::new("socket-mark-id", int(0, 4_294_967_295), "0")
         .at_start()
         .no_effect("marks are a matter of the host's firewall; the server sets none"),

@@ -7,15 +7,15 @@ use super::*;
 pub(super) const GROUP: Group = Group { title: "Persistence", rows: ROWS };
 
 const ROWS: &[Setting] = &[
-    Setting::new("save", ValueKind::Save, "3600 1 300 100 60 10000"),
+    Setting::new("save", ValueKind::Save, "3600 1 300 100 60 10000").about("a snapshot is saved when one pair's seconds have passed with at least its changes; empty: never"),
     Setting::new(
         "dbfilename",
         ValueKind::FileName("dbfilename can't be a path, just a filename"),
         "dump.rdb",
     )
-    .protected(),
-    Setting::new("rdbcompression", ValueKind::Bool, "yes"),
-    Setting::new("rdbchecksum", ValueKind::Bool, "yes").at_start(),
+    .protected().about("the name of the snapshot in `dir`"),
+    Setting::new("rdbcompression", ValueKind::Bool, "yes").about("strings in snapshots are compressed with LZF"),
+    Setting::new("rdbchecksum", ValueKind::Bool, "yes").at_start().about("snapshots end with a checksum"),
     // The version of the files written: 10 for Redis 7.0, 11 for 7.2, 12 for 7.4. Where hash fields expire it is 12,
     // which alone can say so.
     Setting::new("rdb-version", int(10, 12), "11")
@@ -28,8 +28,8 @@ const ROWS: &[Setting] = &[
     Setting::new("rdb-del-sync-files", ValueKind::Bool, "no")
         .no_effect("snapshots go from the data to replicas, and from there into the data: no files are left")
         .holds(&["yes"]),
-    Setting::new("rdb-save-incremental-fsync", ValueKind::Bool, "yes"),
-    Setting::new("stop-writes-on-bgsave-error", ValueKind::Bool, "yes"),
+    Setting::new("rdb-save-incremental-fsync", ValueKind::Bool, "yes").about("a snapshot is synced in pieces while it is written"),
+    Setting::new("stop-writes-on-bgsave-error", ValueKind::Bool, "yes").about("writes are refused while the last background save has failed"),
     // Our own: seconds between snapshots that are kept in the folder `snapshots`, and how many are.
     Setting::new("snapshot-every", int(0, I32), "0")
         .about("seconds between snapshots that are kept in the folder `snapshots`; 0: none"),
@@ -37,30 +37,31 @@ const ROWS: &[Setting] = &[
         .about("how many of these snapshots are kept"),
     Setting::new("last-backup-time", int(0, i64::MAX), "0")
         .about("Unix time of the last backup, for the metrics; `backup --keep` sets it"),
-    Setting::new("appendonly", ValueKind::Bool, "no").of_data(),
+    Setting::new("appendonly", ValueKind::Bool, "no").of_data().about("every write goes into the append-only file"),
     Setting::new(
         "appendfilename",
         ValueKind::FileName("appendfilename can't be a path, just a filename"),
         "appendonly.aof",
     )
-    .at_start(),
+    .at_start().about("the beginning of the names of the append-only files"),
     Setting::new(
         "appenddirname",
         ValueKind::FileName("appenddirname can't be a path, just a dirname"),
         "appendonlydir",
     )
-    .at_start(),
-    Setting::new("appendfsync", ValueKind::Choice(&["everysec", "always", "no"]), "everysec"),
-    Setting::new("no-appendfsync-on-rewrite", ValueKind::Bool, "no"),
-    Setting::new("auto-aof-rewrite-percentage", int(0, I32), "100"),
-    Setting::new("auto-aof-rewrite-min-size", memory(0, I64), "67108864"),
-    Setting::new("aof-load-truncated", ValueKind::Bool, "yes"),
-    Setting::new("aof-use-rdb-preamble", ValueKind::Bool, "yes"),
-    Setting::new("aof-rewrite-incremental-fsync", ValueKind::Bool, "yes"),
-    Setting::new("aof-timestamp-enabled", ValueKind::Bool, "no"),
-    Setting::new("aof-disable-auto-gc", ValueKind::Bool, "no"),
-    Setting::new("key-load-delay", int(-I32 - 1, I32), "0").hidden(),
-    Setting::new("rdb-key-save-delay", int(-I32 - 1, I32), "0").hidden(),
+    .at_start().about("their folder in `dir`"),
+    Setting::new("appendfsync", ValueKind::Choice(&["everysec", "always", "no"]), "everysec").about("when the append-only file is synced: once a second, before each reply, or when the system chooses"),
+    Setting::new("no-appendfsync-on-rewrite", ValueKind::Bool, "no").about("the append-only file is not synced during a rewrite or a snapshot"),
+    Setting::new("auto-aof-rewrite-percentage", int(0, I32), "100").about("the growth since the last rewrite at which the next begins; 0: never"),
+    Setting::new("auto-aof-rewrite-min-size", memory(0, I64), "67108864").about("no automatic rewrite begins below this size"),
+    Setting::new("aof-load-truncated", ValueKind::Bool, "yes").about("a half-written end of the append-only file is cut off at the start; otherwise the server \
+         refuses the file"),
+    Setting::new("aof-use-rdb-preamble", ValueKind::Bool, "yes").about("a rewrite writes the base file as a snapshot, not as commands"),
+    Setting::new("aof-rewrite-incremental-fsync", ValueKind::Bool, "yes").about("a base file is synced in pieces while it is written"),
+    Setting::new("aof-timestamp-enabled", ValueKind::Bool, "no").about("the append-only file notes the time, for `--truncate-to-timestamp`"),
+    Setting::new("aof-disable-auto-gc", ValueKind::Bool, "no").about("for tests: files that a rewrite has replaced are kept"),
+    Setting::new("key-load-delay", int(-I32 - 1, I32), "0").hidden().about("for tests: microseconds to wait after loading each key; -N: one after N keys"),
+    Setting::new("rdb-key-save-delay", int(-I32 - 1, I32), "0").hidden().about("for tests: microseconds to wait after saving each key; -N: one after N keys"),
     Setting::new("loading-process-events-interval-bytes", memory(1_024, I64), "2097152")
         .hidden()
         .no_effect("clients are served by other threads than those that load"),

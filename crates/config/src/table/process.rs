@@ -7,24 +7,41 @@ use super::*;
 pub(super) const GROUP: Group = Group { title: "Process", rows: ROWS };
 
 const ROWS: &[Setting] = &[
-    Setting::new("daemonize", ValueKind::Bool, "no").at_start(),
-    Setting::new("pidfile", ValueKind::Text, "").at_start(),
-    Setting::new("supervised", ValueKind::Choice(&["upstart", "systemd", "auto", "no"]), "no").at_start(),
-    Setting::new("dir", ValueKind::Folder, ".").protected().of_data(),
-    Setting::new("databases", int(1, DATABASES), "16").at_start(),
-    Setting::new("io-threads", int(1, 128), "cores").at_start(),
+    Setting::new("daemonize", ValueKind::Bool, "no").at_start().about("the server goes into the background"),
+    Setting::new("pidfile", ValueKind::Text, "")
+        .at_start()
+        .about("a file that holds the process id while the server runs"),
+    Setting::new("supervised", ValueKind::Choice(&["upstart", "systemd", "auto", "no"]), "no")
+        .at_start()
+        .about("the service manager that is told when the server is ready"),
+    Setting::new("dir", ValueKind::Folder, ".").protected().of_data().about("the folder of all data files"),
+    Setting::new("databases", int(1, DATABASES), "16")
+        .at_start()
+        .about("the number of databases outside a cluster"),
+    Setting::new("io-threads", int(1, 128), "cores")
+        .at_start()
+        .about("the number of worker threads, which read requests, run them and reply"),
     Setting::new("io-threads-do-reads", ValueKind::Bool, "no")
         .at_start()
         .no_effect("every worker reads, executes and writes for its own connections"),
-    Setting::new("hz", ValueKind::Hertz, "10").of_node(),
+    Setting::new("hz", ValueKind::Hertz, "10")
+        .of_node()
+        .about("how often a second background work such as expiry runs"),
     Setting::new("dynamic-hz", ValueKind::Bool, "yes")
         .no_effect("periodic work runs hz times a second, however many clients there are")
         .holds(&["no"]),
-    Setting::new("shutdown-timeout", int(0, I32), "10"),
-    Setting::new("shutdown-on-sigint", ValueKind::Flags(SHUTDOWN_FLAGS), "default"),
-    Setting::new("shutdown-on-sigterm", ValueKind::Flags(SHUTDOWN_FLAGS), "default"),
-    Setting::new("oom-score-adj", ValueKind::Choice(&["no", "yes", "relative", "absolute"]), "no"),
-    Setting::new("oom-score-adj-values", ValueKind::OomScores, "0 200 800"),
+    Setting::new("shutdown-timeout", int(0, I32), "10")
+        .about("the longest wait of a shutdown for replicas and for scripts that have written, seconds"),
+    Setting::new("shutdown-on-sigint", ValueKind::Flags(SHUTDOWN_FLAGS), "default")
+        .about("the options of the SHUTDOWN that SIGINT causes"),
+    Setting::new("shutdown-on-sigterm", ValueKind::Flags(SHUTDOWN_FLAGS), "default")
+        .about("the options of the SHUTDOWN that SIGTERM causes"),
+    Setting::new("oom-score-adj", ValueKind::Choice(&["no", "yes", "relative", "absolute"]), "no").about(
+        "whether the server sets its score for the kernel's OOM killer, relative to its first score or \
+         absolutely",
+    ),
+    Setting::new("oom-score-adj-values", ValueKind::OomScores, "0 200 800")
+        .about("those scores for a primary, a replica and a child process; this server forks none"),
     Setting::new("set-proc-title", ValueKind::Bool, "yes").at_start().no_effect(TITLE).holds(&["no"]),
     Setting::new("proc-title-template", ValueKind::Text, "{title} {listen-addr} {server-mode}")
         .no_effect(TITLE),

@@ -6,5 +6,6 @@ use super::*;
 
 pub(super) const GROUP: Group = Group { title: "Scripting", rows: ROWS };
 
-const ROWS: &[Setting] =
-    &[Setting::new("busy-reply-threshold", int(0, i64::MAX), "5000").aliases(&["lua-time-limit"])];
+const ROWS: &[Setting] = &[Setting::new("busy-reply-threshold", int(0, i64::MAX), "5000")
+    .aliases(&["lua-time-limit"])
+    .about("milliseconds after which calls that wait for a script get `-BUSY`")];

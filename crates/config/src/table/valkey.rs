@@ -11,7 +11,9 @@ const RDMA: &str = "there is no RDMA";
 const ONE_ADDRESS: &str = "clients and nodes are told the same address";
 
 const ROWS: &[Setting] = &[
-    Setting::new("active-defrag-cycle-us", int(0, 100_000), "500").hidden(),
+    Setting::new("active-defrag-cycle-us", int(0, 100_000), "500")
+        .hidden()
+        .about("the length of one slice of defragmentation, microseconds"),
     Setting::new("availability-zone", ValueKind::Text, "")
         .hidden()
         .of_node()
@@ -27,7 +29,10 @@ const ROWS: &[Setting] = &[
         "sync",
         "what nodes agree on is on the disk first",
     ),
-    Setting::new("cluster-databases", int(1, DATABASES), "1").at_start().hidden(),
+    Setting::new("cluster-databases", int(1, DATABASES), "1")
+        .at_start()
+        .hidden()
+        .about("the number of databases in a cluster"),
     of_valkey(
         "cluster-manual-failover-timeout",
         int(1, i64::MAX),
@@ -41,10 +46,18 @@ const ROWS: &[Setting] = &[
         "the last 1000 moves of slots are remembered",
     ),
     of_valkey("cluster-slot-stats-enabled", ValueKind::Bool, "no", "CLUSTER SLOT-STATS counts keys only"),
-    Setting::new("commandlog-request-larger-than", int(-1, i64::MAX), "1048576").hidden(),
-    Setting::new("commandlog-large-request-max-len", int(0, i64::MAX), "128").hidden(),
-    Setting::new("commandlog-reply-larger-than", int(-1, i64::MAX), "1048576").hidden(),
-    Setting::new("commandlog-large-reply-max-len", int(0, i64::MAX), "128").hidden(),
+    Setting::new("commandlog-request-larger-than", int(-1, i64::MAX), "1048576")
+        .hidden()
+        .about("bytes beyond which a request enters COMMANDLOG; -1: none does"),
+    Setting::new("commandlog-large-request-max-len", int(0, i64::MAX), "128")
+        .hidden()
+        .about("how many large requests COMMANDLOG keeps"),
+    Setting::new("commandlog-reply-larger-than", int(-1, i64::MAX), "1048576")
+        .hidden()
+        .about("bytes beyond which a reply enters COMMANDLOG; -1: none does"),
+    Setting::new("commandlog-large-reply-max-len", int(0, i64::MAX), "128")
+        .hidden()
+        .about("how many large replies COMMANDLOG keeps"),
     of_valkey(
         "dual-channel-replication-enabled",
         ValueKind::Bool,
@@ -59,7 +72,9 @@ const ROWS: &[Setting] = &[
     )
     .holds(&["yes"]),
     of_valkey("hash-seed", ValueKind::Text, "", "every start chooses its own"),
-    Setting::new("import-mode", ValueKind::Bool, "no").hidden(),
+    Setting::new("import-mode", ValueKind::Bool, "no")
+        .hidden()
+        .about("keys do not expire, while a tool copies them from another server"),
     of_valkey(
         "log-timestamp-format",
         ValueKind::Choice(&["legacy", "iso8601", "milliseconds"]),
@@ -85,7 +100,9 @@ const ROWS: &[Setting] = &[
         "0",
         "slots change their owner when everything has been sent",
     ),
-    Setting::new("tls-auth-clients-user", ValueKind::Choice(&["off", "CN", "URI"]), "off").hidden(),
+    Setting::new("tls-auth-clients-user", ValueKind::Choice(&["off", "CN", "URI"]), "off")
+        .hidden()
+        .about("the field of a client's certificate that names its user, who then needs no password"),
     of_valkey("tls-auto-reload-interval", int(0, I32), "0", TLS),
     of_valkey("unixsocketgroup", ValueKind::Text, "", "the socket belongs to the group of the process"),
 ];

@@ -94,7 +94,7 @@ impl WorkloadFollower {
     /// Starts the thread that asks the orchestrator. It ends with the server, which must be a node.
     ///
     /// # Errors
-    /// When there is no thread to be had.
+    /// If the thread cannot be started.
     pub fn start(
         shared: &Arc<Shared>,
         orchestrator: Box<dyn Orchestrator>,

@@ -76,7 +76,7 @@ impl AofWriter {
     /// A writer at the end of `file`, of which `size` bytes are there.
     ///
     /// # Errors
-    /// When there is no thread to be had.
+    /// If the thread cannot be started.
     pub(super) fn new(
         shared: &Arc<Storage>,
         queue: &Arc<AofQueue>,
@@ -118,7 +118,7 @@ impl AofWriter {
     /// Starts the thread.
     ///
     /// # Errors
-    /// When there is none to be had.
+    /// If the thread cannot be started.
     pub(super) fn spawn(self) -> io::Result<(Arc<Mutex<AofWriter>>, std::thread::JoinHandle<()>)> {
         let queue = Arc::clone(&self.queue);
         let vital = VitalThread::new(&self.shared, "the thread that writes the append-only file");

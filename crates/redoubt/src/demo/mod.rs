@@ -115,7 +115,7 @@ fn start(options: &DemoOptions, folder: &Path) -> Result<Vec<DemoNode>, String> 
     let ports: Vec<u16> = (0..options.nodes).map(|index| options.port + index).collect();
     for port in ports.iter().flat_map(|port| [*port, port + RAFT, port + SENTINEL, port + HTTP]) {
         TcpListener::bind(("127.0.0.1", port))
-            .map_err(|error| format!("port {port} is not to be had ({error}): try another --port"))?;
+            .map_err(|error| format!("port {port} is not available ({error}): try another --port"))?;
     }
     let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let start_one = |(index, port): (usize, &u16)| {
