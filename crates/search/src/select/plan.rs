@@ -93,13 +93,20 @@ impl<'q> QueryPlan<'q> {
     /// the slices do no harm.
     pub(super) fn new(run: &'q SearchRun<'q>, query: &'q SearchQuery) -> Result<QueryPlan<'q>> {
         let mut plan = QueryPlan::without_terms(run, &run.index.read(), query);
-        let mut planned = 0;
+        let (mut planned, mut slice_ns) = (0, 0);
         for group in &query.groups {
             let (expansions, mut terms) = (expand(run, group)?, Vec::new());
             let each_slice = (SLICE_NS / FIND_NS) as usize;
             for keys in group.keys.chunks(each_slice).chain(expansions.chunks(each_slice)) {
                 run.spend(FIND_NS * keys.len() as u64)?;
-                let contents = run.slice();
+                // On a busy machine each yield costs milliseconds, so many small groups share one slice.
+                slice_ns += FIND_NS * keys.len() as u64;
+                let contents = if slice_ns >= SLICE_NS / 2 {
+                    slice_ns = 0;
+                    run.slice()
+                } else {
+                    run.index.read()
+                };
                 let found = keys.iter().filter_map(|key| contents.dictionary.find(key));
                 terms.extend(found.map(|term| PlannedTerm::new(&contents, term, plan.documents)));
             }
