@@ -34,6 +34,7 @@ pages! {
     failover: "docs/failover.md";
     getting_started: "docs/getting-started.md";
     json: "docs/json.md";
+    limits: "docs/limits.md";
     migration: "docs/migration.md";
     operations: "docs/operations.md";
     performance: "docs/performance.md";

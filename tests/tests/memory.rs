@@ -203,7 +203,7 @@ fn random_elements_with_repetition_are_bounded_without_a_limit() {
     client.call(&["SADD", "large", &"x".repeat(16 << 20)]);
     let out_of_range = "-ERR value is out of range";
     assert_eq!(client.line("SRANDMEMBER s -9000000000000000000").to_string(), out_of_range);
-    assert_eq!(client.line("SRANDMEMBER large -100").to_string(), out_of_range);
+    assert!(client.line("SRANDMEMBER large -100").text().contains("maxmemory-per-call"));
     assert_eq!(client.line("SRANDMEMBER s -3").list().len(), 3);
 }
 
