@@ -23,7 +23,7 @@ const REPORT_BYTES: usize = 32 * 1024;
 /// Least time between the starts of two walks. The clock of LRU counts seconds.
 const WALK_EVERY: Duration = Duration::from_secs(1);
 
-/// Returns the name of what the policy goes by, if reads change that and keys may be evicted.
+/// Returns `lru` or `lfu` if `maxmemory` is set and the eviction policy is of that kind.
 fn measure(values: &Values) -> Option<&'static str> {
     let (_, measure) = values.maxmemory_policy.split_once('-')?;
     (values.maxmemory > 0 && ["lru", "lfu"].contains(&measure)).then_some(measure)
@@ -44,7 +44,7 @@ pub struct KeyUseSender {
 }
 
 impl KeyUseSender {
-    /// Starts the thread if there is something to tell.
+    /// Starts a walk if this primary has replicas and keys were read since the last walk.
     pub fn look(&mut self, shared: &Arc<Shared>) {
         let has_replicas = shared.ha.as_ref().is_some_and(|ha| ha.view().replicas().next().is_some());
         let is_running = self.thread.as_ref().is_some_and(|thread| !thread.is_finished());
@@ -103,7 +103,8 @@ fn take<'r>(report: &mut &'r [u8]) -> Option<ReportedKey<'r>> {
     Some((u16::from_be_bytes([db_high, db_low]).into(), key, u32::from_be_bytes(used)))
 }
 
-/// Takes over a report, unless this node has another policy. It ends at a partition that is held for long.
+/// Stores the primary's LRU or LFU values in this replica's keys, unless its eviction policy differs. Drops the rest of the
+/// report if a partition's lock is not free in time.
 ///
 /// # Errors
 /// When the report is malformed.

@@ -1,5 +1,8 @@
-//! Active defragmentation: a thread that moves keys and values out of pages that are mostly empty, and gives these back.
-//! It changes no data, so it needs no permit and runs on replicas too (docs/decisions/0036-caches.md).
+//! Active defragmentation: a background thread reallocates keys and values from sparsely used allocator pages, and returns
+//! the freed pages to the operating system.
+//!
+//! Only addresses change, not contents. So the thread is not admitted as a write, replicates nothing, and runs on primaries
+//! and replicas alike (docs/decisions/0036-caches.md).
 
 mod effort;
 mod hint;

@@ -204,7 +204,7 @@ impl Session {
             return Err(());
         };
         if ctx.txn.counters.dirty != changes && command.spec.is_write() {
-            // Invariant 14. A build with debug assertions ends here, so that every test checks it.
+            // A refused write must change nothing (invariant 14). Debug builds abort, so that every test checks this.
             tracing::error!(
                 command = command.full_name,
                 "a write was refused after it had changed data: {error}"
