@@ -93,6 +93,7 @@ mod whole;
 mod without_peer;
 mod witness;
 mod writable_replica;
+mod write_path;
 
 /// A file that no line above names would not be run.
 #[test]

@@ -166,6 +166,15 @@ fn nodes_of_a_deployment_encrypt() {
     assert_eq!(all.other().client().line("GET k").text(), "v");
 }
 
+#[test]
+fn encrypted_connections_of_replicas_move_between_workers() {
+    let Some(files) = TestCertificates::new() else { return };
+    let settings = of_nodes(&files);
+    let mut options: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    options.extend([("tls-cluster", "yes"), ("tls-auth-clients", "no"), ("io-threads", "2")]);
+    crate::write_path::check_that_replicas_follow_the_writer(&TestDeployment::on_localhost(&options));
+}
+
 /// Encryption is switched on while the nodes run, one after the other, and off again.
 #[test]
 fn a_deployment_is_switched_over() {

@@ -1,6 +1,7 @@
 //! The state of a connection that other threads can read, and its mailbox.
 
 use crate::inbox::Inbox;
+use crate::wakeups::WakeQueue;
 use atomic_waker::AtomicWaker;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -71,6 +72,8 @@ pub struct Mailbox {
     waker: AtomicWaker,
     mail: Mutex<Vec<Mail>>,
     woken: AtomicBool,
+    /// The queue of the worker that runs the task.
+    queue: Mutex<Option<Arc<WakeQueue>>>,
 }
 
 impl Mailbox {
@@ -84,6 +87,15 @@ impl Mailbox {
     pub fn wake(&self) {
         self.woken.store(true, Release);
         self.waker.wake();
+    }
+
+    /// Sets the queue through which `wake_together` reaches the connection's task.
+    pub fn set_queue(&self, queue: Option<Arc<WakeQueue>>) {
+        *self.queue.lock() = queue;
+    }
+
+    pub(crate) fn queue(&self) -> Option<Arc<WakeQueue>> {
+        self.queue.lock().clone()
     }
 
     /// Registers the task's `waker` for the next `wake`. Returns true if `wake` was called since the last poll.

@@ -52,5 +52,6 @@ pub mod stats;
 pub mod version;
 pub mod vital;
 pub mod vm_memory;
+pub mod wakeups;
 
 pub use parked::post_rechecks;

@@ -2,11 +2,11 @@
 //! acknowledged.
 //!
 //! - [`topology`]: the facts all nodes agree on, and [`entry`]: how one entry of the Raft log changes them.
-//! - [`agent`]: runs on every node. Topology and leases in; lead, follow, fence, commit offset out.
+//! - [`agent`]: runs on every node. Topology and leases in; lead, follow, fence and the rule for commits out.
 //! - [`controller`]: runs on every node, acts on the Raft leader. Heartbeats in; leases and proposals out.
 //! - [`node`]: both of them, and all else that is decided between them, the Raft group, the data and the other nodes. This
 //!   is what a driver runs.
-//! - [`release`]: which replies may leave.
+//! - [`commit`]: the commit offset, and [`release`]: which replies may leave. The data threads run these two.
 //! - [`ranking`], [`bootstrap`], [`membership`], [`placement`], [`handover`], [`lease`], [`slot_move`], [`claims`], [`quorum_loss`]:
 //!   single decisions, each in one place.
 //!
@@ -29,6 +29,7 @@
 pub mod agent;
 pub mod bootstrap;
 pub mod claims;
+pub mod commit;
 pub mod controller;
 pub mod departure;
 pub mod draining;

@@ -9,9 +9,9 @@
 //!    (`lease`, `controller::grant`). A restarted voter keeps out for one lease; a leader made by transfer waits one before
 //!    it acts on silence; a controller decides nothing before its own mandate is applied, and what earlier ones decided
 //!    is void from there on.
-//! 3. A write is acknowledged when every member of the in-sync set has it (`agent/leadership`). `ha-acks local` waits for nobody
+//! 3. A write is acknowledged when every member of the in-sync set has it (`commit`). `ha-acks local` waits for nobody
 //!    and moves no commit offset: once it is off, replies wait from where the set is.
-//! 4. The set changes only by applied entries. A follower that the primary offers counts as a member from then on, until
+//! 4. The set changes only by applied entries. A follower counts as a member from before the primary offers it, until
 //!    the set's version moves. A primary by itself acknowledges nothing past its commit offset either: offers are judged by it.
 //! 5. Only a member of the set is promoted, the one that holds most (`ranking`); the entry is void if that is no longer so
 //!    when it is applied (`entry`). Streams and acknowledgements of other epochs are refused. The epoch of a position is that

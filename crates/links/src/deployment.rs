@@ -17,7 +17,7 @@ use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition, Ti
 use redoubt_replication::{MemberIdentity, MemberMismatch};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
-use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
+use std::sync::atomic::{Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -44,6 +44,8 @@ pub trait Watcher: Send + Sync {
     fn acked(&self, from: Process, epoch: Epoch, offset: u64);
     /// Reports that a replica has received more of a command that is too long to be acknowledged yet.
     fn receives(&self, _from: Process, _epoch: Epoch) {}
+    /// Reports that the log has grown. Called after each batch that wrote.
+    fn appended(&self) {}
     /// Reports that this node's replication `position` may have changed.
     fn moved(&self);
     /// Reports that the primary of the epoch cannot continue from this node's data, so that a full resync is needed. The
@@ -64,8 +66,6 @@ pub(super) enum StreamRole {
 pub(super) struct ManagedReplication {
     watcher: OnceLock<Arc<dyn Watcher>>,
     role: Mutex<StreamRole>,
-    /// The watcher wants to know of every write.
-    watches_end: AtomicBool,
     /// True while no reply of the primary waits for acknowledgements (`ha-acks local`).
     defers_acks: AtomicBool,
     /// Version of the commands that are sent to other nodes.
@@ -149,7 +149,6 @@ impl Default for ManagedReplication {
             in_sync: Mutex::default(),
             primary: Mutex::default(),
             addresses: Mutex::default(),
-            watches_end: AtomicBool::new(false),
             defers_acks: AtomicBool::new(false),
             protocol: AtomicU8::new(0),
             void: AtomicBool::new(false),
@@ -190,12 +189,6 @@ impl ManagedReplication {
             StreamRole::Follows(membership) => Some(membership.member()),
             _ => None,
         }
-    }
-
-    /// True if the watcher is notified of every write.
-    #[inline]
-    pub(super) fn watches_end(&self) -> bool {
-        self.watches_end.load(Acquire)
     }
 
     /// True if the local data was discarded and the new data is not complete yet.
@@ -299,13 +292,6 @@ impl Replication {
         assert!(self.deployment.watcher.set(watcher).is_ok(), "there is one watcher");
         self.situation.set(Situation::FOLLOWS, true);
         self.situation.set(Situation::READ_ONLY, true);
-    }
-
-    /// Sets whether the watcher is notified of every write. Returns true if that was off before, so that it has missed
-    /// writes.
-    pub fn watch_end(&self, on: bool) -> bool {
-        let was = self.deployment.watches_end.swap(on, AcqRel);
-        on && !was
     }
 
     /// Lets this node, as a replica, acknowledge several pieces of the stream together.

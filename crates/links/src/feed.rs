@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use redoubt_engine::client::Client;
 use redoubt_engine::output::Output;
-use redoubt_replication::{BacklogCursor, ReplIdHistory, ReplconfState, ReplicaAck};
+use redoubt_replication::{BacklogCursor, ReplIdHistory, ReplconfState, ReplicaAck, SendWindow};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{
@@ -43,6 +43,10 @@ struct FeedState {
     cursor: Option<BacklogCursor>,
     /// The offset it is fed from.
     start: u64,
+    /// Bytes of the stream that it was sent since.
+    streamed: u64,
+    /// Used for nodes of the deployment, which acknowledge every batch.
+    window: SendWindow,
     standing: ReplicaAck,
     /// The snapshot is written to a file before it is sent.
     spooled: bool,
@@ -100,6 +104,8 @@ impl Feed {
             chunk_bytes: 0,
             cursor: None,
             start: 0,
+            streamed: 0,
+            window: SendWindow::default(),
             standing,
             spooled: false,
             marked: false,
@@ -245,8 +251,8 @@ impl Feed {
 
     /// Fills an empty output with the next part of the snapshot or the stream. Returns whether something was added, there is
     /// nothing to send, or the connection must close.
-    pub fn refill(&self, output: &mut Output, now_ms: u64) -> Refill {
-        let mut inner = self.inner.lock();
+    pub fn refill(&self, output: &mut Output, now: Duration) -> Refill {
+        let (mut inner, now_ms) = (self.inner.lock(), now.as_millis() as u64);
         if inner.gone {
             return Refill::Close;
         }
@@ -266,7 +272,8 @@ impl Feed {
             self.phase.store(ONLINE, Release);
             tracing::info!("Synchronization with replica {} succeeded", self.name());
         }
-        if !(inner.flows && inner.complete) {
+        // The connection asks again after each acknowledgement.
+        if !(inner.flows && inner.complete) || inner.window.is_full() {
             return Refill::Nothing;
         }
         let Some(cursor) = inner.cursor else { return Refill::Close };
@@ -274,9 +281,15 @@ impl Feed {
         self.idle.store(true, Release);
         match self.backlog.read(cursor, &mut output.buffer, PIECE_BYTES) {
             Ok(0) => Refill::Nothing,
-            Ok(_) => {
+            Ok(bytes) => {
                 self.idle.store(false, Release);
                 inner.moved_ms = now_ms;
+                inner.streamed += bytes as u64;
+                let end = inner.start + inner.streamed;
+                match bytes < PIECE_BYTES && self.peer.member.is_some() {
+                    true => inner.window.sent(end, now),
+                    false => inner.window.sent_part(),
+                }
                 Refill::More
             }
             Err(overrun) => {
@@ -286,17 +299,16 @@ impl Feed {
         }
     }
 
-    /// Wakes the replica's connection, if it is idle, because the backlog has grown.
+    /// True if the replica's connection waits for the backlog to grow. The caller must wake it then.
     #[inline]
-    pub(crate) fn wake(&self) {
-        if self.idle.load(Acquire) && self.idle.swap(false, AcqRel) {
-            self.client.mailbox.wake();
-        }
+    pub(crate) fn take_idle(&self) -> bool {
+        self.idle.load(Acquire) && self.idle.swap(false, AcqRel)
     }
 
-    pub(crate) fn acknowledge(&self, offset: u64, on_disk: Option<u64>, now_ms: u64) {
+    pub(crate) fn acknowledge(&self, offset: u64, on_disk: Option<u64>, now: Duration) {
         let mut inner = self.inner.lock();
-        inner.standing.acknowledge(offset, on_disk, now_ms);
+        inner.standing.acknowledge(offset, on_disk, now.as_millis() as u64);
+        inner.window.acknowledged(offset, now);
         inner.confirmed |= inner.complete && inner.chunks.is_empty();
         inner.flows |= inner.complete && inner.chunks.is_empty();
     }

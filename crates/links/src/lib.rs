@@ -3,7 +3,7 @@
 //! The decisions are in `redoubt_replication`; here are the sockets, threads and clocks they lack. Offsets of the log are
 //! replication offsets.
 //!
-//! - **A primary** attaches the backlog (a ring) to the log when its first replica comes. A replica's connection stays on its worker;
+//! - **A primary** attaches the backlog (a ring) to the log when its first replica comes. A replica's connection is on a worker (`feeding_worker`);
 //!   its task copies from the ring what the next write takes (`feed`). So a slow replica costs a cursor and the part of the ring that
 //!   it has not read, which `client-output-buffer-limit` bounds. A replica that needs a snapshot waits up to 100 ms for others: all
 //!   share one walk over the data, whose bytes go to the sockets as they are made (`full`).
@@ -34,6 +34,7 @@ mod external_primary;
 mod external_stream;
 mod failover;
 mod feed;
+mod feeding_worker;
 mod full;
 mod incompatible;
 mod info;
@@ -67,6 +68,7 @@ use redoubt_engine::client::{Client, flag};
 use redoubt_engine::core::Core;
 use redoubt_engine::log::{Consumer, Reader};
 use redoubt_engine::situation::{SharedSituation, Situation};
+use redoubt_engine::wakeups;
 use redoubt_files::Storage;
 use redoubt_replication::{
     PsyncDecision, RESYNC, ReplId, ReplIdHistory, ReplconfState, ReplicaAck, good_replicas,
@@ -128,6 +130,7 @@ pub struct Replication {
     history: Mutex<ReplIdHistory>,
     backlog: Arc<Backlog>,
     feeds: RwLock<Vec<Arc<Feed>>>,
+    feeding_worker: feeding_worker::FeedingWorker,
     /// Replicas that wait for a snapshot to begin.
     gathering: Mutex<Vec<Arc<Feed>>>,
     /// Notified when the periodic work has something to do that cannot wait.
@@ -183,6 +186,7 @@ impl Replication {
             history: Mutex::new(ReplIdHistory::new(new_id())),
             backlog: Arc::new(Backlog::new(Arc::clone(&core.memory.buffers), Arc::clone(&core.situation))),
             feeds: RwLock::default(),
+            feeding_worker: feeding_worker::FeedingWorker::default(),
             gathering: Mutex::default(),
             hurry: Notify::new(),
             waiting: Mutex::default(),
@@ -265,15 +269,27 @@ impl Replication {
         self.active.load(Relaxed)
     }
 
+    /// Time since the start.
+    #[inline]
+    pub fn now(&self) -> Duration {
+        self.started.elapsed()
+    }
+
     /// Milliseconds since the start.
     #[inline]
     pub fn now_ms(&self) -> u64 {
-        self.started.elapsed().as_millis() as u64
+        self.now().as_millis() as u64
     }
 
     /// Replicas by order of arrival.
     pub fn feeds(&self) -> Vec<Arc<Feed>> {
         self.feeds.read().clone()
+    }
+
+    /// Returns the index of the worker that should serve a replica's connection; `None` if any will do.
+    #[inline]
+    pub fn worker_for(&self, feed: &Feed) -> Option<usize> {
+        (feed.peer().member.is_some() && feed.is_online()).then(|| self.feeding_worker.index())
     }
 
     /// Creates the backlog if there is none. A new backlog gets a new replication id, unless this server follows a primary.
@@ -418,7 +434,7 @@ impl Replication {
 
     /// Records the offset that a replica has acknowledged.
     pub fn acknowledged(&self, feed: &Feed, offset: u64, on_disk: Option<u64>) {
-        feed.acknowledge(offset, on_disk, self.now_ms());
+        feed.acknowledge(offset, on_disk, self.now());
         if let Some(member) = &feed.peer().member {
             self.confirmed(member, offset);
         }
@@ -479,12 +495,14 @@ impl Replication {
 impl Reader for Replication {
     /// Wakes the replica tasks that wait for new bytes in the backlog.
     fn wake(&self) {
-        for feed in &*self.feeds.read() {
-            feed.wake();
+        let feeds = self.feeds.read();
+        let mut idle = feeds.iter().filter(|feed| feed.take_idle()).peekable();
+        if idle.peek().is_some() {
+            wakeups::current_worker().into_iter().for_each(|worker| self.feeding_worker.note_batch(worker));
+            wakeups::wake_together(idle.map(|feed| Arc::clone(feed.client())));
         }
-        if self.deployment.watches_end() {
-            self.moved();
-        }
+        drop(feeds);
+        self.deployment.watcher().iter().for_each(|watcher| watcher.appended());
     }
 }
 

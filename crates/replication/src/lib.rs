@@ -14,6 +14,7 @@ mod node_command;
 mod pace;
 mod peer;
 mod ring;
+mod window;
 
 pub use acks::{ReplicaAck, good_replicas, reached};
 pub use bulk::{Header, Payload, PayloadScan, header};
@@ -24,3 +25,4 @@ pub use node_command::{NodeCommand, UnknownNodeCommand};
 pub use pace::{CatchUpStage, PacedReplica, WritePacer};
 pub use peer::{PeerError, ReplconfAction, ReplconfState};
 pub use ring::{BacklogCursor, BacklogRing, Overrun};
+pub use window::SendWindow;

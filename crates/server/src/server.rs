@@ -109,13 +109,8 @@ impl Builder {
         shared.memory.recalibrate();
         shared.port.store(port, Relaxed);
         shared.pool.start().map_err(|error| abandon(&shared, error))?;
-        let started = (0..values.io_threads)
-            .map(|index| worker::start(index, Arc::clone(&shared)))
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| abandon(&shared, error))?;
-        let (handles, mut threads): (Vec<_>, Vec<_>) =
-            started.into_iter().map(|worker| (worker.handle, worker.thread)).unzip();
-        let workers = Workers::new(Arc::clone(&shared), handles);
+        let (workers, mut threads) =
+            worker::start(values.io_threads, &shared).map_err(|error| abandon(&shared, error))?;
         if !http.is_empty() {
             threads.push(http::start(&workers, http).map_err(|error| abandon(&shared, error))?);
         }

@@ -114,11 +114,7 @@ impl ActiveProcess<'_> {
                 let is_here = self.running.has_key(key, self.setup);
                 if is_here && self.running.data.request(self.local, client, op, ask, &mut out) {
                     self.send_data(out);
-                    // Where acknowledgements move the commit offset, the node hears of writes with them.
-                    if self.running.watches_end {
-                        self.news();
-                    }
-                    self.release();
+                    self.after_request();
                 } else {
                     let reply = if is_here { SimReply::Refused } else { self.redirect(key) };
                     self.step.replies.push((client, op, reply));
@@ -144,7 +140,6 @@ impl ActiveProcess<'_> {
     }
 
     fn carry_out(&mut self, effects: Vec<NodeEffect>) {
-        self.note_commit();
         for effect in effects {
             self.carry_out_one(effect);
             // Data threads look at what is released whenever they like.
@@ -185,16 +180,13 @@ impl ActiveProcess<'_> {
             }
             NodeEffect::Order(number, order) => self.order(number, order),
             NodeEffect::Hold(on) => self.running.data.hold(on),
-            NodeEffect::Release(offset) => self.running.data.commit(offset, self.running.committed.1),
+            NodeEffect::SetCommitRule(rule) => {
+                self.running.commit.set_rule(rule);
+                self.advance_commit();
+            }
             NodeEffect::Keep(from) => self.running.data.keep(from),
             // Nobody is slow for long here.
             NodeEffect::InSync(_) => {}
-            NodeEffect::WatchEnd(on) => {
-                self.running.watches_end = on;
-                if on {
-                    self.news();
-                }
-            }
             NodeEffect::Writes(writes) => {
                 self.running.data.set_writes(writes);
                 self.note(|| format!("writes are {writes:?}"));
@@ -227,17 +219,25 @@ impl ActiveProcess<'_> {
         self.send(to, SimMessage::Node(from, message));
     }
 
-    /// Records an advance of the node's commit offset with the number of copies required now, however late the data plane is
-    /// told.
-    fn note_commit(&mut self) {
-        let node = &self.running.node;
-        let Some(offset) = node.committed() else {
-            self.running.committed = (0, 1);
-            return;
-        };
-        if offset as usize > self.running.committed.0 {
-            self.running.committed = (offset as usize, copies(node.topology(), self.running.data.shard));
+    /// Advances the commit offset, and releases the replies up to it. Records how many copies that advance requires.
+    fn advance_commit(&mut self) {
+        let running = &mut *self.running;
+        let before = running.commit.progress().committed;
+        let released = running.commit.advance(self.local, running.data.log.len() as u64);
+        if running.commit.progress().committed > before {
+            running.required_copies = copies(running.node.topology(), running.data.shard);
         }
+        if let Some(offset) = released {
+            running.data.commit(offset, running.required_copies);
+        }
+    }
+
+    /// Sends the replies that are free after a request. A primary without replicas commits its writes itself.
+    pub(crate) fn after_request(&mut self) {
+        if self.running.commit.is_alone() && self.setup.rules.hold(SafetyRule::HoldAlone) {
+            self.advance_commit();
+        }
+        self.release();
     }
 
     /// Sends released replies and closes the void ones.
@@ -419,12 +419,13 @@ impl ActiveProcess<'_> {
 
     fn report_data_events(&mut self) {
         self.running.news_at = None;
+        self.advance_commit();
+        self.release();
         let running = &mut *self.running;
         if !self.hung {
             // Every request is over by then.
             running.drained = running.drain;
         }
-        let acks = std::mem::take(&mut running.acks);
         running.inputs.push_back(NodeInput::News(DataReport {
             done: running.orders_done,
             drained: running.drained,
@@ -432,7 +433,7 @@ impl ActiveProcess<'_> {
             position: running.data.position(),
             shard: running.data.holds,
             is_void: !running.data.loaded,
-            acks: acks.into_iter().map(|(from, epoch, offset)| (from, epoch, offset as u64)).collect(),
+            progress: running.commit.progress().clone(),
             receiving: Vec::new(),
         }));
     }
@@ -452,8 +453,12 @@ impl ActiveProcess<'_> {
             }
             DataMessage::Ack { from, epoch, offset } => {
                 self.running.data.on_ack(self.local, from, offset);
-                self.running.acks.push((from, epoch, offset));
-                self.news();
+                self.running.commit.acknowledge(from, epoch, offset as u64);
+                self.advance_commit();
+                self.release();
+                if !self.running.commit.requires(from) || !self.running.data.is_open() {
+                    self.news();
+                }
             }
             DataMessage::Snapshot { .. } | DataMessage::Records { .. } => {
                 if let Some((primary, epoch)) = self.running.data.on_stream(self.local, message) {

@@ -246,6 +246,11 @@ impl DataPlane {
         self.serving && now < self.serve_until && matches!(self.role, DataRole::Lead { .. })
     }
 
+    /// True if this node serves, and neither holds nor refuses writes.
+    pub(crate) fn is_open(&self) -> bool {
+        self.serving && self.writes == WriteAdmission::Allowed
+    }
+
     pub(crate) fn leads(&self) -> Option<Epoch> {
         match self.role {
             DataRole::Lead { epoch } => Some(epoch),

@@ -128,11 +128,10 @@ impl SimMachine {
             orders_at: None,
             drain: 0,
             drained: 0,
-            committed: (0, 1),
-            acks: Vec::new(),
+            commit: redoubt_ha::commit::CommitTracker::new(rules),
+            required_copies: 1,
             resync: None,
             news_at: None,
-            watches_end: false,
             moves: KeyMoves::default(),
         });
     }

@@ -100,10 +100,7 @@ impl ActiveProcess<'_> {
             }
             None => self.tell_other(source, answer),
         }
-        if self.running.watches_end {
-            self.news();
-        }
-        self.release();
+        self.after_request();
     }
 
     /// Confirms to the sources the values that all replicas have.

@@ -4,10 +4,11 @@ use crate::data::{DataMessage, DataPlane, Fsync, SimHeldReply, SimReply, SimRequ
 use crate::moves::{KeyMoves, MoveMessage, slot_of};
 use crate::raft::{Raft, RaftMessage, SimMembership};
 use redoubt_ha::bootstrap::BootstrapAttempt;
+use redoubt_ha::commit::CommitTracker;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::node::{DataOrder, HaNode, MessageSender, NodeInput};
 use redoubt_ha::topology::Topology;
-use redoubt_ha::{Epoch, NodeId, Process, SafetyRule, SafetyRules, ShardId, Timing, message};
+use redoubt_ha::{Epoch, NodeId, SafetyRule, SafetyRules, ShardId, Timing, message};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -148,14 +149,11 @@ pub(crate) struct RunningNode {
     /// The last drain that was asked for, and the last that is over.
     pub(crate) drain: u64,
     pub(crate) drained: u64,
-    /// The commit offset, and the number of copies required at that time.
-    pub(crate) committed: (usize, usize),
-    /// Acknowledgements that the data plane has received since its last report.
-    pub(crate) acks: Vec<(Process, Epoch, usize)>,
+    pub(crate) commit: CommitTracker,
+    /// The number of copies required when the commit offset last advanced.
+    pub(crate) required_copies: usize,
     pub(crate) resync: Option<Epoch>,
     pub(crate) news_at: Option<u64>,
-    /// Every write is news.
-    pub(crate) watches_end: bool,
     pub(crate) moves: KeyMoves,
 }
 

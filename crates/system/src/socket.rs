@@ -5,7 +5,7 @@ use socket2::{Domain, Protocol, SockRef, Type};
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -67,6 +67,19 @@ impl Socket {
             None => Socket::Tcp(stream),
             Some(tls) => Socket::Tls(Box::new(TlsSocket::connect(stream, tls)?)),
         })
+    }
+
+    /// Has the runtime of this thread report the socket's events, instead of that of another thread.
+    pub fn register_here(&mut self) {
+        let stream = match self {
+            Socket::Tcp(stream) => Some(stream),
+            Socket::Tls(socket) => socket.socket_mut(),
+            Socket::Unix(_) | Socket::Unknown(_) | Socket::Memory(_) => None,
+        };
+        if let Some(Err(error)) = stream.map(register_here) {
+            // The socket still works.
+            tracing::debug!("A socket stays registered with another worker: {error}");
+        }
     }
 
     /// True if the peer has neither closed the connection nor sent anything.
@@ -168,6 +181,14 @@ impl Socket {
             Socket::Memory(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
     }
+}
+
+/// Registers the stream with this thread's runtime. A duplicate stands in meanwhile, so that the stream keeps its
+/// descriptor and is usable after any error.
+fn register_here(stream: &mut TcpStream) -> io::Result<()> {
+    let duplicate = TcpStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?;
+    *stream = TcpStream::from_std(std::mem::replace(stream, duplicate).into_std()?)?;
+    Ok(())
 }
 
 impl AsyncRead for Socket {

@@ -1,16 +1,18 @@
 //! The data plane as the driver sees it: orders, carried out one after the other by a thread that may block, and what
 //! streams tell in return.
 
+use super::commit::SharedCommit;
 use crate::Shared;
 use parking_lot::Mutex;
+use redoubt_engine::core::Core;
 use redoubt_engine::vital::VitalThread;
 use redoubt_ha::node::DataOrder;
 use redoubt_ha::{Epoch, Process};
 use redoubt_links::{Membership, Watcher};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Acquire, Ordering::Release};
 use std::sync::mpsc;
+use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 
 /// An order of the control plane to the data plane, with the deployment ID and address needed to carry it out.
@@ -25,14 +27,15 @@ pub(super) struct OrderTask {
 }
 
 /// Reports from replication streams and data threads that the driver has yet to read.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct DataPlaneEvents {
-    acks: Mutex<BTreeMap<(Process, Epoch), u64>>,
+    /// Weak, because the log of the core owns this watcher.
+    core: Weak<Core>,
+    pub(super) commit: SharedCommit,
     receiving: Mutex<BTreeSet<(Process, Epoch)>>,
     /// The epoch of a primary that cannot go on from what is held, and 1; 0: none.
     resync: AtomicU64,
     loaded: AtomicBool,
-    defers_acks: AtomicBool,
     /// The last order that was carried out.
     done: AtomicU64,
     /// The last of the drains that are over.
@@ -41,13 +44,8 @@ pub(super) struct DataPlaneEvents {
 }
 
 impl DataPlaneEvents {
-    /// Leaves acknowledgements to the next tick, or has each wake the driver again.
-    pub(super) fn defer_acks(&self, on: bool) {
-        self.defers_acks.store(on, Release);
-    }
-
-    pub(super) fn take_acks(&self) -> BTreeMap<(Process, Epoch), u64> {
-        std::mem::take(&mut self.acks.lock())
+    pub(super) fn new(core: &Arc<Core>) -> DataPlaneEvents {
+        DataPlaneEvents { core: Arc::downgrade(core), ..DataPlaneEvents::default() }
     }
 
     pub(super) fn take_receiving(&self) -> BTreeSet<(Process, Epoch)> {
@@ -88,12 +86,19 @@ impl DataPlaneEvents {
 
 impl Watcher for DataPlaneEvents {
     fn acked(&self, from: Process, epoch: Epoch, offset: u64) {
-        let mut acks = self.acks.lock();
-        let ack = acks.entry((from, epoch)).or_default();
-        *ack = offset.max(*ack);
-        drop(acks);
-        if !self.defers_acks.load(Acquire) {
+        let Some(core) = self.core.upgrade() else { return };
+        let is_required = self.commit.acknowledge(&core.log, from, epoch, offset);
+        // The next tick is soon enough, unless the replica is about to join or a handover waits for it.
+        if !is_required || !core.gate.as_ref().is_some_and(|gate| gate.is_open()) {
             self.arrived.notify_one();
+        }
+    }
+
+    fn appended(&self) {
+        if self.commit.is_alone()
+            && let Some(core) = self.core.upgrade()
+        {
+            self.commit.advance(&core.log);
         }
     }
 
@@ -114,7 +119,6 @@ impl Watcher for DataPlaneEvents {
 
 /// The queue of role changes and other orders from the failover driver, which the `ha-data` thread executes in order
 /// once the data is loaded.
-#[derive(Debug)]
 pub(super) struct OrderQueue {
     sender: mpsc::Sender<OrderTask>,
     waiting: Option<mpsc::Receiver<OrderTask>>,

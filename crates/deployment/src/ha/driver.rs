@@ -132,7 +132,7 @@ impl HaDriver {
         }
         shared.use_addresses(group.addresses());
         let PreviousNode { orders, data_events, asked } = former.unwrap_or_else(|| {
-            let data_events = Arc::new(DataPlaneEvents::default());
+            let data_events = Arc::new(DataPlaneEvents::new(&shared));
             shared.replication.watch(Arc::clone(&data_events) as _);
             PreviousNode { orders: OrderQueue::new(Arc::clone(&data_events)), data_events, asked: 0 }
         });
@@ -336,9 +336,7 @@ impl HaDriver {
         replication.set_node_protocol(self.node.common_protocol(redoubt_consensus::now()));
         let shard = topology.shard_of(self.node.me().node);
         let is_complete = shard.is_some_and(|(_, shard)| shard.in_sync.len() == shard.replicas.len());
-        let defers = is_complete && topology.acks_local();
-        replication.defer_acks(defers);
-        self.data_events.defer_acks(defers && self.ha().gate.is_open());
+        replication.defer_acks(is_complete && topology.acks_local());
     }
 
     /// Tells the ports which nodes to admit, and proposes the next change of keys.
@@ -414,14 +412,15 @@ impl HaDriver {
     async fn report_data_events(&mut self) {
         // Before the position is looked at: nobody acknowledges what is not there, and nothing is written after a drain.
         let (done, drained) = (self.data_events.last_done(), self.data_events.last_drained());
-        let (resync, acks) = (self.data_events.take_resync(), self.data_events.take_acks());
+        let (resync, progress) =
+            (self.data_events.take_resync(), self.data_events.commit.progress(&self.shared.log));
         let position =
             self.data_events.is_loaded().then(|| self.shared.replication.position(&self.shared)).flatten();
         let shard = self.shared.replication.held_shard(&self.shared, self.group.cluster());
         let is_void = self.data_events.is_loaded() && self.shared.replication.has_given_up(&self.shared);
-        let acks = acks.into_iter().map(|((from, epoch), offset)| (from, epoch, offset)).collect();
         let receiving = self.data_events.take_receiving().into_iter().collect();
-        let report = node::DataReport { done, drained, resync, position, shard, is_void, acks, receiving };
+        let report =
+            node::DataReport { done, drained, resync, position, shard, is_void, progress, receiving };
         self.tell(NodeInput::News(report)).await;
     }
 
@@ -578,18 +577,12 @@ impl HaDriver {
             NodeEffect::Regroup(step) => self.change_membership(step),
             NodeEffect::Transfer(to) => self.transfer(to),
             NodeEffect::Order(number, order) => self.order(number, order),
-            NodeEffect::Hold(on) => self.ha().hold(&self.shared, on),
-            NodeEffect::Release(offset) => self.ha().release(offset),
-            NodeEffect::WatchEnd(on) => {
-                if self.shared.replication.watch_end(on) {
-                    self.data_events.arrived.notify_one();
-                }
-            }
+            NodeEffect::Hold(on) => self.data_events.commit.hold_replies(&self.shared.log, on),
+            NodeEffect::SetCommitRule(rule) => self.data_events.commit.set_rule(&self.shared.log, rule),
             NodeEffect::Keep(from) => self.shared.replication.keep_for_others(from),
             NodeEffect::InSync(members) => self.shared.replication.set_in_sync(members),
             NodeEffect::Writes(writes) => {
                 self.ha().gate.set_writes(writes);
-                self.tune_links();
                 self.refresh_gate();
             }
             NodeEffect::Serve(until) => {

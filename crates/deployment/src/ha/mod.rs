@@ -6,6 +6,7 @@
 //! - [`Request`]: what operators want of the deployment, through whichever node.
 //! - `driver`: one task on the control thread that tells the node (`redoubt_ha::node`) of Raft's entries, messages, acknowledgements
 //!   and time, and carries out what the node decides.
+//! - `commit`: the commit offset, which the threads that read acknowledgements advance.
 //! - `data`: a thread that becomes primary or replica when the driver says so, because that may block.
 //! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
 //! - `seeking` finds the other nodes, `settings` applies the settings that they have agreed on.
@@ -13,6 +14,7 @@
 //! - `orchestration`: a node whose orchestrator says how many nodes there are to be.
 
 mod address;
+mod commit;
 mod data;
 mod driver;
 mod encryption;
@@ -58,7 +60,6 @@ use crate::Shared;
 use parking_lot::Mutex;
 use redoubt_config::HaValues;
 use redoubt_consensus::{Connection, Connections, Traffic};
-use redoubt_engine::log::ReleaseGate;
 use redoubt_ha::NodeId;
 use redoubt_ha::claims::ranges;
 use redoubt_ha::entry::TopologyEntry;
@@ -159,15 +160,13 @@ pub enum Request {
 /// The channel on which the failover driver answers a `Request` with success or an error text.
 pub type Done = oneshot::Sender<Result<(), String>>;
 
-/// The server's handle to built-in failover: the lease gate, the current view of the deployment, the hold on replies,
+/// The server's handle to built-in failover: the lease gate, the current view of the deployment,
 /// and the channel for requests to the driver. Part of `Shared` if failover is on.
 pub struct Ha {
     /// The lease, as the worker threads check it.
     pub gate: Arc<Gate>,
     view: watch::Sender<Arc<View>>,
     requests: mpsc::UnboundedSender<Request>,
-    /// Holds replies back until the in-sync set has what they tell of, while this node leads.
-    hold: Mutex<Option<ReleaseGate>>,
     /// Events for the driver, which hears through them that the data is loaded.
     data_events: OnceLock<Arc<data::DataPlaneEvents>>,
     /// Description of the data that may be lost after continuing without a majority; kept until it is reported to the
@@ -202,7 +201,6 @@ impl Ha {
             gate: Arc::default(),
             view: watch::Sender::new(Arc::new(View::new(values))),
             requests,
-            hold: Mutex::default(),
             data_events: OnceLock::new(),
             missing: Mutex::default(),
             applied: AtomicU64::new(0),
@@ -513,22 +511,6 @@ impl Ha {
     fn show(&self, view: View) {
         self.gate.set_follows(matches!(view.role, Role::Replica { .. }));
         self.view.send_replace(Arc::new(view));
-    }
-
-    /// Sets whether new replies wait for the in-sync replicas. Replies that already wait go on waiting.
-    fn hold(&self, shared: &Shared, on: bool) {
-        let mut hold = self.hold.lock();
-        if on {
-            *hold = Some(shared.log.hold());
-        } else if let Some(hold) = &*hold {
-            shared.log.switch(hold, false);
-        }
-    }
-
-    fn release(&self, offset: u64) {
-        if let Some(hold) = &*self.hold.lock() {
-            hold.release(offset);
-        }
     }
 }
 

@@ -4,10 +4,12 @@
 //! and what waited when a run ended never leaves.
 
 use crate::client::{Client, Mail};
+use crate::wakeups::wake_together;
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_clock::steady_ms;
 pub use redoubt_ha::release::ReplyWait;
 use redoubt_ha::release::{ReleaseLedger, ReleaseOffsets, ReleaseSource, Released};
+use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Acquire, Ordering::Release};
 
@@ -34,7 +36,8 @@ impl ReleaseGate {
     /// As `release`, for this run of the log.
     pub fn release_of(&self, run: u64, offset: u64) {
         let mut state = self.holds.state.lock();
-        if state.present[self.source as usize] == self.number {
+        let is_new = offset > state.ledger.released().upto[self.source as usize];
+        if is_new && state.present[self.source as usize] == self.number {
             state.ledger.release(self.source, run, offset);
             self.holds.settle(state);
         }
@@ -226,13 +229,13 @@ impl ReleaseGates {
         }
         store(&self.upto, released.upto);
         self.asked.store(state.ledger.asked(), Release);
-        state.waiting.retain(|HeldClient { held, client, .. }| {
-            let ready = released.frees(*held) || released.voids(*held);
-            if ready {
-                client.mailbox.wake();
-            }
-            !ready
-        });
+        let is_ready =
+            |waiting: &mut HeldClient| released.frees(waiting.held) || released.voids(waiting.held);
+        let ready: SmallVec<[_; 64]> =
+            state.waiting.extract_if(.., is_ready).map(|ready| ready.client).collect();
+        // A woken worker may take this thread's core, and would then wait for the lock.
+        drop(state);
+        wake_together(ready);
     }
 
     pub(super) fn wake_at(&self, held: ReplyWait, client: &Arc<Client>) {

@@ -1,8 +1,9 @@
 //! State of a primary during one epoch: acknowledged offsets, the replicas it waits for, and its lease.
 
 use super::WriteAdmission;
+use crate::commit::{CommitProgress, CommitRule};
 use crate::handover::HandoverState;
-use crate::ids::{Epoch, Incarnation, NodeId, Process, SetVersion, ShardId, ShardPosition};
+use crate::ids::{Epoch, NodeId, Process, SetVersion, ShardId, ShardPosition};
 use crate::message::PrimaryReport;
 use crate::rules::{SafetyRule, SafetyRules};
 use crate::time::{Time, TimeSpan, Timing};
@@ -27,11 +28,14 @@ pub(super) struct Leadership {
     version: SetVersion,
     /// Rule 4: offered to the set, and waited for like a member until the version moves.
     offers: BTreeSet<Process>,
-    /// Replicas about to be offered to the in-sync set, and since when. Under constant writes they always lack the last
-    /// one, so the commit offset waits briefly for them.
+    /// Replicas about to be offered to the in-sync set, and since when. The commit offset waits for them first, because
+    /// the data threads advance it at any time.
     awaited: BTreeMap<Process, Time>,
-    /// Acknowledgements given in this epoch. Those of older ones tell nothing of this history (rule 5).
-    acks: BTreeMap<NodeId, (Incarnation, u64)>,
+    /// The numbers of this epoch's first and latest commit rule.
+    first_rule: u64,
+    pub(super) last_rule: u64,
+    /// The acknowledgements and the commit offset that the data threads last reported.
+    progress: CommitProgress,
     /// Lag of the shard's replicas, whether in sync or not.
     lag: BTreeMap<Process, Lag>,
     /// Time of the last lag check.
@@ -39,9 +43,6 @@ pub(super) struct Leadership {
     began: Time,
     /// True if this process leads only to hand its data to one that may lead (`replica-priority 0`).
     pub(super) stands_in: bool,
-    pub(super) commit: Option<u64>,
-    /// The commit offset the data threads know.
-    pub(super) announced: Option<u64>,
     pub(super) lease_until: Time,
     /// Leases that answer older heartbeats do not count.
     pub(super) lease_from: Time,
@@ -54,20 +55,20 @@ pub(super) struct Leadership {
 }
 
 impl Leadership {
-    pub(super) fn new(shard: ShardId, epoch: Epoch, version: SetVersion, now: Time) -> Leadership {
+    pub(super) fn new(shard: ShardId, epoch: Epoch, version: SetVersion, rule: u64, now: Time) -> Leadership {
         Leadership {
             shard,
             epoch,
             version,
             offers: BTreeSet::new(),
             awaited: BTreeMap::new(),
-            acks: BTreeMap::new(),
+            first_rule: rule,
+            last_rule: rule,
+            progress: CommitProgress::default(),
             lag: BTreeMap::new(),
             watched: now,
             began: now,
             stands_in: false,
-            commit: None,
-            announced: None,
             lease_until: Time(0),
             lease_from: now,
             serving: false,
@@ -77,32 +78,25 @@ impl Leadership {
         }
     }
 
-    pub(super) fn acked(&mut self, from: Process, epoch: Epoch, offset: u64, rules: SafetyRules) {
-        if epoch != self.epoch && rules.hold(SafetyRule::OldStreams) {
-            return;
+    /// Takes a report of the data threads, unless it is from before this epoch.
+    pub(super) fn take_progress(&mut self, progress: CommitProgress) {
+        if progress.rule >= self.first_rule {
+            self.progress = progress;
         }
-        let ack = self.acks.entry(from.node).or_insert((from.incarnation, 0));
-        if ack.0 < from.incarnation {
-            *ack = (from.incarnation, offset);
-        } else if ack.0 == from.incarnation {
-            ack.1 = ack.1.max(offset);
-        }
+    }
+
+    /// Returns the commit offset that was last reported. The true one may be higher.
+    pub(super) fn committed(&self) -> Option<u64> {
+        self.progress.committed
     }
 
     /// Records that a replica has received more of a large command that it cannot acknowledge yet, so that it does not
     /// count as lagging. A replica that has acknowledged nothing is still in its full resync.
     pub(super) fn receives(&mut self, now: Time, from: Process, epoch: Epoch) {
-        let follows = epoch == self.epoch && self.ack_of(from).is_some();
+        let follows = epoch == self.epoch && self.progress.ack_of(from).is_some();
         if let Some(lag) = self.lag.get_mut(&from).filter(|_| follows) {
             lag.since = now;
         }
-    }
-
-    fn ack_of(&self, process: Process) -> Option<u64> {
-        self.acks
-            .get(&process.node)
-            .filter(|(incarnation, _)| *incarnation == process.incarnation)
-            .map(|ack| ack.1)
     }
 
     /// Updates the offers after a topology change: a new set version settles all of them, and an offered process that
@@ -119,6 +113,7 @@ impl Leadership {
         }
         self.offers.retain(|process| topology.is_current(*process));
         self.awaited.retain(|process, _| topology.is_current(*process));
+        self.last_rule += 1;
     }
 
     /// Returns the other processes that must have a write before it is acknowledged.
@@ -134,42 +129,34 @@ impl Leadership {
         others.chain(self.offers.iter().chain(self.awaited.keys()).copied())
     }
 
-    /// Advances the commit offset to the offset that all required replicas have (rule 3), unless there are too few of
-    /// them (rule 7).
-    pub(super) fn advance(
-        &mut self,
+    /// Returns the rule for the commit offset: all required replicas must have a write (rule 3), and there must be enough
+    /// of them (rule 7). It holds with `ha-acks local` too: when that is switched off, earlier writes count only once all
+    /// have them.
+    pub(super) fn commit_rule(
+        &self,
         now: Time,
         topology: &Topology,
-        position: Option<ShardPosition>,
         timing: &Timing,
         rules: SafetyRules,
-    ) {
-        let end = position.map_or(0, |position| position.offset);
-        // With `ha-acks local` too: when it is switched off, what was acknowledged under it counts only once all have it.
-        if !rules.hold(SafetyRule::InSyncAcks) {
-            self.commit = Some(end);
-            return;
-        }
-        if self.has_too_few(topology, rules) {
-            return;
-        }
+    ) -> CommitRule {
         let counts = |process: &Process| {
-            if !rules.hold(SafetyRule::OfferCounts) && self.offers.contains(process) {
-                return false;
-            }
             let is_late =
                 self.lag.get(process).is_some_and(|lag| now.since(lag.since) > timing.replica_timeout);
-            rules.hold(SafetyRule::SetByEntry) || !is_late
+            rules.hold(SafetyRule::InSyncAcks)
+                && (rules.hold(SafetyRule::OfferCounts) || !self.offers.contains(process))
+                && (rules.hold(SafetyRule::SetByEntry) || !is_late)
         };
-        let mut lowest = Some(end);
-        for process in self.required(topology).filter(counts) {
-            lowest = lowest.min(self.ack_of(process));
+        CommitRule {
+            epoch: Some(self.epoch),
+            number: self.last_rule,
+            required: (!self.has_too_few(topology, rules))
+                .then(|| self.required(topology).filter(counts).collect()),
+            lease_until: if self.serving { self.lease_until } else { Time(0) },
         }
-        self.commit = self.commit.max(lowest);
     }
 
     /// True if no other process must have a write before it is acknowledged.
-    pub(super) fn is_alone(&self, topology: &Topology) -> bool {
+    fn is_alone(&self, topology: &Topology) -> bool {
         self.required(topology).next().is_none()
     }
 
@@ -203,6 +190,10 @@ impl Leadership {
 
     /// Rule 4: offers to the in-sync set the replicas that have all committed data and keep up; others would leave
     /// again at once. Until this epoch has a commit offset, all local data counts as possibly committed.
+    ///
+    /// A replica is required first, and offered after a report under that rule shows that it has all committed data: from
+    /// then on, the commit offset cannot pass it. Reports under older rules say nothing. Their commit offset may be too low
+    /// because a replica was not required yet, or because one that has died still was.
     pub(super) fn offer(
         &mut self,
         now: Time,
@@ -215,36 +206,40 @@ impl Leadership {
         if shard.epoch != self.epoch || shard.version != self.version {
             return;
         }
-        let needed = self.commit.unwrap_or(position.map_or(0, |position| position.offset));
+        self.end_waiting(now, moment.times(2));
+        if self.progress.rule != self.last_rule {
+            return;
+        }
+        let needed = self.committed().unwrap_or(position.map_or(0, |position| position.offset));
         let limit = timing.replica_timeout.part(1, 2);
         for &node in &shard.replicas {
             let Some(member) = topology.members.get(&node) else { continue };
             let process = Process { node, incarnation: member.incarnation };
             let lag = self.lag.get(&process);
             let keeps_up = lag.is_none_or(|lag| now.since(lag.since) <= limit);
-            let Some(acked) = self.ack_of(process).filter(|_| keeps_up) else { continue };
-            if node == shard.primary.node || shard.in_sync.contains_key(&node) {
+            let Some(acked) = self.progress.ack_of(process).filter(|_| keeps_up) else { continue };
+            if node == shard.primary.node
+                || shard.in_sync.contains_key(&node)
+                || self.offers.contains(&process)
+            {
                 continue;
             }
-            if acked >= needed {
+            let is_quick = lag.and_then(|lag| lag.took).is_some_and(|took| took <= moment);
+            if acked >= needed && self.awaited.remove(&process).is_some() {
                 self.offers.insert(process);
-            } else if lag.and_then(|lag| lag.took).is_some_and(|took| took <= moment) {
-                self.awaited.entry(process).or_insert(now);
+            } else if (acked >= needed || is_quick) && !self.awaited.contains_key(&process) {
+                self.awaited.insert(process, now);
+                self.last_rule += 1;
             }
         }
-        self.end_waiting(now, moment.times(2));
     }
 
     /// Ends the wait for a replica that has not joined in time. It has to show again that it keeps up.
     fn end_waiting(&mut self, now: Time, limit: TimeSpan) {
-        let (offers, lag) = (&self.offers, &mut self.lag);
-        self.awaited.retain(|process, since| {
-            let is_late = now.since(*since) > limit;
-            if let Some(lag) = lag.get_mut(process).filter(|_| is_late) {
-                lag.took = None;
-            }
-            !is_late && !offers.contains(process)
-        });
+        for (process, _) in self.awaited.extract_if(.., |_, since| now.since(*since) > limit) {
+            self.lag.entry(process).and_modify(|lag| lag.took = None);
+            self.last_rule += 1;
+        }
     }
 
     /// Records since when each replica has lagged. Time in which the local data threads hang does not count, because
@@ -269,7 +264,7 @@ impl Leadership {
         watched.retain(|process| process.node != shard.primary.node);
         self.lag.retain(|process, _| watched.contains(process));
         for process in watched {
-            let acked = self.ack_of(process);
+            let acked = self.progress.ack_of(process);
             if acked.is_some_and(|acked| acked >= end) {
                 self.lag.remove(&process);
                 continue;
@@ -296,7 +291,7 @@ impl Leadership {
         let mut found: Vec<(u32, Process)> = topology
             .current_in_sync(shard)
             .filter(|process| process.node != me.node)
-            .filter(|process| self.ack_of(*process).is_some_and(|offset| offset >= end))
+            .filter(|process| self.progress.ack_of(*process).is_some_and(|offset| offset >= end))
             .filter_map(|process| Some((topology.members.get(&process.node)?.announcement.priority, process)))
             .filter(|(priority, _)| *priority != 0)
             .collect();

@@ -5,6 +5,7 @@ mod leadership;
 #[cfg(test)]
 mod tests;
 
+use crate::commit::{CommitProgress, CommitRule};
 use crate::event::{FenceReason, HaEvent};
 use crate::handover::HandoverState;
 use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
@@ -27,15 +28,8 @@ pub enum AgentInput {
     Lease(Lease),
     /// From replication: the local position. On a primary it is the end of the log; `None` while the data loads.
     Holds(Option<ShardPosition>),
-    /// By replication, on a primary: a follower of `epoch` has everything up to the offset.
-    Acked {
-        /// The follower.
-        from: Process,
-        /// The epoch it follows.
-        epoch: Epoch,
-        /// The acknowledged replication offset.
-        offset: u64,
-    },
+    /// By the data threads, on a primary: the acknowledgements and the commit offset.
+    Progress(CommitProgress),
     /// By replication, on a primary: a follower of `epoch` has got more of a command that is too long to be acknowledged yet.
     Receives {
         /// The follower.
@@ -99,13 +93,6 @@ pub enum AgentEffect {
     Lapse,
     /// To the data threads, at once: no reply leaves any more; clients are closed or routed on.
     Fence,
-    /// To the data threads: everything up to here is committed.
-    Commit {
-        /// The epoch.
-        epoch: Epoch,
-        /// The offset.
-        offset: u64,
-    },
     /// To the data threads: allow, hold or refuse new writes.
     Writes(WriteAdmission),
     /// To the driver and replication: persist this new incarnation before anything else. Until `Discard` or the next
@@ -160,6 +147,8 @@ pub struct Agent {
     /// True while a full resync waits for the new incarnation to appear in the topology.
     resync: bool,
     seq: u64,
+    /// The number of the latest commit rule of any epoch.
+    last_rule: u64,
     last_heartbeat: Option<Time>,
     defers_heartbeats: bool,
 }
@@ -181,6 +170,7 @@ impl Agent {
             writable: true,
             resync: false,
             seq: Heartbeat::FIRST_SEQ,
+            last_rule: 0,
             last_heartbeat: None,
             defers_heartbeats: false,
         }
@@ -245,12 +235,14 @@ impl Agent {
         }
     }
 
-    /// Returns the commit offset, if this process is a primary.
+    /// Returns the conditions under which the commit offset may advance now.
     #[must_use]
-    pub fn committed(&self) -> Option<u64> {
+    pub fn commit_rule(&self, now: Time) -> CommitRule {
         match &self.role {
-            AgentRole::Primary(leadership) => leadership.commit,
-            _ => None,
+            AgentRole::Primary(leadership) => {
+                leadership.commit_rule(now, &self.topology, &self.timing, self.rules)
+            }
+            _ => CommitRule::default(),
         }
     }
 
@@ -263,16 +255,6 @@ impl Agent {
             AgentRole::Primary(leadership) => {
                 self.topology.acks_local() || leadership.leaves_alone(&self.topology, self.rules)
             }
-            _ => false,
-        }
-    }
-
-    /// True if this process is primary and no replica's acknowledgement advances its commit offset, so the agent must
-    /// be told of every write.
-    #[must_use]
-    pub fn is_alone(&self) -> bool {
-        match &self.role {
-            AgentRole::Primary(leadership) => leadership.is_alone(&self.topology),
             _ => false,
         }
     }
@@ -296,15 +278,11 @@ impl Agent {
             AgentInput::Tick => {}
             AgentInput::Topology(topology) => self.on_topology(now, topology, effects),
             AgentInput::Lease(lease) => self.on_lease(now, lease, effects),
-            AgentInput::Holds(position) => {
-                self.position = position;
-                self.lead(now, effects);
-            }
-            AgentInput::Acked { from, epoch, offset } => {
+            AgentInput::Holds(position) => self.position = position,
+            AgentInput::Progress(progress) => {
                 if let AgentRole::Primary(leadership) = &mut self.role {
-                    leadership.acked(from, epoch, offset, self.rules);
+                    leadership.take_progress(progress);
                 }
-                self.lead(now, effects);
             }
             AgentInput::Receives { from, epoch } => {
                 if let AgentRole::Primary(leadership) = &mut self.role {
@@ -340,6 +318,8 @@ impl Agent {
         if let AgentRole::Primary(leadership) = &mut self.role {
             let hangs = self.stalled_for > self.timing.heartbeat;
             leadership.watch_lag(now, &self.topology, self.position, hangs);
+            leadership.offer(now, &self.topology, self.position, (&self.timing, self.round_trip));
+            self.last_rule = leadership.last_rule;
             if leadership.handover.is_some_and(|handover| handover.is_overdue(now, &self.timing)) {
                 leadership.handover = None;
                 // What was granted for heartbeats before this one may be shared with a successor.
@@ -358,11 +338,8 @@ impl Agent {
     fn heartbeat(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
         self.seq += 1;
         self.last_heartbeat = Some(now);
-        let leading = match &mut self.role {
-            AgentRole::Primary(leadership) => {
-                leadership.offer(now, &self.topology, self.position, (&self.timing, self.round_trip));
-                Some(leadership.report(now, &self.timing))
-            }
+        let leading = match &self.role {
+            AgentRole::Primary(leadership) => Some(leadership.report(now, &self.timing)),
             _ => None,
         };
         effects.push(AgentEffect::Heartbeat(Box::new(Heartbeat {
@@ -438,7 +415,8 @@ impl Agent {
         self.fence_if_serving(effects);
         let shard = &self.topology.shards[&id];
         assert!(shard.in_sync.contains_key(&self.me.node), "rule 5: the in-sync set has the primary");
-        let mut leadership = Leadership::new(id, epoch, shard.version, now);
+        self.last_rule += 1;
+        let mut leadership = Leadership::new(id, epoch, shard.version, self.last_rule, now);
         leadership.stands_in = self.announcement.priority == 0;
         effects.push(AgentEffect::Lead { shard: id, epoch });
         effects.push(AgentEffect::Event(HaEvent::Leading { epoch }));
@@ -477,31 +455,23 @@ impl Agent {
             effects.push(AgentEffect::Serve { epoch: leadership.epoch, until: end });
             if !leadership.serving {
                 (leadership.serving, leadership.lapsed) = (true, false);
-                (leadership.announced, leadership.told_writes) = (None, None);
+                leadership.told_writes = None;
             }
         }
     }
 
-    /// Derives the commit offset, the admission of writes and the next handover step from acknowledgements, in-sync set
+    /// Derives the admission of writes and the next handover step from acknowledgements, in-sync set
     /// and lease.
     fn lead(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
         let AgentRole::Primary(leadership) = &mut self.role else { return };
-        leadership.advance(now, &self.topology, self.position, &self.timing, self.rules);
         if !leadership.serving {
             return;
         }
-        debug_assert!(now < leadership.lease_until, "rule 2: nothing is committed without a lease");
-        debug_assert!(leadership.announced <= leadership.commit, "the commit offset never goes back");
+        debug_assert!(now < leadership.lease_until, "rule 2: nothing is served without a lease");
         let writes = leadership.writes(now, &self.topology, &self.timing, self.rules);
         if leadership.told_writes != Some(writes) {
             leadership.told_writes = Some(writes);
             effects.push(AgentEffect::Writes(writes));
-        }
-        if let Some(offset) = leadership.commit
-            && leadership.announced.is_none_or(|announced| announced < offset)
-        {
-            leadership.announced = Some(offset);
-            effects.push(AgentEffect::Commit { epoch: leadership.epoch, offset });
         }
         self.request_promotion_when_drained(now, effects);
     }
@@ -522,7 +492,7 @@ impl Agent {
         let end = self.position.map_or(0, |position| position.offset);
         let holds = self.rules.hold(SafetyRule::HoldOnHandover);
         let all_committed =
-            self.topology.acks_local() || leadership.commit.is_some_and(|commit| commit >= end);
+            self.topology.acks_local() || leadership.committed().is_some_and(|commit| commit >= end);
         let needed = if holds { end } else { 0 };
         let complete = leadership.complete(&self.topology, self.me, needed);
         let Some(next) = handover.surrender_to(complete, all_committed || !holds) else { return };

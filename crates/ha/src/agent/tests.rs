@@ -1,6 +1,7 @@
 //! Tests of one agent with scripted inputs.
 
 use super::*;
+use crate::commit::CommitTracker;
 use crate::entry::{ShardChange, TopologyEntry};
 use crate::event::FailoverCause;
 use crate::ids::Mandate;
@@ -14,9 +15,13 @@ fn announcement() -> Announcement {
     Announcement { clients: "c".into(), peers: "p".into(), zone: String::new(), priority: 100 }
 }
 
-/// Node 1's agent in a deployment of three, and the topology.
+/// Node 1's agent in a deployment of three, the topology, and the data threads' commit offset.
 struct AgentFixture {
     agent: Agent,
+    tracker: CommitTracker,
+    /// The end of the log, and the offset up to which replies are released.
+    end: u64,
+    released: Option<u64>,
     topology: Topology,
     now: Time,
 }
@@ -43,7 +48,14 @@ impl AgentFixture {
             topology.apply(entry, SafetyRules::default()).unwrap();
         }
         let agent = Agent::new(process(1, 1), announcement(), Timing::default(), SafetyRules::default());
-        AgentFixture { agent, topology, now: Time(1_000_000) }
+        AgentFixture {
+            agent,
+            tracker: CommitTracker::default(),
+            end: 0,
+            released: None,
+            topology,
+            now: Time(1_000_000),
+        }
     }
 
     /// All in sync, node 1 leads with a lease.
@@ -67,7 +79,14 @@ impl AgentFixture {
     fn step(&mut self, input: AgentInput) -> Vec<AgentEffect> {
         let mut effects = Vec::new();
         self.agent.step(self.now, input, &mut effects);
+        self.tracker.set_rule(self.agent.commit_rule(self.now));
+        self.advance();
+        self.agent.step(self.now, AgentInput::Progress(self.tracker.progress().clone()), &mut effects);
         effects
+    }
+
+    fn advance(&mut self) {
+        self.released = self.released.max(self.tracker.advance(self.now, self.end));
     }
 
     fn tell(&mut self) -> Vec<AgentEffect> {
@@ -97,21 +116,15 @@ impl AgentFixture {
     }
 
     fn holds(&mut self, offset: u64) -> Vec<AgentEffect> {
+        self.end = offset;
         self.step(AgentInput::Holds(Some(ShardPosition { epoch: Epoch(1), offset })))
     }
 
     fn acked(&mut self, node: u64, offset: u64) -> Vec<AgentEffect> {
         let epoch = self.topology.shards[&ONLY_SHARD].epoch;
-        self.step(AgentInput::Acked { from: process(node, 1), epoch, offset })
+        self.tracker.acknowledge(process(node, 1), epoch, offset);
+        self.step(AgentInput::Tick)
     }
-}
-
-fn commits(effects: &[AgentEffect]) -> Vec<u64> {
-    let commit = |effect: &AgentEffect| match effect {
-        AgentEffect::Commit { offset, .. } => Some(*offset),
-        _ => None,
-    };
-    effects.iter().filter_map(commit).collect()
 }
 
 fn heartbeat(effects: &[AgentEffect]) -> Option<&Heartbeat> {
@@ -133,12 +146,14 @@ fn it_acknowledges_only_with_a_lease_and_when_all_in_sync_have_it() {
     assert!(heartbeat(&effects).is_some_and(|heartbeat| heartbeat.leading.is_some()));
     fixture.holds(10);
     fixture.acked(2, 10);
-    assert!(commits(&fixture.acked(3, 8)).is_empty(), "no lease yet");
+    fixture.acked(3, 8);
+    assert_eq!(fixture.released, None, "no lease yet");
     let effects = fixture.lease();
     assert!(matches!(effects[0], AgentEffect::Serve { until, .. } if until == Time(1_396_000)));
-    assert_eq!(commits(&effects), [8]);
+    assert_eq!(fixture.released, Some(8));
     assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
-    assert_eq!(commits(&fixture.acked(3, 10)), [10]);
+    fixture.acked(3, 10);
+    assert_eq!(fixture.released, Some(10));
 }
 
 #[test]
@@ -149,13 +164,18 @@ fn what_was_executed_waits_for_the_next_lease_and_not_for_ever() {
     fixture.acked(3, 10);
     assert!(!fixture.after(390).contains(&AgentEffect::Lapse));
     assert!(fixture.after(10).contains(&AgentEffect::Lapse));
+    fixture.holds(20);
+    fixture.acked(2, 20);
+    fixture.acked(3, 20);
+    assert_eq!(fixture.released, Some(10), "nothing is released without a lease");
     assert!(
         !fixture.after(900).contains(&AgentEffect::Fence),
         "others may choose another controller meanwhile"
     );
     let effects = fixture.lease();
     assert!(effects.iter().any(|effect| matches!(effect, AgentEffect::Serve { .. })));
-    assert!(!effects.contains(&AgentEffect::Fence) && !commits(&effects).is_empty(), "{effects:?}");
+    assert!(!effects.contains(&AgentEffect::Fence), "{effects:?}");
+    assert_eq!(fixture.released, Some(20));
     fixture.after(500);
     assert!(fixture.after(1000).contains(&AgentEffect::Fence));
     assert!(!fixture.after(1000).contains(&AgentEffect::Fence), "once");
@@ -202,25 +222,44 @@ fn a_new_process_is_nobody_whatever_the_facts_say_of_the_old_one() {
     assert_eq!(fixture.agent.leads(), None);
 }
 
+/// The commit offset had stopped at the replica, which makes it look complete.
 #[test]
-fn acknowledgements_of_another_epoch_or_life_do_not_count() {
+fn a_silent_replica_that_has_left_the_set_is_not_offered_again() {
     let mut fixture = AgentFixture::leading();
-    fixture.holds(10);
-    fixture.acked(2, 10);
-    let old = AgentInput::Acked { from: process(3, 1), epoch: Epoch(0), offset: 10 };
-    assert!(commits(&fixture.step(old)).is_empty());
-    let other = AgentInput::Acked { from: process(3, 2), epoch: Epoch(1), offset: 10 };
-    assert!(commits(&fixture.step(other)).is_empty());
+    fixture.holds(20);
+    fixture.acked(2, 20);
+    fixture.acked(3, 10);
+    fixture.after(200);
+    let shard = fixture.topology.shards.get_mut(&ONLY_SHARD).unwrap();
+    shard.in_sync.remove(&NodeId(3));
+    shard.version = shard.version.next();
+    fixture.tell();
+    assert_eq!(fixture.released, Some(20));
+    let effects = [(); 3].map(|()| fixture.after(50)).concat();
+    assert_eq!(heartbeat(&effects).unwrap().leading.as_ref().unwrap().offers, []);
 }
 
+/// The data threads commit more while the agent still has their last report.
 #[test]
-fn a_late_acknowledgement_of_a_former_process_does_not_count_for_the_present_one() {
-    let mut fixture = AgentFixture::leading();
+fn a_follower_is_not_offered_by_a_report_from_before_it_was_required() {
+    let mut fixture = AgentFixture::new();
+    fixture.set(MIN_REPLICAS, "0");
+    fixture.tell();
+    fixture.lease();
     fixture.holds(10);
-    fixture.acked(2, 10);
-    fixture.acked(3, 4);
-    let late = AgentInput::Acked { from: process(3, 0), epoch: Epoch(1), offset: 10 };
-    assert!(commits(&fixture.step(late)).is_empty());
+    fixture.tracker.acknowledge(process(2, 1), Epoch(1), 10);
+    let outdated = fixture.tracker.progress().clone();
+    fixture.end = 20;
+    fixture.advance();
+    let mut effects = Vec::new();
+    for _ in 0..2 {
+        fixture.now = fixture.now.plus(TimeSpan::millis(50));
+        fixture.agent.step(fixture.now, AgentInput::Progress(outdated.clone()), &mut effects);
+    }
+    assert_eq!(heartbeat(&effects).unwrap().leading.as_ref().unwrap().offers, []);
+    fixture.holds(20);
+    fixture.acked(2, 20);
+    assert_eq!(heartbeat(&fixture.after(50)).unwrap().leading.as_ref().unwrap().offers, [process(2, 1)]);
 }
 
 #[test]
@@ -230,10 +269,9 @@ fn with_too_few_copies_writes_wait_and_are_refused_if_none_come() {
     fixture.holds(10);
     let effects = fixture.lease();
     assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Held)));
-    assert!(commits(&effects).is_empty());
     let later = (0..4).flat_map(|_| [fixture.after(300), fixture.lease()]).flatten().collect::<Vec<_>>();
     assert!(later.contains(&AgentEffect::Writes(WriteAdmission::Refused)), "{later:?}");
-    assert!(commits(&later).is_empty());
+    assert_eq!(fixture.released, None);
     let version = fixture.topology.shards[&ONLY_SHARD].version;
     fixture.change(ShardChange::Grow { version, member: process(2, 1) });
     assert!(fixture.tell().contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
@@ -249,15 +287,18 @@ fn an_offered_follower_is_waited_for_at_once() {
     fixture.holds(10);
     fixture.acked(2, 10);
     fixture.acked(3, 10);
+    fixture.after(0);
     let effects = fixture.after(60);
     let leading = heartbeat(&effects).unwrap().leading.clone().unwrap();
     assert_eq!(leading.offers, [process(3, 1)]);
     fixture.holds(20);
-    assert!(commits(&fixture.acked(2, 20)).is_empty(), "the offer counts");
+    fixture.acked(2, 20);
+    assert_eq!(fixture.released, Some(10), "the offer counts");
     // Another change of the set settles it.
     let version = fixture.topology.shards[&ONLY_SHARD].version;
     fixture.topology.shards.get_mut(&ONLY_SHARD).unwrap().version = version.next();
-    assert_eq!(commits(&fixture.tell()), [20]);
+    fixture.tell();
+    assert_eq!(fixture.released, Some(20));
 }
 
 /// Under constant writes and some delay, the follower never has the last write.
@@ -268,12 +309,12 @@ fn a_follower_that_keeps_up_is_offered_under_constant_writes() {
     fixture.tell();
     fixture.lease();
     fixture.holds(10);
-    let (mut offered, mut committed) = (None, 0);
+    let mut offered = None;
     for write in 2..200 {
         fixture.now = fixture.now.plus(TimeSpan::millis(3));
         let effects =
             [fixture.lease(), fixture.holds(write * 10), fixture.acked(2, write * 10 - 10)].concat();
-        committed = commits(&effects).last().copied().unwrap_or(committed);
+        let committed = fixture.released.unwrap();
         assert!(
             committed + 10 >= write * 10,
             "nobody waits for longer than it takes: {committed} of {write}0"
@@ -295,12 +336,12 @@ fn a_follower_that_falls_silent_is_not_waited_for_long() {
     fixture.tell();
     fixture.lease();
     fixture.holds(10);
-    fixture.acked(2, 10);
-    assert_eq!(commits(&fixture.holds(20)), [20]);
-    fixture.after(50);
-    assert!(commits(&fixture.holds(30)).is_empty(), "it is waited for");
+    fixture.holds(20);
+    fixture.acked(2, 15);
+    fixture.holds(30);
+    assert_eq!(fixture.released, Some(20), "it is waited for");
     let effects = [(); 4].map(|()| fixture.after(50)).concat();
-    assert_eq!(commits(&effects), [30]);
+    assert_eq!(fixture.released, Some(30));
     assert!(heartbeat(&effects).unwrap().leading.as_ref().unwrap().offers.is_empty());
 }
 
@@ -310,12 +351,14 @@ fn acks_local_waits_for_nobody_and_commits_nothing_by_that() {
     fixture.set(ACKS, "local");
     fixture.tell();
     assert!(fixture.agent.acknowledges_at_once());
-    assert!(commits(&fixture.holds(30)).is_empty(), "what is read once it is off waits for the set");
+    fixture.holds(30);
+    assert_eq!(fixture.released, None, "what is read once it is off waits for the set");
     fixture.set(ACKS, "in-sync");
     fixture.tell();
     assert!(!fixture.agent.acknowledges_at_once());
     fixture.acked(2, 30);
-    assert_eq!(commits(&fixture.acked(3, 30)), [30]);
+    fixture.acked(3, 30);
+    assert_eq!(fixture.released, Some(30));
 }
 
 #[test]
@@ -425,13 +468,15 @@ fn alone_it_commits_what_it_is_told_of_and_no_more() {
     fixture.set("min-replicas-to-write", "0");
     fixture.tell();
     fixture.lease();
-    assert!(fixture.agent.is_alone() && !fixture.agent.acknowledges_at_once());
-    assert!(fixture.holds(10).contains(&AgentEffect::Commit { epoch: Epoch(1), offset: 10 }));
+    assert!(fixture.tracker.is_alone() && !fixture.agent.acknowledges_at_once());
+    fixture.holds(10);
+    assert_eq!(fixture.released, Some(10));
     // Who has that much is offered, and waited for from then on.
     fixture.acked(2, 10);
     fixture.after(100);
-    assert!(!fixture.agent.is_alone());
-    assert!(!fixture.holds(11).contains(&AgentEffect::Commit { epoch: Epoch(1), offset: 11 }));
+    assert!(!fixture.tracker.is_alone());
+    fixture.holds(11);
+    assert_eq!(fixture.released, Some(10));
     fixture.set(ACKS, "local");
     fixture.tell();
     assert!(fixture.agent.acknowledges_at_once());

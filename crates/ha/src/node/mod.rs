@@ -15,6 +15,7 @@ pub use plans::{FailoverCheck, OperatorRequest};
 
 use crate::agent::{self, Agent, WriteAdmission};
 use crate::bootstrap::{BootstrapAttempt, BootstrapDecision, Hello};
+use crate::commit::{CommitProgress, CommitRule};
 use crate::controller::{self, Controller};
 use crate::entry::TopologyEntry;
 use crate::event::HaEvent;
@@ -94,14 +95,14 @@ pub struct DataReport {
     pub drained: u64,
     /// The primary of this epoch cannot go on from what is held here.
     pub resync: Option<Epoch>,
-    /// The local position, read after `drained` and before `acks`; `None` while the data loads.
+    /// The local position, read after `drained` and `progress`; `None` while the data loads.
     pub position: Option<ShardPosition>,
     /// The shard that the data belongs to, if known: a file may predate the node's assignment to its shard.
     pub shard: Option<ShardId>,
     /// True if what was held is given up, and nothing has taken its place yet.
     pub is_void: bool,
-    /// Acknowledgements: replica, epoch and offset.
-    pub acks: Vec<(Process, Epoch, u64)>,
+    /// The acknowledgements and the commit offset.
+    pub progress: CommitProgress,
     /// Replicas that have received more of a command that is not complete there yet, each with its epoch.
     pub receiving: Vec<(Process, Epoch)>,
 }
@@ -163,12 +164,10 @@ pub enum NodeEffect {
     NewLife(Incarnation),
     /// To the thread that carries out orders, one after the other. Its number comes back in [`DataReport::done`].
     Order(u64, DataOrder),
-    /// Sets whether replies written from now on wait for [`NodeEffect::Release`] (`release::ReleaseSource::Copies`).
+    /// Sets whether replies written from now on wait for the commit offset (`release::ReleaseSource::Copies`).
     Hold(bool),
-    /// The in-sync set has everything up to here.
-    Release(u64),
-    /// Sets whether the data plane reports every write.
-    WatchEnd(bool),
+    /// To the data threads: advance the commit offset by this rule from now on.
+    SetCommitRule(CommitRule),
     /// To replication: keep the backlog from this offset on, as other nodes may ask the next primary for it; `None` if
     /// none will.
     Keep(Option<u64>),
@@ -440,7 +439,7 @@ impl HaNode {
                 QueuedInput::Controller(input) => self.step_controller(now, input, effects),
             }
         }
-        self.instruct_data_threads(effects);
+        self.instruct_data_threads(now, effects);
     }
 
     fn tick(&mut self, now: Time, status: LocalStatus, effects: &mut Vec<NodeEffect>) {
@@ -523,9 +522,7 @@ impl HaNode {
         (self.reported, self.held, self.is_void) = (report.position, report.shard, report.is_void);
         // Before the acknowledgements: nobody acknowledges what is not there, or is about to go.
         self.accept_data_position(effects);
-        for (from, epoch, offset) in report.acks {
-            self.agent_input(agent::AgentInput::Acked { from, epoch, offset });
-        }
+        self.agent_input(agent::AgentInput::Progress(report.progress));
         for (from, epoch) in report.receiving {
             self.agent_input(agent::AgentInput::Receives { from, epoch });
         }

@@ -188,7 +188,7 @@ impl HaNode {
         let number = self.asked;
         self.drain = Some(WriteDrain { number, to, leaving, since: now });
         // Writes are held before it is asked whether those before have ended.
-        self.instruct_data_threads(effects);
+        self.instruct_data_threads(now, effects);
         effects.push(NodeEffect::Drain(number));
     }
 

@@ -1,13 +1,14 @@
-//! Instructions to the data threads: the lease deadline, the released offset and the admission of writes.
+//! Instructions to the data threads: the lease deadline, the rule for commits and the admission of writes.
 
 use super::{DataOrder, HaNode, NodeEffect};
 use crate::agent::{self, WriteAdmission};
+use crate::commit::CommitRule;
 use crate::ids::Epoch;
 use crate::message::ControlMessage;
 use crate::rules::SafetyRule;
 use crate::time::Time;
 
-/// The epoch in which this node is primary, with its lease and commit offset.
+/// The epoch in which this node is primary, with its lease.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PrimaryEpoch {
     /// The order to the data plane.
@@ -15,8 +16,6 @@ pub(super) struct PrimaryEpoch {
     epoch: Epoch,
     /// The end of the lease, once there is one.
     lease: Option<Time>,
-    /// The commit offset.
-    committed: u64,
 }
 
 /// The instructions last sent to the data threads. Unknown at first, because an earlier node in this process may have
@@ -26,11 +25,10 @@ pub(super) struct ServingState {
     /// The admission of writes that the agent asks for.
     wanted: Option<WriteAdmission>,
     writes: Option<WriteAdmission>,
-    released: Option<u64>,
+    rule: Option<CommitRule>,
     /// Time until which the data threads serve; `None` if they do not.
     until: Option<Time>,
     holds: Option<bool>,
-    watches: Option<bool>,
 }
 
 impl ServingState {
@@ -45,12 +43,6 @@ impl HaNode {
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.told.until.is_some()
-    }
-
-    /// Returns the commit offset of the epoch in which this node is primary.
-    #[must_use]
-    pub fn committed(&self) -> Option<u64> {
-        self.agent.committed()
     }
 
     pub(super) fn step_agent(&mut self, now: Time, input: agent::AgentInput, effects: &mut Vec<NodeEffect>) {
@@ -70,7 +62,7 @@ impl HaNode {
             // What becomes of writes is the agent's to say again.
             self.drain = None;
         }
-        self.instruct_data_threads(effects);
+        self.instruct_data_threads(now, effects);
     }
 
     fn on_agent(&mut self, now: Time, effect: agent::AgentEffect, effects: &mut Vec<NodeEffect>) {
@@ -82,9 +74,10 @@ impl HaNode {
         match effect {
             Wanted::Heartbeat(heartbeat) => self.send_heartbeat(now, heartbeat, effects),
             Wanted::Lead { shard, epoch } => {
+                // The last epoch may have had the same number, in another shard.
+                self.set_commit_rule(CommitRule::default(), effects);
                 let order = self.order(DataOrder::Lead { me, shard, epoch }, effects);
-                self.leading = Some(PrimaryEpoch { order, epoch, lease: None, committed: 0 });
-                self.told.released = None;
+                self.leading = Some(PrimaryEpoch { order, epoch, lease: None });
             }
             Wanted::Follow { shard, primary, epoch } => {
                 self.leading = None;
@@ -101,17 +94,6 @@ impl HaNode {
             }
             Wanted::Lapse => self.stop_serving(NodeEffect::Lapse, effects),
             Wanted::Fence => self.stop_serving(NodeEffect::Fence, effects),
-            Wanted::Commit { epoch, offset } => {
-                if let Some(leading) = &mut self.leading {
-                    assert_eq!(epoch, leading.epoch, "rule 5: offsets count in their own epoch only");
-                    assert!(offset >= leading.committed, "the commit offset never goes back");
-                    leading.committed = offset;
-                }
-                // Before a fence that may come of it: these replies are told the truth.
-                if self.is_serving() {
-                    self.release(offset, effects);
-                }
-            }
             Wanted::Writes(writes) => self.told.wanted = Some(writes),
             Wanted::NewLife(incarnation) => {
                 effects.push(NodeEffect::NewLife(incarnation));
@@ -136,46 +118,43 @@ impl HaNode {
     }
 
     /// Rule 3: makes replies wait for the commit offset while this node is primary, unless acknowledgements are local.
-    /// If no replica advances that offset, every write is reported.
     fn hold_as_needed(&mut self, effects: &mut Vec<NodeEffect>) {
         let holds = self.is_to_hold();
         if self.told.holds != Some(holds) {
             self.told.holds = Some(holds);
-            // Whoever begins to hold has heard of no release.
-            self.told.released = None;
+            // A new hold has released nothing until it gets the rule.
+            self.told.rule = None;
             effects.push(NodeEffect::Hold(holds));
-        }
-        let watches = holds && self.agent.is_alone();
-        if self.told.watches != Some(watches) {
-            self.told.watches = Some(watches);
-            effects.push(NodeEffect::WatchEnd(watches));
         }
     }
 
     /// Sends changed instructions to the data threads. A lease counts once the data plane leads in its epoch, and is
     /// passed on last.
-    pub(super) fn instruct_data_threads(&mut self, effects: &mut Vec<NodeEffect>) {
+    pub(super) fn instruct_data_threads(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let writes = if self.drain.is_some() { Some(WriteAdmission::Held) } else { self.told.wanted };
         if writes != self.told.writes {
             self.told.writes = writes;
             effects.extend(writes.map(NodeEffect::Writes));
         }
-        let Some(PrimaryEpoch { order, lease: Some(until), committed, .. }) = self.leading else { return };
-        if self.done < order {
-            return;
+        let leading = self.leading.filter(|leading| self.done >= leading.order);
+        let mut rule = self.agent.commit_rule(now);
+        if leading.is_none() || self.position.is_none() {
+            // The log is not that of this epoch yet.
+            rule.required = None;
         }
+        self.set_commit_rule(rule, effects);
+        let Some(PrimaryEpoch { lease: Some(until), .. }) = leading else { return };
         debug_assert!(self.agent.leads().is_some(), "rule 1: only a primary serves");
-        self.release(committed, effects);
         if self.told.until != Some(until) {
             self.told.until = Some(until);
             effects.push(NodeEffect::Serve(until));
         }
     }
 
-    fn release(&mut self, committed: u64, effects: &mut Vec<NodeEffect>) {
-        if self.told.released.is_none_or(|released| released < committed) {
-            self.told.released = Some(committed);
-            effects.push(NodeEffect::Release(committed));
+    fn set_commit_rule(&mut self, rule: CommitRule, effects: &mut Vec<NodeEffect>) {
+        if self.told.rule.as_ref() != Some(&rule) {
+            self.told.rule = Some(rule.clone());
+            effects.push(NodeEffect::SetCommitRule(rule));
         }
     }
 

@@ -1,6 +1,7 @@
 //! Tests of one node with scripted inputs.
 
 use super::*;
+use crate::commit::CommitTracker;
 use crate::entry::ShardChange;
 use crate::event::FailoverCause;
 use crate::ids::Mandate;
@@ -30,6 +31,7 @@ struct NodeFixture {
     topology: Topology,
     now: Time,
     status: LocalStatus,
+    tracker: CommitTracker,
 }
 
 impl NodeFixture {
@@ -55,8 +57,13 @@ impl NodeFixture {
             leader_heard: initialised.then_some(TimeSpan(0)),
             ..LocalStatus::default()
         };
-        let mut fixture =
-            NodeFixture { node: HaNode::new(now, setup), topology: Topology::default(), now, status };
+        let mut fixture = NodeFixture {
+            node: HaNode::new(now, setup),
+            topology: Topology::default(),
+            now,
+            status,
+            tracker: CommitTracker::default(),
+        };
         fixture.tell(NodeInput::Addresses((1..=3).map(|node| format!("p{node}:1")).collect()));
         fixture
     }
@@ -106,6 +113,11 @@ impl NodeFixture {
     fn tell(&mut self, input: NodeInput) -> Vec<NodeEffect> {
         let mut effects = Vec::new();
         self.node.step(self.now, input, &mut effects);
+        for effect in &effects {
+            if let NodeEffect::SetCommitRule(rule) = effect {
+                self.tracker.set_rule(rule.clone());
+            }
+        }
         effects
     }
 
@@ -126,7 +138,8 @@ impl NodeFixture {
     }
 
     fn news(&mut self, done: u64, drained: u64, end: u64, acks: &[(u64, u64)]) -> Vec<NodeEffect> {
-        let acks = acks.iter().map(|(node, offset)| (process(*node, 1), Epoch(1), *offset)).collect();
+        acks.iter().for_each(|(node, offset)| self.tracker.acknowledge(process(*node, 1), Epoch(1), *offset));
+        self.released(end);
         let position = Some(ShardPosition { epoch: Epoch(1), offset: end });
         self.tell(NodeInput::News(DataReport {
             done,
@@ -135,9 +148,14 @@ impl NodeFixture {
             position,
             shard: None,
             is_void: false,
-            acks,
+            progress: self.tracker.progress().clone(),
             receiving: Vec::new(),
         }))
+    }
+
+    /// Returns the offset up to which the data threads release a log that ends at `end`.
+    fn released(&mut self, end: u64) -> Option<u64> {
+        self.tracker.advance(self.now, end)
     }
 
     fn request(&mut self, request: OperatorRequest) -> (Result<(), &'static str>, Vec<NodeEffect>) {
@@ -164,20 +182,21 @@ fn it_serves_once_the_data_plane_leads() {
     let number = order(&effects);
     assert!(number > 7, "numbers go on where the last node of the process stopped");
     assert!(effects.contains(&NodeEffect::Hold(true)));
-    assert_eq!(
-        fixture.lease(),
-        [NodeEffect::Writes(WriteAdmission::Allowed)],
-        "not before the data plane is there"
-    );
+    let serves = fixture.lease().iter().any(|effect| matches!(effect, NodeEffect::Serve(_)));
+    fixture.news(0, 0, 10, &[(2, 10), (3, 8)]);
+    assert!(!serves && fixture.released(10).is_none(), "not before the data plane is there");
     let effects = fixture.news(number, 0, 10, &[(2, 10), (3, 8)]);
     index_of(&effects, |effect| matches!(effect, NodeEffect::Serve(_)));
-    assert!(fixture.news(number, 0, 10, &[(3, 10)]).contains(&NodeEffect::Release(10)));
+    assert_eq!(fixture.released(10), Some(8));
 }
 
 #[test]
 fn what_a_former_node_of_the_process_held_is_let_go() {
     let effects = NodeFixture::new(true).tick(0);
-    assert!(effects.contains(&NodeEffect::Hold(false)) && effects.contains(&NodeEffect::WatchEnd(false)));
+    assert!(
+        effects.contains(&NodeEffect::Hold(false))
+            && effects.contains(&NodeEffect::SetCommitRule(CommitRule::default()))
+    );
 }
 
 #[test]
@@ -186,10 +205,9 @@ fn nothing_is_released_once_the_lease_is_over() {
     fixture.now = fixture.now.plus(TimeSpan::millis(400));
     let effects = fixture.news(0, 0, 20, &[(2, 20), (3, 20)]);
     assert!(effects.contains(&NodeEffect::Lapse), "noticed with whatever comes first: {effects:?}");
-    assert!(!effects.iter().any(|effect| matches!(effect, NodeEffect::Release(_))));
-    let effects = fixture.lease();
-    let release = index_of(&effects, |effect| *effect == NodeEffect::Release(20));
-    assert!(release < index_of(&effects, |effect| matches!(effect, NodeEffect::Serve(_))), "{effects:?}");
+    assert_eq!(fixture.released(20), None);
+    fixture.lease();
+    assert_eq!(fixture.released(20), Some(20));
 }
 
 #[test]
@@ -204,7 +222,8 @@ fn a_successor_is_heard_of_before_the_lease_ends() {
         fence < index_of(&effects, |effect| *effect == NodeEffect::Hold(false)),
         "else a reply slips through"
     );
-    assert!(!effects.iter().any(|effect| matches!(effect, NodeEffect::Release(_) | NodeEffect::Serve(_))));
+    assert!(!effects.iter().any(|effect| matches!(effect, NodeEffect::Serve(_))));
+    assert_eq!(fixture.released(20), None);
 }
 
 #[test]
@@ -224,10 +243,7 @@ fn a_handover_begins_when_no_write_is_running() {
     let effects = fixture.news(0, number, 11, &[(2, 11), (3, 11)]);
     let heartbeat = |effect: &NodeEffect| matches!(effect, NodeEffect::Tell(_, ControlMessage::Heartbeat(_)));
     let fence = index_of(&effects, |effect| *effect == NodeEffect::Fence);
-    assert!(
-        index_of(&effects, |effect| *effect == NodeEffect::Release(11)) < fence,
-        "the last writers are told"
-    );
+    assert_eq!(fixture.tracker.progress().committed, Some(11), "the last writers are told");
     assert!(fence < index_of(&effects, heartbeat));
 }
 

@@ -336,7 +336,7 @@ impl PrimarySocket {
         }
         let (mut applied, mut synced) = (itoa::Buffer::new(), itoa::Buffer::new());
         let applied = applied.format(reached).as_bytes();
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(128);
         // Whoever ends the session relies on it that nothing is said afterwards.
         let _busy = state.busy.lock();
         if state.is_over() {

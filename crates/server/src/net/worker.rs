@@ -1,30 +1,35 @@
 //! Workers: threads with a current-thread runtime each, to which connections are pinned.
 
-use super::connection::ClientConnection;
+use super::connection::{ClientConnection, MovingConnection};
 use super::worker_state::{ConnectionGuard, WorkerState};
-use super::workers::{NewConnection, WorkerHandle};
+use super::workers::{WorkerArrival, WorkerHandle, Workers};
 use redoubt_deployment::Shared;
 use redoubt_system::worker_activity::WorkerActivity;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use tokio::runtime::{LocalOptions, LocalRuntime};
 use tokio::sync::{mpsc, oneshot};
 
-/// A running worker thread: the handle for giving it connections, and its join handle.
-pub(crate) struct Worker {
-    pub(crate) handle: WorkerHandle,
-    pub(crate) thread: JoinHandle<()>,
+/// Starts `count` workers. Returns the handle for giving them connections, and their threads.
+pub(crate) fn start(count: usize, shared: &Arc<Shared>) -> std::io::Result<(Workers, Vec<JoinHandle<()>>)> {
+    let (senders, receivers): (Vec<_>, Vec<_>) = (0..count).map(|_| mpsc::unbounded_channel()).unzip();
+    let handles: Arc<[_]> =
+        senders.into_iter().map(|arrivals| WorkerHandle { arrivals, load: Arc::default() }).collect();
+    let start = |(index, incoming)| start_one(index, Arc::clone(shared), incoming, Arc::clone(&handles));
+    let threads = receivers.into_iter().enumerate().map(start).collect::<Result<_, _>>()?;
+    Ok((Workers::new(Arc::clone(shared), handles), threads))
 }
 
-/// Starts worker `index`.
-pub(crate) fn start(index: usize, shared: Arc<Shared>) -> std::io::Result<Worker> {
-    let (arrivals, incoming) = mpsc::unbounded_channel();
+fn start_one(
+    index: usize,
+    shared: Arc<Shared>,
+    incoming: mpsc::UnboundedReceiver<WorkerArrival>,
+    handles: Arc<[WorkerHandle]>,
+) -> std::io::Result<JoinHandle<()>> {
     let (barrier, barriers) = mpsc::unbounded_channel();
     shared.add_worker(barrier);
-    let load = Arc::new(AtomicUsize::new(0));
-    let counted = Arc::clone(&load);
     // The runtime belongs to its thread, so only there it can be built.
     let (built, is_built) = std::sync::mpsc::channel();
     let thread = std::thread::Builder::new().name(format!("worker-{index}")).spawn(move || {
@@ -36,10 +41,10 @@ pub(crate) fn start(index: usize, shared: Arc<Shared>) -> std::io::Result<Worker
         shared.activities.add(Arc::clone(&activity));
         drop(built.send(Ok(())));
         let worker = Rc::new(WorkerState::new(index, &shared, activity));
-        runtime.block_on(serve(worker, shared, incoming, barriers, counted));
+        runtime.block_on(serve(worker, shared, incoming, barriers, handles));
     })?;
     is_built.recv().map_err(std::io::Error::other)??;
-    Ok(Worker { handle: WorkerHandle { arrivals, load }, thread })
+    Ok(thread)
 }
 
 /// Builds a worker's runtime, whose tasks never leave the thread.
@@ -55,17 +60,15 @@ fn runtime() -> std::io::Result<LocalRuntime> {
 async fn serve(
     worker: Rc<WorkerState>,
     shared: Arc<Shared>,
-    mut incoming: mpsc::UnboundedReceiver<NewConnection>,
+    mut incoming: mpsc::UnboundedReceiver<WorkerArrival>,
     mut barriers: mpsc::UnboundedReceiver<oneshot::Sender<()>>,
-    load: Arc<AtomicUsize>,
+    handles: Arc<[WorkerHandle]>,
 ) {
+    tokio::task::spawn_local(Arc::clone(&worker.wake_queue).serve(worker.local.borrow().index));
     let mut stop = shared.stop.subscribe();
     loop {
         tokio::select! {
-            arrival = incoming.recv() => match arrival {
-                Some(arrival) => adopt(arrival, &shared, &worker, &load),
-                None => return,
-            },
+            Some(arrival) = incoming.recv() => adopt(arrival, &shared, &worker, &handles),
             Some(done) = barriers.recv() => {
                 // Whoever asked may have given up waiting.
                 let _ = done.send(());
@@ -75,29 +78,44 @@ async fn serve(
     }
 }
 
-fn adopt(arrival: NewConnection, shared: &Arc<Shared>, worker: &Rc<WorkerState>, load: &Arc<AtomicUsize>) {
-    let NewConnection { socket, client } = arrival;
-    let (shared, worker) = (Arc::clone(shared), Rc::clone(worker));
-    let served = ConnectionGuard { core: Arc::clone(&shared), id: client.id, load: Arc::clone(load) };
-    match socket.register() {
-        Ok(socket) => {
-            // Boxed, and made by a function: a task keeps what it is given twice.
-            begin(served, move || Box::new(ClientConnection::new(socket, shared, client, worker)).run());
+fn adopt(
+    arrival: WorkerArrival,
+    shared: &Arc<Shared>,
+    worker: &Rc<WorkerState>,
+    handles: &Arc<[WorkerHandle]>,
+) {
+    let (shared, worker, handles) = (Arc::clone(shared), Rc::clone(worker), Arc::clone(handles));
+    let load = Arc::clone(&handles[worker.local.borrow().index].load);
+    let (connection, served) = match arrival {
+        WorkerArrival::New(socket, client) => {
+            let served = ConnectionGuard { core: Arc::clone(&shared), id: client.id, load };
+            match socket.register() {
+                Ok(socket) => (ClientConnection::new(socket, shared, client, worker), served),
+                Err(error) => return tracing::warn!("could not register a connection: {error}"),
+            }
         }
-        Err(error) => {
-            tracing::warn!("could not register a connection: {error}");
+        WorkerArrival::Moved(connection, mut served) => {
+            load.fetch_add(1, Relaxed);
+            std::mem::replace(&mut served.load, load).fetch_sub(1, Relaxed);
+            (connection.arrive(worker), served)
         }
-    }
+    };
+    // Boxed, and run by a function: a task keeps what it is given twice.
+    let connection = Box::new(connection);
+    begin(served, handles, move || connection.run());
 }
 
-/// Begins to serve a connection.
-fn begin<F: Future<Output = ()>>(
+/// Begins to serve a connection, and passes it on if `work` names another worker.
+fn begin<F: Future<Output = Option<(usize, Box<MovingConnection>)>>>(
     served: ConnectionGuard,
+    handles: Arc<[WorkerHandle]>,
     work: impl FnOnce() -> F + 'static,
 ) -> tokio::task::JoinHandle<()> {
     tokio::task::spawn_local(async move {
-        let _served = served;
-        work().await;
+        if let Some((worker, connection)) = work().await {
+            // A worker that is gone means that the server stops.
+            let _ = handles[worker].arrivals.send(WorkerArrival::Moved(connection, served));
+        }
     })
 }
 
@@ -107,7 +125,7 @@ mod tests {
     use redoubt_config::Config;
     use redoubt_engine::client::Client;
     use redoubt_engine::core::Core;
-    use std::sync::atomic::Ordering::Relaxed;
+    use std::sync::atomic::AtomicUsize;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[test]
@@ -119,7 +137,7 @@ mod tests {
         let served = ConnectionGuard { core: Arc::clone(&core), id: 1, load: Arc::clone(&load) };
         let (mut stream, mut theirs) = tokio::io::duplex(64);
         runtime().unwrap().block_on(async {
-            let task = begin(served, move || async move {
+            let task = begin(served, Arc::default(), move || async move {
                 theirs.read_exact(&mut [0; 6]).await.unwrap();
                 panic!("on purpose");
             });

@@ -4,6 +4,7 @@ use super::turn::WorkerTurn;
 use redoubt_deployment::forward::WorkerLinks;
 use redoubt_engine::core::Core;
 use redoubt_engine::local::WorkerLocal;
+use redoubt_engine::wakeups::WakeQueue;
 use redoubt_system::worker_activity::WorkerActivity;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -18,6 +19,7 @@ pub(crate) struct WorkerState {
     /// Connections to the primary that several clients share.
     pub(crate) links: Rc<WorkerLinks>,
     pub(crate) activity: Arc<WorkerActivity>,
+    pub(crate) wake_queue: Arc<WakeQueue>,
     /// Memory for the connection that reads next: those that wait for requests keep none.
     pub(crate) spare_input: Cell<Vec<u8>>,
 }
@@ -30,6 +32,7 @@ impl WorkerState {
             turn: RefCell::default(),
             links: Rc::default(),
             activity,
+            wake_queue: Arc::default(),
             spare_input: Cell::default(),
         }
     }

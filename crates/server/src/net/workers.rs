@@ -1,5 +1,7 @@
 //! Counts new connections and hands each to the worker that has the fewest.
 
+use super::connection::MovingConnection;
+use super::worker_state::ConnectionGuard;
 use redoubt_clock::unix_ms;
 use redoubt_deployment::Shared;
 use redoubt_engine::client::{Client, flag};
@@ -11,16 +13,18 @@ use tokio::sync::mpsc::UnboundedSender;
 /// Connections beyond `maxclients` that are given a moment to prove that they are those of other nodes.
 const SURPLUS_MAX: usize = 32;
 
-/// An accepted socket and its client record, on their way to the worker thread that will serve them.
-pub(crate) struct NewConnection {
-    pub(crate) socket: UnregisteredSocket,
-    pub(crate) client: Arc<Client>,
+/// A connection on its way to the worker thread that will serve it.
+pub(crate) enum WorkerArrival {
+    /// An accepted socket and its client record.
+    New(UnregisteredSocket, Arc<Client>),
+    /// A connection that another worker has served so far.
+    Moved(Box<MovingConnection>, ConnectionGuard),
 }
 
 /// Handle for giving connections to one worker thread.
 #[derive(Clone)]
 pub(crate) struct WorkerHandle {
-    pub(crate) arrivals: UnboundedSender<NewConnection>,
+    pub(crate) arrivals: UnboundedSender<WorkerArrival>,
     /// Connections that the worker serves.
     pub(crate) load: Arc<AtomicUsize>,
 }
@@ -43,8 +47,8 @@ pub(crate) struct ConnectionOrigin {
 }
 
 impl Workers {
-    pub(crate) fn new(shared: Arc<Shared>, handles: impl IntoIterator<Item = WorkerHandle>) -> Workers {
-        Workers { shared, handles: handles.into_iter().collect() }
+    pub(crate) fn new(shared: Arc<Shared>, handles: Arc<[WorkerHandle]>) -> Workers {
+        Workers { shared, handles }
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {
@@ -76,7 +80,7 @@ impl Workers {
             self.handles.iter().min_by_key(|handle| handle.load.load(Relaxed)).expect("there is a worker");
         handle.load.fetch_add(1, Relaxed);
         // A worker that is gone means that the server stops: the connection is dropped with it.
-        let _ = handle.arrivals.send(NewConnection { socket, client });
+        let _ = handle.arrivals.send(WorkerArrival::New(socket, client));
         Ok(())
     }
 }

@@ -38,6 +38,10 @@ impl NoTlsSocket {
         match *self {}
     }
 
+    pub(crate) fn socket_mut(&mut self) -> Option<&mut TcpStream> {
+        match *self {}
+    }
+
     pub(crate) fn poll_read(&mut self, _: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match *self {}
     }

@@ -54,6 +54,12 @@ impl TlsSocket {
         Some(stream.get_ref().0)
     }
 
+    /// As `socket`, for changing it.
+    pub(crate) fn socket_mut(&mut self) -> Option<&mut TcpStream> {
+        let TlsPhase::Open(stream) = &mut self.state else { return None };
+        Some(stream.get_mut().0)
+    }
+
     fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&mut TlsStream<TcpStream>>> {
         match &mut self.state {
             TlsPhase::Accepting(accept) => {

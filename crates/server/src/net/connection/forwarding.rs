@@ -272,7 +272,7 @@ fn adopt_channel(channel: DuplexStream, parent: &Client, shared: &Arc<Shared>, w
     let connection =
         ClientConnection::new(Socket::Memory(channel), Arc::clone(shared), client, Rc::clone(worker));
     // Boxed as a trait object, because a connection's task starts this one.
-    let task: Pin<Box<dyn Future<Output = ()>>> = Box::pin(Box::new(connection).run());
+    let task: Pin<Box<dyn Future<Output = _>>> = Box::pin(Box::new(connection).run());
     tokio::task::spawn_local(async move {
         let _counted = counted;
         task.await;

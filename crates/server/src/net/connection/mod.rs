@@ -4,8 +4,11 @@ mod certified;
 mod feeding;
 mod forwarding;
 mod long_call;
+mod moving;
 mod reading;
 mod writing;
+
+pub(super) use moving::MovingConnection;
 
 use super::turn::give_way;
 use super::worker_state::WorkerState;
@@ -82,6 +85,8 @@ pub(crate) struct ClientConnection {
     ended: bool,
     /// The client sends nothing more, and is still to be answered.
     draining: bool,
+    /// Another worker serves the connection now.
+    has_moved: bool,
 }
 
 impl ClientConnection {
@@ -93,13 +98,24 @@ impl ClientConnection {
     ) -> ClientConnection {
         let mut session = Session::new(shared.core(), Arc::clone(&client), beginning(&shared, &client));
         session.allow_long_calls();
+        ClientConnection::of_session(socket, session, ClientState::new(shared), worker)
+    }
+
+    fn of_session(
+        socket: Socket,
+        session: Session,
+        state: ClientState,
+        worker: Rc<WorkerState>,
+    ) -> ClientConnection {
+        let client = Arc::clone(session.client());
+        client.mailbox.set_queue(Some(Arc::clone(&worker.wake_queue)));
         let is_surplus = client.has(flag::SURPLUS);
         let connection = ClientConnection {
             socket,
             client,
             worker,
             session,
-            state: ClientState::new(shared),
+            state,
             requests: RequestBuffer::new(),
             replies: ReplyBuffer::default(),
             timer: is_surplus.then(|| Box::pin(tokio::time::sleep(PROBATION))),
@@ -108,13 +124,14 @@ impl ClientConnection {
             forwarder: None,
             ended: false,
             draining: false,
+            has_moved: false,
         };
         connection.publish();
         connection
     }
 
-    /// Serves the connection until it ends.
-    pub(crate) async fn run(mut self: Box<Self>) {
+    /// Serves the connection until it ends, or is to move to the worker whose index it returns.
+    pub(crate) async fn run(mut self: Box<Self>) -> Option<(usize, Box<MovingConnection>)> {
         loop {
             let event = poll_fn(|cx| self.poll_event(cx)).await;
             let goes_on = match event {
@@ -127,10 +144,14 @@ impl ClientConnection {
             };
             let is_sent = self.closing && self.replies.output.pending() == 0;
             if !goes_on || is_sent || (self.draining && !self.drains()) {
-                break;
+                return None;
+            }
+            if let Some(worker) = self.better_worker() {
+                return Some((worker, self.depart()));
             }
             if self.state.forwarding.has_channels && self.replies.output.pending() == 0 {
-                return Box::pin(self.serve_channels()).await;
+                Box::pin(self.serve_channels()).await;
+                return None;
             }
         }
     }
@@ -724,6 +745,10 @@ impl ClientConnection {
 /// The connection ends, of itself or because its task has panicked: nothing of it stays in the keyspace or in a count.
 impl Drop for ClientConnection {
     fn drop(&mut self) {
+        if self.has_moved {
+            return;
+        }
+        self.client.mailbox.set_queue(None);
         self.state.shared.note_node(&self.client, false);
         self.state.close(&mut self.session);
         self.session.close();

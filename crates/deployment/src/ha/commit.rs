@@ -1,0 +1,79 @@
+//! The commit offset as threads share it: the thread that reads an acknowledgement releases the replies that waited for it.
+
+use parking_lot::Mutex;
+use redoubt_engine::log::{Log, ReleaseGate};
+use redoubt_ha::commit::{CommitProgress, CommitRule, CommitTracker};
+use redoubt_ha::{Epoch, Process};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst, fence};
+
+/// The commit tracker, and the gate of the log that it releases.
+#[derive(Default)]
+struct CommitState {
+    tracker: CommitTracker,
+    gate: Option<ReleaseGate>,
+}
+
+impl CommitState {
+    /// Advances the commit offset and releases the replies up to it. No other code releases the gate.
+    fn advance(&mut self, log: &Log) {
+        let committed = self.tracker.advance(redoubt_clock::lease_now(), log.end());
+        if let Some((gate, offset)) = self.gate.as_ref().zip(committed) {
+            gate.release(offset);
+        }
+    }
+}
+
+/// Holds replies back until the in-sync set has the writes that they show, while this node leads.
+#[derive(Default)]
+pub(super) struct SharedCommit {
+    state: Mutex<CommitState>,
+    /// A copy of `CommitTracker::is_alone`, which saves writers the lock.
+    is_alone: AtomicBool,
+}
+
+impl SharedCommit {
+    /// Sets whether new replies wait for the in-sync replicas. Replies that already wait go on waiting.
+    pub(super) fn hold_replies(&self, log: &Log, on: bool) {
+        let mut state = self.state.lock();
+        if on {
+            state.gate = Some(log.hold());
+        } else if let Some(gate) = &state.gate {
+            log.switch(gate, false);
+        }
+    }
+
+    pub(super) fn set_rule(&self, log: &Log, rule: CommitRule) {
+        let mut state = self.state.lock();
+        state.tracker.set_rule(rule);
+        self.is_alone.store(state.tracker.is_alone(), SeqCst);
+        // With the fence in `is_alone`: either a writer sees the flag, or its write is seen here.
+        fence(SeqCst);
+        state.advance(log);
+    }
+
+    /// Records a replica's acknowledgement. Returns true if writes wait for that replica.
+    pub(super) fn acknowledge(&self, log: &Log, from: Process, epoch: Epoch, offset: u64) -> bool {
+        let mut state = self.state.lock();
+        state.tracker.acknowledge(from, epoch, offset);
+        state.advance(log);
+        state.tracker.requires(from)
+    }
+
+    /// True if no replica acknowledges writes, so that the writer has to call `advance`.
+    pub(super) fn is_alone(&self) -> bool {
+        fence(SeqCst);
+        self.is_alone.load(SeqCst)
+    }
+
+    /// Advances the commit offset after the log has grown.
+    pub(super) fn advance(&self, log: &Log) {
+        self.state.lock().advance(log);
+    }
+
+    /// Returns the progress for the control plane. Replies are released as far as it says.
+    pub(super) fn progress(&self, log: &Log) -> CommitProgress {
+        let mut state = self.state.lock();
+        state.advance(log);
+        state.tracker.progress().clone()
+    }
+}

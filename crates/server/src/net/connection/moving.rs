@@ -1,0 +1,60 @@
+//! Moves the connection of a replica to the worker that writes.
+
+use super::reading::RequestBuffer;
+use super::writing::ReplyBuffer;
+use super::{ClientConnection, beginning};
+use crate::host::ClientState;
+use crate::net::worker_state::WorkerState;
+use redoubt_engine::session::Session;
+use redoubt_system::socket::Socket;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The state of a connection on its way to another worker.
+pub(crate) struct MovingConnection {
+    socket: Socket,
+    session: Session,
+    state: ClientState,
+    requests: RequestBuffer,
+    replies: ReplyBuffer,
+}
+
+impl MovingConnection {
+    /// Continues the connection on this thread's worker.
+    pub(crate) fn arrive(self, worker: Rc<WorkerState>) -> ClientConnection {
+        let MovingConnection { mut socket, session, state, requests, replies } = self;
+        socket.register_here();
+        let mut connection = ClientConnection::of_session(socket, session, state, worker);
+        (connection.requests, connection.replies) = (requests, replies);
+        // The stream may have grown meanwhile.
+        connection.client.mailbox.wake();
+        connection
+    }
+}
+
+impl ClientConnection {
+    /// Returns the index of another worker that should serve this connection.
+    #[inline]
+    pub(super) fn better_worker(&self) -> Option<usize> {
+        let worker = self.state.shared.replication.worker_for(self.state.replica.feed.as_ref()?)?;
+        // A channel within another connection stays with that one.
+        let is_channel = matches!(self.socket, Socket::Memory(_));
+        let may_move =
+            self.forwarder.is_none() && !(is_channel || self.closing || self.ended || self.draining);
+        (may_move && worker != self.worker.local.borrow().index).then_some(worker)
+    }
+
+    /// Takes the state out of this connection, which then closes nothing when it is dropped.
+    pub(super) fn depart(&mut self) -> Box<MovingConnection> {
+        let shared = Arc::clone(&self.state.shared);
+        let unused = Session::new(shared.core(), Arc::clone(&self.client), beginning(&shared, &self.client));
+        self.has_moved = true;
+        Box::new(MovingConnection {
+            socket: std::mem::replace(&mut self.socket, Socket::Memory(tokio::io::duplex(1).0)),
+            session: std::mem::replace(&mut self.session, unused),
+            state: std::mem::replace(&mut self.state, ClientState::new(shared)),
+            requests: std::mem::replace(&mut self.requests, RequestBuffer::new()),
+            replies: std::mem::take(&mut self.replies),
+        })
+    }
+}
