@@ -4,7 +4,7 @@ use crate::budget::{CallBudget, READ_NS};
 use crate::error::CommandError;
 use crate::fieldsets::Fieldsets;
 use crate::search_call::SearchCall;
-use redoubt_store::{Array, Hash, Key, List, Set, SortedSet, Str, StrMut, Stream, Txn, ValueRef};
+use redoubt_store::{Hash, Key, List, Set, SortedSet, Str, StrMut, Stream, Txn, ValueRef};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -264,5 +264,4 @@ typed!(List, List, list, list_mut, list_or_create, list_view);
 typed!(Hash, Hash, hash, hash_mut, hash_or_create, hash_view);
 typed!(Set, Set, set, set_mut, set_or_create, set_view);
 typed!(SortedSet, SortedSet, sorted_set, sorted_set_mut, sorted_set_or_create, sorted_set_view);
-typed!(Array, Array, array, array_mut, array_or_create, array_view);
 typed!(Stream, Stream, stream, stream_mut, stream_or_create, stream_view);

@@ -2,9 +2,9 @@
 //! as in <https://www.rfc-editor.org/rfc/rfc8746>.
 
 use crate::number::Number;
-use crate::number_format::from_half;
 use crate::packer::Packer;
 use crate::{BYTES_MAX, Document, NESTING_MAX};
+use redoubt_datatype::half;
 
 /// Types of items, from the three highest bits of their first byte.
 mod major {
@@ -101,7 +101,7 @@ impl<'a> CborReader<'a> {
                 20 => self.packer.bool(false),
                 21 => self.packer.bool(true),
                 22 => self.packer.null(),
-                25 => self.packer.number(finite(from_half(number as u16).into())?),
+                25 => self.packer.number(finite_half(number as u16)?),
                 26 => self.packer.number(finite(f32::from_bits(number as u32).into())?),
                 27 => self.packer.number(finite(f64::from_bits(number))?),
                 _ => return None,
@@ -133,7 +133,7 @@ impl<'a> CborReader<'a> {
             let unused = 64 - 8 * width as u32;
             self.packer.number(match width {
                 _ if tag == BFLOAT16_ARRAY => finite(f32::from_bits((bits as u32) << 16).into())?,
-                2 if float => finite(from_half(bits as u16).into())?,
+                2 if float => finite_half(bits as u16)?,
                 4 if float => finite(f32::from_bits(bits as u32).into())?,
                 _ if float => finite(f64::from_bits(bits))?,
                 _ if signed => Number::Int((bits << unused) as i64 >> unused),
@@ -147,6 +147,11 @@ impl<'a> CborReader<'a> {
 
 fn unsigned(number: u64) -> Number {
     i64::try_from(number).map_or(Number::Large(number), Number::Int)
+}
+
+fn finite_half(bits: u16) -> Option<Number> {
+    let bytes = bits.to_le_bytes();
+    half::is_finite(bytes).then(|| Number::Float(half::widen(bytes).into()))
 }
 
 fn finite(number: f64) -> Option<Number> {

@@ -6,9 +6,11 @@ mod apply;
 mod budget;
 mod cbor;
 mod change;
+mod data_type;
 mod equal;
 mod float;
 mod form;
+mod legacy_rdb;
 mod merge;
 mod node;
 mod number;
@@ -85,11 +87,6 @@ impl Document {
     /// Releases spare capacity.
     pub fn shrink(&mut self) {
         self.bytes.shrink_to_fit();
-    }
-
-    /// Lets `relocate` give the document another allocation with the same bytes.
-    pub fn reallocate(&mut self, relocate: impl FnOnce(&mut Vec<u8>)) {
-        relocate(&mut self.bytes);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Number formats of packed arrays: all elements are integers of 8 to 64 bits, or floats of 16 to 64.
 
 use crate::number::Number;
+use redoubt_datatype::half;
 
 /// Type of the numbers in a packed array.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +53,7 @@ impl NumberFormat {
             Number::Int(_) => NumberFormat::Int64,
             Number::Float(value) => match single(value) {
                 None => NumberFormat::Float64,
-                Some(value) if half(value).is_some() => NumberFormat::Half,
+                Some(value) if fits_half(value) => NumberFormat::Half,
                 Some(value) if value.to_bits() & 0xFFFF == 0 => NumberFormat::Brain,
                 Some(_) => NumberFormat::Float32,
             },
@@ -98,7 +99,7 @@ impl NumberFormat {
             NumberFormat::Int16 => out.extend_from_slice(&(whole as i16).to_le_bytes()),
             NumberFormat::Int32 => out.extend_from_slice(&(whole as i32).to_le_bytes()),
             NumberFormat::Int64 => out.extend_from_slice(&whole.to_le_bytes()),
-            NumberFormat::Half => out.extend_from_slice(&half(float as f32).unwrap_or(0).to_le_bytes()),
+            NumberFormat::Half => out.extend_from_slice(&half::narrow(float).to_le_bytes()),
             NumberFormat::Brain => {
                 out.extend_from_slice(&((float as f32).to_bits() >> 16).to_le_bytes()[..2])
             }
@@ -115,7 +116,7 @@ impl NumberFormat {
             NumberFormat::Int16 => Number::Int(i16::from_le_bytes(first(bytes)).into()),
             NumberFormat::Int32 => Number::Int(i32::from_le_bytes(first(bytes)).into()),
             NumberFormat::Int64 => Number::Int(i64::from_le_bytes(first(bytes))),
-            NumberFormat::Half => Number::Float(from_half(u16::from_le_bytes(first(bytes))).into()),
+            NumberFormat::Half => Number::Float(half::widen(first(bytes)).into()),
             NumberFormat::Brain => {
                 Number::Float(f32::from_bits(u32::from(u16::from_le_bytes(first(bytes))) << 16).into())
             }
@@ -137,28 +138,11 @@ pub(crate) fn single(value: f64) -> Option<f32> {
     (f64::from(single).to_bits() == value.to_bits()).then_some(single)
 }
 
-/// Converts to a 16-bit float, if that is lossless. Subnormal numbers are left out.
-fn half(value: f32) -> Option<u16> {
-    const EXPONENTS: std::ops::RangeInclusive<i32> = -14..=15;
-    let bits = value.to_bits();
-    let sign = (bits >> 16) as u16 & 0x8000;
-    let exponent = (bits >> 23 & 0xFF) as i32 - 127;
-    if value == 0.0 {
-        return Some(sign);
-    }
-    let fits = EXPONENTS.contains(&exponent) && bits & 0x1FFF == 0;
-    fits.then(|| sign | ((exponent + 15) as u16) << 10 | (bits >> 13 & 0x3FF) as u16)
-}
-
-/// Converts the bits of a 16-bit float. NaN becomes an infinity, since JSON has neither.
-pub(crate) fn from_half(bits: u16) -> f32 {
-    let rest = u32::from(bits & 0x7FFF);
-    let magnitude = match rest >> 10 {
-        0 => rest as f32 / 16_777_216.0,
-        0x1F => f32::INFINITY,
-        _ => f32::from_bits((rest << 13) + ((127 - 15) << 23)),
-    };
-    if bits & 0x8000 == 0 { magnitude } else { -magnitude }
+/// True if a 16-bit float holds the value exactly. Subnormal numbers are left out.
+fn fits_half(value: f32) -> bool {
+    const NORMAL: std::ops::RangeInclusive<f32> = 1.0 / 16_384.0..=65_504.0;
+    // It has 13 bits of precision less.
+    value == 0.0 || NORMAL.contains(&value.abs()) && value.to_bits().trailing_zeros() >= 13
 }
 
 #[cfg(test)]

@@ -82,18 +82,10 @@ pub fn visit_terms(value: ValueRef<'_>, visit: &mut dyn FnMut(&[&[u8]])) {
             }
         }
         ValueRef::Stream(stream) => visit_stream(stream, visit),
-        ValueRef::Array(array) => {
-            let last = array.last_insertion().map_or([0; 9], |last| {
-                let [a, b, c, d, e, f, g, h] = last.to_le_bytes();
-                [1, a, b, c, d, e, f, g, h]
-            });
-            visit(&[b"array", &last]);
-            for (index, element) in array.iter() {
-                visit(&[b"array", &index.to_le_bytes(), element.as_bytes(&mut a)]);
+        ValueRef::Extension(extension) => {
+            if !extension.digest(visit) {
+                visit(&[&rdb::dump(value).unwrap_or_default()]);
             }
-        }
-        ValueRef::Sketch(_) | ValueRef::Json(_) | ValueRef::Vectors(_) => {
-            visit(&[&rdb::dump(value).unwrap_or_default()]);
         }
     }
 }

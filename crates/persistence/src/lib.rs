@@ -3,10 +3,9 @@
 
 pub mod aof;
 pub mod disk;
-mod error;
 mod lzf;
 mod part_cursor;
 pub mod rdb;
 
-pub use error::{Error, ErrorKind};
 pub use part_cursor::PartPlace;
+pub use redoubt_store::datatype::{Error, ErrorKind};

@@ -1,11 +1,9 @@
 //! Cursors for writing big keys one part at a time.
 
-use redoubt_store::StreamId;
-use redoubt_store::json::Printer;
+use redoubt_store::datatype::text_part::TextProgress;
+use redoubt_store::{ExtensionProgress, StreamId};
 
-/// Elements of a part, and bytes after which it ends before.
-pub(crate) const ELEMENTS: usize = 1024;
-pub(crate) const BYTES: u64 = 64 * 1024;
+pub(crate) use redoubt_store::datatype::{PART_BYTES as BYTES, PART_ELEMENTS as ELEMENTS};
 
 /// The position at which the next part of a big key begins. The default is the start.
 #[derive(Debug, Default)]
@@ -15,10 +13,8 @@ pub struct PartPlace {
     /// Element, node, byte or cursor, by type.
     pub(crate) at: u64,
     pub(crate) stream: StreamCursor,
-    pub(crate) text: TextCursor,
-    /// Number of the field of a sketch.
-    pub(crate) field: usize,
-    pub(crate) json: JsonCursor,
+    pub(crate) text: TextProgress,
+    pub(crate) extension: ExtensionProgress,
 }
 
 /// Progress of writing a big stream in parts: entries first, then for each group its pending entries and its consumers.
@@ -42,40 +38,6 @@ pub(crate) enum StreamCursor {
 impl Default for StreamCursor {
     fn default() -> StreamCursor {
         StreamCursor::Entries(StreamId::MIN)
-    }
-}
-
-/// Progress of writing a long string in parts.
-#[derive(Debug)]
-pub(crate) enum TextCursor {
-    /// The compressed bytes so far. Nothing is written yet, because their length comes first.
-    Compress(Vec<u8>),
-    /// This much of what is compressed is written.
-    Compressed(Vec<u8>, usize),
-    /// As it is.
-    Plain,
-}
-
-impl Default for TextCursor {
-    fn default() -> TextCursor {
-        TextCursor::Compress(Vec::new())
-    }
-}
-
-/// Progress of saving a long document in parts. Its text is never in memory as a whole.
-#[derive(Debug)]
-pub(crate) enum JsonCursor {
-    /// First pass: computes the length, which stands before the text. `pieces` collects the compressed text as long as compression pays.
-    Measure { printer: Printer, len: u64, pieces: Option<Vec<u8>> },
-    /// This much of what is compressed is written.
-    Compressed(Vec<u8>, usize),
-    /// As it is, from here on.
-    Plain(Printer),
-}
-
-impl Default for JsonCursor {
-    fn default() -> JsonCursor {
-        JsonCursor::Measure { printer: Printer::default(), len: 0, pieces: Some(Vec::new()) }
     }
 }
 

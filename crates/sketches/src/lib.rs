@@ -4,6 +4,7 @@
 pub mod bloom;
 pub mod count_min;
 pub mod cuckoo;
+mod data_type;
 mod hash;
 mod pieces;
 pub mod t_digest;
@@ -43,23 +44,7 @@ pub enum Sketch {
     TDigest(Box<TDigest>),
 }
 
-/// Names of all types, as `Sketch::type_name` has them.
-pub const TYPE_NAMES: [&str; 6] =
-    ["MBbloom--", "MBbloomCF", "CMSk-TYPE", "TopK-TYPE", "TDIS-TYPE", "bloomfltr"];
-
 impl Sketch {
-    /// Name of the type, as TYPE answers and files have it.
-    pub fn type_name(&self) -> &'static str {
-        match self {
-            Sketch::Bloom(bloom) if bloom.valkey().is_some() => "bloomfltr",
-            Sketch::Bloom(_) => "MBbloom--",
-            Sketch::Cuckoo(_) => "MBbloomCF",
-            Sketch::CountMin(_) => "CMSk-TYPE",
-            Sketch::TopK(_) => "TopK-TYPE",
-            Sketch::TDigest(_) => "TDIS-TYPE",
-        }
-    }
-
     /// Calls `visit` with the bytes that these items touch in a large Bloom or cuckoo filter, so that the caller can
     /// prefetch them. Does nothing for other sketches.
     #[inline]

@@ -1,7 +1,7 @@
 //! The bytes of a small collection: owned, or borrowed from the entry that stores it inline.
 #![allow(unsafe_code)]
 
-use crate::mover::Mover;
+use redoubt_datatype::mover::Mover;
 use std::ptr::NonNull;
 
 /// A buffer up to this size is not given back when most of it is unused: it is likely to serve the next change.

@@ -2,9 +2,9 @@
 #![allow(unsafe_code)]
 
 use crate::entry::{Collection, KeyEntry};
-use crate::mover::{DefragCounts, FragmentHint, Mover};
 use crate::txn::Txn;
 use crate::walk::KeyWalk;
+use redoubt_datatype::mover::{DefragCounts, FragmentHint, Mover};
 use std::ops::ControlFlow;
 
 /// Work of a step, in questions to the allocator. A step may exceed it by a bucket of keys, or by one part of a value.
@@ -37,11 +37,11 @@ impl DefragPass {
         let mut mover = Mover::new(self.hint);
         if let Some(value) = self.large.pop() {
             self.large.extend(step_in_value(txn, value, &mut mover));
-            return Some(mover.counts);
+            return Some(mover.counts());
         }
         let goes_on = txn.walk_on(&mut self.walk, |txn, table, cursor| {
             let next = table.defragment(cursor, &mut mover, &mut |entry, mover| {
-                let (hits, mut entry) = (mover.counts.hits, entry);
+                let (hits, mut entry) = (mover.counts().hits, entry);
                 if is_being_saved(txn, entry) {
                     self.has_skipped = true;
                 } else {
@@ -50,13 +50,12 @@ impl DefragPass {
                     let rest = move_parts(entry, 0, mover);
                     self.large.extend(rest.map(|cursor| (txn.db(), entry.key().into(), cursor)));
                 }
-                mover.counts.key_hits += u64::from(mover.counts.hits > hits);
-                mover.counts.key_misses += u64::from(mover.counts.hits == hits);
+                mover.count_key(mover.counts().hits > hits);
                 entry
             });
             if mover.work() < STEP_WORK { ControlFlow::Continue(next) } else { ControlFlow::Break(next) }
         });
-        goes_on.then_some(mover.counts)
+        goes_on.then_some(mover.counts())
     }
 }
 
@@ -102,13 +101,7 @@ impl Collection {
             Collection::Set(set) => set.defragment(part, mover),
             Collection::SortedSet(set) => set.defragment(part, mover),
             Collection::Stream(stream) => return stream.defragment(cursor, mover),
-            Collection::Array(array) => return array.defragment(cursor as u64, mover).map(u128::from),
-            Collection::Json(document) => {
-                document.reallocate(|buffer| mover.vec(buffer));
-                false
-            }
-            // Their large arrays fill pages of their own.
-            Collection::Sketch(_) | Collection::Vectors(_) => false,
+            Collection::Extension(value) => return value.defragment(cursor as u64, mover).map(u128::from),
         };
         has_more.then(|| cursor + 1)
     }

@@ -11,13 +11,11 @@
 //! the key is blessed, whether there is an expiry.
 #![allow(unsafe_code)]
 
-use crate::alloc_size::alloc_size;
-use crate::mover::Mover;
-use crate::types::{array::Array, hash::Hash, list::List, set::Set, sorted_set::SortedSet, stream::Stream};
+use crate::extension::Extension;
+use crate::types::{hash::Hash, list::List, set::Set, sorted_set::SortedSet, stream::Stream};
 use bytes::Bytes;
-use redoubt_json::Document;
-use redoubt_sketches::Sketch;
-use redoubt_vectors::VectorSet;
+use redoubt_datatype::alloc_size::alloc_size;
+use redoubt_datatype::mover::Mover;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::{self, NonNull};
 
@@ -51,13 +49,13 @@ pub(crate) enum EntryKind {
     SmallSet = 4,
     SmallInts = 5,
     SmallSortedSet = 6,
-    SmallJson = 7,
+    SmallExtension = 7,
     Raw = 8,
     Collection = 9,
     Received = 10,
 }
 
-/// An owned value of any type but string: a list, hash, set, sorted set, stream, sketch, JSON document, vector set or array.
+/// An owned value of any type but string.
 #[derive(Clone, Debug)]
 pub(crate) enum Collection {
     /// List.
@@ -70,14 +68,8 @@ pub(crate) enum Collection {
     SortedSet(SortedSet),
     /// Stream.
     Stream(Stream),
-    /// Sketch.
-    Sketch(Sketch),
-    /// JSON document.
-    Json(Document),
-    /// Vector set.
-    Vectors(Box<VectorSet>),
-    /// Array.
-    Array(Array),
+    /// A type beyond Redis's core.
+    Extension(Extension),
 }
 
 /// A borrowed string value as it is stored: an integer or bytes.
@@ -126,7 +118,7 @@ impl<'a> Str<'a> {
 pub(crate) struct InlineCollection<'a> {
     /// `SmallList` and the like.
     pub(crate) kind: EntryKind,
-    /// Packed entries, or integers; the first byte of a document.
+    /// Packed entries, or integers; the first byte of a `SmallExtension`.
     pub(crate) count: u8,
     pub(crate) bytes: &'a [u8],
 }
@@ -327,7 +319,7 @@ impl KeyEntry {
             4 => EntryKind::SmallSet,
             5 => EntryKind::SmallInts,
             6 => EntryKind::SmallSortedSet,
-            7 => EntryKind::SmallJson,
+            7 => EntryKind::SmallExtension,
             8 => EntryKind::Raw,
             10 => EntryKind::Received,
             _ => EntryKind::Collection,
@@ -491,7 +483,7 @@ impl KeyEntry {
                 | EntryKind::SmallSet
                 | EntryKind::SmallInts
                 | EntryKind::SmallSortedSet
-                | EntryKind::SmallJson
+                | EntryKind::SmallExtension
         ) {
             return None;
         }
@@ -656,3 +648,6 @@ impl KeyEntry {
 
 const _: () =
     assert!(align_of::<Collection>() <= 8 && align8(size_of::<Collection>()) == size_of::<Collection>());
+
+// Each key with a collection pays for the largest type. A data type that is larger belongs in a `Box`.
+const _: () = assert!(size_of::<Collection>() <= 48);

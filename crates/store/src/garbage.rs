@@ -1,13 +1,13 @@
 //! Values taken out of the keyspace and not dropped yet, so that dropping can happen elsewhere.
 
-use crate::alloc_size::SAMPLES;
+use crate::entry::Collection;
 use crate::table::DetachedTable;
-use crate::value::Value;
+use redoubt_datatype::alloc_size::SAMPLES;
 
 /// Values that are out of the keyspace and have yet to be dropped.
 pub enum Garbage {
     /// One value.
-    Value(Value),
+    Value(RemovedValue),
     /// The tables of a flushed database.
     Tables(FlushedTables),
     /// Anything else that takes long to free, such as search indexes.
@@ -18,16 +18,8 @@ impl Garbage {
     /// Bytes on the heap, of a value; tables of a whole database are not measured.
     pub fn memory(&self) -> usize {
         match self {
-            Garbage::Value(Value::List(list)) => list.mem_estimate(SAMPLES),
-            Garbage::Value(Value::Hash(hash)) => hash.mem_usage(),
-            Garbage::Value(Value::Set(set)) => set.mem_estimate(SAMPLES),
-            Garbage::Value(Value::SortedSet(set)) => set.mem_estimate(SAMPLES),
-            Garbage::Value(Value::Stream(stream)) => stream.mem_usage(),
-            Garbage::Value(Value::Sketch(sketch)) => sketch.mem_usage(),
-            Garbage::Value(Value::Json(document)) => document.capacity(),
-            Garbage::Value(Value::Vectors(set)) => set.mem_usage(),
-            Garbage::Value(Value::Array(array)) => array.mem_usage(),
-            Garbage::Value(_) | Garbage::Tables(_) | Garbage::Other(_) => 0,
+            Garbage::Value(value) => value.0.memory(SAMPLES),
+            Garbage::Tables(_) | Garbage::Other(_) => 0,
         }
     }
 
@@ -39,6 +31,9 @@ impl Garbage {
         }
     }
 }
+
+/// A large collection whose key is gone, held until it is dropped.
+pub struct RemovedValue(pub(crate) Collection);
 
 /// The hash tables of a flushed database with the keys still in them, held until they are dropped.
 pub struct FlushedTables {

@@ -1,15 +1,13 @@
 //! Inspection of an entry: its typed value, a copy of it, its encoding and its memory use.
 #![allow(unsafe_code)]
 
-use crate::alloc_size::{SAMPLES, alloc_size};
 use crate::buffer::Buffer;
 use crate::entry::{Collection, EntryKind, KeyEntry, Str};
+use crate::extension::ExtensionRef;
 use crate::value::{Value, ValueRef};
-use redoubt_json::Node;
+use redoubt_datatype::BYTES_EACH;
+use redoubt_datatype::alloc_size::{SAMPLES, alloc_size};
 use std::cell::OnceCell;
-
-/// Bytes of a string, a sketch or a document that count as one element.
-pub(crate) const BYTES_EACH: usize = 128;
 
 /// Temporary storage for the view of an inline collection while it is read.
 pub(crate) type ViewCell = OnceCell<Collection>;
@@ -31,10 +29,19 @@ impl Collection {
                 let pending = stream.groups().map(|group| group.pending_len());
                 stream.len() as usize + pending.sum::<usize>()
             }
-            Collection::Sketch(sketch) => sketch.mem_usage() / BYTES_EACH,
-            Collection::Json(document) => document.capacity() / BYTES_EACH,
-            Collection::Vectors(set) => set.len(),
-            Collection::Array(array) => array.count() as usize,
+            Collection::Extension(value) => value.elements(),
+        }
+    }
+
+    /// Returns the bytes on the heap, estimated from `samples` parts of a large list, set or sorted set.
+    pub(crate) fn memory(&self, samples: usize) -> usize {
+        match self {
+            Collection::List(list) => list.mem_estimate(samples),
+            Collection::Hash(hash) => hash.mem_usage(),
+            Collection::Set(set) => set.mem_estimate(samples),
+            Collection::SortedSet(zset) => zset.mem_estimate(samples),
+            Collection::Stream(stream) => stream.mem_usage(),
+            Collection::Extension(value) => value.memory(),
         }
     }
 
@@ -83,8 +90,8 @@ impl KeyEntry {
             return ValueRef::Str(string);
         }
         if let Some(small) = self.as_small() {
-            if small.kind == EntryKind::SmallJson {
-                return ValueRef::Json(Node::root(self.value()));
+            if small.kind == EntryKind::SmallExtension {
+                return ValueRef::Extension(ExtensionRef::from_inline(self.value()));
             }
             // SAFETY: the partition's lock is held as long as anybody looks at the result, and no look outlasts it.
             return holder().get_or_init(|| small.with(unsafe { Buffer::lent(small.bytes) })).as_ref();
@@ -108,10 +115,7 @@ impl KeyEntry {
             (ValueRef::Set(set), _) => Value::Set(set.clone()),
             (ValueRef::SortedSet(zset), _) => Value::SortedSet(zset.clone()),
             (ValueRef::Stream(stream), _) => Value::Stream(stream.clone()),
-            (ValueRef::Sketch(sketch), _) => Value::Sketch(sketch.clone()),
-            (ValueRef::Json(document), _) => Value::Json(document.to_document()),
-            (ValueRef::Vectors(set), _) => Value::Vectors(Box::new(set.clone())),
-            (ValueRef::Array(array), _) => Value::Array(array.clone()),
+            (ValueRef::Extension(value), _) => Value::Extension(value.copy()),
         }
     }
 
@@ -123,13 +127,13 @@ impl KeyEntry {
             (ValueRef::Str(Str::Bytes(bytes)), EntryKind::Embedded) if bytes.len() <= EMBSTR_BYTES_MAX => {
                 "embstr"
             }
-            (ValueRef::Str(_) | ValueRef::Sketch(_) | ValueRef::Json(_) | ValueRef::Vectors(_), _) => "raw",
+            (ValueRef::Str(_), _) => "raw",
             (ValueRef::List(list), _) => list.encoding(),
             (ValueRef::Hash(hash), _) => hash.encoding(),
             (ValueRef::Set(set), _) => set.encoding(),
             (ValueRef::SortedSet(zset), _) => zset.encoding(),
             (ValueRef::Stream(_), _) => "stream",
-            (ValueRef::Array(_), _) => "sliced-array",
+            (ValueRef::Extension(value), _) => value.encoding(),
         }
     }
 
@@ -138,23 +142,10 @@ impl KeyEntry {
     }
 
     pub(crate) fn memory_estimate(self, samples: usize) -> usize {
-        let beside = match (self.view(&ViewCell::new()), self.kind()) {
-            (ValueRef::Str(_), EntryKind::Raw | EntryKind::Received) => alloc_size(self.text_capacity()),
-            // Nothing of a small collection is its own.
-            (ValueRef::Str(_), _) => 0,
-            (ValueRef::List(list), _) => list.mem_estimate(samples),
-            (ValueRef::Hash(hash), _) => hash.mem_usage(),
-            (ValueRef::Set(set), _) => set.mem_estimate(samples),
-            (ValueRef::SortedSet(zset), _) => zset.mem_estimate(samples),
-            (ValueRef::Stream(stream), _) => stream.mem_usage(),
-            (ValueRef::Sketch(sketch), _) => sketch.mem_usage(),
-            (ValueRef::Vectors(set), _) => size_of_val(set) + set.mem_usage(),
-            (ValueRef::Array(array), _) => array.mem_usage(),
+        let beside = match self.kind() {
+            EntryKind::Raw | EntryKind::Received => alloc_size(self.text_capacity()),
             // SAFETY: read under the partition's lock, no mutable reference lives.
-            (ValueRef::Json(_), _) => match unsafe { self.collection() } {
-                Some(Collection::Json(document)) => alloc_size(document.capacity()),
-                _ => 0,
-            },
+            _ => unsafe { self.collection() }.map_or(0, |collection| collection.memory(samples)),
         };
         self.size() + beside
     }

@@ -1,7 +1,6 @@
 //! Keyspace, values, expiry and eviction. No clock, no IO, no async: time and randomness arrive as arguments.
 
 mod access;
-mod alloc_size;
 mod buckets;
 mod buffer;
 mod call_queue;
@@ -12,6 +11,7 @@ mod encoding;
 mod entry;
 mod events;
 mod evict;
+mod extension;
 mod fields;
 mod garbage;
 pub mod glob;
@@ -19,9 +19,7 @@ mod inspect;
 mod key;
 mod key_use;
 mod keyspace;
-mod large_values;
 pub mod member_table;
-mod mover;
 mod moving;
 pub mod number;
 pub mod packed;
@@ -48,24 +46,20 @@ pub use encoding::EncodingLimits;
 pub use entry::Str;
 pub use events::{Class, Event};
 pub use evict::{Candidate, EvictionPolicy, EvictionPool};
-pub use garbage::{FlushedTables, Garbage, Lazy};
+pub use extension::*;
+pub use garbage::{FlushedTables, Garbage, Lazy, RemovedValue};
 pub use key::{Key, SLOTS, hash_tag, slot_of};
 pub use keyspace::{
     CutKey, CutSink, DATABASES_MAX, Indexes, Keyspace, Lookahead, PARTITIONS_MAX, PartitionSet,
 };
-pub use mover::{DefragCounts, FragmentHint};
 pub use moving::Lasting;
 pub use record::{Recorder, Touch};
-pub use redoubt_json as json;
+pub use redoubt_datatype as datatype;
+pub use redoubt_datatype::mover::{DefragCounts, FragmentHint};
 pub use redoubt_search as search;
-pub use redoubt_sketches as sketches;
-pub use redoubt_sketches::Sketch;
-pub use redoubt_vectors as vectors;
-pub use redoubt_vectors::VectorSet;
 pub use slot_set::{SlotSet, SlotSnapshot};
 pub use table::free_replaced_arrays;
 pub use txn::{Access, Counters, Expiry, GivenExpiry, SuspendedTxn, Txn};
-pub use types::array::Array;
 pub use types::hash::{Hash, TimedField};
 pub use types::list::List;
 pub use types::set::Set;

@@ -6,10 +6,10 @@
 //!
 //! A large table is resized in steps: the old buckets are emptied a few at a time by the changes that follow.
 
-use crate::alloc_size::alloc_size;
 use crate::buckets::{BucketArray, TaggedBucket};
-use crate::mover::Mover;
 use crate::prefetch::{NOW, SOON, prefetch};
+use redoubt_datatype::alloc_size::alloc_size;
+use redoubt_datatype::mover::Mover;
 use smallvec::SmallVec;
 use std::hash::BuildHasher;
 use std::sync::LazyLock;

@@ -11,12 +11,12 @@
 mod format;
 mod from;
 
-use crate::alloc_size::alloc_size;
 use crate::buffer::{Buffer, SPARE_BYTES};
-use crate::mover::Mover;
 pub(crate) use format::{EncodedEntry, decode};
 pub use format::{Needle, PackedValue, Pos};
 use format::{entry_at, entry_before};
+use redoubt_datatype::alloc_size::alloc_size;
+use redoubt_datatype::mover::Mover;
 
 /// A sequence of strings and integers in one buffer. With `BACK` its entries have back lengths.
 #[derive(Clone, Default)]

@@ -3,13 +3,14 @@
 
 use crate::buffer::{Buffer, SPARE_BYTES};
 use crate::entry::{Collection, EntryKind, InitialPayload, InlineCollection, KeyEntry};
-use crate::inspect::{BYTES_EACH, ViewCell};
+use crate::extension::Extension;
+use crate::inspect::ViewCell;
 use crate::packed::{ForwardPacked, Packed, PackedSequence};
 use crate::table::EntryLocation;
 use crate::types::intset::IntSet;
 use crate::types::{hash::Hash, list::List, set::Set, sorted_set::SortedSet};
 use crate::value::ValueRef;
-use redoubt_json::Document;
+use redoubt_datatype::BYTES_EACH;
 use std::cell::Cell;
 use std::mem::take;
 
@@ -21,12 +22,12 @@ impl InlineCollection<'_> {
     pub(crate) fn elements(&self) -> usize {
         match self.kind {
             EntryKind::SmallHash | EntryKind::SmallSortedSet => usize::from(self.count) / 2,
-            EntryKind::SmallJson => self.bytes.len() / BYTES_EACH,
+            EntryKind::SmallExtension => self.bytes.len() / BYTES_EACH,
             _ => usize::from(self.count),
         }
     }
 
-    /// Builds a `Collection` of this kind and count over `buffer`, which holds its bytes. Not for JSON documents.
+    /// Builds a `Collection` of this kind and count over `buffer`, which holds its bytes. Only for the core types.
     #[inline]
     pub(crate) fn with(&self, buffer: Buffer) -> Collection {
         let count = usize::from(self.count);
@@ -45,7 +46,7 @@ impl InlineCollection<'_> {
 
     /// Copies the inline collection into a `Collection` that owns its memory.
     pub(crate) fn to_collection(self) -> Collection {
-        if self.kind == EntryKind::SmallJson {
+        if self.kind == EntryKind::SmallExtension {
             return self.take_out(Vec::new());
         }
         self.with(Buffer::Own(self.bytes.to_vec()))
@@ -56,10 +57,10 @@ impl InlineCollection<'_> {
         const ROOM: usize = 64;
         buffer.clear();
         buffer.reserve(self.bytes.len() + ROOM);
-        if self.kind == EntryKind::SmallJson {
+        if self.kind == EntryKind::SmallExtension {
             buffer.push(self.count);
             buffer.extend_from_slice(self.bytes);
-            return Collection::Json(Document::from_bytes(buffer));
+            return Collection::Extension(Extension::from_inline(buffer));
         }
         buffer.extend_from_slice(self.bytes);
         self.with(Buffer::Own(buffer))
@@ -78,15 +79,11 @@ impl<'a> ValueRef<'a> {
                 Some(ints) => small(EntryKind::SmallInts, ints.len(), ints.as_bytes()),
                 None => small_packed(EntryKind::SmallSet, set.as_packed()?),
             },
-            ValueRef::Json(document) => {
-                let (first, rest) = document.document_bytes().split_first().expect("a value has a byte");
-                small(EntryKind::SmallJson, usize::from(*first), rest)
+            ValueRef::Extension(value) => {
+                let (first, rest) = value.as_inline()?.split_first().expect("a value has a byte");
+                small(EntryKind::SmallExtension, usize::from(*first), rest)
             }
-            ValueRef::Str(_)
-            | ValueRef::Stream(_)
-            | ValueRef::Sketch(_)
-            | ValueRef::Vectors(_)
-            | ValueRef::Array(_) => None,
+            ValueRef::Str(_) | ValueRef::Stream(_) => None,
         }
     }
 }
@@ -115,10 +112,7 @@ impl Collection {
             Collection::Set(set) => ValueRef::Set(set),
             Collection::SortedSet(zset) => ValueRef::SortedSet(zset),
             Collection::Stream(stream) => ValueRef::Stream(stream),
-            Collection::Sketch(sketch) => ValueRef::Sketch(sketch),
-            Collection::Json(document) => ValueRef::Json(document.root()),
-            Collection::Vectors(set) => ValueRef::Vectors(set),
-            Collection::Array(array) => ValueRef::Array(array),
+            Collection::Extension(value) => ValueRef::Extension(value.view()),
         }
     }
 
@@ -129,10 +123,8 @@ impl Collection {
             Collection::Hash(mut hash) => Some(take(hash.packed_mut()?).into_vec()),
             Collection::Set(mut set) => set.take_ints().or_else(|| Some(take(set.packed_mut()?).into_vec())),
             Collection::SortedSet(mut zset) => Some(take(zset.packed_mut()?).into_vec()),
-            Collection::Json(document) => Some(document.into_bytes()),
-            Collection::Stream(_) | Collection::Sketch(_) | Collection::Vectors(_) | Collection::Array(_) => {
-                None
-            }
+            Collection::Extension(value) => value.into_inline(),
+            Collection::Stream(_) => None,
         }
     }
 
@@ -143,9 +135,8 @@ impl Collection {
             Collection::Hash(hash) => hash.packed_mut().into_iter().for_each(ForwardPacked::shrink),
             Collection::Set(set) => set.packed_mut().into_iter().for_each(ForwardPacked::shrink),
             Collection::SortedSet(zset) => zset.packed_mut().into_iter().for_each(Packed::shrink),
-            Collection::Json(document) => document.shrink(),
-            Collection::Stream(_) | Collection::Sketch(_) | Collection::Vectors(_) | Collection::Array(_) => {
-            }
+            Collection::Extension(value) => value.shrink_to_fit(),
+            Collection::Stream(_) => {}
         }
     }
 }

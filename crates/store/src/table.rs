@@ -12,10 +12,10 @@
 mod bucket;
 
 use crate::entry::KeyEntry;
-use crate::mover::Mover;
 use crate::prefetch::{NOW, SOON, prefetch};
 use bucket::{Bucket, tag_of};
 use crossbeam_epoch::{self as epoch};
+use redoubt_datatype::mover::Mover;
 use smallvec::SmallVec;
 use std::cell::Cell;
 use std::ops::{ControlFlow, Range};

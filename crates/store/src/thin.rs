@@ -6,8 +6,8 @@
 //! The only module of its kind with `unsafe`: allocation, and the slice made from the pointer.
 #![allow(unsafe_code)]
 
-use crate::alloc_size::alloc_size;
-use crate::mover::Mover;
+use redoubt_datatype::alloc_size::alloc_size;
+use redoubt_datatype::mover::Mover;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU8, Ordering};

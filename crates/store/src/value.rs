@@ -1,12 +1,10 @@
 //! Values as the rest of the server sees them: owned, borrowed for reading, borrowed for change.
 
-use crate::alloc_size::alloc_size;
 use crate::entry::{Collection, EMBED_BYTES_MAX, InitialPayload, KeyEntry, Str};
+use crate::extension::{Extension, ExtensionRef};
 use crate::table::EntryLocation;
-use crate::types::{array::Array, hash::Hash, list::List, set::Set, sorted_set::SortedSet, stream::Stream};
-use redoubt_json::{Document, Node};
-use redoubt_sketches::Sketch;
-use redoubt_vectors::VectorSet;
+use crate::types::{hash::Hash, list::List, set::Set, sorted_set::SortedSet, stream::Stream};
+use redoubt_datatype::alloc_size::alloc_size;
 use std::marker::PhantomData;
 
 /// An owned value of any Redis type that is not stored in the keyspace.
@@ -28,14 +26,8 @@ pub enum Value {
     SortedSet(SortedSet),
     /// A stream.
     Stream(Stream),
-    /// A sketch.
-    Sketch(Sketch),
-    /// A JSON document.
-    Json(Document),
-    /// A vector set.
-    Vectors(Box<VectorSet>),
-    /// An array.
-    Array(Array),
+    /// A value of a type beyond Redis's core.
+    Extension(Extension),
 }
 
 /// A shared borrow of a stored value, by type.
@@ -48,11 +40,11 @@ pub enum ValueRef<'a> {
     Set(&'a Set),
     SortedSet(&'a SortedSet),
     Stream(&'a Stream),
-    Sketch(&'a Sketch),
-    Json(Node<'a>),
-    Vectors(&'a VectorSet),
-    Array(&'a Array),
+    Extension(ExtensionRef<'a>),
 }
+
+// Every read returns one.
+const _: () = assert!(size_of::<Option<ValueRef<'_>>>() <= 24);
 
 /// A mutable borrow of a stored value, by type.
 #[expect(missing_docs, reason = "the types of values")]
@@ -63,10 +55,7 @@ pub enum ValueMut<'a> {
     Set(&'a mut Set),
     SortedSet(&'a mut SortedSet),
     Stream(&'a mut Stream),
-    Sketch(&'a mut Sketch),
-    Json(&'a mut Document),
-    Vectors(&'a mut VectorSet),
-    Array(&'a mut Array),
+    Extension(&'a mut Extension),
 }
 
 impl<'a> ValueMut<'a> {
@@ -82,8 +71,8 @@ impl<'a> ValueMut<'a> {
 impl ValueRef<'_> {
     /// Returns every name that TYPE can answer for a key.
     pub fn type_names() -> impl Iterator<Item = &'static str> {
-        let own = ["string", "list", "hash", "set", "zset", "stream", "ReJSON-RL", "vectorset", "array"];
-        own.into_iter().chain(redoubt_sketches::TYPE_NAMES)
+        let core = ["string", "list", "hash", "set", "zset", "stream"];
+        core.into_iter().chain(Extension::formats().map(|format| format.name))
     }
 
     /// Name that TYPE answers.
@@ -95,13 +84,23 @@ impl ValueRef<'_> {
             ValueRef::Set(_) => "set",
             ValueRef::SortedSet(_) => "zset",
             ValueRef::Stream(_) => "stream",
-            ValueRef::Sketch(sketch) => sketch.type_name(),
-            ValueRef::Json(_) => "ReJSON-RL",
-            ValueRef::Vectors(_) => "vectorset",
-            ValueRef::Array(_) => "array",
+            ValueRef::Extension(value) => value.format().name,
         };
         debug_assert!(ValueRef::type_names().any(|known| known == name), "{name} is not in the list");
         name
+    }
+
+    /// True if the value is an empty collection of a type whose key goes with its last element.
+    #[inline]
+    pub fn is_exhausted(self) -> bool {
+        match self {
+            ValueRef::List(list) => list.is_empty(),
+            ValueRef::Hash(hash) => hash.is_empty(),
+            ValueRef::Set(set) => set.is_empty(),
+            ValueRef::SortedSet(zset) => zset.is_empty(),
+            ValueRef::Extension(value) => value.is_exhausted(),
+            ValueRef::Str(_) | ValueRef::Stream(_) => false,
+        }
     }
 }
 
@@ -116,10 +115,7 @@ impl Value {
             Value::Set(set) => ValueRef::Set(set),
             Value::SortedSet(zset) => ValueRef::SortedSet(zset),
             Value::Stream(stream) => ValueRef::Stream(stream),
-            Value::Sketch(sketch) => ValueRef::Sketch(sketch),
-            Value::Json(document) => ValueRef::Json(document.root()),
-            Value::Vectors(set) => ValueRef::Vectors(set),
-            Value::Array(array) => ValueRef::Array(array),
+            Value::Extension(value) => ValueRef::Extension(value.view()),
         }
     }
 
@@ -139,16 +135,12 @@ impl Value {
             Value::Set(set) => InitialPayload::Collection(Collection::Set(std::mem::take(set))),
             Value::SortedSet(zset) => InitialPayload::Collection(Collection::SortedSet(std::mem::take(zset))),
             Value::Stream(stream) => InitialPayload::Collection(Collection::Stream(std::mem::take(stream))),
-            Value::Array(array) => InitialPayload::Collection(Collection::Array(std::mem::take(array))),
-            Value::Sketch(_) | Value::Vectors(_) => match std::mem::replace(self, Value::Int(0)) {
-                Value::Sketch(sketch) => InitialPayload::Collection(Collection::Sketch(sketch)),
-                Value::Vectors(set) => InitialPayload::Collection(Collection::Vectors(set)),
-                _ => unreachable!("it has just been seen to be one of these"),
-            },
-            Value::Json(document) => {
-                let mut document = std::mem::take(document);
-                document.shrink();
-                InitialPayload::Collection(Collection::Json(document))
+            Value::Extension(_) => {
+                let Value::Extension(mut value) = std::mem::replace(self, Value::Int(0)) else {
+                    unreachable!("the arm has matched this variant")
+                };
+                value.shrink_to_fit();
+                InitialPayload::Collection(Collection::Extension(value))
             }
         }
     }
@@ -173,11 +165,14 @@ impl<'a> From<&'a mut Collection> for ValueMut<'a> {
             Collection::Set(set) => ValueMut::Set(set),
             Collection::SortedSet(zset) => ValueMut::SortedSet(zset),
             Collection::Stream(stream) => ValueMut::Stream(stream),
-            Collection::Sketch(sketch) => ValueMut::Sketch(sketch),
-            Collection::Json(document) => ValueMut::Json(document),
-            Collection::Vectors(set) => ValueMut::Vectors(set),
-            Collection::Array(array) => ValueMut::Array(array),
+            Collection::Extension(value) => ValueMut::Extension(value),
         }
+    }
+}
+
+impl<T: Into<Extension>> From<T> for Value {
+    fn from(value: T) -> Value {
+        Value::Extension(value.into())
     }
 }
 
@@ -189,10 +184,7 @@ impl From<Collection> for Value {
             Collection::Set(set) => Value::Set(set),
             Collection::SortedSet(zset) => Value::SortedSet(zset),
             Collection::Stream(stream) => Value::Stream(stream),
-            Collection::Sketch(sketch) => Value::Sketch(sketch),
-            Collection::Json(document) => Value::Json(document),
-            Collection::Vectors(set) => Value::Vectors(set),
-            Collection::Array(array) => Value::Array(array),
+            Collection::Extension(value) => Value::Extension(value),
         }
     }
 }

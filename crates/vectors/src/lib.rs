@@ -4,6 +4,7 @@
 mod attributes;
 mod coarse;
 mod column;
+mod data_type;
 pub mod filter;
 mod graph;
 mod kernel;

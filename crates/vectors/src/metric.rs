@@ -1,7 +1,8 @@
 //! Vectors in the form that clients send for search indexes, and their distances.
 
-use crate::kernel::{RawKernel, kernels, narrow, widen};
+use crate::kernel::{RawKernel, kernels};
 use bytes::Bytes;
+use redoubt_datatype::half::{is_finite, narrow, widen};
 
 /// Type of the numbers of a vector in a search index: 32-bit or 16-bit floats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,9 +82,8 @@ impl VectorFormat {
 
     /// Validates a vector. Returns `None` if it has the wrong size, or if its squared length is not finite.
     pub fn read(&self, bytes: Bytes) -> Option<RawVector> {
-        let is_finite = |half: &[u8; 2]| half[1] & 0x7C != 0x7C;
         if bytes.len() != self.bytes()
-            || (self.float == FloatType::Half && !bytes.as_chunks().0.iter().all(is_finite))
+            || (self.float == FloatType::Half && !bytes.as_chunks().0.iter().copied().all(is_finite))
         {
             return None;
         }

@@ -13,7 +13,7 @@ use redoubt_store::vectors::{
     DIMENSIONS_MAX, Filter, LINKS_MAX, LINKS_MIN, Mismatch, Near, Packed, Projection, Quantization, Search,
     SearchableSet, Shape,
 };
-use redoubt_store::{Key, Value, ValueMut, ValueRef, VectorSet};
+use redoubt_store::{Extension, ExtensionRef, Key, Value, ValueMut, ValueRef, VectorSet};
 use std::ops::Bound;
 
 const BAD_VECTOR: CommandError = CommandError::text("ERR invalid vector specification");
@@ -42,7 +42,7 @@ const FILTER_BYTES_MAX: usize = 4 << 20;
 fn read<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<Option<&'c VectorSet>, CommandError> {
     match ctx.txn.get(key) {
         None => Ok(None),
-        Some(ValueRef::Vectors(set)) => Ok(Some(set)),
+        Some(ValueRef::Extension(ExtensionRef::Vectors(set))) => Ok(Some(set)),
         Some(_) => Err(CommandError::WrongType),
     }
 }
@@ -51,7 +51,7 @@ fn read<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<Option<&'c Vector
 fn change<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<Option<&'c mut VectorSet>, CommandError> {
     match ctx.txn.get_mut(key) {
         None => Ok(None),
-        Some(ValueMut::Vectors(set)) => Ok(Some(set)),
+        Some(ValueMut::Extension(Extension::Vectors(set))) => Ok(Some(set)),
         Some(_) => Err(CommandError::WrongType),
     }
 }
@@ -191,7 +191,7 @@ pub fn add(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Han
                 VectorSet::new(shape, reduced.map(|reduced| Projection::new(vector.len(), reduced)));
             let query = set.query(&vector).map_err(mismatch)?;
             let is_new = add_to(&mut set, name, &query, &options);
-            ctx.txn.insert(&key, Value::Vectors(Box::new(set)), None);
+            ctx.txn.insert(&key, Value::from(Box::new(set)), None);
             is_new
         }
     };

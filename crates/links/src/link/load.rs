@@ -11,7 +11,7 @@ use redoubt_engine::log::frame;
 use redoubt_engine::scripts::{EVAL_RECORD, SCRIPT_FIELDS};
 use redoubt_engine::situation::Situation;
 use redoubt_persistence::aof;
-use redoubt_persistence::rdb::{KeyRecord, Reader, Record, dump};
+use redoubt_persistence::rdb::{KeyRecord, Reader, Record, RestoreCall, dump};
 use redoubt_replication::{Header, Payload, ReplId, SyncOutcome, header};
 use redoubt_store::{Txn, ValueRef};
 use redoubt_system::tls::PeerSocket;
@@ -121,16 +121,13 @@ impl SnapshotImporter<'_> {
 
     fn restore(record: &KeyRecord) -> Result<Vec<u8>, SessionError> {
         let payload = dump(record.value.as_ref())?;
-        let (mut expiry, mut access) = (itoa::Buffer::new(), itoa::Buffer::new());
-        let expiry = expiry.format(record.expire_ms.unwrap_or(0)).as_bytes();
-        let mut words: Vec<&[u8]> = vec![b"RESTORE", &record.key, expiry, &payload, b"REPLACE", b"ABSTTL"];
-        if let Some(seconds) = record.idle_s {
-            words.extend([b"IDLETIME".as_slice(), access.format(seconds).as_bytes()]);
-        } else if let Some(frequency) = record.frequency {
-            words.extend([b"FREQ".as_slice(), access.format(frequency).as_bytes()]);
-        }
+        let call = RestoreCall {
+            idle_s: record.idle_s,
+            frequency: record.frequency,
+            ..RestoreCall::replacing(&record.key, &payload, record.expire_ms)
+        };
         let mut out = Vec::with_capacity(payload.len() + record.key.len() + 96);
-        frame(&mut out, &words);
+        call.with_words(|words| frame(&mut out, words));
         Ok(out)
     }
 

@@ -1,7 +1,7 @@
 //! Reading files of commands: finds where whole commands end, drops annotations, and tells a file that merely ends too
 //! early from one that is damaged.
 
-use crate::error::{Error, ErrorKind};
+use crate::{Error, ErrorKind};
 use std::io::Read;
 
 /// Bytes of commands handed out at once, roughly.

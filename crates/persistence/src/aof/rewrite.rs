@@ -1,17 +1,11 @@
 //! Keys as the commands that make them: the base of an append-only file that is no snapshot.
 
-use crate::part_cursor::{BYTES, ELEMENTS, JsonCursor, PartPlace, StreamCursor};
-use crate::rdb::{dump, dump_without_entries, score_text};
-use redoubt_store::json::{Format, Node, Printer};
+use crate::part_cursor::{BYTES, ELEMENTS, PartPlace, StreamCursor};
+use crate::rdb::{RestoreCall, dump, dump_without_entries, score_text};
+use redoubt_store::datatype::aof::{CommandWriter, ELEMENTS_MAX, ElementBatch, TEXT_AT_ONCE, head};
 use redoubt_store::packed::PackedValue;
-use redoubt_store::types::array::INDEX_MAX;
 use redoubt_store::types::stream::ACTIVE_RECORD;
-use redoubt_store::{Array, Hash, List, Set, SortedSet, Stream, StreamId, ValueRef};
-
-/// Elements that one command adds: none must keep its server busy for long.
-const ELEMENTS_MAX: usize = 64;
-/// Bytes of a long string that are copied at once.
-const TEXT_AT_ONCE: usize = 256 * 1024;
+use redoubt_store::{Hash, List, Set, SortedSet, Stream, StreamId, ValueRef};
 
 /// Appends a SELECT command for `db` to `out`.
 pub fn write_select(out: &mut Vec<u8>, db: usize) {
@@ -45,9 +39,12 @@ pub fn write_key_part(
         ValueRef::SortedSet(zset) => write_zset(out, key, zset, progress, end),
         ValueRef::Hash(hash) => write_hash(out, key, hash, progress, end),
         ValueRef::Stream(stream) => write_stream(out, key, stream, progress, end),
-        ValueRef::Sketch(_) | ValueRef::Vectors(_) => write_dump(out, key, value),
-        ValueRef::Json(document) => write_json(out, key, document, progress),
-        ValueRef::Array(array) => write_array(out, key, array, progress, end),
+        ValueRef::Extension(extension) => {
+            extension.rewrite_part(key, out, &mut progress.extension).unwrap_or_else(|| {
+                write_restore(out, key, &dump(value).expect("writing to memory does not fail"));
+                false
+            })
+        }
     };
     if let Some(at) = expire_ms.filter(|_| !more) {
         CommandWriter::new(out, 3).word(b"PEXPIREAT").word(key).number(at);
@@ -60,32 +57,15 @@ pub fn write_blessing(out: &mut Vec<u8>, key: &[u8]) {
     CommandWriter::new(out, 4).word(b"BLESS").word(b"SET").word(key).word(b"NO-EVICT");
 }
 
-/// Encodes one command of an AOF rewrite in RESP.
-struct CommandWriter<'o>(&'o mut Vec<u8>);
+/// Words of a command that only the core types have.
+trait CoreWords {
+    fn value(&mut self, value: PackedValue<'_>) -> &mut Self;
+    fn id(&mut self, id: StreamId) -> &mut Self;
+}
 
-impl<'o> CommandWriter<'o> {
-    fn new(out: &'o mut Vec<u8>, words: usize) -> CommandWriter<'o> {
-        head(out, b'*', words);
-        CommandWriter(out)
-    }
-
-    fn word(&mut self, word: &[u8]) -> &mut Self {
-        head(self.0, b'$', word.len());
-        self.0.extend_from_slice(word);
-        self.0.extend_from_slice(b"\r\n");
-        self
-    }
-
+impl CoreWords for CommandWriter<'_> {
     fn value(&mut self, value: PackedValue<'_>) -> &mut Self {
         self.word(value.as_bytes(&mut itoa::Buffer::new()))
-    }
-
-    fn number(&mut self, number: i64) -> &mut Self {
-        self.word(itoa::Buffer::new().format(number).as_bytes())
-    }
-
-    fn count(&mut self, number: u64) -> &mut Self {
-        self.word(itoa::Buffer::new().format(number).as_bytes())
     }
 
     fn id(&mut self, id: StreamId) -> &mut Self {
@@ -93,50 +73,13 @@ impl<'o> CommandWriter<'o> {
     }
 }
 
-fn head(out: &mut Vec<u8>, mark: u8, number: usize) {
-    out.push(mark);
-    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
-    out.extend_from_slice(b"\r\n");
-}
-
-/// Groups the elements of a key into as few commands as possible for an AOF rewrite.
-struct ElementBatch<'k> {
-    name: &'k [u8],
-    key: &'k [u8],
-    /// Words of an element.
-    words: usize,
-    count: usize,
-    gathered: Vec<u8>,
-}
-
-impl<'k> ElementBatch<'k> {
-    fn new(name: &'k [u8], key: &'k [u8], words: usize) -> ElementBatch<'k> {
-        ElementBatch { name, key, words, count: 0, gathered: Vec::new() }
-    }
-
-    /// Adds one element, whose arguments `write` produces, to the batch. Writes the command to `out` once the batch is full.
-    fn add(&mut self, out: &mut Vec<u8>, write: impl FnOnce(&mut CommandWriter<'_>)) {
-        write(&mut CommandWriter(&mut self.gathered));
-        self.count += 1;
-        if self.count == ELEMENTS_MAX {
-            self.end(out);
+fn write_restore(out: &mut Vec<u8>, key: &[u8], payload: &[u8]) {
+    RestoreCall::new(key, payload).with_words(|words| {
+        let mut call = CommandWriter::new(out, words.len());
+        for word in words {
+            call.word(word);
         }
-    }
-
-    fn end(&mut self, out: &mut Vec<u8>) {
-        if self.count > 0 {
-            CommandWriter::new(out, 2 + self.count * self.words).word(self.name).word(self.key);
-            out.append(&mut self.gathered);
-            self.count = 0;
-        }
-    }
-}
-
-/// Writes a value as a single command with its dump, since no command rebuilds a sketch incrementally.
-fn write_dump(out: &mut Vec<u8>, key: &[u8], value: ValueRef<'_>) -> bool {
-    let payload = dump(value).expect("every sketch can be written");
-    CommandWriter::new(out, 4).word(b"RESTORE").word(key).number(0).word(&payload);
-    false
+    });
 }
 
 /// Writes the next part of a string's single command. Returns true if more follows.
@@ -155,38 +98,6 @@ fn write_text(out: &mut Vec<u8>, key: &[u8], text: &[u8], progress: &mut PartPla
     upto < text.len()
 }
 
-/// Writes the next part of a document's single command, like `write_text`. The text's length comes first.
-fn write_json(out: &mut Vec<u8>, key: &[u8], document: Node<'_>, progress: &mut PartPlace) -> bool {
-    let (plain, end) = (Format::default(), out.len() + TEXT_AT_ONCE);
-    match &mut progress.json {
-        JsonCursor::Measure { printer, len, .. } => {
-            let mut piece = Vec::new();
-            let more = printer.write(document, &plain, &mut piece, TEXT_AT_ONCE);
-            *len += piece.len() as u64;
-            if more {
-                return true;
-            }
-            CommandWriter::new(out, 4).word(b"JSON.SET").word(key).word(b"$");
-            head(out, b'$', *len as usize);
-            if *len == piece.len() as u64 {
-                out.extend_from_slice(&piece);
-                out.extend_from_slice(b"\r\n");
-                return false;
-            }
-            progress.json = JsonCursor::Plain(Printer::default());
-            true
-        }
-        JsonCursor::Plain(printer) => {
-            let more = printer.write(document, &plain, out, end);
-            if !more {
-                out.extend_from_slice(b"\r\n");
-            }
-            more
-        }
-        JsonCursor::Compressed(..) => unreachable!("commands are not compressed"),
-    }
-}
-
 fn write_list(out: &mut Vec<u8>, key: &[u8], list: &List, progress: &mut PartPlace, end: usize) -> bool {
     let mut batch = ElementBatch::new(b"RPUSH", key, 1);
     let mut nodes = list.nodes().skip(progress.at as usize);
@@ -203,26 +114,6 @@ fn write_list(out: &mut Vec<u8>, key: &[u8], list: &List, progress: &mut PartPla
     }
     batch.end(out);
     nodes.next().is_some()
-}
-
-fn write_array(out: &mut Vec<u8>, key: &[u8], array: &Array, progress: &mut PartPlace, end: usize) -> bool {
-    let mut batch = ElementBatch::new(b"ARMSET", key, 2);
-    let mut rest = array.range(progress.at..=INDEX_MAX);
-    for (index, value) in rest.by_ref() {
-        batch.add(out, |call| {
-            call.count(index).value(value);
-        });
-        progress.at = index + 1;
-        if out.len() >= end {
-            break;
-        }
-    }
-    batch.end(out);
-    let more = rest.next().is_some();
-    if let Some(last) = array.last_insertion().filter(|_| !more) {
-        CommandWriter::new(out, 3).word(b"ARSEEK").word(key).count(last + 1);
-    }
-    more
 }
 
 fn write_zset(out: &mut Vec<u8>, key: &[u8], zset: &SortedSet, progress: &mut PartPlace, end: usize) -> bool {
@@ -314,7 +205,7 @@ fn write_groups_and_producers(out: &mut Vec<u8>, key: &[u8], stream: &Stream) {
         return;
     }
     let payload = dump_without_entries(stream).expect("memory takes every group");
-    CommandWriter::new(out, 4).word(b"RESTORE").word(key).number(0).word(&payload);
+    write_restore(out, key, &payload);
     if let Some(known) = stream.producers() {
         // A server that cannot read the dump goes on after the error, but stops at a command that it does not know.
         CommandWriter::new(out, 4).word(b"XCFGSET").word(key).word(b"IDMP-DURATION").count(known.duration_s);

@@ -1,7 +1,7 @@
 //! Reading what all types are made of: numbers, lengths, strings, doubles.
 
-use crate::error::{Error, ErrorKind};
 use crate::lzf;
+use crate::{Error, ErrorKind};
 use crc_fast::{CrcAlgorithm, Digest};
 use redoubt_store::number::{parse_f64, parse_i64};
 use redoubt_store::types::stream::StreamId;
@@ -14,8 +14,7 @@ const BLOCK: usize = 1024 * 1024;
 /// The longest string, compressed or not: beyond it are only mistakes.
 const STRING_MAX: u64 = u32::MAX as u64;
 
-/// Result of reading RDB data. An error has the byte offset.
-pub(super) type RdbResult<T> = std::result::Result<T, Error>;
+pub(super) use redoubt_store::datatype::rdb::RdbResult;
 
 /// An RDB length field: a plain length, or the marker of a special string encoding.
 enum Length {

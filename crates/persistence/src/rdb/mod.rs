@@ -1,25 +1,21 @@
 //! RDB, the snapshot format: <https://rdb.fnordig.de/file_format.html> and what newer versions added.
 
-mod array;
 mod bulk;
 mod compact;
+mod extension;
 mod indexes;
 mod input;
-mod json;
-mod json_tree;
-mod module;
 mod output;
 mod parts;
 mod payload;
 mod read_file;
 mod read_stream;
 mod read_value;
+mod restore_call;
 mod skip;
 mod split;
 mod templates;
-mod text_part;
 mod value_aux;
-mod vectors;
 mod write_file;
 mod write_part;
 mod write_stream;
@@ -30,6 +26,7 @@ pub use parts::{Block, Part, RawKey, RawValue};
 pub(crate) use payload::dump_without_entries;
 pub use payload::{dump, dump_as, dump_functions, restore, restore_functions};
 pub use read_file::{KeyRecord, Reader, Record};
+pub use restore_call::{RestoreCall, RestoreExpiry};
 pub use write_file::{KeyInfo, Options, Trailer, Writer, write_select};
 
 /// The oldest version that can be written.
@@ -73,15 +70,15 @@ impl RdbDialect {
     fn kind(self, byte: u8) -> u8 {
         match (self, byte) {
             (RdbDialect::Valkey, kind::VALKEY_HASH_TIMED_BYTE) => kind::VALKEY_HASH_TIMED,
-            // Only Redoubt writes arrays into files of Valkey, which has none.
-            (RdbDialect::Valkey, kind::ARRAY) => kind::ARRAY,
+            // Valkey has none of these types, but Redoubt writes them into files of its version.
+            (RdbDialect::Valkey, 23..) if extension::format_with_byte(byte).is_some() => byte,
             (RdbDialect::Valkey, 23..mark::NOT_EVICTED) | (_, kind::VALKEY_HASH_TIMED) => kind::UNKNOWN,
             (_, byte) => byte,
         }
     }
 }
 
-/// Types of values, as in the file.
+/// Type bytes of the core types and of modules, as in the file.
 mod kind {
     pub(super) const STRING: u8 = 0;
     pub(super) const LIST: u8 = 1;
@@ -114,8 +111,6 @@ mod kind {
     pub(super) const STREAM_4: u8 = 26;
     /// Of redis 8.8: as `STREAM_4`, and the entries that no consumer of a group has any more.
     pub(super) const STREAM_5: u8 = 27;
-    /// An array of redis 8.8.
-    pub(super) const ARRAY: u8 = 28;
     /// In payloads alone: a hash with the names of its fields before the values.
     pub(super) const HASH_NAMED_LISTPACK: u8 = 29;
     /// Of redis 8.10: values of a hash whose field names are a template's, in a listpack.
@@ -167,8 +162,5 @@ const NODE_PACKED: u64 = 2;
 const PLAIN_FROM: usize = 1 << 30;
 /// Listpacks of one element whose length Redis and Valkey from 9.1 on write differently, bytes: as a node of its own both read it.
 const DISPUTED_BYTES: [usize; 3] = [(1 << 14) + 2, (1 << 21) + 3, (1 << 28) + 4];
-/// Longest compressed form of a string that is kept while the string is compressed a piece at a time. A longer one is
-/// written as it is.
-const KEPT_COMPRESSED_MAX: usize = 64 << 20;
 /// The greatest expiry of a hash field, as in Redis.
 const FIELD_EXPIRY_MAX: u64 = (1 << 48) - 2;

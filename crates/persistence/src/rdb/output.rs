@@ -1,7 +1,7 @@
 //! Writing what all types are made of: numbers, lengths, strings.
 
-use crate::error::{Error, ErrorKind};
 use crate::lzf::Compressor;
+use crate::{Error, ErrorKind};
 use crc_fast::{CrcAlgorithm, Digest};
 use redoubt_store::number::parse_i64;
 use redoubt_store::packed::{Packed, PackedValue};

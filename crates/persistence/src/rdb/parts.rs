@@ -4,7 +4,7 @@ use super::input::RdbInput;
 use super::read_file::{Reader, Record};
 use super::read_value::ValueReader;
 use super::split::{SplitError, plain, split};
-use crate::error::Error;
+use crate::Error;
 use redoubt_store::{EncodingLimits, Value};
 use std::io::Read;
 use std::ops::Range;

@@ -8,9 +8,9 @@ use super::value_aux::ValueAuxField;
 use super::write_stream::write_without_entries;
 use super::write_value::{kind_of, write_value};
 use super::{RdbDialect, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_PRODUCERS, kind, mark};
-use crate::error::{Error, ErrorKind};
+use crate::{Error, ErrorKind};
 use crc_fast::{CrcAlgorithm, checksum};
-use redoubt_store::{EncodingLimits, Sketch, Stream, Value, ValueRef};
+use redoubt_store::{EncodingLimits, Stream, Value, ValueRef};
 
 const VERSION_LEN: usize = 2;
 const CHECKSUM_LEN: usize = 8;
@@ -31,11 +31,10 @@ pub fn dump(value: ValueRef<'_>) -> Result<Vec<u8>, Error> {
 /// # Errors
 /// When a part of it is too long for the format.
 pub fn dump_as(value: ValueRef<'_>, version: u32) -> Result<Vec<u8>, Error> {
-    if let ValueRef::Sketch(Sketch::TDigest(digest)) = value {
-        // Redis joins what a digest has gathered before it writes it.
-        let mut digest = digest.clone();
-        digest.settle();
-        return written(ValueRef::Sketch(&Sketch::TDigest(digest)), version);
+    if let ValueRef::Extension(value) = value
+        && let Some(changed) = value.for_dump()
+    {
+        return written(ValueRef::Extension(changed.view()), version);
     }
     written(value, version)
 }

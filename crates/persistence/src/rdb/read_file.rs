@@ -6,7 +6,7 @@ use super::read_value::ValueReader;
 use super::templates::Templates;
 use super::value_aux::ValueAuxField;
 use super::{BLESSED, RdbDialect, kind, mark};
-use crate::error::{Error, ErrorKind};
+use crate::{Error, ErrorKind};
 use redoubt_store::{EncodingLimits, Value};
 use std::io::Read;
 
@@ -283,7 +283,7 @@ impl<R: Read> Reader<R> {
         /// Most bytes of such data that are looked at. Valkey saves whole indexes there.
         const BYTES_MAX: u64 = 16 << 20;
         let (id, end) = (self.input.length()?, self.input.position() + BYTES_MAX);
-        let (module, mut items) = (super::module::name_of(id), Vec::new());
+        let (module, mut items) = (super::extension::name_of(id), Vec::new());
         let is_search = [REDIS_SEARCH, VALKEY_SEARCH].contains(&&*module);
         while let Some(item) = self.module_item()? {
             items.extend((is_search && self.input.position() < end).then_some(item));

@@ -2,9 +2,10 @@
 
 use super::bulk;
 use super::compact::{intset, listpack, ziplist, zipmap};
+use super::extension::read_extension;
 use super::input::{RdbInput, RdbResult, RdbString, as_number};
 use super::{FIELD_EXPIRY_MAX, NODE_PACKED, NODE_PLAIN, kind};
-use crate::error::{Error, ErrorKind};
+use crate::ErrorKind;
 use redoubt_store::number::parse_f64;
 use redoubt_store::packed::PackedValue;
 use redoubt_store::{EncodingLimits, Hash, List, Set, SortedSet, Value};
@@ -16,10 +17,7 @@ pub(super) struct ValueReader<'a, R> {
     pub(super) limits: &'a EncodingLimits,
 }
 
-/// Converts the error text of `result` to a `Corrupt` error at `offset`, where the damaged encoding begins.
-pub(super) fn located<T>(offset: u64, result: std::result::Result<T, &'static str>) -> RdbResult<T> {
-    result.map_err(|what| Error { offset, kind: ErrorKind::Corrupt(what) })
-}
+pub(super) use redoubt_store::datatype::rdb::located;
 
 const DUPLICATE: &str = "the same member twice";
 
@@ -51,25 +49,9 @@ impl<R: Read> ValueReader<'_, R> {
             kind::STREAM_1 | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
                 Value::Stream(self.stream(kind)?)
             }
-            kind::ARRAY => Value::Array(self.array()?),
-            kind::MODULE_OLD | kind::MODULE => return self.module(kind),
-            _ => return self.input.fail(ErrorKind::UnknownType(kind)),
+            _ => Value::Extension(read_extension(self.input, kind)?),
         };
-        let empty = match &value {
-            Value::List(list) => list.is_empty(),
-            Value::Set(set) => set.is_empty(),
-            Value::SortedSet(zset) => zset.is_empty(),
-            Value::Hash(hash) => hash.is_empty(),
-            Value::Vectors(set) => set.is_empty(),
-            Value::Array(array) => array.is_empty(),
-            Value::Int(_)
-            | Value::Bytes(_)
-            | Value::Raw(_)
-            | Value::Stream(_)
-            | Value::Sketch(_)
-            | Value::Json(_) => false,
-        };
-        if empty { self.input.fail(ErrorKind::Empty) } else { Ok(value) }
+        if value.as_ref().is_exhausted() { self.input.fail(ErrorKind::Empty) } else { Ok(value) }
     }
 
     fn string(&mut self) -> RdbResult<Value> {

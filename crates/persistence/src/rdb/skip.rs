@@ -3,7 +3,7 @@
 
 use super::input::RdbResult;
 use super::read_file::Reader;
-use crate::error::ErrorKind;
+use crate::ErrorKind;
 use redoubt_store::slot_of;
 use std::io::Read;
 

@@ -1,7 +1,9 @@
 //! Finds the end of a key and its value without decoding them, so that one thread reads a file and others decode it.
 
-use super::array::tag;
+use super::extension::format_with_byte;
 use super::{RdbDialect, kind, mark};
+use redoubt_store::Extension;
+use redoubt_store::datatype::rdb::RdbSkip;
 use std::ops::Range;
 
 /// The reason why the end of a key's record in an RDB file could not be found without decoding it.
@@ -73,13 +75,8 @@ struct SplitCursor<'a> {
     at: usize,
 }
 
-impl SplitCursor<'_> {
-    #[inline]
-    fn byte(&mut self) -> SplitResult<u8> {
-        let byte = self.bytes.get(self.at).copied().ok_or(SplitError::Short)?;
-        self.at += 1;
-        Ok(byte)
-    }
+impl RdbSkip for SplitCursor<'_> {
+    type Error = SplitError;
 
     #[inline]
     fn skip(&mut self, len: u64) -> SplitResult<()> {
@@ -91,31 +88,10 @@ impl SplitCursor<'_> {
         Ok(())
     }
 
-    fn array<const N: usize>(&mut self) -> SplitResult<[u8; N]> {
-        let bytes = self.bytes[self.at..].first_chunk::<N>().ok_or(SplitError::Short)?;
-        self.at += N;
-        Ok(*bytes)
-    }
-
-    #[inline]
-    fn length_after(&mut self, first: u8) -> SplitResult<u64> {
-        Ok(match (first >> 6, first) {
-            (0, _) => first.into(),
-            (1, _) => u64::from(first & 0x3F) << 8 | u64::from(self.byte()?),
-            (_, 0x80) => u32::from_be_bytes(self.array()?).into(),
-            (_, 0x81) => u64::from_be_bytes(self.array()?),
-            _ => return Err(SplitError::Other),
-        })
-    }
-
     #[inline]
     fn length(&mut self) -> SplitResult<u64> {
         let first = self.byte()?;
         self.length_after(first)
-    }
-
-    fn lengths(&mut self, count: u64) -> SplitResult<()> {
-        (0..count).try_for_each(|_| self.length().map(drop))
     }
 
     #[inline]
@@ -135,6 +111,36 @@ impl SplitCursor<'_> {
                 self.skip(len)
             }
         }
+    }
+}
+
+impl SplitCursor<'_> {
+    #[inline]
+    fn byte(&mut self) -> SplitResult<u8> {
+        let byte = self.bytes.get(self.at).copied().ok_or(SplitError::Short)?;
+        self.at += 1;
+        Ok(byte)
+    }
+
+    fn array<const N: usize>(&mut self) -> SplitResult<[u8; N]> {
+        let bytes = self.bytes[self.at..].first_chunk::<N>().ok_or(SplitError::Short)?;
+        self.at += N;
+        Ok(*bytes)
+    }
+
+    #[inline]
+    fn length_after(&mut self, first: u8) -> SplitResult<u64> {
+        Ok(match (first >> 6, first) {
+            (0, _) => first.into(),
+            (1, _) => u64::from(first & 0x3F) << 8 | u64::from(self.byte()?),
+            (_, 0x80) => u32::from_be_bytes(self.array()?).into(),
+            (_, 0x81) => u64::from_be_bytes(self.array()?),
+            _ => return Err(SplitError::Other),
+        })
+    }
+
+    fn lengths(&mut self, count: u64) -> SplitResult<()> {
+        (0..count).try_for_each(|_| self.length().map(drop))
     }
 
     fn strings(&mut self, count: u64) -> SplitResult<()> {
@@ -194,23 +200,10 @@ impl SplitCursor<'_> {
                 self.skip(8)?;
                 self.string()
             }
-            kind::ARRAY => self.array_elements(),
-            _ => Err(SplitError::Other),
+            _ => format_with_byte(kind)
+                .and_then(|format| Extension::skip(self, format))
+                .unwrap_or(Err(SplitError::Other)),
         }
-    }
-
-    fn array_elements(&mut self) -> SplitResult<()> {
-        let count = self.length()?;
-        // Where there was an insertion, its index.
-        let inserted = self.length()?;
-        self.lengths(inserted.min(1))?;
-        (0..count).try_for_each(|_| {
-            self.length()?;
-            match self.length()? {
-                tag::INTEGER | tag::DOUBLE => self.skip(8),
-                _ => self.string(),
-            }
-        })
     }
 
     fn stream(&mut self, kind: u8) -> SplitResult<()> {

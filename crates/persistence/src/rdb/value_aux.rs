@@ -6,7 +6,7 @@ use super::output::RdbOutput;
 use super::read_value::{ValueReader, located};
 use super::write_stream::write_producers;
 use super::{EXPIRIES, FIELD_EXPIRY_MAX, PRODUCERS};
-use crate::error::Error;
+use crate::Error;
 use redoubt_store::{EncodingLimits, Set, Value, ValueRef};
 use std::io;
 

@@ -4,7 +4,7 @@ use super::output::RdbOutput;
 use super::value_aux::ValueAuxField;
 use super::write_value::{kind_of, write_value};
 use super::{BLESSED, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_VALKEY, kind, mark};
-use crate::error::{Error, ErrorKind};
+use crate::{Error, ErrorKind};
 use crc_fast::{CrcAlgorithm, Digest};
 use redoubt_store::ValueRef;
 use std::io::Write;

@@ -1,17 +1,14 @@
 //! Writing big values a part at a time.
 
-use super::array::write_array_part;
-use super::json::write_json_part;
+use super::extension::write_framed;
 use super::kind;
-use super::module::write_sketch_part;
 use super::output::RdbOutput;
-use super::text_part::text_part;
-use super::vectors::write_vectors_part;
 use super::write_file::{KeyInfo, Writer};
 use super::write_stream::write_stream_part;
 use super::write_value::{kind_of, write_node, write_value};
-use crate::error::Error;
+use crate::Error;
 use crate::part_cursor::{BYTES, ELEMENTS, PartPlace};
+use redoubt_store::datatype::text_part::text_part;
 use redoubt_store::{Hash, List, SortedSet, Str, ValueRef};
 
 /// Members of a set between two looks at how much was written.
@@ -42,7 +39,7 @@ impl Writer<Vec<u8>> {
         }
         let out = self.output();
         match (kind, value) {
-            (kind::STRING, ValueRef::Str(Str::Bytes(text))) => text_part(out, text, progress),
+            (kind::STRING, ValueRef::Str(Str::Bytes(text))) => text_part(out, text, &mut progress.text),
             (kind::LIST_OF_LISTPACKS, ValueRef::List(list)) => list_part(out, list, first, progress),
             (kind::SET, ValueRef::Set(set)) => {
                 if first {
@@ -75,10 +72,9 @@ impl Writer<Vec<u8>> {
                 })
             }
             (kind::ZSET, ValueRef::SortedSet(zset)) => sorted_set_part(out, zset, first, progress),
-            (_, ValueRef::Sketch(sketch)) => write_sketch_part(out, sketch, progress),
-            (_, ValueRef::Json(document)) => write_json_part(out, document, progress),
-            (_, ValueRef::Vectors(set)) => write_vectors_part(out, set, progress),
-            (_, ValueRef::Array(array)) => write_array_part(out, array, first, progress),
+            (_, ValueRef::Extension(value)) => {
+                write_framed(out, value, first, |out| value.write_part(out, &mut progress.extension))
+            }
             (_, ValueRef::Stream(stream)) => write_stream_part(out, kind, stream, progress),
             // Flat encodings, which settings keep small.
             _ => write_value(out, kind, value).map(|()| false),

@@ -2,7 +2,7 @@
 
 use super::kind;
 use super::output::RdbOutput;
-use crate::error::Error;
+use crate::Error;
 use crate::part_cursor::{BYTES, ELEMENTS, PartPlace, StreamCursor};
 use redoubt_store::packed::{Packed, PackedValue};
 use redoubt_store::types::stream::{Entry, Group, Producers};

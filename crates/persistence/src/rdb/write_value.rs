@@ -1,8 +1,9 @@
 //! Writing values of every type but streams, in the encodings that Redis chooses.
 
+use super::extension::{type_byte, write_framed};
 use super::output::{RdbOutput, score_text};
 use super::{DISPUTED_BYTES, NODE_PACKED, NODE_PLAIN, PLAIN_FROM, VERSION_PRODUCERS, VERSION_VALKEY, kind};
-use crate::error::Error;
+use crate::Error;
 use redoubt_store::packed::Packed;
 use redoubt_store::{Hash, List, Set, SortedSet, Str, ValueRef};
 use std::io::Write;
@@ -37,8 +38,7 @@ pub(super) fn kind_of(value: ValueRef<'_>, version: u32) -> u8 {
             _ if hash.next_expiry().is_some() && version >= TIMED_FROM => kind::HASH_TIMED,
             _ => kind::HASH,
         },
-        ValueRef::Sketch(_) | ValueRef::Json(_) | ValueRef::Vectors(_) => kind::MODULE,
-        ValueRef::Array(_) => kind::ARRAY,
+        ValueRef::Extension(value) => type_byte(value),
         ValueRef::Stream(_) if version == VERSION_PRODUCERS => kind::STREAM_4,
         ValueRef::Stream(_) if version >= NEW_STREAM_FROM => kind::STREAM_3,
         ValueRef::Stream(_) => kind::STREAM_2,
@@ -58,10 +58,9 @@ pub(super) fn write_value<W: Write>(
         ValueRef::Set(set) => write_set(out, kind, set),
         ValueRef::SortedSet(zset) => write_zset(out, kind, zset),
         ValueRef::Hash(hash) => write_hash(out, kind, hash),
-        ValueRef::Sketch(sketch) => super::module::write_sketch(out, sketch),
-        ValueRef::Json(document) => super::json::write_json(out, document),
-        ValueRef::Vectors(set) => super::vectors::write_vectors(out, set),
-        ValueRef::Array(array) => super::array::write_array(out, array),
+        ValueRef::Extension(value) => {
+            write_framed(out, value, true, |out| value.write(out).map(|()| false)).map(drop)
+        }
         ValueRef::Stream(stream) => super::write_stream::write_stream(out, kind, stream),
     }
 }

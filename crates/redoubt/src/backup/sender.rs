@@ -3,7 +3,7 @@
 use redoubt_server::log::frame;
 use redoubt_server::persistence::PartPlace;
 use redoubt_server::persistence::aof::write_key_part;
-use redoubt_server::persistence::rdb::{KeyRecord, VERSION_MIN_WRITTEN, dump, dump_as};
+use redoubt_server::persistence::rdb::{KeyRecord, RestoreCall, VERSION_MIN_WRITTEN, dump, dump_as};
 use redoubt_server::remote::{Client, Frame, slot_of, text};
 use redoubt_server::store::ValueRef;
 use redoubt_server::store::search::OwnedCall;
@@ -109,8 +109,7 @@ impl KeySender {
         };
         let value = value.map_err(|error| error.to_string())?;
         let whole_bytes = match record.value.as_ref() {
-            // No commands make a sketch or the graph of a vector set as they are.
-            ValueRef::Sketch(_) | ValueRef::Json(_) | ValueRef::Vectors(_) => usize::MAX,
+            ValueRef::Extension(value) if !value.rewrites_in_steps() => usize::MAX,
             ValueRef::Stream(_) if self.is_redoubt => STREAM_BYTES,
             _ => VALUE_BYTES,
         };
@@ -118,19 +117,13 @@ impl KeySender {
             drop(value);
             return self.restore_in_parts(record);
         }
-        let expiry = record.expire_ms.unwrap_or(0).to_string();
-        let mut words: Vec<&[u8]> = vec![b"RESTORE", &record.key, expiry.as_bytes(), &value, b"ABSTTL"];
-        let idle = record.idle_s.map(|idle| idle.to_string());
-        let frequency = record.frequency.map(|frequency| frequency.to_string());
-        if let Some(idle) = &idle {
-            words.extend([&b"IDLETIME"[..], idle.as_bytes()]);
-        } else if let Some(frequency) = &frequency {
-            words.extend([&b"FREQ"[..], frequency.as_bytes()]);
-        }
-        if self.existing == ExistingKeyPolicy::Replaced {
-            words.push(b"REPLACE");
-        }
-        frame(&mut self.out, &words);
+        let call = RestoreCall {
+            replace: self.existing == ExistingKeyPolicy::Replaced,
+            idle_s: record.idle_s,
+            frequency: record.frequency,
+            ..RestoreCall::replacing(&record.key, &value, record.expire_ms)
+        };
+        call.with_words(|words| frame(&mut self.out, words));
         self.sent(ExpectedReply::Key)
     }
 

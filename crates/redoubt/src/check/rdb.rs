@@ -3,7 +3,7 @@
 use super::{Console, tells_version};
 use redoubt_server::persistence::rdb::{KeyRecord, Reader, Record};
 use redoubt_server::persistence::{Error, ErrorKind};
-use redoubt_server::store::{EncodingLimits, Value};
+use redoubt_server::store::EncodingLimits;
 use std::fs::File;
 use std::io::Read;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -32,7 +32,7 @@ impl Statistics {
             self.expires += 1;
             self.expired += u64::from(at < now_ms);
         }
-        let name = type_name(&record.value);
+        let name = record.value.as_ref().type_name();
         match self.types.iter_mut().find(|(found, _)| *found == name) {
             Some((_, count)) => *count += 1,
             None => self.types.push((name, 1)),
@@ -55,21 +55,6 @@ impl Statistics {
         if self.unknown > 0 {
             console.say(format_args!("[info] {} keys of types that are not known, left out", self.unknown));
         }
-    }
-}
-
-fn type_name(value: &Value) -> &'static str {
-    match value {
-        Value::Int(_) | Value::Bytes(_) | Value::Raw(_) => "string",
-        Value::List(_) => "list",
-        Value::Hash(_) => "hash",
-        Value::Set(_) => "set",
-        Value::SortedSet(_) => "zset",
-        Value::Stream(_) => "stream",
-        Value::Sketch(sketch) => sketch.type_name(),
-        Value::Json(_) => "ReJSON-RL",
-        Value::Vectors(_) => "vectorset",
-        Value::Array(_) => "array",
     }
 }
 

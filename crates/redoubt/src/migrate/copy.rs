@@ -5,6 +5,7 @@ use super::indexes;
 use super::nodes::{ClusterWriter, TRIES_MAX, primaries};
 use super::server::{RemoteServer, databases};
 use redis_protocol::resp2::types::OwnedFrame;
+use redoubt_server::persistence::rdb::{RestoreCall, RestoreExpiry};
 use redoubt_server::remote::{Client, text};
 use std::collections::BTreeSet;
 use std::io;
@@ -132,13 +133,13 @@ impl Copier<'_> {
             match self.from.receive().map_err(in_words)? {
                 OwnedFrame::BulkString(value) => {
                     // 0 means that it never expires.
-                    let expires_in = match expires_in.as_str() {
-                        "0" => "1",
-                        text if text.starts_with('-') => "0",
-                        text => text,
+                    let ttl = match expires_in.parse::<i64>().map_err(|_| format!("PTTL: {expires_in}"))? {
+                        0 => 1,
+                        ttl => ttl.max(0),
                     };
-                    let words: [&[u8]; 5] = [b"RESTORE", key, expires_in.as_bytes(), &value, b"REPLACE"];
-                    to.send(&words)
+                    let expiry = RestoreExpiry::After(ttl);
+                    RestoreCall { expiry, replace: true, ..RestoreCall::new(key, &value) }
+                        .with_words(|words| to.send(words))
                 }
                 OwnedFrame::Error(error) => return Err(format!("DUMP: {error}")),
                 _ => to.send(&[b"DEL".as_slice(), key]),

@@ -6,14 +6,10 @@ use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::{Config, Source};
 use redoubt_server::persistence::{Error, ErrorKind, rdb};
 use redoubt_server::remote::{Client, fields, text};
-use redoubt_server::store::EncodingLimits;
+use redoubt_server::store::{EncodingLimits, ValueRef};
 use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
-
-/// Types of values that are there.
-pub(super) const TYPES: [&str; 9] =
-    ["ReJSON-RL", "array", "hash", "list", "set", "stream", "string", "vectorset", "zset"];
 
 /// Settings that change what clients see, or what a crash costs, and that the new server should therefore have, too.
 pub(super) const CARRIED: [&str; 9] = [
@@ -158,7 +154,7 @@ fn sample_values(
             let read = rdb::restore(&value, &EncodingLimits::default());
             // Types that are not known are named as such.
             if let Err(Error { kind: ErrorKind::UnknownType(_), .. }) = read
-                && TYPES.contains(&kind.as_str())
+                && ValueRef::type_names().any(|known| known == kind)
             {
                 count(&mut profile.unreadable, kind.clone(), key);
             }

@@ -261,10 +261,7 @@ fn address(value: ValueRef<'_>) -> usize {
         ValueRef::Set(value) => std::ptr::from_ref(value) as usize,
         ValueRef::SortedSet(value) => std::ptr::from_ref(value) as usize,
         ValueRef::Stream(value) => std::ptr::from_ref(value) as usize,
-        ValueRef::Sketch(value) => std::ptr::from_ref(value) as usize,
-        ValueRef::Json(value) => value.document_bytes().as_ptr() as usize,
-        ValueRef::Vectors(value) => std::ptr::from_ref(value) as usize,
-        ValueRef::Array(value) => std::ptr::from_ref(value) as usize,
+        ValueRef::Extension(value) => value.address(),
     }
 }
 

@@ -203,10 +203,7 @@ fn pack(txn: &mut Txn<'_>, key: &Key<'_>) -> Result<DumpedKey, CommandError> {
 
 fn restore(client: &mut Client, name: &[u8], packed: DumpedKey, replace: bool) -> Result<(), CommandError> {
     let Some((expire_ms, value)) = packed else { return Ok(()) };
-    let ttl = expire_ms.map_or(0, |at| (at - unix_ms()).max(1)).to_string();
-    let mut words: Vec<&[u8]> = vec![b"RESTORE", name, ttl.as_bytes(), &value];
-    if replace {
-        words.push(b"REPLACE");
-    }
-    call(client, &words)
+    let expiry = rdb::RestoreExpiry::After(expire_ms.map_or(0, |at| (at - unix_ms()).max(1)));
+    rdb::RestoreCall { expiry, replace, ..rdb::RestoreCall::new(name, &value) }
+        .with_words(|words| call(client, words))
 }

@@ -4,13 +4,13 @@ use super::{CutBudget, CutWalk};
 use crate::keyspace::{CutKey, CutSink};
 use crate::types::stream::StreamId;
 use crate::{
-    Array, EncodingLimits, Expiry, Hash, Keyspace, Lazy, List, Set, SortedSet, Stream, Txn, Value, ValueMut,
-    ValueRef, VectorSet,
+    Array, EncodingLimits, Expiry, Extension, ExtensionRef, Hash, Keyspace, Lazy, List, Set, SortedSet,
+    Stream, Txn, Value, ValueMut, ValueRef, VectorSet,
 };
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use redoubt_json::{Change, Document, Node, Place, TooLarge};
-use redoubt_sketches::{CountMin, Family};
+use redoubt_sketches::{CountMin, Family, Sketch};
 use redoubt_vectors::{Quantization, Shape};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,12 +82,14 @@ fn describe(value: ValueRef<'_>) -> String {
             let groups: Vec<_> = stream.groups().map(|group| (group.name(), group.pending_len())).collect();
             format!("{ids:?} {groups:?}")
         }
-        ValueRef::Sketch(sketch) => format!("{sketch:?}"),
-        ValueRef::Json(document) => String::from_utf8_lossy(&document.to_text()).into_owned(),
-        ValueRef::Vectors(set) => {
+        ValueRef::Extension(ExtensionRef::Sketch(sketch)) => format!("{sketch:?}"),
+        ValueRef::Extension(ExtensionRef::Json(document)) => {
+            String::from_utf8_lossy(&Node::root(document).to_text()).into_owned()
+        }
+        ValueRef::Extension(ExtensionRef::Vectors(set)) => {
             format!("{:?}", (0..set.len() as u32).map(|element| set.element(element)).collect::<Vec<_>>())
         }
-        ValueRef::Array(array) => {
+        ValueRef::Extension(ExtensionRef::Array(array)) => {
             format!("{:?}", array.iter().map(|(index, value)| (index, value.to_vec())).collect::<Vec<_>>())
         }
     }
@@ -197,12 +199,12 @@ fn value(kind: u8, len: u16) -> Value {
             texts().for_each(|text| {
                 sketch.increment(&text, 1);
             });
-            Value::Sketch(sketch.into())
+            Value::from(Sketch::from(sketch))
         }
         6 => {
             let texts: Vec<String> =
                 texts().map(|text| format!("{:?}", String::from_utf8_lossy(&text))).collect();
-            Value::Json(Document::parse(format!("[{}]", texts.join(",")).as_bytes()).expect("an array"))
+            Value::from(Document::parse(format!("[{}]", texts.join(",")).as_bytes()).expect("an array"))
         }
         7 => {
             let shape = Shape { dimensions: 2, quantization: Quantization::Bytes, links: 4 };
@@ -210,12 +212,12 @@ fn value(kind: u8, len: u16) -> Value {
             for (at, text) in texts().enumerate() {
                 set.add(&text, &set.query(&[1.0, at as f32]).expect("two numbers"), 10);
             }
-            Value::Vectors(Box::new(set))
+            Value::from(Box::new(set))
         }
         8 => {
             let mut array = Array::new();
             texts().enumerate().for_each(|(at, text)| assert!(array.set(at as u64 * 3, &text)));
-            Value::Array(array)
+            Value::from(array)
         }
         _ => {
             let mut stream = Stream::new();
@@ -249,17 +251,17 @@ fn change(value: ValueMut<'_>, number: u8) {
             0 => drop(hash.insert(&[number], b"new", &limits)),
             _ => drop(hash.remove(b"element 0")),
         },
-        ValueMut::Array(array) => match number % 2 {
+        ValueMut::Extension(Extension::Array(array)) => match number % 2 {
             0 => assert!(array.set(number.into(), &[number]) || array.count() > 0),
             _ => assert!(array.remove(0..=1) <= 2),
         },
         ValueMut::Stream(stream) => {
             stream.create_group(&[number], StreamId::MIN, None);
         }
-        ValueMut::Sketch(sketch) => {
+        ValueMut::Extension(Extension::Sketch(sketch)) => {
             CountMin::of_mut(sketch).expect("there is no other here").increment(&[number], 1);
         }
-        ValueMut::Json(document) => {
+        ValueMut::Extension(Extension::Json(document)) => {
             let added = [Document::parse(number.to_string().as_bytes()).expect("a number")];
             let append = |_: Option<Node<'_>>| match number % 2 {
                 0 => Ok::<_, TooLarge>(Change::Splice { from: 0, removed: 0, added: &added }),
@@ -269,7 +271,7 @@ fn change(value: ValueMut<'_>, number: u8) {
                 document.change(&[Place::ROOT], append).expect("a short document");
             }
         }
-        ValueMut::Vectors(set) => match number % 2 {
+        ValueMut::Extension(Extension::Vectors(set)) => match number % 2 {
             0 => drop(set.add(&[number], &set.query(&[1.0, f32::from(number)]).expect("two numbers"), 10)),
             _ => drop(set.remove(b"element 0")),
         },

@@ -5,8 +5,8 @@
 #![allow(unsafe_code)]
 
 use crate::entry::KeyEntry;
-use crate::mover::Mover;
 use crate::prefetch::{NOW, prefetch};
+use redoubt_datatype::mover::Mover;
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::ptr;
 use std::sync::atomic::{

@@ -4,7 +4,7 @@
 use super::{ChangedPart, Expiry, GivenExpiry, Txn};
 use crate::entry::{EMBED_BYTES_MAX, InitialPayload, KeyEntry};
 use crate::events::Class;
-use crate::garbage::Garbage;
+use crate::garbage::{Garbage, RemovedValue};
 use crate::key::Key;
 use crate::keyspace::DatabasePart;
 use crate::number;
@@ -180,19 +180,7 @@ impl<'k> Txn<'k> {
 
     /// Removes the key if its collection is empty. True if it did.
     pub fn remove_if_empty(&mut self, key: &Key<'_>) -> bool {
-        let empty = match self.view(key) {
-            Some(ValueRef::List(list)) => list.is_empty(),
-            Some(ValueRef::Hash(hash)) => hash.is_empty(),
-            Some(ValueRef::Set(set)) => set.is_empty(),
-            Some(ValueRef::SortedSet(zset)) => zset.is_empty(),
-            Some(ValueRef::Vectors(set)) => set.is_empty(),
-            Some(ValueRef::Array(array)) => array.is_empty(),
-            // Streams, sketches and documents may be empty.
-            Some(ValueRef::Str(_) | ValueRef::Stream(_) | ValueRef::Sketch(_) | ValueRef::Json(_)) | None => {
-                false
-            }
-        };
-        empty && self.remove(key)
+        self.view(key).is_some_and(ValueRef::is_exhausted) && self.remove(key)
     }
 
     /// Takes the value and its expiry out of the keyspace (RENAME, MOVE).
@@ -264,8 +252,9 @@ impl<'k> Txn<'k> {
         // SAFETY: by the caller.
         unsafe {
             if lazy && entry.collection().is_some_and(|value| value.is_heavy()) {
-                let mut scratch = Vec::new();
-                self.garbage.push(Garbage::Value(Value::from_payload(entry.into_payload(&mut scratch))));
+                if let InitialPayload::Collection(value) = entry.into_payload(&mut Vec::new()) {
+                    self.garbage.push(Garbage::Value(RemovedValue(value)));
+                }
             } else {
                 entry.free();
             }

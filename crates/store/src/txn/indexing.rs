@@ -2,6 +2,7 @@
 
 use super::Txn;
 use crate::entry::KeyEntry;
+use crate::extension::ExtensionRef;
 use crate::garbage::Garbage;
 use crate::inspect::ViewCell;
 use crate::key::{Key, SLOTS};
@@ -10,6 +11,7 @@ use crate::table::EntryLocation;
 use crate::types::hash::Hash;
 use crate::value::ValueRef;
 use bytes::Bytes;
+use redoubt_json::Node;
 use redoubt_search::{
     Catalog, CatalogChange, ChangeKind, DocumentRef, HashFields, IndexedKey, Schema, SearchError, SearchIndex,
 };
@@ -60,7 +62,9 @@ fn with_document(entry: Option<KeyEntry>, now_ms: i64, visit: impl FnOnce(Option
     let holder = ViewCell::new();
     match entry.map(|entry| entry.view(&holder)) {
         Some(ValueRef::Hash(hash)) => visit(Some(DocumentRef::Hash(&LiveFields(hash, now_ms)))),
-        Some(ValueRef::Json(root)) => visit(Some(DocumentRef::Json(root))),
+        Some(ValueRef::Extension(ExtensionRef::Json(packed))) => {
+            visit(Some(DocumentRef::Json(Node::root(packed))))
+        }
         _ => visit(None),
     }
 }

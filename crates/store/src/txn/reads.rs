@@ -4,7 +4,9 @@
 use super::{Access, Txn};
 use crate::events::Class;
 use crate::key::Key;
+use crate::prefetch::{SOON, prefetch};
 use crate::value::ValueRef;
+use redoubt_datatype::alloc_size::SAMPLES;
 
 // SAFETY note for the whole file: as in `txn`.
 impl Txn<'_> {
@@ -36,22 +38,14 @@ impl Txn<'_> {
         }
     }
 
-    /// Asks the processor for the memory that finding these elements of the collection at `key` takes.
-    pub fn look_ahead(&self, key: &Key<'_>, elements: &[&[u8]]) {
+    /// Asks the processor for the memory that finding these elements of the value at `key` takes.
+    pub fn prefetch_elements(&self, key: &Key<'_>, elements: &[&[u8]]) {
         match self.view(key) {
             Some(ValueRef::Hash(hash)) => hash.look_ahead(elements),
             Some(ValueRef::Set(set)) => set.look_ahead(elements),
             Some(ValueRef::SortedSet(zset)) => zset.look_ahead(elements),
-            Some(
-                ValueRef::Str(_)
-                | ValueRef::List(_)
-                | ValueRef::Stream(_)
-                | ValueRef::Sketch(_)
-                | ValueRef::Json(_)
-                | ValueRef::Vectors(_)
-                | ValueRef::Array(_),
-            )
-            | None => {}
+            Some(ValueRef::Extension(value)) => value.prefetch(elements, |byte| prefetch::<SOON>(byte)),
+            Some(ValueRef::Str(_) | ValueRef::List(_) | ValueRef::Stream(_)) | None => {}
         }
     }
 
@@ -123,5 +117,16 @@ impl Txn<'_> {
         let entry = self.find(key)?.entry();
         // The bucket's share: a pointer and a tag at the usual load.
         Some(entry.memory_usage() + 16)
+    }
+
+    /// Returns the bytes that a key and its value take, like `memory_usage`, but samples at least `samples` parts of a
+    /// large list, set or sorted set. Returns `None` if the key is missing.
+    pub fn memory_estimate(&mut self, key: &Key<'_>, samples: usize) -> Option<usize> {
+        let usual = self.memory_usage(key)?;
+        if samples <= SAMPLES {
+            return Some(usual);
+        }
+        let entry = self.database(key.slot)?.find(key)?.entry();
+        Some(usual - entry.memory_usage() + entry.memory_estimate(samples))
     }
 }

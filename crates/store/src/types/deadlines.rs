@@ -1,6 +1,6 @@
 //! Expiry times of set members.
 
-use crate::alloc_size::alloc_size;
+use redoubt_datatype::alloc_size::alloc_size;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 

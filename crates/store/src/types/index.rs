@@ -3,9 +3,9 @@
 //! A bucket (`buckets`) has 12 ids.
 //! No insert moves more than one segment, so a large collection never stalls to rehash.
 
-use crate::alloc_size::sampled_sum;
 use crate::buckets::BucketArray;
-use crate::mover::Mover;
+use redoubt_datatype::alloc_size::sampled_sum;
+use redoubt_datatype::mover::Mover;
 
 /// Entries of a bucket.
 const BUCKET_LEN: usize = 12;

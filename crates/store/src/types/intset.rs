@@ -1,8 +1,8 @@
 //! Sorted integers, each in as many bytes as the widest needs: what small sets of integers are made of.
 
-use crate::alloc_size::alloc_size;
 use crate::buffer::{Buffer, SPARE_BYTES};
-use crate::mover::Mover;
+use redoubt_datatype::alloc_size::alloc_size;
+use redoubt_datatype::mover::Mover;
 
 /// The "intset" encoding of a small set: sorted integers without duplicates in one buffer, little-endian, of equal width.
 #[derive(Clone)]

@@ -3,10 +3,10 @@
 //! Node limits and the moments of conversion between "listpack" and "quicklist" follow `list-max-listpack-size`
 //! (<https://redis.io/docs/latest/operate/oss_and_stack/management/optimization/memory-optimization/>).
 
-use crate::alloc_size::sampled_sum;
 use crate::encoding::EncodingLimits;
-use crate::mover::Mover;
 use crate::packed::{self, Needle, Packed, PackedValue};
+use redoubt_datatype::alloc_size::sampled_sum;
+use redoubt_datatype::mover::Mover;
 use std::collections::{VecDeque, vec_deque};
 
 /// Header and end mark of a listpack, which the limits count.

@@ -7,10 +7,10 @@
 //! added or removed meanwhile.
 
 use super::index::IdIndex;
-use crate::alloc_size::{alloc_size, sampled_sum};
 use crate::member_table::{Member, member_hash};
-use crate::mover::Mover;
 use crate::prefetch::{NOW, SOON, prefetch};
+use redoubt_datatype::alloc_size::{alloc_size, sampled_sum};
+use redoubt_datatype::mover::Mover;
 use smallvec::SmallVec;
 use std::ptr;
 

@@ -9,10 +9,10 @@ use super::deadlines::MemberExpiries;
 use super::intset::IntSet;
 use super::numbered::NumberedMembers;
 use crate::EncodingLimits;
-use crate::mover::Mover;
 use crate::number::parse_i64;
 use crate::packed::{self, ForwardPacked, PackedValue};
 use crate::thin::ThinBytes;
+use redoubt_datatype::mover::Mover;
 
 /// The Redis set type: unique strings, which may have expiry times of their own.
 #[derive(Clone)]

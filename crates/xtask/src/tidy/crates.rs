@@ -5,15 +5,16 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 /// Crates of ours a crate may depend on. A crate that is not here or in `SERVER_FLOORS` is a developer's tool and
-/// may use all of them, but none of these may use it. A new edge needs a decision record.
+/// may use all of them, but none of these may use it. A new edge needs a decision record. The crate of a data type needs
+/// no row: see `may_use_with_types`.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("redoubt-resp", &[]),
     ("redoubt-budget", &[]),
-    ("redoubt-json", &["redoubt-budget"]),
-    ("redoubt-sketches", &[]),
-    ("redoubt-vectors", &["redoubt-json"]),
+    ("redoubt-datatype", &[]),
+    ("redoubt-json", &["redoubt-budget", "redoubt-datatype"]),
+    ("redoubt-vectors", &["redoubt-datatype", "redoubt-json"]),
     ("redoubt-search", &["redoubt-budget", "redoubt-json", "redoubt-resp", "redoubt-vectors"]),
-    ("redoubt-store", &["redoubt-json", "redoubt-search", "redoubt-sketches", "redoubt-vectors"]),
+    ("redoubt-store", &["redoubt-datatype", "redoubt-json", "redoubt-search", "redoubt-vectors"]),
     ("redoubt-ha", &[]),
     ("redoubt-persistence", &["redoubt-store"]),
     ("redoubt-replication", &["redoubt-resp"]),
@@ -69,6 +70,7 @@ pub(super) fn check() -> Result<Vec<String>> {
     let metadata: Value = serde_json::from_str(&text)?;
     let packages = metadata["packages"].as_array().context("metadata without packages")?;
     let ours: Vec<&str> = packages.iter().filter_map(|package| package["name"].as_str()).collect();
+    let types: Vec<&str> = packages.iter().filter_map(unlisted_data_type).collect();
     let mut offences = Vec::new();
     for package in packages {
         let name = package["name"].as_str().unwrap_or_default();
@@ -76,12 +78,28 @@ pub(super) fn check() -> Result<Vec<String>> {
         // What only tests use may point anywhere.
         let normal = dependencies.iter().filter(|dependency| dependency["kind"].as_str() != Some("dev"));
         for dependency in normal.filter_map(|dependency| dependency["name"].as_str()) {
-            if !may_use(name, dependency, &ours) {
+            if !may_use_with_types(name, dependency, &ours, &types) {
                 offences.push(format!("crate {name} must not depend on {dependency}"));
             }
         }
     }
     Ok(offences)
+}
+
+/// Returns the name of a package that uses the interface of data types and has no row in `ALLOWED`.
+fn unlisted_data_type(package: &Value) -> Option<&str> {
+    let name = package["name"].as_str()?;
+    let is_type = package["dependencies"].as_array()?.iter().any(|used| used["name"] == "redoubt-datatype");
+    (is_type && ALLOWED.iter().all(|(listed, _)| *listed != name)).then_some(name)
+}
+
+/// Like `may_use`, with the rule for the crates in `types`: they lie between the interface and the store (decision 0039).
+fn may_use_with_types(name: &str, dependency: &str, ours: &[&str], types: &[&str]) -> bool {
+    if types.contains(&name) {
+        let is_foreign = !ours.contains(&dependency) && !IMPURE_PACKAGES.contains(&dependency);
+        return is_foreign || ["redoubt-budget", "redoubt-datatype"].contains(&dependency);
+    }
+    name == "redoubt-store" && types.contains(&dependency) || may_use(name, dependency, ours)
 }
 
 fn may_use(name: &str, dependency: &str, ours: &[&str]) -> bool {
@@ -101,7 +119,16 @@ fn may_use(name: &str, dependency: &str, ours: &[&str]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::may_use;
+    use super::{may_use, may_use_with_types};
+
+    #[test]
+    fn a_data_type_lies_between_the_interface_and_the_store() {
+        let ours = ["redoubt-datatype", "redoubt-series", "redoubt-store", "redoubt-engine"];
+        let may = |name, dependency| may_use_with_types(name, dependency, &ours, &["redoubt-series"]);
+        assert!(may("redoubt-series", "redoubt-datatype") && may("redoubt-store", "redoubt-series"));
+        assert!(!may("redoubt-series", "redoubt-store") && !may("redoubt-series", "tokio"));
+        assert!(!may("redoubt-engine", "redoubt-series"));
+    }
 
     #[test]
     fn directions() {

@@ -13,17 +13,46 @@ pub use search::argrep;
 pub use write::{ardel, ardelrange, armset, arset};
 
 use crate::args::Cursor;
+use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
-use redoubt_store::Array;
 use redoubt_store::packed::PackedValue;
 use redoubt_store::types::array::INDEX_MAX;
+use redoubt_store::{Array, Extension, ExtensionRef, Key, ValueMut, ValueRef};
 
 /// Most places that a call may answer, used or not.
 const POSITIONS_MAX: u64 = 1_000_000;
 
 const BAD_INDEX: CommandError = CommandError::text("ERR invalid array index");
 const TOO_MANY_POSITIONS: CommandError = CommandError::text("ERR range exceeds maximum of 1000000 items");
+
+impl Context<'_> {
+    /// Returns the array at a key for reading. Counts as a read access, and fails for another type.
+    pub fn array(&mut self, key: &Key<'_>) -> Result<Option<&Array>, CommandError> {
+        match self.txn.get(key) {
+            None => Ok(None),
+            Some(ValueRef::Extension(ExtensionRef::Array(array))) => Ok(Some(array)),
+            Some(_) => Err(CommandError::WrongType),
+        }
+    }
+
+    /// Returns the array at a key for changing it. Fails for another type.
+    pub fn array_mut(&mut self, key: &Key<'_>) -> Result<Option<&mut Array>, CommandError> {
+        self.txn.get_mut(key).map(as_array_mut).transpose()
+    }
+
+    /// Like `array_mut`, but a missing key gets an empty array, which the caller must fill.
+    pub fn array_or_create(&mut self, key: &Key<'_>) -> Result<&mut Array, CommandError> {
+        as_array_mut(self.txn.get_or_insert(key, || Array::new().into()))
+    }
+}
+
+fn as_array_mut(value: ValueMut<'_>) -> Result<&mut Array, CommandError> {
+    match value {
+        ValueMut::Extension(Extension::Array(array)) => Ok(array),
+        _ => Err(CommandError::WrongType),
+    }
+}
 
 /// Reads a number from 0 to 2^64 - 1. As in Redis, it may begin with blanks, `+` and zeros.
 fn parse_u64(word: &[u8]) -> Option<u64> {

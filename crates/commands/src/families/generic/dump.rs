@@ -113,13 +113,10 @@ fn forget(ctx: &mut Context<'_>, key: &Key<'_>) {
 
 /// Logs the RESTORE call with REPLACE and an absolute expiry time.
 fn log(ctx: &mut Context<'_>, args: &Args<'_>, expire_ms: Option<i64>, options: &RestoreArgs) {
-    let (mut at, mut number) = (itoa::Buffer::new(), itoa::Buffer::new());
-    let at = at.format(expire_ms.unwrap_or(0)).as_bytes();
-    let mut words = vec![&b"RESTORE"[..], args.get(1), at, args.get(3), b"REPLACE", b"ABSTTL"];
-    if let Some(seconds) = options.idle_seconds {
-        words.extend([&b"IDLETIME"[..], number.format(seconds).as_bytes()]);
-    } else if let Some(frequency) = options.frequency {
-        words.extend([&b"FREQ"[..], number.format(frequency).as_bytes()]);
-    }
-    ctx.txn.effect(&words);
+    let call = rdb::RestoreCall {
+        idle_s: options.idle_seconds,
+        frequency: options.frequency,
+        ..rdb::RestoreCall::replacing(args.get(1), args.get(3), expire_ms)
+    };
+    call.with_words(|words| ctx.txn.effect(words));
 }

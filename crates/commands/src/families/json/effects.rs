@@ -26,7 +26,7 @@ impl ChangedPaths {
         if !ctx.txn.effects.is_enabled() {
             return;
         }
-        let Some(redoubt_store::ValueRef::Json(root)) = ctx.txn.view(key) else { return };
+        let Some(root) = ctx.txn.view(key).and_then(super::as_json) else { return };
         let values: Vec<(String, Vec<u8>)> = match self.0 {
             Some(routes) => {
                 let now = |route: String| text(root, &route).map(|text| (route, text));

@@ -26,7 +26,7 @@ use redoubt_store::json::path::Places;
 use redoubt_store::json::{
     Document, JsonBudget, Node, ParseError, Path, PathFailure, PathFinder, TooLarge, as_utf8,
 };
-use redoubt_store::{Key, ValueMut, ValueRef};
+use redoubt_store::{Extension, ExtensionRef, Key, ValueMut, ValueRef};
 
 /// The outermost value, where a call names no path.
 const ROOT: &[u8] = b".";
@@ -55,13 +55,17 @@ fn budget(ctx: &Context<'_>, args: &Args<'_>) -> Result<JsonBudget, CommandError
     Ok(JsonBudget::new(budget))
 }
 
+/// Returns the root of a value if it is a JSON document.
+pub(super) fn as_json(value: ValueRef<'_>) -> Option<Node<'_>> {
+    match value {
+        ValueRef::Extension(ExtensionRef::Json(packed)) => Some(Node::root(packed)),
+        _ => None,
+    }
+}
+
 /// Returns the root of the JSON document at a key; `None` if the key is missing. Fails for another type.
 fn document<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<Option<Node<'c>>, CommandError> {
-    match ctx.txn.get(key) {
-        None => Ok(None),
-        Some(ValueRef::Json(document)) => Ok(Some(document)),
-        Some(_) => Err(WRONG_TYPE),
-    }
+    ctx.txn.get(key).map(|value| as_json(value).ok_or(WRONG_TYPE)).transpose()
 }
 
 /// Returns the JSON document at a key for changing it; `None` if the key is missing. Fails for another type.
@@ -71,7 +75,7 @@ fn document_mut<'c>(
 ) -> Result<Option<&'c mut Document>, CommandError> {
     match ctx.txn.get_mut(key) {
         None => Ok(None),
-        Some(ValueMut::Json(document)) => Ok(Some(document)),
+        Some(ValueMut::Extension(Extension::Json(document))) => Ok(Some(document)),
         Some(_) => Err(WRONG_TYPE),
     }
 }

@@ -10,7 +10,7 @@ use crate::error::CommandError;
 use redoubt_resp::Reply;
 use redoubt_store::json::path::Missing;
 use redoubt_store::json::{Change, Document, Float, JsonBudget, Node, Path, Place};
-use redoubt_store::{Class, Value, ValueRef};
+use redoubt_store::{Class, Value};
 use std::borrow::Cow;
 use std::collections::HashMap;
 
@@ -85,7 +85,7 @@ fn put(
         }
         match document_mut(ctx, key)? {
             Some(document) => document.clone_from(value),
-            None => ctx.txn.insert(key, Value::Json(value.clone()), None),
+            None => ctx.txn.insert(key, Value::from(value.clone()), None),
         }
         ctx.txn.changed(key, Class::Module, call.event);
         log(ctx, call);
@@ -202,7 +202,7 @@ fn rehearse(
             continue;
         }
         if !copies.contains_key(name) {
-            let Some(ValueRef::Json(root)) = ctx.txn.view(&key) else { return Err(NO_ROOT) };
+            let root = ctx.txn.view(&key).and_then(super::as_json).ok_or(NO_ROOT)?;
             budget.build(root.size())?;
             copies.insert(name, root.to_document());
         }

@@ -5,6 +5,7 @@ use super::read::ask_shards;
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
+use crate::families::json::as_json;
 use crate::search_call::ShardCaller;
 use redoubt_resp::Reply;
 use redoubt_store::search::{CatalogChange, ChangeKind, Schema, SearchError, SearchIndex};
@@ -50,7 +51,7 @@ fn delete_documents(ctx: &mut Context<'_>, index: &SearchIndex) {
     if index.scan().is_some() {
         ctx.txn.for_each(|name, value, _| {
             let is_document =
-                matches!((value, schema.is_json()), (ValueRef::Hash(_), false) | (ValueRef::Json(_), true));
+                if schema.is_json() { as_json(value).is_some() } else { matches!(value, ValueRef::Hash(_)) };
             names.extend((is_document && schema.covers(name)).then(|| name.into()));
         });
     }

@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
 use redoubt_store::sketches::Family;
-use redoubt_store::{Key, Value, ValueMut, ValueRef};
+use redoubt_store::{Extension, ExtensionRef, Key, Value, ValueMut, ValueRef};
 use std::borrow::Cow;
 
 /// There is no filter at the key.
@@ -37,7 +37,9 @@ fn view<'c, S: Family>(ctx: &'c Context<'_>, key: &Key<'_>) -> Result<Option<&'c
 fn of_family<S: Family>(value: Option<ValueRef<'_>>) -> Result<Option<&S>, CommandError> {
     match value {
         None => Ok(None),
-        Some(ValueRef::Sketch(sketch)) => S::of(sketch).map(Some).ok_or(CommandError::WrongType),
+        Some(ValueRef::Extension(ExtensionRef::Sketch(sketch))) => {
+            S::of(sketch).map(Some).ok_or(CommandError::WrongType)
+        }
         Some(_) => Err(CommandError::WrongType),
     }
 }
@@ -53,19 +55,19 @@ fn change_or_create<'c, S: Family>(
     key: &Key<'_>,
     new: impl FnOnce() -> S,
 ) -> Result<&'c mut S, CommandError> {
-    of_family_mut(ctx.txn.get_or_insert(key, || Value::Sketch(new().into())))
+    of_family_mut(ctx.txn.get_or_insert(key, || Value::Extension(Extension::Sketch(new().into()))))
 }
 
 fn of_family_mut<S: Family>(value: ValueMut<'_>) -> Result<&mut S, CommandError> {
     match value {
-        ValueMut::Sketch(sketch) => S::of_mut(sketch).ok_or(CommandError::WrongType),
+        ValueMut::Extension(Extension::Sketch(sketch)) => S::of_mut(sketch).ok_or(CommandError::WrongType),
         _ => Err(CommandError::WrongType),
     }
 }
 
 /// Stores a sketch at a key without an expiry, replacing any value that is there.
 fn put(ctx: &mut Context<'_>, key: &Key<'_>, sketch: impl Family) {
-    ctx.txn.insert(key, Value::Sketch(sketch.into()), None);
+    ctx.txn.insert(key, Value::Extension(Extension::Sketch(sketch.into())), None);
     ctx.txn.modified(key);
 }
 
@@ -73,7 +75,7 @@ fn put(ctx: &mut Context<'_>, key: &Key<'_>, sketch: impl Family) {
 #[inline]
 fn announce_items(ctx: &Context<'_>, args: &Args<'_>) -> Result<(), CommandError> {
     let each_ns = match ctx.txn.view(&ctx.key(args.get(1))) {
-        Some(ValueRef::Sketch(sketch)) => sketch.item_ns(),
+        Some(ValueRef::Extension(ExtensionRef::Sketch(sketch))) => sketch.item_ns(),
         _ => LOOK_UP_NS,
     };
     Ok(ctx.budget().spend(args.len() - 2, each_ns)?)
@@ -85,7 +87,7 @@ fn announce_passes(ctx: &Context<'_>, names: &[&[u8]]) -> Result<(), CommandErro
     const BYTE_NS: u64 = 3;
     let budget = ctx.budget();
     for name in names {
-        if let Some(ValueRef::Sketch(sketch)) = ctx.txn.view(&ctx.key(name)) {
+        if let Some(ValueRef::Extension(ExtensionRef::Sketch(sketch))) = ctx.txn.view(&ctx.key(name)) {
             budget.spend(sketch.mem_usage(), BYTE_NS)?;
         }
     }

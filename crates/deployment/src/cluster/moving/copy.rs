@@ -120,7 +120,8 @@ impl<'m> SlotCopy<'m> {
                 let Some(value) = value else { return coverage.put_off(db, key.bytes) };
                 match rdb::dump(value) {
                     Ok(value) => {
-                        link.add(db, &restore(key.bytes, &expiry_word(lasting), &value));
+                        rdb::RestoreCall::replacing(key.bytes, &value, lasting.expire_ms)
+                            .with_words(|words| link.add(db, words));
                         if lasting.is_blessed {
                             aof::write_blessing(link.select(db), key.bytes);
                         }
@@ -145,7 +146,8 @@ impl<'m> SlotCopy<'m> {
         let Some((value, lasting)) = value else { return Ok(()) };
         let dump = rdb::dump(value.as_ref()).map_err(|error| error.to_string())?;
         drop(value);
-        link.send_in_parts(db, &restore(&name, &expiry_word(lasting), &dump), || self.check())?;
+        rdb::RestoreCall::replacing(&name, &dump, lasting.expire_ms)
+            .with_words(|words| link.send_in_parts(db, words, || self.check()))?;
         if lasting.is_blessed {
             aof::write_blessing(link.select(db), &name);
         }
@@ -167,15 +169,6 @@ impl<'m> SlotCopy<'m> {
         }
         Ok(())
     }
-}
-
-fn expiry_word(lasting: Lasting) -> String {
-    lasting.expire_ms.unwrap_or(0).to_string()
-}
-
-/// Returns the command that gives the target a value. Values of all types and sizes move this way.
-fn restore<'a>(name: &'a [u8], expiry: &'a str, dump: &'a [u8]) -> [&'a [u8]; 6] {
-    [b"RESTORE", name, expiry.as_bytes(), dump, b"REPLACE", b"ABSTTL"]
 }
 
 fn copy(txn: &mut Txn<'_>, name: MigratingKey) -> CopiedKey {

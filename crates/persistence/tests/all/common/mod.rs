@@ -3,12 +3,13 @@
 #![allow(dead_code, reason = "each test uses a part")]
 
 use redoubt_persistence::rdb::{KeyInfo, KeyRecord, Options, Reader, Record, Writer};
-use redoubt_store::json::Document;
+use redoubt_store::json::{Document, Node};
 use redoubt_store::sketches::{Bloom, CountMin, Cuckoo, TDigest, TopK, bloom, cuckoo};
 use redoubt_store::types::stream::Pending;
 use redoubt_store::vectors::{Projection, Quantization, Shape, VectorSet};
 use redoubt_store::{
-    Array, EncodingLimits, Hash, List, Set, Sketch, SortedSet, Stream, StreamId, Value, ValueRef,
+    Array, EncodingLimits, Extension, ExtensionRef, Hash, List, Set, Sketch, SortedSet, Stream, StreamId,
+    Value, ValueRef,
 };
 
 pub(crate) fn limits() -> EncodingLimits {
@@ -46,16 +47,16 @@ pub(crate) fn describe(value: ValueRef<'_>) -> String {
         }
         ValueRef::Stream(stream) => describe_stream(stream),
         // What it has gathered is among the other centroids afterwards: only their number is the same.
-        ValueRef::Sketch(Sketch::TDigest(digest)) => {
+        ValueRef::Extension(ExtensionRef::Sketch(Sketch::TDigest(digest))) => {
             let counts = (digest.compression(), digest.joins(), digest.gathered().len());
             format!("{counts:?} {:?} {:?}", digest.range(), digest.in_order())
         }
-        ValueRef::Sketch(sketch) => format!("{sketch:?}"),
-        ValueRef::Json(document) => text(document.to_text()),
-        ValueRef::Vectors(set) => {
+        ValueRef::Extension(ExtensionRef::Sketch(sketch)) => format!("{sketch:?}"),
+        ValueRef::Extension(ExtensionRef::Json(document)) => text(Node::root(document).to_text()),
+        ValueRef::Extension(ExtensionRef::Vectors(set)) => {
             format!("{:?}", (0..set.len() as u32).map(|element| set.element(element)).collect::<Vec<_>>())
         }
-        ValueRef::Array(array) => {
+        ValueRef::Extension(ExtensionRef::Array(array)) => {
             let elements: Vec<(u64, String)> =
                 array.iter().map(|(index, value)| (index, text(value.to_vec()))).collect();
             format!("{elements:?} {:?}", array.last_insertion())
@@ -187,11 +188,11 @@ pub(crate) fn array(count: u64) -> Value {
         array.set(number * number, text.as_bytes());
     }
     array.seek(count);
-    Value::Array(array)
+    Value::from(array)
 }
 
 pub(crate) fn json(text: &str) -> Value {
-    Value::Json(Document::parse(text.as_bytes()).expect("a document"))
+    Value::from(Document::parse(text.as_bytes()).expect("a document"))
 }
 
 /// Returns a JSON document of `count` objects.
@@ -242,7 +243,7 @@ fn sketches() -> Vec<(&'static str, Value)> {
         ("smalldigest", digest(3).into()),
         ("nodigest", digest(0).into()),
     ]
-    .map(|(name, sketch): (&str, Sketch)| (name, Value::Sketch(sketch)))
+    .map(|(name, sketch): (&str, Sketch)| (name, Value::from(sketch)))
     .into()
 }
 
@@ -255,10 +256,10 @@ fn vector_sets() -> Vec<(&'static str, Value)> {
                 (0..dimensions as u32).map(|at| ((number + at) % 17) as f32 - 8.0).collect();
             set.add(number.to_string().as_bytes(), &set.query(&vector).expect("it fits"), 20);
         }
-        Value::Vectors(Box::new(set))
+        Value::from(Box::new(set))
     };
     let mut described = made(Quantization::Bytes, 100, None);
-    if let Value::Vectors(set) = &mut described {
+    if let Value::Extension(Extension::Vectors(set)) = &mut described {
         set.set_attributes(3, b"{\"year\":1990}");
     }
     vec![

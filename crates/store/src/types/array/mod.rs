@@ -1,9 +1,9 @@
 //! Arrays: texts by number, with holes. Neighbours lie together in slices of 64 places, so holes between slices take nothing.
 
+mod data_type;
 mod ring;
 mod slice;
 
-use crate::mover::Mover;
 use crate::packed::PackedValue;
 use slice::{PLACES, Slice};
 use std::collections::BTreeMap;
@@ -149,13 +149,6 @@ impl Array {
         // Nodes of the map are filled to two thirds or so.
         let slices = self.slices.len() * size_of::<(u64, Slice)>() * 3 / 2;
         slices + self.slices.values().map(Slice::mem_usage).sum::<usize>()
-    }
-
-    /// Moves the first slice from a number on where that defragments memory, and returns the number to go on from.
-    pub(crate) fn defragment(&mut self, from: u64, mover: &mut Mover) -> Option<u64> {
-        let (number, slice) = self.slices.range_mut(from..).next()?;
-        slice.defragment(mover);
-        Some(number + 1)
     }
 }
 

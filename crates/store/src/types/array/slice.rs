@@ -1,9 +1,9 @@
 //! Neighbouring elements of an array.
 
-use crate::alloc_size::alloc_size;
-use crate::mover::Mover;
 use crate::packed::{self, Packed, PackedValue};
 use crate::thin::ThinBytes;
+use redoubt_datatype::alloc_size::alloc_size;
+use redoubt_datatype::mover::Mover;
 use std::slice;
 
 /// Places of a slice.

@@ -10,9 +10,9 @@ mod timed;
 
 use crate::encoding::EncodingLimits;
 use crate::member_table::MemberTable;
-use crate::mover::Mover;
 use crate::packed::{ForwardPacked, PackedValue};
 use pair::FieldPair;
+use redoubt_datatype::mover::Mover;
 use timed::{ExpiryAction, KeepTtl, NEVER, TimedHash, TimedHashRepr, TimedTable, Triples};
 
 /// The Redis hash type: fields with values.

@@ -1,9 +1,9 @@
 //! Field and value of a hash table in one allocation, with room for an expiry where there is one.
 
 use crate::member_table::Member;
-use crate::mover::Mover;
 use crate::packed::PackedValue;
 use crate::thin::ThinBytes;
+use redoubt_datatype::mover::Mover;
 
 /// A field's expiry time, with a number that makes it unique among equal times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

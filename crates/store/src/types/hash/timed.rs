@@ -3,8 +3,8 @@
 use super::pair::{ExpiryKey, FieldPair};
 use crate::encoding::EncodingLimits;
 use crate::member_table::{Member, MemberTable, member_hash};
-use crate::mover::Mover;
 use crate::packed::{ForwardPacked, Packed, PackedValue, Pos};
+use redoubt_datatype::mover::Mover;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 

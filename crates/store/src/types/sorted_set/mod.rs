@@ -12,10 +12,10 @@ pub use from::{ByScore, FromScore, MemberRef};
 use super::numbered::NumberedMembers;
 use crate::EncodingLimits;
 use crate::member_table::Member;
-use crate::mover::Mover;
 use crate::packed::{self, Packed, PackedValue};
 use crate::prefetch::{NOW, prefetch};
 use crate::thin::ThinBytes;
+use redoubt_datatype::mover::Mover;
 use std::ops::Range;
 use tree::{MemberNames, ScoreTree, TreeIter, compare};
 

@@ -3,9 +3,9 @@
 //! Every inner entry holds the least entry and the number of entries below it, so a rank is found on the way down.
 //! All bounds (an entry, a score, a member) are one primitive: the first entry for which a monotone test fails.
 
-use crate::alloc_size::alloc_size;
-use crate::mover::Mover;
 use crate::prefetch::{NOW, prefetch};
+use redoubt_datatype::alloc_size::alloc_size;
+use redoubt_datatype::mover::Mover;
 use std::cmp::Ordering;
 
 /// Entries of a leaf: 62 scores, 62 ids and the header fill a 768-byte allocation.

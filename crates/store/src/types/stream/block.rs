@@ -9,9 +9,9 @@
 //! Ids are relative to the block and not to the entry before, so entries can be cut out without touching others.
 
 use super::id::StreamId;
-use crate::alloc_size::alloc_size;
-use crate::mover::Mover;
 use crate::packed::{EncodedEntry, PackedValue, decode};
+use redoubt_datatype::alloc_size::alloc_size;
+use redoubt_datatype::mover::Mover;
 
 /// Every so many entries, the place of one is noted.
 const MARK_EVERY: u32 = 16;

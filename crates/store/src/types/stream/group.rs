@@ -2,7 +2,7 @@
 
 use super::id::StreamId;
 use super::id_map::IdMap;
-use crate::alloc_size::alloc_size;
+use redoubt_datatype::alloc_size::alloc_size;
 use std::collections::BTreeSet;
 
 /// Times of delivery below this one, Unix milliseconds, are turns: the order in which entries were released. No entry was ever

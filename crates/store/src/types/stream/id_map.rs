@@ -3,7 +3,7 @@
 //! Ids arrive mostly in rising order, so runs are full: an item costs its own bytes and hardly any more.
 
 use super::id::StreamId;
-use crate::alloc_size::{SAMPLES, alloc_size, sampled_sum};
+use redoubt_datatype::alloc_size::{SAMPLES, alloc_size, sampled_sum};
 use std::collections::VecDeque;
 
 /// Items of a full run.

@@ -21,10 +21,10 @@ pub use producers::Producers;
 pub use range::{Entry, Range, RevRange};
 pub use trim::{Gone, References, Trim, TrimTo};
 
-use crate::alloc_size::alloc_size;
 use crate::encoding::EncodingLimits;
-use crate::mover::Mover;
 use block::StreamBlock;
+use redoubt_datatype::alloc_size::alloc_size;
+use redoubt_datatype::mover::Mover;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 

@@ -2,7 +2,7 @@
 //! <https://redis.io/docs/latest/develop/data-types/streams/idempotency/>
 
 use super::id::StreamId;
-use crate::alloc_size::alloc_size;
+use redoubt_datatype::alloc_size::alloc_size;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 

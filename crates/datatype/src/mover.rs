@@ -33,18 +33,30 @@ impl std::ops::AddAssign for DefragCounts {
 }
 
 /// Moves the allocations that the allocator names, and counts them.
-pub(crate) struct Mover {
+pub struct Mover {
     hint: FragmentHint,
-    pub(crate) counts: DefragCounts,
+    counts: DefragCounts,
 }
 
 impl Mover {
-    pub(crate) fn new(hint: FragmentHint) -> Mover {
+    /// Creates a mover that moves the allocations for which `hint` is true.
+    pub fn new(hint: FragmentHint) -> Mover {
         Mover { hint, counts: DefragCounts::default() }
     }
 
+    /// Returns the counts so far.
+    pub fn counts(&self) -> DefragCounts {
+        self.counts
+    }
+
+    /// Counts a key as moved if any of its allocations was.
+    pub fn count_key(&mut self, is_moved: bool) {
+        self.counts.key_hits += u64::from(is_moved);
+        self.counts.key_misses += u64::from(!is_moved);
+    }
+
     /// Returns the work so far, in questions to the allocator.
-    pub(crate) fn work(&self) -> usize {
+    pub fn work(&self) -> usize {
         (2 * self.counts.hits + self.counts.misses) as usize + self.counts.bytes as usize / BYTES_PER_QUESTION
     }
 
@@ -65,7 +77,7 @@ impl Mover {
     ///
     /// # Safety
     /// `start` is that of a live allocation with this layout, unless that is empty. Nobody writes to it.
-    pub(crate) unsafe fn copy(&mut self, start: *const u8, layout: Layout) -> Option<NonNull<u8>> {
+    pub unsafe fn copy(&mut self, start: *const u8, layout: Layout) -> Option<NonNull<u8>> {
         // SAFETY: by the caller; `takes` is false for an empty layout.
         unsafe {
             let copy = NonNull::new(self.takes(start, layout.size()).then(|| alloc(layout))?)?;
@@ -78,7 +90,7 @@ impl Mover {
     ///
     /// # Safety
     /// As `copy`. The caller owns the allocation, and uses only the result from now on.
-    pub(crate) unsafe fn block(&mut self, start: NonNull<u8>, layout: Layout) -> NonNull<u8> {
+    pub unsafe fn block(&mut self, start: NonNull<u8>, layout: Layout) -> NonNull<u8> {
         // SAFETY: by the caller.
         unsafe {
             self.copy(start.as_ptr(), layout).inspect(|_| dealloc(start.as_ptr(), layout)).unwrap_or(start)
@@ -86,7 +98,7 @@ impl Mover {
     }
 
     /// Moves the allocation of a box, but none that its content owns.
-    pub(crate) fn boxed<T>(&mut self, boxed: &mut Box<T>) {
+    pub fn boxed<T>(&mut self, boxed: &mut Box<T>) {
         // SAFETY: a box is an allocation with the layout of its content. It is read out and written back without a panic in between.
         unsafe {
             let start = NonNull::new_unchecked(Box::into_raw(ptr::read(boxed)));
@@ -95,7 +107,7 @@ impl Mover {
     }
 
     /// Moves the buffer of a vector, but nothing that its elements own.
-    pub(crate) fn vec<T>(&mut self, vec: &mut Vec<T>) {
+    pub fn vec<T>(&mut self, vec: &mut Vec<T>) {
         // SAFETY: a vector with room for any bytes points to the start of its allocation.
         if unsafe { self.takes(vec.as_ptr().cast(), vec.capacity() * size_of::<T>()) } {
             let mut copy = Vec::with_capacity(vec.capacity());
@@ -105,7 +117,7 @@ impl Mover {
     }
 
     /// As `vec`, for a boxed slice.
-    pub(crate) fn slice<T>(&mut self, slice: &mut Box<[T]>) {
+    pub fn slice<T>(&mut self, slice: &mut Box<[T]>) {
         let mut vec = std::mem::take(slice).into_vec();
         self.vec(&mut vec);
         *slice = vec.into_boxed_slice();

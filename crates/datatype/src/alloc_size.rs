@@ -4,7 +4,7 @@
 /// built with (`.cargo/config.toml`): steps of 8 up to 64, then four per doubling.
 /// Source: the size class table of <https://jemalloc.net/jemalloc.3.html>.
 #[inline]
-pub(crate) const fn alloc_size(bytes: usize) -> usize {
+pub const fn alloc_size(bytes: usize) -> usize {
     if bytes <= 64 {
         return (bytes + 7) & !7;
     }
@@ -17,11 +17,11 @@ pub(crate) const fn alloc_size(bytes: usize) -> usize {
 }
 
 /// Number of parts that the size of a large value is estimated from, unless a client asks for more.
-pub(crate) const SAMPLES: usize = 128;
+pub const SAMPLES: usize = 128;
 
 /// Returns the sum of the sizes of `count` parts of a value. Of more than `samples` parts it is an estimate, from so many that are spread
 /// over all.
-pub(crate) fn sampled_sum(count: usize, samples: usize, size_at: impl Fn(usize) -> usize) -> usize {
+pub fn sampled_sum(count: usize, samples: usize, size_at: impl Fn(usize) -> usize) -> usize {
     if count <= samples {
         return (0..count).map(size_at).sum();
     }

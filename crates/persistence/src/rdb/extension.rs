@@ -1,0 +1,167 @@
+//! The frame around values of the types beyond Redis's core: a type byte of their own, or a module's id and an end mark.
+
+use super::input::{RdbInput, RdbResult};
+use super::kind;
+use super::output::RdbOutput;
+use crate::ErrorKind;
+use redoubt_store::datatype::rdb::{RdbRead, RdbTag, RdbWrite, TypeFormat, mark};
+use redoubt_store::{Extension, ExtensionRef};
+use std::io::{Read, Write};
+
+const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+/// Decodes the name of a module type from its id: nine characters of six bits, above ten bits of a version.
+pub(super) fn name_of(id: u64) -> String {
+    let letter = |at: u32| char::from(ALPHABET[(id >> (10 + 6 * at) & 0x3F) as usize]);
+    (0..9).rev().map(letter).collect()
+}
+
+fn id_of(name: &str, version: u64) -> u64 {
+    let digit = |letter: u8| ALPHABET.iter().position(|other| *other == letter).unwrap_or(0) as u64;
+    name.bytes().fold(0, |id, letter| id << 6 | digit(letter)) << 10 | version
+}
+
+/// Returns the type byte that a value is written with.
+pub(super) fn type_byte(value: ExtensionRef<'_>) -> u8 {
+    match value.format().tag {
+        RdbTag::Module(_) => kind::MODULE,
+        RdbTag::Byte(byte) => byte,
+    }
+}
+
+/// Returns the registered format that has this type byte of its own.
+pub(super) fn format_with_byte(byte: u8) -> Option<&'static TypeFormat> {
+    Extension::formats().find(|format| format.tag == RdbTag::Byte(byte))
+}
+
+/// Writes a part of a value with `write`, which returns whether there is more. Adds a module's id before the first part,
+/// and the end mark behind the last.
+pub(super) fn write_framed<W: Write>(
+    out: &mut RdbOutput<W>,
+    value: ExtensionRef<'_>,
+    is_first: bool,
+    write: impl FnOnce(&mut RdbOutput<W>) -> RdbResult<bool>,
+) -> RdbResult<bool> {
+    let format = value.format();
+    let RdbTag::Module(versions) = format.tag else { return write(out) };
+    if is_first {
+        out.length(id_of(format.name, versions[0]));
+    }
+    let more = write(out)?;
+    if !more {
+        out.length(mark::END);
+    }
+    Ok(more)
+}
+
+/// Reads a value whose type byte is not that of a core type. Fails for an unknown type or version.
+pub(super) fn read_extension<R: Read>(input: &mut RdbInput<R>, kind: u8) -> RdbResult<Extension> {
+    if kind != kind::MODULE && kind != kind::MODULE_OLD {
+        return match format_with_byte(kind) {
+            Some(format) => Extension::read(input, format, 0),
+            None => input.fail(ErrorKind::UnknownType(kind)),
+        };
+    }
+    let id = input.length()?;
+    let (name, version) = (name_of(id), id & 0x3FF);
+    let format = Extension::formats().find(|format| {
+        format.name == name && matches!(format.tag, RdbTag::Module(versions) if versions.contains(&version))
+    });
+    let Some(format) = format.filter(|_| kind == kind::MODULE) else {
+        return input.fail(ErrorKind::Module(name));
+    };
+    let value = Extension::read(input, format, version)?;
+    match input.length()? {
+        mark::END => Ok(value),
+        _ => input.corrupt("a module's value that does not end"),
+    }
+}
+
+impl<R: Read> RdbRead for RdbInput<R> {
+    fn position(&self) -> u64 {
+        RdbInput::position(self)
+    }
+
+    fn length(&mut self) -> RdbResult<u64> {
+        RdbInput::length(self)
+    }
+
+    fn array<const N: usize>(&mut self) -> RdbResult<[u8; N]> {
+        RdbInput::array(self)
+    }
+
+    fn string(&mut self) -> RdbResult<Vec<u8>> {
+        RdbInput::string(self)
+    }
+
+    fn note_repair(&mut self, defect: &'static str) {
+        self.repaired = Some(defect);
+    }
+}
+
+impl<W: Write> RdbWrite for RdbOutput<W> {
+    fn position(&self) -> u64 {
+        RdbOutput::position(self)
+    }
+
+    fn length(&mut self, value: u64) {
+        RdbOutput::length(self, value);
+    }
+
+    fn raw(&mut self, bytes: &[u8]) -> RdbResult<()> {
+        RdbOutput::raw(self, bytes)
+    }
+
+    fn string(&mut self, text: &[u8]) -> RdbResult<()> {
+        RdbOutput::string(self, text)
+    }
+
+    fn compress_piece(&mut self, piece: &[u8], pieces: &mut Vec<u8>) -> bool {
+        RdbOutput::compress_piece(self, piece, pieces)
+    }
+
+    fn compressed_head(&mut self, compressed: usize, len: usize) {
+        RdbOutput::compressed_head(self, compressed, len);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rdb::read_value::ValueReader;
+    use redoubt_store::EncodingLimits;
+    use redoubt_store::datatype::rdb::Field;
+
+    #[test]
+    fn registered_formats_can_be_told_apart() {
+        for format in Extension::formats() {
+            assert_eq!(Extension::formats().filter(|other| other.name == format.name).count(), 1);
+            match format.tag {
+                RdbTag::Module(versions) => {
+                    for &version in versions {
+                        let id = id_of(format.name, version);
+                        assert_eq!((name_of(id).as_str(), id & 0x3FF), (format.name, version));
+                    }
+                }
+                RdbTag::Byte(byte) => assert_eq!(format_with_byte(byte), Some(format)),
+            }
+        }
+    }
+
+    /// The loader leaves such a key out and goes on, so the end mark must have been read.
+    #[test]
+    fn a_module_value_without_elements_is_read_to_its_end() {
+        let mut out = RdbOutput::new(Vec::new(), false, false);
+        out.length(id_of("vectorset", 0));
+        // Dimensions, elements, links and flags.
+        for number in [3, 0, 16 << 8, 0] {
+            out.field(&Field::Number(number)).unwrap();
+        }
+        out.length(mark::END);
+        let bytes = out.into_inner().unwrap();
+        let (input, limits) = (&mut RdbInput::within(&bytes, 0), &EncodingLimits::default());
+        let error = ValueReader { input, limits }.value(kind::MODULE).unwrap_err();
+        assert!(matches!(error.kind, ErrorKind::Empty), "{error}");
+        assert_eq!(error.offset, bytes.len() as u64);
+    }
+}
