@@ -174,7 +174,7 @@ impl CommandError {
     pub const BAD_CURSOR: CommandError = CommandError::text("ERR invalid cursor");
     /// The command panicked.
     pub const PANICKED: CommandError =
-        CommandError::text("ERR the command failed: the server's log says why");
+        CommandError::text("ERR the command failed; see the server log for details");
     /// A timeout that is no whole number.
     pub const BAD_MILLISECONDS: CommandError =
         CommandError::text("ERR timeout is not an integer or out of range");

@@ -55,7 +55,7 @@ pub enum ErrorKind {
     /// A number that is more than can be held.
     #[error("length {0} is too great")]
     TooLong(u64),
-    /// Anything else that cannot be.
+    /// Any other invalid data.
     #[error("corrupt data: {0}")]
     Corrupt(&'static str),
 }

@@ -104,7 +104,7 @@ pub trait RdbRead {
 
 fn expect_mark(input: &mut (impl RdbRead + ?Sized), marks: &[u64]) -> RdbResult<()> {
     let mark = input.length()?;
-    if marks.contains(&mark) { Ok(()) } else { input.corrupt("another kind of data than expected") }
+    if marks.contains(&mark) { Ok(()) } else { input.corrupt("a module field of an unexpected type") }
 }
 
 /// A cursor that passes over RDB data without decoding it.

@@ -272,7 +272,7 @@ fn valkey_bloom(input: &mut impl RdbRead) -> RdbResult<Bloom> {
     for number in 0..count {
         let (text, capacity) = (input.text()?, input.number()?);
         let layer = hashing.read_layer(&text, capacity, number as usize);
-        layers.push(located(offset, layer.ok_or("a layer of a Bloom filter that cannot be"))?);
+        layers.push(located(offset, layer.ok_or("an invalid layer of a Bloom filter"))?);
     }
     // All but the newest are full.
     layers.iter_mut().for_each(|layer| layer.items = layer.capacity);

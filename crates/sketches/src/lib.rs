@@ -2,19 +2,19 @@
 //! calls give the same bits everywhere, and these are the bits of Redis 8.
 
 pub mod bloom;
+mod chunks;
 pub mod count_min;
 pub mod cuckoo;
 mod data_type;
 mod hash;
-mod pieces;
 pub mod t_digest;
 pub mod top_k;
 
 pub use bloom::Bloom;
+pub use chunks::CHUNK_MAX;
 pub use count_min::CountMin;
 pub use cuckoo::Cuckoo;
 pub use hash::murmur_64;
-pub use pieces::CHUNK_MAX;
 pub use t_digest::TDigest;
 pub use top_k::TopK;
 

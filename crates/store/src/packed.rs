@@ -8,8 +8,8 @@
 //!
 //! The buffer may have a gap before the first entry, so that pushes and pops at the front move nothing.
 
+mod bulk;
 mod format;
-mod from;
 
 use crate::buffer::{Buffer, SPARE_BYTES};
 pub(crate) use format::{EncodedEntry, decode};

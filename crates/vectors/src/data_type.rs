@@ -130,21 +130,21 @@ fn read_set(input: &mut impl RdbRead) -> RdbResult<VectorSet> {
     let quantization = CODES.get((kind & 0xFF) as usize).copied();
     let fits = (1..=DIMENSIONS_MAX).contains(&dimensions) && (LINKS_MIN..=LINKS_MAX).contains(&links);
     let Some(quantization) = quantization.filter(|_| fits) else {
-        return input.corrupt("a vector set that cannot be");
+        return input.corrupt("a vector set with invalid parameters");
     };
     let projection = match flags & HAS_PROJECTION {
         0 => None,
         _ => {
             let columns = input.narrow()?;
             let matrix = Projection::from_bytes(columns, dimensions, &input.text()?);
-            Some(located(offset, matrix.ok_or("a matrix of another size"))?)
+            Some(located(offset, matrix.ok_or("a projection matrix of the wrong size"))?)
         }
     };
     let mut records = Records::new(Shape { dimensions, quantization, links }, projection);
     for _ in 0..count {
         let element = read_element(input, flags, (dimensions, quantization))?;
         if !records.add(&element) {
-            return input.corrupt("an element of a vector set that cannot be");
+            return input.corrupt("an invalid element of a vector set");
         }
     }
     let set = records.finish().ok_or("links of a vector set that do not go both ways");
@@ -179,8 +179,8 @@ fn read_element(
     }
     let vector = Packed::from_bytes(&numbers, (finite(norm), finite(range)), dimensions, quantization);
     if left != 0 {
-        return input.corrupt("an element of a vector set with numbers too many or too few");
+        return input.corrupt("an element of a vector set with the wrong number of fields");
     }
-    let vector = located(offset, vector.ok_or("a vector of another length than its set has"))?;
+    let vector = located(offset, vector.ok_or("a vector whose length differs from that of its set"))?;
     Ok(Element { name, attributes, vector, id, levels })
 }

@@ -44,7 +44,9 @@ pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Han
 fn import(ctx: &mut Context<'_>, args: &Args<'_>, fields: &[Box<[u8]>]) -> HandlerResult {
     let (key, values) = (ctx.key(args.get(2)), args.rest(4));
     if values.len() != fields.len() {
-        return Err(CommandError::text("ERR the number of values is not that of the fieldset's fields"));
+        return Err(CommandError::text(
+            "ERR the number of values does not match the number of fields in the fieldset",
+        ));
     }
     let exists = ctx.hash_mut(&key)?.is_some();
     let limits = &ctx.settings.encoding;

@@ -1,6 +1,6 @@
 //! The manifest: which files count, and in which order.
 
-use super::words;
+use super::quoting;
 
 /// Longest line, as in Redis.
 const LINE_MAX: usize = 1024;
@@ -110,7 +110,7 @@ impl Manifest {
     pub fn to_text(&self) -> String {
         let entries = self.base.iter().chain(&self.history).chain(&self.incremental);
         let line = |entry: &Entry| {
-            format!("file {} seq {} type {}\n", words::quote(&entry.name), entry.seq, entry.kind.letter())
+            format!("file {} seq {} type {}\n", quoting::quote(&entry.name), entry.seq, entry.kind.letter())
         };
         entries.map(line).collect()
     }
@@ -152,7 +152,7 @@ impl Manifest {
 fn entry(line: &[u8]) -> Result<Entry, &'static str> {
     const INVALID: &str = "Invalid AOF manifest file format";
     let line = std::str::from_utf8(line).map_err(|_| INVALID)?.trim();
-    let words = words::split(line).ok_or(INVALID)?;
+    let words = quoting::split(line).ok_or(INVALID)?;
     if words.len() < 6 || !words.len().is_multiple_of(2) {
         return Err(INVALID);
     }

@@ -6,18 +6,18 @@
 mod directory;
 mod manifest;
 mod mark;
+mod other_names;
+mod quoting;
 mod reader;
-mod renamed;
 mod rewrite;
-mod words;
 
 pub use directory::{Directory, DirectoryError, Rewritten};
 #[allow(deprecated)]
 pub use manifest::Kind;
 pub use manifest::{Entry, FileKind, Manifest, ManifestError};
 pub use mark::Mark;
+pub use other_names::find_others;
 pub use reader::{Chunk, CommandReader, Place};
-pub use renamed::find_others;
 pub use rewrite::{write_blessing, write_key, write_key_part, write_select};
 
 /// Adds the line that says from when the commands after it are (`aof-timestamp-enabled`).

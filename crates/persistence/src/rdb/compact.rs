@@ -44,7 +44,7 @@ pub(super) fn listpack(blob: &[u8]) -> CompactResult<Vec<PackedValue<'_>>> {
     let head = take_little(&mut data, 4).zip(take_little(&mut data, 2));
     let (total, count) = head.ok_or("a listpack without its head")?;
     if total != blob.len() as u64 {
-        return Err("a listpack of another length than it says");
+        return Err("a listpack whose length differs from its header");
     }
     let mut values = Vec::new();
     while data.first().is_some_and(|byte| *byte != END) {
@@ -54,7 +54,7 @@ pub(super) fn listpack(blob: &[u8]) -> CompactResult<Vec<PackedValue<'_>>> {
         return Err("a listpack without its end");
     }
     if count != u64::from(u16::MAX) && count != values.len() as u64 {
-        return Err("a listpack of another number of elements than it says");
+        return Err("a listpack whose number of elements differs from its header");
     }
     Ok(values)
 }
@@ -116,7 +116,7 @@ pub(super) fn ziplist(blob: &[u8]) -> CompactResult<Vec<PackedValue<'_>>> {
         return Err("a ziplist without its head");
     };
     if total != blob.len() as u64 {
-        return Err("a ziplist of another length than it says");
+        return Err("a ziplist whose length differs from its header");
     }
     let (mut values, mut previous) = (Vec::new(), 0);
     while data.first().is_some_and(|byte| *byte != END) {
@@ -128,7 +128,7 @@ pub(super) fn ziplist(blob: &[u8]) -> CompactResult<Vec<PackedValue<'_>>> {
         return Err("a ziplist without its end");
     }
     if count != u64::from(u16::MAX) && count != values.len() as u64 {
-        return Err("a ziplist of another number of elements than it says");
+        return Err("a ziplist whose number of elements differs from its header");
     }
     Ok(values)
 }
@@ -175,7 +175,7 @@ pub(super) fn zipmap(blob: &[u8]) -> CompactResult<Vec<PackedValue<'_>>> {
         return Err("a zipmap without its end");
     }
     if count < 0xFE && usize::from(count) != values.len() / 2 {
-        return Err("a zipmap of another number of pairs than it says");
+        return Err("a zipmap whose number of pairs differs from its header");
     }
     Ok(values)
 }
@@ -205,7 +205,7 @@ pub(super) fn intset(blob: &[u8]) -> CompactResult<Vec<i64>> {
     let head = take_little(&mut data, 4).zip(take_little(&mut data, 4));
     let (width, count) = head.ok_or("an intset without its head")?;
     if !matches!(width, 2 | 4 | 8) || width * count != data.len() as u64 {
-        return Err("an intset of another length than it says");
+        return Err("an intset whose length differs from its header");
     }
     let members: Option<Vec<i64>> = (0..count).map(|_| take_signed(&mut data, width as usize)).collect();
     let members = members.ok_or("an intset that ends early")?;

@@ -281,20 +281,20 @@ impl<R: Read> RdbInput<R> {
     /// Reads a score that is stored as text, as in old sorted sets.
     pub(super) fn text_double(&mut self) -> RdbResult<f64> {
         let text = match self.byte()? {
-            253 => return self.corrupt("a score that is no number"),
+            253 => return self.corrupt("a score that is not a number"),
             254 => return Ok(f64::INFINITY),
             255 => return Ok(f64::NEG_INFINITY),
             len => self.bytes(len.into())?,
         };
         match parse_f64(&text) {
             Some(score) => Ok(score),
-            None => self.corrupt("a score that is no number"),
+            None => self.corrupt("a score that is not a number"),
         }
     }
 
     pub(super) fn double(&mut self) -> RdbResult<f64> {
         let score = f64::from_le_bytes(self.array()?);
-        if score.is_nan() { self.corrupt("a score that is no number") } else { Ok(score) }
+        if score.is_nan() { self.corrupt("a score that is not a number") } else { Ok(score) }
     }
 
     /// Reads a time in milliseconds, stored as eight little-endian bytes.

@@ -128,7 +128,7 @@ pub fn restore(payload: &[u8], limits: &EncodingLimits) -> Result<Value, Error> 
     }
     let mut restored = ValueReader { input: &mut input, limits }.value(kind)?;
     if input.position() != value.len() as u64 {
-        return input.corrupt("more than a value");
+        return input.corrupt("extra bytes after the value");
     }
     if let Some(beside) = beside {
         beside.apply(&mut restored, limits, value.len() as u64)?;

@@ -150,7 +150,7 @@ impl<R: Read> ValueReader<'_, R> {
             let entry = self.input.fixed_id()?;
             match pending.remove(&entry) {
                 Some(known) => group.assign(entry, id, known),
-                None => return self.input.corrupt("a consumer has what is not pending"),
+                None => return self.input.corrupt("a consumer owns an entry that is not pending"),
             }
         }
         Ok(())

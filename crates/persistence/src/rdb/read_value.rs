@@ -162,7 +162,7 @@ impl<R: Read> ValueReader<'_, R> {
             score.map(|score| (*member, score))
         });
         let scored: Option<Vec<_>> = scored.collect();
-        let scored = located(offset, scored.ok_or("a score that is no number"))?;
+        let scored = located(offset, scored.ok_or("a score that is not a number"))?;
         if let Some(zset) = bulk::sorted_set(&scored, self.limits) {
             return Ok(zset);
         }
@@ -282,7 +282,7 @@ impl<R: Read> ValueReader<'_, R> {
         for [field, value, expiry] in triples {
             let (field, value) = (field.to_vec(), value.to_vec());
             let expiry = expiry.as_int().and_then(|at| u64::try_from(at).ok());
-            let expiry = expiry.ok_or("an expiry that is no number");
+            let expiry = expiry.ok_or("an expiry that is not a number");
             let expiry = located(offset, expiry.and_then(field_expiry))?;
             located(offset, check(hash.insert(&field, &value, self.limits)))?;
             hash.set_expiry(&field, expiry);

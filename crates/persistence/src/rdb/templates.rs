@@ -76,7 +76,7 @@ pub(super) fn named_hash(payload: &[u8], offset: u64, limits: &EncodingLimits) -
     let values_offset = input.position();
     let values = input.string()?;
     if input.position() != offset + payload.len() as u64 {
-        return input.corrupt("more than a value");
+        return input.corrupt("extra bytes after the value");
     }
     located(values_offset, listpack(&values).and_then(|values| zip(&names, &values, limits)))
 }
@@ -87,7 +87,7 @@ fn zip(
     limits: &EncodingLimits,
 ) -> std::result::Result<Value, &'static str> {
     if names.len() != values.len() || names.is_empty() {
-        return Err("a hash with more names than values, or fewer, or none");
+        return Err("a hash that is empty or has different numbers of names and values");
     }
     let mut pairs = HashBuilder::new(limits);
     for (name, value) in names.iter().zip(values) {

@@ -65,7 +65,7 @@ impl ValueAuxField {
             Value::Set(set) if self.name == EXPIRIES => {
                 expiries(set, &mut input, position + self.text.len() as u64)
             }
-            _ => input.corrupt("a field before a value of another type"),
+            _ => input.corrupt("an auxiliary field that does not match the type of its value"),
         }
     }
 }

@@ -62,7 +62,7 @@ impl Bloom {
             return Err("a Bloom filter with hashes of 32 bits, which old versions wrote");
         }
         if layers.is_empty() || !layers.iter().all(Layer::is_sound) {
-            return Err("a Bloom filter whose layers cannot be");
+            return Err("a Bloom filter with invalid layers");
         }
         Ok(Bloom { layers, expansion, options, valkey: None })
     }

@@ -2,7 +2,7 @@
 //! their bits one after the other.
 
 use super::{Bloom, Layer};
-use crate::pieces::{self, ChunkError};
+use crate::chunks::{self, ChunkError};
 
 /// Bytes before the first layer.
 const HEAD: usize = 20;
@@ -91,7 +91,7 @@ impl Bloom {
 
     /// Returns a chunk of the filter's bits from byte offset `at` on, within one layer; empty after the last layer.
     pub fn chunk(&self, at: u64) -> &[u8] {
-        pieces::chunk(self.layers.iter().map(|layer| &layer.bits[..]), at)
+        chunks::chunk(self.layers.iter().map(|layer| &layer.bits[..]), at)
     }
 
     /// Copies a chunk of BF.LOADCHUNK into the filter's bits at byte offset `at`.
@@ -100,7 +100,7 @@ impl Bloom {
     /// `Place` or `Length` where they do not belong there.
     pub fn load_chunk(&mut self, at: u64, chunk: &[u8]) -> Result<(), TransferError> {
         let layers = self.layers.iter_mut().map(|layer| &mut layer.bits);
-        pieces::load(layers, at, chunk).map_err(|misplaced| match misplaced {
+        chunks::load(layers, at, chunk).map_err(|misplaced| match misplaced {
             ChunkError::Outside => TransferError::Place,
             ChunkError::TooLong => TransferError::Length,
         })

@@ -124,7 +124,7 @@ impl Bloom {
     ) -> Result<Bloom, &'static str> {
         let can_be = |rate: f64| rate > 0.0 && rate < 1.0;
         if !can_be(hashing.error) || !can_be(hashing.tightening) {
-            return Err("a Bloom filter whose error rate cannot be");
+            return Err("a Bloom filter with an invalid error rate");
         }
         let fixed = if expansion == 0 { FIXED } else { 0 };
         let bloom = Bloom::from_layers(layers, expansion, NOT_ROUNDED | WIDE_HASHES | fixed)?;

@@ -176,7 +176,7 @@ impl Cuckoo {
             buckets.is_power_of_two() && buckets.checked_mul(size) == Some(slots.len() as u64)
         };
         if layers.is_empty() || !shape.is_sound() || !layers.iter().all(fits) {
-            return Err("a cuckoo filter whose layers cannot be");
+            return Err("a cuckoo filter with invalid layers");
         }
         let layer =
             |(_, slots): (u64, Vec<u8>)| CuckooLayer::new(slots.into_boxed_slice(), shape.bucket_size);

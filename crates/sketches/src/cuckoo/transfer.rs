@@ -2,7 +2,7 @@
 //! fingerprints of one layer after the other.
 
 use super::{Cuckoo, CuckooLayer, Shape};
-use crate::{pieces, within};
+use crate::{chunks, within};
 
 /// Bytes of the first piece: items, buckets, removed items, layers; size of a bucket, iterations, expansion.
 const HEADER: usize = 4 * 8 + 3 * 2;
@@ -56,13 +56,13 @@ impl Cuckoo {
 
     /// Returns a chunk of the fingerprints from byte offset `at` on, within one layer; empty after the last layer.
     pub fn chunk(&self, at: u64) -> &[u8] {
-        pieces::chunk(self.layers.iter().map(|layer| &layer.slots[..]), at)
+        chunks::chunk(self.layers.iter().map(|layer| &layer.slots[..]), at)
     }
 
     /// Copies a chunk of CF.LOADCHUNK into the fingerprints at byte offset `at`. Returns false if it does not fit there.
     #[must_use]
     pub fn load_chunk(&mut self, at: u64, chunk: &[u8]) -> bool {
-        pieces::load(self.layers.iter_mut().map(|layer| &mut layer.slots), at, chunk).is_ok()
+        chunks::load(self.layers.iter_mut().map(|layer| &mut layer.slots), at, chunk).is_ok()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Commands that change a hash.
 
-use super::lifetime::log_expiry;
+use super::apply_expiry::log_expiry;
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};

@@ -1,6 +1,6 @@
 //! HEXPIRE and its kin, HTTL and its kin, HPERSIST: expiry of single fields.
 
-use super::lifetime::{self, FieldTtlUnit};
+use super::apply_expiry::{self, FieldTtlUnit};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
@@ -45,7 +45,7 @@ fn expire(
     };
     reply.array(fields.len());
     let allows = |before| condition.holds(before, at);
-    lifetime::expire(ctx, &key, fields, at, allows, |code| reply.int(code))
+    apply_expiry::expire(ctx, &key, fields, at, allows, |code| reply.int(code))
 }
 
 /// Parses the arguments of HEXPIRE and its variants. Returns the expiry in Unix milliseconds, the condition and the fields.
@@ -59,7 +59,7 @@ fn parse<'a>(
     let at = unit.read(ctx, args, 2, command)?;
     let condition = FieldTtlCondition::named(args.get(3));
     let first = if condition.is_some() { 4 } else { 3 };
-    let fields = lifetime::fields_or(args, first, command, BAD_COUNT)?;
+    let fields = apply_expiry::fields_or(args, first, command, BAD_COUNT)?;
     Ok((at, condition.unwrap_or(FieldTtlCondition::Always), fields))
 }
 
@@ -94,7 +94,7 @@ fn answer_expiries(
 ) -> HandlerResult {
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
     let hash = ctx.hash(&key)?;
-    let fields = lifetime::fields(args, 2, command)?;
+    let fields = apply_expiry::fields(args, 2, command)?;
     reply.array(fields.len());
     for field in fields {
         reply.int(ttl_reply(hash.and_then(|hash| hash.expiry_of(field)), now_ms, &show));
@@ -106,8 +106,8 @@ fn answer_expiries(
 pub(crate) fn hpersist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     ctx.hash_mut(&key)?;
-    let fields = lifetime::fields(args, 2, "hpersist")?;
+    let fields = apply_expiry::fields(args, 2, "hpersist")?;
     reply.array(fields.len());
-    lifetime::persist(ctx, &key, fields, |code| reply.int(code))?;
+    apply_expiry::persist(ctx, &key, fields, |code| reply.int(code))?;
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! Hash commands: <https://redis.io/docs/latest/commands/?group=hash>
 
+mod apply_expiry;
 mod edit;
 mod expiry;
-mod lifetime;
 mod random;
 mod read;
 mod with_expiry;

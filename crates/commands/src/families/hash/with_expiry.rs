@@ -1,7 +1,7 @@
 //! HGETDEL, HGETEX, HSETEX: fields read or set together with their expiry.
 
+use super::apply_expiry::{self, FieldTtlUnit};
 use super::edit::{change, insert_pairs};
-use super::lifetime::{self, FieldTtlUnit};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
@@ -25,7 +25,7 @@ fn expire_due(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]]) -> Handler
 pub(crate) fn hgetdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     ctx.hash_mut(&key)?;
-    let fields = lifetime::fields(args, 2, "hgetdel")?;
+    let fields = apply_expiry::fields(args, 2, "hgetdel")?;
     expire_due(ctx, &key, fields)?;
     take(ctx, &key, fields, reply)
 }
@@ -53,7 +53,7 @@ fn take(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]], reply: &mut Repl
     }
     let empty = hash.is_empty();
     if !gone.is_empty() {
-        lifetime::removed(ctx, key, &gone, empty);
+        apply_expiry::removed(ctx, key, &gone, empty);
     }
     Ok(())
 }
@@ -75,7 +75,7 @@ pub(crate) fn hgetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
         None if args.is(2, "PERSIST") => (HgetexExpiry::Persist, 3),
         None => (HgetexExpiry::Nothing, 2),
     };
-    let fields = lifetime::fields(args, first, "hgetex")?;
+    let fields = apply_expiry::fields(args, first, "hgetex")?;
     // The same field may be named many times, and the reply of a write is never cut off.
     if let Some(hash) = ctx.hash_view(&key)?.filter(|_| fields.len() > 1) {
         let mut digits = itoa::Buffer::new();
@@ -103,12 +103,12 @@ pub(crate) fn hgetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     match change {
         HgetexExpiry::Nothing => Ok(()),
         HgetexExpiry::Persist => {
-            let fields = lifetime::persist(ctx, &key, fields, |_| ())?;
+            let fields = apply_expiry::persist(ctx, &key, fields, |_| ())?;
             // Counted by field here, in Redis too.
             ctx.txn.counters.dirty += fields.saturating_sub(1) as u64;
             Ok(())
         }
-        HgetexExpiry::At(at) => lifetime::expire(ctx, &key, fields, at, |_| true, |_| ()),
+        HgetexExpiry::At(at) => apply_expiry::expire(ctx, &key, fields, at, |_| true, |_| ()),
     }
 }
 
@@ -177,7 +177,7 @@ fn log_hsetex(
     expiries.sort_unstable();
     for of_one_time in expiries.chunk_by(|a, b| a.0 == b.0) {
         let fields: SmallVec<[&[u8]; 8]> = of_one_time.iter().map(|(_, field)| *field).collect();
-        lifetime::log_expiry(ctx, key, of_one_time[0].0, &fields);
+        apply_expiry::log_expiry(ctx, key, of_one_time[0].0, &fields);
     }
     Ok(())
 }
@@ -222,7 +222,7 @@ pub(crate) fn hsetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     })?;
     if past {
         ctx.txn.changed_too(&key, Class::Hash, "hset");
-        lifetime::removed(ctx, &key, &fields, empty);
+        apply_expiry::removed(ctx, &key, &fields, empty);
         return Ok(());
     }
     ctx.txn.changed_times(&key, Class::Hash, "hset", fields.len());

@@ -93,7 +93,9 @@ fn any_path<'w>(ctx: &Context<'_>, word: &'w [u8]) -> Result<Path<'w>, CommandEr
 fn path<'w>(ctx: &Context<'_>, word: &'w [u8]) -> Result<Path<'w>, CommandError> {
     let path = any_path(ctx, word)?;
     if path.is_projection() {
-        return Err(CommandError::text("ERR the path computes a value, and finds none in the document"));
+        return Err(CommandError::text(
+            "ERR the path computes a value instead of selecting one in the document",
+        ));
     }
     Ok(path)
 }

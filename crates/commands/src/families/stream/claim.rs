@@ -171,7 +171,7 @@ pub(crate) fn xclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     if let Some(stream) =
         ctx.stream_view(&key)?.filter(|_| !options.just_id && !ids.is_sorted_by(|a, b| a < b))
     {
-        super::budget::charge_repeats(&ctx.budget(), ids.iter().filter_map(|id| stream.get(*id)))?;
+        super::reply_limits::charge_repeats(&ctx.budget(), ids.iter().filter_map(|id| stream.get(*id)))?;
     }
     let moved = match stream_of(ctx, &key)?.group_mut(args.get(2)) {
         Some(group) if options.last_id.is_some_and(|id| id > group.last_id()) => {

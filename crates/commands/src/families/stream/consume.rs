@@ -1,9 +1,9 @@
 //! XREAD and XREADGROUP.
 
-use super::budget::{Budget, charge_repeats};
 use super::id::{self, IdText};
 use super::read::write_entries;
 use super::reclaim::{Reclaimed, next_idle_ms, reclaim};
+use super::reply_limits::{Budget, charge_repeats};
 use super::{HandlerResult, log_claim, no_group, noted, write_entry, write_fields, write_id};
 use crate::args::{Args, Cursor};
 use crate::context::{Context, Deadline};

@@ -1,7 +1,6 @@
 //! Stream commands: <https://redis.io/docs/latest/commands/?group=stream>
 
 mod add;
-mod budget;
 mod claim;
 mod consume;
 mod delete;
@@ -13,6 +12,7 @@ mod options;
 mod pending;
 mod read;
 mod reclaim;
+mod reply_limits;
 
 pub(crate) use add::{xadd, xtrim};
 pub(crate) use claim::{xautoclaim, xclaim};

@@ -5,7 +5,7 @@ use super::{HandlerResult, log_claim, no_group, noted, write_fields, write_id};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::families::stream::budget::Budget;
+use crate::families::stream::reply_limits::Budget;
 use redoubt_resp::Reply;
 use redoubt_store::types::stream::{ConsumerId, Pending};
 use redoubt_store::{Key, Stream, StreamId};

@@ -68,7 +68,7 @@ impl DataType for Array {
                 _ => return input.corrupt("an element of an array of unknown form"),
             };
             let is_new = index <= INDEX_MAX && array.set(index, &value);
-            located(offset, is_new.then_some(()).ok_or("an index out of range, or twice"))?;
+            located(offset, is_new.then_some(()).ok_or("an index that is out of range or repeated"))?;
         }
         if let Some(last) = last {
             let next = last.checked_add(1).ok_or("an index out of range");

@@ -3,11 +3,11 @@
 //! Every range (by rank, score or member) is a range of ranks; reads, counts and removals work on those.
 
 mod bounds;
-mod from;
+mod from_score;
 mod tree;
 
 pub use bounds::{LexBound, LexRange, ScoreRange};
-pub use from::{ByScore, FromScore, MemberRef};
+pub use from_score::{ByScore, FromScore, MemberRef};
 
 use super::numbered::NumberedMembers;
 use crate::EncodingLimits;

@@ -285,5 +285,5 @@ impl Txn<'_> {
 }
 
 #[cfg(test)]
-#[path = "fields_tests.rs"]
+#[path = "field_expiry_tests.rs"]
 mod tests;
