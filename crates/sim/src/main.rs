@@ -1,32 +1,45 @@
 //! Runs seeds until one fails or the time is over. `cargo xtask sim` calls it.
 
+use clap::Parser;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use redoubt_sim::{SafetyRule, SafetyRules, SimKind, SimOutcome, run};
+use std::num::NonZero;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-const USAGE: &str = "\
-usage: cargo xtask sim [--seed N] [--minutes M] [--threads T] [--shards one|many|moving|readers|witness] [--without RULE]
-
-  --seed N         where to begin; alone: runs this seed and prints what happens in it
-  --minutes M      runs seeds from there on for so long
-  --threads T      on so many threads; all cores if not given
-  --shards many    several shards instead of one; moving: and keys that move between them; readers: one, of whose nodes
-                   some may not lead; elections: one, whose Raft leader is cut off again and again; witness: two
-                   servers and a witness
-  --without RULE   with a rule broken, by its name in crates/ha/src/rules.rs: something must be found
-";
-
 /// Between two lines of progress.
 const PROGRESS: Duration = Duration::from_secs(10);
 
-/// Command-line options of the simulator: the seed, the duration of the search, the number of threads and the variant
-/// to run.
+/// The values of `--shards`, each with its help text.
+const KINDS: [(&str, SimKind, &str); 6] = [
+    ("one", SimKind::Single, "one shard"),
+    ("many", SimKind::Sharded, "several shards"),
+    ("moving", SimKind::Moving, "several shards, and keys that move between them"),
+    ("readers", SimKind::Readers, "one shard, some of whose nodes may not lead"),
+    ("elections", SimKind::Elections, "one shard, whose Raft leader is cut off again and again"),
+    ("witness", SimKind::Witness, "two servers and a witness"),
+];
+
+/// Simulates whole deployments under faults, on virtual time.
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask sim")]
 struct SimulatorOptions {
+    /// The first seed. Without --minutes, runs only this seed and prints what happens in it
+    #[arg(long)]
     seed: Option<u64>,
-    minutes: Option<f64>,
-    threads: usize,
-    world: SimVariant,
+    /// Runs one seed after the other for so long [default: 1]
+    #[arg(long, value_parser = minutes)]
+    minutes: Option<Duration>,
+    /// Threads that run seeds [default: one for each core]
+    #[arg(long)]
+    threads: Option<NonZero<usize>>,
+    /// The kind of deployment
+    #[arg(long, default_value = "one", value_parser = kinds())]
+    shards: SimKind,
+    /// Breaks the rule of this name in crates/ha/src/rules.rs, so that some seed must fail
+    #[arg(long, value_name = "RULE", value_parser = rule)]
+    without: Option<SafetyRule>,
 }
 
 /// The kind of deployment to simulate, and the rules to enforce.
@@ -43,49 +56,29 @@ impl SimVariant {
 }
 
 fn main() -> ExitCode {
-    let Some(options) = options(std::env::args().skip(1)) else {
-        eprint!("{USAGE}");
-        return ExitCode::from(2);
-    };
-    match options {
-        SimulatorOptions { seed: Some(seed), minutes: None, world, .. } => replay(seed, world),
-        SimulatorOptions { seed, minutes, threads, world } => {
-            let minutes = Duration::from_secs_f64(minutes.unwrap_or(1.0) * 60.0);
-            search(seed.unwrap_or(0), minutes, threads, world)
-        }
+    let options = SimulatorOptions::parse();
+    let rules = options.without.map_or_else(SafetyRules::default, SafetyRules::without);
+    let world = SimVariant { kind: options.shards, rules };
+    let threads = options.threads.or(std::thread::available_parallelism().ok()).map_or(1, usize::from);
+    match (options.seed, options.minutes) {
+        (Some(seed), None) => replay(seed, world),
+        (seed, time) => search(seed.unwrap_or(0), time.unwrap_or(Duration::from_secs(60)), threads, world),
     }
 }
 
-fn options(mut arguments: impl Iterator<Item = String>) -> Option<SimulatorOptions> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let world = SimVariant { kind: SimKind::Single, rules: SafetyRules::default() };
-    let mut options = SimulatorOptions { seed: None, minutes: None, threads, world };
-    while let Some(name) = arguments.next() {
-        let value = arguments.next()?;
-        match name.as_str() {
-            "--seed" => options.seed = Some(value.parse().ok()?),
-            "--minutes" => options.minutes = Some(value.parse().ok().filter(|minutes| *minutes > 0.0)?),
-            "--threads" => options.threads = value.parse().ok().filter(|threads| *threads > 0)?,
-            "--shards" => {
-                let kinds = [
-                    ("one", SimKind::Single),
-                    ("many", SimKind::Sharded),
-                    ("moving", SimKind::Moving),
-                    ("elections", SimKind::Elections),
-                    ("readers", SimKind::Readers),
-                    ("witness", SimKind::Witness),
-                ];
-                options.world.kind = kinds.into_iter().find(|(name, _)| *name == value)?.1;
-            }
-            "--without" => {
-                let mut rules =
-                    SafetyRule::DESIGN.into_iter().chain(SafetyRule::MENDED).chain(SafetyRule::SLOTS);
-                options.world.rules = SafetyRules::without(rules.find(|rule| format!("{rule:?}") == value)?);
-            }
-            _ => return None,
-        }
-    }
-    Some(options)
+fn minutes(text: &str) -> Result<Duration, &'static str> {
+    let time = text.parse().ok().and_then(|minutes: f64| Duration::try_from_secs_f64(minutes * 60.0).ok());
+    time.filter(|time| !time.is_zero()).ok_or("expected a number above 0")
+}
+
+fn kinds() -> impl TypedValueParser<Value = SimKind> {
+    PossibleValuesParser::new(KINDS.map(|(name, _, help)| PossibleValue::new(name).help(help)))
+        .map(|name| KINDS.iter().find(|kind| kind.0 == name).expect("clap has checked the name").1)
+}
+
+fn rule(name: &str) -> Result<SafetyRule, &'static str> {
+    let mut rules = SafetyRule::DESIGN.into_iter().chain(SafetyRule::MENDED).chain(SafetyRule::SLOTS);
+    rules.find(|rule| format!("{rule:?}") == name).ok_or("there is no such rule")
 }
 
 /// Prints everything that happens in one seed.

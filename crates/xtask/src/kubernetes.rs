@@ -2,33 +2,56 @@
 
 use crate::e2e;
 use crate::needs::SetUp;
-use crate::process::{cargo, output, root, run as run_program, target_dir};
+use crate::process::{build_own, cargo, output, root, run as run_program, target_dir};
 use anyhow::Result;
+use clap::Args;
 use std::fs;
+use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::Command;
 
 /// The commit of the released version.
 const RELEASED: &str = "0a1f7cc8";
 
-/// Hands its arguments to the scenarios.
+/// Options of `cargo xtask test-kubernetes`.
+#[derive(Args)]
+pub(crate) struct ScenarioOptions {
+    /// Uses this cluster instead of starting one
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// The shell command that gives the nodes of that cluster an image. The path of its archive is appended
+    #[arg(long, value_name = "COMMAND")]
+    load: Option<String>,
+    /// Tests this program instead of building one
+    #[arg(long, value_name = "PATH")]
+    server: Option<PathBuf>,
+    /// Scenarios that run at the same time
+    #[arg(long, default_value = "1")]
+    jobs: NonZero<usize>,
+    /// The scenarios to run, instead of all
+    scenarios: Vec<String>,
+}
+
+/// Runs the scenarios.
 ///
 /// # Errors
 /// When one of them fails.
-pub(crate) fn run(arguments: &[String]) -> Result<()> {
+pub(crate) fn run(options: ScenarioOptions) -> Result<()> {
     let set_up = SetUp::all();
     set_up.install()?;
-    let mut scenarios = cargo();
-    scenarios.envs(set_up.variables()).args(["run", "--quiet", "--package", "redoubt-kubernetes", "--"]);
-    if !arguments.iter().any(|argument| argument == "--server") {
-        scenarios.args(["--server", &e2e::build(true)?]);
+    let mut command = build_own("redoubt-kubernetes")?;
+    command.envs(set_up.variables()).args(["--jobs", &options.jobs.to_string()]);
+    command.arg("--server").arg(options.server.map_or_else(|| e2e::build(true), Ok)?);
+    if let Some(file) = options.kubeconfig {
+        command.arg("--kubeconfig").arg(file);
     }
-    // Each option has one value, and the other words name scenarios.
-    let names_some = arguments.len() > 2 * arguments.iter().filter(|word| word.starts_with("--")).count();
-    if !names_some || arguments.iter().any(|argument| argument == "upgrade") {
-        scenarios.arg("--released").arg(released()?);
+    if let Some(load) = options.load {
+        command.arg("--load").arg(load);
     }
-    run_program(scenarios.args(arguments))
+    if options.scenarios.is_empty() || options.scenarios.iter().any(|name| name == "upgrade") {
+        command.arg("--released").arg(released()?);
+    }
+    run_program(command.args(options.scenarios))
 }
 
 /// Returns a folder with the sources and the server of the released version. `REDOUBT_RELEASED` saves building that.

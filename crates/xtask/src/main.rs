@@ -3,74 +3,89 @@
 mod apt;
 mod bench;
 mod dist;
-mod docs;
 mod e2e;
 mod kubernetes;
 mod needs;
 mod process;
-mod sim;
 mod suite;
 mod test;
 mod tidy;
 mod times;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
+use clap::{Args, Parser};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-const USAGE: &str = "\
-usage: cargo xtask <command>
-
-  test                          everything CI checks: all tests, clippy, rustfmt, the other linters and cargo-deny. First says what it installs
-  test --quick                  between edits: unit tests, and conversations with our server. Installs nothing
-  test <part of a name>...      the tests with one of these in their name, such as cluster_slots::, store/unit or clippy
-  test <cargo test arguments>   with any option, such as --test: what `cargo test` makes of these, with all that the tests need
-  test-kubernetes [--kubeconfig FILE --load COMMAND] [--server PATH] [--jobs N] [SCENARIO...]
-                                the chart on a real Kubernetes, which it starts unless it is given one. As root
-  tidy                          the house rules a compiler does not check
-  sim [--seed N] [--minutes M] [--threads T] [--shards one|many|moving] [--without RULE]
-                                the simulator of whole deployments: a seed with its trace, or as many as fit
-  torture [--minutes M] [--seed N] [--faults N] [--release | --server PATH]
-          [--on nodes|deployment|cluster] [--applications NAME,...] [--troubles NAME,...]
-                                random faults on real deployments and clusters, under load with a checked history, or with applications
-  docs [--check]                writes docs/commands.md and docs/config.md from the tables, or says if they are old
-  peers [folder]                only puts valkey 9 and redis 6.0 to 8.8 into target/peers (needs Debian; 8.8 needs micromamba)
-";
-
-fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    match run(&arguments) {
-        Ok(code) => code,
-        Err(error) => {
-            // Not returned from main: the backtrace that would be printed hides the list of offences.
-            eprintln!("{error:#}");
-            ExitCode::FAILURE
-        }
-    }
+/// Commands for the developers of Redoubt.
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask")]
+enum XtaskCommand {
+    /// Runs everything that CI checks: all tests, the linters and cargo-deny. First says what it installs
+    Test(test::TestOptions),
+    /// Runs the chart on a real Kubernetes, which it starts unless it is given one. Needs root
+    TestKubernetes(kubernetes::ScenarioOptions),
+    /// Checks the house rules that the compiler does not
+    Tidy,
+    /// Simulates whole deployments under faults; `sim --help` lists the options
+    Sim(PassedOn),
+    /// Causes random faults in real deployments and clusters under load; `torture --help` lists the options
+    Torture(PassedOn),
+    /// Measures speed and memory beside Redis and Valkey; `bench --help` lists the options
+    Bench(PassedOn),
+    /// Writes docs/commands.md and docs/config.md from the tables
+    Docs {
+        /// Only says which pages are out of date
+        #[arg(long)]
+        check: bool,
+    },
+    /// Installs only the reference servers, Valkey 9 and Redis 6.0 to 8.8. Needs Debian, and micromamba for 8.8
+    Peers {
+        /// The folder to install into, instead of target/peers
+        folder: Option<PathBuf>,
+    },
+    /// Makes tarballs, Debian packages, wheels, an npm package and their checksums
+    Dist(dist::DistOptions),
+    /// Tests the finished packages on Debian 11, and those for ARM64 in an emulator. Needs root, debootstrap and qemu-user
+    CheckDist,
+    /// Runs unit tests for ARM64 in the emulator
+    TestArm64 {
+        /// The packages to test, instead of those with code for one processor
+        packages: Vec<String>,
+    },
 }
 
-fn run(arguments: &[String]) -> Result<ExitCode> {
-    let Some((command, rest)) = arguments.split_first() else {
-        bail!("{USAGE}{}{}", dist::USAGE, bench::USAGE);
-    };
-    match command.as_str() {
-        "test" => return test::run(rest),
-        "test-kubernetes" => kubernetes::run(rest),
-        "bench" => bench::run(rest),
-        "sim" => sim::run(rest),
-        "torture" => e2e::torture(rest),
-        "docs" => docs::run(rest),
-        "tidy" => tidy::run(),
-        "peers" => needs::peers(rest),
-        "dist" => dist::run(rest),
-        "check-dist" => dist::check::run(),
-        "test-arm64" => dist::check::unit_tests(rest),
-        // The server of `bench --floor`.
-        "floor" => bench::floor::run(rest),
-        "help" | "--help" | "-h" => {
-            print!("{USAGE}{}{}", dist::USAGE, bench::USAGE);
-            Ok(())
+/// Arguments that another program of the workspace parses, `--help` included.
+#[derive(Args)]
+#[command(disable_help_flag = true)]
+struct PassedOn {
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<String>,
+}
+
+fn main() -> ExitCode {
+    run(XtaskCommand::parse()).unwrap_or_else(|error| {
+        // Not returned from main: the backtrace that would be printed hides the list of offences.
+        eprintln!("{error:#}");
+        ExitCode::FAILURE
+    })
+}
+
+fn run(command: XtaskCommand) -> Result<ExitCode> {
+    match command {
+        XtaskCommand::Test(options) => return test::run(&options),
+        XtaskCommand::TestKubernetes(options) => kubernetes::run(options),
+        XtaskCommand::Tidy => tidy::run(),
+        XtaskCommand::Sim(passed) => process::run(process::build_own("redoubt-sim")?.args(passed.arguments)),
+        XtaskCommand::Torture(passed) => e2e::torture(passed.arguments),
+        XtaskCommand::Bench(passed) => bench::run(&passed.arguments),
+        XtaskCommand::Docs { check } => {
+            process::run(process::build_own("redoubt-docs")?.args(check.then_some("--check")))
         }
-        _ => bail!("unknown command {command}\n{USAGE}{}{}", dist::USAGE, bench::USAGE),
+        XtaskCommand::Peers { folder } => needs::peers(folder),
+        XtaskCommand::Dist(options) => dist::run(options),
+        XtaskCommand::CheckDist => dist::check::run(),
+        XtaskCommand::TestArm64 { packages } => dist::check::unit_tests(&packages),
     }?;
     Ok(ExitCode::SUCCESS)
 }

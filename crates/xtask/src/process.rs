@@ -1,6 +1,7 @@
 //! Running other programs, and where the workspace keeps things.
 
 use anyhow::{Context, Result, ensure};
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -24,7 +25,12 @@ pub(crate) fn peers_dir() -> PathBuf {
 
 /// The cargo that started this program.
 pub(crate) fn cargo() -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    in_workspace(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// Returns a command that runs in the workspace's folder, and may itself run cargo.
+pub(crate) fn in_workspace(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
     command.current_dir(root());
     // `cargo run` describes this package to us. Build scripts of others look at the same variables: with them, and then without them again,
     // cargo would compile ring and all that needs it, the server too.
@@ -37,14 +43,14 @@ pub(crate) fn cargo() -> Command {
     command
 }
 
-/// Builds a program of the workspace and runs it. It is built with the features that the tests have: with others, cargo would compile what it
+/// Builds a program of the workspace and returns the command that runs it. It is built with the features that the tests have: with others, cargo would compile what it
 /// needs a second time.
 ///
 /// # Errors
-/// When it cannot be built, or fails.
-pub(crate) fn run_own(program: &str, arguments: &[String]) -> Result<()> {
+/// When it cannot be built.
+pub(crate) fn build_own(program: &str) -> Result<Command> {
     run(cargo().args(["build", "--quiet", "--workspace", "--bin", program]))?;
-    run(Command::new(target_dir().join("debug").join(program)).args(arguments).current_dir(root()))
+    Ok(in_workspace(target_dir().join("debug").join(program)))
 }
 
 /// Runs a command with our stdout and stderr.

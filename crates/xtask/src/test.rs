@@ -17,13 +17,25 @@ const TIME_LIMIT: Duration = Duration::from_secs(420);
 /// Variables of the environment that tell the tests where things are.
 type Variables = Vec<(&'static str, OsString)>;
 
+/// Options of `cargo xtask test`.
+#[derive(clap::Args)]
+pub(crate) struct TestOptions {
+    /// Runs only unit tests, and conversations with our server. Installs nothing
+    #[arg(long, conflicts_with = "arguments")]
+    quick: bool,
+    /// Parts of the names of the tests to run, such as cluster_slots::, store/unit or clippy. With any option, such as --test, all
+    /// arguments go to `cargo test`
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<String>,
+}
+
 /// Runs all tests, the quick ones, or those whose names have one of the arguments in them. Other options go to `cargo test`.
 ///
 /// # Errors
 /// When the tests cannot be built or started.
-pub(crate) fn run(arguments: &[String]) -> Result<ExitCode> {
+pub(crate) fn run(TestOptions { quick, arguments }: &TestOptions) -> Result<ExitCode> {
     let times = StepTimer::new();
-    if arguments == ["--quick"] {
+    if *quick {
         let mut jobs = jobs(&times.take("build", || programs::build(&mut whole("test")))?)?;
         jobs.retain(|job| is_quick(&job.name));
         return run_jobs(jobs, needs::installed_variables(), &times);

@@ -10,13 +10,19 @@ use std::process::{Command, Stdio};
 use std::sync::Mutex;
 
 /// The options that say where the scenarios run, and with which programs.
-#[derive(Debug, Default)]
+#[derive(Debug, clap::Args)]
 pub(crate) struct KubeOptions {
+    /// The server program.
+    #[arg(long, value_parser = |path: &str| std::path::absolute(path))]
     pub(crate) server: PathBuf,
     /// A folder with `redoubt-server` and `deploy/helm` of the released version.
+    #[arg(long, value_parser = |path: &str| std::path::absolute(path))]
     pub(crate) released: Option<PathBuf>,
+    /// The cluster to use instead of starting one.
+    #[arg(long, value_parser = |path: &str| std::path::absolute(path))]
     pub(crate) kubeconfig: Option<PathBuf>,
     /// The shell command that gives the nodes of that cluster an image. The path of its archive is appended.
+    #[arg(long)]
     pub(crate) load: Option<String>,
 }
 

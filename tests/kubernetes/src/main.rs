@@ -5,41 +5,58 @@ mod cluster;
 mod release;
 mod scenarios;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use clap::{Parser, Subcommand};
 use cluster::{KubeCluster, KubeOptions};
 use release::HelmRelease;
 use scenarios::{KubeScenario, SCENARIOS};
+use std::num::NonZero;
 use std::sync::Mutex;
 
+/// Runs the chart on a real Kubernetes.
+#[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true)]
+struct KubeArguments {
+    #[command(flatten)]
+    options: Option<KubeOptions>,
+    /// Scenarios that run at the same time
+    #[arg(long, default_value = "1")]
+    jobs: NonZero<usize>,
+    /// The scenarios to run, instead of all
+    #[arg(value_parser = SCENARIOS.map(|scenario| scenario.name))]
+    scenarios: Vec<String>,
+    #[command(subcommand)]
+    in_pod: Option<PodCommand>,
+}
+
+/// The role of this program inside a pod.
+#[derive(Subcommand)]
+enum PodCommand {
+    /// Acts as a client of the release
+    Client {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<String>,
+    },
+}
+
 fn main() -> Result<()> {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    match words.split_first() {
-        Some((first, rest)) if first == "client" => client::run(rest),
-        _ => run(&words),
+    let arguments = KubeArguments::parse();
+    match arguments.in_pod {
+        Some(PodCommand::Client { words }) => client::run(&words),
+        None => run(
+            arguments.options.context("--server is required")?,
+            &arguments.scenarios,
+            arguments.jobs.get(),
+        ),
     }
 }
 
-fn run(words: &[String]) -> Result<()> {
-    let (mut options, mut chosen, mut jobs) = (KubeOptions::default(), Vec::new(), 1);
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        let mut value = || words.next().with_context(|| format!("{word} needs a value"));
-        match word.as_str() {
-            "--server" => options.server = std::path::absolute(value()?)?,
-            "--released" => options.released = Some(std::path::absolute(value()?)?),
-            "--kubeconfig" => options.kubeconfig = Some(std::path::absolute(value()?)?),
-            "--load" => options.load = Some(value()?.clone()),
-            "--jobs" => jobs = value()?.parse().context("--jobs needs a number")?,
-            name => match SCENARIOS.iter().find(|scenario| scenario.name == name) {
-                Some(scenario) => chosen.push(scenario),
-                None => bail!("{name} is none of {}", SCENARIOS.map(|scenario| scenario.name).join(", ")),
-            },
-        }
-    }
+fn run(options: KubeOptions, names: &[String], jobs: usize) -> Result<()> {
+    let mut chosen: Vec<_> =
+        names.iter().filter_map(|name| SCENARIOS.iter().find(|scenario| scenario.name == name)).collect();
     if chosen.is_empty() {
         chosen.extend(&SCENARIOS);
     }
-    ensure!(jobs > 0, "--jobs needs a number above 0");
     let cluster = KubeCluster::open(options)?;
     println!(
         "| Operation | Acknowledged | Lost | Doubled | Client errors | Longest pause | Writes after the last start |"

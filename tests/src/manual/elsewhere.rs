@@ -121,16 +121,27 @@ fn cargo(words: &[&str]) -> Result<(), String> {
     }
 }
 
-/// The subcommand and its flags are in the help text of `cargo xtask`.
+/// The subcommand is a variant in the `main.rs` of xtask, and its flags are named in the files that declare its options.
 fn xtask(words: &[&str]) -> Result<(), String> {
-    let sources =
-        ["main.rs", "bench/options.rs", "dist/mod.rs"].map(|file| root().join("crates/xtask/src").join(file));
-    let help: String = sources.iter().flat_map(fs::read_to_string).collect();
-    let known = |word: &str| {
-        help.split(|letter: char| !letter.is_alphanumeric() && letter != '-').any(|one| one == word)
-    };
     let (command, rest) = words.split_first().ok_or("which command?")?;
-    if !help.contains(&format!("\n  {command} ")) && !help.contains(&format!("\n  {command}\n")) {
+    let sources: &[&str] = match *command {
+        "bench" => &["benches/servers/src/options.rs"],
+        "dist" => &["crates/xtask/src/dist/mod.rs"],
+        "sim" => &["crates/sim/src/main.rs"],
+        "test" => &["crates/xtask/src/test.rs"],
+        "test-kubernetes" => &["crates/xtask/src/kubernetes.rs"],
+        "torture" => &["tests/e2e/src/main.rs", "tests/e2e/src/torture/mod.rs"],
+        _ => &["crates/xtask/src/main.rs"],
+    };
+    let read = |file: &&str| fs::read_to_string(root().join(file)).unwrap_or_default().to_lowercase();
+    let options: String = sources.iter().map(read).collect();
+    let known = |flag: &str| {
+        let mut words = options.split(|letter: char| !letter.is_alphanumeric() && letter != '-');
+        flag == "--help" || words.any(|word| word == flag || word == &flag[2..])
+    };
+    let variant = format!("xtaskcommand::{}", command.replace('-', ""));
+    let main = read(&"crates/xtask/src/main.rs");
+    if *command != "help" && !main.split([' ', '(']).any(|word| word == variant) {
         return Err(format!("cargo xtask has no {command}"));
     }
     match rest.iter().take_while(|word| **word != "--").find(|word| word.starts_with("--") && !known(word)) {

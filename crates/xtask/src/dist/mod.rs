@@ -10,20 +10,28 @@ mod tarball;
 mod wheel;
 
 use crate::process::{output, root, run as run_program, target_dir};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use program::{Architecture, MACHINES, Program};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-pub(crate) const USAGE: &str = "\
-  dist [--machine x86_64|aarch64] [--profile dist|release] [--server PATH ...] [--out FOLDER]
-                                tarballs, Debian packages, wheels, an npm package and their checksums in target/packages, for both
-                                processors or this one; --server, once for each processor, packs these programs instead of building
-  check-dist                    installs and tests these packages on Debian 11 too, and for ARM64 in an emulator, with unit tests and a
-                                failover (as root on Debian, with debootstrap and qemu-user)
-  test-arm64 [PACKAGE ...]      only the unit tests in the emulator: of these packages, or of those with code for one processor
-";
+/// Options of `cargo xtask dist`.
+#[derive(clap::Args)]
+pub(crate) struct DistOptions {
+    /// Builds for this processor only
+    #[arg(long, value_parser = MACHINES.map(|machine| machine.name))]
+    machine: Option<String>,
+    /// The profile of the build
+    #[arg(long, default_value = "dist", value_parser = ["dist", "release"])]
+    profile: String,
+    /// Packs this program instead of building one. Give it once for each processor
+    #[arg(long, value_name = "PATH")]
+    server: Vec<PathBuf>,
+    /// The folder for the packages, instead of target/packages. It is emptied first
+    #[arg(long, value_name = "FOLDER")]
+    out: Option<PathBuf>,
+}
 
 /// The licences of the libraries in the program, in every package.
 const THIRD_PARTY: &str = "LICENSE-THIRD-PARTY";
@@ -35,28 +43,18 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 ///
 /// # Errors
 /// When a program cannot be built, or a tool that packs is missing.
-pub(crate) fn run(arguments: &[String]) -> Result<()> {
-    let (mut machines, mut servers, mut out): (Vec<&Architecture>, Vec<&String>, _) =
-        (MACHINES.iter().collect(), Vec::new(), target_dir().join("packages"));
-    let mut profile = "dist";
-    let mut rest = arguments.iter();
-    while let Some(name) = rest.next() {
-        let value = rest.next().with_context(|| format!("{name} needs a value\n{USAGE}"))?;
-        match name.as_str() {
-            "--machine" => machines.retain(|machine| machine.name == value),
-            "--profile" if ["dist", "release"].contains(&value.as_str()) => profile = value,
-            "--server" => servers.push(value),
-            "--out" => out = std::path::absolute(value)?,
-            _ => bail!("no such option: {name} {value}\n{USAGE}"),
-        }
-    }
-    let programs: Vec<Program> = match &servers[..] {
-        [] => machines.into_iter().map(|machine| cross::build(machine, profile)).collect::<Result<_>>()?,
-        built => built.iter().map(|path| stripped(Program::read(Path::new(path))?)).collect::<Result<_>>()?,
+pub(crate) fn run(options: DistOptions) -> Result<()> {
+    let out = options.out.map_or_else(|| Ok(target_dir().join("packages")), std::path::absolute)?;
+    let is_chosen =
+        |machine: &&Architecture| options.machine.as_ref().is_none_or(|name| name == machine.name);
+    let programs: Vec<Program> = match &options.server[..] {
+        [] => MACHINES
+            .iter()
+            .filter(is_chosen)
+            .map(|machine| cross::build(machine, &options.profile))
+            .collect::<Result<_>>()?,
+        built => built.iter().map(|path| stripped(Program::read(path)?)).collect::<Result<_>>()?,
     };
-    if programs.is_empty() {
-        bail!("no such machine\n{USAGE}");
-    }
     // What an earlier version left there has no place among the checksums.
     if out.exists() {
         fs::remove_dir_all(&out)?;

@@ -95,8 +95,8 @@ impl SetUp {
 ///
 /// # Errors
 /// When one that this machine can have is not installed.
-pub(crate) fn peers(arguments: &[String]) -> Result<()> {
-    match arguments.first().map(std::path::absolute).transpose()? {
+pub(crate) fn peers(folder: Option<PathBuf>) -> Result<()> {
+    match folder.map(std::path::absolute).transpose()? {
         Some(folder) if folder != peers_dir() => {
             run(Command::new(std::env::current_exe()?).arg("peers").env("REDOUBT_PEERS", folder))
         }

@@ -1,20 +1,23 @@
 //! Prints a table of client wait times and lost writes when a primary fails or hands over.
 
-mod acks;
 pub mod machines;
 mod measure;
 
 use crate::deployment::E2eOptions;
 use anyhow::Result;
 use measure::{FailoverBench, FaultCosts};
+use std::num::NonZero;
 use std::path::PathBuf;
 
 /// Options of the failover benchmark.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, clap::Args)]
 pub struct FailoverBenchOptions {
-    /// The server.
+    /// The server program
+    // Absolute, because servers run in folders of their own.
+    #[arg(long = "server", value_name = "PATH", value_parser = |path: &str| std::fs::canonicalize(path))]
     pub program: Option<PathBuf>,
-    /// Faults of each kind. Rolling restarts and long pauses are a fifth as many.
+    /// Faults of each kind. Rolling restarts and long pauses are a fifth as many
+    #[arg(long, default_value = "20", value_parser = |text: &str| text.parse().map(NonZero::<usize>::get))]
     pub rounds: usize,
 }
 
@@ -61,7 +64,7 @@ pub fn run(settings: &FailoverBenchOptions) -> Result<()> {
         println!("{row}");
     }
     println!();
-    acks::run(&options)
+    Ok(())
 }
 
 fn available_megabytes() -> Option<usize> {

@@ -11,44 +11,43 @@ pub use trouble::Trouble;
 
 use crate::applications::{self, AppKind};
 use anyhow::{Context, Result};
+use clap::{Args, ValueEnum};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Options of a run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Args)]
 pub struct TortureOptions {
-    /// For how long; at least one round.
+    /// Begins new rounds for so many minutes
+    #[arg(long = "minutes", value_name = "MINUTES", default_value = "1", value_parser = minutes)]
     pub time: Duration,
-    /// The first round's seed; every further one has the next.
-    pub seed: u64,
-    /// The server.
+    /// The seed of the first round; each further round has the next [default: random]
+    #[arg(long)]
+    pub seed: Option<u64>,
+    /// The server program
+    // Absolute, because servers run in folders of their own.
+    #[arg(long = "server", value_name = "PATH", value_parser = |path: &str| std::fs::canonicalize(path))]
     pub program: Option<PathBuf>,
-    /// Faults of a round.
+    /// Faults in each round
+    #[arg(long, default_value = "6")]
     pub faults: usize,
-    /// Troubles for applications; empty: all.
+    /// The troubles that applications meet [default: all]
+    #[arg(long, value_delimiter = ',', value_parser = Trouble::parse)]
     pub troubles: Vec<Trouble>,
-    /// Subject of all rounds; none: all in turn.
+    /// The subject of all rounds [default: each in turn]
+    #[arg(long = "on")]
     pub subject: Option<Subject>,
-    /// The applications of a round.
+    /// The applications of each round
+    #[arg(long, value_delimiter = ',', value_parser = applications::find, default_values = applications::ALL.iter().map(|kind| kind.name))]
     pub applications: Vec<&'static AppKind>,
 }
 
-impl Default for TortureOptions {
-    fn default() -> TortureOptions {
-        TortureOptions {
-            time: Duration::from_secs(60),
-            seed: 0,
-            program: None,
-            faults: 6,
-            troubles: Vec::new(),
-            subject: None,
-            applications: applications::ALL.iter().collect(),
-        }
-    }
+fn minutes(text: &str) -> Result<Duration> {
+    Ok(Duration::try_from_secs_f64(text.parse::<f64>()? * 60.0)?)
 }
 
 /// Subject of a round.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Subject {
     /// Faults of nodes, disks and links, with every request judged.
     Nodes,
@@ -59,20 +58,9 @@ pub enum Subject {
 }
 
 impl Subject {
-    const ALL: [(&str, Subject); 3] =
-        [("nodes", Subject::Nodes), ("deployment", Subject::Deployment), ("cluster", Subject::Cluster)];
-
-    /// The subject of this name.
-    ///
-    /// # Errors
-    /// When there is none.
-    pub fn parse(name: &str) -> Result<Subject> {
-        let found = Subject::ALL.iter().find(|(known, _)| *known == name);
-        found.map(|(_, subject)| *subject).context("it is nodes, deployment or cluster")
-    }
-
     fn of(seed: u64) -> Subject {
-        Subject::ALL[(seed % Subject::ALL.len() as u64) as usize].1
+        let all = Subject::value_variants();
+        all[(seed % all.len() as u64) as usize]
     }
 }
 
@@ -82,7 +70,8 @@ impl Subject {
 /// At the first violation: what was violated, and where logs and history are.
 pub fn run(settings: &TortureOptions) -> Result<()> {
     let end = Instant::now() + settings.time;
-    let mut seed = settings.seed;
+    let first = settings.seed.unwrap_or_else(|| fastrand::u64(..1 << 32));
+    let mut seed = first;
     loop {
         let begun = Instant::now();
         let subject = settings.subject.unwrap_or_else(|| Subject::of(seed));
@@ -94,7 +83,7 @@ pub fn run(settings: &TortureOptions) -> Result<()> {
         println!("seed {seed}: {done} ({:.1} s)", begun.elapsed().as_secs_f64());
         seed += 1;
         if Instant::now() > end {
-            println!("{} rounds, nothing was violated", seed - settings.seed);
+            println!("{} rounds, nothing was violated", seed - first);
             return Ok(());
         }
     }

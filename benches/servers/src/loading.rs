@@ -1,10 +1,11 @@
 //! Loading `dump.rdb` beside the peers: from the start of the process to the first answer on data, and the CPU of that.
 
+use super::BOTH_CORES;
 use super::link::BenchClient;
 use super::options::BenchOptions;
-use super::persistence::{BenchDir, CORES, VALUE_BYTES, key, value};
+use super::persistence::{VALUE_BYTES, key, value};
 use super::report::{MarkdownTable, cell, in_turns, median_of};
-use super::server::Contender;
+use super::server::{BenchDir, Contender};
 use anyhow::{Result, ensure};
 use std::time::{Duration, Instant};
 
@@ -88,7 +89,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
 
 /// Has a server save the data; returns how many keys there are.
 fn make(options: &BenchOptions, contender: &Contender, shape: &LoadingCase, path: &str) -> Result<u64> {
-    let server = contender.start_on(CORES, &["--dir", path, "--rdb-version", VERSION])?;
+    let server = contender.start_on(BOTH_CORES, &["--dir", path, "--rdb-version", VERSION])?;
     let mut link = BenchClient::open(server.port)?;
     let elements = ((options.keys as f64 * options.scale) as u64).max(shape.elements);
     let keys = elements / shape.elements;
@@ -105,7 +106,7 @@ fn make(options: &BenchOptions, contender: &Contender, shape: &LoadingCase, path
 /// Starts a server on the folder and waits until everything is there.
 fn load(contender: &Contender, path: &str, keys: u64) -> Result<LoadTiming> {
     let started = Instant::now();
-    let server = contender.begin(CORES, &["--dir", path])?;
+    let server = contender.begin(BOTH_CORES, &["--dir", path])?;
     let found = loop {
         ensure!(started.elapsed() < WITHIN, "{} does not load it", contender.name);
         if let Ok(found) = BenchClient::open(server.port).and_then(|mut link| link.call(&["DBSIZE"])) {

@@ -1,14 +1,13 @@
 //! Benchmark of moving a quarter of a cluster's slots to another node: its duration and its effect on a client.
 
 use super::link::BenchClient;
+use super::nodes::{eventually, free_port};
 use super::options::BenchOptions;
-use super::persistence::BenchDir;
 use super::report::MarkdownTable;
-use super::server::{BenchServer, Contender};
+use super::server::{BenchDir, BenchServer, Contender};
 use crate::process::output;
 use anyhow::{Context, Result, bail};
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -16,8 +15,6 @@ use std::time::{Duration, Instant};
 const SLOTS: u64 = 16384;
 /// Slots from 0 to here move; the first node has as many again.
 const MOVED: u64 = SLOTS / 4;
-/// Timeout for the nodes to agree on a change.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The cluster of the resharding benchmark: two running nodes that have half of the slots each, and their ids.
 struct BenchCluster {
@@ -102,7 +99,7 @@ fn measure(
 
 impl BenchCluster {
     fn start(contender: &Contender) -> Result<BenchCluster> {
-        let folder = BenchDir::new(&fresh().to_string())?;
+        let folder = BenchDir::new("resharding")?;
         let start = |core: &str| -> Result<BenchServer> {
             let own = folder.path().join(core);
             fs::create_dir_all(&own)?;
@@ -169,32 +166,6 @@ impl BenchCluster {
                 "failed" | "cancelled" => bail!("the slots did not move: {words:?}"),
                 _ => std::thread::sleep(Duration::from_millis(5)),
             }
-        }
-    }
-}
-
-/// A port that is free, and so is the one for nodes: 10000 more.
-pub(super) fn free_port() -> Result<u16> {
-    let is_free = |port: &u16| {
-        let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        bind(*port) && bind(port + 10_000)
-    };
-    let first = 20_000 + u16::try_from(fresh() % 20_000)?;
-    (first..50_000).find(is_free).context("no port is free")
-}
-
-/// A number that differs from call to call.
-pub(super) fn fresh() -> u128 {
-    std::time::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_nanos())
-}
-
-pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let end = Instant::now() + TIMEOUT;
-    loop {
-        match attempt() {
-            Ok(value) => return Ok(value),
-            Err(error) if Instant::now() > end => return Err(error),
-            Err(_) => std::thread::sleep(Duration::from_millis(20)),
         }
     }
 }

@@ -8,7 +8,7 @@ use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -21,13 +21,18 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) struct Contender {
     pub(super) name: &'static str,
     pub(super) program: PathBuf,
-    /// The subcommand that precedes the settings.
+    /// The subcommand of the server that does nothing, which takes none of the usual settings.
     pub(super) command: Option<&'static str>,
 }
 
 impl Contender {
     pub(super) fn new(name: &'static str, program: PathBuf) -> Contender {
         Contender { name, program, command: None }
+    }
+
+    /// True for builds of Redoubt.
+    pub(super) fn is_redoubt(&self) -> bool {
+        matches!(self.name, "redoubt" | "other build")
     }
 
     /// Returns the output of `--version`.
@@ -63,16 +68,18 @@ impl Contender {
     pub(super) fn start_at(&self, port: u16, cores: &str, settings: &[&str]) -> Result<BenchServer> {
         let mut command = Command::new("taskset");
         command.args(["-c", cores]).arg(&self.program).args(self.command).args(["--port", &port.to_string()]);
-        command.args([
-            "--save",
-            "",
-            "--appendonly",
-            "no",
-            "--bind",
-            "127.0.0.1",
-            "--maxclients",
-            MAX_CLIENTS,
-        ]);
+        if self.command.is_none() {
+            command.args([
+                "--save",
+                "",
+                "--appendonly",
+                "no",
+                "--bind",
+                "127.0.0.1",
+                "--maxclients",
+                MAX_CLIENTS,
+            ]);
+        }
         command.args(settings);
         command
             .current_dir(std::env::temp_dir())
@@ -102,6 +109,11 @@ impl BenchServer {
     /// `/proc/<pid>/stat` counts in ticks of 10 ms.
     pub(super) fn cpu_us(&self) -> Result<f64> {
         cpu_us_of(self.child.id())
+    }
+
+    /// Returns all sections of INFO.
+    pub(super) fn info(&self) -> Result<String> {
+        BenchClient::open(self.port)?.call(&["INFO", "all"])
     }
 
     /// Resident memory, bytes.
@@ -141,5 +153,26 @@ impl Drop for BenchServer {
         // It is gone already if this fails.
         let _ = self.child.kill();
         let _ = self.child.wait();
+    }
+}
+
+/// A folder for a server's files, removed when dropped.
+pub(super) struct BenchDir(PathBuf);
+
+impl BenchDir {
+    pub(super) fn new(name: &str) -> Result<BenchDir> {
+        let path = std::env::temp_dir().join(format!("redoubt-bench-{name}-{}", std::process::id()));
+        std::fs::create_dir_all(&path)?;
+        Ok(BenchDir(path))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for BenchDir {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.0);
     }
 }

@@ -1,10 +1,11 @@
 //! Benchmark of the latency that saving one big key causes for its writer and for other clients.
 
+use super::BOTH_CORES;
 use super::link::BenchClient;
 use super::options::BenchOptions;
-use super::persistence::{BenchDir, CORES, LOOK_EVERY, StopLoadGuard, key, probe};
+use super::persistence::{LOOK_EVERY, StopLoadGuard, key, probe};
 use super::report::{MarkdownTable, median_of};
-use super::server::Contender;
+use super::server::{BenchDir, Contender};
 use anyhow::{Result, ensure};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Instant;
@@ -98,7 +99,7 @@ fn measure(ours: &Contender, shape: &BigKeyCase, elements: u64) -> Result<SaveLa
     let folder = BenchDir::new("big")?;
     let path = folder.path().display().to_string();
     let settings = [&["--dir", &path, "--io-threads", "2"], shape.settings].concat();
-    let server = ours.start_on(CORES, &settings)?;
+    let server = ours.start_on(BOTH_CORES, &settings)?;
     let mut link = BenchClient::open(server.port)?;
     link.fill(SMALL, |number| vec!["SET".into(), key(number), "value".into()])?;
     (shape.fill)(&mut link, elements)?;

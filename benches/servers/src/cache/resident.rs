@@ -1,10 +1,10 @@
 //! Resident memory of a full cache whose values change their size while some of the old ones stay hot.
 
 use super::{MB, defragment};
-use crate::bench::SERVER_CORE;
-use crate::bench::link::{BenchClient, encode};
-use crate::bench::report::MarkdownTable;
-use crate::bench::server::{BenchServer, Contender};
+use crate::SERVER_CORE;
+use crate::link::{BenchClient, encode};
+use crate::report::MarkdownTable;
+use crate::server::{BenchServer, Contender};
 use anyhow::Result;
 use std::time::{Duration, Instant};
 

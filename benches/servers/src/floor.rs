@@ -5,7 +5,7 @@
 //! with one write can hardly cost less on the same machine.
 
 use super::server::Contender;
-use anyhow::{Context, Result};
+use anyhow::Result;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 use std::io::{ErrorKind, Read, Write};
@@ -28,16 +28,11 @@ pub(super) fn contender() -> Result<Contender> {
     Ok(Contender { name: "floor", program: std::env::current_exe()?, command: Some("floor") })
 }
 
-/// Serves until it is killed. Of the arguments only `--port` and `--io-threads` mean something to it.
-///
-/// # Errors
-/// When it cannot listen, or wait for its sockets.
-pub(crate) fn run(arguments: &[String]) -> Result<()> {
-    let port: u16 = after(arguments, "--port").context("no port")?.parse()?;
-    let threads: usize = after(arguments, "--io-threads").unwrap_or("1").parse()?;
+/// Serves until it is killed.
+pub(super) fn run(port: u16, threads: usize) -> Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
     let mut workers = Vec::new();
-    for _ in 0..threads.max(1) {
+    for _ in 0..threads {
         let poll = Poll::new()?;
         let registry = poll.registry().try_clone()?;
         let (sender, arrivals) = channel();
@@ -54,11 +49,6 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         sender.send(stream)?;
     }
     Ok(())
-}
-
-fn after<'a>(arguments: &'a [String], name: &str) -> Option<&'a str> {
-    let at = arguments.iter().position(|argument| argument == name)?;
-    arguments.get(at + 1).map(String::as_str)
 }
 
 /// Serves the connections of one thread.

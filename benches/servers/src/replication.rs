@@ -2,11 +2,12 @@
 //!
 //! Both ends are the same program. A section is a function that prints one table; `run` lists them.
 
+use super::BOTH_CORES;
 use super::link::{BenchClient, encode};
 use super::options::BenchOptions;
-use super::persistence::{BenchDir, CORES, StopLoadGuard, key, probe, value, watch};
+use super::persistence::{StopLoadGuard, key, probe, value, watch};
 use super::report::{MarkdownTable, cell, in_turns, median, median_of};
-use super::server::{BenchServer, Contender};
+use super::server::{BenchDir, BenchServer, Contender};
 use super::{LOAD_CORE, SERVER_CORE, proxy::CuttableProxy};
 use crate::process::output;
 use anyhow::{Context, Result, bail};
@@ -171,9 +172,10 @@ fn full_syncs(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
 
 fn full_sync(contender: &Contender, keys: u64, count: usize) -> Result<Vec<f64>> {
     let folder = BenchDir::new("replicas")?;
-    let primary = start(contender, CORES, &folder, &[])?;
+    let primary = start(contender, BOTH_CORES, &folder, &[])?;
     BenchClient::open(primary.port)?.fill(keys, |number| vec!["SET".into(), key(number), value(number)])?;
-    let replicas = (0..count).map(|_| start(contender, CORES, &folder, &[])).collect::<Result<Vec<_>>>()?;
+    let replicas =
+        (0..count).map(|_| start(contender, BOTH_CORES, &folder, &[])).collect::<Result<Vec<_>>>()?;
     let (stop, syncing) = (AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
         let _stop = StopLoadGuard(&stop);
@@ -229,8 +231,8 @@ fn cuts(contenders: &[Contender]) -> Result<()> {
 fn cut(contender: &Contender, pace: u64, backlog: &str) -> Result<(&'static str, f64)> {
     let settings = ["--repl-diskless-sync-delay", "0", "--repl-backlog-size", backlog];
     let folder = BenchDir::new("replicas")?;
-    let primary = start(contender, CORES, &folder, &settings)?;
-    let replica = start(contender, CORES, &folder, &settings)?;
+    let primary = start(contender, BOTH_CORES, &folder, &settings)?;
+    let replica = start(contender, BOTH_CORES, &folder, &settings)?;
     let proxy = CuttableProxy::new(primary.port)?;
     follow(&replica, proxy.port)?;
     await_equal(&primary, &replica)?;

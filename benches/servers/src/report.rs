@@ -1,5 +1,6 @@
 //! Markdown tables and medians.
 
+use super::server::Contender;
 use anyhow::Result;
 use std::fmt;
 
@@ -25,6 +26,11 @@ impl fmt::Display for MarkdownTable {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.lines.iter().try_for_each(|line| writeln!(out, "{line}"))
     }
+}
+
+/// Returns the titles of the servers' columns.
+pub(super) fn names(contenders: &[Contender]) -> Vec<&'static str> {
+    contenders.iter().map(|contender| contender.name).collect()
 }
 
 /// Formats a table cell: a measurement and, if given, the ratio of Redoubt's to it. Below 1 is better.

@@ -1,14 +1,13 @@
 //! Hit ratio of a cache that is too small for all of its keys, under the LRU and LFU policies, before and after a failover.
 
 use super::MB;
-use crate::bench::SERVER_CORE;
-use crate::bench::forward::{deployment, says};
-use crate::bench::link::{BenchClient, encode};
-use crate::bench::options::BenchOptions;
-use crate::bench::persistence::BenchDir;
-use crate::bench::report::{MarkdownTable, in_turns, median_of};
-use crate::bench::server::{BenchServer, Contender};
-use anyhow::{Context, Result, bail};
+use crate::SERVER_CORE;
+use crate::link::{BenchClient, encode};
+use crate::nodes::NodeGroup;
+use crate::options::BenchOptions;
+use crate::report::{MarkdownTable, in_turns, median_of};
+use crate::server::{BenchServer, Contender};
+use anyhow::Result;
 use fastrand::Rng;
 use std::time::{Duration, Instant};
 
@@ -26,8 +25,6 @@ const REQUESTS: [u64; 3] = [200_000, 100_000, 50_000];
 const BATCH: u64 = 50;
 /// Requests per second. LRU counts seconds, so the hits would otherwise depend on the speed of a server.
 const RATE: f64 = 25_000.0;
-/// Time for a failover, and for a replica to get in sync.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Draws keys by a Zipf distribution.
 struct Zipf {
@@ -124,45 +121,15 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
 /// Returns the hits before and after a failover, and the resident MB before.
 fn measure(contender: &Contender, policy: &str, mut user: CacheUser<'_>) -> Result<[f64; 3]> {
     let settings = ["--maxmemory", MAXMEMORY, "--maxmemory-policy", policy, "--repl-backlog-size", "1mb"];
-    let (folder, is_ours) = (BenchDir::new("cache")?, contender.name == "redoubt");
-    let serves = |node: &&BenchServer| {
-        says(node.port, "ha", "ha_serving:1") || !is_ours && says(node.port, "replication", "role:master")
-    };
-    let mut nodes = if is_ours {
-        deployment(contender, &folder, &settings)?
+    let mut group = NodeGroup::three(contender, SERVER_CORE, &settings)?;
+    let primary = group.nodes.remove(0);
+    user.hits(&primary, REQUESTS[0])?;
+    let (before, resident) = (user.hits(&primary, REQUESTS[1])?, primary.resident_bytes()?);
+    drop(primary);
+    if contender.is_redoubt() {
+        group.find_primary()?;
     } else {
-        pair(contender, &folder, &settings)?
-    };
-    nodes.sort_by_key(|node| !serves(&node));
-    user.hits(&nodes[0], REQUESTS[0])?;
-    let (before, resident) = (user.hits(&nodes[0], REQUESTS[1])?, nodes[0].resident_bytes()?);
-    nodes.remove(0);
-    if !is_ours {
-        BenchClient::open(nodes[0].port)?.call(&["REPLICAOF", "NO", "ONE"])?;
+        BenchClient::open(group.nodes[0].port)?.call(&["REPLICAOF", "NO", "ONE"])?;
     }
-    wait(|| nodes.iter().any(|node| serves(&node)))?;
-    let primary = nodes.iter().find(serves).context("no node serves")?;
-    Ok([before, user.hits(primary, REQUESTS[2])?, resident / MB])
-}
-
-/// Starts a primary and a replica.
-fn pair(contender: &Contender, folder: &BenchDir, settings: &[&str]) -> Result<Vec<BenchServer>> {
-    let dir = folder.path().to_string_lossy().into_owned();
-    let settings = [settings, &["--repl-diskless-sync-delay", "0", "--dir", &dir]].concat();
-    let primary = contender.start_on(SERVER_CORE, &settings)?;
-    let follow = ["--replicaof", "127.0.0.1", &primary.port.to_string()];
-    let replica = contender.start_on(SERVER_CORE, &[&settings[..], &follow].concat())?;
-    wait(|| says(replica.port, "replication", "master_link_status:up"))?;
-    Ok(vec![primary, replica])
-}
-
-fn wait(is_ready: impl Fn() -> bool) -> Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    while !is_ready() {
-        if Instant::now() > deadline {
-            bail!("the servers do not get ready");
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    Ok(())
+    Ok([before, user.hits(&group.nodes[0], REQUESTS[2])?, resident / MB])
 }

@@ -1,9 +1,9 @@
 //! Waits of a client's GETs while the server expires, evicts or defragments many keys.
 
 use super::{defragment, field};
-use crate::bench::link::BenchClient;
-use crate::bench::report::MarkdownTable;
-use crate::bench::server::{BenchServer, Contender};
+use crate::link::BenchClient;
+use crate::report::MarkdownTable;
+use crate::server::{BenchServer, Contender};
 use anyhow::Result;
 use std::time::{Duration, Instant, SystemTime};
 

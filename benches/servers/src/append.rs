@@ -2,9 +2,8 @@
 
 use super::SERVER_CORE;
 use super::options::BenchOptions;
-use super::persistence::BenchDir;
 use super::report::MarkdownTable;
-use super::server::Contender;
+use super::server::{BenchDir, Contender};
 use super::speed;
 use anyhow::Result;
 use std::time::Duration;

@@ -4,26 +4,21 @@
 //! whoever is in between. A replica also applies what is written: what the other replica spends meanwhile is taken off.
 
 use super::link::BenchClient;
+use super::nodes::{NodeGroup, eventually};
 use super::options::BenchOptions;
-use super::persistence::BenchDir;
 use super::report::{MarkdownTable, cell, median};
-use super::server::{BenchServer, Contender, cpu_us_of};
+use super::server::{Contender, cpu_us_of};
 use super::{LOAD_CORE, SERVER_CORE};
 use crate::process::{find_program, output};
 use anyhow::{Context, Result, bail};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 /// Connections of the load generator.
 const CONNECTIONS: &str = "50";
 /// Requests of one measurement at `--scale 1`, by requests in flight per connection.
 const REQUESTS: f64 = 300_000.0;
-/// Startup timeout of the nodes and the proxy.
-const TIMEOUT: Duration = Duration::from_secs(30);
-/// Nodes listen for each other on their client port and this.
-const PEER_PORT_OFFSET: u16 = 10_000;
 
 /// Measures and prints the table.
 pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
@@ -31,12 +26,8 @@ pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
         eprintln!("forward: haproxy is not on this machine (package haproxy)");
         return Ok(());
     };
-    let folder = BenchDir::new("forward")?;
-    let nodes = deployment(ours, &folder, &[])?;
-    let (primary, others): (Vec<_>, Vec<_>) =
-        nodes.iter().partition(|node| says(node.port, "ha", "ha_serving:1"));
-    let [primary] = primary[..] else { bail!("not one node serves") };
-    let [through, beside] = others[..] else { bail!("a node is missing") };
+    let group = NodeGroup::three(ours, SERVER_CORE, &[])?;
+    let [primary, through, beside] = &group.nodes[..] else { bail!("a node is missing") };
     let proxy = HaproxyProcess::start(&program, primary.port)?;
     println!(
         "CPU of whoever is in between, µs per request, {CONNECTIONS} connections, median of {}:\n",
@@ -60,47 +51,12 @@ pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
             }
             let (node, haproxy) = (median(&node), median(&haproxy));
             let cells =
-                [cell(&format!("{node:.2}"), None), cell(&format!("{haproxy:.2}"), Some(haproxy / node))];
+                [cell(&format!("{node:.2}"), None), cell(&format!("{haproxy:.2}"), Some(node / haproxy))];
             table.row(&[test.to_owned(), pipeline.to_string()], &cells);
         }
     }
     println!("{table}");
     Ok(())
-}
-
-/// Starts three nodes with `more` settings, and waits until all are in sync.
-pub(super) fn deployment(ours: &Contender, folder: &BenchDir, more: &[&str]) -> Result<Vec<BenchServer>> {
-    let ports = free_ports();
-    let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-    let peers = peers.join(",");
-    let mut nodes = Vec::new();
-    for port in ports {
-        let dir = folder.path().join(port.to_string());
-        std::fs::create_dir_all(&dir)?;
-        let dir = dir.to_str().context("the temporary folder's name is no text")?.to_owned();
-        let settings =
-            ["--ha-enabled", "yes", "--ha-peers", &peers, "--ha-sentinel-port", "0", "--dir", &dir];
-        nodes.push(ours.start_at(port, SERVER_CORE, &[&settings, more].concat())?);
-    }
-    let deadline = Instant::now() + TIMEOUT;
-    while !nodes.iter().all(|node| says(node.port, "ha", "ha_in_sync:3")) {
-        if Instant::now() > deadline {
-            bail!("the nodes do not get in sync");
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    Ok(nodes)
-}
-
-fn free_ports() -> Vec<u16> {
-    let free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    (20_100..22_700).filter(|port| free(*port) && free(port + PEER_PORT_OFFSET)).take(3).collect()
-}
-
-/// True if a section of INFO contains this line.
-pub(super) fn says(port: u16, section: &str, line: &str) -> bool {
-    let info = BenchClient::open(port).and_then(|mut link| link.call(&["INFO", section]));
-    info.is_ok_and(|info| info.lines().any(|other| other.trim() == line))
 }
 
 fn load(port: u16, test: &str, pipeline: u64, requests: u64) -> Result<()> {
@@ -141,13 +97,7 @@ impl HaproxyProcess {
         command.args(["-c", SERVER_CORE]).arg(program).arg("-db").arg("-f").arg(&config);
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let proxy = HaproxyProcess { child, port, config };
-        let deadline = Instant::now() + TIMEOUT;
-        while BenchClient::open(port).and_then(|mut link| link.call(&["PING"])).is_err() {
-            if Instant::now() > deadline {
-                bail!("haproxy does not start");
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        eventually(|| BenchClient::open(port)?.call(&["PING"])).context("haproxy does not start")?;
         Ok(proxy)
     }
 

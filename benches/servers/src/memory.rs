@@ -3,9 +3,8 @@
 use super::SERVER_CORE;
 use super::link::BenchClient;
 use super::options::BenchOptions;
-use super::persistence::BenchDir;
 use super::report::{MarkdownTable, row};
-use super::server::{BenchServer, Contender};
+use super::server::{BenchDir, BenchServer, Contender};
 use anyhow::{Context, Result};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};

@@ -1,16 +1,14 @@
 //! Persistence beside the peers: what saving costs while clients write.
 
+use super::BOTH_CORES;
 use super::link::{BenchClient, encode};
 use super::options::BenchOptions;
 use super::report::{MarkdownTable, cell, in_turns, median_of};
-use super::server::{BenchServer, Contender};
+use super::server::{BenchDir, BenchServer, Contender};
 use anyhow::Result;
-use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// Both cores: a fork needs one of its own, and so does a thread.
-pub(super) const CORES: &str = "0,1";
 /// Bytes of a value.
 pub(super) const VALUE_BYTES: usize = 100;
 /// Connections that write, requests in flight on each, and requests of all of them per second.
@@ -22,27 +20,6 @@ const PROBE_EVERY: Duration = Duration::from_micros(200);
 /// Duration of the baseline measurement before the save.
 const BEFORE: Duration = Duration::from_secs(3);
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
-
-/// A folder for a server's files, removed when dropped.
-pub(super) struct BenchDir(PathBuf);
-
-impl BenchDir {
-    pub(super) fn new(name: &str) -> Result<BenchDir> {
-        let path = std::env::temp_dir().join(format!("redoubt-bench-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&path)?;
-        Ok(BenchDir(path))
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for BenchDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
 
 /// Duration, memory, latency and write throughput of one save.
 struct SaveCost {
@@ -91,7 +68,7 @@ fn save_under_load(options: &BenchOptions, contender: &Contender) -> Result<Save
     let path = folder.path().display().to_string();
     let threads: &[&str] = if contender.name == "redoubt" { &["--io-threads", "2"] } else { &[] };
     let settings: Vec<&str> = ["--dir", &path].iter().chain(threads).copied().collect();
-    let server = contender.start_on(CORES, &settings)?;
+    let server = contender.start_on(BOTH_CORES, &settings)?;
     let keys = options.keys;
     BenchClient::open(server.port)?.fill(keys, |number| vec!["SET".into(), key(number), value(number)])?;
     let (stop, saving) = (AtomicBool::new(false), AtomicBool::new(false));

@@ -1,0 +1,159 @@
+//! `cargo xtask bench`: speed and memory of ours and the peers, side by side on the same core in one run.
+//!
+//! Unless a module says otherwise, all servers run at the same time, pinned to one core; only the one being measured gets requests. `redis-benchmark`
+//! runs on another core. Repeats are interleaved, so that a slow minute of the machine hits all alike; the tables
+//! hold medians.
+
+mod append;
+mod big_saves;
+mod blocked;
+mod cache;
+mod cluster;
+mod floor;
+mod forward;
+mod growth;
+mod json;
+mod latency;
+mod link;
+mod load;
+mod loading;
+mod memory;
+mod nodes;
+mod options;
+mod persistence;
+mod process;
+mod proxy;
+mod push;
+mod replication;
+mod report;
+mod resharding;
+mod search;
+mod server;
+mod sketches;
+mod speed;
+mod stall;
+mod vectors;
+mod workers;
+
+use anyhow::{Context, Result, ensure};
+use options::{BenchOptions, BenchPart, HelperProcess};
+use process::{build, find_program, pin, target_dir};
+use server::Contender;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+/// Core the servers run on.
+const SERVER_CORE: &str = "0";
+/// Core the load generator runs on.
+const LOAD_CORE: &str = "1";
+/// Cores of measurements in which servers and load are not kept apart.
+const BOTH_CORES: &str = "0,1";
+
+fn main() -> ExitCode {
+    let options = BenchOptions::read();
+    let outcome = match options.helper {
+        Some(HelperProcess::Floor { port, io_threads }) => floor::run(port, io_threads),
+        None => run(&options),
+    };
+    outcome.inspect_err(|error| eprintln!("{error:#}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+/// Runs the chosen benchmarks, and prints their tables and the versions of the servers.
+fn run(options: &BenchOptions) -> Result<()> {
+    for program in ["taskset", "redis-benchmark"] {
+        find_program(program)
+            .with_context(|| format!("{program} is not in PATH (packages util-linux, redis-tools)"))?;
+    }
+    let dist = ["--profile", "dist", "--package", "redoubt-daemon", "--bin", "redoubt-server"];
+    let ours = options.server.clone().map_or_else(|| build(&dist, "dist/redoubt-server"), Ok)?;
+    println!("`cargo xtask bench {}`\n", Vec::from_iter(std::env::args().skip(1)).join(" "));
+    let mut versions = std::collections::BTreeSet::new();
+    for part in &options.parts {
+        let contenders = contenders(options, *part, &ours)?;
+        for contender in &contenders {
+            versions.insert(format!("- {}: {}", contender.name, contender.version()?));
+        }
+        run_part(options, *part, &contenders)?;
+    }
+    versions.iter().for_each(|version| println!("{version}"));
+    Ok(())
+}
+
+fn run_part(options: &BenchOptions, part: BenchPart, contenders: &[Contender]) -> Result<()> {
+    let ours = &contenders[0];
+    // For benchmarks whose load comes from this process.
+    let on_load_core = |run: fn(&BenchOptions, &[Contender]) -> Result<()>| {
+        pin(LOAD_CORE).and_then(|()| run(options, contenders))
+    };
+    pin(BOTH_CORES)?;
+    match part {
+        BenchPart::Speed if options.floor => {
+            speed::run(options, &[contenders, &[floor::contender()?]].concat())
+        }
+        BenchPart::Speed => speed::run(options, contenders),
+        BenchPart::Workers => workers::run(options, ours),
+        BenchPart::Memory => memory::run(options, contenders),
+        BenchPart::Growth => growth::run(options, contenders),
+        BenchPart::Stall => stall::run(options, ours),
+        BenchPart::Persistence => {
+            persistence::run(options, contenders)?;
+            loading::run(options, contenders)?;
+            big_saves::run(options, ours)?;
+            append::run(options, contenders)
+        }
+        BenchPart::Forward => forward::run(options, ours),
+        BenchPart::Cluster => {
+            cluster::idle(options, contenders).and_then(|()| cluster::writes(options, contenders))
+        }
+        BenchPart::Resharding => resharding::run(options, contenders),
+        BenchPart::Replication => replication::run(options, contenders),
+        BenchPart::Latency => on_load_core(latency::run),
+        BenchPart::Push => on_load_core(push::run),
+        BenchPart::Blocked => on_load_core(blocked::run),
+        BenchPart::Failover => failover(options, ours),
+        BenchPart::Cache => on_load_core(cache::run),
+        BenchPart::Json => json::memory(options, contenders).and_then(|()| on_load_core(json::speed)),
+        BenchPart::Sketches => on_load_core(sketches::run),
+        BenchPart::Vectors => on_load_core(vectors::run),
+        BenchPart::Search => on_load_core(search::run),
+    }
+}
+
+/// Runs the end-to-end harness, which has the faults and the checker of histories.
+fn failover(options: &BenchOptions, ours: &Contender) -> Result<()> {
+    // With the whole workspace, cargo chooses the features of the tests' build and reuses that.
+    let mut harness = Command::new(build(&["--workspace", "--bin", "redoubt-e2e"], "debug/redoubt-e2e")?);
+    harness.args(["failover", "--rounds", &options.rounds.to_string(), "--server"]).arg(&ours.program);
+    ensure!(harness.status()?.success(), "the failover benchmark failed");
+    Ok(())
+}
+
+/// Returns the servers that a benchmark measures: Redoubt first, then the chosen peers that are installed.
+fn contenders(options: &BenchOptions, part: BenchPart, ours: &Path) -> Result<Vec<Contender>> {
+    let folder = std::env::var_os("REDOUBT_PEERS").map_or_else(|| target_dir().join("peers"), PathBuf::from);
+    let peer = |name, program| (name, std::path::absolute(folder.join(program)).ok());
+    let valkey = peer("valkey9", "valkey9/valkey-server");
+    let peers = match part {
+        BenchPart::Workers | BenchPart::Stall | BenchPart::Forward | BenchPart::Failover => Vec::new(),
+        BenchPart::Json | BenchPart::Sketches | BenchPart::Vectors | BenchPart::Search => {
+            vec![peer("redis8-modules", "redis8-modules/redis-server")]
+        }
+        // Debian's builds cannot defragment.
+        BenchPart::Cache => vec![peer("redis8", "redis8.8/bin/redis-server"), valkey],
+        _ => vec![("redis7", find_program("redis-server")), peer("redis8", "redis8/redis-server"), valkey],
+    };
+    let mut contenders = vec![Contender::new("redoubt", ours.into())];
+    let is_chosen = |name| {
+        options.peers.as_ref().is_none_or(|chosen| chosen.iter().any(|peer| peer.eq_ignore_ascii_case(name)))
+    };
+    for (name, program) in peers.into_iter().filter(|(name, _)| is_chosen(*name)) {
+        match program.filter(|path| path.exists()) {
+            Some(program) => contenders.push(Contender::new(name, program)),
+            None => eprintln!("{name} is not on this machine: `cargo xtask peers` gets it"),
+        }
+    }
+    for path in options.peers.iter().flatten().filter(|peer| peer.contains('/')) {
+        contenders.push(Contender::new("other build", std::path::absolute(path)?));
+    }
+    Ok(contenders)
+}
