@@ -8,6 +8,10 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
+/// A word that stands for a random one of the first [`KEYS`] keys that `speed::prefill_texts` creates.
+pub(super) const RANDOM_KEY: &str = "key:0000000?????";
+/// The number of keys that [`RANDOM_KEY`] chooses from: one decimal digit for each question mark.
+pub(super) const KEYS: u64 = 100_000;
 /// A server that answers nothing for so long has failed.
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -9,6 +9,7 @@ mod big_saves;
 mod blocked;
 mod cache;
 mod cluster;
+mod deployment;
 mod floor;
 mod forward;
 mod growth;
@@ -110,6 +111,7 @@ fn run_part(options: &BenchOptions, part: BenchPart, contenders: &[Contender]) -
         BenchPart::Latency => on_load_core(latency::run),
         BenchPart::Push => on_load_core(push::run),
         BenchPart::Blocked => on_load_core(blocked::run),
+        BenchPart::Deployment => deployment::run(options, contenders),
         BenchPart::Failover => failover(options, ours),
         BenchPart::Cache => on_load_core(cache::run),
         BenchPart::Json => json::memory(options, contenders).and_then(|()| on_load_core(json::speed)),
@@ -140,6 +142,7 @@ fn contenders(options: &BenchOptions, part: BenchPart, ours: &Path) -> Result<Ve
         }
         // Debian's builds cannot defragment.
         BenchPart::Cache => vec![peer("redis8", "redis8.8/bin/redis-server"), valkey],
+        BenchPart::Deployment => vec![valkey],
         _ => vec![("redis7", find_program("redis-server")), peer("redis8", "redis8/redis-server"), valkey],
     };
     let mut contenders = vec![Contender::new("redoubt", ours.into())];

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 #[command(bin_name = "cargo xtask bench", args_override_self = true)]
 pub(super) struct BenchOptions {
     /// Only these tests: of redis-benchmark's default run, or of streams, geo, fields and push. With --search: flat, hnsw, text.
-    /// With --cache: hits, resident, waits.
+    /// With --cache: hits, resident, waits. With --deployment: set, get, idle
     #[arg(long, value_delimiter = ',', value_parser = |name: &str| anyhow::Ok(name.to_lowercase()))]
     pub(super) only: Option<Vec<String>>,
     /// Requests in flight on each connection
@@ -101,6 +101,8 @@ pub(super) enum BenchPart {
     /// Blocked clients
     #[value(name = "blocked-only")]
     Blocked,
+    /// SET, GET and idle cost of three nodes, beside Valkey with two replicas
+    Deployment,
     /// The pause and the errors that a failover causes
     #[value(name = "failover-only")]
     Failover,
@@ -139,6 +141,11 @@ impl BenchOptions {
             options.parts = all.iter().copied().filter(|part| *part <= BenchPart::Blocked).collect();
         }
         options
+    }
+
+    /// True unless `--only` leaves this test out.
+    pub(super) fn wants(&self, test: &str) -> bool {
+        self.only.as_ref().is_none_or(|only| only.iter().any(|name| name == test))
     }
 }
 

@@ -111,6 +111,19 @@ impl BenchServer {
         cpu_us_of(self.child.id())
     }
 
+    /// Context switches of the threads that it has now, voluntary or not.
+    pub(super) fn context_switches(&self) -> Result<f64> {
+        let mut switches = 0.0;
+        for thread in fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
+            // A thread may have ended by now.
+            let status = fs::read_to_string(thread?.path().join("status")).unwrap_or_default();
+            for (_, count) in status.lines().filter_map(|line| line.split_once("_ctxt_switches:")) {
+                switches += count.trim().parse::<f64>()?;
+            }
+        }
+        Ok(switches)
+    }
+
     /// Returns all sections of INFO.
     pub(super) fn info(&self) -> Result<String> {
         BenchClient::open(self.port)?.call(&["INFO", "all"])
