@@ -1,7 +1,7 @@
 //! Scripts that take long, that want more than they may have, and that a deployment knows on every node.
 
 mod endless;
-mod whole;
+mod slow_scripts;
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::TestDeployment;

@@ -4,10 +4,10 @@ use crate::Shared;
 use parking_lot::Mutex;
 use redoubt_commands::CommandError;
 use redoubt_config::{Routing, Values};
+use redoubt_engine::admission::errors::{DEMOTED, NOT_PRIMARY};
+use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::client::{Client, flag};
-use redoubt_engine::errors::{DEMOTED, NOT_PRIMARY};
 use redoubt_engine::session::Session;
-use redoubt_engine::slots::SlotBounds;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 

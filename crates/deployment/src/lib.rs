@@ -1,6 +1,5 @@
 //! A server as one of a deployment: failover, the Sentinel API that tells of it, clients forwarded to the primary.
 
-mod admit;
 pub mod agreed_settings;
 mod blocking_link;
 pub mod cluster;
@@ -11,8 +10,9 @@ mod info;
 pub mod key_use;
 mod node_link;
 pub mod other_nodes;
-mod placement;
 mod role;
+mod route_call;
+mod routing;
 mod secrets;
 pub mod sentinel;
 pub mod settings;
@@ -20,9 +20,9 @@ pub mod subscribers;
 pub mod users;
 pub mod witness;
 
-pub use admit::{admit, down};
 pub use info::print;
 pub use role::reported_role;
+pub use route_call::{down, route_call};
 pub use secrets::SecretFiles;
 pub use secrets::follow as follow_secrets;
 
@@ -32,7 +32,7 @@ use forward::Figures;
 use ha::Ha;
 use redoubt_config::{Config, Routing, Values};
 use redoubt_engine::core::Core;
-use redoubt_engine::rates::Totals;
+use redoubt_engine::monitoring::rates::Totals;
 use redoubt_files::Storage;
 use redoubt_links::{Replicated, Replication};
 use redoubt_store::{EvictionPolicy, Garbage};

@@ -2,7 +2,7 @@
 
 use crate::Shared;
 use crate::ha::Endpoint;
-use redoubt_engine::errors::TOO_MANY;
+use redoubt_engine::admission::errors::TOO_MANY;
 use redoubt_links::NodeCredentials;
 use redoubt_replication::NodeCommand;
 use redoubt_resp::{ReplyScanner, write_request};

@@ -115,7 +115,7 @@ impl SecretsWatcher {
             }
             Err(UsersReloadError::Later) => {}
             Err(UsersReloadError::File(why)) => {
-                tracing::warn!("{}: {why}. The users are what they were", path.display());
+                tracing::warn!("{}: {why}. The users are unchanged", path.display());
                 self.users = Some(text);
             }
         }

@@ -2,56 +2,31 @@
 //! subscribers and statistics ([`core::Core`]), and the state of each client ([`session::Session`]).
 //!
 //! There are no sockets and no files here, and nobody else's protocol: a server stands above, which [`session::Host`] is the way to.
+//!
+//! The modules follow the way of a request. Each uses only those after it:
+//!
+//! - [`apply`] and [`session`] take requests from a replication stream or a client, and run them.
+//! - [`background`] changes the data without a request.
+//! - [`commit`] appends a change to the log while its partitions are locked. It takes a permit.
+//! - [`core`] is the state that all threads share, made of all modules below.
+//! - [`pubsub`] and [`log`] pass changes on, and hold replies back until they are safe.
+//! - [`admission`] decides if a call may run now.
+//! - [`data`], [`scripting`] and [`pool`] have what calls work with, and [`monitoring`] only watches them.
+//! - [`client`] is a connection as other threads see it, with its output.
 
-pub mod acl;
 pub mod admission;
 pub mod apply;
+pub mod background;
 pub mod client;
-pub mod client_line;
-mod client_totals;
-mod commit;
+pub mod commit;
 pub mod core;
-pub mod defrag;
-pub mod defrag_stats;
-pub mod drain;
-pub mod errors;
-pub mod eviction;
-pub mod expiry;
-pub mod foreign;
-pub mod functions;
-pub mod garbage;
-pub mod gate;
-pub mod histogram;
-pub mod hotkeys;
-pub mod inbox;
-pub mod indexes;
-pub mod interpreter;
-pub mod job;
-pub mod latency;
-pub mod loading;
-pub mod local;
-pub mod local_expiries;
+pub mod data;
 pub mod log;
-pub mod memory;
-pub mod output;
-mod parked;
-pub mod pause;
-pub mod permit;
+pub mod monitoring;
 pub mod pool;
 pub mod pubsub;
-pub mod rates;
-pub mod refusal;
-pub mod renames;
-pub mod scripts;
+pub mod scripting;
 pub mod session;
-pub mod situation;
-pub mod slots;
-pub mod slowlog;
-pub mod stages;
-pub mod stats;
 pub mod version;
-pub mod vital;
-pub mod vm_memory;
-pub mod wakeups;
 
-pub use parked::post_rechecks;
+pub use commit::parked::post_rechecks;

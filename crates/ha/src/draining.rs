@@ -98,7 +98,7 @@ mod tests {
     use crate::topology::Announcement;
 
     /// So many shards with a replica each: shard 0 has nodes 1 and 2, and so on.
-    fn cluster(shards: u64) -> Topology {
+    fn deployment(shards: u64) -> Topology {
         let mut topology = Topology::default();
         let process = |node| Process { node: NodeId(node), incarnation: Incarnation(1) };
         let mut apply = |entry: TopologyEntry| topology.apply(&entry, SafetyRules::default()).unwrap();
@@ -180,7 +180,7 @@ mod tests {
             (4, &[1, 3, 5, 7], &[2, 2]),
             (2, &[4], &[3]),
         ] {
-            let mut topology = cluster(shards);
+            let mut topology = deployment(shards);
             drain(&mut topology, gone);
             settle(&mut topology, 2);
             assert_eq!(copies(&topology, gone), expected, "{shards} shards without {gone:?}");
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn without_replicas_a_shard_goes_with_its_node() {
-        let mut topology = cluster(2);
+        let mut topology = deployment(2);
         drain(&mut topology, &[1]);
         assert_eq!(DrainPlan::new(&topology, 1).shards, [].into(), "its replica stays");
         assert_eq!(DrainPlan::new(&topology, 1).needed(&topology), 1, "it leads");

@@ -21,7 +21,7 @@
 //! - An incarnation, and what `bootstrap` wants kept, are on the disk before anything that tells of them leaves.
 //! - Data threads compare the clock with `Serve`'s end after executing a command and before writing its reply.
 //! - A follower acknowledges what would survive what `appendfsync` promises; a stream belongs to one epoch and one
-//!   connection, and so do its acknowledgements. After `NewLife` nothing is acknowledged before `Discard` or `Follow`.
+//!   connection, and so do its acknowledgements. After `PersistIncarnation` nothing is acknowledged before `Discard` or `Follow`.
 //! - A position's epoch is that of the last record held. Nobody in the in-sync set is given a full resync.
 //! - A learner becomes a voter only if it has the log and has answered something sent within `Timing::reachable`. A node that
 //!   hears no leader for two leases asks to be let in again.

@@ -89,7 +89,7 @@ mod tests {
     use crate::topology::{Announcement, MandateHolder, ONLY_SHARD, SHARDS};
 
     /// Three shards of two nodes each: 1 and 4, 2 and 5, 3 and 6. The first of each leads; 4 and 5 are in sync.
-    fn cluster() -> Topology {
+    fn deployment() -> Topology {
         let mut topology = Topology::default();
         let process = |node| Process { node: NodeId(node), incarnation: Incarnation(1) };
         let mut entries = vec![
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn what_may_be_missing_is_known() {
         let missing = |nodes: &[(u64, u64)]| {
-            let losses = cluster().losses(&left(nodes));
+            let losses = deployment().losses(&left(nodes));
             losses.into_iter().map(|loss| (loss.shard.0, loss.missing)).collect::<Vec<_>>()
         };
         assert_eq!(missing(&[(4, 1), (5, 1), (3, 1)]), []);
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn who_is_left_answers_for_all_slots() {
-        let mut topology = cluster();
+        let mut topology = deployment();
         topology.keep_only(&left(&[(4, 1), (5, 1)]));
         assert_eq!(topology.members.len(), 2);
         let owners: Vec<_> = [0, 8000, 16383].map(|slot| topology.owner_of(slot).unwrap().0).into();

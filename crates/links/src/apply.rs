@@ -8,9 +8,9 @@ use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
 use redoubt_engine::client::Client;
-use redoubt_engine::interpreter::remember_script;
-use redoubt_engine::permit::Permit;
-use redoubt_engine::scripts::EVAL_RECORD;
+use redoubt_engine::commit::permit::Permit;
+use redoubt_engine::scripting::scripts::EVAL_RECORD;
+use redoubt_engine::session::interpreter::remember_script;
 use redoubt_engine::session::{Admission, Batch, Host, OpResult, RunStatus, Session};
 use redoubt_files::snapshot::emptied;
 use std::ops::{Deref, DerefMut};
@@ -64,7 +64,7 @@ impl Host for StreamHost {
                     replication.want_ack();
                 }
             }
-            _ => return Err(CommandError::text("ERR a stream of commands has no use for this one")),
+            _ => return Err(CommandError::text("ERR this command is not allowed in a replication stream")),
         }
         session.reply(batch).ok();
         Ok(RunStatus::Done)

@@ -4,8 +4,8 @@
 use super::{Feed, Replication, full};
 use crate::Replicated;
 use redoubt_config::Values;
+use redoubt_engine::core::vital::VitalThread;
 use redoubt_engine::log::frame;
-use redoubt_engine::vital::VitalThread;
 use redoubt_replication::WritePacer;
 use std::sync::Arc;
 use std::thread::JoinHandle;

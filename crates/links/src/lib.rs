@@ -21,7 +21,6 @@
 //! - **Places outlive the process** (`restart`): snapshots say stream, offset and epoch in fields of their own, and the append-only file has
 //!   a line `#redoubt-place:<stream>:<offset>` wherever its bytes and those of the log do not follow each other.
 
-pub mod alike;
 pub mod apply;
 mod backlog;
 mod client;
@@ -43,6 +42,7 @@ mod node_login;
 mod pace;
 mod restart;
 mod role;
+pub mod shared_settings;
 mod wait;
 
 pub(crate) use backlog::Backlog;
@@ -64,11 +64,11 @@ use link::PrimaryLink;
 use parking_lot::{Condvar, Mutex, RwLock};
 use redoubt_commands::CommandError;
 use redoubt_config::Values;
+use redoubt_engine::admission::situation::{SharedSituation, Situation};
+use redoubt_engine::client::wakeups;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::core::Core;
 use redoubt_engine::log::{Consumer, Reader};
-use redoubt_engine::situation::{SharedSituation, Situation};
-use redoubt_engine::wakeups;
 use redoubt_files::Storage;
 use redoubt_replication::{
     PsyncDecision, RESYNC, ReplId, ReplIdHistory, ReplconfState, ReplicaAck, good_replicas,

@@ -5,7 +5,7 @@ use super::{Feed, Replication};
 use crate::Replicated;
 use redoubt_clock::steady_ms;
 use redoubt_engine::client::Client;
-use redoubt_engine::output::Output;
+use redoubt_engine::client::output::Output;
 use redoubt_engine::session::Session;
 use redoubt_replication::reached;
 use redoubt_resp::Reply;

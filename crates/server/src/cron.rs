@@ -5,11 +5,11 @@ use redoubt_config::Values;
 use redoubt_deployment::Shared;
 use redoubt_deployment::cluster::{announce_name, clean, rebalance, use_spares};
 use redoubt_deployment::key_use::KeyUseSender;
-use redoubt_engine::defrag::Defragmenter;
-use redoubt_engine::eviction::{evict_clients, make_room_idle};
-use redoubt_engine::expiry::{expire_own_key, expire_slice, sample_ttls};
-use redoubt_engine::indexes::IndexBuilder;
-use redoubt_engine::vital::VitalThread;
+use redoubt_engine::background::defrag::Defragmenter;
+use redoubt_engine::background::eviction::{evict_clients, make_room_idle};
+use redoubt_engine::background::expiry::{expire_own_key, expire_slice, sample_ttls};
+use redoubt_engine::background::indexes::IndexBuilder;
+use redoubt_engine::core::vital::VitalThread;
 use redoubt_store::Txn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -70,7 +70,7 @@ fn run(shared: &Arc<Shared>) {
             shared.memory.calibrate();
         }
         if redoubt_store::free_replaced_arrays() {
-            redoubt_engine::memory::flush_thread_cache();
+            redoubt_engine::data::memory::flush_thread_cache();
         }
         redoubt_system::process::grown_to(shared.memory.used());
         // Roles change. What the system refuses has been logged.

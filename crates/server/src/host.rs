@@ -8,9 +8,9 @@ use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
 use redoubt_deployment::cluster;
 use redoubt_deployment::forward::{ForwardingState, may_split};
-use redoubt_deployment::{Shared, admit};
+use redoubt_deployment::{Shared, route_call};
 use redoubt_engine::client::flag;
-use redoubt_engine::permit::Permit;
+use redoubt_engine::commit::permit::Permit;
 use redoubt_engine::session::{Admission, Batch, Host, OpResult, Session};
 use redoubt_links::ReplicaState;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl Host for ClientState {
         slot: Option<u16>,
         values: &Values,
     ) -> Result<Option<Admission>, CommandError> {
-        admit(&self.shared, &self.forwarding, session, (command, slot), values)
+        route_call(&self.shared, &self.forwarding, session, (command, slot), values)
     }
 
     fn spreads(&self, session: &Session, (command, args): (&Command, &Args<'_>), values: &Values) -> bool {

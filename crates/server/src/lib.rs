@@ -73,8 +73,10 @@ pub use redoubt_deployment::{SecretFiles, ha};
 #[doc(hidden)]
 pub use redoubt_deployment::{forward, sentinel};
 #[doc(hidden)]
+pub use redoubt_engine::monitoring::{histogram, latency, slowlog, stats};
+#[doc(hidden)]
 pub use redoubt_engine::{
-    client, histogram, latency, log, memory, pubsub, refusal, scripts, slowlog, stats, version,
+    admission::refusal, client, data::memory, log, pubsub, scripting::scripts, version,
 };
 #[doc(hidden)]
 pub use redoubt_files::{aof, disk};
@@ -95,8 +97,8 @@ pub use server::{Builder, Handle, Server, StartError};
 pub mod shared {
     pub use redoubt_clock::{steady_ms, unix_ms};
     pub use redoubt_deployment::Shared;
-    pub use redoubt_engine::garbage::LazyFreed;
-    pub use redoubt_engine::pause::Pause;
+    pub use redoubt_engine::admission::pause::Pause;
+    pub use redoubt_engine::data::garbage::LazyFreed;
 }
 
 /// Snapshots of the data, and the end of the server.

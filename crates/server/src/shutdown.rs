@@ -5,7 +5,7 @@
 use redoubt_clock::steady_ms;
 use redoubt_deployment::Shared;
 use redoubt_deployment::forward::linger;
-use redoubt_engine::drain::WriteHold;
+use redoubt_engine::commit::drain::WriteHold;
 use redoubt_files::snapshot;
 use redoubt_system::supervisor;
 use std::sync::Arc;

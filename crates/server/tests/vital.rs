@@ -1,7 +1,7 @@
 //! A server ends with a thread or a task that it cannot do without.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_engine::vital::VitalThread;
+use redoubt_engine::core::vital::VitalThread;
 use redoubt_server::config::Config;
 use redoubt_server::{Handle, Server};
 use std::sync::Arc;

@@ -73,7 +73,7 @@ impl ActiveProcess<'_> {
                 writable: true,
                 priority: self.setup.priority(self.running.machine),
                 initialised: raft.group.is_some(),
-                cluster: raft.group.map(u128::from),
+                deployment: raft.group.map(u128::from),
                 leader_heard: raft.leader_heard(self.local),
                 ..LocalStatus::default()
             })
@@ -149,13 +149,13 @@ impl ActiveProcess<'_> {
 
     fn carry_out_one(&mut self, effect: NodeEffect) {
         match effect {
-            NodeEffect::Tell(nodes, message) => {
+            NodeEffect::Send(nodes, message) => {
                 for node in nodes {
                     self.tell(Recipient::Node(node), message.clone());
                 }
             }
-            NodeEffect::TellAt(address, message) => self.tell(Recipient::at(&address), message),
-            NodeEffect::Hello(addresses, hello, promised) => {
+            NodeEffect::SendToAddress(address, message) => self.tell(Recipient::at(&address), message),
+            NodeEffect::SendHello(addresses, hello, promised) => {
                 if let Some(promised) = promised {
                     (self.disk.tries, self.disk.promised) = promised;
                 }
@@ -167,33 +167,33 @@ impl ActiveProcess<'_> {
                 self.note(|| format!("proposes {entry:?}"));
                 self.propose(PayloadKind::Entry(entry));
             }
-            NodeEffect::Regroup(step) => self.change_membership(step),
-            NodeEffect::Transfer(to) => self.transfer(to),
-            NodeEffect::Initialise(places) => {
+            NodeEffect::ChangeMembership(step) => self.change_membership(step),
+            NodeEffect::TransferLeadership(to) => self.transfer(to),
+            NodeEffect::InitialiseRaft(places) => {
                 self.note(|| format!("initialises the group with {places:?}"));
                 let group = self.rng.u64(1..);
                 self.running.raft.initialise(group, places.into_keys().collect(), self.local);
             }
-            NodeEffect::NewLife(incarnation) => {
+            NodeEffect::PersistIncarnation(incarnation) => {
                 self.disk.incarnation = incarnation.0;
-                self.note(|| format!("takes a new life, {incarnation}"));
+                self.note(|| format!("takes a new incarnation, {incarnation}"));
             }
             NodeEffect::Order(number, order) => self.order(number, order),
-            NodeEffect::Hold(on) => self.running.data.hold(on),
+            NodeEffect::HoldReplies(on) => self.running.data.hold(on),
             NodeEffect::SetCommitRule(rule) => {
                 self.running.commit.set_rule(rule);
                 self.advance_commit();
             }
-            NodeEffect::Keep(from) => self.running.data.keep(from),
+            NodeEffect::RetainBacklog(from) => self.running.data.keep(from),
             // Nobody is slow for long here.
-            NodeEffect::InSync(_) => {}
-            NodeEffect::Writes(writes) => {
+            NodeEffect::SetInSync(_) => {}
+            NodeEffect::AdmitWrites(writes) => {
                 self.running.data.set_writes(writes);
                 self.note(|| format!("writes are {writes:?}"));
             }
             NodeEffect::Serve(until) => self.running.data.serve(until),
-            NodeEffect::Lapse => {
-                self.running.data.lapse();
+            NodeEffect::ExpireLease => {
+                self.running.data.expire_lease();
                 self.note(|| "waits for its next lease".into());
             }
             NodeEffect::Fence => {
@@ -204,18 +204,18 @@ impl ActiveProcess<'_> {
                 self.running.drain = number;
                 self.news();
             }
-            NodeEffect::Event(event) => self.note(|| format!("{event:?}")),
-            NodeEffect::Meeting(decision) => self.note(|| format!("{decision:?}")),
+            NodeEffect::LogEvent(event) => self.note(|| format!("{event:?}")),
+            NodeEffect::LogBootstrap(decision) => self.note(|| format!("{decision:?}")),
             NodeEffect::StartOver => self.step.starts_over = true,
             // Nodes are found by their ids here, and nobody gives up a majority.
-            NodeEffect::Learn(..) | NodeEffect::Refound(..) | NodeEffect::Rejoin(..) => {}
+            NodeEffect::SetAddress(..) | NodeEffect::Refound(..) | NodeEffect::Rejoin(..) => {}
         }
     }
 
     fn tell(&mut self, to: Recipient, message: message::ControlMessage) {
         let Process { node, .. } = self.running.node.me();
-        let cluster = self.running.raft.group.map(u128::from);
-        let from = MessageSender { node, address: self.setup.address(self.running.machine), cluster };
+        let deployment = self.running.raft.group.map(u128::from);
+        let from = MessageSender { node, address: self.setup.address(self.running.machine), deployment };
         self.send(to, SimMessage::Node(from, message));
     }
 
@@ -380,7 +380,7 @@ impl ActiveProcess<'_> {
                 }
                 DataOrder::Follow { me, shard, primary, epoch } => data.follow(me, shard, primary, epoch),
                 DataOrder::Rest => data.rest(),
-                DataOrder::NewLife(me) => data.new_life(me),
+                DataOrder::SetIncarnation(me) => data.new_incarnation(me),
                 DataOrder::Discard => {
                     data.discard();
                     self.step.discarded = true;
@@ -426,7 +426,7 @@ impl ActiveProcess<'_> {
             // Every request is over by then.
             running.drained = running.drain;
         }
-        running.inputs.push_back(NodeInput::News(DataReport {
+        running.inputs.push_back(NodeInput::DataReport(DataReport {
             done: running.orders_done,
             drained: running.drained,
             resync: running.resync.take(),

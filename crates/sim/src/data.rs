@@ -319,7 +319,7 @@ impl DataPlane {
         self.end_session();
     }
 
-    pub(crate) fn new_life(&mut self, me: Process) {
+    pub(crate) fn new_incarnation(&mut self, me: Process) {
         self.me = me;
         self.end_session();
         self.silent = true;
@@ -344,7 +344,7 @@ impl DataPlane {
     }
 
     /// Stops serving until the next lease. Held replies keep waiting.
-    pub(crate) fn lapse(&mut self) {
+    pub(crate) fn expire_lease(&mut self) {
         self.serving = false;
     }
 

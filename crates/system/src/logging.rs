@@ -6,8 +6,8 @@
 use crate::page::OneLine;
 use crate::process::LocalTime;
 use redoubt_config::{LogFormat, LogLevel, Values};
+use redoubt_engine::admission::situation::{SharedSituation, Situation};
 use redoubt_engine::core::Core;
-use redoubt_engine::situation::{SharedSituation, Situation};
 use redoubt_engine::version::{REDIS_VERSION, REDOUBT_VERSION};
 use std::fmt::Write as _;
 use std::io::{self, Write};

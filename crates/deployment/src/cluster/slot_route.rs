@@ -6,14 +6,14 @@ use super::names::name_of;
 use crate::Shared;
 use crate::forwarding_state::ForwardingState;
 use crate::ha::{Endpoint, Route, View};
-use crate::placement::{CallTraits, Placement};
+use crate::routing::{CallTraits, Placement};
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{Flags, Run};
 use redoubt_commands::table::Command;
 use redoubt_config::{ClusterValues, Values};
-use redoubt_engine::errors::READ_ONLY;
+use redoubt_engine::admission::errors::READ_ONLY;
 use redoubt_engine::session::Session;
 
 /// The kind of access that a command needs to a slot.

@@ -1,7 +1,7 @@
 //! Pure function that decides where a forwarded client's requests go.
 
 use crate::ha::{Endpoint, Route};
-use crate::placement::LATE;
+use crate::routing::LATE;
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -10,7 +10,7 @@ use super::upstream_event::UpstreamEvent;
 use crate::forwarding_state::ForwardingState;
 use crate::node_link::is_about_login;
 use crate::{Shared, down};
-use redoubt_engine::output::Output;
+use redoubt_engine::client::output::Output;
 use redoubt_engine::session::{Multi, ReplyMode, Session};
 use redoubt_resp::Reply;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! Any node answers: it forwards the calls that `placement` gives to another node, and their client stays its own
+//! Any node answers: it forwards the calls that `routing` gives to another node, and their client stays its own
 //! (docs/forwarding.md). A connection knows only `Forwarder`.
 //!
 //! - `forwarder`, `sending`: what becomes of one client's requests and replies.

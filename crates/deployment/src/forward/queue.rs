@@ -15,8 +15,8 @@
 #[cfg(test)]
 mod tests;
 
-use redoubt_engine::errors::refusal_padding;
-use redoubt_engine::output::{self, Output};
+use redoubt_engine::admission::errors::refusal_padding;
+use redoubt_engine::client::output::{self, Output};
 use redoubt_resp::Reply;
 use redoubt_resp::{BrokenReply, ReplyScanner};
 use std::collections::VecDeque;

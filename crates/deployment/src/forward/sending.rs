@@ -8,17 +8,17 @@ use super::queue::RequestTraits;
 use super::split::SplitCall;
 use super::state::SetupCommands;
 use super::traits::{bound_in, is_same_everywhere, may_share, traits_of};
-use crate::admit::CallPlacer;
 use crate::forwarding_state::ForwardingState;
-use crate::placement::Placement;
+use crate::route_call::CallRouter;
+use crate::routing::Placement;
 use redoubt_clock::unix_ms;
 use redoubt_commands::Args;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
 use redoubt_config::Values;
-use redoubt_engine::local::BATCH;
 use redoubt_engine::session::Session;
+use redoubt_engine::session::local::BATCH;
 use redoubt_resp::write_request;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub struct RequestRun {
 }
 
 impl Forwarder {
-    /// Returns the leading `calls` that `placement` forwards, as far as the session has no part in them. Each call is its length
+    /// Returns the leading `calls` that `routing` forwards, as far as the session has no part in them. Each call is its length
     /// in bytes, its command and its words.
     pub fn plan_run<'w, W: Iterator<Item = &'w [u8]>>(
         &self,
@@ -48,7 +48,7 @@ impl Forwarder {
         if session.sees_every_call() {
             return run;
         }
-        let placer = CallPlacer::new(&self.shared, &view, state, values);
+        let placer = CallRouter::new(&self.shared, &view, state, values);
         let shard_of = |slot: Option<u16>| slot.map(|slot| view.topology.owner_of(slot));
         let mut shard = (!self.is_idle()).then(|| shard_of(self.upstreams.slot()));
         for (len, command, words) in calls {

@@ -1,6 +1,6 @@
 //! Queues the requests of a shared connection in order, and hands each reply to its client. No sockets.
 
-use redoubt_engine::output;
+use redoubt_engine::client::output;
 use redoubt_resp::{BrokenReply, ReplyScanner};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

@@ -6,7 +6,7 @@ use redoubt_commands::Args;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::spec::Flags;
 use redoubt_commands::table::Command;
-use redoubt_engine::output::Output;
+use redoubt_engine::client::output::Output;
 use redoubt_resp::{Reply, ReplyScanner};
 use redoubt_store::slot_of;
 use std::collections::HashMap;

@@ -3,8 +3,8 @@
 
 use crate::Shared;
 use redoubt_commands::fieldsets::Fieldsets;
+use redoubt_engine::admission::renames::Renames;
 use redoubt_engine::client::flag;
-use redoubt_engine::renames::Renames;
 use redoubt_engine::session::Session;
 use redoubt_ha::NodeId;
 use redoubt_replication::NodeCommand;

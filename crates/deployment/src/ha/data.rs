@@ -5,7 +5,7 @@ use super::commit::SharedCommit;
 use crate::Shared;
 use parking_lot::Mutex;
 use redoubt_engine::core::Core;
-use redoubt_engine::vital::VitalThread;
+use redoubt_engine::core::vital::VitalThread;
 use redoubt_ha::node::DataOrder;
 use redoubt_ha::{Epoch, Process};
 use redoubt_links::{Membership, Watcher};
@@ -21,7 +21,7 @@ pub(super) struct OrderTask {
     pub(super) number: u64,
     pub(super) order: DataOrder,
     /// The deployment.
-    pub(super) cluster: u128,
+    pub(super) deployment: u128,
     /// Address of the primary to follow.
     pub(super) address: Option<(String, u16)>,
 }
@@ -156,11 +156,11 @@ impl OrderQueue {
 }
 
 fn carry_out(shared: &Arc<Shared>, task: OrderTask) {
-    let OrderTask { order, cluster, address, .. } = task;
+    let OrderTask { order, deployment, address, .. } = task;
     let replication = &shared.replication;
     match order {
         DataOrder::Lead { me, shard, epoch } => {
-            replication.lead_epoch(shared, Membership { cluster, shard, epoch, me });
+            replication.lead_epoch(shared, Membership { cluster: deployment, shard, epoch, me });
         }
         DataOrder::Follow { me, shard, epoch, primary } => {
             replication.nodes().follow(primary.node);
@@ -169,13 +169,13 @@ fn carry_out(shared: &Arc<Shared>, task: OrderTask) {
                     "The primary says no address to copy from: see its replica-announce-ip"
                 );
             };
-            let membership = Membership { cluster, shard, epoch, me };
+            let membership = Membership { cluster: deployment, shard, epoch, me };
             if let Err(error) = replication.follow_epoch(shared, membership, &host, port) {
                 tracing::error!("Replication from {host}:{port} could not be started: {error}");
             }
         }
         DataOrder::Rest => replication.rest(shared),
-        DataOrder::NewLife(me) => replication.new_life(me),
+        DataOrder::SetIncarnation(me) => replication.new_life(me),
         DataOrder::Discard => replication.discard(),
         DataOrder::Empty => replication.begin_empty(shared),
         DataOrder::Settings(settings) => super::settings::take_over(shared, &settings),

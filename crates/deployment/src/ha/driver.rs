@@ -15,8 +15,8 @@ use super::{Done, Ha, Request, key, message, peers, settings};
 use crate::Shared;
 use redoubt_config::host_and_port;
 use redoubt_consensus::{self, GroupError, Inbox, Peer, Standing};
+use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::Mail;
-use redoubt_engine::situation::Situation;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::group::GroupStep;
 use redoubt_ha::message::ControlMessage;
@@ -241,7 +241,12 @@ impl HaDriver {
         self.group.stop().await;
         self.departure.map(|departure| {
             let asked = self.node.asked() + 1;
-            self.orders.give(OrderTask { number: asked, order: DataOrder::Rest, cluster: 0, address: None });
+            self.orders.give(OrderTask {
+                number: asked,
+                order: DataOrder::Rest,
+                deployment: 0,
+                address: None,
+            });
             (PreviousNode { orders: self.orders, data_events: self.data_events, asked }, departure)
         })
     }
@@ -300,11 +305,11 @@ impl HaDriver {
             priority: self.shared.values().replication.replica_priority,
             clients: self.own_address.now(&self.shared),
             initialised: !self.node.is_alone() || self.group.is_initialised().await.unwrap_or(false),
-            cluster: self.group.cluster(),
+            deployment: self.group.cluster(),
             leader_heard: heard.map(|heard| TimeSpan(u64::try_from(heard.as_micros()).unwrap_or(u64::MAX))),
             regrouping: self.regrouping.as_ref().is_some_and(|step| !step.is_finished()),
         };
-        self.tell(NodeInput::Tick(status)).await;
+        self.step(NodeInput::Tick(status)).await;
     }
 
     /// Does periodic housekeeping.
@@ -315,7 +320,7 @@ impl HaDriver {
         self.search.follow(&self.shared, is_seeking.then_some(|address: &str| self.group.answer_at(address)));
         let met = self.invitation.peers.iter().chain(&self.named_addresses).cloned();
         if let Some(addresses) = self.search.changed_addresses(met.chain(self.group.addresses().names())) {
-            self.tell(NodeInput::Addresses(addresses)).await;
+            self.step(NodeInput::Addresses(addresses)).await;
         }
         self.follow_logins().await;
         self.tune_links();
@@ -381,7 +386,7 @@ impl HaDriver {
                 self.shared.replication.primary_is_at((id, shard.epoch), host, port);
             }
         }
-        self.tell(NodeInput::Applied(applied.facts)).await;
+        self.step(NodeInput::Applied(applied.facts)).await;
         self.tune_links();
         self.follow_names();
         self.update_owned_slots();
@@ -421,7 +426,7 @@ impl HaDriver {
         let receiving = self.data_events.take_receiving().into_iter().collect();
         let report =
             node::DataReport { done, drained, resync, position, shard, is_void, progress, receiving };
-        self.tell(NodeInput::News(report)).await;
+        self.step(NodeInput::DataReport(report)).await;
     }
 
     /// Returns a node's name for log messages: its usual name, or its Raft address while it is not a member yet.
@@ -446,13 +451,14 @@ impl HaDriver {
             self.shared.fail(&format!("this node cannot take part in its deployment any more: {why}"));
             return;
         }
-        self.tell(NodeInput::Standing(standing)).await;
+        self.step(NodeInput::Standing(standing)).await;
     }
 
     async fn on_message(&mut self, from: Peer, bytes: &[u8]) {
-        let sender = MessageSender { node: NodeId(from.node), address: from.address, cluster: from.cluster };
+        let sender =
+            MessageSender { node: NodeId(from.node), address: from.address, deployment: from.cluster };
         match message::decode(bytes) {
-            Ok(message) => self.tell(NodeInput::Message(sender, message)).await,
+            Ok(message) => self.step(NodeInput::Message(sender, message)).await,
             Err(error) => {
                 let why = "sent a message that this version does not understand";
                 tracing::warn!("{} {why}: {error}", self.name(NodeId(from.node)));
@@ -490,7 +496,7 @@ impl HaDriver {
             }
             Request::BeginAnew { done } => {
                 if self.node.topology().members.contains_key(&self.node.me().node) {
-                    return answer(done, Err("this node is a member still".into()));
+                    return answer(done, Err("this node is still a member".into()));
                 }
                 self.leave();
                 return answer(done, Ok(()));
@@ -537,7 +543,7 @@ impl HaDriver {
         })
     }
 
-    async fn tell(&mut self, input: NodeInput) {
+    async fn step(&mut self, input: NodeInput) {
         let mut effects = Vec::new();
         self.node.step(redoubt_consensus::now(), input, &mut effects);
         self.carry_out(effects).await;
@@ -546,20 +552,20 @@ impl HaDriver {
     async fn carry_out(&mut self, effects: Vec<NodeEffect>) {
         for effect in effects {
             match effect {
-                NodeEffect::NewLife(incarnation) => {
-                    if !self.new_life(incarnation).await {
+                NodeEffect::PersistIncarnation(incarnation) => {
+                    if !self.persist_incarnation(incarnation).await {
                         // Nothing may leave any more: the number is not this process's.
                         return self.group.stop().await;
                     }
                 }
-                NodeEffect::Hello(addresses, hello, promised) => {
+                NodeEffect::SendHello(addresses, hello, promised) => {
                     if self.promise.keep(&self.group, promised).await {
                         addresses
                             .iter()
                             .for_each(|address| self.send_to(address, &ControlMessage::Hello(hello)));
                     }
                 }
-                NodeEffect::Initialise(addresses) => {
+                NodeEffect::InitialiseRaft(addresses) => {
                     if peers::initialise(&self.group, addresses).await {
                         settings::begin(&self.shared.config.read(), &self.group);
                     }
@@ -571,17 +577,17 @@ impl HaDriver {
 
     fn carry_out_at_once(&mut self, effect: NodeEffect) {
         match effect {
-            NodeEffect::Tell(nodes, message) => self.send(&nodes, &message),
-            NodeEffect::TellAt(address, message) => self.send_to(&address, &message),
+            NodeEffect::Send(nodes, message) => self.send(&nodes, &message),
+            NodeEffect::SendToAddress(address, message) => self.send_to(&address, &message),
             NodeEffect::Propose(entry) => self.propose(entry),
-            NodeEffect::Regroup(step) => self.change_membership(step),
-            NodeEffect::Transfer(to) => self.transfer(to),
+            NodeEffect::ChangeMembership(step) => self.change_membership(step),
+            NodeEffect::TransferLeadership(to) => self.transfer(to),
             NodeEffect::Order(number, order) => self.order(number, order),
-            NodeEffect::Hold(on) => self.data_events.commit.hold_replies(&self.shared.log, on),
+            NodeEffect::HoldReplies(on) => self.data_events.commit.hold_replies(&self.shared.log, on),
             NodeEffect::SetCommitRule(rule) => self.data_events.commit.set_rule(&self.shared.log, rule),
-            NodeEffect::Keep(from) => self.shared.replication.keep_for_others(from),
-            NodeEffect::InSync(members) => self.shared.replication.set_in_sync(members),
-            NodeEffect::Writes(writes) => {
+            NodeEffect::RetainBacklog(from) => self.shared.replication.keep_for_others(from),
+            NodeEffect::SetInSync(members) => self.shared.replication.set_in_sync(members),
+            NodeEffect::AdmitWrites(writes) => {
                 self.ha().gate.set_writes(writes);
                 self.refresh_gate();
             }
@@ -592,17 +598,17 @@ impl HaDriver {
                     self.refresh_gate();
                 }
             }
-            NodeEffect::Lapse => self.lapse(),
+            NodeEffect::ExpireLease => self.expire_lease(),
             NodeEffect::Fence => self.fence(),
             NodeEffect::Drain(number) => self.drain(number),
-            NodeEffect::Event(event) => super::events::tell(&event, &self.ha().view()),
-            NodeEffect::Meeting(decision) => {
+            NodeEffect::LogEvent(event) => super::events::tell(&event, &self.ha().view()),
+            NodeEffect::LogBootstrap(decision) => {
                 let founders = *self.ha().founders.lock();
                 super::events::log_bootstrap(&decision, &self.shared.values().ha, founders);
             }
             NodeEffect::StartOver if self.ha().leaves_for_good.load(Acquire) => {}
             NodeEffect::StartOver => self.leave(),
-            NodeEffect::Learn(process, address) => self.group.learn(process, &address),
+            NodeEffect::SetAddress(process, address) => self.group.learn(process, &address),
             NodeEffect::Refound(cluster, left) => self.departure = Some(ResetReason::Refounds(cluster, left)),
             NodeEffect::Rejoin(cluster, address) => {
                 let invitation = Invitation {
@@ -613,7 +619,7 @@ impl HaDriver {
                 };
                 self.departure = Some(ResetReason::Invited(invitation));
             }
-            NodeEffect::NewLife(_) | NodeEffect::Hello(..) | NodeEffect::Initialise(_) => {
+            NodeEffect::PersistIncarnation(_) | NodeEffect::SendHello(..) | NodeEffect::InitialiseRaft(_) => {
                 unreachable!("what waits for the disk is carried out by the caller")
             }
         }
@@ -621,7 +627,7 @@ impl HaDriver {
 
     /// Persists a new incarnation before it is announced. The driver does nothing else meanwhile; if that takes long,
     /// another node may become Raft leader. Returns true if the incarnation is this process's.
-    async fn new_life(&mut self, incarnation: Incarnation) -> bool {
+    async fn persist_incarnation(&mut self, incarnation: Incarnation) -> bool {
         let group = self.group.clone();
         let mut written = std::pin::pin!(group.new_life(incarnation));
         let mut stop = self.shared.stop.subscribe();
@@ -690,12 +696,12 @@ impl HaDriver {
             _ => None,
         };
         let address = address.and_then(|member| host_and_port(&member.announcement.clients));
-        let cluster = self.group.cluster().unwrap_or_default();
-        self.orders.give(OrderTask { number, order, cluster, address });
+        let deployment = self.group.cluster().unwrap_or_default();
+        self.orders.give(OrderTask { number, order, deployment, address });
     }
 
     /// Closes the gate after the lease has expired, so that commands on data and their replies wait for the next lease.
-    fn lapse(&self) {
+    fn expire_lease(&self) {
         // First, as in `fence`.
         self.shared.situation.set(Situation::GATED, true);
         self.ha().gate.lapse();

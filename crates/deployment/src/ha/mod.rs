@@ -48,7 +48,7 @@ pub use orchestration::{Founders, NodeWorkload, Orchestrator, WorkloadFollower};
 pub use peers::Invitation;
 #[doc(hidden)]
 pub use peers::new_name;
-pub use redoubt_engine::gate::{Gate, Tenure};
+pub use redoubt_engine::admission::gate::{Gate, Tenure};
 #[doc(hidden)]
 pub use settings::FOLLOW;
 pub(crate) use settings::HOST_NAME;
@@ -480,7 +480,7 @@ impl Ha {
         if shared.slots.is_none() || self.had_record.load(Relaxed) {
             return Ok(());
         }
-        let filled = redoubt_engine::foreign::filled_slots(shared, |_| true);
+        let filled = redoubt_engine::background::foreign_keys::filled_slots(shared, |_| true);
         let values = shared.values();
         if filled.is_empty() {
             return Ok(());
@@ -518,7 +518,7 @@ impl Ha {
 pub(crate) fn await_applied(is_applied: impl Fn() -> bool, end: Instant) -> Result<(), String> {
     while !is_applied() {
         if Instant::now() > end {
-            return Err("agreed on, but not taken over by this node yet".into());
+            return Err("the change is committed, but this node has not applied it yet".into());
         }
         std::thread::sleep(Duration::from_millis(1));
     }

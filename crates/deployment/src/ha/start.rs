@@ -10,7 +10,7 @@ use super::{Request, Route, View};
 use crate::Shared;
 use redoubt_config::Values;
 use redoubt_consensus::{self, Inbox, Secret, Settings};
-use redoubt_engine::vital::VitalThread;
+use redoubt_engine::core::vital::VitalThread;
 use redoubt_ha::topology::Topology;
 use redoubt_system::listen::open_tcp;
 use std::sync::Arc;

@@ -11,9 +11,9 @@ pub use crate::session::{Fault, Origin};
 pub use batch_bytes::Relay;
 
 use crate::client::Client;
+use crate::client::output::{self, Output};
 use crate::core::Core;
-use crate::local::{BATCH, WorkerLocal, recycled};
-use crate::output::{self, Output};
+use crate::session::local::{BATCH, WorkerLocal, recycled};
 use crate::session::{CommandStream, Flow, Host, Session, StreamProgress};
 use batch_bytes::BatchBytes;
 use redoubt_clock::unix_ms;

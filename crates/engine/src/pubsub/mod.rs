@@ -12,14 +12,14 @@ mod subscriptions;
 mod taps;
 mod tracking;
 
-pub use crate::inbox;
+pub use crate::client::inbox;
 pub use monitor::Caller;
 pub use other_nodes::{ChangedName, OtherSubscribers};
 pub use subscriptions::Subscriptions;
 pub use tracking::{Tracker, Tracking};
 
+use crate::client::inbox::Message;
 use crate::client::{Client, flag};
-use crate::inbox::Message;
 use bytes::Bytes;
 use dashmap::DashMap;
 use parking_lot::{Mutex, RwLock};
@@ -321,7 +321,7 @@ pub fn output_limit(values: &Values, client: &Client) -> redoubt_config::OutputL
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::output::Output;
+    use crate::client::output::Output;
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 

@@ -3,7 +3,7 @@
 use super::{Delivery, Hub};
 use crate::client::{Client, flag};
 use crate::log::ReplyWait;
-use crate::slowlog::without_secrets;
+use crate::monitoring::slowlog::without_secrets;
 use redoubt_commands::spec::Flags;
 use redoubt_commands::table::Command;
 use std::io::Write;

@@ -1,13 +1,13 @@
 //! Setup and cleanup of a batch, and the statistics of its commands.
 
 use super::{Batch, Origin, RunStatus, Session, StatsSlot};
+use crate::admission::situation::Situation;
 use crate::client::flag;
-use crate::hotkeys::CallCost;
-use crate::local::PlannedRequest;
-use crate::parked::ParkedCall;
+use crate::commit::parked::ParkedCall;
+use crate::monitoring::hotkeys::CallCost;
+use crate::monitoring::slowlog::{SlowLog, without_secrets};
 use crate::pubsub::Caller;
-use crate::situation::Situation;
-use crate::slowlog::{SlowLog, without_secrets};
+use crate::session::local::PlannedRequest;
 use redoubt_clock::unix_ms;
 use redoubt_commands::Args;
 use redoubt_commands::keys::{KeyList, keys_of};

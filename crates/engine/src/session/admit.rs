@@ -3,13 +3,13 @@
 
 use super::{Batch, RunStatus, Session};
 use crate::admission::AdmissionVerdict;
+use crate::admission::errors::{IMPORT_OPEN, NO_MULTI, NOAUTH, TOO_MANY, subscribers_only};
+use crate::admission::situation::Situation;
+use crate::background::eviction::{self, evict_clients_first, make_room};
 use crate::client::flag;
-use crate::errors::{IMPORT_OPEN, NO_MULTI, NOAUTH, TOO_MANY, subscribers_only};
-use crate::eviction::{self, evict_clients_first, make_room};
-use crate::interpreter::with_functions;
-use crate::local::PlannedRequest;
-use crate::permit::Permit;
-use crate::situation::Situation;
+use crate::commit::permit::Permit;
+use crate::session::interpreter::with_functions;
+use crate::session::local::PlannedRequest;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::{ConnectionOp, EngineOp, ScriptOp, ServerOp};
 use redoubt_commands::spec::{Flags, Run};

@@ -1,8 +1,8 @@
 //! The part of a session that holds its blocking call while that waits for keys.
 
 use crate::client::{Blocked, Client, flag};
+use crate::commit::parked::ParkedCall;
 use crate::core::Core;
-use crate::parked::ParkedCall;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 

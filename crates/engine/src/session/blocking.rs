@@ -4,14 +4,14 @@
 //! same locks, before anybody else can touch the key: clients are served in the order in which they were parked.
 
 use super::{Batch, Flow, Session, StatsSlot};
+use crate::admission::errors::{DEMOTED, UNBLOCKED};
+use crate::admission::situation::Situation;
 use crate::client::Mail;
-use crate::errors::{DEMOTED, UNBLOCKED};
-use crate::local::WorkerLocal;
-use crate::output::Output;
-use crate::parked::{CallState, ParkedCall, steady_deadline};
-use crate::permit::{ON_DATA, Permit};
-use crate::situation::Situation;
-use crate::stages::{CallStage, reach};
+use crate::client::output::Output;
+use crate::commit::parked::{CallState, ParkedCall, steady_deadline};
+use crate::commit::permit::{ON_DATA, Permit};
+use crate::commit::stages::{CallStage, reach};
+use crate::session::local::WorkerLocal;
 use redoubt_clock::steady_ms;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError, Context, Park};
@@ -288,7 +288,7 @@ impl Session {
         let goes_on = self.recheck_held(&call, permit, &mut batch);
         batch.ctx.txn.release();
         self.settle(&mut batch, 0);
-        self.confirm(&mut batch, end, Flow::Continue) != Flow::Lost && goes_on
+        self.confirm(&mut batch, end, Flow::Continue) != Flow::Fenced && goes_on
     }
 
     /// Runs the parked call, the partitions of whose keys are held.

@@ -2,9 +2,9 @@
 //! connection and nothing else.
 
 use super::{Batch, OpResult, RunStatus, Session};
-use crate::errors::CANCELLED;
-use crate::permit::Permit;
-use crate::stages::{CallStage, reach};
+use crate::admission::errors::CANCELLED;
+use crate::commit::permit::Permit;
+use crate::commit::stages::{CallStage, reach};
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::spec::{Flags, Propagate, Run, internal};
 use redoubt_commands::table::Command;

@@ -1,14 +1,14 @@
 //! Commit of a command while its partitions are locked: the log, parked clients, keyspace events and held replies.
 
 use super::{Batch, Flow, Session, stream};
+use crate::admission::gate::LeaseCheck;
+use crate::admission::situation::Situation;
 use crate::client::flag;
+use crate::client::output::Output;
 use crate::commit;
-use crate::gate::LeaseCheck;
-use crate::output::Output;
-use crate::permit::Permit;
+use crate::commit::permit::Permit;
+use crate::commit::stages::{CallStage, reach};
 use crate::pubsub::event_record;
-use crate::situation::Situation;
-use crate::stages::{CallStage, reach};
 use parking_lot::MutexGuard;
 use redoubt_clock::unix_ms;
 use redoubt_commands::Context;
@@ -48,16 +48,16 @@ impl Session {
     #[inline]
     pub(super) fn confirm(&self, batch: &mut Batch<'_>, end: u64, flow: Flow) -> Flow {
         if self.core.situation.any(Situation::TORN) {
-            return Flow::Lost;
+            return Flow::Fenced;
         }
         let Some((own, gate)) = batch.unconfirmed.zip(self.core.gate.as_ref()) else { return flow };
         match gate.confirm(own.tenure) {
-            LeaseCheck::Sound => flow,
-            LeaseCheck::ByLease(number) => {
+            LeaseCheck::Valid => flow,
+            LeaseCheck::Expired(number) => {
                 batch.output.hold_since(end, ReplyWait::for_lease(number, own.life));
-                if flow == Flow::Continue { Flow::Late } else { flow }
+                if flow == Flow::Continue { Flow::LeaseExpired } else { flow }
             }
-            LeaseCheck::Void => Flow::Lost,
+            LeaseCheck::Fenced => Flow::Fenced,
         }
     }
 

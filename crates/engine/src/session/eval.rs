@@ -1,11 +1,11 @@
 //! EVAL and SCRIPT. <https://redis.io/docs/latest/develop/programmability/eval-intro/>
 
 use super::{Batch, OpResult, RunStatus, Session};
+use crate::admission::situation::Situation;
 use crate::commit;
-use crate::interpreter::{compile_script, with_functions};
-use crate::permit::Permit;
-use crate::scripts::{EVAL_RECORD, KILLED, Script};
-use crate::situation::Situation;
+use crate::commit::permit::Permit;
+use crate::scripting::scripts::{EVAL_RECORD, KILLED, Script};
+use crate::session::interpreter::{compile_script, with_functions};
 use redoubt_commands::operation::{EngineOp, ScriptOp};
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
@@ -105,7 +105,7 @@ impl Session {
         &self,
         command: &Command,
         args: &Args<'_>,
-    ) -> Option<(&'static [u8], Arc<crate::scripts::Script>)> {
+    ) -> Option<(&'static [u8], Arc<crate::scripting::scripts::Script>)> {
         let by_text: &[u8] = match command.spec.run {
             Run::Engine(EngineOp::Script(ScriptOp::Evalsha)) => b"EVAL",
             Run::Engine(EngineOp::Script(ScriptOp::EvalshaRo)) => b"EVAL_RO",

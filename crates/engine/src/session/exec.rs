@@ -1,8 +1,8 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH. <https://redis.io/docs/latest/develop/interact/transactions/>
 
 use super::{Batch, Multi, OpResult, RunStatus, Session};
-use crate::errors::EXECABORT;
-use crate::permit::Permit;
+use crate::admission::errors::EXECABORT;
+use crate::commit::permit::Permit;
 use redoubt_acl::{Denial, DenialContext};
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;

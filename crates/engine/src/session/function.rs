@@ -3,8 +3,8 @@
 //! The code of the libraries is kept where files and snapshots find it (`Loading`); each interpreter loads it when it has changed.
 
 use super::{Batch, OpResult, RunStatus, Session};
-use crate::interpreter::{LibraryLoadHost, with_functions};
-use crate::permit::Permit;
+use crate::commit::permit::Permit;
+use crate::session::interpreter::{LibraryLoadHost, with_functions};
 use redoubt_commands::operation::FunctionOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_persistence::rdb;

@@ -3,9 +3,9 @@
 
 use super::exec::SuspendedExec;
 use super::{Batch, RunStatus, Session};
+use crate::admission::errors::BUSY;
 use crate::commit;
-use crate::errors::BUSY;
-use crate::permit::Permit;
+use crate::commit::permit::Permit;
 use crate::pool::PoolTicket;
 use redoubt_commands::Args;
 use redoubt_commands::spec::Flags;

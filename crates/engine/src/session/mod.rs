@@ -16,8 +16,10 @@ mod commit;
 mod eval;
 mod exec;
 mod function;
+pub mod interpreter;
+mod key_slot;
+pub mod local;
 mod long_call;
-mod placement;
 mod publish;
 mod reply_mode;
 mod rights;
@@ -39,12 +41,12 @@ pub use subscriber::SubscriberState;
 pub use tracking::{ClientTracking, TrackingMode, TrackingState};
 pub use transaction::{Multi, QueuedCommand, Transaction};
 
+use crate::client::output::Output;
 use crate::client::{Client, flag};
+use crate::commit::permit::{Permit, PermitTenure};
 use crate::core::Core;
-use crate::local::WorkerLocal;
-use crate::output::Output;
-use crate::permit::{Permit, PermitTenure};
 use crate::pubsub::{Delivery, Hub};
+use crate::session::local::WorkerLocal;
 use blocked_call::BlockedCall;
 use long_call::LongCall;
 use redoubt_clock::unix_ms;
@@ -97,10 +99,10 @@ pub enum Flow {
     Long,
     /// Not at all: close once the output is out.
     Close,
-    /// With the next request. The lease of this node was over while the batch ran: what it has answered waits for the next lease.
-    Late,
-    /// Not at all, and nothing of the output may leave: what it tells of may not stand.
-    Lost,
+    /// With the next request. The lease expired while the batch ran, so its replies wait for the next lease.
+    LeaseExpired,
+    /// Not at all, and none of the output may be sent: the node was fenced, so the writes may not last.
+    Fenced,
 }
 
 /// Services that the engine needs from the server. Each session has its own host, which may keep the server's state for

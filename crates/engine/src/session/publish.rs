@@ -1,8 +1,8 @@
 //! PUBLISH and SPUBLISH: <https://redis.io/docs/latest/commands/publish/>
 
 use super::{Batch, Session};
+use crate::commit::permit::Permit;
 use crate::log::ReplyWait;
-use crate::permit::Permit;
 use crate::pubsub::ChannelKind::{Channel, Shard};
 use redoubt_commands::{Args, CommandError, Context};
 

@@ -4,12 +4,12 @@
 //! and entry), then runs its requests one by one.
 
 use super::account::about_bytes;
-use super::placement::says_where;
+use super::key_slot::says_where;
 use super::{Batch, Flow, Host, RunStatus, Session, StreamProgress};
-use crate::local::{PlannedRequest, WorkerLocal, recycled};
-use crate::output::{FLUSH_BYTES, Output};
-use crate::permit::Permit;
-use crate::stages::{CallStage, reach};
+use crate::client::output::{FLUSH_BYTES, Output};
+use crate::commit::permit::Permit;
+use crate::commit::stages::{CallStage, reach};
+use crate::session::local::{PlannedRequest, WorkerLocal, recycled};
 use redoubt_clock::unix_ms;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{Flags, Run, internal};

@@ -1,17 +1,17 @@
 //! Running a script: it is a transaction over its keys, or over all where it could touch others. It runs in slices, the
 //! first on its worker and the others in the pool, and keeps its interpreter and its stack between them.
 
-use super::placement::slot_of_call;
+use super::key_slot::slot_of_call;
 use super::{Batch, OpResult, RunStatus, Session};
+use crate::admission::errors::{FOREIGN_KEY, IMPORT_OPEN, MASTERDOWN, READ_ONLY, refusal_padding};
+use crate::admission::situation::Situation;
 use crate::admission::{AdmissionVerdict, decide};
 use crate::client::flag;
-use crate::errors::{FOREIGN_KEY, IMPORT_OPEN, MASTERDOWN, READ_ONLY, refusal_padding};
-use crate::interpreter::log_line;
-use crate::permit::Permit;
+use crate::commit::permit::Permit;
+use crate::commit::stages::{CallStage, reach};
 use crate::pubsub::Caller;
-use crate::scripts::{DISCARDED, Interpreter, InterpreterActivity, KILLED, Script};
-use crate::situation::Situation;
-use crate::stages::{CallStage, reach};
+use crate::scripting::scripts::{DISCARDED, Interpreter, InterpreterActivity, KILLED, Script};
+use crate::session::interpreter::log_line;
 use redoubt_acl::DenialContext;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::search_call::WORKER_BUDGET_NS;

@@ -2,9 +2,9 @@
 //! all shards always runs in the pool.
 
 use super::{Batch, RunStatus, Session};
+use crate::commit::permit::Permit;
 use crate::core::Core;
-use crate::local::PlannedRequest;
-use crate::permit::Permit;
+use crate::session::local::PlannedRequest;
 use redoubt_acl::User;
 use redoubt_commands::search_call::{CallServices, SearchCall};
 use redoubt_commands::spec::internal;

@@ -1,6 +1,6 @@
 //! The part of a session whose commands come from a stream: an append-only file, or a primary.
 
-use crate::slowlog::without_secrets;
+use crate::monitoring::slowlog::without_secrets;
 use redoubt_commands::{Args, Context, table};
 use std::collections::BTreeSet;
 

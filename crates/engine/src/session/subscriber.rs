@@ -1,9 +1,9 @@
 //! The part of a session that says what others may send to it: subscriptions and MONITOR.
 
 use super::{Batch, Session};
+use crate::client::output::Output;
 use crate::client::{Client, flag};
 use crate::core::Core;
-use crate::output::Output;
 use crate::pubsub::{ChannelKind, Hub, Subscriptions, confirm};
 use bytes::Bytes;
 use redoubt_resp::Reply;

@@ -1,9 +1,9 @@
 //! The part of a session that says why the next request of its client does not run yet.
 
 use super::{RunStatus, Session};
+use crate::admission::situation::Situation;
 use crate::client::flag;
-use crate::job::BackgroundJob;
-use crate::situation::Situation;
+use crate::client::job::BackgroundJob;
 use redoubt_clock::steady_ms;
 use redoubt_commands::CommandError;
 use std::sync::Arc;

@@ -7,11 +7,11 @@ use redoubt_commands::table::{Audience, Command};
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::{Config, Values};
 use redoubt_engine::client::Client;
+use redoubt_engine::client::output::Output;
+use redoubt_engine::commit::permit::Permit;
 use redoubt_engine::core::Core;
-use redoubt_engine::local::WorkerLocal;
 use redoubt_engine::log::Consumer;
-use redoubt_engine::output::Output;
-use redoubt_engine::permit::Permit;
+use redoubt_engine::session::local::WorkerLocal;
 use redoubt_engine::session::{
     Admission, Batch, Flow, Host, OpResult, Rights, RunStatus, Session, SessionStart,
 };

@@ -4,12 +4,12 @@
 use crate::guarded::{connect, run_batch};
 use parking_lot::Mutex;
 use redoubt_config::Config;
+use redoubt_engine::admission::gate::Gate;
+use redoubt_engine::admission::situation::Situation;
+use redoubt_engine::client::output::Output;
 use redoubt_engine::core::Core;
-use redoubt_engine::gate::Gate;
 use redoubt_engine::log::{Consumer, ReleaseGate};
-use redoubt_engine::output::Output;
 use redoubt_engine::session::Flow;
-use redoubt_engine::situation::Situation;
 use redoubt_ha::Time;
 use redoubt_ha::agent::WriteAdmission;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ fn a_write_is_not_answered_if_the_tenure_ends_before_its_reply() {
         let primary = Primary::new();
         assert_eq!(primary.run(&["SET k 1"]).1, Flow::Continue);
         primary.during_the_next_append(event);
-        assert_eq!(primary.run(&["SET k 2"]).1, Flow::Lost);
+        assert_eq!(primary.run(&["SET k 2"]).1, Flow::Fenced);
     }
 }
 
@@ -94,7 +94,7 @@ fn a_write_whose_lease_runs_out_is_answered_only_with_the_next_lease() {
     primary.during_the_next_append(|_, gate| _ = gate.serve(Time(0)));
     let (mut output, flow) = primary.run(&["SET k 1"]);
     primary.replicas.release(primary.core.log.end());
-    assert_eq!((flow, primary.sendable(&mut output).as_str()), (Flow::Late, ""));
+    assert_eq!((flow, primary.sendable(&mut output).as_str()), (Flow::LeaseExpired, ""));
     primary.gate.serve(FOR_EVER);
     primary.core.log.leased(primary.gate.leases());
     assert_eq!(primary.sendable(&mut output), "+OK\r\n");
@@ -107,7 +107,7 @@ fn a_script_that_declares_no_writes_needs_the_lease_too() {
     primary.restricted_gate().set_writes(WriteAdmission::Refused);
     primary.gate.serve(Time(0));
     let (mut output, flow) = primary.run(&["EVAL #!lua\tflags=no-writes\nreturn(redis.call('get','k')) 0"]);
-    assert_eq!((flow, primary.sendable(&mut output).as_str()), (Flow::Late, ""));
+    assert_eq!((flow, primary.sendable(&mut output).as_str()), (Flow::LeaseExpired, ""));
 }
 
 #[test]

@@ -7,8 +7,8 @@
 use crate::aof::ticket::RotationTicket;
 use parking_lot::{Condvar, Mutex};
 use redoubt_clock::unix_ms;
+use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::log::Consumer;
-use redoubt_engine::memory::Buffers;
 use redoubt_persistence::aof::{annotate_place, annotate_time};
 use redoubt_replication::ReplId;
 use std::collections::VecDeque;

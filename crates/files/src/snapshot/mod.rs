@@ -9,7 +9,7 @@ mod shutdown_state;
 mod sink;
 
 pub(crate) use kept::KeptSnapshots;
-pub use redoubt_engine::job::BackgroundJob as Errand;
+pub use redoubt_engine::client::job::BackgroundJob as Errand;
 pub(crate) use run::any_field_expires;
 pub use saves::emptied;
 pub use saves::{Saves, save, save_in_background};

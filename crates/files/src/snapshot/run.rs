@@ -4,9 +4,9 @@ use super::sink::{AccessMetadata, Sink};
 use super::{Aux, Format, SnapshotError, SnapshotJob, Target};
 use crate::Storage;
 use redoubt_clock::unix_ms;
+use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::core::Core;
-use redoubt_engine::memory::Buffers;
-use redoubt_engine::situation::Situation;
+use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::version::REDIS_VERSION;
 use redoubt_persistence::rdb;
 use redoubt_store::search::codec::{DEFINITIONS_FIELD, IMAGE_FIELD, encode};
@@ -61,7 +61,8 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     targets.iter_mut().for_each(|target| target.cut(offset));
     let aux = aux(offset);
     let sizes = sizes(&txn);
-    let indexes = (shared.keyspace.indexes().catalog().definitions(), redoubt_engine::indexes::all(shared));
+    let indexes =
+        (shared.keyspace.indexes().catalog().definitions(), redoubt_engine::background::indexes::all(shared));
     txn.release();
     shared.note_latency("snapshot-cut", held);
     shared.snapshots.note_cut(walk.keys());

@@ -2,7 +2,7 @@
 
 use super::Format;
 use parking_lot::Mutex;
-use redoubt_engine::memory::Buffers;
+use redoubt_engine::data::memory::Buffers;
 use redoubt_persistence::{Error, PartPlace, aof, rdb};
 use redoubt_store::{AccessClock, CutKey, CutSink};
 use std::sync::Arc;

@@ -49,7 +49,7 @@ pub(super) struct Leadership {
     /// True if replies may be sent: the lease is valid and no handover has taken place.
     pub(super) serving: bool,
     /// True if the lease has expired and replies wait for the next one.
-    pub(super) lapsed: bool,
+    pub(super) is_expired: bool,
     pub(super) handover: Option<HandoverState>,
     pub(super) told_writes: Option<WriteAdmission>,
 }
@@ -72,7 +72,7 @@ impl Leadership {
             lease_until: Time(0),
             lease_from: now,
             serving: false,
-            lapsed: false,
+            is_expired: false,
             handover: None,
             told_writes: None,
         }

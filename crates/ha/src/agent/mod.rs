@@ -27,7 +27,7 @@ pub enum AgentInput {
     /// By the controller in office, in answer to a heartbeat.
     Lease(Lease),
     /// From replication: the local position. On a primary it is the end of the log; `None` while the data loads.
-    Holds(Option<ShardPosition>),
+    Position(Option<ShardPosition>),
     /// By the data threads, on a primary: the acknowledgements and the commit offset.
     Progress(CommitProgress),
     /// By replication, on a primary: a follower of `epoch` has got more of a command that is too long to be acknowledged yet.
@@ -90,21 +90,21 @@ pub enum AgentEffect {
         until: Time,
     },
     /// To the data threads, at once: the lease is over. Nothing is executed before `Serve`, and what was executed waits for it.
-    Lapse,
+    ExpireLease,
     /// To the data threads, at once: no reply leaves any more; clients are closed or routed on.
     Fence,
     /// To the data threads: allow, hold or refuse new writes.
-    Writes(WriteAdmission),
+    AdmitWrites(WriteAdmission),
     /// To the driver and replication: persist this new incarnation before anything else. Until `Discard` or the next
     /// `Follow` nothing is acknowledged and no stream is requested: an acknowledgement of the old data would count for
     /// the new.
-    NewLife(Incarnation),
+    PersistIncarnation(Incarnation),
     /// To replication: the data may be thrown away now, for a full resync.
     Discard,
     /// To the data threads: drop all data, regardless of its shard.
     Empty,
     /// To the log and INFO.
-    Event(HaEvent),
+    LogEvent(HaEvent),
 }
 
 /// Treatment of new writes on a primary: executed, held or refused.
@@ -278,7 +278,7 @@ impl Agent {
             AgentInput::Tick => {}
             AgentInput::Topology(topology) => self.on_topology(now, topology, effects),
             AgentInput::Lease(lease) => self.on_lease(now, lease, effects),
-            AgentInput::Holds(position) => self.position = position,
+            AgentInput::Position(position) => self.position = position,
             AgentInput::Progress(progress) => {
                 if let AgentRole::Primary(leadership) = &mut self.role {
                     leadership.take_progress(progress);
@@ -293,7 +293,7 @@ impl Agent {
                 (self.stalled_for, self.writable) = (stalled_for, writable);
             }
             AgentInput::HandOver { to, leaving } => self.hand_over(now, to, leaving, effects),
-            AgentInput::ResyncNeeded => self.new_life(now, effects),
+            AgentInput::ResyncNeeded => self.new_incarnation(now, effects),
             AgentInput::Leaving => self.leave_set(now, effects),
         }
         self.tick(now, effects);
@@ -304,12 +304,13 @@ impl Agent {
     fn end_lease_if_over(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
         let AgentRole::Primary(leadership) = &mut self.role else { return };
         if leadership.serving && now >= leadership.lease_until {
-            (leadership.serving, leadership.lapsed) = (false, true);
-            effects.push(AgentEffect::Lapse);
+            (leadership.serving, leadership.is_expired) = (false, true);
+            effects.push(AgentEffect::ExpireLease);
         }
-        if leadership.lapsed && now.since(leadership.lease_until) > self.timing.retry {
-            leadership.lapsed = false;
-            effects.extend([AgentEffect::Fence, AgentEffect::Event(HaEvent::Fenced(FenceReason::LeaseLost))]);
+        if leadership.is_expired && now.since(leadership.lease_until) > self.timing.retry {
+            leadership.is_expired = false;
+            effects
+                .extend([AgentEffect::Fence, AgentEffect::LogEvent(HaEvent::Fenced(FenceReason::LeaseLost))]);
         }
     }
 
@@ -324,7 +325,7 @@ impl Agent {
                 leadership.handover = None;
                 // What was granted for heartbeats before this one may be shared with a successor.
                 leadership.lease_from = now;
-                effects.push(AgentEffect::Event(HaEvent::HandoverFailed));
+                effects.push(AgentEffect::LogEvent(HaEvent::HandoverFailed));
             }
         }
         self.lead(now, effects);
@@ -381,8 +382,10 @@ impl Agent {
             // What the last primary could not go on from, this one may.
             self.resync = false;
             effects.push(AgentEffect::Follow { shard: id, primary: shard.primary, epoch: shard.epoch });
-            effects
-                .push(AgentEffect::Event(HaEvent::Following { primary: shard.primary, epoch: shard.epoch }));
+            effects.push(AgentEffect::LogEvent(HaEvent::Following {
+                primary: shard.primary,
+                epoch: shard.epoch,
+            }));
         }
         self.discard_if_known(effects);
     }
@@ -399,7 +402,7 @@ impl Agent {
         let begins = self.topology.shard_of(next.node).is_some_and(|(_, shard)| shard.primary == next);
         // Nobody has data for a shard that begins.
         let without = if begins { AgentEffect::Empty } else { AgentEffect::Discard };
-        effects.extend([AgentEffect::NewLife(next.incarnation), AgentEffect::Rest, without]);
+        effects.extend([AgentEffect::PersistIncarnation(next.incarnation), AgentEffect::Rest, without]);
     }
 
     fn become_nobody(&mut self, effects: &mut Vec<AgentEffect>) {
@@ -419,7 +422,7 @@ impl Agent {
         let mut leadership = Leadership::new(id, epoch, shard.version, self.last_rule, now);
         leadership.stands_in = self.announcement.priority == 0;
         effects.push(AgentEffect::Lead { shard: id, epoch });
-        effects.push(AgentEffect::Event(HaEvent::Leading { epoch }));
+        effects.push(AgentEffect::LogEvent(HaEvent::Leading { epoch }));
         if !self.rules.hold(SafetyRule::StartAsNobody) {
             leadership.serving = true;
             leadership.lease_until = now.plus(self.timing.lease);
@@ -433,10 +436,11 @@ impl Agent {
 
     fn fence_if_serving(&mut self, effects: &mut Vec<AgentEffect>) {
         if let AgentRole::Primary(leadership) = &mut self.role
-            && (leadership.serving || leadership.lapsed)
+            && (leadership.serving || leadership.is_expired)
         {
-            (leadership.serving, leadership.lapsed) = (false, false);
-            effects.extend([AgentEffect::Fence, AgentEffect::Event(HaEvent::Fenced(FenceReason::Deposed))]);
+            (leadership.serving, leadership.is_expired) = (false, false);
+            effects
+                .extend([AgentEffect::Fence, AgentEffect::LogEvent(HaEvent::Fenced(FenceReason::Deposed))]);
         }
     }
 
@@ -454,7 +458,7 @@ impl Agent {
             leadership.lease_until = end;
             effects.push(AgentEffect::Serve { epoch: leadership.epoch, until: end });
             if !leadership.serving {
-                (leadership.serving, leadership.lapsed) = (true, false);
+                (leadership.serving, leadership.is_expired) = (true, false);
                 leadership.told_writes = None;
             }
         }
@@ -471,7 +475,7 @@ impl Agent {
         let writes = leadership.writes(now, &self.topology, &self.timing, self.rules);
         if leadership.told_writes != Some(writes) {
             leadership.told_writes = Some(writes);
-            effects.push(AgentEffect::Writes(writes));
+            effects.push(AgentEffect::AdmitWrites(writes));
         }
         self.request_promotion_when_drained(now, effects);
     }
@@ -500,15 +504,17 @@ impl Agent {
         if holds {
             leadership.serving = false;
             leadership.lease_until = Time(0);
-            effects
-                .extend([AgentEffect::Fence, AgentEffect::Event(HaEvent::Fenced(FenceReason::HandedOver))]);
+            effects.extend([
+                AgentEffect::Fence,
+                AgentEffect::LogEvent(HaEvent::Fenced(FenceReason::HandedOver)),
+            ]);
         }
         self.heartbeat(now, effects);
     }
 
     /// Starts a new incarnation before a full resync. Discarding data is like a restart, so all nodes must know of it
     /// first and stop relying on the old data (rule 6).
-    fn new_life(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
+    fn new_incarnation(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
         if self.resync || !matches!(self.role, AgentRole::Replica { .. }) {
             return;
         }
@@ -519,7 +525,7 @@ impl Agent {
         }
         self.resync = true;
         self.me.incarnation = self.me.incarnation.next();
-        effects.push(AgentEffect::NewLife(self.me.incarnation));
+        effects.push(AgentEffect::PersistIncarnation(self.me.incarnation));
         self.heartbeat(now, effects);
     }
 
@@ -529,7 +535,7 @@ impl Agent {
             return;
         }
         self.me.incarnation = self.me.incarnation.next();
-        effects.push(AgentEffect::NewLife(self.me.incarnation));
+        effects.push(AgentEffect::PersistIncarnation(self.me.incarnation));
         self.heartbeat(now, effects);
     }
 

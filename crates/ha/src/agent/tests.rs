@@ -117,7 +117,7 @@ impl AgentFixture {
 
     fn holds(&mut self, offset: u64) -> Vec<AgentEffect> {
         self.end = offset;
-        self.step(AgentInput::Holds(Some(ShardPosition { epoch: Epoch(1), offset })))
+        self.step(AgentInput::Position(Some(ShardPosition { epoch: Epoch(1), offset })))
     }
 
     fn acked(&mut self, node: u64, offset: u64) -> Vec<AgentEffect> {
@@ -151,7 +151,7 @@ fn it_acknowledges_only_with_a_lease_and_when_all_in_sync_have_it() {
     let effects = fixture.lease();
     assert!(matches!(effects[0], AgentEffect::Serve { until, .. } if until == Time(1_396_000)));
     assert_eq!(fixture.released, Some(8));
-    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
+    assert!(effects.contains(&AgentEffect::AdmitWrites(WriteAdmission::Allowed)));
     fixture.acked(3, 10);
     assert_eq!(fixture.released, Some(10));
 }
@@ -162,8 +162,8 @@ fn what_was_executed_waits_for_the_next_lease_and_not_for_ever() {
     fixture.holds(10);
     fixture.acked(2, 10);
     fixture.acked(3, 10);
-    assert!(!fixture.after(390).contains(&AgentEffect::Lapse));
-    assert!(fixture.after(10).contains(&AgentEffect::Lapse));
+    assert!(!fixture.after(390).contains(&AgentEffect::ExpireLease));
+    assert!(fixture.after(10).contains(&AgentEffect::ExpireLease));
     fixture.holds(20);
     fixture.acked(2, 20);
     fixture.acked(3, 20);
@@ -268,13 +268,13 @@ fn with_too_few_copies_writes_wait_and_are_refused_if_none_come() {
     fixture.tell();
     fixture.holds(10);
     let effects = fixture.lease();
-    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Held)));
+    assert!(effects.contains(&AgentEffect::AdmitWrites(WriteAdmission::Held)));
     let later = (0..4).flat_map(|_| [fixture.after(300), fixture.lease()]).flatten().collect::<Vec<_>>();
-    assert!(later.contains(&AgentEffect::Writes(WriteAdmission::Refused)), "{later:?}");
+    assert!(later.contains(&AgentEffect::AdmitWrites(WriteAdmission::Refused)), "{later:?}");
     assert_eq!(fixture.released, None);
     let version = fixture.topology.shards[&ONLY_SHARD].version;
     fixture.change(ShardChange::Grow { version, member: process(2, 1) });
-    assert!(fixture.tell().contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
+    assert!(fixture.tell().contains(&AgentEffect::AdmitWrites(WriteAdmission::Allowed)));
 }
 
 #[test]
@@ -377,7 +377,7 @@ fn a_handover_holds_drains_surrenders_and_follows() {
     fixture.holds(10);
     fixture.acked(2, 10);
     let effects = fixture.step(AgentInput::HandOver { to: None, leaving: false });
-    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Held)));
+    assert!(effects.contains(&AgentEffect::AdmitWrites(WriteAdmission::Held)));
     assert!(!effects.contains(&AgentEffect::Fence), "3 has not acknowledged the last write");
     let effects = fixture.acked(3, 10);
     assert!(effects.contains(&AgentEffect::Fence));
@@ -410,7 +410,7 @@ fn a_handover_that_nobody_answers_is_given_up() {
     fixture.step(AgentInput::HandOver { to: None, leaving: false });
     let before = fixture.now;
     let effects = fixture.after(2100);
-    assert!(effects.contains(&AgentEffect::Event(HaEvent::HandoverFailed)));
+    assert!(effects.contains(&AgentEffect::LogEvent(HaEvent::HandoverFailed)));
     assert!(heartbeat(&effects).unwrap().leading.as_ref().unwrap().surrender.is_none());
     let stale = Lease {
         to: process(1, 1),
@@ -426,17 +426,17 @@ fn a_handover_that_nobody_answers_is_given_up() {
             .any(|effect| matches!(effect, AgentEffect::Serve { .. }))
     );
     let effects = fixture.lease();
-    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
+    assert!(effects.contains(&AgentEffect::AdmitWrites(WriteAdmission::Allowed)));
 }
 
 #[test]
-fn data_is_thrown_away_only_under_a_new_life_that_all_know() {
+fn data_is_thrown_away_only_under_a_new_incarnation_that_all_know() {
     let mut fixture = AgentFixture::leading();
     let candidate = process(2, 1);
     fixture.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
     fixture.tell();
     let effects = fixture.step(AgentInput::ResyncNeeded);
-    assert!(effects.contains(&AgentEffect::NewLife(Incarnation(2))));
+    assert!(effects.contains(&AgentEffect::PersistIncarnation(Incarnation(2))));
     assert!(!effects.contains(&AgentEffect::Discard));
     assert!(!fixture.tell().contains(&AgentEffect::Discard));
     let announce = TopologyEntry::Announce { process: process(1, 2), announcement: announcement() };
@@ -453,7 +453,7 @@ fn a_replica_that_leaves_is_in_no_set_and_keeps_its_data() {
     fixture.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
     fixture.tell();
     let effects = fixture.step(AgentInput::Leaving);
-    assert!(effects.contains(&AgentEffect::NewLife(Incarnation(2))));
+    assert!(effects.contains(&AgentEffect::PersistIncarnation(Incarnation(2))));
     assert_eq!(heartbeat(&effects).unwrap().from, process(1, 2));
     let announce = TopologyEntry::Announce { process: process(1, 2), announcement: announcement() };
     fixture.topology.apply(&announce, SafetyRules::default()).unwrap();
@@ -506,7 +506,8 @@ fn who_gets_another_shard_throws_its_data_away() {
         fixture.topology.apply(&entry, SafetyRules::default()).unwrap();
     }
     let effects = fixture.tell();
-    let life = effects.iter().position(|effect| *effect == AgentEffect::NewLife(me.incarnation.next()));
+    let life =
+        effects.iter().position(|effect| *effect == AgentEffect::PersistIncarnation(me.incarnation.next()));
     let discard = effects.iter().position(|effect| *effect == AgentEffect::Discard);
     let follow = effects.iter().position(|effect| matches!(effect, AgentEffect::Follow { .. }));
     assert!(life.is_some() && life < discard && discard < follow, "{effects:?}");

@@ -300,7 +300,7 @@ fn slots_move_as_long_as_nothing_has_changed() {
 }
 
 #[test]
-fn who_gets_another_shard_begins_a_new_life() {
+fn who_gets_another_shard_begins_a_new_incarnation() {
     let mut topology = two_shards();
     let resettle = |topology: &mut Topology, node, incarnation, shard| {
         let entry = TopologyEntry::Resettle { process: process(node, incarnation), shard: ShardId(shard) };

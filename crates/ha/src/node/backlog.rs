@@ -25,14 +25,14 @@ impl HaNode {
         let in_sync = || shard.into_iter().flat_map(|shard| self.topology.current_in_sync(shard));
         let known = self.others.as_ref();
         if known.is_none_or(|known| known.needed != needed) {
-            effects.push(NodeEffect::Keep(needed));
+            effects.push(NodeEffect::RetainBacklog(needed));
         }
         if known.is_some_and(|known| in_sync().eq(known.in_sync.iter().copied())) {
             self.others.iter_mut().for_each(|known| known.needed = needed);
             return;
         }
         let in_sync: Vec<Process> = in_sync().collect();
-        effects.push(NodeEffect::InSync(in_sync.clone()));
+        effects.push(NodeEffect::SetInSync(in_sync.clone()));
         self.others = Some(BacklogNeeds { needed, in_sync });
     }
 

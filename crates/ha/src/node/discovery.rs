@@ -147,13 +147,14 @@ impl HaNode {
         let decision = bootstrap.decide();
         if self.discovery.told.as_ref() != Some(&decision) {
             self.discovery.told = Some(decision.clone());
-            effects.push(NodeEffect::Meeting(decision.clone()));
+            effects.push(NodeEffect::LogBootstrap(decision.clone()));
         }
         match decision {
             BootstrapDecision::Wait(_) => {}
             BootstrapDecision::Initialise(voters) => {
-                effects
-                    .extend(self.discovery.addresses_of(self.me().node, voters).map(NodeEffect::Initialise));
+                effects.extend(
+                    self.discovery.addresses_of(self.me().node, voters).map(NodeEffect::InitialiseRaft),
+                );
             }
             BootstrapDecision::Join(_) => self.ask_to_join(effects),
         }
@@ -164,15 +165,15 @@ impl HaNode {
         let me = self.me();
         let seq = self.discovery.next_seq(me);
         effects.push(match &self.discovery.bootstrap {
-            Some(bootstrap) if self.discovery.only_joins => NodeEffect::Hello(
+            Some(bootstrap) if self.discovery.only_joins => NodeEffect::SendHello(
                 to,
                 Hello { promised: Some(BootstrapAttempt::NEVER), ..bootstrap.hello(seq) },
                 None,
             ),
-            Some(bootstrap) => NodeEffect::Hello(to, bootstrap.hello(seq), Some(bootstrap.to_keep())),
+            Some(bootstrap) => NodeEffect::SendHello(to, bootstrap.hello(seq), Some(bootstrap.to_keep())),
             None => {
                 let hello = Hello { node: me.node, seq, initialised: true, attempt: None, promised: None };
-                NodeEffect::Hello(to, hello, None)
+                NodeEffect::SendHello(to, hello, None)
             }
         });
     }
@@ -198,14 +199,15 @@ impl HaNode {
     fn ask_to_join(&self, effects: &mut Vec<NodeEffect>) {
         let join = || ControlMessage::Join(self.me(), self.discovery.own.clone());
         effects.extend(self.tell_members(join()));
-        effects
-            .extend(self.discovery.others().into_iter().map(|address| NodeEffect::TellAt(address, join())));
+        effects.extend(
+            self.discovery.others().into_iter().map(|address| NodeEffect::SendToAddress(address, join())),
+        );
     }
 
     fn tell_members(&self, message: ControlMessage) -> Option<NodeEffect> {
         let others = self.topology.members.keys().copied().filter(|node| *node != self.me().node);
         let others: Vec<NodeId> = others.collect();
-        (!others.is_empty()).then_some(NodeEffect::Tell(others, message))
+        (!others.is_empty()).then_some(NodeEffect::Send(others, message))
     }
 
     /// Handles a join request, direct or forwarded.
@@ -220,12 +222,13 @@ impl HaNode {
             return;
         }
         if self.topology.forgotten.contains(&process.node) {
-            let message = self.status.cluster.map(|cluster| ControlMessage::Forgotten(process.node, cluster));
-            effects.extend(message.map(|message| NodeEffect::TellAt(address, message)));
+            let message =
+                self.status.deployment.map(|deployment| ControlMessage::Forgotten(process.node, deployment));
+            effects.extend(message.map(|message| NodeEffect::SendToAddress(address, message)));
             return;
         }
         // It may be a member that has moved.
-        effects.push(NodeEffect::Learn(process, address.clone()));
+        effects.push(NodeEffect::SetAddress(process, address.clone()));
         if self.standing.leads {
             return self.changes.let_in(process, address);
         }

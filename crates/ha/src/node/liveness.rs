@@ -49,7 +49,7 @@ impl HaNode {
                     self.heard.get(&heartbeat.from.node).map(|heard| (heard.process, heard.position));
                 before != Some((heartbeat.from, heartbeat.position))
             }
-            NodeInput::News(news) => news.position != self.reported,
+            NodeInput::DataReport(news) => news.position != self.reported,
             NodeInput::Standing(standing) => !standing.is_like(&self.standing),
             NodeInput::Applied(_) | NodeInput::Message(..) => true,
         }
@@ -101,9 +101,9 @@ impl HaNode {
         if lacks_majority {
             told = self.topology.members.keys().copied().filter(|node| *node != self.me().node).collect();
         }
-        effects.push(NodeEffect::Tell(direct, ControlMessage::Heartbeat(heartbeat.clone())));
+        effects.push(NodeEffect::Send(direct, ControlMessage::Heartbeat(heartbeat.clone())));
         if (self.controller.in_office() || lacks_majority) && !told.is_empty() {
-            effects.push(NodeEffect::Tell(told, ControlMessage::Silent(self.silent(now))));
+            effects.push(NodeEffect::Send(told, ControlMessage::Silent(self.silent(now))));
         }
         self.on_heartbeat(now, heartbeat);
     }

@@ -47,7 +47,7 @@ pub enum NodeInput {
     /// A message from another node.
     Message(MessageSender, ControlMessage),
     /// A report from the data plane.
-    News(DataReport),
+    DataReport(DataReport),
     /// The names of `ha-peers` have these addresses now.
     Addresses(Vec<String>),
 }
@@ -68,7 +68,7 @@ pub struct LocalStatus {
     /// True if the Raft log was ever initialised.
     pub initialised: bool,
     /// The deployment's id, once there is one.
-    pub cluster: Option<u128>,
+    pub deployment: Option<u128>,
     /// Time since a Raft leader was last heard; 0 on the leader.
     pub leader_heard: Option<TimeSpan>,
     /// True while a step of a Raft membership change is in progress.
@@ -83,7 +83,7 @@ pub struct MessageSender {
     /// The sender's listening address.
     pub address: String,
     /// The deployment it belonged to when it connected.
-    pub cluster: Option<u128>,
+    pub deployment: Option<u128>,
 }
 
 /// The data plane's report to the control plane: completed orders, position and acknowledgements.
@@ -132,8 +132,8 @@ pub enum DataOrder {
     },
     /// There is nobody to follow.
     Rest,
-    /// The process has a new life. Nothing is acknowledged, and no stream asked for, before `Discard` or the next `Follow`.
-    NewLife(Process),
+    /// The process has a new incarnation. Nothing is acknowledged, and no stream asked for, before `Discard` or the next `Follow`.
+    SetIncarnation(Process),
     /// The data may be thrown away now, for a full resync.
     Discard,
     /// The data are given up, and there are none instead.
@@ -147,50 +147,50 @@ pub enum DataOrder {
 #[derive(Debug, Clone, PartialEq)]
 pub enum NodeEffect {
     /// To the control threads of these nodes.
-    Tell(Vec<NodeId>, ControlMessage),
+    Send(Vec<NodeId>, ControlMessage),
     /// Send the message to this address.
-    TellAt(String, ControlMessage),
+    SendToAddress(String, ControlMessage),
     /// Send the hello to these addresses, once the promise is persisted.
-    Hello(Vec<String>, Hello, Option<(u64, Option<BootstrapAttempt>)>),
+    SendHello(Vec<String>, Hello, Option<(u64, Option<BootstrapAttempt>)>),
     /// To Raft: append this, if this node leads the group.
     Propose(TopologyEntry),
     /// To Raft: one step of a change of the group.
-    Regroup(GroupStep),
+    ChangeMembership(GroupStep),
     /// To Raft: another is to lead the group.
-    Transfer(NodeId),
+    TransferLeadership(NodeId),
     /// To Raft: begin a group of these nodes, which are there.
-    Initialise(BTreeMap<NodeId, String>),
+    InitialiseRaft(BTreeMap<NodeId, String>),
     /// This process has a new incarnation: on the disk before anything else happens.
-    NewLife(Incarnation),
+    PersistIncarnation(Incarnation),
     /// To the thread that carries out orders, one after the other. Its number comes back in [`DataReport::done`].
     Order(u64, DataOrder),
     /// Sets whether replies written from now on wait for the commit offset (`release::ReleaseSource::Copies`).
-    Hold(bool),
+    HoldReplies(bool),
     /// To the data threads: advance the commit offset by this rule from now on.
     SetCommitRule(CommitRule),
     /// To replication: keep the backlog from this offset on, as other nodes may ask the next primary for it; `None` if
     /// none will.
-    Keep(Option<u64>),
+    RetainBacklog(Option<u64>),
     /// To replication: these are in the in-sync set of this node's shard.
-    InSync(Vec<Process>),
+    SetInSync(Vec<Process>),
     /// To the data threads: allow, hold or refuse new writes.
-    Writes(WriteAdmission),
+    AdmitWrites(WriteAdmission),
     /// To the data threads: replies may leave until then.
     Serve(Time),
     /// To the data threads, at once: nothing is served before `Serve`, and what was executed waits for it.
-    Lapse,
+    ExpireLease,
     /// To the data threads, at once: what waits is void, and nothing is served any more.
     Fence,
     /// Tell, in [`DataReport::drained`], when every write that was admitted before this has ended.
     Drain(u64),
     /// To the log and INFO.
-    Event(HaEvent),
+    LogEvent(HaEvent),
     /// To the log: how far this node has come in finding the others.
-    Meeting(BootstrapDecision),
+    LogBootstrap(BootstrapDecision),
     /// The deployment has forgotten this node: it may begin anew, as another.
     StartOver,
     /// To the network: this process, a member, is there now.
-    Learn(Process, String),
+    SetAddress(Process, String),
     /// This node alone begins the deployment anew, under this name, with the facts that it knows and the nodes that are left.
     Refound(u128, Survivors),
     /// This node leaves the group for the one of this name, which begins at this address, and keeps its id and its data.
@@ -224,7 +224,7 @@ pub struct NodeSetup {
     /// True if the node may only join a deployment, never found one. Required for a node that starts over: several of
     /// them, cut off from the deployment that forgot them, would found a second one.
     pub joins: bool,
-    /// The persisted bootstrap promise; see [`NodeEffect::Hello`].
+    /// The persisted bootstrap promise; see [`NodeEffect::SendHello`].
     pub promised: (u64, Option<BootstrapAttempt>),
     /// True if the Raft log was ever initialised.
     pub initialised: bool,
@@ -425,7 +425,7 @@ impl HaNode {
             NodeInput::Applied(topology) => self.on_applied(topology, effects),
             NodeInput::Standing(standing) => self.on_standing(standing),
             NodeInput::Message(from, message) => self.on_message(now, &from, message, effects),
-            NodeInput::News(report) => self.on_data_report(report, effects),
+            NodeInput::DataReport(report) => self.on_data_report(report, effects),
             NodeInput::Addresses(addresses) => self.discovery.addresses = addresses,
         }
         self.settle(now, effects);
@@ -542,7 +542,7 @@ impl HaNode {
         let position = self.reported.filter(|_| settled && is_placed && !is_foreign);
         if position != self.position {
             self.position = position;
-            self.agent_input(agent::AgentInput::Holds(position));
+            self.agent_input(agent::AgentInput::Position(position));
         }
         // Others may wait to hear what is here of their shard: it is nothing.
         let own_shard = self.topology.shard_of(me.node).map(|(_, shard)| shard);
@@ -582,7 +582,7 @@ impl HaNode {
         message: ControlMessage,
         effects: &mut Vec<NodeEffect>,
     ) {
-        let is_ours = from.cluster.is_some() && from.cluster == self.status.cluster;
+        let is_ours = from.deployment.is_some() && from.deployment == self.status.deployment;
         if from.node == self.me().node || (!is_ours && !message.is_for_strangers()) {
             return;
         }
@@ -597,14 +597,14 @@ impl HaNode {
             ControlMessage::Hello(hello) => self.on_hello(now, from, hello, effects),
             ControlMessage::Join(process, address) => self.on_join(from.node, process, address, effects),
             ControlMessage::Forget(node) => self.forget(node, effects),
-            ControlMessage::Forgotten(node, cluster) => {
-                let is_us = node == self.me().node && Some(cluster) == self.status.cluster;
+            ControlMessage::Forgotten(node, deployment) => {
+                let is_us = node == self.me().node && Some(deployment) == self.status.deployment;
                 if is_us && self.is_lonely() {
                     effects.push(NodeEffect::StartOver);
                 }
             }
-            ControlMessage::Refounded(cluster, address) if self.may_rejoin() => {
-                effects.push(NodeEffect::Rejoin(cluster, address));
+            ControlMessage::Refounded(deployment, address) if self.may_rejoin() => {
+                effects.push(NodeEffect::Rejoin(deployment, address));
             }
             ControlMessage::Refounded(..) => {}
         }
@@ -626,16 +626,16 @@ impl HaNode {
                     self.agent_input(agent::AgentInput::Lease(lease));
                 }
                 controller::ControllerEffect::Lease(lease) => {
-                    effects.push(NodeEffect::Tell(vec![lease.to.node], ControlMessage::Lease(lease)));
+                    effects.push(NodeEffect::Send(vec![lease.to.node], ControlMessage::Lease(lease)));
                 }
                 controller::ControllerEffect::HandOver(order) if order.primary.node == me => {
                     self.on_hand_over(now, order, effects);
                 }
                 controller::ControllerEffect::HandOver(order) => {
-                    effects.push(NodeEffect::Tell(vec![order.primary.node], ControlMessage::HandOver(order)));
+                    effects.push(NodeEffect::Send(vec![order.primary.node], ControlMessage::HandOver(order)));
                 }
                 controller::ControllerEffect::Voters(voters) => self.changes.want_voters(now, voters),
-                controller::ControllerEffect::Event(event) => effects.push(NodeEffect::Event(event)),
+                controller::ControllerEffect::Event(event) => effects.push(NodeEffect::LogEvent(event)),
             }
         }
     }

@@ -124,7 +124,7 @@ impl HaNode {
                 self.forget(node, effects)
             }
             OperatorRequest::Forget(_) => return Err("unknown node"),
-            OperatorRequest::Refound(cluster) => self.refound(now, cluster)?,
+            OperatorRequest::Refound(deployment) => self.refound(now, deployment)?,
         }
         self.settle(now, effects);
         Ok(())

@@ -11,7 +11,7 @@ use crate::time::Time;
 /// A pending restart of the deployment under a new id, after a permanent loss of quorum.
 #[derive(Debug)]
 pub(super) struct QuorumRecovery {
-    cluster: u128,
+    deployment: u128,
     left: Survivors,
     since: Time,
 }
@@ -38,12 +38,12 @@ impl HaNode {
         self.is_lonely() || !(self.topology.members.contains_key(&me) || self.standing.voters.contains(&me))
     }
 
-    pub(super) fn refound(&mut self, now: Time, cluster: u128) -> Result<(), &'static str> {
+    pub(super) fn refound(&mut self, now: Time, deployment: u128) -> Result<(), &'static str> {
         if !self.is_lonely() {
             return Err("a majority of the nodes can be reached");
         }
         if self.quorum_recovery.is_none() {
-            self.quorum_recovery = Some(QuorumRecovery { cluster, left: self.survivors(now), since: now });
+            self.quorum_recovery = Some(QuorumRecovery { deployment, left: self.survivors(now), since: now });
         }
         Ok(())
     }
@@ -51,16 +51,16 @@ impl HaNode {
     /// Keeps notifying the other nodes until they fall silent, which means that they have left for the new group. This
     /// includes learners that have not become members: they have the old id too.
     pub(super) fn continue_quorum_recovery(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
-        let Some(QuorumRecovery { cluster, left, since }) = &self.quorum_recovery else { return };
+        let Some(QuorumRecovery { deployment, left, since }) = &self.quorum_recovery else { return };
         let is_invited = |node: &NodeId| left.contains_key(node) || !self.topology.members.contains_key(node);
         let heard = self.heard_lately(now).map(|process| process.node);
         let others: Vec<_> = heard.filter(|node| *node != self.me().node && is_invited(node)).collect();
         if others.is_empty() || now.since(*since) > self.timing.handover {
-            effects.push(NodeEffect::Refound(*cluster, left.clone()));
+            effects.push(NodeEffect::Refound(*deployment, left.clone()));
             self.quorum_recovery = None;
         } else {
             let address = self.agent().announcement().peers.clone();
-            effects.push(NodeEffect::Tell(others, ControlMessage::Refounded(*cluster, address)));
+            effects.push(NodeEffect::Send(others, ControlMessage::Refounded(*deployment, address)));
         }
     }
 }

@@ -69,7 +69,7 @@ impl HaNode {
         use agent::AgentEffect as Wanted;
         let me = self.me();
         let changes_role = matches!(effect, Wanted::Lead { .. } | Wanted::Follow { .. } | Wanted::Rest);
-        let drops_data = matches!(effect, Wanted::NewLife(_) | Wanted::Discard | Wanted::Empty);
+        let drops_data = matches!(effect, Wanted::PersistIncarnation(_) | Wanted::Discard | Wanted::Empty);
         assert!(!(self.is_serving() && (changes_role || drops_data)), "a fence comes before {effect:?}");
         match effect {
             Wanted::Heartbeat(heartbeat) => self.send_heartbeat(now, heartbeat, effects),
@@ -92,16 +92,16 @@ impl HaNode {
                     leading.lease = Some(until);
                 }
             }
-            Wanted::Lapse => self.stop_serving(NodeEffect::Lapse, effects),
+            Wanted::ExpireLease => self.stop_serving(NodeEffect::ExpireLease, effects),
             Wanted::Fence => self.stop_serving(NodeEffect::Fence, effects),
-            Wanted::Writes(writes) => self.told.wanted = Some(writes),
-            Wanted::NewLife(incarnation) => {
-                effects.push(NodeEffect::NewLife(incarnation));
-                self.order(DataOrder::NewLife(me), effects);
+            Wanted::AdmitWrites(writes) => self.told.wanted = Some(writes),
+            Wanted::PersistIncarnation(incarnation) => {
+                effects.push(NodeEffect::PersistIncarnation(incarnation));
+                self.order(DataOrder::SetIncarnation(me), effects);
             }
             Wanted::Discard => self.discard = self.order(DataOrder::Discard, effects),
             Wanted::Empty => self.empty(effects),
-            Wanted::Event(event) => effects.push(NodeEffect::Event(event)),
+            Wanted::LogEvent(event) => effects.push(NodeEffect::LogEvent(event)),
         }
     }
 
@@ -124,7 +124,7 @@ impl HaNode {
             self.told.holds = Some(holds);
             // A new hold has released nothing until it gets the rule.
             self.told.rule = None;
-            effects.push(NodeEffect::Hold(holds));
+            effects.push(NodeEffect::HoldReplies(holds));
         }
     }
 
@@ -134,7 +134,7 @@ impl HaNode {
         let writes = if self.drain.is_some() { Some(WriteAdmission::Held) } else { self.told.wanted };
         if writes != self.told.writes {
             self.told.writes = writes;
-            effects.extend(writes.map(NodeEffect::Writes));
+            effects.extend(writes.map(NodeEffect::AdmitWrites));
         }
         let leading = self.leading.filter(|leading| self.done >= leading.order);
         let mut rule = self.agent.commit_rule(now);
@@ -160,6 +160,6 @@ impl HaNode {
 
     /// Sends one message to one node.
     pub(super) fn tell(node: crate::ids::NodeId, message: ControlMessage) -> NodeEffect {
-        NodeEffect::Tell(vec![node], message)
+        NodeEffect::Send(vec![node], message)
     }
 }

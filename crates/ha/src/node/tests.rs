@@ -21,8 +21,8 @@ fn announcement(node: u64) -> Announcement {
     }
 }
 
-fn sender(node: u64, cluster: Option<u128>) -> MessageSender {
-    MessageSender { node: NodeId(node), address: format!("p{node}:1"), cluster }
+fn sender(node: u64, deployment: Option<u128>) -> MessageSender {
+    MessageSender { node: NodeId(node), address: format!("p{node}:1"), deployment }
 }
 
 /// Node 1, and the topology of a deployment of three that it leads.
@@ -53,7 +53,7 @@ impl NodeFixture {
             writable: true,
             priority: 100,
             initialised,
-            cluster: initialised.then_some(9),
+            deployment: initialised.then_some(9),
             leader_heard: initialised.then_some(TimeSpan(0)),
             ..LocalStatus::default()
         };
@@ -141,7 +141,7 @@ impl NodeFixture {
         acks.iter().for_each(|(node, offset)| self.tracker.acknowledge(process(*node, 1), Epoch(1), *offset));
         self.released(end);
         let position = Some(ShardPosition { epoch: Epoch(1), offset: end });
-        self.tell(NodeInput::News(DataReport {
+        self.tell(NodeInput::DataReport(DataReport {
             done,
             drained,
             resync: None,
@@ -181,7 +181,7 @@ fn it_serves_once_the_data_plane_leads() {
     let effects = fixture.apply();
     let number = order(&effects);
     assert!(number > 7, "numbers go on where the last node of the process stopped");
-    assert!(effects.contains(&NodeEffect::Hold(true)));
+    assert!(effects.contains(&NodeEffect::HoldReplies(true)));
     let serves = fixture.lease().iter().any(|effect| matches!(effect, NodeEffect::Serve(_)));
     fixture.news(0, 0, 10, &[(2, 10), (3, 8)]);
     assert!(!serves && fixture.released(10).is_none(), "not before the data plane is there");
@@ -194,7 +194,7 @@ fn it_serves_once_the_data_plane_leads() {
 fn what_a_former_node_of_the_process_held_is_let_go() {
     let effects = NodeFixture::new(true).tick(0);
     assert!(
-        effects.contains(&NodeEffect::Hold(false))
+        effects.contains(&NodeEffect::HoldReplies(false))
             && effects.contains(&NodeEffect::SetCommitRule(CommitRule::default()))
     );
 }
@@ -204,7 +204,7 @@ fn nothing_is_released_once_the_lease_is_over() {
     let mut fixture = NodeFixture::serving();
     fixture.now = fixture.now.plus(TimeSpan::millis(400));
     let effects = fixture.news(0, 0, 20, &[(2, 20), (3, 20)]);
-    assert!(effects.contains(&NodeEffect::Lapse), "noticed with whatever comes first: {effects:?}");
+    assert!(effects.contains(&NodeEffect::ExpireLease), "noticed with whatever comes first: {effects:?}");
     assert_eq!(fixture.released(20), None);
     fixture.lease();
     assert_eq!(fixture.released(20), Some(20));
@@ -219,7 +219,7 @@ fn a_successor_is_heard_of_before_the_lease_ends() {
     let effects = fixture.apply();
     let fence = index_of(&effects, |effect| *effect == NodeEffect::Fence);
     assert!(
-        fence < index_of(&effects, |effect| *effect == NodeEffect::Hold(false)),
+        fence < index_of(&effects, |effect| *effect == NodeEffect::HoldReplies(false)),
         "else a reply slips through"
     );
     assert!(!effects.iter().any(|effect| matches!(effect, NodeEffect::Serve(_))));
@@ -231,17 +231,17 @@ fn a_handover_begins_when_no_write_is_running() {
     let mut fixture = NodeFixture::serving();
     let (outcome, effects) = fixture.request(OperatorRequest::FailOver { to: None, leaving: false });
     assert_eq!(outcome, Ok(()));
-    let [NodeEffect::Writes(WriteAdmission::Held), NodeEffect::Drain(number)] = effects[..] else {
+    let [NodeEffect::AdmitWrites(WriteAdmission::Held), NodeEffect::Drain(number)] = effects[..] else {
         panic!("{effects:?}");
     };
     // A write that was running has ended meanwhile.
     let effects = fixture.news(0, number, 11, &[(2, 10), (3, 10)]);
     assert!(
-        !effects.iter().any(|effect| matches!(effect, NodeEffect::Writes(_) | NodeEffect::Fence)),
+        !effects.iter().any(|effect| matches!(effect, NodeEffect::AdmitWrites(_) | NodeEffect::Fence)),
         "{effects:?}"
     );
     let effects = fixture.news(0, number, 11, &[(2, 11), (3, 11)]);
-    let heartbeat = |effect: &NodeEffect| matches!(effect, NodeEffect::Tell(_, ControlMessage::Heartbeat(_)));
+    let heartbeat = |effect: &NodeEffect| matches!(effect, NodeEffect::Send(_, ControlMessage::Heartbeat(_)));
     let fence = index_of(&effects, |effect| *effect == NodeEffect::Fence);
     assert_eq!(fixture.tracker.progress().committed, Some(11), "the last writers are told");
     assert!(fence < index_of(&effects, heartbeat));
@@ -279,7 +279,7 @@ fn kept(effects: &[NodeEffect]) -> Option<Option<u64>> {
     effects
         .iter()
         .rev()
-        .find_map(|effect| if let NodeEffect::Keep(from) = effect { Some(*from) } else { None })
+        .find_map(|effect| if let NodeEffect::RetainBacklog(from) = effect { Some(*from) } else { None })
 }
 
 #[test]
@@ -316,7 +316,7 @@ fn who_may_not_lead_takes_no_writes_and_hands_over() {
     fixture.status.priority = 0;
     fixture.tick(12);
     let number = order(&fixture.apply());
-    assert!(fixture.lease().contains(&NodeEffect::Writes(WriteAdmission::Held)));
+    assert!(fixture.lease().contains(&NodeEffect::AdmitWrites(WriteAdmission::Held)));
     let effects = fixture.news(number, 0, 10, &[(2, 10), (3, 10)]);
     index_of(&effects, |effect| matches!(effect, NodeEffect::Serve(_)));
     index_of(&fixture.tick(12), |effect| matches!(effect, NodeEffect::Drain(_)));
@@ -348,16 +348,16 @@ fn strangers_are_heard_only_where_they_ask_to_be_let_in() {
     let forget = || ControlMessage::Forget(NodeId(3));
     assert_eq!(fixture.tell(NodeInput::Message(sender(4, None), forget())), []);
     assert_eq!(fixture.tell(NodeInput::Message(sender(4, Some(8)), forget())), []);
-    let told = |message| vec![NodeEffect::Tell(vec![NodeId(2)], message)];
+    let told = |message| vec![NodeEffect::Send(vec![NodeId(2)], message)];
     assert_eq!(fixture.tell(NodeInput::Message(sender(3, Some(9)), forget())), told(forget()));
     let join = || ControlMessage::Join(process(4, 1), "p4:1".into());
-    let learn = NodeEffect::Learn(process(4, 1), "p4:1".into());
+    let learn = NodeEffect::SetAddress(process(4, 1), "p4:1".into());
     let effects = fixture.tell(NodeInput::Message(sender(4, None), join()));
     assert_eq!(effects, [learn.clone(), told(join()).remove(0)]);
     assert_eq!(fixture.tell(NodeInput::Message(sender(3, Some(9)), join())), [learn], "not in a circle");
     fixture.topology.forgotten.insert(NodeId(4));
     fixture.apply();
-    let forgotten = NodeEffect::TellAt("p4:1".into(), ControlMessage::Forgotten(NodeId(4), 9));
+    let forgotten = NodeEffect::SendToAddress("p4:1".into(), ControlMessage::Forgotten(NodeId(4), 9));
     assert_eq!(fixture.tell(NodeInput::Message(sender(4, None), join())), [forgotten]);
 }
 
@@ -390,7 +390,7 @@ fn who_is_left_goes_on_under_another_name() {
     let refounded = ControlMessage::Refounded(5, announcement(1).peers);
     let effects = fixture.tick(20);
     assert!(
-        effects.contains(&NodeEffect::Tell(vec![NodeId(3), NodeId(7)], refounded.clone())),
+        effects.contains(&NodeEffect::Send(vec![NodeId(3), NodeId(7)], refounded.clone())),
         "{effects:?}"
     );
     // It has gone ahead.
@@ -418,7 +418,7 @@ fn hellos_are_counted_over_restarts_without_a_clock() {
     let hellos = |fixture: &mut NodeFixture| {
         let effects: Vec<NodeEffect> = (0..40).flat_map(|_| fixture.tick(12)).collect();
         let seq = |effect: &NodeEffect| {
-            if let NodeEffect::Hello(_, hello, _) = effect { Some(hello.seq) } else { None }
+            if let NodeEffect::SendHello(_, hello, _) = effect { Some(hello.seq) } else { None }
         };
         effects.iter().filter_map(seq).collect::<Vec<u64>>()
     };
@@ -462,7 +462,7 @@ fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
     let told: Vec<&Vec<NodeId>> = effects
         .iter()
         .filter_map(|effect| match effect {
-            NodeEffect::Tell(nodes, ControlMessage::Heartbeat(_)) => Some(nodes),
+            NodeEffect::Send(nodes, ControlMessage::Heartbeat(_)) => Some(nodes),
             _ => None,
         })
         .collect();
@@ -507,7 +507,7 @@ fn a_write_or_a_silent_member_ends_idleness() {
         let mut fixture = NodeFixture::serving();
         for _ in 0..5 {
             index_of(&fixture.hear(&[(2, 1), (3, 1)]), |effect| {
-                matches!(effect, NodeEffect::Tell(_, ControlMessage::Heartbeat(_)))
+                matches!(effect, NodeEffect::Send(_, ControlMessage::Heartbeat(_)))
             });
         }
         assert!(fixture.node.is_idle());

@@ -41,7 +41,7 @@ impl HaNode {
         };
         if let Some(heir) = self.heir(now).filter(takes_over) {
             self.transferred_at = Some(now);
-            effects.push(NodeEffect::Transfer(heir));
+            effects.push(NodeEffect::TransferLeadership(heir));
         }
     }
 
@@ -63,7 +63,7 @@ impl HaNode {
             }
         }
         let step = self.changes.next(&self.standing, &self.topology, self.me().node, since);
-        effects.extend(step.map(NodeEffect::Regroup));
+        effects.extend(step.map(NodeEffect::ChangeMembership));
     }
 
     /// Transfers leadership before this node stops or leaves. The only vote moves too, so that a leader can still be elected:
@@ -76,13 +76,13 @@ impl HaNode {
             let successor =
                 standing.learners.iter().find(|node| stays(node) && standing.may_vote(**node, since))?;
             self.changes.want_voters(now, [me, *successor].into());
-            return self.changes.next_voters(standing, me, since).map(NodeEffect::Regroup);
+            return self.changes.next_voters(standing, me, since).map(NodeEffect::ChangeMembership);
         }
         let is_due = self
             .transferred_at
             .is_none_or(|at| now.since(at) > self.timing.with_slack(self.timing.election_max));
         let successor = self.heir(now).filter(|_| is_due)?;
         self.transferred_at = Some(now);
-        Some(NodeEffect::Transfer(successor))
+        Some(NodeEffect::TransferLeadership(successor))
     }
 }

@@ -5,11 +5,11 @@ use super::{PrimaryLinkPhase, PrimaryLinkState, new_id};
 use crate::Replicated;
 use crate::external_stream::OutsideStream;
 use redoubt_clock::unix_ms;
-use redoubt_engine::indexes;
-use redoubt_engine::loading::Loaded;
+use redoubt_engine::admission::situation::Situation;
+use redoubt_engine::background::indexes;
+use redoubt_engine::data::loading::Loaded;
 use redoubt_engine::log::frame;
-use redoubt_engine::scripts::{EVAL_RECORD, SCRIPT_FIELDS};
-use redoubt_engine::situation::Situation;
+use redoubt_engine::scripting::scripts::{EVAL_RECORD, SCRIPT_FIELDS};
 use redoubt_persistence::aof;
 use redoubt_persistence::rdb::{KeyRecord, Reader, Record, RestoreCall, dump};
 use redoubt_replication::{Header, Payload, ReplId, SyncOutcome, header};
@@ -303,11 +303,11 @@ fn receive(
     for record in &mut reader {
         match record? {
             Record::Key(record) => {
-                redoubt_engine::loading::tell_repaired(record.db, &record.key, record.repaired);
+                redoubt_engine::data::loading::tell_repaired(record.db, &record.key, record.repaired);
                 insert(shared, &mut txn, *record, importer)?
             }
             Record::Aux(name, value) if SCRIPT_FIELDS.iter().any(|field| field.as_bytes() == name) => {
-                match redoubt_engine::interpreter::remember_field(shared, &name, &value) {
+                match redoubt_engine::session::interpreter::remember_field(shared, &name, &value) {
                     Some(true) => append_command(importer, &[b"SCRIPT", b"LOAD", &value]),
                     _ => append_command(importer, &[b"PING", &[EVAL_RECORD, &value].concat()]),
                 }

@@ -3,15 +3,15 @@
 use super::wire::{PrimarySocket, SessionError};
 use super::{PrimaryLinkPhase, PrimaryLinkState, load};
 use crate::Replicated;
-use crate::alike;
 use crate::apply::{Applier, Origin, Relay};
 use crate::external_stream::without_records;
+use crate::shared_settings;
 use redoubt_clock::unix_ms;
 use redoubt_config::Values;
+use redoubt_engine::admission::situation::Situation;
+use redoubt_engine::client::output;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::log::frame;
-use redoubt_engine::output;
-use redoubt_engine::situation::Situation;
 use redoubt_files::aof::Policy;
 use redoubt_replication::{
     AUTH, Handshake, MemberIdentity, ReplicaIdentity, ResumePoint, SyncError, SyncOutcome,
@@ -165,7 +165,7 @@ impl PrimarySocket {
             Handshake::new(identity(shared, state, values, member), resume, takes_over, &mut out)
                 .with_protocol(shared.replication.node_protocol());
         if member.is_some() {
-            for capability in alike::capabilities(shared) {
+            for capability in shared_settings::capabilities(shared) {
                 handshake = handshake.with_capability(capability);
             }
         }

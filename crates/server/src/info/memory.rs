@@ -4,8 +4,8 @@
 
 use super::{InfoContext, InfoPage};
 use redoubt_config::available_memory;
-use redoubt_engine::interpreter::with_functions;
-use redoubt_engine::memory::muzzy_bytes;
+use redoubt_engine::data::memory::muzzy_bytes;
+use redoubt_engine::session::interpreter::with_functions;
 use std::sync::atomic::Ordering::Relaxed;
 use tikv_jemalloc_ctl::{epoch, stats};
 

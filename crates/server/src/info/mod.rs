@@ -10,7 +10,7 @@ mod sentinel;
 
 pub(crate) use memory::{AllocatorStats, ratio, resident_bytes};
 pub(crate) use node::mode;
-pub use redoubt_engine::rates::{PerSecond, Rates, Totals};
+pub use redoubt_engine::monitoring::rates::{PerSecond, Rates, Totals};
 
 use redoubt_config::Values;
 use redoubt_deployment::Shared;

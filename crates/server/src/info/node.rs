@@ -66,7 +66,7 @@ pub(super) fn modules(_: &InfoContext<'_>, page: &mut InfoPage) {
 
 /// Prints the number of search indexes and a line for each, counting only this node's documents.
 pub(super) fn search(context: &InfoContext<'_>, page: &mut InfoPage) {
-    let indexes = redoubt_engine::indexes::all(context.shared);
+    let indexes = redoubt_engine::background::indexes::all(context.shared);
     page.field("search_number_of_indexes", indexes.len());
     for (number, index) in indexes.iter().enumerate() {
         let name = escape_part(index.schema().name());

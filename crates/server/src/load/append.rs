@@ -2,7 +2,7 @@
 
 use super::LoadError;
 use super::rdb::{self, Options};
-use redoubt_engine::loading::Loaded;
+use redoubt_engine::data::loading::Loaded;
 use redoubt_links::Origin;
 use redoubt_links::Replicated;
 use redoubt_links::apply::{self, Applier};

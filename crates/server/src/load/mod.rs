@@ -15,7 +15,7 @@ mod workers;
 
 pub use error::LoadError;
 pub use rdb::{Options, load};
-pub use redoubt_engine::loading::{Loaded, Loading, Progress};
+pub use redoubt_engine::data::loading::{Loaded, Loading, Progress};
 pub(crate) use reload::{ReloadOptions, load_append_only, reload};
 
 use newest::LoadSource;
@@ -60,7 +60,7 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
         begun.map_err(|error| LoadError::Append(error.to_string()))?;
     }
     shared.loading.end();
-    redoubt_engine::memory::flush_thread_cache();
+    redoubt_engine::data::memory::flush_thread_cache();
     shared.memory.recalibrate();
     Ok(())
 }
@@ -85,7 +85,7 @@ fn snapshot(shared: &Arc<Replicated>, options: &Options) -> Result<Loaded, LoadE
 /// Adds the Lua scripts in a snapshot's auxiliary fields, which the nodes of a deployment share, to the script cache.
 fn remember_scripts(shared: &Replicated, loaded: &Loaded) {
     for (name, body) in &loaded.aux {
-        redoubt_engine::interpreter::remember_field(shared, name, body);
+        redoubt_engine::session::interpreter::remember_field(shared, name, body);
     }
 }
 

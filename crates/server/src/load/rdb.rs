@@ -4,8 +4,8 @@ use super::error::LoadError;
 use super::failure::RdbContentError;
 use super::workers::{DecodePool, HashedRawKey, KeyInserter, KeyLoadStatus};
 use redoubt_clock::unix_ms;
-use redoubt_engine::indexes;
-use redoubt_engine::loading::Loaded;
+use redoubt_engine::background::indexes;
+use redoubt_engine::data::loading::Loaded;
 use redoubt_links::Replicated;
 use redoubt_persistence::Error;
 use redoubt_persistence::rdb::{KeyRecord, Part, RawKey, Reader, Record};
@@ -194,7 +194,7 @@ impl RdbLoader<'_, '_> {
             Record::Key(record) => {
                 let KeyRecord { db, .. } = *record;
                 self.check_database(db, offset)?;
-                redoubt_engine::loading::tell_repaired(db, &record.key, record.repaired);
+                redoubt_engine::data::loading::tell_repaired(db, &record.key, record.repaired);
                 self.delay.key();
                 match self.pool.insert.record(*record, offset).map_err(RdbLoadFailure::At)? {
                     KeyLoadStatus::Loaded => self.loaded.keys += 1,

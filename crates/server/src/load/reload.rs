@@ -4,8 +4,8 @@
 use super::{LoadError, Options, append, snapshot};
 use redoubt_clock::unix_ms;
 use redoubt_commands::CommandError;
-use redoubt_engine::errors::IMPORT_OPEN;
-use redoubt_engine::situation::Situation;
+use redoubt_engine::admission::errors::IMPORT_OPEN;
+use redoubt_engine::admission::situation::Situation;
 use redoubt_files::snapshot::Busy;
 use redoubt_links::Replicated;
 use redoubt_persistence::aof::Directory;

@@ -111,7 +111,7 @@ impl<'i> KeyInserter<'i> {
                 txn.set_string(&key, text, raw.expire_ms.map_or(Expiry::Clear, Expiry::At));
             }
             RawValue::Value(value, repaired) => {
-                redoubt_engine::loading::tell_repaired(raw.db, key.bytes, repaired);
+                redoubt_engine::data::loading::tell_repaired(raw.db, key.bytes, repaired);
                 txn.insert(&key, value, raw.expire_ms);
             }
         }

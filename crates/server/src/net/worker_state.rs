@@ -2,9 +2,9 @@
 
 use super::turn::WorkerTurn;
 use redoubt_deployment::forward::WorkerLinks;
+use redoubt_engine::client::wakeups::WakeQueue;
 use redoubt_engine::core::Core;
-use redoubt_engine::local::WorkerLocal;
-use redoubt_engine::wakeups::WakeQueue;
+use redoubt_engine::session::local::WorkerLocal;
 use redoubt_system::worker_activity::WorkerActivity;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

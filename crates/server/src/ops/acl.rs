@@ -123,8 +123,9 @@ fn generate(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let bits = usize::try_from(bits).ok().filter(|bits| (1..=4096).contains(bits)).ok_or(BAD_BITS)?;
     let digits = bits.div_ceil(4);
     let mut bytes = vec![0; digits.div_ceil(2)];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| CommandError::owned(format!("ERR there are no random numbers: {error}")))?;
+    getrandom::fill(&mut bytes).map_err(|error| {
+        CommandError::owned(format!("ERR could not get random bytes from the system: {error}"))
+    })?;
     let mut text = String::with_capacity(digits + 1);
     for byte in bytes {
         let _ = write!(text, "{byte:02x}");
@@ -275,7 +276,7 @@ fn load(call: &mut ServerCall<'_, '_>, users: &Users) -> OpResult {
     }
     let read = config
         .read_acl_file(users)
-        .map_err(|why| CommandError::owned(format!("ERR {why}. The users are what they were.")))?;
+        .map_err(|why| CommandError::owned(format!("ERR {why}. The users are unchanged.")))?;
     let gone = users.iter().filter(|user| read.get(user.name()).is_none());
     let mut changes: Vec<UserChange> = gone.map(|user| UserChange::Remove(user.name().to_vec())).collect();
     let differs = |user: &&Arc<User>| users.get(user.name()) != Some(*user);

@@ -3,8 +3,8 @@
 
 use redoubt_acl::Users;
 use redoubt_commands::{Args, CommandError, Cursor};
+use redoubt_engine::client::line::flags;
 use redoubt_engine::client::{Client, flag};
-use redoubt_engine::client_line::flags;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Letters of flags that there are.

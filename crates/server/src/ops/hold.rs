@@ -3,7 +3,7 @@
 //! The test listens on the Unix socket `<folder>/<stage>-<name>`, such as `Locked-incr`. The next call of that name that
 //! reaches the stage connects, removes the socket's file, and blocks its thread until the test closes the connection.
 
-use redoubt_engine::stages::{CallStage, HOOK};
+use redoubt_engine::commit::stages::{CallStage, HOOK};
 use std::ffi::OsStr;
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;

@@ -3,7 +3,7 @@
 use super::ServerCall;
 use redoubt_commands::operation::HotkeysOp;
 use redoubt_commands::{Args, CommandError};
-use redoubt_engine::hotkeys::{HotKeysOptions, HotKeysReport};
+use redoubt_engine::monitoring::hotkeys::{HotKeysOptions, HotKeysReport};
 use redoubt_resp::Reply;
 use redoubt_store::SLOTS;
 use redoubt_system::process::{Whose, cpu_seconds};

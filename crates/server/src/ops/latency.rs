@@ -6,8 +6,8 @@ use redoubt_commands::table::{self, Command};
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
 use redoubt_engine::core::Core;
-use redoubt_engine::latency::{self, DoctorSettings, LatencyMonitor};
-use redoubt_engine::stats::Stats;
+use redoubt_engine::monitoring::latency::{self, DoctorSettings, LatencyMonitor};
+use redoubt_engine::monitoring::stats::Stats;
 use redoubt_resp::Reply;
 
 pub(super) fn run(

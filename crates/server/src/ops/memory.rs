@@ -5,7 +5,7 @@ use super::info::count_keys;
 use crate::info::{AllocatorStats, ratio, resident_bytes};
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::MemoryOp;
-use redoubt_engine::memory::purge;
+use redoubt_engine::data::memory::purge;
 use redoubt_resp::Reply;
 
 /// Below this there is too little to judge, bytes.

@@ -31,7 +31,7 @@ use redoubt_commands::{Args, CommandError};
 use redoubt_deployment::Shared;
 use redoubt_deployment::forward::ForwardingState;
 use redoubt_engine::client::Client;
-use redoubt_engine::permit::Permit;
+use redoubt_engine::commit::permit::Permit;
 use redoubt_engine::session::{Batch, OpResult, RunStatus, Session};
 use redoubt_links::ReplicaState;
 use redoubt_resp::Reply;

@@ -10,14 +10,14 @@ use redoubt_deployment::agreed_settings::agree;
 use redoubt_deployment::cluster;
 use redoubt_deployment::ha::{FOLLOW, Ha};
 use redoubt_deployment::{Shared, reported_role};
-use redoubt_engine::drain::WriteHold;
-use redoubt_engine::errors::LOADING;
-use redoubt_engine::job::BackgroundJob;
+use redoubt_engine::admission::errors::LOADING;
+use redoubt_engine::client::job::BackgroundJob;
+use redoubt_engine::commit::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
 use redoubt_ha::NodeId;
 use redoubt_links::{
     FailoverRequest, NO_APPEND_ONLY_FILE, NOT_A_REPLICA, PendingWait, ReplicaofOutcome, ReportedRole,
-    WaitCondition, WaitOutcome, alike,
+    WaitCondition, WaitOutcome, shared_settings,
 };
 use redoubt_replication::NodeCommand;
 use redoubt_replication::ReplconfAction;
@@ -75,7 +75,7 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
     if let Some(outcome) = command.and_then(|(command, first)| from_node(call, command, 1 + first)) {
         return outcome;
     }
-    if let Some(difference) = alike::difference(shared, args.rest(1)) {
+    if let Some(difference) = shared_settings::difference(shared, args.rest(1)) {
         tracing::warn!(
             "The replica at {} differs in what all nodes must have alike: {difference}",
             call.client().addr
@@ -171,7 +171,7 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
 /// Checks that a connecting node belongs to this deployment.
 fn check_deployment(call: &ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), CommandError> {
     let is_ours = call.shared.ha.as_ref().is_some_and(|ha| ha.is_of(cluster));
-    if is_ours { Ok(()) } else { Err(CommandError::text("ERR this node is of another deployment")) }
+    if is_ours { Ok(()) } else { Err(CommandError::text("ERR this node belongs to another deployment")) }
 }
 
 /// Switches a node's connection to the user `name`, as whom that node has logged in a client. The connection has no other

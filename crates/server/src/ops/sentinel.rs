@@ -8,7 +8,7 @@ use redoubt_config::Values;
 use redoubt_deployment::Shared;
 use redoubt_deployment::ha::{Request, View};
 use redoubt_deployment::sentinel::{self, ReportTime, SentinelFields, SentinelView, run_id};
-use redoubt_engine::job::BackgroundJob;
+use redoubt_engine::client::job::BackgroundJob;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_resp::Reply;
 use redoubt_store::glob;

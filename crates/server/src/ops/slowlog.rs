@@ -4,7 +4,7 @@
 use redoubt_commands::operation::{CommandLogOp, SlowlogOp};
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::core::Core;
-use redoubt_engine::slowlog::SlowLog;
+use redoubt_engine::monitoring::slowlog::SlowLog;
 use redoubt_resp::Reply;
 
 /// Entries SLOWLOG GET answers unless told otherwise.

@@ -16,8 +16,8 @@ const UNFINISHED: &[&str] = &["todo", "unimplemented", "dbg"];
 /// The only files that may hold `unsafe`: tables, entries and packed strings of the store, which Miri covers, the
 /// allocator, the system calls of a daemon, products of vectors for the processor at hand, and where Lua calls in.
 const UNSAFE_ALLOWED: &[&str] = &[
-    "crates/engine/src/defrag/hint.rs",
-    "crates/engine/src/memory.rs",
+    "crates/engine/src/background/defrag/hint.rs",
+    "crates/engine/src/data/memory.rs",
     "tests/e2e/src/delay.rs",
     "crates/redoubt/src/allocator.rs",
     "crates/script/src/readonly.rs",

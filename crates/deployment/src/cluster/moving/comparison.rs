@@ -4,7 +4,7 @@
 use super::coverage::{MigratingKey, SlotWalk};
 use super::digest::{ComparedKeys, count_keys};
 use crate::blocking_link::BlockingLink;
-use redoubt_engine::slots::SlotBounds;
+use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_replication::NodeCommand;
 use redoubt_store::Txn;
 use std::collections::BTreeMap;

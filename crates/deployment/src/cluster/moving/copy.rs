@@ -8,7 +8,7 @@ use super::task::MigrationTask;
 use crate::Shared;
 use crate::blocking_link::BlockingLink;
 use redoubt_clock::unix_ms;
-use redoubt_engine::slots::SlotBounds;
+use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_persistence::{aof, rdb};
 use redoubt_store::{Lasting, Txn, Value};
 use std::time::{Duration, Instant};

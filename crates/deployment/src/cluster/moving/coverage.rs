@@ -3,7 +3,7 @@
 //! A walk copies the slots while clients go on. A change of keys that were copied follows them; one of keys that were not need not.
 //! Where a change is of both (RENAME, LMOVE), the other side cannot repeat it: what it has of them is sent again.
 
-use redoubt_engine::slots::SlotBounds;
+use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_store::Key;
 use std::collections::HashSet;
 

@@ -1,6 +1,6 @@
 //! The digest of migrating keys, which source and target compute at the same point of the stream of changes.
 
-use redoubt_engine::slots::SlotBounds;
+use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_links::digest::visit_terms;
 use redoubt_store::types::stream::Producers;
 use redoubt_store::{Keyspace, Txn, ValueRef, slot_of};

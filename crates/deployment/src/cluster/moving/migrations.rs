@@ -9,7 +9,7 @@ use crate::blocking_link::BlockingLink;
 use crate::ha::{Ha, View};
 use crate::sentinel::run_id;
 use parking_lot::Mutex;
-use redoubt_engine::slots::SlotBounds;
+use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_ha::NodeId;
 use redoubt_resp::Reply;
 use std::collections::VecDeque;

@@ -139,7 +139,7 @@ impl SlotMoveQueue {
             let shared = Arc::clone(shared);
             let thread =
                 std::thread::Builder::new().name("slots".into()).spawn(move || run(&shared, ownership));
-            thread.map_err(|error| format!("no thread for it: {error}"))?;
+            thread.map_err(|error| format!("could not start a thread: {error}"))?;
             (state.is_running, state.pace) = (true, AHEAD);
         }
         if state.moving.get(&slot) != Some(&(from, to)) {

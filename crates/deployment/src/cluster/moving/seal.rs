@@ -5,8 +5,8 @@ use super::digest::{ComparedKeys, count_keys};
 use crate::Shared;
 use redoubt_clock::unix_ms;
 use redoubt_commands::CommandError;
-use redoubt_engine::drain::FlushHold;
-use redoubt_engine::slots::SlotBounds;
+use redoubt_engine::admission::slots::SlotBounds;
+use redoubt_engine::commit::drain::FlushHold;
 use redoubt_store::{PartitionSet, Txn};
 use std::time::{Duration, Instant};
 

@@ -3,7 +3,7 @@
 use crate::sentinel::run_id;
 use parking_lot::Mutex;
 use redoubt_clock::unix_ms;
-use redoubt_engine::slots::SlotBounds;
+use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_ha::NodeId;
 use redoubt_resp::Reply;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};

@@ -3,7 +3,7 @@
 
 use super::*;
 use proptest::prelude::*;
-use redoubt_engine::errors::NOT_PRIMARY;
+use redoubt_engine::admission::errors::NOT_PRIMARY;
 use redoubt_engine::log::Log;
 
 fn plain(len: usize) -> (usize, RequestTraits) {

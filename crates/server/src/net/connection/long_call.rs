@@ -3,9 +3,9 @@
 
 use super::{AHEAD_BYTES_MAX, ClientConnection, beginning};
 use crate::host::ClientState;
-use redoubt_engine::local::WorkerLocal;
-use redoubt_engine::output::Output;
+use redoubt_engine::client::output::Output;
 use redoubt_engine::pool::PoolJob;
+use redoubt_engine::session::local::WorkerLocal;
 use redoubt_engine::session::{Flow, Session};
 use redoubt_resp::{RequestLimits, WordSpan};
 use std::future::poll_fn;

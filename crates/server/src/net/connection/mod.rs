@@ -19,10 +19,10 @@ use redoubt_commands::table::Audience;
 use redoubt_deployment::Shared;
 use redoubt_deployment::forward::{Forwarder, UpstreamEvent};
 use redoubt_deployment::subscribers::await_reported;
+use redoubt_engine::admission::errors::{DEMOTED, TOO_MANY, UNBLOCKED, UNCONFIRMED};
+use redoubt_engine::client::output::{self, FLUSH_BYTES, Output};
 use redoubt_engine::client::{Client, Mail, flag};
-use redoubt_engine::errors::{DEMOTED, TOO_MANY, UNBLOCKED, UNCONFIRMED};
-use redoubt_engine::local::{BATCH, recycled};
-use redoubt_engine::output::{self, FLUSH_BYTES, Output};
+use redoubt_engine::session::local::{BATCH, recycled};
 use redoubt_engine::session::{Flow, Rights, Session, SessionStart, StatsSlot};
 use redoubt_links::WaitOutcome;
 use redoubt_resp::{Reply, RequestLimits};
@@ -476,7 +476,7 @@ impl ClientConnection {
         local.words = recycled(words);
         drop(local);
         if let Some(lent) = lent {
-            self.requests.take_back(lent, ran > 0 && !matches!(flow, Flow::Late | Flow::Lost));
+            self.requests.take_back(lent, ran > 0 && !matches!(flow, Flow::LeaseExpired | Flow::Fenced));
         }
         self.conclude((ran, flow), end)
     }
@@ -487,13 +487,13 @@ impl ClientConnection {
         match flow {
             Flow::Continue | Flow::Wait | Flow::Flush | Flow::Forward | Flow::Long => {}
             Flow::Close => self.closing = true,
-            Flow::Late | Flow::Lost if self.takes_back(ran, end) => {
+            Flow::LeaseExpired | Flow::Fenced if self.takes_back(ran, end) => {
                 // The lease is over, and the control thread is yet to say so: a process that wakes up may be that quick.
                 let waits = self.state.shared.serves() && self.session.postpone(FENCED_WITHIN_MS, 1);
                 return (0, if waits { Flow::Wait } else { Flow::Flush });
             }
-            Flow::Late => flow = Flow::Continue,
-            Flow::Lost => {
+            Flow::LeaseExpired => flow = Flow::Continue,
+            Flow::Fenced => {
                 tracing::debug!("closing {}: the lease ended while its commands ran", self.client.addr);
                 self.replies.output.discard();
                 self.session.abandon_long_call();

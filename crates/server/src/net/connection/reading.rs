@@ -2,8 +2,8 @@
 
 use super::super::ahead::ReadAhead;
 use bytes::Bytes;
-use redoubt_engine::local::BATCH;
-use redoubt_engine::output;
+use redoubt_engine::client::output;
+use redoubt_engine::session::local::BATCH;
 use redoubt_resp::{ParseStatus, ProtocolError, RequestLimits, RequestParser, WordSpan};
 use redoubt_system::socket::{Socket, poll_fill};
 use std::cell::Cell;

@@ -3,8 +3,8 @@
 use crate::host::ClientState;
 use redoubt_config::OutputLimit;
 use redoubt_engine::client::Client;
+use redoubt_engine::client::output::Output;
 use redoubt_engine::log::ReplyWait;
-use redoubt_engine::output::Output;
 use redoubt_system::socket::Socket;
 use std::io::{self, IoSlice};
 use std::sync::Arc;

@@ -5,10 +5,10 @@ use redoubt_commands::CommandError;
 use redoubt_deployment::Shared;
 use redoubt_deployment::cluster::{ComparedKeys, compare_import, empty, new_name, seal_import};
 use redoubt_deployment::ha::View;
+use redoubt_engine::admission::slots::SlotBounds;
+use redoubt_engine::background::foreign_keys::filled_slots;
 use redoubt_engine::client::flag;
-use redoubt_engine::foreign::filled_slots;
 use redoubt_engine::session::{OpResult, RunStatus};
-use redoubt_engine::slots::SlotBounds;
 use redoubt_ha::slot_move::SlotMove;
 use redoubt_ha::{Epoch, ShardId};
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
     }
     if (slots.0..=slots.1).any(|slot| view.topology.owner_of(slot) == Some(to.0)) {
         // Whoever sends them has given them away before, and what it has is older.
-        return Err(CommandError::text("ERR some of the slots are this node's already"));
+        return Err(CommandError::text("ERR this node already owns some of the slots"));
     }
     let source = view.topology.shards.get(&from.0).map_or(view.me.node, |shard| shard.primary.node);
     let (name, all) = task(call.args.rest(at + 7), slots)?;
@@ -160,6 +160,6 @@ pub(in crate::ops) fn end(call: &mut ServerCall<'_, '_>, at: usize, is_void: boo
         };
         within_take_over(|| is_ours(&ha.view()))
             .then_some(())
-            .ok_or(CommandError::text("ERR the slots are not this node's"))
+            .ok_or(CommandError::text("ERR this node does not own the slots"))
     }))
 }

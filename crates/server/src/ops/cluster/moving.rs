@@ -6,7 +6,7 @@ use redoubt_commands::{Args, CommandError};
 use redoubt_deployment::cluster::MigrationPlan;
 use redoubt_deployment::ha::View;
 use redoubt_deployment::sentinel::run_id;
-use redoubt_engine::slots::SlotBounds;
+use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_ha::NodeId;
 use std::collections::BTreeSet;
 use std::io;
@@ -26,7 +26,7 @@ fn is(args: &Args<'_>, at: usize, word: &str) -> bool {
 }
 
 fn no_thread(error: io::Error) -> CommandError {
-    CommandError::owned(format!("ERR no thread for it: {error}"))
+    CommandError::owned(format!("ERR could not start a thread: {error}"))
 }
 
 /// Runs CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [...]: starts the migrations and replies at

@@ -9,7 +9,7 @@ use redoubt_commands::{Args, CommandError};
 use redoubt_config::host_and_port;
 use redoubt_deployment::Shared;
 use redoubt_deployment::ha::{Ha, Invitation, Request, Role, View};
-use redoubt_engine::foreign::filled_slots;
+use redoubt_engine::background::foreign_keys::filled_slots;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::claims::{claims, ranges};
 use redoubt_ha::entry::TopologyEntry;

@@ -4,7 +4,7 @@
 use super::{ServerCall, slot};
 use redoubt_commands::{Args, CommandError};
 use redoubt_deployment::ha::View;
-use redoubt_engine::slots::SlotBounds;
+use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_store::SLOTS;
 use std::cmp::Reverse;
 

@@ -5,7 +5,7 @@
 //! executed after the end of the lease, waits in the log, which goes on only while the lease is live: for the next lease, or
 //! for a fence, which makes void what waits there.
 
-use crate::situation::Situation;
+use crate::admission::situation::Situation;
 use redoubt_ha::agent::WriteAdmission;
 use redoubt_ha::{Time, TimeSpan};
 use std::sync::atomic::AtomicU64;
@@ -24,11 +24,11 @@ pub struct Tenure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseCheck {
     /// The replies may be sent.
-    Sound,
+    Valid,
     /// The replies wait for the lease with this number: the previous one ended before they were executed.
-    ByLease(u64),
+    Expired(u64),
     /// The replies must never be sent.
-    Void,
+    Fenced,
 }
 
 /// The failover lease of this server, which decides whether replies may be sent: its end, state flags, and the counts
@@ -50,7 +50,7 @@ const REFUSES_WRITES: u64 = 1 << 2;
 /// Another server is known to lead, whose data this one has.
 const FOLLOWS: u64 = 1 << 3;
 /// The lease is over, and what was executed under it waits for the next.
-const LAPSED: u64 = 1 << 4;
+const EXPIRED: u64 = 1 << 4;
 const FENCE: u64 = 1 << 5;
 
 impl Gate {
@@ -68,7 +68,7 @@ impl Gate {
     pub fn serve(&self, until: Time) -> bool {
         self.until.store(until.0, Release);
         self.leases.fetch_add(1, AcqRel);
-        self.change(LAPSED, SERVES) & SERVES != 0
+        self.change(EXPIRED, SERVES) & SERVES != 0
     }
 
     /// Returns the number of leases granted so far.
@@ -78,12 +78,12 @@ impl Gate {
 
     /// Marks the lease as expired. New commands, and the replies of executed ones, wait for the next lease.
     pub fn lapse(&self) {
-        self.change(SERVES, LAPSED);
+        self.change(SERVES, EXPIRED);
     }
 
     /// Fences the server: commands executed from now on get no reply.
     pub fn fence(&self) {
-        let fenced = |state: u64| Some((state & !(SERVES | LAPSED)).wrapping_add(FENCE));
+        let fenced = |state: u64| Some((state & !(SERVES | EXPIRED)).wrapping_add(FENCE));
         let _ = self.state.fetch_update(AcqRel, Acquire, fenced);
     }
 
@@ -145,7 +145,7 @@ impl Gate {
     /// True if this server is the primary of its epoch: it serves, or did and waits for its next lease.
     #[inline]
     pub fn leads(&self) -> bool {
-        self.state.load(Acquire) & (SERVES | LAPSED) != 0
+        self.state.load(Acquire) & (SERVES | EXPIRED) != 0
     }
 
     /// Returns the remaining time of the lease.
@@ -174,22 +174,22 @@ impl Gate {
         let until = self.until.load(Acquire);
         let state = self.state.load(Acquire);
         let serves = state & SERVES != 0;
-        debug_assert!(!serves || state & LAPSED == 0, "a lease is live or over, not both");
+        debug_assert!(!serves || state & EXPIRED == 0, "a lease is live or over, not both");
         debug_assert!(
             tenure.leases <= leases && tenure.fences <= state / FENCE,
             "leases and fences only count up"
         );
         let needs_none = !serves && !tenure.serves && tenure.leases == leases;
         match () {
-            () if tenure.fences != state / FENCE => LeaseCheck::Void,
-            () if needs_none || (serves && redoubt_clock::lease_now() < Time(until)) => LeaseCheck::Sound,
-            () => LeaseCheck::ByLease(leases + 1),
+            () if tenure.fences != state / FENCE => LeaseCheck::Fenced,
+            () if needs_none || (serves && redoubt_clock::lease_now() < Time(until)) => LeaseCheck::Valid,
+            () => LeaseCheck::Expired(leases + 1),
         }
     }
 
     /// True if commands executed since `tenure` was taken may be answered once they are committed.
     pub fn is_sound(&self, tenure: Tenure) -> bool {
-        self.confirm(tenure) == LeaseCheck::Sound
+        self.confirm(tenure) == LeaseCheck::Valid
     }
 }
 
@@ -233,18 +233,18 @@ mod tests {
         gate.lapse();
         assert!(!gate.is_serving() && gate.leads());
         let unserved = gate.tenure();
-        assert_eq!(gate.confirm(unserved), LeaseCheck::Sound, "what needs no lease");
-        assert_eq!(gate.confirm(tenure), LeaseCheck::ByLease(2));
+        assert_eq!(gate.confirm(unserved), LeaseCheck::Valid, "what needs no lease");
+        assert_eq!(gate.confirm(tenure), LeaseCheck::Expired(2));
         gate.serve(soon());
-        assert_eq!((gate.leases(), gate.confirm(tenure)), (2, LeaseCheck::Sound));
+        assert_eq!((gate.leases(), gate.confirm(tenure)), (2, LeaseCheck::Valid));
         gate.lapse();
         assert_eq!(
             gate.confirm(unserved),
-            LeaseCheck::ByLease(3),
+            LeaseCheck::Expired(3),
             "it may have been executed under the second"
         );
         gate.fence();
-        assert!(gate.confirm(tenure) == LeaseCheck::Void && !gate.leads());
+        assert!(gate.confirm(tenure) == LeaseCheck::Fenced && !gate.leads());
     }
 
     #[test]

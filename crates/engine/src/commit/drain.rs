@@ -1,8 +1,8 @@
 //! Stopping writes, and waiting for those that are under way. Every pause, handover, change of role and shutdown does it here.
 
+use crate::admission::errors::{BUSY, STILL_RUNS};
+use crate::admission::situation::Situation;
 use crate::core::Core;
-use crate::errors::{BUSY, STILL_RUNS};
-use crate::situation::Situation;
 use parking_lot::Mutex;
 use redoubt_commands::CommandError;
 use redoubt_store::{CallKind, CallQueue, PartitionSet, Txn};

@@ -1,7 +1,7 @@
 //! Counters of the whole server. Each worker writes its own, without contention; readers add them up.
 
 use crate::client::Client;
-use crate::histogram::{Distribution, Histogram};
+use crate::monitoring::histogram::{Distribution, Histogram};
 use dashmap::DashMap;
 use parking_lot::Mutex;
 use redoubt_commands::table;

@@ -1,9 +1,9 @@
 //! Active expiry: removes expired keys that no client accesses. Each step locks one partition briefly.
 
 use crate::commit;
+use crate::commit::permit::UpkeepPermit;
+use crate::commit::stages::{CallStage, reach};
 use crate::core::Core;
-use crate::permit::UpkeepPermit;
-use crate::stages::{CallStage, reach};
 use redoubt_clock::unix_ms;
 use redoubt_config::Values;
 use redoubt_store::Txn;
@@ -97,7 +97,7 @@ fn expire_if_due(core: &Core, values: &Values, db: usize, name: &[u8]) -> Option
         return Some(txn.now_ms() + 1);
     };
     // Whoever leads looks after all keys; what is being taken over is not ours.
-    if !core.follows() || core.situation.any(crate::situation::Situation::LOADING) {
+    if !core.follows() || core.situation.any(crate::admission::situation::Situation::LOADING) {
         return None;
     }
     let later = txn.expire_at(&key).flatten();

@@ -1,7 +1,7 @@
 //! Queue of output from other connections to one client: push messages, MONITOR lines and the reply of a blocked call.
 //! They stay in order until the client's task takes them all at once.
 
-use crate::output::Output;
+use crate::client::output::Output;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use redoubt_ha::release::ReplyWait;

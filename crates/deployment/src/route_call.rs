@@ -1,8 +1,8 @@
-//! Collects the facts for `placement`, and carries out its decision for a call that the session admits.
+//! Collects the facts for `routing`, and carries out its decision for a call that the session admits.
 
 use super::forwarding_state::ForwardingState;
 use super::ha::{Route, View};
-use super::placement::{CallTraits, ClientTraits, LATE, Placement, place, place_in_cluster};
+use super::routing::{CallTraits, ClientTraits, LATE, Placement, place, place_in_cluster};
 use super::{Shared, cluster};
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
@@ -10,17 +10,17 @@ use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
 use redoubt_config::{Values, join_host_port};
+use redoubt_engine::admission::errors::{NOT_PRIMARY, READ_ONLY};
 use redoubt_engine::client::flag;
-use redoubt_engine::errors::{NOT_PRIMARY, READ_ONLY};
+use redoubt_engine::commit::stages::{CallStage, reach};
 use redoubt_engine::session::{Admission, Multi, Session};
-use redoubt_engine::stages::{CallStage, reach};
 use std::cell::OnceCell;
 
 /// Milliseconds after which a waiting command looks again whether there is a primary.
 const LOOK_AGAIN_MS: i64 = 20;
 
 /// Places the calls of one client in one view of the deployment. Admission and the forwarder both ask it.
-pub(crate) struct CallPlacer<'p> {
+pub(crate) struct CallRouter<'p> {
     shared: &'p Shared,
     view: &'p View,
     state: &'p ForwardingState,
@@ -29,14 +29,14 @@ pub(crate) struct CallPlacer<'p> {
     route: OnceCell<Route>,
 }
 
-impl<'p> CallPlacer<'p> {
+impl<'p> CallRouter<'p> {
     pub(crate) fn new(
         shared: &'p Shared,
         view: &'p View,
         state: &'p ForwardingState,
         values: &'p Values,
     ) -> Self {
-        CallPlacer { shared, view, state, values, route: OnceCell::new() }
+        CallRouter { shared, view, state, values, route: OnceCell::new() }
     }
 
     /// Returns where a call runs. `slot`: that of its keys, in a cluster.
@@ -49,7 +49,7 @@ impl<'p> CallPlacer<'p> {
         command: &Command,
         slot: Option<u16>,
     ) -> Result<Placement, CommandError> {
-        let CallPlacer { shared, view, state, values, .. } = *self;
+        let CallRouter { shared, view, state, values, .. } = *self;
         // The forwarding node sends everything behind a refused request again.
         if state.is_forwarded && session.is_cut_off() {
             return Ok(Placement::SendBack { may_serve: false });
@@ -99,7 +99,7 @@ fn traits_of_call(session: &Session, command: &Command, slot: Option<u16>) -> Ca
 /// # Errors
 /// The error for the client, mostly a redirection.
 #[cold]
-pub fn admit(
+pub fn route_call(
     shared: &Shared,
     state: &ForwardingState,
     session: &mut Session,
@@ -121,7 +121,7 @@ fn admit_in_view(
     if slot.is_some() {
         reach(CallStage::Admitted, "route");
     }
-    match CallPlacer::new(shared, view, state, values).place(session, command, slot)? {
+    match CallRouter::new(shared, view, state, values).place(session, command, slot)? {
         Placement::Here => Ok(None),
         Placement::Ends => Ok(Some(Admission::Run)),
         Placement::Queue => Ok(Some(Admission::Queue)),

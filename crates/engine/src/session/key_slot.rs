@@ -1,7 +1,7 @@
 //! Routing of commands in a cluster: all keys of a call are in one hash slot, which determines the server that runs it.
 
 use super::{Admission, Batch, Session};
-use crate::errors::CROSS_SLOT;
+use crate::admission::errors::CROSS_SLOT;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{CommandSpec, Run};

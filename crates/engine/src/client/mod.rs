@@ -1,7 +1,13 @@
 //! The state of a connection that other threads can read, and its mailbox.
 
-use crate::inbox::Inbox;
-use crate::wakeups::WakeQueue;
+pub mod inbox;
+pub mod job;
+pub mod line;
+pub mod output;
+pub mod wakeups;
+
+use crate::client::inbox::Inbox;
+use crate::client::wakeups::WakeQueue;
 use atomic_waker::AtomicWaker;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};

@@ -1,27 +1,30 @@
 //! State that all threads share to run requests: data, log, settings, clients and statistics.
 
-use crate::acl::Acl;
+mod client_totals;
+pub mod vital;
+
+use crate::admission::acl::Acl;
+use crate::admission::gate::Gate;
+use crate::admission::pause::Pause;
+use crate::admission::refusal::Refusal;
+use crate::admission::renames::Renames;
+use crate::admission::situation::{SharedSituation, Situation};
+use crate::admission::slots::OwnedSlots;
 use crate::client::{Client, ClientTotals, Mail, flag};
-use crate::defrag_stats::DefragStats;
-use crate::garbage::{LazyFreeQueue, LazyFreed};
-use crate::gate::Gate;
-use crate::hotkeys::HotKeys;
-use crate::latency::LatencyMonitor;
-use crate::loading::Loading;
-use crate::local_expiries::LocalExpiries;
+use crate::data::garbage::{LazyFreeQueue, LazyFreed};
+use crate::data::loading::Loading;
+use crate::data::local_expiries::LocalExpiries;
+use crate::data::memory::{self, Memory};
 use crate::log::Log;
-use crate::memory::{self, Memory};
-use crate::pause::Pause;
+use crate::monitoring::defrag_stats::DefragStats;
+use crate::monitoring::hotkeys::HotKeys;
+use crate::monitoring::latency::LatencyMonitor;
+use crate::monitoring::rates::Rates;
+use crate::monitoring::slowlog::SlowLog;
+use crate::monitoring::stats::Stats;
 use crate::pool::CallPool;
 use crate::pubsub::{Delivery, Hub, Tracking};
-use crate::rates::Rates;
-use crate::refusal::Refusal;
-use crate::renames::Renames;
-use crate::scripts::Scripts;
-use crate::situation::{SharedSituation, Situation};
-use crate::slots::OwnedSlots;
-use crate::slowlog::SlowLog;
-use crate::stats::Stats;
+use crate::scripting::scripts::Scripts;
 use dashmap::DashMap;
 use parking_lot::{Mutex, RwLock};
 use redoubt_acl::Users;

@@ -1,7 +1,7 @@
 //! Search indexes in snapshots, and the thread that indexes the keys which are older than an index.
 
 use crate::core::Core;
-use crate::vital::VitalThread;
+use crate::core::vital::VitalThread;
 use redoubt_clock::unix_ms;
 use redoubt_store::Txn;
 use redoubt_store::search::codec::{DEFINITIONS_FIELD, IMAGE_FIELD, UNREADABLE_FIELD, decode};

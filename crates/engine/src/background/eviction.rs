@@ -1,11 +1,11 @@
 //! Making room when `maxmemory` or `maxmemory-clients` is exceeded. <https://redis.io/docs/latest/develop/reference/eviction/>
 
+use crate::admission::situation::Situation;
 use crate::client::flag;
 use crate::commit;
+use crate::commit::permit::UpkeepPermit;
+use crate::commit::stages::{CallStage, reach};
 use crate::core::Core;
-use crate::permit::UpkeepPermit;
-use crate::situation::Situation;
-use crate::stages::{CallStage, reach};
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_config::Values;
 use redoubt_store::{Candidate, EvictionPolicy, Txn};

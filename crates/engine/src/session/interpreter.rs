@@ -1,8 +1,8 @@
 //! Interpreters of Lua, each with the present libraries of functions and the scripts that it has compiled.
 
 use crate::core::Core;
-use crate::functions::{LibraryChanges, library_name};
-use crate::scripts::{Interpreter, Script, Scripts};
+use crate::scripting::functions::{LibraryChanges, library_name};
+use crate::scripting::scripts::{Interpreter, Script, Scripts};
 use crate::version::REDIS_VERSION;
 use redoubt_commands::spec::{BeginSearch, FindKeys, Run, internal};
 use redoubt_commands::table;
@@ -170,7 +170,8 @@ pub(crate) fn compile_script(core: &Core, sha: &str, body: &[u8], loaded: bool) 
 /// Adds the script in a field of a snapshot to the script cache. Returns whether SCRIPT LOAD has brought it, or `None` for
 /// another field.
 pub fn remember_field(core: &Core, name: &[u8], body: &[u8]) -> Option<bool> {
-    let is_loaded = crate::scripts::SCRIPT_FIELDS.iter().position(|field| field.as_bytes() == name)? == 0;
+    let is_loaded =
+        crate::scripting::scripts::SCRIPT_FIELDS.iter().position(|field| field.as_bytes() == name)? == 0;
     remember_script(core, body, is_loaded);
     Some(is_loaded)
 }

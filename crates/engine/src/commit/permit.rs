@@ -1,11 +1,11 @@
 //! Permits: the right to commit. Only the rules of admission grant one, and the commit consumes it.
 
+use crate::admission::gate::{LeaseCheck, Tenure};
+use crate::admission::situation::Situation;
 use crate::admission::{AdmissionVerdict, decide};
+use crate::commit::stages::{CallStage, reach};
 use crate::core::Core;
-use crate::gate::{LeaseCheck, Tenure};
 use crate::pool::PoolTicket;
-use crate::situation::Situation;
-use crate::stages::{CallStage, reach};
 use redoubt_clock::unix_ms;
 use redoubt_commands::needs::Needs;
 use redoubt_store::{CallKind, PartitionSet, Txn};
@@ -69,7 +69,7 @@ impl Permit {
     /// True if the tenure has ended or the log takes no more, so that the call will never be answered.
     pub(crate) fn is_void(&self, core: &Core) -> bool {
         let checked = self.tenure.zip(core.gate.as_ref()).map(|(own, gate)| gate.confirm(own.tenure));
-        checked == Some(LeaseCheck::Void) || core.situation.any(Situation::TORN)
+        checked == Some(LeaseCheck::Fenced) || core.situation.any(Situation::TORN)
     }
 
     pub(crate) fn now_ms(&self) -> i64 {

@@ -1,7 +1,7 @@
 //! The ACL users of this server, with the log and counters of denials.
 
 use crate::client::Client;
-use crate::client_line::describe;
+use crate::client::line::describe;
 use parking_lot::{Mutex, RwLock};
 use redoubt_acl::{AclLogEntry, DenialContext, DenialLog, Users};
 use redoubt_clock::unix_ms;

@@ -1,23 +1,23 @@
 //! The replication log: effects of every transaction in commit order, one byte offset for all.
 //!
 //! Consumers (append-only file, replicas) read it through `Consumer`. Whoever must have the bytes before a reply may leave
-//! has a `ReleaseGate` (`hold`); replies wait for all of them.
+//! has a `ReleaseGate` (`release`); replies wait for all of them.
 
-mod hold;
+mod release;
 
-#[cfg(test)]
-pub(crate) use hold::sample;
-#[allow(deprecated)]
-pub use hold::{Hold, ReleaseGate, ReplyWait};
 #[allow(deprecated)]
 pub use redoubt_ha::release::Held;
 pub use redoubt_ha::release::Released;
+#[cfg(test)]
+pub(crate) use release::sample;
+#[allow(deprecated)]
+pub use release::{Hold, ReleaseGate, ReplyWait};
 
 use crate::client::Client;
-use hold::ReleaseGates;
 use parking_lot::Mutex;
 use redoubt_ha::release::ReleaseSource;
 use redoubt_store::Effects;
+use release::ReleaseGates;
 use std::sync::atomic::{
     AtomicBool, AtomicU64, Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release,
 };
@@ -92,7 +92,7 @@ impl LogAppendState {
         }
         self.attached.iter().for_each(|consumer| consumer.append(start, &self.scratch));
         let len = self.scratch.len();
-        crate::output::empty(&mut self.scratch);
+        crate::client::output::empty(&mut self.scratch);
         len
     }
 

@@ -1,6 +1,6 @@
 //! Scripts that the server knows, and those that run.
 
-use crate::vm_memory::{VmMemory, VmUsage};
+use crate::monitoring::vm_memory::{VmMemory, VmUsage};
 use parking_lot::{Mutex, RwLock};
 use redoubt_script::{Engine, ScriptFlags};
 use std::collections::hash_map::Entry;

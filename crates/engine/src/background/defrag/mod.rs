@@ -8,8 +8,8 @@ mod effort;
 mod hint;
 
 use crate::core::Core;
-use crate::memory::{self, purge, switch_thread_cache};
-use crate::vital::VitalThread;
+use crate::core::vital::VitalThread;
+use crate::data::memory::{self, purge, switch_thread_cache};
 use effort::PageUse;
 use redoubt_store::{DefragPass, Txn};
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 //! Offsets mean something within a run of the log only (`Log::restart`): what is released of an earlier run does not count,
 //! and what waited when a run ended never leaves.
 
+use crate::client::wakeups::wake_together;
 use crate::client::{Client, Mail};
-use crate::wakeups::wake_together;
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_clock::steady_ms;
 pub use redoubt_ha::release::ReplyWait;

@@ -1,9 +1,9 @@
 //! Removes keys that belong to another server: keys of migrated slots, of aborted migrations, and keys sent there.
 
+use crate::admission::situation::Situation;
+use crate::background::expiry::settle;
+use crate::commit::permit::UpkeepPermit;
 use crate::core::Core;
-use crate::expiry::settle;
-use crate::permit::UpkeepPermit;
-use crate::situation::Situation;
 use redoubt_clock::unix_ms;
 use redoubt_store::{Class, Key, Txn};
 

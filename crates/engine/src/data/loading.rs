@@ -1,6 +1,6 @@
 //! State, progress and result of loading data.
 
-use crate::functions::Functions;
+use crate::scripting::functions::Functions;
 use parking_lot::Mutex;
 use redoubt_clock::unix_ms;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};

@@ -1,6 +1,6 @@
 //! Values that a thread in the background drops, so that no client waits for it.
 
-use crate::memory::Memory;
+use crate::data::memory::Memory;
 use redoubt_store::Garbage;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::Release};

@@ -2,8 +2,17 @@
 //!
 //! In a deployment, `session::Host::route` chooses the node that runs a call before these rules apply.
 
-use crate::errors::{LOADING, MASTERDOWN, NO_REPLICAS, OBSERVES, OOM, READ_ONLY, UNSERVED};
-use crate::situation::Situation;
+pub mod acl;
+pub mod errors;
+pub mod gate;
+pub mod pause;
+pub mod refusal;
+pub mod renames;
+pub mod situation;
+pub mod slots;
+
+use crate::admission::errors::{LOADING, MASTERDOWN, NO_REPLICAS, OBSERVES, OOM, READ_ONLY, UNSERVED};
+use crate::admission::situation::Situation;
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
 

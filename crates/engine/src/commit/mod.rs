@@ -1,11 +1,16 @@
 //! Commits a change while its partitions are locked: appends to the log, publishes keyspace events, wakes blocked
 //! clients.
 
+pub mod drain;
+pub(crate) mod parked;
+pub mod permit;
+pub mod stages;
+
+use crate::admission::situation::Situation;
+use crate::commit::parked::post_rechecks;
+use crate::commit::permit::Permit;
 use crate::core::Core;
-use crate::parked::post_rechecks;
-use crate::permit::Permit;
 use crate::pubsub::{Delivery, event_record};
-use crate::situation::Situation;
 use parking_lot::MutexGuard;
 use redoubt_store::Txn;
 

@@ -1,0 +1,4 @@
+//! The scripts and the libraries of functions that a server knows.
+
+pub mod functions;
+pub mod scripts;
