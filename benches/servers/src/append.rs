@@ -18,11 +18,11 @@ const RUNS: &[(&str, f64)] = &[("everysec", 1_000_000.0), ("no", 1_000_000.0), (
 /// Longer than a server gathers what it writes.
 const REST: Duration = Duration::from_millis(50);
 
-/// Measures and prints one table.
-pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    println!(
+/// Measures, and returns the table.
+pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
+    let caption = format!(
         "SET at -P {PIPELINE} with `appendonly yes`, values of {VALUE_BYTES} bytes, {} keys, median of {}; CPU is that of \
-         all threads:\n",
+         all threads:",
         options.keys, options.repeats
     );
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
@@ -32,8 +32,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
         let samples = measure(options, contenders, policy, requests)?;
         table.row(&[(*policy).to_owned()], &speed::cells(&samples));
     }
-    println!("{table}");
-    Ok(())
+    Ok(table.with_caption(caption))
 }
 
 fn measure(

@@ -18,8 +18,8 @@ const SETTLE: Duration = Duration::from_secs(1);
 /// Hash tags in the first, second and last third of the slots.
 const TAGS: [&str; 3] = ["b", "c", "a"];
 
-/// Measures and prints the table of idle nodes.
-pub(super) fn idle(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
+/// Measures idle nodes, and returns the table.
+pub(super) fn idle(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
     eprintln!("idle nodes");
     let mut groups = Vec::new();
     for contender in contenders {
@@ -46,8 +46,9 @@ pub(super) fn idle(options: &BenchOptions, contenders: &[Contender]) -> Result<(
         let text = |(bytes, share): &(f64, f64)| format!("{:.1} MB, {:.2}%", bytes / 1e6, share * 100.0);
         table.row(&[kind.into()], &row(&figures.collect::<Result<Vec<_>>>()?, |figures| figures.1, text));
     }
-    println!("Resident memory of one node, and CPU time of all nodes as a share of one core:\n\n{table}");
-    Ok(())
+    Ok(table.with_caption(
+        "Resident memory of one node, and CPU time of all nodes as a share of one core:".into(),
+    ))
 }
 
 /// Measures and prints the table of SET in a cluster.

@@ -10,6 +10,7 @@ use super::report::{MarkdownTable, cell, in_turns, median_and_p99, median_of};
 use super::server::{BenchServer, Contender};
 use super::{BOTH_CORES, cluster, speed};
 use anyhow::Result;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 const SET: ExpectedCall = ExpectedCall { words: &["SET", RANDOM_KEY, "xxxxxxxxxxxxxxxx"], reply: "+OK\r\n" };
@@ -27,13 +28,27 @@ const FIFTY: LoadShape = LoadShape("50 connections", 50, 1);
 const PIPELINED: LoadShape = LoadShape("50 connections, `-P 16`", 50, 16);
 
 /// A column of a table: the servers whose work is counted, and the way in which clients use them.
-struct LoadTarget<'g> {
+#[derive(Clone)]
+struct LoadTarget {
     title: String,
-    group: &'g NodeGroup,
+    group: Rc<NodeGroup>,
     /// The node that clients connect to.
     node: usize,
     /// True if each pipeline ends with a WAIT for both replicas.
     waits: bool,
+}
+
+impl LoadTarget {
+    /// Creates the keys, and returns a column for clients of the primary.
+    fn filled(contender: &Contender, group: NodeGroup) -> Result<LoadTarget> {
+        speed::prefill_texts(&group.nodes[0], KEYS, 16)?;
+        Ok(LoadTarget { title: contender.name.into(), group: Rc::new(group), node: 0, waits: false })
+    }
+
+    /// Returns another column for the same servers.
+    fn named(&self, variant: &str) -> LoadTarget {
+        LoadTarget { title: format!("{}, {variant}", self.title), ..self.clone() }
+    }
 }
 
 /// The result of one measurement. CPU time and context switches are those of all servers, for one request.
@@ -47,60 +62,58 @@ struct RequestCost {
 
 /// Measures and prints the tables.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    if options.wants("set") || options.wants("get") {
-        requests(options, contenders)?;
-    }
-    if options.wants("idle") {
-        cluster::idle(options, contenders)?;
-    }
-    Ok(())
+    let tables = [("set", writes as fn(_, _) -> _), ("get", reads), ("idle", cluster::idle)];
+    let mut chosen = tables.into_iter().filter(|(name, _)| options.wants(name));
+    chosen.try_for_each(|(_, table)| table(options, contenders).map(MarkdownTable::print))
 }
 
-fn requests(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    let filled = |group: NodeGroup| speed::prefill_texts(&group.nodes[0], KEYS, 16).map(|()| group);
-    let mut groups = Vec::new();
-    for contender in contenders {
-        eprintln!("deployment: starting {}", contender.name);
-        let three = |settings| filled(NodeGroup::three(contender, BOTH_CORES, settings)?);
-        let further = match contender.is_redoubt() {
-            true => Some((
-                three(&["--ha-acks", "local"])?,
-                filled(NodeGroup::single(contender, BOTH_CORES, &[])?)?,
-            )),
-            false => None,
-        };
-        groups.push((contender.name, three(&[])?, further));
-    }
-    // The last column is the one that the others are compared with.
-    groups.sort_by_key(|(_, _, further)| further.is_none());
-    let (mut writes, mut reads) = (Vec::new(), Vec::new());
-    for (name, three, further) in &groups {
-        let target = |how, group| LoadTarget { title: format!("{name}{how}"), group, node: 0, waits: false };
-        reads.push(target(", at the primary", three));
-        if let Some((local, single)) = further {
-            writes.extend([target("", three), target(", `ha-acks local`", local)]);
-            reads.push(LoadTarget { node: 1, ..target(", through a replica", three) });
-            reads.push(target(", single server", single));
+/// Measures SET, and returns the table.
+pub(super) fn writes(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
+    let mut targets = Vec::new();
+    for contender in peers_last(contenders) {
+        let three = LoadTarget::filled(contender, NodeGroup::three(contender, BOTH_CORES, &[])?)?;
+        if contender.is_redoubt() {
+            let local = NodeGroup::three(contender, BOTH_CORES, &["--ha-acks", "local"])?;
+            targets.extend([three, LoadTarget::filled(contender, local)?.named("`ha-acks local`")]);
         } else {
-            writes.push(LoadTarget { waits: true, ..target(", SET and `WAIT 2 0`", three) });
-            writes.push(target(", SET alone", three));
+            targets.extend([
+                LoadTarget { waits: true, ..three.named("SET and `WAIT 2 0`") },
+                three.named("SET alone"),
+            ]);
         }
     }
-    if options.wants("set") {
-        print_table(options, SET, &[ONE, FIFTY, PIPELINED], &writes)?;
-    }
-    if options.wants("get") {
-        print_table(options, GET, &[FIFTY], &reads)?;
-    }
-    Ok(())
+    table(options, SET, &[ONE, FIFTY, PIPELINED], &targets)
 }
 
-fn print_table(
+/// Measures GET, and returns the table.
+pub(super) fn reads(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
+    let mut targets = Vec::new();
+    for contender in peers_last(contenders) {
+        let three = LoadTarget::filled(contender, NodeGroup::three(contender, BOTH_CORES, &[])?)?;
+        targets.push(three.named("at the primary"));
+        if contender.is_redoubt() {
+            let single = LoadTarget::filled(contender, NodeGroup::single(contender, BOTH_CORES, &[])?)?;
+            targets.extend([
+                LoadTarget { node: 1, ..three.named("through a replica") },
+                single.named("single server"),
+            ]);
+        }
+    }
+    table(options, GET, &[FIFTY], &targets)
+}
+
+/// Orders the servers for a table whose last column is the one that the others are compared with.
+fn peers_last(contenders: &[Contender]) -> impl Iterator<Item = &Contender> {
+    let (ours, peers): (Vec<_>, Vec<_>) = contenders.iter().partition(|contender| contender.is_redoubt());
+    ours.into_iter().chain(peers)
+}
+
+fn table(
     options: &BenchOptions,
     call: ExpectedCall,
     shapes: &[LoadShape],
-    targets: &[LoadTarget<'_>],
-) -> Result<()> {
+    targets: &[LoadTarget],
+) -> Result<MarkdownTable> {
     let command = call.words[0];
     let titles: Vec<&str> = targets.iter().map(|target| target.title.as_str()).collect();
     let mut table = MarkdownTable::new(&[command, ""], &titles);
@@ -129,20 +142,19 @@ fn print_table(
         });
         row("", "context switches", &|runs| format!("{:.3}", median_of(runs, |run| run.switches)));
     }
-    println!(
-        "CPU time and context switches of all servers for one {command}, median of {}; bold is relative to the last column:\n\n{table}",
+    Ok(table.with_caption(format!(
+        "CPU time and context switches of all servers for one {command}, median of {}; bold is relative to the last column:",
         options.repeats
-    );
-    Ok(())
+    )))
 }
 
 fn measure(
-    target: &LoadTarget<'_>,
+    target: &LoadTarget,
     call: ExpectedCall,
     LoadShape(_, connections, pipeline): LoadShape,
     time: Duration,
 ) -> Result<RequestCost> {
-    let group = target.group;
+    let group = &target.group;
     let mut calls = vec![call; pipeline];
     calls.extend(target.waits.then_some(WAIT));
     let open = |_| Looper::open(group.nodes[target.node].port, &calls);

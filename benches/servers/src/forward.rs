@@ -1,7 +1,7 @@
 //! Benchmark of forwarding clients to the primary, compared with HAProxy in front of the same primary.
 //!
-//! One deployment of three; the load goes through a replica, then through HAProxy in tcp mode. Counted is the CPU time of
-//! whoever is in between. A replica also applies what is written: what the other replica spends meanwhile is taken off.
+//! One deployment of three; the load goes through a replica, then through HAProxy in tcp mode. The table has the CPU time of
+//! the process in between. A replica also applies the writes, so the CPU time of the other replica is subtracted.
 
 use super::link::BenchClient;
 use super::nodes::{NodeGroup, eventually};
@@ -20,20 +20,17 @@ const CONNECTIONS: &str = "50";
 /// Requests of one measurement at `--scale 1`, by requests in flight per connection.
 const REQUESTS: f64 = 300_000.0;
 
-/// Measures and prints the table.
-pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
-    let Some(program) = find_program("haproxy") else {
-        eprintln!("forward: haproxy is not on this machine (package haproxy)");
-        return Ok(());
-    };
+/// Measures, and returns the table.
+pub(super) fn table(options: &BenchOptions, ours: &Contender) -> Result<MarkdownTable> {
+    let program = find_program("haproxy").context("haproxy is not in PATH")?;
     let group = NodeGroup::three(ours, SERVER_CORE, &[])?;
     let [primary, through, beside] = &group.nodes[..] else { bail!("a node is missing") };
     let proxy = HaproxyProcess::start(&program, primary.port)?;
-    println!(
-        "CPU of whoever is in between, µs per request, {CONNECTIONS} connections, median of {}:\n",
+    let caption = format!(
+        "CPU time of the replica or the proxy, µs per request, {CONNECTIONS} connections, median of {}:",
         options.repeats
     );
-    let mut table = MarkdownTable::new(&["test", "pipeline"], &["redoubt, through a replica", "haproxy"]);
+    let mut table = MarkdownTable::new(&["test", "-P"], &["redoubt, through a replica", "HAProxy"]);
     for test in ["get", "set"] {
         for &pipeline in &options.pipelines {
             let factor = (pipeline as f64).sqrt();
@@ -55,8 +52,7 @@ pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
             table.row(&[test.to_owned(), pipeline.to_string()], &cells);
         }
     }
-    println!("{table}");
-    Ok(())
+    Ok(table.with_caption(caption))
 }
 
 fn load(port: u16, test: &str, pipeline: u64, requests: u64) -> Result<()> {

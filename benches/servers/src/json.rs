@@ -36,8 +36,8 @@ fn vector(number: u64) -> String {
     format!("[{}]", numbers.join(","))
 }
 
-/// Prints the memory use of documents. Each kind gets its own server.
-pub(super) fn memory(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
+/// Measures the memory use of documents. Each kind gets its own server.
+pub(super) fn memory(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
     let shapes: [(&str, CallGenerator, u64); 3] = [
         ("string of 164 bytes", |number| words(&["SET", &key(number), &document(number)]), options.keys),
         (
@@ -51,10 +51,10 @@ pub(super) fn memory(options: &BenchOptions, contenders: &[Contender]) -> Result
             options.keys / 20,
         ),
     ];
-    println!("Bytes per key: resident memory / `used_memory`\n");
+    let caption = "Bytes per key: resident memory / `used_memory`".to_owned();
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
     let mut table = MarkdownTable::new(&["value", "keys"], &names);
-    for (name, call, count) in shapes {
+    for (name, call, count) in shapes.into_iter().filter(|shape| options.wants(shape.0)) {
         let mut cells = Vec::new();
         let mut ours = None;
         for contender in contenders {
@@ -62,12 +62,11 @@ pub(super) fn memory(options: &BenchOptions, contenders: &[Contender]) -> Result
             let growth = measure(contender, count, &[call])?;
             let ratio = ours.map(|ours: f64| ours / growth.used);
             ours.get_or_insert(growth.used);
-            cells.push(cell(&format!("{:.1} / {:.1}", growth.resident, growth.used), ratio));
+            cells.push(cell(&format!("{:.0} / {:.0}", growth.resident, growth.used), ratio));
         }
         table.row(&[name.to_string(), count.to_string()], &cells);
     }
-    println!("{table}");
-    Ok(())
+    Ok(table.with_caption(caption))
 }
 
 const WORKLOADS: &[Workload] = &[
@@ -84,8 +83,8 @@ fn prepare(link: &mut BenchClient, _: u64) -> Result<()> {
     link.fill(DOCUMENTS, |number| words(&["JSON.SET", &key(number), "$", &document(number)]))
 }
 
-/// Prints the CPU time per request.
-pub(super) fn speed(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
+/// Measures the CPU time per request.
+pub(super) fn speed(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
     let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
     compare(options, "JSON documents", WORKLOADS, &servers)
 }

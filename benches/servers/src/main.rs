@@ -10,6 +10,7 @@ mod blocked;
 mod cache;
 mod cluster;
 mod deployment;
+mod failover;
 mod floor;
 mod forward;
 mod growth;
@@ -18,6 +19,7 @@ mod latency;
 mod link;
 mod load;
 mod loading;
+mod manual;
 mod memory;
 mod nodes;
 mod options;
@@ -36,12 +38,12 @@ mod stall;
 mod vectors;
 mod workers;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use options::{BenchOptions, BenchPart, HelperProcess};
 use process::{build, find_program, pin, target_dir};
 use server::Contender;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 /// Core the servers run on.
 const SERVER_CORE: &str = "0";
@@ -59,7 +61,7 @@ fn main() -> ExitCode {
     outcome.inspect_err(|error| eprintln!("{error:#}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
-/// Runs the chosen benchmarks, and prints their tables and the versions of the servers.
+/// Runs the chosen benchmarks, and prints their tables with the versions of the servers and the processor.
 fn run(options: &BenchOptions) -> Result<()> {
     for program in ["taskset", "redis-benchmark"] {
         find_program(program)
@@ -77,56 +79,57 @@ fn run(options: &BenchOptions) -> Result<()> {
         run_part(options, *part, &contenders)?;
     }
     versions.iter().for_each(|version| println!("{version}"));
+    let processors = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    if let Some((_, model)) =
+        processors.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "))
+    {
+        println!("- processor: {model}");
+    }
     Ok(())
 }
 
 fn run_part(options: &BenchOptions, part: BenchPart, contenders: &[Contender]) -> Result<()> {
+    use BenchPart::*;
     let ours = &contenders[0];
-    // For benchmarks whose load comes from this process.
-    let on_load_core = |run: fn(&BenchOptions, &[Contender]) -> Result<()>| {
-        pin(LOAD_CORE).and_then(|()| run(options, contenders))
-    };
-    pin(BOTH_CORES)?;
+    // These make their load in this process.
+    let is_own_load = matches!(part, Latency | Push | Blocked | Cache | Json | Sketches | Vectors | Search);
+    pin(if is_own_load { LOAD_CORE } else { BOTH_CORES })?;
     match part {
-        BenchPart::Speed if options.floor => {
-            speed::run(options, &[contenders, &[floor::contender()?]].concat())
-        }
-        BenchPart::Speed => speed::run(options, contenders),
-        BenchPart::Workers => workers::run(options, ours),
-        BenchPart::Memory => memory::run(options, contenders),
-        BenchPart::Growth => growth::run(options, contenders),
-        BenchPart::Stall => stall::run(options, ours),
-        BenchPart::Persistence => {
-            persistence::run(options, contenders)?;
+        Speed if options.floor => speed::run(options, &[contenders, &[floor::contender()?]].concat())?,
+        Speed => speed::run(options, contenders)?,
+        Workers => workers::run(options, ours)?,
+        Memory => memory::table(options, contenders)?.print(),
+        Growth => growth::run(options, contenders)?,
+        Stall => stall::run(options, ours)?,
+        Persistence => {
+            persistence::table(options, contenders)?.print();
             loading::run(options, contenders)?;
             big_saves::run(options, ours)?;
-            append::run(options, contenders)
+            append::table(options, contenders)?.print();
         }
-        BenchPart::Forward => forward::run(options, ours),
-        BenchPart::Cluster => {
-            cluster::idle(options, contenders).and_then(|()| cluster::writes(options, contenders))
+        Forward if find_program("haproxy").is_none() => eprintln!("forward: haproxy is not on this machine"),
+        Forward => forward::table(options, ours)?.print(),
+        Cluster => {
+            cluster::idle(options, contenders)?.print();
+            cluster::writes(options, contenders)?;
         }
-        BenchPart::Resharding => resharding::run(options, contenders),
-        BenchPart::Replication => replication::run(options, contenders),
-        BenchPart::Latency => on_load_core(latency::run),
-        BenchPart::Push => on_load_core(push::run),
-        BenchPart::Blocked => on_load_core(blocked::run),
-        BenchPart::Deployment => deployment::run(options, contenders),
-        BenchPart::Failover => failover(options, ours),
-        BenchPart::Cache => on_load_core(cache::run),
-        BenchPart::Json => json::memory(options, contenders).and_then(|()| on_load_core(json::speed)),
-        BenchPart::Sketches => on_load_core(sketches::run),
-        BenchPart::Vectors => on_load_core(vectors::run),
-        BenchPart::Search => on_load_core(search::run),
+        Resharding => resharding::table(options, contenders)?.print(),
+        Replication => replication::run(options, contenders)?,
+        Latency => latency::run(options, contenders)?,
+        Push => push::run(options, contenders)?,
+        Blocked => blocked::run(options, contenders)?,
+        Deployment => deployment::run(options, contenders)?,
+        Failover => failover::table(options, ours, false)?.print(),
+        Cache => cache::run(options, contenders)?,
+        Json => {
+            json::memory(options, contenders)?.print();
+            json::speed(options, contenders)?.print();
+        }
+        Sketches => sketches::run(options, contenders)?,
+        Vectors => vectors::table(options, contenders)?.print(),
+        Search => search::table(options, contenders)?.print(),
+        Manual => manual::run(options, contenders)?,
     }
-}
-
-/// Runs the end-to-end harness, which has the faults and the checker of histories.
-fn failover(options: &BenchOptions, ours: &Contender) -> Result<()> {
-    // With the whole workspace, cargo chooses the features of the tests' build and reuses that.
-    let mut harness = Command::new(build(&["--workspace", "--bin", "redoubt-e2e"], "debug/redoubt-e2e")?);
-    harness.args(["failover", "--rounds", &options.rounds.to_string(), "--server"]).arg(&ours.program);
-    ensure!(harness.status()?.success(), "the failover benchmark failed");
     Ok(())
 }
 
@@ -135,14 +138,16 @@ fn contenders(options: &BenchOptions, part: BenchPart, ours: &Path) -> Result<Ve
     let folder = std::env::var_os("REDOUBT_PEERS").map_or_else(|| target_dir().join("peers"), PathBuf::from);
     let peer = |name, program| (name, std::path::absolute(folder.join(program)).ok());
     let valkey = peer("valkey9", "valkey9/valkey-server");
+    let modules = peer("redis8-modules", "redis8-modules/redis-server");
     let peers = match part {
         BenchPart::Workers | BenchPart::Stall | BenchPart::Forward | BenchPart::Failover => Vec::new(),
         BenchPart::Json | BenchPart::Sketches | BenchPart::Vectors | BenchPart::Search => {
-            vec![peer("redis8-modules", "redis8-modules/redis-server")]
+            vec![modules]
         }
         // Debian's builds cannot defragment.
         BenchPart::Cache => vec![peer("redis8", "redis8.8/bin/redis-server"), valkey],
         BenchPart::Deployment => vec![valkey],
+        BenchPart::Manual => vec![valkey, modules],
         _ => vec![("redis7", find_program("redis-server")), peer("redis8", "redis8/redis-server"), valkey],
     };
     let mut contenders = vec![Contender::new("redoubt", ours.into())];

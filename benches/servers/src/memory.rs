@@ -88,22 +88,22 @@ pub(super) struct Growth {
 
 impl Growth {
     fn text(&self) -> String {
-        let restarted = self.restarted.map(|bytes| format!(" / {bytes:.1}")).unwrap_or_default();
-        format!("{:.1} / {:.1}{restarted}", self.resident, self.used)
+        let restarted = self.restarted.map(|bytes| format!(" / {bytes:.0}")).unwrap_or_default();
+        format!("{:.0} / {:.0}{restarted}", self.resident, self.used)
     }
 }
 
-/// Measures and prints the table. Each shape has a server of its own.
-pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    println!(
-        "Bytes per key or element, {} of them: resident memory / `used_memory` / the same after a restart\n",
+/// Measures, and returns the table. Each shape has a server of its own.
+pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
+    let caption = format!(
+        "Bytes per key or element, {} of them: resident memory / `used_memory` / the same after a restart",
         options.keys
     );
     let mut table = MarkdownTable::new(
         &["shape"],
         &contenders.iter().map(|contender| contender.name).collect::<Vec<_>>(),
     );
-    for MemoryCase(name, calls) in SHAPES {
+    for MemoryCase(name, calls) in SHAPES.iter().filter(|case| options.wants(case.0)) {
         let mut growths = Vec::new();
         for contender in contenders {
             eprintln!("{name}: {}", contender.name);
@@ -111,11 +111,12 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
         }
         table.row(&[(*name).to_string()], &cells(&growths));
     }
-    let clients: Vec<Growth> =
-        contenders.iter().map(|contender| per_client(&contender.start()?)).collect::<Result<_>>()?;
-    table.row(&[format!("connection that waits, of {CLIENTS}")], &cells(&clients));
-    println!("{table}");
-    Ok(())
+    if options.wants("connection") {
+        let clients: Vec<Growth> =
+            contenders.iter().map(|contender| per_client(&contender.start()?)).collect::<Result<_>>()?;
+        table.row(&[format!("connection that waits, of {CLIENTS}")], &cells(&clients));
+    }
+    Ok(table.with_caption(caption))
 }
 
 fn cells(growths: &[Growth]) -> Vec<String> {

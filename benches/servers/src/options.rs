@@ -8,9 +8,9 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Parser)]
 #[command(bin_name = "cargo xtask bench", args_override_self = true)]
 pub(super) struct BenchOptions {
-    /// Only these tests: of redis-benchmark's default run, or of streams, geo, fields and push. With --search: flat, hnsw, text.
-    /// With --cache: hits, resident, waits. With --deployment: set, get, idle
-    #[arg(long, value_delimiter = ',', value_parser = |name: &str| anyhow::Ok(name.to_lowercase()))]
+    /// Only these rows, by their names in the table, such as get,set. With --search: flat, hnsw, text. With --vectors: q8-128, bin-768
+    /// and so on. With --cache: hits, resident, waits. With --deployment: set, get, idle. With --manual: the names of its tables
+    #[arg(long, value_delimiter = ',')]
     pub(super) only: Option<Vec<String>>,
     /// Requests in flight on each connection
     #[arg(long = "pipeline", value_delimiter = ',', default_value = "1,16,64")]
@@ -116,6 +116,8 @@ pub(super) enum BenchPart {
     Vectors,
     /// Search indexes, beside Redis with its modules
     Search,
+    /// The tables of docs/performance.md, in less than 8 minutes
+    Manual,
 }
 
 impl BenchOptions {
@@ -145,7 +147,7 @@ impl BenchOptions {
 
     /// True unless `--only` leaves this test out.
     pub(super) fn wants(&self, test: &str) -> bool {
-        self.only.as_ref().is_none_or(|only| only.iter().any(|name| name == test))
+        self.only.as_ref().is_none_or(|only| only.iter().any(|name| name.eq_ignore_ascii_case(test)))
     }
 }
 

@@ -17,7 +17,7 @@ const PIPELINE: u64 = 16;
 const WRITES_PER_SECOND: f64 = 100_000.0;
 /// Between two calls of the client whose waiting is measured.
 const PROBE_EVERY: Duration = Duration::from_micros(200);
-/// Duration of the baseline measurement before the save.
+/// Duration of the baseline measurement before the save, at `--scale 1`.
 const BEFORE: Duration = Duration::from_secs(3);
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -32,12 +32,12 @@ struct SaveCost {
     writes: f64,
 }
 
-/// Measures BGSAVE under load and prints the table.
-pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    println!(
+/// Measures BGSAVE under load and returns the table.
+pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
+    let caption = format!(
         "BGSAVE of {} keys with values of {VALUE_BYTES} bytes, while {WRITERS} connections SET random ones of them \
          ({WRITES_PER_SECOND} per second at `-P {PIPELINE}`) and another one reads one at a time; both cores. Memory is \
-         that of the server and its children, pages they share counted once (PSS).\n",
+         that of the server and its children, pages they share counted once (PSS).",
         options.keys
     );
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
@@ -59,8 +59,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
     row("longest wait before", "ms", |save| save.stall.0, false);
     row("longest wait meanwhile", "ms", |save| save.stall.1, false);
     row("SET meanwhile", "k/s", |save| save.writes / 1e3, false);
-    println!("{table}");
-    Ok(())
+    Ok(table.with_caption(caption))
 }
 
 fn save_under_load(options: &BenchOptions, contender: &Contender) -> Result<SaveCost> {
@@ -82,7 +81,7 @@ fn save_under_load(options: &BenchOptions, contender: &Contender) -> Result<Save
             .collect();
         let probe = scope.spawn(|| probe(server.port, keys, &stop, &saving));
         let watch = scope.spawn(|| watch(&server, &stop, &saving));
-        std::thread::sleep(BEFORE);
+        std::thread::sleep(BEFORE.mul_f64(options.scale).max(10 * LOOK_EVERY));
         let mut link = BenchClient::open(server.port)?;
         saving.store(true, Relaxed);
         let started = Instant::now();

@@ -145,21 +145,21 @@ struct PushSamples {
 /// Measures and prints the table.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
-    compare(options, "Streams, geo, field expiry and push", WORKLOADS, &servers)
+    compare(options, "Streams, geo, field expiry and push", WORKLOADS, &servers).map(MarkdownTable::print)
 }
 
-/// Benchmarks each chosen workload on each server at each pipeline depth, and prints the medians as a Markdown table.
+/// Benchmarks each chosen workload on each server at each pipeline depth, and returns a table of the medians.
 pub(super) fn compare(
     options: &BenchOptions,
     title: &str,
     workloads: &[Workload],
     servers: &[BenchServer],
-) -> Result<()> {
-    println!("{title}, {CONNECTIONS} connections, median of {}:\n", options.repeats);
+) -> Result<MarkdownTable> {
+    let caption = format!("{title}, {CONNECTIONS} connections, median of {}:", options.repeats);
     let mut table =
         MarkdownTable::new(&["test", "-P"], &servers.iter().map(|server| server.name).collect::<Vec<_>>());
     for &pipeline in &options.pipelines {
-        for workload in workloads.iter().filter(|workload| chosen(options, workload)) {
+        for workload in workloads.iter().filter(|workload| options.wants(workload.name)) {
             let known = servers.iter().map(|server| knows(server, workload.command));
             let known = known.collect::<Result<Vec<bool>>>()?;
             if !known[0] {
@@ -178,12 +178,7 @@ pub(super) fn compare(
             table.row(&[workload.name.to_string(), pipeline.to_string()], &cells(&samples));
         }
     }
-    println!("{table}");
-    Ok(())
-}
-
-fn chosen(options: &BenchOptions, workload: &Workload) -> bool {
-    options.only.as_ref().is_none_or(|only| only.iter().any(|name| name == workload.name))
+    Ok(table.with_caption(caption))
 }
 
 fn measure(
@@ -317,7 +312,7 @@ fn cells(samples: &[PushSamples]) -> Vec<String> {
         }
         let (rate, cpu) = (median(&samples.rate), median(&samples.cpu_us));
         let ratio = if index == 0 { None } else { Some(ours / cpu) };
-        cell(&format!("{:.0}k/s {cpu:.3} us", rate / 1000.0), ratio)
+        cell(&format!("{:.0}k/s, {cpu:.2} µs", rate / 1000.0), ratio)
     };
     samples.iter().enumerate().map(text).collect()
 }

@@ -4,6 +4,7 @@
 
 use super::BOTH_CORES;
 use super::link::{BenchClient, encode};
+use super::nodes::SYNC_AT_ONCE;
 use super::options::BenchOptions;
 use super::persistence::{StopLoadGuard, key, probe, value, watch};
 use super::report::{MarkdownTable, cell, in_turns, median, median_of};
@@ -28,7 +29,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 /// Measures and prints the tables.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     under_load(options, contenders)?;
-    full_syncs(options, contenders)?;
+    full_syncs(options, contenders)?.print();
     cuts(contenders)
 }
 
@@ -52,8 +53,8 @@ impl<'c> ReplicationResults<'c> {
         Ok(ReplicationResults { names: contenders.iter().map(|contender| contender.name).collect(), runs })
     }
 
-    /// Prints a row for each name and unit; those that are `compared` show what ours is relative to the others.
-    fn print(&self, rows: &[(&str, &str, bool)]) {
+    /// Returns a row for each name and unit; those that are `compared` show what ours is relative to the others.
+    fn table(&self, rows: &[(&str, &str, bool)]) -> MarkdownTable {
         let mut table = MarkdownTable::new(&["", ""], &self.names);
         for (index, (name, unit, compared)) in rows.iter().enumerate() {
             let all: Vec<f64> = self.runs.iter().map(|runs| median_of(runs, |run| run[index])).collect();
@@ -62,7 +63,7 @@ impl<'c> ReplicationResults<'c> {
             });
             table.row(&[(*name).to_owned(), (*unit).to_owned()], &cells.collect::<Vec<_>>());
         }
-        println!("{table}");
+        table
     }
 }
 
@@ -77,14 +78,16 @@ fn under_load(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let figures = ReplicationResults::collect(options.repeats, contenders, "load", |contender| {
         load(contender, requests, options.keys)
     })?;
-    figures.print(&[
-        ("CPU of the primary", "us per SET", true),
-        ("the same without a replica", "us per SET", true),
-        ("CPU of the replica", "us per SET", true),
-        ("SET", "k/s", false),
-        ("lag, median", "ms", false),
-        ("lag, longest", "ms", false),
-    ]);
+    figures
+        .table(&[
+            ("CPU of the primary", "us per SET", true),
+            ("the same without a replica", "us per SET", true),
+            ("CPU of the replica", "us per SET", true),
+            ("SET", "k/s", false),
+            ("lag, median", "ms", false),
+            ("lag, longest", "ms", false),
+        ])
+        .print();
     Ok(())
 }
 
@@ -141,16 +144,18 @@ fn lags(primary: &BenchServer, replica: &BenchServer, stop: &AtomicBool) -> Resu
     Ok(lags)
 }
 
-fn full_syncs(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
+/// Measures full syncs, and returns the table.
+pub(super) fn full_syncs(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
     let keys = (FULL_KEYS * options.scale).max(1000.0) as u64;
-    println!(
-        "Full sync of {keys} keys with values of 100 bytes to one replica, and to three that join at once, with the default \
-         settings, while a client reads one key at a time; both cores. Memory is PSS, children included.\n"
+    let caption = format!(
+        "Full sync of {keys} keys with values of 100 bytes, while a client reads one key at a time; both cores. Memory is PSS, \
+         children included. The time of three replicas includes `repl-diskless-sync-delay`, which lets them share one sync."
+    );
+    let cases = Vec::from_iter(
+        [("one replica", 1), ("three replicas", 3)].into_iter().filter(|case| options.wants(case.0)),
     );
     let figures = ReplicationResults::collect(options.repeats, contenders, "full sync", |contender| {
-        let mut figures = full_sync(contender, keys, 1)?;
-        figures.extend(full_sync(contender, keys, 3)?);
-        Ok(figures)
+        Ok(cases.iter().map(|case| full_sync(contender, keys, case.1)).collect::<Result<Vec<_>>>()?.concat())
     })?;
     let names = [
         ("time", "s", true),
@@ -160,19 +165,20 @@ fn full_syncs(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
         ("longest wait before", "ms", false),
         ("longest wait meanwhile", "ms", false),
     ];
-    let rows: Vec<(String, &str, bool)> = ["one replica", "three replicas"]
+    let rows: Vec<(String, &str, bool)> = cases
         .iter()
-        .flat_map(|count| names.map(|(name, unit, compared)| (format!("{count}: {name}"), unit, compared)))
+        .flat_map(|(count, _)| {
+            names.map(|(name, unit, compared)| (format!("{count}: {name}"), unit, compared))
+        })
         .collect();
     let rows: Vec<(&str, &str, bool)> =
         rows.iter().map(|(name, unit, compared)| (name.as_str(), *unit, *compared)).collect();
-    figures.print(&rows);
-    Ok(())
+    Ok(figures.table(&rows).with_caption(caption))
 }
 
 fn full_sync(contender: &Contender, keys: u64, count: usize) -> Result<Vec<f64>> {
     let folder = BenchDir::new("replicas")?;
-    let primary = start(contender, BOTH_CORES, &folder, &[])?;
+    let primary = start(contender, BOTH_CORES, &folder, if count == 1 { &SYNC_AT_ONCE } else { &[] })?;
     BenchClient::open(primary.port)?.fill(keys, |number| vec!["SET".into(), key(number), value(number)])?;
     let replicas =
         (0..count).map(|_| start(contender, BOTH_CORES, &folder, &[])).collect::<Result<Vec<_>>>()?;

@@ -6,6 +6,8 @@ use std::fmt;
 
 /// The lines of a Markdown table of benchmark results, with one column per server after the leading ones.
 pub(super) struct MarkdownTable {
+    /// Text that is printed above the table.
+    caption: Option<String>,
     lines: Vec<String>,
 }
 
@@ -13,7 +15,33 @@ impl MarkdownTable {
     pub(super) fn new(leading: &[&str], servers: &[&str]) -> MarkdownTable {
         let titles: Vec<&str> = leading.iter().chain(servers).copied().collect();
         let rule = vec!["---"; titles.len()];
-        MarkdownTable { lines: vec![format!("| {} |", titles.join(" | ")), format!("|{}|", rule.join("|"))] }
+        MarkdownTable {
+            caption: None,
+            lines: vec![format!("| {} |", titles.join(" | ")), format!("|{}|", rule.join("|"))],
+        }
+    }
+
+    /// Takes a table that another program has printed.
+    pub(super) fn from_text(text: &str) -> MarkdownTable {
+        MarkdownTable { caption: None, lines: text.trim().lines().map(str::to_owned).collect() }
+    }
+
+    pub(super) fn with_caption(self, caption: String) -> MarkdownTable {
+        MarkdownTable { caption: Some(caption), ..self }
+    }
+
+    pub(super) fn without_caption(self) -> MarkdownTable {
+        MarkdownTable { caption: None, ..self }
+    }
+
+    /// Appends the rows of a table with the same columns.
+    pub(super) fn followed_by(mut self, other: MarkdownTable) -> MarkdownTable {
+        self.lines.extend(other.lines.into_iter().skip(2));
+        self
+    }
+
+    pub(super) fn print(self) {
+        println!("{self}");
     }
 
     pub(super) fn row(&mut self, leading: &[String], cells: &[String]) {
@@ -24,6 +52,7 @@ impl MarkdownTable {
 
 impl fmt::Display for MarkdownTable {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.caption.iter().try_for_each(|caption| writeln!(out, "{caption}\n"))?;
         self.lines.iter().try_for_each(|line| writeln!(out, "{line}"))
     }
 }

@@ -41,17 +41,17 @@ struct ReshardStats {
     longest: Duration,
 }
 
-/// Measures and prints the table.
-pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    println!(
-        "A quarter of {} keys of 64 bytes moves while a client writes them, one after the other:\n",
+/// Measures, and returns the table.
+pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
+    let caption = format!(
+        "A quarter of {} keys of 64 bytes moves while a client writes them, one after the other:",
         options.keys
     );
     let columns = ["seconds", "calls", "longest wait, ms", "redirected", "errors"];
     let mut table = MarkdownTable::new(&["server", "moved by"], &columns);
     for contender in contenders {
-        for method in [ReshardMethod::Tool, ReshardMethod::Whole] {
-            if method == ReshardMethod::Whole && contender.name.starts_with("redis") {
+        for (method, row) in [(ReshardMethod::Tool, "reshard"), (ReshardMethod::Whole, "migrateslots")] {
+            if !options.wants(row) || method == ReshardMethod::Whole && contender.name.starts_with("redis") {
                 continue;
             }
             eprintln!("resharding: {}", contender.name);
@@ -71,8 +71,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
             table.row(&[contender.name.to_string(), name.to_string()], &cells);
         }
     }
-    println!("{table}");
-    Ok(())
+    Ok(table.with_caption(caption))
 }
 
 fn measure(

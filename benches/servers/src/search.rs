@@ -169,15 +169,15 @@ fn measure(
     Ok(figures)
 }
 
-/// Measures and prints the table.
-pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
+/// Measures, and returns the table.
+pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
     let data = VectorDataset::new(
         if contenders.len() > 1 { options.keys.min(DOCUMENTS_MAX) } else { options.keys },
         DIMENSIONS,
     );
     let truth: Vec<Vec<usize>> = data.sought[..COMPARED].iter().map(|sought| data.nearest(sought)).collect();
-    println!(
-        "{} hashes with {DIMENSIONS} floats, a tag and a number, CPU time in microseconds:\n",
+    let caption = format!(
+        "{} hashes with {DIMENSIONS} floats, a tag and a number, CPU time in microseconds:",
         data.elements.len()
     );
     let mut table = MarkdownTable::new(
@@ -185,9 +185,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
         &contenders.iter().map(|contender| contender.name).collect::<Vec<_>>(),
     );
     let folder = std::env::temp_dir().join(format!("redoubt-bench-search-{}", std::process::id()));
-    let is_chosen =
-        |kind: &&str| options.only.as_ref().is_none_or(|only| only.contains(&kind.to_lowercase()));
-    for algorithm in ["FLAT", "HNSW", "TEXT"].into_iter().filter(is_chosen) {
+    for algorithm in ["FLAT", "HNSW", "TEXT"].into_iter().filter(|kind| options.wants(kind)) {
         let mut all = Vec::new();
         for contender in contenders {
             eprintln!("{algorithm}: {}", contender.name);
@@ -206,6 +204,5 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
             );
         }
     }
-    println!("{table}");
-    Ok(())
+    Ok(table.with_caption(caption))
 }

@@ -62,10 +62,16 @@ const fn workload(name: &'static str, call: fn(u64) -> Vec<String>) -> Workload 
     Workload { name, command: name, shape: TrafficPattern::Calls(call), prepare: make, weight: 1.0 }
 }
 
+/// Measures the CPU time per request.
+pub(super) fn speed(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
+    let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
+    compare(options, "Sketches", WORKLOADS, &servers)
+}
+
 /// Measures and prints the tables.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
+    speed(options, contenders)?.print();
     let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
-    compare(options, "Sketches", WORKLOADS, &servers)?;
     println!("Error and bytes (MEMORY USAGE) after {} items:\n", options.keys);
     let names: Vec<&str> = servers.iter().map(|server| server.name).collect();
     let mut table = MarkdownTable::new(&["sketch", "error"], &names);

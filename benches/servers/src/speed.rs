@@ -3,7 +3,7 @@
 use super::LOAD_CORE;
 use super::link::BenchClient;
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, median, row};
+use super::report::{MarkdownTable, median, names, row};
 use super::server::{BenchServer, Contender};
 use crate::process::output;
 use anyhow::{Context, Result};
@@ -92,40 +92,37 @@ pub(super) struct SpeedSamples {
 
 /// Measures and prints one table per value size.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    for &size in &options.sizes {
-        let keys = options.keys.min(PREFILL_BYTES_MAX / size.max(1));
-        let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
-        for server in &servers {
-            eprintln!("filling {} with {keys} keys of {size} bytes", server.name);
-            prefill(server, keys, size)?;
-        }
-        println!(
-            "Values of {size} bytes, {keys} keys, {CONNECTIONS} connections, median of {}:\n",
-            options.repeats
-        );
-        let mut table = MarkdownTable::new(
-            &["test", "-P"],
-            &servers.iter().map(|server| server.name).collect::<Vec<_>>(),
-        );
-        for &pipeline in &options.pipelines {
-            for test in TESTS.iter().filter(|test| chosen(options, test, size)) {
-                if !knows(&servers[0], test.command)? {
-                    eprintln!("{} is skipped: ours does not know {}", test.name, test.command);
-                    continue;
-                }
-                let samples = measure(options, &servers, test, pipeline, size, keys)?;
-                table.row(&[test.name.to_string(), pipeline.to_string()], &cells(&samples));
-            }
-        }
-        println!("{table}");
+    options.sizes.iter().try_for_each(|size| table(options, contenders, *size).map(MarkdownTable::print))
+}
+
+/// Measures with values of one size, and returns the table.
+pub(super) fn table(options: &BenchOptions, contenders: &[Contender], size: u64) -> Result<MarkdownTable> {
+    let keys = options.keys.min(PREFILL_BYTES_MAX / size.max(1));
+    let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
+    for server in &servers {
+        eprintln!("filling {} with {keys} keys of {size} bytes", server.name);
+        prefill(server, keys, size)?;
     }
-    Ok(())
+    let mut table = MarkdownTable::new(&["test", "-P"], &names(contenders));
+    for &pipeline in &options.pipelines {
+        for test in TESTS.iter().filter(|test| chosen(options, test, size)) {
+            if !knows(&servers[0], test.command)? {
+                eprintln!("{} is skipped: ours does not know {}", test.name, test.command);
+                continue;
+            }
+            let samples = measure(options, &servers, test, pipeline, size, keys)?;
+            table.row(&[test.name.to_string(), pipeline.to_string()], &cells(&samples));
+        }
+    }
+    Ok(table.with_caption(format!(
+        "Values of {size} bytes, {keys} keys, {CONNECTIONS} connections, median of {}:",
+        options.repeats
+    )))
 }
 
 /// True if the test is selected for this value size. Sizes other than the first apply only to SET and GET.
 fn chosen(options: &BenchOptions, test: &Test, size: u64) -> bool {
-    let wanted = options.only.as_ref().is_none_or(|only| only.iter().any(|name| name == test.name));
-    wanted && (size == options.sizes[0] || matches!(test.name, "set" | "get"))
+    options.wants(test.name) && (size == options.sizes[0] || matches!(test.name, "set" | "get"))
 }
 
 /// Repeats, each of them over all servers in turn.
@@ -228,6 +225,6 @@ pub(super) fn knows(server: &BenchServer, command: &str) -> Result<bool> {
 pub(super) fn cells(samples: &[SpeedSamples]) -> Vec<String> {
     let cpu = |samples: &SpeedSamples| median(&samples.cpu_us);
     row(samples, cpu, |samples| {
-        format!("{:.0}k/s {:.3} us", median(&samples.rate) / 1000.0, median(&samples.cpu_us))
+        format!("{:.0}k/s, {:.2} µs", median(&samples.rate) / 1000.0, median(&samples.cpu_us))
     })
 }

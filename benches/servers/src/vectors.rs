@@ -104,18 +104,20 @@ fn measure(
     })
 }
 
-/// Measures and prints the table.
-pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
+/// Measures, and returns the table.
+pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
     let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
     let count = options.keys.min(ELEMENTS_MAX);
-    println!("Vector sets of {count} elements, CPU time in microseconds:\n");
+    let caption = format!("Vector sets of {count} elements, CPU time in microseconds:");
     let names: Vec<&str> = servers.iter().map(|server| server.name).collect();
     let mut table = MarkdownTable::new(&["vectors", "figure"], &names);
     for dimensions in [128, 768] {
         let data = VectorDataset::new(count, dimensions);
         let truth: Vec<Vec<usize>> =
             data.sought.iter().take(COMPARED).map(|sought| data.nearest(sought)).collect();
-        for kind in ["Q8", "NOQUANT", "BIN"] {
+        for kind in
+            ["Q8", "NOQUANT", "BIN"].into_iter().filter(|kind| options.wants(&format!("{kind}-{dimensions}")))
+        {
             let figures = servers.iter().map(|server| measure(server, &data, kind, &truth));
             let figures = figures.collect::<Result<Vec<VectorResults>>>()?;
             let mut add = |name: &str, of: fn(&VectorResults) -> f64, digits: usize| {
@@ -125,9 +127,8 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
             add("`VADD`", |figures| figures.insertion_us, 0);
             add("`VSIM`", |figures| figures.search_us, 0);
             add("bytes per element", |figures| figures.bytes, 0);
-            add("part of the nearest 10 that is found", |figures| figures.recall, 3);
+            add("recall of the nearest 10", |figures| figures.recall, 3);
         }
     }
-    println!("{table}");
-    Ok(())
+    Ok(table.with_caption(caption))
 }

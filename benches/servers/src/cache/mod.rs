@@ -13,14 +13,13 @@ const MB: f64 = (1 << 20) as f64;
 
 /// Measures and prints the tables; `--only` chooses among them.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    let is_chosen = |name| options.only.as_ref().is_none_or(|only| only.iter().any(|one| one == name));
-    if is_chosen("hits") {
+    if options.wants("hits") {
         hits::run(options, contenders)?;
     }
-    if is_chosen("resident") {
+    if options.wants("resident") {
         resident::run(contenders)?;
     }
-    if is_chosen("waits") {
+    if options.wants("waits") {
         waits::run(contenders)?;
     }
     Ok(())

@@ -97,8 +97,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
     let mut table = MarkdownTable::new(&["things", "calls"], &names);
     let (mut rows, mut faster) = (0, Vec::new());
-    let is_chosen = |things| options.only.as_ref().is_none_or(|only| only.iter().any(|name| name == things));
-    for workload in WORKLOADS.iter().filter(|workload| is_chosen(workload.things)) {
+    for workload in WORKLOADS.iter().filter(|workload| options.wants(workload.things)) {
         eprintln!("{}", workload.things);
         let times = contenders.iter().map(|contender| shortest(contender, workload, options.repeats));
         let times = times.collect::<Result<Vec<_>>>()?;

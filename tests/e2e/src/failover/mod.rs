@@ -19,6 +19,9 @@ pub struct FailoverBenchOptions {
     /// Faults of each kind. Rolling restarts and long pauses are a fifth as many
     #[arg(long, default_value = "20", value_parser = |text: &str| text.parse().map(NonZero::<usize>::get))]
     pub rounds: usize,
+    /// Leaves out the faults that take long: lost streams, a pause of 10 s, and 5 GB of data
+    #[arg(long)]
+    pub brief: bool,
 }
 
 /// Measures and prints Markdown.
@@ -39,15 +42,18 @@ pub fn run(settings: &FailoverBenchOptions) -> Result<()> {
             "SIGSTOP of the primary"
         };
         rows.push(bench.measure(silence, settings.rounds, FailoverBench::silence)?);
-        if bench.can_cut() {
+        if bench.can_cut() && !settings.brief {
             let name = "streams to the replicas vanish, all else arrives";
             rows.push(bench.measure(name, settings.rounds, FailoverBench::starve)?);
         }
-        rows.push(bench.measure("SIGSTOP of the primary for 10 s", few, FailoverBench::suspend)?);
+        if !settings.brief {
+            rows.push(bench.measure("SIGSTOP of the primary for 10 s", few, FailoverBench::suspend)?);
+        }
         rows.push(bench.measure("SIGTERM of the primary", settings.rounds, FailoverBench::terminate)?);
         rows.push(bench.measure("rolling restart of all", few, FailoverBench::roll)?);
     }
-    for (size, megabytes) in [("300 MB", 300), ("5 GB", 5_000_000_000 >> 20)] {
+    let large = (!settings.brief).then_some(("5 GB", 5_000_000_000 >> 20));
+    for (size, megabytes) in [("300 MB", 300)].into_iter().chain(large) {
         // Three copies, and the streams between them.
         if available_megabytes().is_none_or(|available| available < megabytes * 4) {
             eprintln!("skipped: too little free memory for three nodes with {size}");
@@ -63,7 +69,6 @@ pub fn run(settings: &FailoverBenchOptions) -> Result<()> {
     for row in &rows {
         println!("{row}");
     }
-    println!();
     Ok(())
 }
 
