@@ -1,6 +1,7 @@
 //! The interface between the engine and the handlers of searches, which unlock their keys early and may concern other shards.
 
 use crate::error::CommandError;
+use redoubt_store::search::AgreedDefinitions;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -37,6 +38,19 @@ pub trait ShardCaller: Send + Sync {
         arguments: &[&[u8]],
         in_turn: bool,
     ) -> Result<Vec<Vec<u8>>, CommandError>;
+
+    /// Commits a version of the definitions of indexes through Raft, and waits until this node has that version or a later
+    /// one. Returns false if another node has taken the version first.
+    ///
+    /// # Errors
+    /// If the outcome is unknown.
+    fn agree(&self, definitions: &AgreedDefinitions) -> Result<bool, CommandError>;
+
+    /// Waits until this node has this version of the definitions, or a later one.
+    ///
+    /// # Errors
+    /// If that takes too long.
+    fn await_version(&self, version: u64) -> Result<(), CommandError>;
 }
 
 /// The extra context of a search command (flag `SEARCHES`): the server's services, the way to call all shards, and

@@ -4,7 +4,10 @@
 use crate::event::{FailoverCause, LeaveReason};
 use crate::ids::{Epoch, Mandate, NodeId, Process, SetVersion, ShardId};
 use crate::rules::{SafetyRule, SafetyRules};
-use crate::topology::{Announcement, MandateHolder, SHARDS, Shard, SlotAssignment, Topology, TopologyMember};
+use crate::topology::{
+    Announcement, MandateHolder, SEARCH_INDEXES, SHARDS, Shard, SlotAssignment, Topology, TopologyMember,
+    split_version,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -252,6 +255,12 @@ impl Topology {
             // Slots are dealt out by it.
             TopologyEntry::Set { name, .. } if name == SHARDS && !self.shards.is_empty() => {
                 Err(VoidReason::NoChange)
+            }
+            TopologyEntry::Set { name, value }
+                if name == SEARCH_INDEXES
+                    && split_version(value.as_ref()).0 <= split_version(self.settings.get(name)).0 =>
+            {
+                Err(VoidReason::OldVersion)
             }
             TopologyEntry::Set { name, value } => {
                 set_or_remove(&mut self.settings, name, value.as_deref());

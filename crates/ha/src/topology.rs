@@ -19,6 +19,17 @@ pub const ACKS: &str = "ha-acks";
 /// changed after that.
 pub const SHARDS: &str = "cluster-shards";
 
+/// Entry among the settings with the definitions of a cluster's search indexes. Its value begins with a version and a
+/// space, and an entry that does not raise the version is void.
+pub const SEARCH_INDEXES: &str = "search indexes";
+
+/// Splits a value of [`SEARCH_INDEXES`] into its version and the rest.
+#[must_use]
+pub fn split_version(value: Option<&String>) -> (u64, &str) {
+    let (version, rest) = value.and_then(|value| value.split_once(' ')).unwrap_or_default();
+    (version.parse().unwrap_or(0), rest)
+}
+
 /// A node's addresses, zone and priority. They may change with every start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Announcement {

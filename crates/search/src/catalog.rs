@@ -215,6 +215,44 @@ impl Catalog {
         indexes.chain(aliases).collect()
     }
 
+    /// Returns a catalog of empty indexes with these definitions. Calls that fail, such as repeated ones, are left out.
+    pub fn of_definitions(calls: &[OwnedCall]) -> Catalog {
+        let mut catalog = Catalog::default();
+        for call in calls {
+            let words: Vec<&[u8]> = call.iter().map(Vec::as_slice).collect();
+            let _ = CatalogChange::from_call(&words).map(|change| catalog.apply(change, &|_| Ok(())));
+        }
+        catalog
+    }
+
+    /// Returns the calls that give this catalog the definitions of `wanted`. An index that only lacks fields is kept.
+    pub fn changes_to(&self, wanted: &Catalog) -> Vec<OwnedCall> {
+        let call = |kind, words: &[&[u8]]| {
+            CatalogChange { kind, arguments: words }.to_call().into_iter().map(Vec::from).collect()
+        };
+        let mut calls: Vec<OwnedCall> = Vec::new();
+        for (alias, _) in self.aliases.iter().filter(|(alias, name)| wanted.aliases.get(*alias) != Some(name))
+        {
+            calls.push(call(ChangeKind::AliasDel, &[alias.as_bytes()]));
+        }
+        for (name, index) in &self.indexes {
+            let other = wanted.indexes.get(name).map(|index| index.schema());
+            match other.as_ref().and_then(|other| other.words_added_to(&index.schema())) {
+                None => calls.push(call(ChangeKind::DropIndex, &[name.as_bytes()])),
+                Some([]) => {}
+                Some(fields) => {
+                    let alter = call(ChangeKind::Alter, &[name.as_bytes(), b"SCHEMA", b"ADD"]);
+                    calls.push([&alter[..], fields].concat());
+                }
+            }
+        }
+        let mut changed =
+            Catalog::of_definitions(&[self.definitions(), calls.clone()].concat()).definitions();
+        changed.sort();
+        calls.extend(wanted.definitions().into_iter().filter(|call| changed.binary_search(call).is_err()));
+        calls
+    }
+
     /// Hands a piece of `SearchIndex::image` to its index.
     ///
     /// # Errors

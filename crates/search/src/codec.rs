@@ -16,7 +16,7 @@ pub const UNREADABLE_FIELD: &[u8] = b"redoubt-indexes-unreadable";
 const VERSION: u8 = 1;
 
 /// Encodes a value.
-pub fn encode(value: &impl Serialize) -> Vec<u8> {
+pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = vec![VERSION];
     bincode::options().serialize_into(&mut bytes, value).expect("memory takes every value");
     bytes

@@ -3,6 +3,7 @@
 //! The store tells the [`Catalog`] of every changed key before it unlocks the key's partition. A [`SearchRequest`] reads an index in short
 //! slices, and then loads the documents that it returns. Locks are taken in this order: partition, catalog, index.
 
+mod agreement;
 mod catalog;
 pub mod codec;
 mod datum;
@@ -20,6 +21,7 @@ mod select;
 mod text;
 mod words;
 
+pub use agreement::{AgreedDefinitions, CatalogStanding};
 pub use catalog::{Catalog, CatalogChange, ChangeKind, shown_call};
 pub use document::{DocumentRef, HashFields};
 pub use error::SearchError;

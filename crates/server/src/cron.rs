@@ -3,7 +3,7 @@
 
 use redoubt_config::Values;
 use redoubt_deployment::Shared;
-use redoubt_deployment::cluster::{announce_name, clean, rebalance, use_spares};
+use redoubt_deployment::cluster::{IndexReconciler, announce_name, clean, rebalance, use_spares};
 use redoubt_deployment::key_use::KeyUseSender;
 use redoubt_engine::background::defrag::Defragmenter;
 use redoubt_engine::background::eviction::{evict_clients, make_room_idle};
@@ -56,7 +56,7 @@ impl IdleDetector {
 
 fn run(shared: &Arc<Shared>) {
     let mut shrunk = Instant::now();
-    let mut indexer = IndexBuilder::default();
+    let (mut indexer, mut reconciler) = (IndexBuilder::default(), IndexReconciler::default());
     let (mut defragmenter, mut key_use) = (Defragmenter::default(), KeyUseSender::default());
     let mut quiet = IdleDetector::default();
     // Whether the last look found anything that will expire.
@@ -78,6 +78,7 @@ fn run(shared: &Arc<Shared>) {
         redoubt_files::aof::rewrite::look(shared);
         shared.aof.bound(shared);
         indexer.look(shared);
+        reconciler.look(shared);
         if defragmenter.look(shared) {
             redoubt_system::process::end_huge_pages();
         }

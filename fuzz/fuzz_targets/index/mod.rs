@@ -22,7 +22,7 @@ static INDEX: LazyLock<Arc<SearchIndex>> = LazyLock::new(|| {
     let change = CatalogChange { kind: ChangeKind::Create, arguments: &arguments };
     let index = Catalog::default().apply(change, &|_| Ok(())).expect("a definition");
     for name in [[0], [1], [2]] {
-        let key = IndexedKey { name: &name, slot: 0, expire_ms: None };
+        let key = IndexedKey { name: &name, slot: 0, expire_ms: None, written: None };
         Documents.read(&name, &mut |document| index.update(key, Some(document)));
     }
     index

@@ -127,12 +127,6 @@ fn definitions_reach_every_shard_of_a_cluster() {
     run(&mut second, &format!("CLUSTER MEET {} 6379", cluster.nodes[0].ip));
     until("the new shard has slots", || migrate(&cluster, (0, 8000), 1).as_deref() == Some("success"));
     assert_eq!(count(&mut second, "alias"), 50);
-    // As after a call that failed halfway.
-    run(&mut first, "FT._CREATEIFNX half PREFIX 1 h: SCHEMA n NUMERIC");
-    assert_eq!(
-        (first.line("FT.SEARCH half *").to_string(), first.line("FT._LIST").list().len()),
-        ("-half: no such index".into(), 2)
-    );
     let again = "FT.CREATE half PREFIX 1 h: SCHEMA n NUMERIC";
     assert_eq!([again; 2].map(|line| first.line(line).to_string()), ["+OK", "-Index already exists"]);
     assert_eq!(count(&mut first, "half"), 50);

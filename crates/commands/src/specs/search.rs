@@ -38,24 +38,24 @@ macro_rules! of_kind {
 
 /// Commands on search indexes, by name.
 pub const SEARCH: &[CommandSpec] = &[
-    data("ft._aliasaddifnx", 3, of_kind!(change::repeatable, AliasAdd), WRITE_HERE)
-        .doc("8.0.0", "Adds an alias on this server, unless it exists.")
+    data("ft._aliasaddifnx", 3, of_kind!(change::repeatable, AliasAdd), WRITE)
+        .doc("8.0.0", "Adds an alias, unless it exists.")
         .args(&[ALIAS, INDEX])
         .system(),
-    data("ft._aliasdelifx", 2, of_kind!(change::repeatable, AliasDel), WRITE_HERE)
-        .doc("8.0.0", "Removes an alias on this server, if it exists.")
+    data("ft._aliasdelifx", 2, of_kind!(change::repeatable, AliasDel), WRITE)
+        .doc("8.0.0", "Removes an alias, if it exists.")
         .args(&[ALIAS])
         .system(),
-    data("ft._alterifnx", -5, of_kind!(change::repeatable, Alter), WRITE_HERE.with(Flags::DENYOOM))
-        .doc("8.0.0", "Adds fields to an index on this server, unless they exist.")
+    data("ft._alterifnx", -5, of_kind!(change::repeatable, Alter), WRITE.with(Flags::DENYOOM))
+        .doc("8.0.0", "Adds fields to an index, unless they exist.")
         .args(ALTER)
         .system(),
-    data("ft._createifnx", -5, of_kind!(change::repeatable, Create), WRITE_HERE.with(Flags::DENYOOM))
-        .doc("8.0.0", "Creates an index on this server, unless it exists.")
+    data("ft._createifnx", -5, of_kind!(change::repeatable, Create), WRITE.with(Flags::DENYOOM))
+        .doc("8.0.0", "Creates an index, unless it exists.")
         .args(CREATE)
         .system(),
-    data("ft._dropindexifx", -2, of_kind!(change::repeatable, DropIndex), WRITE_HERE.categories(DROPS))
-        .doc("8.0.0", "Drops an index on this server, if it exists.")
+    data("ft._dropindexifx", -2, of_kind!(change::repeatable, DropIndex), WRITE.categories(DROPS))
+        .doc("8.0.0", "Drops an index, if it exists.")
         .args(DROP)
         .system(),
     data("ft._list", 1, read::list, READ.categories(Categories::SEARCH.with(Categories::ADMIN)))

@@ -9,8 +9,10 @@
 //! - `slot_route`: where commands on keys of a hash slot go.
 //! - `describe`: the cluster in the words of CLUSTER NODES, SLOTS, SHARDS and INFO.
 
+mod agreed_indexes;
 mod broadcast;
 mod describe;
+mod index_reconciler;
 mod moving;
 mod names;
 mod shard_calls;
@@ -18,6 +20,7 @@ mod slot_route;
 
 pub(crate) use broadcast::Broadcast;
 pub use describe::{ClusterDescription, shard_id};
+pub use index_reconciler::IndexReconciler;
 pub use moving::{
     ComparedKeys, MigrationPlan, VOID, clean, compare_import, empty, new_name, rebalance, seal_import,
     use_spares,

@@ -1,5 +1,6 @@
 //! Calls to the primaries of all shards, for commands that answer for all of them. They block the thread of their caller.
 
+use super::agreed_indexes;
 use super::slot_route::UNSERVED;
 use crate::Shared;
 use crate::blocking_link::BlockingLink;
@@ -7,6 +8,7 @@ use crate::ha::{Endpoint, View};
 use redoubt_commands::CommandError;
 use redoubt_commands::search_call::ShardCaller;
 use redoubt_ha::ShardId;
+use redoubt_store::search::AgreedDefinitions;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -99,6 +101,14 @@ impl AllShards {
 }
 
 impl ShardCaller for AllShards {
+    fn agree(&self, definitions: &AgreedDefinitions) -> Result<bool, CommandError> {
+        agreed_indexes::agree(&self.0, definitions)
+    }
+
+    fn await_version(&self, version: u64) -> Result<(), CommandError> {
+        agreed_indexes::await_version(&self.0, version)
+    }
+
     fn call_all(
         &self,
         command: &str,

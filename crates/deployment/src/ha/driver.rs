@@ -17,7 +17,7 @@ use redoubt_config::host_and_port;
 use redoubt_consensus::{self, GroupError, Inbox, Peer, Standing};
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::Mail;
-use redoubt_ha::entry::TopologyEntry;
+use redoubt_ha::entry::{TopologyEntry, VoidReason};
 use redoubt_ha::group::GroupStep;
 use redoubt_ha::message::ControlMessage;
 use redoubt_ha::node::{
@@ -524,7 +524,7 @@ impl HaDriver {
             let outcome = match group.propose_anywhere(&entry).await {
                 Ok((_, Ok(_))) => Ok(()),
                 // A setting is what it was.
-                Ok((_, Err(_))) if matches!(entry, TopologyEntry::Set { .. }) => Ok(()),
+                Ok((_, Err(VoidReason::NoChange))) if matches!(entry, TopologyEntry::Set { .. }) => Ok(()),
                 Ok((_, Err(void))) => Err(void.to_string()),
                 Err(error) => Err(error.to_string()),
             };

@@ -3,10 +3,13 @@
 use super::peers::HaRaftGroup;
 use crate::Shared;
 use crate::settings::change;
+use base64ct::{Base64, Encoding};
 use redoubt_config::Config;
 use redoubt_ha::departure::LEAVING;
 use redoubt_ha::entry::TopologyEntry;
-use redoubt_ha::topology::{ACKS, MIN_REPLICAS, SHARDS};
+use redoubt_ha::topology::{ACKS, MIN_REPLICAS, SEARCH_INDEXES, SHARDS, split_version};
+use redoubt_store::search::codec::decode;
+use redoubt_store::search::{AgreedDefinitions, OwnedCall};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,7 +27,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// Applies the committed settings. Call it on a thread that may block.
 pub(super) fn take_over(shared: &Arc<Shared>, settings: &BTreeMap<String, String>) {
-    for (name, value) in settings {
+    take_over_indexes(shared, settings);
+    for (name, value) in settings.iter().filter(|(name, _)| *name != SEARCH_INDEXES) {
         if name.starts_with(HOST_NAME) || name.starts_with(LEAVING) || shared.config.read().holds(name, value)
         {
             continue;
@@ -42,6 +46,13 @@ pub(super) fn take_over(shared: &Arc<Shared>, settings: &BTreeMap<String, String
     // Not what this node's own file says: nodes may have different ones.
     let source = settings.get(FOLLOW).filter(|source| !source.is_empty());
     shared.replication.follow_outside(shared, source.and_then(|source| source.parse().ok()));
+}
+
+/// Passes the definitions of search indexes among the agreed settings to the keyspace.
+fn take_over_indexes(shared: &Shared, settings: &BTreeMap<String, String>) {
+    let (version, text) = split_version(settings.get(SEARCH_INDEXES));
+    let calls = Base64::decode_vec(text).ok().and_then(|bytes| decode::<Vec<OwnedCall>>(&bytes).ok());
+    shared.keyspace.indexes().set_agreed(AgreedDefinitions { version, calls: calls.map(Into::into) });
 }
 
 /// Commits the first settings of a new deployment, once it has a leader.

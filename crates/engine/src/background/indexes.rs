@@ -36,7 +36,7 @@ fn define(core: &Core, call: &OwnedCall, defined: &mut impl FnMut(&[&[u8]])) {
     txn.acquire(core.keyspace.all_partitions());
     let change =
         CatalogChange::from_call(&words).ok_or_else(|| SearchError::Refused("unknown command".into()));
-    match change.and_then(|change| txn.change_indexes(change, &|_| Ok(()))) {
+    match change.and_then(|change| txn.change_indexes(change, false, &|_| Ok(()))) {
         Ok(_) => defined(&words),
         Err(SearchError::Redundant(_)) => {}
         Err(error) => {

@@ -19,8 +19,8 @@ pub(crate) fn append(core: &Core, _: &Permit, txn: &mut Txn<'_>) -> Option<u64> 
     if txn.effects.is_empty() {
         return None;
     }
-    let end =
-        if core.situation.any(Situation::TORN) { core.log.end() } else { core.log.append(&txn.effects) };
+    let is_torn = core.situation.any(Situation::TORN);
+    let end = txn.in_log_order(|txn| if is_torn { core.log.end() } else { core.log.append(&txn.effects) });
     txn.effects.clear();
     txn.set_log_offset(end);
     Some(end)

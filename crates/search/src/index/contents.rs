@@ -23,6 +23,24 @@ pub struct IndexedKey<'a> {
     pub slot: u16,
     /// Expiry of the key, Unix ms.
     pub expire_ms: Option<i64>,
+    /// The place of the write that changed the key, in the order of the replication log. `None` for a key that was
+    /// there before the index, or that a command has left as it was.
+    pub written: Option<u64>,
+}
+
+/// Places in the order from here on belong to documents that were written while the index existed.
+const FIRST_WRITTEN: u64 = 1 << 48;
+
+impl IndexedKey<'_> {
+    /// Returns the place of a document that is older than its index. It is the same on every node, whenever the scan
+    /// of existing keys gets there.
+    fn first_place(&self) -> u64 {
+        let hash = self
+            .name
+            .iter()
+            .fold(0x811C_9DC5u32, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193));
+        (u64::from(self.slot) + 1) << 32 | u64::from(hash)
+    }
 }
 
 /// An index's record of one document: its key, term occurrences, length, slot, expiry and last change. A key keeps its
@@ -34,6 +52,8 @@ pub(crate) struct DocumentRecord {
     pub(crate) occurrences: Box<[Occurrence]>,
     /// Number of the change that wrote the record; 0 if the record is unused.
     pub(crate) sequence: u64,
+    /// Place among documents that rank equally. All nodes have the same order, though not the same numbers. 0: none yet.
+    pub(crate) place: u64,
     pub(crate) expire_ms: i64,
     /// Weighted number of words.
     pub(crate) length: u32,
@@ -53,6 +73,8 @@ pub(crate) struct IndexContents {
     pub(crate) columns: Vec<FieldColumn>,
     /// Number of the last change.
     pub(crate) sequence: u64,
+    /// The place that `IndexedKey::written` counts from.
+    first_written: u64,
     /// Sum of the lengths of all documents.
     pub(crate) length: u64,
     /// The document of each of the last changes, oldest first.
@@ -73,6 +95,7 @@ impl IndexContents {
             live: RoaringBitmap::new(),
             dictionary: Dictionary::default(),
             sequence: 0,
+            first_written: FIRST_WRITTEN,
             length: 0,
             recent: VecDeque::new(),
             by_key: HashTable::new(),
@@ -107,21 +130,22 @@ impl IndexContents {
         self.recent.push_back(document);
     }
 
-    /// Gives a new key a document number and a place in the order. Searches find it after `put`.
-    pub(super) fn reserve(&mut self, key: &[u8], sequence: u64) -> u32 {
+    /// Gives a new key a document number and the place that an image has for it, if any. Searches find it after `put`.
+    pub(super) fn reserve(&mut self, key: &[u8], place: u64) -> u32 {
+        self.sequence += 1;
         let document = self.free.pop().unwrap_or(self.records.len() as u32);
         *row_mut(&mut self.records, document, DocumentRecord::default) =
-            DocumentRecord { key: key.into(), sequence, ..DocumentRecord::default() };
+            DocumentRecord { key: key.into(), sequence: self.sequence, place, ..DocumentRecord::default() };
         let hash = |document: &u32| self.hasher.hash_one(&*self.records[*document as usize].key);
         self.by_key.insert_unique(hash(&document), document, hash);
         self.record_bytes += key.len();
-        self.sequence = self.sequence.max(sequence);
+        self.first_written = self.first_written.max(place + 1);
         document
     }
 
     /// Adds a document, or replaces the one with this key.
     pub(super) fn put(&mut self, key: IndexedKey<'_>, extraction: Extraction<'_>) {
-        let document = self.find(key.name).unwrap_or_else(|| self.reserve(key.name, self.sequence + 1));
+        let document = self.find(key.name).unwrap_or_else(|| self.reserve(key.name, 0));
         self.note_change(document);
         let mut occurrences = Vec::with_capacity(extraction.terms.len());
         for run in extraction.terms.chunk_by(|a, b| a.0 == b.0) {
@@ -131,9 +155,16 @@ impl IndexContents {
         occurrences.sort_unstable();
         self.replace_text(document, occurrences.into(), extraction.length.try_into().unwrap_or(u32::MAX));
         let record = &mut self.records[document as usize];
-        if !self.live.insert(document) {
+        let is_new = self.live.insert(document);
+        if !is_new {
             self.sequence += 1;
             record.sequence = self.sequence;
+        }
+        // A key that is being loaded keeps the place that the image has for it.
+        match key.written {
+            Some(written) if !is_new || record.place == 0 => record.place = self.first_written + written,
+            None if record.place == 0 => record.place = key.first_place(),
+            _ => {}
         }
         record.greatest_frequency = extraction.greatest_frequency().try_into().unwrap_or(u16::MAX);
         (record.slot, record.expire_ms) = (key.slot, key.expire_ms.unwrap_or(i64::MAX));

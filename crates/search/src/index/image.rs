@@ -15,13 +15,13 @@ use std::sync::Arc;
 /// Documents in one piece.
 const PIECE_DOCUMENTS: usize = 1024;
 
-/// A document in the image of an index that a snapshot stores: its number, key, sequence number and HNSW links.
+/// A document in the image of an index that a snapshot stores: its number, key, place in the order and HNSW links.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SavedDocument {
     /// Number that links know it by. Numbers rise through the image.
     number: u32,
     key: Vec<u8>,
-    sequence: u64,
+    place: u64,
     /// For each of its graph nodes: field number, checksum of the vector, whether it is the entry, links.
     nodes: Vec<(usize, u32, bool, Neighbours)>,
 }
@@ -38,7 +38,7 @@ fn save(contents: &IndexContents, number: u32) -> SavedDocument {
     };
     let (record, nodes) =
         (contents.record(number), contents.columns.iter().enumerate().filter_map(node).collect());
-    SavedDocument { number, key: record.key.to_vec(), sequence: record.sequence, nodes }
+    SavedDocument { number, key: record.key.to_vec(), place: record.place, nodes }
 }
 
 impl SearchIndex {
@@ -68,10 +68,8 @@ impl SearchIndex {
         for document in documents {
             let rises = image.last().is_none_or(|(_, last)| last.number < document.number);
             if rises && contents.find(&document.key).is_none() {
-                image.push((
-                    contents.reserve(&document.key, document.sequence.clamp(1, u64::MAX / 2)),
-                    document,
-                ));
+                image
+                    .push((contents.reserve(&document.key, document.place.clamp(1, u64::MAX / 2)), document));
             }
         }
     }

@@ -138,6 +138,13 @@ impl Schema {
         &self.arguments
     }
 
+    /// Returns the words with which FT.ALTER makes this definition of an `earlier` one; `None` if it cannot.
+    pub(crate) fn words_added_to(&self, earlier: &Schema) -> Option<&[Vec<u8>]> {
+        self.arguments
+            .strip_prefix(&earlier.arguments[..])
+            .filter(|_| self.fields.starts_with(&earlier.fields))
+    }
+
     /// True if the key has one of the prefixes.
     pub fn covers(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))

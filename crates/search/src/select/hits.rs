@@ -9,6 +9,9 @@ use std::cmp::Ordering;
 pub(crate) struct Hit {
     pub(crate) key: Vec<u8>,
     pub(super) document: u32,
+    pub(super) place: u64,
+    /// The version of the document that was found.
+    #[serde(skip)]
     pub(super) sequence: u64,
     pub(crate) score: f64,
     /// The value that hits are ordered by.
@@ -67,17 +70,16 @@ pub(crate) struct HitOrder {
 }
 
 impl HitOrder {
-    /// Compares a rank and a sequence number with those of a hit.
+    /// Compares a rank and a place with those of a hit.
     #[inline]
-    pub(super) fn compare(self, (rank, sequence): (&Datum, u64), other: &Hit) -> Ordering {
-        let by_time =
-            if self.descends { other.sequence.cmp(&sequence) } else { sequence.cmp(&other.sequence) };
+    pub(super) fn compare(self, (rank, place): (&Datum, u64), other: &Hit) -> Ordering {
+        let by_time = if self.descends { other.place.cmp(&place) } else { place.cmp(&other.place) };
         rank.sort_order(&other.rank, self.descends || self.by == RankBy::Score).then(by_time)
     }
 
     /// Sorts hits, and keeps the first `count`.
     pub(super) fn keep_first(self, hits: &mut Vec<Hit>, count: usize) {
-        hits.sort_by(|a, b| self.compare((&a.rank, a.sequence), b));
+        hits.sort_by(|a, b| self.compare((&a.rank, a.place), b));
         hits.truncate(count);
     }
 }

@@ -79,6 +79,11 @@ impl HitSelection {
     pub(crate) fn merge(&self, shards: Vec<Hits>) -> Hits {
         let mut total = shards.iter().map(|hits| hits.total).sum();
         let mut page: Vec<Hit> = shards.into_iter().flat_map(|hits| hits.page).collect();
+        // The places of different shards do not compare, and change with a failover. Equal hits go shard by shard.
+        let last = page.len() as u64;
+        (0..)
+            .zip(&mut page)
+            .for_each(|(at, hit)| hit.place = if self.order.descends { last - at } else { at });
         if let Some(count) = self.query.nearest {
             page.sort_by_key(|hit| hit.distance(self.query.vectors.len() - 1));
             page.truncate(count);
@@ -124,7 +129,7 @@ impl HitFinder<'_> {
         if self.rank_field.is_some() {
             self.load(&mut hits, reader, (&[], None))?;
         }
-        self.meter().sort(&mut hits.page, |a, b| order.compare((&a.rank, a.sequence), b))?;
+        self.meter().sort(&mut hits.page, |a, b| order.compare((&a.rank, a.place), b))?;
         hits.page.truncate(self.page.end);
         hits.page.drain(..self.page.start.min(hits.page.len()));
         let wanted = hits.page.len();
@@ -201,7 +206,7 @@ impl HitFinder<'_> {
             if frequency.replace(record.greatest_frequency) != frequency || !is_uniform {
                 score = self.selection.scorer.map_or(0.0, |scorer| matcher(document).score(scorer));
             }
-            let is_behind = |worst: &Hit| (score, worst.sequence) < (worst.score, record.sequence);
+            let is_behind = |worst: &Hit| (score, worst.place) < (worst.score, record.place);
             if !(best.is_full && self.selection.order.by == RankBy::Score && is_behind(&best.hits.page[last]))
             {
                 self.offer(best, matcher(document), score);
@@ -223,13 +228,14 @@ impl HitFinder<'_> {
             RankBy::Field(field) => matcher.contents.columns[field].sort_value(document),
         };
         let page = &mut best.hits.page;
-        if best.is_full && order.compare((&rank, record.sequence), &page[kept - 1]).is_gt() {
+        if best.is_full && order.compare((&rank, record.place), &page[kept - 1]).is_gt() {
             return;
         }
         let distances = (0..query.vectors.len()).map(|vector| matcher.distance(vector)).collect();
         page.push(Hit {
             key: record.key.to_vec(),
             document,
+            place: record.place,
             sequence: record.sequence,
             score,
             rank,

@@ -64,7 +64,7 @@ impl IndexedMap {
     pub(super) fn put(&self, name: &[u8], hash: MapHash) {
         let mut hashes = self.hashes.lock();
         self.index.update(
-            IndexedKey { name, slot: 0, expire_ms: None },
+            IndexedKey { name, slot: 0, expire_ms: None, written: Some(self.index.statistics().changes) },
             (!hash.is_empty()).then_some(DocumentRef::Hash(&hash)),
         );
         if hash.is_empty() {

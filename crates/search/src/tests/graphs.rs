@@ -77,7 +77,9 @@ fn expired_documents_make_room_for_the_next_nearest() {
     source.change(&map, DOCUMENTS);
     let (query, vector) = ("*=>[KNN 10 @graph $v]", source.next());
     let nearest = map.keys(query, &vector);
-    nearest.iter().for_each(|name| map.index.update_expiry(IndexedKey { name, slot: 0, expire_ms: Some(0) }));
+    nearest.iter().for_each(|name| {
+        map.index.update_expiry(IndexedKey { name, slot: 0, expire_ms: Some(0), written: None })
+    });
     let next = map.keys(query, &vector);
     assert!(next.len() == 10 && next.iter().all(|key| !nearest.contains(key)));
 }

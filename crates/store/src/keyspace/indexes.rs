@@ -1,7 +1,7 @@
 //! The search indexes of a keyspace. They cover database 0, as in Redis.
 
-use parking_lot::{RwLock, RwLockReadGuard};
-use redoubt_search::Catalog;
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
+use redoubt_search::{AgreedDefinitions, Catalog, CatalogStanding};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The search indexes of a keyspace. The catalog changes only while all partitions are held.
@@ -14,12 +14,40 @@ pub struct Indexes {
     first_bytes: [AtomicU64; 4],
     /// Counts the events after which a running search must begin again.
     generation: AtomicU64,
+    /// Counts the writes of indexed keys.
+    writes: Mutex<u64>,
+    agreed: Mutex<AgreedDefinitions>,
+    standing: Mutex<CatalogStanding>,
 }
 
 impl Indexes {
     /// Locks the catalog for reading. No partition may be waited for meanwhile.
     pub fn catalog(&self) -> RwLockReadGuard<'_, Catalog> {
         self.catalog.read()
+    }
+
+    /// Returns the definitions that the nodes of the cluster have agreed on, as far as this node knows.
+    pub fn agreed(&self) -> AgreedDefinitions {
+        self.agreed.lock().clone()
+    }
+
+    /// Records such definitions. The catalog does not change by that.
+    pub fn set_agreed(&self, agreed: AgreedDefinitions) {
+        *self.agreed.lock() = agreed;
+    }
+
+    /// Returns the relation of the catalog to the agreed definitions.
+    pub fn standing(&self) -> CatalogStanding {
+        *self.standing.lock()
+    }
+
+    /// Sets that relation. The catalog must be locked, or all partitions held.
+    pub fn set_standing(&self, standing: CatalogStanding) {
+        *self.standing.lock() = standing;
+    }
+
+    pub(crate) fn writes(&self) -> MutexGuard<'_, u64> {
+        self.writes.lock()
     }
 
     #[inline]
@@ -42,8 +70,10 @@ impl Indexes {
         self.generation.fetch_add(1, Relaxed);
     }
 
-    pub(crate) fn change<R>(&self, change: impl FnOnce(&mut Catalog) -> R) -> R {
+    /// Changes the catalog. `is_own`: a client does that, and no file or other node.
+    pub(crate) fn change<R>(&self, is_own: bool, change: impl FnOnce(&mut Catalog) -> R) -> R {
         let mut catalog = self.catalog.write();
+        self.set_standing(if is_own { self.standing().changed_here() } else { CatalogStanding::Unknown });
         let result = change(&mut catalog);
         self.is_used.store(catalog.iter().len() > 0, Relaxed);
         let mut first_bytes = [0; 4];

@@ -46,6 +46,9 @@ impl Txn<'_> {
         if side.is_watched() {
             side.mark(self.db, key.bytes);
         }
+        if !self.unindexed.is_empty() {
+            self.note_written(key);
+        }
         self.event(key, Class::Changed, "");
     }
 

@@ -25,7 +25,10 @@ const SCAN_STEP_KEYS: usize = 256;
 /// for a changed value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ChangedPart {
+    /// A command has had the chance to change the value.
     Value,
+    /// The command has reported a change of the value, which replicas get too.
+    WrittenValue,
     Expiry,
 }
 
@@ -69,11 +72,19 @@ fn with_document(entry: Option<KeyEntry>, now_ms: i64, visit: impl FnOnce(Option
     }
 }
 
-fn update(index: &SearchIndex, (name, slot): (&[u8], u16), entry: Option<KeyEntry>, part: ChangedPart) {
-    let key = IndexedKey { name, slot, expire_ms: entry.and_then(KeyEntry::expire_ms) };
+fn update(
+    index: &SearchIndex,
+    (name, slot): (&[u8], u16),
+    entry: Option<KeyEntry>,
+    (part, number): (ChangedPart, u64),
+) {
+    let written = (part == ChangedPart::WrittenValue).then_some(number);
+    let key = IndexedKey { name, slot, expire_ms: entry.and_then(KeyEntry::expire_ms), written };
     match part {
         // Fields count until they are removed, so that replicas index the same.
-        ChangedPart::Value => with_document(entry, i64::MIN, |document| index.update(key, document)),
+        ChangedPart::Value | ChangedPart::WrittenValue => {
+            with_document(entry, i64::MIN, |document| index.update(key, document))
+        }
         ChangedPart::Expiry => index.update_expiry(key),
     }
 }
@@ -89,11 +100,34 @@ impl Txn<'_> {
 
     #[cold]
     fn note_if_covered(&mut self, name: &[u8], part: ChangedPart) {
-        let is_noted =
-            self.unindexed.last().is_some_and(|last| *last.0 == *name && last.1 == ChangedPart::Value);
+        let is_noted = self.unindexed.last().is_some_and(|last| *last.0 == *name && last.1 == part);
         if self.db == 0 && !is_noted && self.space.indexes().cover(name) {
             self.unindexed.push((name.into(), part));
         }
+    }
+
+    /// Notes that a command reports a change of a key. Only that moves a document in the order of its indexes: a command that
+    /// changes nothing does not reach the replicas.
+    #[cold]
+    pub(crate) fn note_written(&mut self, key: &Key<'_>) {
+        /// Commands report a change right after they have made it.
+        const RECENT: usize = 4;
+        let noted = self.unindexed.iter_mut().rev().take(RECENT).find(|(name, _)| **name == *key.bytes);
+        if let Some((_, part @ ChangedPart::Value)) = noted.filter(|_| self.db == 0) {
+            *part = ChangedPart::WrittenValue;
+        }
+    }
+
+    /// Runs `append`, which logs the changes so far, and numbers them for the indexes in the same order as the log has them.
+    #[inline]
+    pub fn in_log_order<R>(&mut self, append: impl FnOnce(&Self) -> R) -> R {
+        if self.unindexed.is_empty() {
+            return append(self);
+        }
+        let mut writes = self.space.indexes().writes();
+        self.first_write = Some(*writes);
+        *writes += self.unindexed.len() as u64;
+        append(self)
     }
 
     /// Brings the indexes up to date with the changes of this transaction. `release` does so at the latest.
@@ -106,13 +140,17 @@ impl Txn<'_> {
 
     #[cold]
     fn index_noted_keys(&mut self) {
+        if self.first_write.is_none() {
+            self.in_log_order(|_| ());
+        }
+        let first = self.first_write.take().unwrap_or_default();
         let (noted, catalog) = (std::mem::take(&mut self.unindexed), self.space.indexes().catalog());
         let mut seen = foldhash::HashSet::default();
         let last_changes: Vec<_> = noted.iter().rev().filter(|change| seen.insert(*change)).collect();
-        for (name, part) in last_changes.into_iter().rev() {
+        for (number, (name, part)) in (first..).zip(last_changes.into_iter().rev()) {
             let key = self.space.key(name);
             let entry = self.find_indexed(&key).map(|location| location.entry());
-            catalog.covering(name).for_each(|index| update(index, (name, key.slot), entry, *part));
+            catalog.covering(name).for_each(|index| update(index, (name, key.slot), entry, (*part, number)));
         }
     }
 
@@ -167,17 +205,19 @@ impl Txn<'_> {
         });
     }
 
-    /// Changes the catalog as `Catalog::apply` does. All partitions must be held.
+    /// Changes the catalog as `Catalog::apply` does. All partitions must be held. `is_own`: a client asks for it, and no
+    /// file or other node.
     ///
     /// # Errors
     /// The reply of the command.
     pub fn change_indexes(
         &mut self,
         change: CatalogChange<'_>,
+        is_own: bool,
         permit: &dyn Fn(&Schema) -> Result<(), SearchError>,
     ) -> Result<Arc<SearchIndex>, SearchError> {
         self.assert_all_held();
-        let index = self.space.indexes().change(|catalog| catalog.apply(change, permit))?;
+        let index = self.space.indexes().change(is_own, |catalog| catalog.apply(change, permit))?;
         match change.kind {
             ChangeKind::DropIndex => self.garbage.push(Garbage::Other(Box::new(Arc::clone(&index)))),
             // The index of a few keys is complete at once.
@@ -192,7 +232,7 @@ impl Txn<'_> {
         let indexes = self.space.indexes();
         if indexes.is_used() {
             let replacement = replacement(&indexes.catalog());
-            let old = indexes.change(|catalog| std::mem::replace(catalog, replacement));
+            let old = indexes.change(true, |catalog| std::mem::replace(catalog, replacement));
             indexes.restart_searches();
             self.garbage.push(Garbage::Other(Box::new(old)));
         }
@@ -211,7 +251,7 @@ impl Txn<'_> {
                     seen += 1;
                     if schema.covers(entry.key()) {
                         seen += SCAN_STEP_KEYS / 16;
-                        update(index, (entry.key(), slot), Some(entry), ChangedPart::Value);
+                        update(index, (entry.key(), slot), Some(entry), (ChangedPart::Value, 0));
                     }
                 };
                 let table = database.table(slot);

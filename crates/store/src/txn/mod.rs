@@ -109,6 +109,8 @@ pub struct Txn<'k> {
     counted: Cell<Option<KeyEntry>>,
     views: ViewArena,
     unindexed: UnindexedKeys,
+    /// The number of the first of them among all writes of indexed keys, once they are in the log.
+    first_write: Option<u64>,
     /// The collection that is being changed, until something else is looked at (`put_back`).
     opened: Cell<Option<OpenedCollection>>,
     is_open: Cell<bool>,
@@ -163,6 +165,7 @@ impl<'k> Txn<'k> {
             counted: Cell::new(None),
             views: ViewArena::default(),
             unindexed: Vec::new(),
+            first_write: None,
             opened: Cell::new(None),
             is_open: Cell::new(false),
             spare: Cell::default(),

@@ -3,8 +3,8 @@
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::search_call::{CallServices, ShardCaller};
-use redoubt_store::SLOTS;
 use redoubt_store::search::{Schema, SearchError};
+use redoubt_store::{Indexes, SLOTS};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -15,6 +15,14 @@ impl From<SearchError> for CommandError {
             other => CommandError::owned(other.to_string()),
         }
     }
+}
+
+pub(super) const BEHIND: CommandError =
+    CommandError::text("TRYAGAIN This shard does not have the current definitions of the search indexes yet");
+
+/// Checks that this shard's indexes are those that the cluster has agreed on.
+pub(super) fn check_agreed(indexes: &Indexes) -> Result<(), CommandError> {
+    if indexes.agreed().admits(indexes.standing()) { Ok(()) } else { Err(BEHIND) }
 }
 
 pub(super) fn services(ctx: &Context<'_>) -> Option<Arc<dyn CallServices>> {

@@ -1,6 +1,7 @@
 //! FT.CREATE, FT.ALTER, FT.DROPINDEX and the commands on aliases.
 
-use super::access::{AskedSlots, permit, shards};
+use super::access::{AskedSlots, BEHIND, check_agreed, permit, shards};
+use super::agreement::{SHARD_WRITE, change_agreed};
 use super::read::ask_shards;
 use crate::args::Args;
 use crate::context::Context;
@@ -8,7 +9,10 @@ use crate::error::CommandError;
 use crate::families::json::as_json;
 use crate::search_call::ShardCaller;
 use redoubt_resp::Reply;
-use redoubt_store::search::{CatalogChange, ChangeKind, Schema, SearchError, SearchIndex};
+use redoubt_store::number::parse_i64;
+use redoubt_store::search::{
+    Catalog, CatalogChange, CatalogStanding, ChangeKind, Schema, SearchError, SearchIndex,
+};
 use redoubt_store::{Class, ValueRef};
 
 /// The option with which Redis logs FT.DROPINDEX: the removals of documents are in the log by themselves.
@@ -32,7 +36,7 @@ fn change_here(ctx: &mut Context<'_>, change: CatalogChange<'_>) -> Result<(), S
     }
     let deletes = deletes_documents(change)?;
     ctx.txn.search_generation();
-    let index = ctx.txn.change_indexes(change, &permit(ctx, deletes))?;
+    let index = ctx.txn.change_indexes(change, !ctx.applies(), &permit(ctx, deletes))?;
     ctx.txn.counters.dirty += 1;
     match change.kind {
         ChangeKind::DropIndex => ctx
@@ -64,11 +68,34 @@ fn delete_documents(ctx: &mut Context<'_>, index: &SearchIndex) {
     }
 }
 
-/// Carries out a change on every shard that lacks it, so that repeating a call completes one that has failed halfway.
+/// Carries out a change in the whole cluster. With `is_repeatable` it is no error if the change was made before or the name is taken.
 fn change_everywhere(
     ctx: &Context<'_>,
     shards: &dyn ShardCaller,
     change: CatalogChange<'_>,
+    is_repeatable: bool,
+) -> Result<(), CommandError> {
+    let deletes = deletes_documents(change)?;
+    let is_agreed = change_agreed(ctx.txn.keyspace().indexes(), shards, |catalog| {
+        match catalog.apply(change, &permit(ctx, deletes)) {
+            // First, because the shards need their index to find the documents.
+            Ok(index) if deletes => shards
+                .call_all(SHARD_WRITE, &[b"DOCUMENTS", index.schema().name().as_bytes()], false)
+                .map(drop),
+            Err(SearchError::Redundant(_) | SearchError::Taken(_)) if is_repeatable => Ok(()),
+            outcome => Ok(outcome.map(drop)?),
+        }
+    })?;
+    if is_agreed { Ok(()) } else { change_shard_by_shard(ctx, shards, change, is_repeatable) }
+}
+
+/// Carries out a change on every shard that lacks it, while some run an earlier version. Repeating a call completes one that
+/// has failed halfway.
+fn change_shard_by_shard(
+    ctx: &Context<'_>,
+    shards: &dyn ShardCaller,
+    change: CatalogChange<'_>,
+    is_repeatable: bool,
 ) -> Result<(), CommandError> {
     let names = match change.kind {
         ChangeKind::Create => permit(ctx, false)(&Schema::parse(change.arguments)?).map(|()| 0)?,
@@ -79,8 +106,8 @@ fn change_everywhere(
     for name in change.arguments.iter().take(names) {
         ask_shards(ctx, shards, &[b"INFO", name], deletes_documents(change)?)?;
     }
-    match shards.call_all("FT._SHARDWRITE", &change.to_call(), true)?.iter().min() {
-        Some(redundant) if !redundant.is_empty() => {
+    match shards.call_all(SHARD_WRITE, &change.to_call(), true)?.iter().min() {
+        Some(redundant) if !redundant.is_empty() && !is_repeatable => {
             Err(CommandError::owned(String::from_utf8_lossy(redundant).into_owned()))
         }
         _ => Ok(()),
@@ -97,14 +124,14 @@ pub fn change(
 ) -> Result<(), CommandError> {
     let change = CatalogChange { kind, arguments: args.rest(1) };
     match shards(ctx)? {
-        Some(shards) => change_everywhere(ctx, &*shards, change)?,
+        Some(shards) => change_everywhere(ctx, &*shards, change, false)?,
         None => change_here(ctx, change)?,
     }
     reply.ok();
     Ok(())
 }
 
-/// Runs FT._CREATEIFNX or a similar command of logs and tools, on this server only. Replies OK also if the change was
+/// Runs FT._CREATEIFNX or a similar command of logs and tools. Replies OK also if the change was
 /// made before or the name is taken, so the call may be repeated.
 pub fn repeatable(
     kind: ChangeKind,
@@ -112,25 +139,63 @@ pub fn repeatable(
     args: &Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
-    match change_here(ctx, CatalogChange { kind, arguments: args.rest(1) }) {
-        Ok(()) | Err(SearchError::Redundant(_) | SearchError::Taken(_)) => reply.ok(),
-        Err(error) => return Err(error.into()),
+    let change = CatalogChange { kind, arguments: args.rest(1) };
+    match shards(ctx) {
+        Ok(Some(shards)) => change_everywhere(ctx, &*shards, change, true)?,
+        // Also in a transaction, in which a shard that gives slots away sends its definitions.
+        _ => match change_here(ctx, change) {
+            Ok(()) | Err(SearchError::Redundant(_) | SearchError::Taken(_)) => {}
+            Err(error) => return Err(error.into()),
+        },
     }
+    reply.ok();
     Ok(())
 }
 
-/// FT._SHARDWRITE slots call: applies this shard's part of a cluster-wide index change. Replies with an empty string if
-/// anything has changed, and otherwise with the error text for the caller to use if no shard changes.
+/// Changes this shard's catalog to the agreed definitions, which must have at least this version.
+fn follow_agreement(ctx: &mut Context<'_>, version: &[u8]) -> Result<(), CommandError> {
+    let indexes = ctx.txn.keyspace().indexes();
+    let (agreed, version) = (indexes.agreed(), parse_i64(version).ok_or(CommandError::Syntax)?);
+    if agreed.version < version as u64 {
+        return Err(BEHIND);
+    }
+    // A flush since this version stands.
+    let Some(calls) = agreed.calls.as_ref().filter(|_| !agreed.admits(indexes.standing())) else {
+        return Ok(());
+    };
+    let changes = indexes.catalog().changes_to(&Catalog::of_definitions(calls));
+    for call in changes {
+        let words: Vec<&[u8]> = call.iter().map(Vec::as_slice).collect();
+        change_here(ctx, CatalogChange::from_call(&words).ok_or(CommandError::Syntax)?)?;
+    }
+    indexes.set_standing(CatalogStanding::Follows(agreed.version));
+    Ok(())
+}
+
+/// FT._SHARDWRITE slots AGREED version | DOCUMENTS index | call: this shard's part of a cluster-wide change. It follows the
+/// agreed definitions, deletes the documents of an index, or runs a call of `change_shard_by_shard`. The reply is empty, or
+/// for such a call that has changed nothing, the error text to use if no shard changes.
 pub fn shard_write(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
     AskedSlots::read(ctx, args.get(1))?;
-    match change_here(ctx, CatalogChange::from_call(args.rest(2)).ok_or(CommandError::Syntax)?) {
-        Ok(()) => reply.bulk(b""),
-        Err(SearchError::Redundant(text)) => reply.bulk(text.as_bytes()),
-        Err(error) => return Err(error.into()),
+    let mut unchanged = String::new();
+    match args.rest(2) {
+        [b"AGREED", version] => follow_agreement(ctx, version)?,
+        [b"DOCUMENTS", name] => {
+            ctx.txn.search_generation();
+            let indexes = ctx.txn.keyspace().indexes();
+            let index = indexes.catalog().get(name).cloned();
+            check_agreed(indexes)?;
+            index.into_iter().for_each(|index| delete_documents(ctx, &index));
+        }
+        call => match change_here(ctx, CatalogChange::from_call(call).ok_or(CommandError::Syntax)?) {
+            Err(SearchError::Redundant(text)) => unchanged = text,
+            outcome => outcome?,
+        },
     }
+    reply.bulk(unchanged.as_bytes());
     Ok(())
 }

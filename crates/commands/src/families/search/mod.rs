@@ -3,5 +3,6 @@
 //! In a cluster the node that a client asks sends FT._SHARDREAD or FT._SHARDWRITE to the primaries of all shards, its own among them.
 
 mod access;
+pub mod agreement;
 pub mod change;
 pub mod read;

@@ -1,6 +1,7 @@
 //! FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.EXPLAIN, FT.INFO and FT._LIST.
 
-use super::access::{AskedSlots, permit, services, shards};
+use super::access::{AskedSlots, check_agreed, permit, services, shards};
+use super::agreement::{SHARD_READ, describe_catalog};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -15,7 +16,6 @@ use redoubt_store::search::{
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-const SHARD_READ: &str = "FT._SHARDREAD";
 /// The queries by their names in FT._SHARDREAD.
 const QUERIES: [(&str, SearchKind); 3] =
     [("SEARCH", SearchKind::Search), ("AGGREGATE", SearchKind::Aggregate), ("HYBRID", SearchKind::Hybrid)];
@@ -156,9 +156,15 @@ pub(super) fn ask_shards(
     }
     // During FT.ALTER some shards have more fields than others.
     let schema = schemas
-        .into_iter()
+        .iter()
         .min_by_key(|schema| schema.arguments().len())
         .filter(|_| all_hits.len() == answers.len());
+    if schema
+        .is_some_and(|first| schemas.iter().any(|other| !other.arguments().starts_with(first.arguments())))
+    {
+        return Err(CommandError::text("TRYAGAIN The shards have different definitions of this index"));
+    }
+    let schema = schema.cloned();
     Ok(schema.map(|schema| ClusterAnswer { schema, hits: all_hits, statistics: sum }))
 }
 
@@ -248,10 +254,17 @@ pub fn list(ctx: &mut Context<'_>, _: &Args<'_>, reply: &mut Reply<'_>) -> Resul
     Ok(())
 }
 
-/// FT._SHARDREAD slots LIST|INFO|SEARCH|AGGREGATE|HYBRID [arg ...]: runs this shard's part of a cluster-wide search
+/// FT._SHARDREAD slots CATALOG|LIST|INFO|SEARCH|AGGREGATE|HYBRID [arg ...]: runs this shard's part of a cluster-wide search
 /// command, and replies with the encoded result for the calling node to merge.
 pub fn shard_read(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let slots = AskedSlots::read(ctx, args.get(1))?;
+    let indexes = ctx.txn.keyspace().indexes();
+    if args.len() == 3 && args.is(2, "CATALOG") {
+        ctx.txn.search_generation();
+        reply.bulk(&describe_catalog(indexes));
+        return Ok(());
+    }
+    check_agreed(indexes)?;
     let answer: ShardAnswer = match (QUERIES.iter().find(|(name, _)| args.is(2, name)), args.rest(3)) {
         (None, []) if args.is(2, "LIST") => {
             reply.bulk(&encode(&names(ctx)));

@@ -1,0 +1,37 @@
+//! Commits the definitions of a cluster's search indexes through Raft.
+
+use crate::Shared;
+use crate::ha::{Request, await_applied};
+use base64ct::{Base64, Encoding};
+use redoubt_commands::CommandError;
+use redoubt_ha::entry::{TopologyEntry, VoidReason};
+use redoubt_ha::topology::SEARCH_INDEXES;
+use redoubt_store::search::AgreedDefinitions;
+use redoubt_store::search::codec::encode;
+use std::time::{Duration, Instant};
+
+/// Timeout for this node to apply a committed version.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+fn failed(why: impl std::fmt::Display) -> CommandError {
+    CommandError::owned(format!("CLUSTERDOWN The nodes did not agree on the search indexes: {why}"))
+}
+
+/// Does the work of `ShardCaller::agree`.
+pub(super) fn agree(shared: &Shared, definitions: &AgreedDefinitions) -> Result<bool, CommandError> {
+    let ha = shared.ha.as_ref().ok_or(CommandError::NO_CLUSTER)?;
+    let text = definitions.calls.as_ref().map(|calls| Base64::encode_string(&encode(&calls.to_vec())));
+    let value = Some(format!("{} {}", definitions.version, text.unwrap_or_default()));
+    let entry = TopologyEntry::Set { name: SEARCH_INDEXES.into(), value };
+    let is_agreed = match ha.request_blocking(|done| Request::Decide { entry, done }) {
+        Err(why) if why != VoidReason::OldVersion.to_string() => return Err(failed(why)),
+        outcome => outcome.is_ok(),
+    };
+    await_version(shared, definitions.version).map(|()| is_agreed)
+}
+
+/// Blocks until this node has this version of the definitions, or a later one.
+pub(super) fn await_version(shared: &Shared, version: u64) -> Result<(), CommandError> {
+    await_applied(|| shared.keyspace.indexes().agreed().version >= version, Instant::now() + APPLY_TIMEOUT)
+        .map_err(failed)
+}
