@@ -29,6 +29,8 @@ pub struct CommitProgress {
     pub rule: u64,
     /// The commit offset; `None` before the first commit of the epoch.
     pub committed: Option<u64>,
+    /// The end of the log when the epoch began. Earlier primaries may have acknowledged all of that.
+    pub inherited: Option<u64>,
     /// The highest offset that the latest incarnation of each node has acknowledged.
     acks: BTreeMap<NodeId, (Incarnation, u64)>,
 }
@@ -78,6 +80,7 @@ impl CommitTracker {
     /// Advances the commit offset to what all required processes have of a log that ends at `end`. Returns the offset up
     /// to which replies may be released, unless the lease is over.
     pub fn advance(&mut self, now: Time, end: u64) -> Option<u64> {
+        self.progress.inherited = Some(self.progress.inherited.map_or(end, |first| first.min(end)));
         if let Some(required) = &self.rule.required {
             let acks = required.iter().map(|process| self.progress.ack_of(*process));
             self.progress.committed = self.progress.committed.max(acks.fold(Some(end), Option::min));

@@ -210,7 +210,9 @@ impl Leadership {
         if self.progress.rule != self.last_rule {
             return;
         }
-        let needed = self.committed().unwrap_or(position.map_or(0, |position| position.offset));
+        // The first commit offset of an epoch may be that of an awaited replica, and so below the last epoch's.
+        let committed = self.committed().unwrap_or(position.map_or(0, |position| position.offset));
+        let needed = committed.max(self.progress.inherited.unwrap_or(0));
         let limit = timing.replica_timeout.part(1, 2);
         for &node in &shard.replicas {
             let Some(member) = topology.members.get(&node) else { continue };
@@ -224,7 +226,8 @@ impl Leadership {
             {
                 continue;
             }
-            let is_quick = lag.and_then(|lag| lag.took).is_some_and(|took| took <= moment);
+            let is_quick =
+                lag.is_some_and(|lag| lag.took.is_some_and(|took| took.max(now.since(lag.since)) <= moment));
             if acked >= needed && self.awaited.remove(&process).is_some() {
                 self.offers.insert(process);
             } else if (acked >= needed || is_quick) && !self.awaited.contains_key(&process) {
@@ -269,7 +272,7 @@ impl Leadership {
                 self.lag.remove(&process);
                 continue;
             }
-            // Who had everything a moment ago took no time for it.
+            // A replica that had everything at the last look took no time to catch up.
             let (first, took) = if acked.is_none() { (self.began, None) } else { (now, Some(TimeSpan(0))) };
             let lag = self.lag.entry(process).or_insert(Lag { target: end, since: first, took });
             lag.since = lag.since.plus(passed).min(now);

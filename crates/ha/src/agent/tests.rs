@@ -3,7 +3,7 @@
 use super::*;
 use crate::commit::CommitTracker;
 use crate::entry::{ShardChange, TopologyEntry};
-use crate::event::FailoverCause;
+use crate::event::{FailoverCause, LeaveReason};
 use crate::ids::Mandate;
 use crate::topology::{ACKS, MIN_REPLICAS, MandateHolder, ONLY_SHARD};
 
@@ -542,4 +542,52 @@ fn who_receives_a_large_value_does_not_lag() {
     }
     // Node 2 has got more of it 100 ms ago; node 3 did so in another epoch.
     assert_eq!(behind, [(process(2, 1), TimeSpan::millis(100)), (process(3, 1), TimeSpan::millis(400))]);
+}
+
+#[test]
+fn a_replica_that_lacks_writes_of_the_last_epoch_is_not_offered() {
+    let mut fixture = AgentFixture::new();
+    let version = fixture.topology.shards[&ONLY_SHARD].version;
+    fixture.change(ShardChange::Grow { version, member: process(2, 1) });
+    let promote = |node| ShardChange::Promote {
+        candidate: process(node, 1),
+        old_leaves: false,
+        cause: FailoverCause::Planned,
+    };
+    fixture.change(promote(2));
+    fixture.tell();
+    // The last tick saw 40. Then node 2 acknowledges writes up to 100 and hands over.
+    fixture.holds(40);
+    fixture.end = 100;
+    fixture.change(promote(1));
+    fixture.tell();
+    fixture.lease();
+    fixture.holds(110);
+    fixture.acked(3, 50);
+    fixture.acked(2, 110);
+    let offers = |fixture: &mut AgentFixture| {
+        let effects = [(); 2].map(|()| fixture.after(45)).concat();
+        heartbeat(&effects).unwrap().leading.as_ref().unwrap().offers.clone()
+    };
+    assert_eq!(offers(&mut fixture), []);
+    fixture.acked(3, 110);
+    assert_eq!(offers(&mut fixture), [process(3, 1)]);
+}
+
+#[test]
+fn a_replica_that_has_stopped_answering_holds_up_no_write_after_it_has_left_the_set() {
+    let mut fixture = AgentFixture::leading();
+    fixture.holds(10);
+    [2, 3].into_iter().for_each(|node| drop(fixture.acked(node, 10)));
+    fixture.holds(20);
+    fixture.acked(2, 20);
+    fixture.after(300);
+    let version = fixture.topology.shards[&ONLY_SHARD].version;
+    fixture.change(ShardChange::Shrink { version, member: process(3, 1), why: LeaveReason::Lagging });
+    fixture.tell();
+    fixture.lease();
+    fixture.after(1);
+    fixture.holds(30);
+    fixture.acked(2, 30);
+    assert_eq!(fixture.released, Some(30));
 }
