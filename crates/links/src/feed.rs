@@ -1,6 +1,7 @@
 //! A replica of this server, as its connection's task feeds it: first a snapshot, unless it can do without, then the
 //! backlog from its cursor on. Nothing is copied per replica but what the next write takes.
 
+use super::Replication;
 use super::backlog::Backlog;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
@@ -228,6 +229,15 @@ impl Feed {
         self.push(header)
     }
 
+    /// Ends a streamed snapshot with its mark. That is one step, because the replica's answer to the mark starts the stream.
+    pub(crate) fn finish_with(&self, mark: Bytes) {
+        let mut inner = self.inner.lock();
+        inner.push(mark);
+        inner.complete = true;
+        drop(inner);
+        self.client.mailbox.wake();
+    }
+
     /// Ends the snapshot, complete or failed.
     pub(crate) fn finish(&self, well: bool) {
         let mut inner = self.inner.lock();
@@ -251,7 +261,8 @@ impl Feed {
 
     /// Fills an empty output with the next part of the snapshot or the stream. Returns whether something was added, there is
     /// nothing to send, or the connection must close.
-    pub fn refill(&self, output: &mut Output, now: Duration) -> Refill {
+    pub fn refill(&self, output: &mut Output, replication: &Replication) -> Refill {
+        let now = replication.now();
         let (mut inner, now_ms) = (self.inner.lock(), now.as_millis() as u64);
         if inner.gone {
             return Refill::Close;
@@ -286,7 +297,8 @@ impl Feed {
                 inner.moved_ms = now_ms;
                 inner.streamed += bytes as u64;
                 let end = inner.start + inner.streamed;
-                match bytes < PIECE_BYTES && self.peer.member.is_some() {
+                // Only members acknowledge each batch at once, and only while replies wait for that.
+                match bytes < PIECE_BYTES && self.peer.member.is_some() && !replication.defers_acks() {
                     true => inner.window.sent(end, now),
                     false => inner.window.sent_part(),
                 }

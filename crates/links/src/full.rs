@@ -151,8 +151,10 @@ impl Target for FullSyncTarget {
             tracing::warn!("the snapshot for replicas failed: {error}");
         }
         for feed in std::mem::take(&mut self.streamed) {
-            let well = outcome.is_ok() && feed.push(Bytes::copy_from_slice(&self.mark));
-            feed.finish(well);
+            match outcome {
+                Ok(()) => feed.finish_with(Bytes::copy_from_slice(&self.mark)),
+                Err(_) => feed.finish(false),
+            }
         }
         let spooled = std::mem::take(&mut self.spooled);
         match self.spool.take().filter(|_| outcome.is_ok()) {

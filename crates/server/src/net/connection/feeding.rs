@@ -15,7 +15,7 @@ impl ClientConnection {
                 return true;
             }
             let Some(feed) = &self.state.replica.feed else { return true };
-            match feed.refill(&mut self.replies.output, self.state.shared.replication.now()) {
+            match feed.refill(&mut self.replies.output, &self.state.shared.replication) {
                 Refill::More => {}
                 Refill::Nothing => return true,
                 Refill::Close => return false,
