@@ -623,7 +623,12 @@ impl Simulation {
         let lives = |node| node != id && groups.iter().any(|(other, _)| *other == node);
         // So many nodes that know of no deployment would begin another where they do not reach it.
         let is_blank = |other: &&SimMachine| !other.disk.joins && other.id().is_none_or(|id| !lives(id));
-        self.may_replace(machine) && self.machines.iter().filter(is_blank).count() < self.plan.expect
+        // A single vote moves to a new primary, which is half of the voters meanwhile.
+        let may_get_the_vote = groups.iter().any(|(_, group)| group.voters().count() == 1)
+            && !self.machines.iter().any(|other| other.index != machine && self.is_primary(other));
+        !may_get_the_vote
+            && self.may_replace(machine)
+            && self.machines.iter().filter(is_blank).count() < self.plan.expect
     }
 
     /// Like `may_wipe`, for a forgotten node that starts over and founds no deployment.
