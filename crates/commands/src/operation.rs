@@ -151,6 +151,8 @@ pub enum ConfigOp {
     Resetstat,
     Rewrite,
     Set,
+    /// FT.CONFIG.
+    Search,
 }
 
 /// Commands that concern only the caller's own connection, such as AUTH, HELLO, PING and QUIT.

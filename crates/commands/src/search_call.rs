@@ -1,7 +1,7 @@
 //! The interface between the engine and the handlers of searches, which unlock their keys early and may concern other shards.
 
 use crate::error::CommandError;
-use redoubt_store::search::AgreedDefinitions;
+use redoubt_store::search::{AgreedDefinitions, SearchDefaults};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -15,6 +15,11 @@ pub trait CallServices: Send + Sync {
 
     /// Returns the number of threads that may share the work.
     fn threads(&self) -> usize;
+
+    /// Returns the options of a query that names none.
+    fn defaults(&self) -> SearchDefaults {
+        SearchDefaults::default()
+    }
 
     /// True if the client may read, or with `writes` also change, every key with this prefix.
     fn may_access(&self, prefix: &[u8], writes: bool) -> bool;

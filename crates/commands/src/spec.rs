@@ -504,6 +504,11 @@ impl CommandSpec {
         CommandSpec { flags: Flags::READONLY, categories, keys: KEY_READ, ..CommandSpec::EMPTY }
     }
 
+    /// True for a search command whose reply differs when it is repeated, because it moves a cursor of the server.
+    pub fn moves_cursor(&self) -> bool {
+        self.flags.has(internal::SEARCHES) && self.tips.contains(&"nondeterministic_output")
+    }
+
     /// Returns the default row for a write command that changes one key, is refused when memory is full, and is
     /// propagated verbatim to replicas and the append-only file.
     pub const fn writer(categories: Categories) -> CommandSpec {

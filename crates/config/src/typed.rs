@@ -7,6 +7,7 @@ use super::replication::ReplicationValues;
 use super::value::{OutputLimit, Value};
 use redoubt_commands::Settings;
 use redoubt_persistence::rdb;
+use redoubt_store::search::SearchDefaults;
 use redoubt_store::{EncodingLimits, Lazy};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -129,6 +130,8 @@ pub struct Values {
     pub maxmemory: u64,
     /// Bytes that one call may build; 0: as the data and the free memory allow.
     pub maxmemory_per_call: u64,
+    /// `search-default-dialect` and `search-timeout`.
+    pub search_defaults: SearchDefaults,
     pub maxmemory_policy: &'static str,
     pub maxmemory_samples: usize,
     pub lfu_log_factor: u32,
@@ -328,6 +331,10 @@ impl Config {
             announce_version: Some(self.text("announce-version")).filter(|version| !version.is_empty()),
             maxmemory_clients: self.share("maxmemory-clients", self.bytes("maxmemory") as u64),
             maxmemory: self.bytes("maxmemory") as u64,
+            search_defaults: SearchDefaults {
+                dialect: self.number("search-default-dialect"),
+                timeout_ms: self.number("search-timeout"),
+            },
             maxmemory_per_call: self.bytes("maxmemory-per-call") as u64,
             maxmemory_policy: self.choice("maxmemory-policy"),
             maxmemory_samples: self.number("maxmemory-samples"),

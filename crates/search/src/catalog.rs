@@ -4,12 +4,14 @@ use crate::codec::decode;
 use crate::error::{Result, SearchError, refusal, unsupported};
 use crate::index::{ImagePiece, SearchIndex};
 use crate::schema::Schema;
+use crate::text::lower_case;
+use crate::vocabulary::{Synonyms, Vocabulary, WordSet};
 use crate::words::{ArgumentReader, OwnedCall, by_name, lossy, name_of};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// The FT command that changes the catalog of indexes: create, alter or drop an index, or add, update or delete an alias.
+/// The FT command that changes the catalog of indexes: its indexes, aliases, synonyms or dictionaries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the commands of these names")]
 pub enum ChangeKind {
@@ -19,6 +21,9 @@ pub enum ChangeKind {
     AliasAdd,
     AliasUpdate,
     AliasDel,
+    SynUpdate,
+    DictAdd,
+    DictDel,
 }
 
 /// The commands by which Redis tells replicas and the append-only file of each kind. Repeating one is no error.
@@ -29,6 +34,9 @@ const LOGGED: &[(&str, ChangeKind)] = &[
     ("FT._ALIASADDIFNX", ChangeKind::AliasAdd),
     ("FT.ALIASUPDATE", ChangeKind::AliasUpdate),
     ("FT._ALIASDELIFX", ChangeKind::AliasDel),
+    ("FT.SYNUPDATE", ChangeKind::SynUpdate),
+    ("FT.DICTADD", ChangeKind::DictAdd),
+    ("FT.DICTDEL", ChangeKind::DictDel),
 ];
 
 /// A call that changes the catalog of indexes, such as FT.CREATE: the kind of command and its unparsed arguments.
@@ -70,6 +78,7 @@ pub struct Catalog {
     /// Names of indexes by alias.
     aliases: BTreeMap<String, String>,
     by_prefix: BTreeMap<Vec<u8>, Vec<Arc<SearchIndex>>>,
+    vocabulary: Vocabulary,
 }
 
 /// Returns the error for a conflicting change: `Redundant` if the catalog already is as the command wants it, else `Taken`.
@@ -87,6 +96,21 @@ impl Catalog {
     pub fn get(&self, name: &[u8]) -> Option<&Arc<SearchIndex>> {
         let name = str::from_utf8(name).ok()?;
         self.indexes.get(name).or_else(|| self.indexes.get(self.aliases.get(name)?))
+    }
+
+    /// True if there is no index and no dictionary.
+    pub fn is_empty(&self) -> bool {
+        self.indexes.is_empty() && self.vocabulary.dictionaries.is_empty()
+    }
+
+    /// Returns the synonyms of the index with this name, if it has any.
+    pub fn synonyms(&self, index: &str) -> Option<Arc<Synonyms>> {
+        self.vocabulary.synonyms.get(index).cloned()
+    }
+
+    /// Returns the words of a dictionary, unless it has none.
+    pub fn dictionary(&self, name: &[u8]) -> Option<Arc<WordSet>> {
+        self.vocabulary.dictionaries.get(name).cloned()
     }
 
     /// True if this very index is still in the catalog, that is, has not been dropped.
@@ -120,7 +144,7 @@ impl Catalog {
         longest_first.flatten()
     }
 
-    /// Carries out a change, and returns the index that it concerns. `permit` may refuse it by the definition of that index.
+    /// Carries out a change, and returns the index that it concerns, if any. `permit` may refuse it by the definition of that index.
     ///
     /// # Errors
     /// The reply of the command. Nothing has changed then.
@@ -128,13 +152,22 @@ impl Catalog {
         &mut self,
         change: CatalogChange<'_>,
         permit: &dyn Fn(&Schema) -> Result<()>,
-    ) -> Result<Arc<SearchIndex>> {
+    ) -> Result<Option<Arc<SearchIndex>>> {
         let mut reader = ArgumentReader(change.arguments);
         let name = reader.text("the name")?;
         let aliased = self.aliases.get(name).and_then(|name| self.indexes.get(name));
         let index = match change.kind {
-            ChangeKind::Create => return self.create(Schema::parse(change.arguments)?, permit),
-            ChangeKind::Alter => self.get(name.as_bytes()).ok_or_else(|| refusal!("Unknown index name")),
+            ChangeKind::Create => return self.create(Schema::parse(change.arguments)?, permit).map(Some),
+            ChangeKind::DictAdd => {
+                return self.vocabulary.add_words(name.as_bytes(), reader.0).map(|()| None);
+            }
+            ChangeKind::DictDel => {
+                self.vocabulary.remove_words(name.as_bytes(), reader.0);
+                return Ok(None);
+            }
+            ChangeKind::Alter | ChangeKind::SynUpdate => {
+                self.get(name.as_bytes()).ok_or_else(|| refusal!("Unknown index name"))
+            }
             ChangeKind::DropIndex => {
                 self.get(name.as_bytes()).ok_or_else(|| conflict(true, "Unknown Index name"))
             }
@@ -151,6 +184,13 @@ impl Catalog {
         permit(&schema)?;
         match (change.kind, aliased) {
             (ChangeKind::Alter, _) => index.extend(altered(&schema, reader)?),
+            (ChangeKind::SynUpdate, _) => {
+                let group = reader.bytes("the group")?;
+                // No document is scanned for synonyms.
+                reader.accept("SKIPINITIALSCAN");
+                let words = reader.0.iter().map(|word| lower_case(word)).collect();
+                self.vocabulary.add_synonyms(&schema.name, group, words)?;
+            }
             (ChangeKind::DropIndex, _) => self.remove(&index),
             (ChangeKind::AliasDel, _) => _ = self.aliases.remove(name),
             (ChangeKind::AliasAdd, Some(before)) => {
@@ -158,7 +198,7 @@ impl Catalog {
             }
             _ => _ = self.aliases.insert(name.to_owned(), schema.name.clone()),
         }
-        Ok(index)
+        Ok(Some(index))
     }
 
     fn create(&mut self, schema: Schema, permit: &dyn Fn(&Schema) -> Result<()>) -> Result<Arc<SearchIndex>> {
@@ -184,6 +224,7 @@ impl Catalog {
     fn remove(&mut self, index: &Arc<SearchIndex>) {
         let schema = index.schema();
         self.indexes.remove(&schema.name);
+        self.vocabulary.remove_synonyms(&schema.name);
         self.aliases.retain(|_, name| *name != schema.name);
         for prefix in &schema.prefixes {
             let Some(indexes) = self.by_prefix.get_mut(prefix) else { continue };
@@ -197,12 +238,16 @@ impl Catalog {
     /// Returns a catalog with the same definitions and aliases, whose indexes are empty.
     #[must_use]
     pub fn emptied(&self) -> Catalog {
-        let mut catalog = Catalog { aliases: self.aliases.clone(), ..Catalog::default() };
+        let mut catalog = Catalog {
+            aliases: self.aliases.clone(),
+            vocabulary: self.vocabulary.clone(),
+            ..Catalog::default()
+        };
         self.indexes.values().for_each(|index| drop(catalog.insert(&index.schema())));
         catalog
     }
 
-    /// Returns the calls that create all indexes and aliases.
+    /// Returns the calls that create all indexes, aliases, synonyms and dictionaries.
     pub fn definitions(&self) -> Vec<OwnedCall> {
         let command = |kind| name_of(LOGGED, &kind).as_bytes().to_vec();
         let indexes = self
@@ -212,7 +257,27 @@ impl Catalog {
         let aliases = self.aliases.iter().map(|(alias, name)| {
             vec![command(ChangeKind::AliasAdd), alias.clone().into(), name.clone().into()]
         });
-        indexes.chain(aliases).collect()
+        let mut calls: Vec<OwnedCall> = indexes.chain(aliases).collect();
+        for (index, synonyms) in &self.vocabulary.synonyms {
+            for (group, words) in &synonyms.words_by_group {
+                let head = [
+                    command(ChangeKind::SynUpdate),
+                    index.clone().into(),
+                    group.clone(),
+                    "SKIPINITIALSCAN".into(),
+                ];
+                calls.push(head.into_iter().chain(words.iter().cloned()).collect());
+            }
+        }
+        for (name, words) in &self.vocabulary.dictionaries {
+            calls.push(
+                [command(ChangeKind::DictAdd), name.clone()]
+                    .into_iter()
+                    .chain(words.iter().cloned())
+                    .collect(),
+            );
+        }
+        calls
     }
 
     /// Returns a catalog of empty indexes with these definitions. Calls that fail, such as repeated ones, are left out.
@@ -236,7 +301,10 @@ impl Catalog {
             calls.push(call(ChangeKind::AliasDel, &[alias.as_bytes()]));
         }
         for (name, index) in &self.indexes {
-            let other = wanted.indexes.get(name).map(|index| index.schema());
+            // No command removes a synonym.
+            let [own, others] = [self, wanted].map(|catalog| catalog.synonyms(name).unwrap_or_default());
+            let other =
+                wanted.indexes.get(name).filter(|_| own.is_within(&others)).map(|index| index.schema());
             match other.as_ref().and_then(|other| other.words_added_to(&index.schema())) {
                 None => calls.push(call(ChangeKind::DropIndex, &[name.as_bytes()])),
                 Some([]) => {}
@@ -244,6 +312,13 @@ impl Catalog {
                     let alter = call(ChangeKind::Alter, &[name.as_bytes(), b"SCHEMA", b"ADD"]);
                     calls.push([&alter[..], fields].concat());
                 }
+            }
+        }
+        for (name, words) in &self.vocabulary.dictionaries {
+            let others = wanted.dictionary(name).unwrap_or_default();
+            let surplus: Vec<&[u8]> = words.difference(&others).map(Vec::as_slice).collect();
+            if !surplus.is_empty() {
+                calls.push(call(ChangeKind::DictDel, &[&[&name[..]], &surplus[..]].concat()));
             }
         }
         let mut changed =
@@ -286,4 +361,31 @@ fn altered(schema: &Schema, mut reader: ArgumentReader<'_>) -> Result<Schema> {
         return Err(refusal!("The name of the new field is an option of the last field"));
     }
     Ok(schema)
+}
+
+#[cfg(all(test, feature = "indexes"))]
+mod tests {
+    use super::*;
+
+    fn catalog(lines: &[&str]) -> Catalog {
+        let calls: Vec<OwnedCall> =
+            lines.iter().map(|line| line.split(' ').map(Vec::from).collect()).collect();
+        Catalog::of_definitions(&calls)
+    }
+
+    #[test]
+    fn the_changes_between_two_catalogs_turn_one_into_the_other() {
+        let (short, long) = ("FT._CREATEIFNX i SCHEMA a TEXT", "FT._CREATEIFNX i SCHEMA a TEXT b TAG");
+        let catalogs = [
+            catalog(&[]),
+            catalog(&[short, "FT._ALIASADDIFNX x i", "FT.DICTADD d a b"]),
+            catalog(&[long, "FT.SYNUPDATE i g boy child", "FT.DICTADD d b c"]),
+            catalog(&[long, "FT.SYNUPDATE i g boy", "FT._CREATEIFNX j SCHEMA a TAG", "FT._ALIASADDIFNX x j"]),
+        ];
+        assert_eq!(catalogs.each_ref().map(|catalog| catalog.definitions().len()), [0, 3, 3, 4]);
+        for (from, to) in catalogs.iter().flat_map(|from| catalogs.iter().map(move |to| (from, to))) {
+            let changed = Catalog::of_definitions(&[from.definitions(), from.changes_to(to)].concat());
+            assert_eq!(changed.definitions(), to.definitions());
+        }
+    }
 }

@@ -79,6 +79,7 @@ fn run(shared: &Arc<Shared>) {
         shared.aof.bound(shared);
         indexer.look(shared);
         reconciler.look(shared);
+        shared.keyspace.indexes().cursors().expire(redoubt_clock::unix_ms());
         if defragmenter.look(shared) {
             redoubt_system::process::end_huge_pages();
         }

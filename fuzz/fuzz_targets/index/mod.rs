@@ -20,7 +20,7 @@ const DOCUMENTS: [&str; 3] = [
 static INDEX: LazyLock<Arc<SearchIndex>> = LazyLock::new(|| {
     let arguments: Vec<&[u8]> = DEFINITION.split(' ').map(str::as_bytes).collect();
     let change = CatalogChange { kind: ChangeKind::Create, arguments: &arguments };
-    let index = Catalog::default().apply(change, &|_| Ok(())).expect("a definition");
+    let index = Catalog::default().apply(change, &|_| Ok(())).ok().flatten().expect("a definition");
     for name in [[0], [1], [2]] {
         let key = IndexedKey { name: &name, slot: 0, expire_ms: None, written: None };
         Documents.read(&name, &mut |document| index.update(key, Some(document)));

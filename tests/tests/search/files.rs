@@ -108,8 +108,8 @@ fn definitions_of_redis_are_read_or_named() {
                 && said.contains("FT.CREATE l ON HASH PREFIX 1 \"\" FILTER @a>1"),
             "{said}"
         );
-        assert!(said.contains("FT.SYNUPDATE m g aa"), "{said}");
         let client = &mut server.client();
+        assert!(run(client, "FT.SYNDUMP m").list().iter().any(|word| word.to_string() == "\"aa\""));
         run(
             client,
             "FT.CREATE same ON JSON PREFIX 2 p q LANGUAGE german SCORE 0.5 STOPWORDS 2 xx yy SCHEMA \

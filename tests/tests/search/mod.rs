@@ -4,8 +4,10 @@
 mod agreement;
 mod beside_redis;
 mod corpus;
+mod cursors;
 mod deployments;
 mod files;
 mod frameworks;
 mod keyspace;
 mod order;
+mod words;

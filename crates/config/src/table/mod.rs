@@ -14,6 +14,7 @@ mod persistence;
 mod process;
 mod replication;
 mod scripting;
+mod search;
 mod security;
 mod tls;
 mod valkey;
@@ -108,6 +109,7 @@ pub static GROUPS: &[Group] = &[
     logging::GROUP,
     security::GROUP,
     scripting::GROUP,
+    search::GROUP,
     persistence::GROUP,
     replication::GROUP,
     ha::GROUP,

@@ -25,7 +25,7 @@ impl IndexReconciler {
         let (indexes, is_sharded) = (shared.keyspace.indexes(), !shared.keyspace.hidden().is_empty());
         let agreed = indexes.agreed();
         let is_needed = match &agreed.calls {
-            None => is_sharded && indexes.catalog().iter().len() > 0,
+            None => is_sharded && !indexes.catalog().is_empty(),
             Some(calls) => !is_at(shared, agreed.version, calls) || !is_sharded,
         };
         if !is_needed || !leads_slots(shared) {

@@ -10,7 +10,7 @@ use redoubt_engine::session::{Multi, QueuedCommand};
 /// Returns whether a command only reads, and whether it may block.
 pub fn traits_of(command: &Command) -> RequestTraits {
     RequestTraits {
-        reads: command.needs & Needs::DATA == Needs::READ,
+        reads: command.needs & Needs::DATA == Needs::READ && !command.spec.moves_cursor(),
         blocks: command.spec.flags.has(Flags::BLOCKING),
         ..RequestTraits::default()
     }

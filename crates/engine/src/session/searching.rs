@@ -10,6 +10,7 @@ use redoubt_commands::search_call::{CallServices, SearchCall};
 use redoubt_commands::spec::internal;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
+use redoubt_store::search::SearchDefaults;
 use redoubt_store::{CallKind, PartitionSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ struct SearchServices {
     index: Vec<u8>,
     began: Instant,
     threads: usize,
+    defaults: SearchDefaults,
 }
 
 impl CallServices for SearchServices {
@@ -35,6 +37,10 @@ impl CallServices for SearchServices {
 
     fn threads(&self) -> usize {
         self.threads
+    }
+
+    fn defaults(&self) -> SearchDefaults {
+        self.defaults
     }
 
     fn may_access(&self, prefix: &[u8], writes: bool) -> bool {
@@ -65,7 +71,8 @@ impl Session {
         // The wait for a thread counts towards TIMEOUT.
         let left = self.long.as_ref().and_then(|long| long.since).filter(|_| batch.ctx.may_block);
         let began = left.unwrap_or_else(Instant::now);
-        let services = Arc::new(SearchServices { core, command, user, index, began, threads });
+        let defaults = batch.values.search_defaults;
+        let services = Arc::new(SearchServices { core, command, user, index, began, threads, defaults });
         SearchCall { services, shards: None, may_unlock: false }
     }
 

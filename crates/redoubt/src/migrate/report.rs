@@ -236,9 +236,9 @@ mod tests {
         assert!(found(|profile| profile.users.push("app".into())).contains("app"));
         assert!(found(|profile| profile.settings = None).contains("CONFIG"));
         let used = found(|profile| {
-            drop(profile.info.insert("cmdstat_ft.sugadd".into(), "calls=3,failed_calls=1".into()))
+            drop(profile.info.insert("cmdstat_ft.profile".into(), "calls=3,failed_calls=1".into()))
         });
-        assert!(used.ends_with("FT.SUGADD."), "{used}");
+        assert!(used.ends_with("FT.PROFILE."), "{used}");
         let policy = found(|profile| {
             profile.settings = Some([("maxmemory-policy".to_owned(), "allkeys-lfu".to_owned())].into());
         });

@@ -8,4 +8,5 @@ mod tree;
 
 pub(crate) use lex::number_len;
 pub(crate) use parse::{QueryOptions, vector_clause};
+pub(crate) use pattern::TermPattern;
 pub(crate) use tree::{Clause, Proximity, SearchQuery, TermGroup, VectorClause};

@@ -4,13 +4,16 @@ mod hybrid;
 mod options;
 mod search;
 
+use crate::cursor::{CursorOptions, OpenCursor};
 use crate::error::Result;
 use crate::error::left_out;
 use crate::index::SearchIndex;
 use crate::meter::{ResultMeter, SearchScope};
-use crate::pipeline::{AggregatePipeline, ColumnSource};
+use crate::pipeline::{AggregatePipeline, ColumnSource, NamedValues};
 use crate::schema::Schema;
 use crate::select::{DocumentReader, HitSelection, Hits, RankBy};
+use crate::text::TermKind;
+use crate::vocabulary::Synonyms;
 use crate::words::ArgumentReader;
 use hybrid::Fusion;
 use options::{CommonOptions, label, reply_rows, reply_values};
@@ -25,6 +28,15 @@ pub enum SearchKind {
     Search,
     Aggregate,
     Hybrid,
+}
+
+/// The options of a query that names none.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SearchDefaults {
+    /// `search-default-dialect`.
+    pub dialect: u8,
+    /// `search-timeout`; 0 for none.
+    pub timeout_ms: u64,
 }
 
 /// The processing that turns hits into the reply: the layout of FT.SEARCH, the pipeline of FT.AGGREGATE, or the fusion
@@ -50,11 +62,25 @@ impl<'a> SearchRequest<'a> {
     /// # Errors
     /// If they are malformed, or name an option that is not supported.
     pub fn parse(kind: SearchKind, schema: &Schema, arguments: &'a [&'a [u8]]) -> Result<SearchRequest<'a>> {
+        SearchRequest::parse_with(SearchDefaults::default(), kind, schema, arguments)
+    }
+
+    /// As `parse`, with the defaults of a server.
+    ///
+    /// # Errors
+    /// As `parse`.
+    pub fn parse_with(
+        defaults: SearchDefaults,
+        kind: SearchKind,
+        schema: &Schema,
+        arguments: &'a [&'a [u8]],
+    ) -> Result<SearchRequest<'a>> {
         if !cfg!(feature = "indexes") {
             return Err(left_out());
         }
         let (reader, mut options, mut pipeline) =
             (ArgumentReader(arguments), CommonOptions::default(), AggregatePipeline::default());
+        (options.query.dialect, options.timeout_ms) = (defaults.dialect, defaults.timeout_ms);
         let (selections, form) = match kind {
             SearchKind::Search => {
                 let (layout, selection) = SearchLayout::parse(reader, schema, &mut options)?;
@@ -70,6 +96,22 @@ impl<'a> SearchRequest<'a> {
             }
         };
         Ok(SearchRequest { selections, form, options })
+    }
+
+    /// Lets each word that stands for its other forms stand for its synonyms too.
+    ///
+    /// # Errors
+    /// If the words are beyond the budget.
+    pub fn expand(&mut self, synonyms: &Synonyms, budget: &CallBudget) -> std::result::Result<(), Exceeded> {
+        let groups = self.selections.iter_mut().flat_map(|selection| &mut selection.query.groups);
+        for group in groups.filter(|group| group.kind == TermKind::Word && group.keys.len() > 1) {
+            let stem = group.keys.get(2).cloned();
+            for word in synonyms.of(TermKind::text_of(&group.keys[0])) {
+                budget.spend(1, 200).and_then(|()| budget.take(32 + word.len()))?;
+                group.keys.extend(Some(TermKind::Word.key(word)).filter(|key| Some(key) != stem.as_ref()));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the text of FT.EXPLAIN.
@@ -116,11 +158,16 @@ impl<'a> SearchRequest<'a> {
             .collect()
     }
 
-    /// Writes the reply.
+    /// Writes the reply. With WITHCURSOR it returns the remaining rows, and the caller ends the reply with the cursor's id.
     ///
     /// # Errors
     /// If an expression fails on a row, or the search exceeds a limit of its scope.
-    pub fn reply(&self, mut hits: Vec<Hits>, scope: &SearchScope<'_>, reply: &mut Reply<'_>) -> Result<()> {
+    pub fn reply(
+        &self,
+        mut hits: Vec<Hits>,
+        scope: &SearchScope<'_>,
+        reply: &mut Reply<'_>,
+    ) -> Result<Option<OpenCursor>> {
         if !cfg!(feature = "indexes") {
             return Err(left_out());
         }
@@ -130,10 +177,11 @@ impl<'a> SearchRequest<'a> {
             ReplyForm::Aggregate(pipeline) => {
                 let Hits { total, page } = hits.remove(0);
                 let (total, rows) = pipeline.run(page, total, &self.options.query, &meter)?;
-                reply_rows(total, rows, 1, (reply, &meter), |row, reply| {
-                    label("extra_attributes", reply);
-                    reply_values(&row, reply);
-                })?;
+                if let Some(options) = self.options.cursor {
+                    let mut cursor = OpenCursor::new(rows, options);
+                    return cursor.reply_page(total, &meter, reply).map(|()| Some(cursor));
+                }
+                reply_aggregate(total, rows.iter().collect(), &meter, reply)?;
             }
             ReplyForm::Hybrid(fusion, pipeline) => {
                 let fused = fusion.fuse(hits, &self.selections[1]);
@@ -151,8 +199,21 @@ impl<'a> SearchRequest<'a> {
                 reply.double((scope.elapsed_ms)());
             }
         }
-        Ok(())
+        Ok(None)
     }
+}
+
+/// Writes rows as the reply of FT.AGGREGATE.
+pub(crate) fn reply_aggregate(
+    total: usize,
+    rows: Vec<&NamedValues>,
+    meter: &ResultMeter<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<()> {
+    reply_rows(total, rows, 1, (reply, meter), |row, reply| {
+        label("extra_attributes", reply);
+        reply_values(row, reply);
+    })
 }
 
 /// Parses the arguments of FT.AGGREGATE. <https://redis.io/docs/latest/commands/ft.aggregate/>
@@ -165,6 +226,7 @@ fn parse_aggregate<'a>(
     let (text, mut has_scores) = (reader.bytes("the query")?, false);
     while let Some(keyword) = reader.keyword() {
         match &*keyword {
+            "WITHCURSOR" => options.cursor = Some(CursorOptions::read(&mut reader)?),
             "ADDSCORES" => has_scores = true,
             _ if pipeline.read_step(&keyword, &mut reader, schema)? => {}
             _ => options.read(&keyword, &mut reader, schema)?,

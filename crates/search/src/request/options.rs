@@ -1,5 +1,6 @@
 //! The options that all search commands have, and the parts that their replies have in common.
 
+use crate::cursor::CursorOptions;
 use crate::datum::Datum;
 use crate::document::LoadedField;
 use crate::error::{Result, refusal, unsupported};
@@ -33,6 +34,8 @@ pub(super) struct CommonOptions<'a> {
     pub(super) query: QueryOptions<'a>,
     pub(super) scorer: Scorer,
     pub(super) timeout_ms: u64,
+    /// Set by WITHCURSOR, which only FT.AGGREGATE has.
+    pub(super) cursor: Option<CursorOptions>,
 }
 
 impl<'a> CommonOptions<'a> {

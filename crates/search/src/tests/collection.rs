@@ -50,6 +50,7 @@ impl IndexedMap {
         let mut catalog = Catalog::default();
         let index = catalog
             .apply(CatalogChange { kind: ChangeKind::Create, arguments: &split(definition) }, &|_| Ok(()))
+            .unwrap()
             .unwrap();
         IndexedMap { catalog, index, hashes: Mutex::default() }
     }

@@ -1,4 +1,4 @@
-//! CONFIG GET, SET, RESETSTAT, REWRITE, HELP. <https://redis.io/docs/latest/commands/config/>
+//! CONFIG GET, SET, RESETSTAT, REWRITE, HELP, and FT.CONFIG. <https://redis.io/docs/latest/commands/config/>
 
 use super::ServerCall;
 use redoubt_commands::operation::ConfigOp;
@@ -16,7 +16,8 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ConfigOp) -> OpResult {
     let shared = call.shared;
     match op {
         ConfigOp::Get => get(&shared.config.read(), call.args, &mut call.reply()),
-        ConfigOp::Set => return set(call),
+        ConfigOp::Set => return set(call, call.args.rest(2)),
+        ConfigOp::Search => return search(call),
         ConfigOp::Resetstat => {
             shared.reset_stats();
             call.reply().ok();
@@ -39,12 +40,11 @@ fn get(config: &Config, args: &Args<'_>, reply: &mut Reply<'_>) {
 }
 
 /// CONFIG SET. Where failover is built in, settings of the whole deployment are agreed on first, and the client waits.
-fn set(call: &mut ServerCall<'_, '_>) -> OpResult {
-    let (shared, args) = (call.shared, call.args);
+fn set(call: &mut ServerCall<'_, '_>, words: &[&[u8]]) -> OpResult {
+    let shared = call.shared;
     if let Some(outcome) = call.job_answered() {
         return outcome;
     }
-    let words = args.rest(2);
     if !words.len().is_multiple_of(2) {
         return Err(CommandError::Syntax);
     }
@@ -83,6 +83,50 @@ fn set(call: &mut ServerCall<'_, '_>) -> OpResult {
             .and_then(|()| redoubt_deployment::agreed_settings::agree(&shared, agreed))
             .map_err(|error| CommandError::owned(format!("ERR {error}")))
     }))
+}
+
+/// FT.CONFIG GET option | SET option value. <https://redis.io/docs/latest/commands/ft.config-get/>
+fn search(call: &mut ServerCall<'_, '_>) -> OpResult {
+    let (args, defaults) = (call.args, call.shared.values().search_defaults);
+    // Each option with its setting, unless it has a fixed value.
+    let options = [
+        ("DEFAULT_DIALECT", Some("search-default-dialect"), defaults.dialect.to_string()),
+        ("TIMEOUT", Some("search-timeout"), defaults.timeout_ms.to_string()),
+        ("ON_TIMEOUT", None, "fail".into()),
+        ("MINPREFIX", None, "2".into()),
+        ("MINSTEMLEN", None, "4".into()),
+        ("CURSOR_MAX_IDLE", None, redoubt_store::search::CURSOR_IDLE_MS_MAX.to_string()),
+    ];
+    if args.is(1, "SET") && args.len() == 4 {
+        match options.iter().find(|(name, ..)| args.is(2, name)) {
+            Some((_, Some(setting), _)) => return set(call, &[setting.as_bytes(), args.get(3)]),
+            Some((_, None, value)) if args.get(3).eq_ignore_ascii_case(value.as_bytes()) => call.reply().ok(),
+            Some((name, None, value)) => {
+                return Err(CommandError::owned(format!("{name} is always {value} in Redoubt")));
+            }
+            None => return Err(CommandError::text("Invalid option")),
+        }
+    } else if args.is(1, "GET") && args.len() == 3 {
+        let found: Vec<_> =
+            options.iter().filter(|(name, ..)| args.get(2) == b"*" || args.is(2, name)).collect();
+        let mut reply = call.reply();
+        let has_pairs = !reply.is_resp3();
+        if has_pairs {
+            reply.array(found.len())
+        } else {
+            reply.map(found.len())
+        }
+        for (name, _, value) in found {
+            if has_pairs {
+                reply.array(2);
+            }
+            reply.simple(name);
+            reply.bulk(value.as_bytes());
+        }
+    } else {
+        return Err(CommandError::Syntax);
+    }
+    Ok(RunStatus::Done)
 }
 
 /// Adds `masterauth` to a change of `requirepass` if both are the same, or the former password would go on admitting nodes.

@@ -83,6 +83,7 @@ fn describe(value: ValueRef<'_>) -> String {
             format!("{ids:?} {groups:?}")
         }
         ValueRef::Extension(ExtensionRef::Sketch(sketch)) => format!("{sketch:?}"),
+        ValueRef::Extension(ExtensionRef::Suggestions(list)) => format!("{list:?}"),
         ValueRef::Extension(ExtensionRef::Json(document)) => {
             String::from_utf8_lossy(&Node::root(document).to_text()).into_owned()
         }
@@ -258,6 +259,7 @@ fn change(value: ValueMut<'_>, number: u8) {
         ValueMut::Stream(stream) => {
             stream.create_group(&[number], StreamId::MIN, None);
         }
+        ValueMut::Extension(Extension::Suggestions(list)) => list.set("text", number.into(), b""),
         ValueMut::Extension(Extension::Sketch(sketch)) => {
             CountMin::of_mut(sketch).expect("there is no other here").increment(&[number], 1);
         }

@@ -6,6 +6,7 @@ use super::dispatch::{ExtensionProgress, register};
 pub use crate::types::array::Array;
 pub use redoubt_json as json;
 pub use redoubt_sketches::{self as sketches, Sketch};
+pub use redoubt_suggestions as suggestions;
 pub use redoubt_vectors::{self as vectors, VectorSet};
 
 register! {
@@ -13,6 +14,7 @@ register! {
     Vectors(Box<VectorSet>),
     Array(Array),
     Sketch(Sketch),
+    Suggestions(Box<suggestions::Suggestions>),
 }
 
 // A small value of one type can be stored inside its key's entry. Entries have no kind left for a second such type.

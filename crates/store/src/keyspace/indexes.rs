@@ -1,14 +1,14 @@
 //! The search indexes of a keyspace. They cover database 0, as in Redis.
 
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
-use redoubt_search::{AgreedDefinitions, Catalog, CatalogStanding};
+use redoubt_search::{AgreedDefinitions, Catalog, CatalogStanding, CursorTable};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The search indexes of a keyspace. The catalog changes only while all partitions are held.
 #[derive(Default)]
 pub struct Indexes {
     catalog: RwLock<Catalog>,
-    /// True if there is an index. Without one, this is all that a write looks at.
+    /// True if the catalog is not empty. Otherwise this is all that a write looks at.
     is_used: AtomicBool,
     /// A bit for each byte that an indexed key can begin with. Most writes of other keys need not lock the catalog.
     first_bytes: [AtomicU64; 4],
@@ -18,6 +18,7 @@ pub struct Indexes {
     writes: Mutex<u64>,
     agreed: Mutex<AgreedDefinitions>,
     standing: Mutex<CatalogStanding>,
+    cursors: CursorTable,
 }
 
 impl Indexes {
@@ -44,6 +45,11 @@ impl Indexes {
     /// Sets that relation. The catalog must be locked, or all partitions held.
     pub fn set_standing(&self, standing: CatalogStanding) {
         *self.standing.lock() = standing;
+    }
+
+    /// Returns the cursors of FT.AGGREGATE. They are no data: replicas and files do not have them.
+    pub fn cursors(&self) -> &CursorTable {
+        &self.cursors
     }
 
     pub(crate) fn writes(&self) -> MutexGuard<'_, u64> {
@@ -75,7 +81,7 @@ impl Indexes {
         let mut catalog = self.catalog.write();
         self.set_standing(if is_own { self.standing().changed_here() } else { CatalogStanding::Unknown });
         let result = change(&mut catalog);
-        self.is_used.store(catalog.iter().len() > 0, Relaxed);
+        self.is_used.store(!catalog.is_empty(), Relaxed);
         let mut first_bytes = [0; 4];
         for prefix in catalog.prefixes() {
             match prefix.first() {

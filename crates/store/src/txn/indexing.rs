@@ -215,16 +215,23 @@ impl Txn<'_> {
         change: CatalogChange<'_>,
         is_own: bool,
         permit: &dyn Fn(&Schema) -> Result<(), SearchError>,
-    ) -> Result<Arc<SearchIndex>, SearchError> {
+    ) -> Result<Option<Arc<SearchIndex>>, SearchError> {
         self.assert_all_held();
-        let index = self.space.indexes().change(is_own, |catalog| catalog.apply(change, permit))?;
+        let indexes = self.space.indexes();
+        let Some(index) = indexes.change(is_own, |catalog| catalog.apply(change, permit))? else {
+            return Ok(None);
+        };
         match change.kind {
-            ChangeKind::DropIndex => self.garbage.push(Garbage::Other(Box::new(Arc::clone(&index)))),
+            ChangeKind::DropIndex => {
+                let dropped = index.schema();
+                let cursors = indexes.cursors().remove(|_, schema| schema.name() == dropped.name());
+                self.garbage.push(Garbage::Other(Box::new((Arc::clone(&index), cursors))));
+            }
             // The index of a few keys is complete at once.
             _ if self.len(0) <= SCAN_STEP_KEYS => while self.scan_for_index(&index) {},
             _ => {}
         }
-        Ok(index)
+        Ok(Some(index))
     }
 
     /// Puts another catalog in place, when database 0 is flushed or swapped. All partitions are held.
@@ -234,7 +241,7 @@ impl Txn<'_> {
             let replacement = replacement(&indexes.catalog());
             let old = indexes.change(true, |catalog| std::mem::replace(catalog, replacement));
             indexes.restart_searches();
-            self.garbage.push(Garbage::Other(Box::new(old)));
+            self.garbage.push(Garbage::Other(Box::new((old, indexes.cursors().remove(|_, _| true)))));
         }
     }
 

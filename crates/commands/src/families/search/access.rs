@@ -3,7 +3,7 @@
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::search_call::{CallServices, ShardCaller};
-use redoubt_store::search::{Schema, SearchError};
+use redoubt_store::search::{Schema, SearchDefaults, SearchError};
 use redoubt_store::{Indexes, SLOTS};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -27,6 +27,10 @@ pub(super) fn check_agreed(indexes: &Indexes) -> Result<(), CommandError> {
 
 pub(super) fn services(ctx: &Context<'_>) -> Option<Arc<dyn CallServices>> {
     ctx.search_call.as_ref().map(|call| Arc::clone(&call.services))
+}
+
+pub(super) fn defaults(ctx: &Context<'_>) -> SearchDefaults {
+    ctx.search_call.as_ref().map(|call| call.services.defaults()).unwrap_or_default()
 }
 
 /// Returns a check that refuses an index unless the client may read, or with `writes` also change, all keys that it covers.

@@ -1,4 +1,4 @@
-//! FT.CREATE, FT.ALTER, FT.DROPINDEX and the commands on aliases.
+//! FT.CREATE, FT.ALTER, FT.DROPINDEX and the commands that change aliases, synonyms and dictionaries.
 
 use super::access::{AskedSlots, BEHIND, check_agreed, permit, shards};
 use super::agreement::{SHARD_WRITE, change_agreed};
@@ -44,7 +44,7 @@ fn change_here(ctx: &mut Context<'_>, change: CatalogChange<'_>) -> Result<(), S
             .effect(&CatalogChange { arguments: &[change.arguments[0], KEEP_DOCUMENTS], ..change }.to_call()),
         _ => ctx.txn.effect(&change.to_call()),
     }
-    if deletes {
+    if let Some(index) = index.filter(|_| deletes) {
         delete_documents(ctx, &index);
     }
     Ok(())
@@ -79,7 +79,7 @@ fn change_everywhere(
     let is_agreed = change_agreed(ctx.txn.keyspace().indexes(), shards, |catalog| {
         match catalog.apply(change, &permit(ctx, deletes)) {
             // First, because the shards need their index to find the documents.
-            Ok(index) if deletes => shards
+            Ok(Some(index)) if deletes => shards
                 .call_all(SHARD_WRITE, &[b"DOCUMENTS", index.schema().name().as_bytes()], false)
                 .map(drop),
             Err(SearchError::Redundant(_) | SearchError::Taken(_)) if is_repeatable => Ok(()),
@@ -114,7 +114,7 @@ fn change_shard_by_shard(
     }
 }
 
-/// Runs FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.ALIASADD, FT.ALIASUPDATE or FT.ALIASDEL, on every shard if there are
+/// Runs FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.ALIASADD, FT.ALIASUPDATE, FT.ALIASDEL or FT.SYNUPDATE, on every shard if there are
 /// several, and replies OK.
 pub fn change(
     kind: ChangeKind,
@@ -128,6 +128,35 @@ pub fn change(
         None => change_here(ctx, change)?,
     }
     reply.ok();
+    Ok(())
+}
+
+/// Runs FT.DICTADD or FT.DICTDEL, and replies with the number of words that it has added or removed.
+pub fn change_dictionary(
+    kind: ChangeKind,
+    ctx: &mut Context<'_>,
+    args: &Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), CommandError> {
+    let (change, indexes) = (CatalogChange { kind, arguments: args.rest(1) }, ctx.txn.keyspace().indexes());
+    let len = |catalog: &Catalog| catalog.dictionary(args.get(1)).map_or(0, |words| words.len());
+    let mut count = 0;
+    if let Some(shards) = shards(ctx)? {
+        let is_agreed = change_agreed(indexes, &*shards, |catalog| {
+            let before = len(catalog);
+            catalog.apply(change, &|_| Ok(()))?;
+            count = len(catalog).abs_diff(before);
+            Ok(())
+        })?;
+        if !is_agreed {
+            return Err(CommandError::text("ERR A shard runs a version without dictionaries"));
+        }
+    } else {
+        let before = len(&indexes.catalog());
+        change_here(ctx, change)?;
+        count = len(&indexes.catalog()).abs_diff(before);
+    }
+    reply.int(count as i64);
     Ok(())
 }
 

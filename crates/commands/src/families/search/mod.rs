@@ -5,4 +5,7 @@
 mod access;
 pub mod agreement;
 pub mod change;
+pub mod cursor;
 pub mod read;
+pub mod suggestions;
+pub mod terms;

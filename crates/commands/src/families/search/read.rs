@@ -1,6 +1,6 @@
 //! FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.EXPLAIN, FT.INFO and FT._LIST.
 
-use super::access::{AskedSlots, check_agreed, permit, services, shards};
+use super::access::{AskedSlots, check_agreed, defaults, permit, services, shards};
 use super::agreement::{SHARD_READ, describe_catalog};
 use crate::args::Args;
 use crate::context::Context;
@@ -11,7 +11,7 @@ use redoubt_store::Txn;
 use redoubt_store::search::codec::{decode, encode};
 use redoubt_store::search::{
     DocumentReader, DocumentRef, Hits, IndexStatistics, OwnedCall, Schema, SearchError, SearchIndex,
-    SearchKind, SearchRequest, SearchScope, reply_info, reply_name,
+    SearchKind, SearchRequest, SearchScope, TermCounts, TermQuery, reply_info, reply_name,
 };
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -47,13 +47,14 @@ fn find(ctx: &mut Context<'_>, name: &[u8]) -> Result<Option<Arc<SearchIndex>>, 
     Ok(index.map(|index| permit(ctx, false)(&index.schema()).map(|()| index)).transpose()?)
 }
 
-/// Runs a request on the documents of this server, or on those in some slots.
-fn run(
+/// Runs `work` once the index is complete. `check_timeout` may end the wait for that.
+fn with_complete_index<T>(
     ctx: &mut Context<'_>,
     index: &Arc<SearchIndex>,
-    request: &SearchRequest<'_>,
     slots: Option<&AskedSlots>,
-) -> Result<Vec<Hits>, SearchError> {
+    check_timeout: impl Fn(&SearchScope<'_>) -> Result<(), SearchError>,
+    work: impl FnOnce(&mut Context<'_>, &SearchScope<'_>) -> Result<T, SearchError>,
+) -> Result<T, SearchError> {
     let (may_move, space) = (ctx.may_move(), ctx.txn.keyspace());
     if index.scan().is_some() {
         if may_move {
@@ -69,17 +70,17 @@ fn run(
     with_scope(ctx, slots, |ctx, scope| {
         // An answer from half an index would be wrong, so the search helps to complete it.
         while ctx.txn.scan_for_index(index) {
-            request.check_timeout(scope)?;
+            check_timeout(scope)?;
             if !space.indexes().catalog().contains(index) {
                 return Err(SearchError::Refused("The index was dropped while it was being built".into()));
             }
         }
-        request.run(index, scope, &mut KeyspaceReader(&mut ctx.txn), slots.is_some())
+        work(ctx, scope)
     })
 }
 
 /// Runs `work` with the limits that this call has for a search.
-fn with_scope<T>(
+pub(super) fn with_scope<T>(
     ctx: &mut Context<'_>,
     slots: Option<&AskedSlots>,
     work: impl FnOnce(&mut Context<'_>, &SearchScope<'_>) -> T,
@@ -99,6 +100,16 @@ fn with_scope<T>(
     work(ctx, &scope)
 }
 
+/// Looks terms up in the index of this server.
+pub(super) fn look_up_here(
+    ctx: &mut Context<'_>,
+    name: &[u8],
+    query: &TermQuery,
+) -> Result<TermCounts, CommandError> {
+    let index = find(ctx, name)?.ok_or_else(|| no_index(name))?;
+    Ok(with_complete_index(ctx, &index, None, |_| Ok(()), |_, scope| query.run(&index, scope))?)
+}
+
 /// Result of a query on this server: the definition of the index, the request and its hits.
 type LocalQuery<'a> = (Arc<Schema>, SearchRequest<'a>, Vec<Hits>);
 
@@ -116,8 +127,16 @@ fn query_here<'a>(
         let generation = ctx.txn.search_generation();
         let Some(index) = find(ctx, arguments[0])? else { return Ok(None) };
         let schema = index.schema();
-        let request = SearchRequest::parse(kind, &schema, &arguments[1..])?;
-        let hits = run(ctx, &index, &request, slots)?;
+        let mut request = SearchRequest::parse_with(defaults(ctx), kind, &schema, &arguments[1..])?;
+        let synonyms = ctx.txn.keyspace().indexes().catalog().synonyms(schema.name());
+        synonyms.map(|synonyms| request.expand(&synonyms, &ctx.budget())).transpose()?;
+        let hits = with_complete_index(
+            ctx,
+            &index,
+            slots,
+            |scope| request.check_timeout(scope),
+            |ctx, scope| request.run(&index, scope, &mut KeyspaceReader(&mut ctx.txn), slots.is_some()),
+        )?;
         if ctx.txn.search_generation() == generation
             && ctx.txn.keyspace().indexes().catalog().contains(&index)
         {
@@ -175,7 +194,7 @@ pub fn query(
     args: &Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
-    let (request, hits) = if let Some(shards) = shards(ctx)? {
+    let (schema, request, hits) = if let Some(shards) = shards(ctx)? {
         if services(ctx).is_some_and(|services| !services.may_access(b"", false)) {
             // The rights come first, because the shards' errors about a query name the fields of the index.
             describe(ctx, args.get(1))?.ok_or_else(|| no_index(args.get(1)))?;
@@ -183,22 +202,27 @@ pub fn query(
         let (name, _) = QUERIES.iter().find(|(_, known)| *known == kind).expect("each query has a name");
         let answer = ask_shards(ctx, &*shards, &[&[name.as_bytes()], args.rest(1)].concat(), false)?
             .ok_or_else(|| no_index(args.get(1)))?;
-        let request = SearchRequest::parse(kind, &answer.schema, args.rest(2))?;
+        let request = SearchRequest::parse_with(defaults(ctx), kind, &answer.schema, args.rest(2))?;
         let hits = request.merge(answer.hits);
-        (request, hits)
+        (Arc::new(answer.schema), request, hits)
     } else {
-        let (_, request, hits) =
-            query_here(ctx, kind, args.rest(1), None)?.ok_or_else(|| no_index(args.get(1)))?;
+        let found = query_here(ctx, kind, args.rest(1), None)?.ok_or_else(|| no_index(args.get(1)))?;
         if !ctx.txn.keyspace().hidden().is_empty() {
             return Err(CommandError::text("TRYAGAIN Slots have moved to another shard during the search"));
         }
-        (request, hits)
+        found
     };
-    Ok(with_scope(ctx, None, |_, scope| request.reply(hits, scope, reply))?)
+    with_scope(ctx, None, |ctx, scope| {
+        if let Some(cursor) = request.reply(hits, scope, reply)? {
+            let cursors = ctx.txn.keyspace().indexes().cursors();
+            reply.int(cursors.open(schema, cursor, scope, fastrand::u64(..))? as i64);
+        }
+        Ok(())
+    })
 }
 
 /// Returns the definition and the statistics of an index, of all shards together.
-fn describe(
+pub(super) fn describe(
     ctx: &mut Context<'_>,
     name: &[u8],
 ) -> Result<Option<(Arc<Schema>, IndexStatistics)>, CommandError> {
@@ -209,11 +233,27 @@ fn describe(
     })
 }
 
+fn explanation(ctx: &mut Context<'_>, args: &Args<'_>) -> Result<String, CommandError> {
+    let (schema, _) = describe(ctx, args.get(1))?.ok_or_else(|| no_index(args.get(1)))?;
+    let request = SearchRequest::parse_with(defaults(ctx), SearchKind::Search, &schema, args.rest(2))?;
+    Ok(request.explain(&schema, &ctx.budget())?)
+}
+
 /// FT.EXPLAIN index query \[options\]. <https://redis.io/docs/latest/commands/ft.explain/>
 pub fn explain(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (schema, _) = describe(ctx, args.get(1))?.ok_or_else(|| no_index(args.get(1)))?;
-    let request = SearchRequest::parse(SearchKind::Search, &schema, args.rest(2))?;
-    reply.bulk(request.explain(&schema, &ctx.budget())?.as_bytes());
+    reply.bulk(explanation(ctx, args)?.as_bytes());
+    Ok(())
+}
+
+/// FT.EXPLAINCLI index query \[options\]. <https://redis.io/docs/latest/commands/ft.explaincli/>
+pub fn explain_in_lines(
+    ctx: &mut Context<'_>,
+    args: &Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), CommandError> {
+    let text = explanation(ctx, args)?.replace('\r', " ");
+    reply.array(text.split('\n').count());
+    text.split('\n').for_each(|line| reply.simple(line));
     Ok(())
 }
 
@@ -254,7 +294,7 @@ pub fn list(ctx: &mut Context<'_>, _: &Args<'_>, reply: &mut Reply<'_>) -> Resul
     Ok(())
 }
 
-/// FT._SHARDREAD slots CATALOG|LIST|INFO|SEARCH|AGGREGATE|HYBRID [arg ...]: runs this shard's part of a cluster-wide search
+/// FT._SHARDREAD slots CATALOG|LIST|INFO|TERMS|SEARCH|AGGREGATE|HYBRID [arg ...]: runs this shard's part of a cluster-wide search
 /// command, and replies with the encoded result for the calling node to merge.
 pub fn shard_read(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let slots = AskedSlots::read(ctx, args.get(1))?;
@@ -268,6 +308,10 @@ pub fn shard_read(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
     let answer: ShardAnswer = match (QUERIES.iter().find(|(name, _)| args.is(2, name)), args.rest(3)) {
         (None, []) if args.is(2, "LIST") => {
             reply.bulk(&encode(&names(ctx)));
+            return Ok(());
+        }
+        (None, [name, query]) if args.is(2, "TERMS") => {
+            reply.bulk(&encode(&look_up_here(ctx, name, &decode(query)?)?));
             return Ok(());
         }
         (None, [name]) if args.is(2, "INFO") => {

@@ -101,9 +101,11 @@ impl GroupMigration<'_> {
         }
         link.add(0, &[b"MULTI"]);
         catalog.iter().for_each(|(name, _)| link.add(0, &[b"FT._DROPINDEXIFX", name.as_bytes()]));
+        // Synonyms and dictionaries have no command for one shard. They come with the agreed definitions.
         catalog
             .definitions()
             .iter()
+            .filter(|call| call[0].starts_with(b"FT._"))
             .for_each(|call| link.add(0, &call.iter().map(Vec::as_slice).collect::<Vec<_>>()));
         link.add(0, &[b"EXEC"]);
     }
