@@ -113,6 +113,11 @@ impl Catalog {
         self.vocabulary.dictionaries.get(name).cloned()
     }
 
+    /// Returns the aliases of the index with this name.
+    pub fn aliases_of(&self, name: &str) -> Vec<String> {
+        self.aliases.iter().filter(|(_, index)| *index == name).map(|(alias, _)| alias.clone()).collect()
+    }
+
     /// True if this very index is still in the catalog, that is, has not been dropped.
     pub fn contains(&self, index: &Arc<SearchIndex>) -> bool {
         self.indexes.get(&index.schema().name).is_some_and(|known| Arc::ptr_eq(known, index))

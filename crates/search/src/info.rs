@@ -53,7 +53,7 @@ fn name(text: &str) -> InfoValue<'_> {
 }
 
 /// Writes the reply of FT.INFO.
-pub fn reply_info(schema: &Schema, statistics: &IndexStatistics, reply: &mut Reply<'_>) {
+pub fn reply_info(schema: &Schema, aliases: &[String], statistics: &IndexStatistics, reply: &mut Reply<'_>) {
     let mut definition = vec![
         ("key_type", name(if schema.is_json { "JSON" } else { "HASH" })),
         ("prefixes", List(schema.prefixes.iter().map(|prefix| Name(prefix)).collect())),
@@ -88,6 +88,7 @@ pub fn reply_info(schema: &Schema, statistics: &IndexStatistics, reply: &mut Rep
         ("percent_indexed", Number(1.0 - statistics.unscanned)),
         ("number_of_uses", Count(statistics.searches)),
         ("Index Errors", Map(errors)),
+        ("aliases", List(aliases.iter().map(|alias| name(alias)).collect())),
     ];
     pairs.extend(
         schema
@@ -119,6 +120,7 @@ fn attribute(field: &SchemaField, is_resp3: bool) -> InfoValue<'_> {
                 pairs.extend([
                     ("M", Count(graph.links as u64)),
                     ("ef_construction", Count(graph.effort as u64)),
+                    ("ef_runtime", Count(options.effort.min(i64::MAX as usize) as u64)),
                 ]);
             }
         }

@@ -75,8 +75,41 @@ impl TermKind {
     }
 }
 
+/// Folds the case of each letter by itself, so that a part of a word folds as it does in the whole word. Letters with the same
+/// capital become the same letter, such as the two forms of sigma. Bytes that are not UTF-8 stay as they are.
 pub(crate) fn lower_case(text: &[u8]) -> Vec<u8> {
-    str::from_utf8(text).map_or_else(|_| text.to_ascii_lowercase(), |text| text.to_lowercase().into_bytes())
+    if text.is_ascii() {
+        return text.to_ascii_lowercase();
+    }
+    // The dotless i is a letter of its own, although its capital is I.
+    let capital = |letter: char| match letter.to_uppercase() {
+        mut capitals if capitals.len() == 1 && letter != 'ı' => capitals.next().unwrap_or(letter),
+        _ => letter,
+    };
+    let mut folded = Vec::with_capacity(text.len());
+    for chunk in text.utf8_chunks() {
+        for letter in chunk.valid().chars().map(capital).flat_map(char::to_lowercase) {
+            folded.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+        folded.extend_from_slice(chunk.invalid());
+    }
+    folded
+}
+
+/// Removes each backslash that stands before punctuation or white space, as Redis does in the value of a parameter.
+pub(crate) fn unescape_punctuation(mut text: &[u8]) -> Vec<u8> {
+    let mut plain = Vec::with_capacity(text.len());
+    loop {
+        let (byte, rest) = match text {
+            [b'\\', byte, rest @ ..] if byte.is_ascii_punctuation() || byte.is_ascii_whitespace() => {
+                (byte, rest)
+            }
+            [byte, rest @ ..] => (byte, rest),
+            [] => return plain,
+        };
+        plain.push(*byte);
+        text = rest;
+    }
 }
 
 fn is_letter(byte: u8) -> bool {

@@ -44,6 +44,15 @@ fn round(numbers: &[f32], most: f32, offset: f32) -> (Vec<i16>, Rounding) {
     (codes, Rounding { step, length: square.sqrt(), error: dot(&rounded, &rounded).sqrt() })
 }
 
+/// Rounds a vector. An extreme one gets an infinite error, so that it is never ruled out.
+fn round_vector(format: &VectorFormat, vector: &RawVector, most: f32, offset: f32) -> (Vec<i16>, Rounding) {
+    if vector.is_extreme {
+        let codes = vec![0; format.dimensions.next_multiple_of(NIBBLE_BLOCK)];
+        return (codes, Rounding { error: f32::INFINITY, ..Rounding::default() });
+    }
+    round(&format.numbers(vector), most, offset)
+}
+
 /// A query vector quantized to eight bits for each number, for comparison with `CoarseVectors`.
 #[derive(Debug)]
 pub(crate) struct CoarseQuery {
@@ -54,7 +63,7 @@ pub(crate) struct CoarseQuery {
 
 impl CoarseQuery {
     pub(crate) fn new(format: &VectorFormat, vector: &RawVector) -> CoarseQuery {
-        let (codes, rounding) = round(&format.numbers(vector), QUERY_MAX, 0.0);
+        let (codes, rounding) = round_vector(format, vector, QUERY_MAX, 0.0);
         CoarseQuery { sum: codes.iter().map(|code| i32::from(*code)).sum(), codes, rounding }
     }
 }
@@ -85,7 +94,7 @@ impl CoarseVectors {
 
     pub(crate) fn set(&mut self, document: u32, vector: &RawVector) {
         const QUARTER: usize = NIBBLE_BLOCK / 4;
-        let (codes, rounding) = round(&self.format.numbers(vector), MIDDLE, MIDDLE);
+        let (codes, rounding) = round_vector(&self.format, vector, MIDDLE, MIDDLE);
         let pack = |block: &[i16; NIBBLE_BLOCK]| -> [i16; QUARTER] {
             std::array::from_fn(|at| {
                 block[at]

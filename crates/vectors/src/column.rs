@@ -5,6 +5,7 @@ use crate::graph::{Exploration, Filtered, Graph, Points, Probe};
 use crate::kernel::prefetch;
 use crate::metric::{RawVector, VectorFormat};
 use crate::near::Near;
+use crate::twins::{ColumnSearch, Twins};
 use std::collections::BinaryHeap;
 
 /// Parameters for building an HNSW graph.
@@ -104,7 +105,7 @@ impl Probe for (&VectorColumn, &QueryVector) {
     }
 }
 
-/// The vectors of one field of a search index. Once it has a graph, each vector is a node of it.
+/// The vectors of one field of a search index. Once it has a graph, each vector is a node of it or the twin of a node.
 #[derive(Debug)]
 pub struct VectorColumn {
     table: VectorTable,
@@ -112,6 +113,7 @@ pub struct VectorColumn {
     coarse: Option<CoarseVectors>,
     /// The graph, and the effort of insertions.
     graph: Option<(Graph, usize)>,
+    twins: Twins,
 }
 
 impl VectorColumn {
@@ -122,6 +124,7 @@ impl VectorColumn {
             len: 0,
             coarse: CoarseVectors::new(format),
             graph: None,
+            twins: Twins::default(),
         }
     }
 
@@ -178,7 +181,9 @@ impl VectorColumn {
     /// Searches the graph for the neighbours of a document's new vector. This is most of the work of `set`, and needs no exclusive access.
     pub fn neighbours(&self, document: Option<u32>, key: &[u8], vector: &RawVector) -> Neighbours {
         let is_same = document.and_then(|document| self.table.get(document)) == Some(vector);
-        let Some((graph, effort)) = self.graph.as_ref().filter(|_| !is_same) else {
+        let Some((graph, effort)) =
+            self.graph.as_ref().filter(|_| !is_same && self.equal_node(vector).is_none())
+        else {
             return Neighbours::new();
         };
         graph.neighbours(&self.table, &(&self.table, vector), graph.level_of(key), *effort)
@@ -204,11 +209,23 @@ impl VectorColumn {
         }
     }
 
+    /// Returns the node of the graph that has this vector.
+    fn equal_node(&self, vector: &RawVector) -> Option<u32> {
+        self.twins.nodes(vector.checksum()).find(|node| self.table.of_node(*node) == vector)
+    }
+
     fn link(&mut self, document: u32, key: &[u8], mut neighbours: Neighbours) {
+        if let Some(node) = self.graph.as_ref().and_then(|_| self.equal_node(self.table.of_node(document))) {
+            return self.twins.add_twin(node, document);
+        }
         let (Some((graph, effort)), table) = (&mut self.graph, &self.table) else { return };
+        self.twins.add_node(table.of_node(document).checksum(), document);
         for (level, others) in neighbours.iter_mut().enumerate() {
             others.retain(|other| {
-                *other != document && table.get(*other).is_some() && graph.level(*other) >= level
+                *other != document
+                    && table.get(*other).is_some()
+                    && !self.twins.is_twin(*other)
+                    && graph.level(*other) >= level
             });
         }
         let level = graph.level_of(key);
@@ -224,7 +241,15 @@ impl VectorColumn {
             return;
         }
         if let Some((graph, _)) = &mut self.graph {
-            graph.detach(&self.table, document, |other| self.table.get(other).is_some());
+            let checksum = self.table.of_node(document).checksum();
+            if !self.twins.remove_twin(checksum, document) {
+                match self.twins.remove_node(checksum, document) {
+                    Some(heir) => graph.hand_over(document, heir),
+                    None => graph.detach(&self.table, document, |other| {
+                        self.table.get(other).is_some() && !self.twins.is_twin(other)
+                    }),
+                }
+            }
         }
         self.table.rows[document as usize] = None;
         self.len -= 1;
@@ -235,30 +260,37 @@ impl VectorColumn {
         &self,
         query: &QueryVector,
         count: usize,
-        filter: impl FnMut(u32) -> bool,
-    ) -> Option<Exploration> {
+        mut filter: impl FnMut(u32) -> bool,
+    ) -> Option<ColumnSearch> {
         let (graph, _) = self.graph.as_ref()?;
-        let from = graph.descend(&(self, query), 1);
-        Some(Exploration::new(graph, from.as_slice(), count, &mut Filtered { filter, left: usize::MAX }))
+        let (from, mut met_twins) = (graph.descend(&(self, query), 1), false);
+        let filter = |node| self.twins.admits(node, &mut met_twins, &mut filter);
+        let walk =
+            Exploration::new(graph, from.as_slice(), count, &mut Filtered { filter, left: usize::MAX });
+        Some(ColumnSearch::new(walk, met_twins, count))
     }
 
     /// Continues such a search for about `budget` distances. Returns true once it is complete.
     pub fn step(
         &self,
-        search: &mut Exploration,
+        search: &mut ColumnSearch,
         query: &QueryVector,
         budget: usize,
-        filter: impl FnMut(u32) -> bool,
+        mut filter: impl FnMut(u32) -> bool,
     ) -> bool {
-        let mut judge = Filtered { filter, left: usize::MAX };
-        self.graph
-            .as_ref()
-            .is_none_or(|(graph, _)| search.step((graph, 0), &(self, query), &mut judge, budget))
+        if let (Some(walk), Some((graph, _))) = (&mut search.walk, &self.graph) {
+            let filter = |node| self.twins.admits(node, &mut search.met_twins, &mut filter);
+            if !walk.step((graph, 0), &(self, query), &mut Filtered { filter, left: usize::MAX }, budget) {
+                return false;
+            }
+        }
+        search.add_twins(&self.twins, budget, filter)
     }
 
     /// Returns the node of a document, if it has one.
     pub fn save(&self, document: u32) -> Option<SavedNode> {
-        let ((graph, _), vector) = self.graph.as_ref().zip(self.table.get(document))?;
+        let ((graph, _), vector) =
+            self.graph.as_ref().zip(self.table.get(document)).filter(|_| !self.twins.is_twin(document))?;
         let links = (0..=graph.level(document)).map(|level| graph.linked(document, level).to_vec()).collect();
         Some(SavedNode { checksum: vector.checksum(), is_entry: graph.entry() == Some(document), links })
     }
@@ -273,6 +305,7 @@ impl VectorColumn {
         mut nodes: Vec<Option<SavedNode>>,
     ) -> Vec<(u32, RawVector)> {
         let mut graph = Graph::new(options.links);
+        self.twins = Twins::default();
         for (document, node) in (0..).zip(&mut nodes) {
             let checksum = self.table.get(document).map(RawVector::checksum);
             node.take_if(|node| checksum != Some(node.checksum) || !graph.fits(&node.links));
@@ -295,6 +328,7 @@ impl VectorColumn {
                 }
             }
             graph.load(document, &links);
+            self.twins.add_node(node.checksum, document);
             if node.is_entry {
                 graph.prefer_entry(document);
             }
@@ -316,6 +350,7 @@ impl VectorColumn {
     /// Bytes on the heap, without those of the vectors themselves.
     pub fn mem_usage(&self) -> usize {
         size_of_val(&*self.table.rows)
+            + self.twins.mem_usage()
             + self.coarse.as_ref().map_or(0, CoarseVectors::mem_usage)
             + self.graph.as_ref().map_or(0, |(graph, _)| graph.mem_usage())
     }

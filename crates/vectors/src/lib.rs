@@ -14,16 +14,18 @@ mod projection;
 mod rows;
 mod set;
 mod space;
+mod twins;
 mod value;
 
 pub use column::{GraphOptions, Neighbours, QueryVector, SavedNode, VectorColumn};
 pub use filter::Filter;
-pub use graph::{Exploration, LINKS_MAX, LINKS_MIN};
+pub use graph::{LINKS_MAX, LINKS_MIN};
 pub use metric::{FloatType, Metric, RawVector, VectorFormat};
 pub use near::Near;
 pub use projection::{Projection, finite};
 pub use set::{Element, Mismatch, Query, Records, Search, SearchableSet, Shape, VectorSet};
 pub use space::{Packed, Quantization};
+pub use twins::ColumnSearch;
 
 /// Most numbers of a vector. The product of two quantized vectors of this length fits into 32 bits.
 pub const DIMENSIONS_MAX: usize = 1 << 17;

@@ -130,6 +130,44 @@ fn definitions_of_redis_are_read_or_named() {
 }
 
 #[test]
+fn a_merge_names_the_indexes_and_aliases_that_it_skips() {
+    let (server, folder) = (TestServer::ours(&[]), TestDir::with("unused", b""));
+    let (client, file) = (&mut server.client(), format!("{}/backup.rdb", folder.path()));
+    for line in ["FT.CREATE books SCHEMA t TEXT", "FT.CREATE films SCHEMA t TEXT", "FT.ALIASADD new films"] {
+        run(client, line);
+    }
+    tool(&["backup", "--from", &url(&server), &file]);
+    for line in ["FLUSHALL", "FT.CREATE books SCHEMA other TAG", "FT.ALIASADD new books"] {
+        run(client, line);
+    }
+    let said = tool(&["restore", "--merge", "--to", &url(&server), &file]);
+    assert!(said.contains("index 'books' is there") && said.contains("alias 'new' is there"), "{said}");
+    assert!(!said.contains("'films'") && count(client, "films") == 0, "{said}");
+}
+
+#[test]
+fn a_copy_keeps_aliases_and_ef_runtime_or_says_that_it_cannot() {
+    for kind in [ServerKind::Ours, ServerKind::Redis8Modules] {
+        let Some(old) = TestServer::start(kind, &[]) else { continue };
+        let new = TestServer::ours(&[]);
+        run(
+            &mut old.client(),
+            "FT.CREATE i SCHEMA v VECTOR HNSW 8 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2 EF_RUNTIME 77",
+        );
+        run(&mut old.client(), "FT.ALIASADD alias i");
+        let said = text(&migrate(&["--from", &url(&old), "--to", &url(&new), "--cutover", "auto", "--copy"]));
+        if kind == ServerKind::Ours {
+            assert!(info(&mut new.client(), "alias", "attributes").to_string().contains("77"), "{said}");
+        } else {
+            assert!(
+                said.contains("aliases of the index 'i'") && said.contains("EF_RUNTIME of 'v'"),
+                "{said}"
+            );
+        }
+    }
+}
+
+#[test]
 fn migrations_bring_indexes_along() {
     for kind in [ServerKind::Ours, ServerKind::Redis8Modules] {
         let Some(old) = TestServer::start(kind, &[("repl-diskless-sync-delay", "0")]) else { continue };

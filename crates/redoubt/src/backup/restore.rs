@@ -80,7 +80,9 @@ fn restore(target: &mut RestoreTarget, source: Box<dyn Read>, skips_unknown: boo
             }
             Record::Aux(name, value) if name == DEFINITIONS_FIELD => {
                 let calls: Vec<OwnedCall> = decode(&value).map_err(|error| error.to_string())?;
-                target.shards.iter_mut().try_for_each(|shard| shard.define_indexes(&calls))?;
+                (0..)
+                    .zip(&mut target.shards)
+                    .try_for_each(|(at, shard)| shard.define_indexes(&calls, at == 0))?;
             }
             Record::Aux(name, why) if name == UNREADABLE_FIELD => {
                 eprintln!("Search indexes are left out: {}", why.escape_ascii())

@@ -85,12 +85,16 @@ impl KeySender {
         Ok(RestoreOutcome::Restored)
     }
 
-    /// Creates search indexes and their aliases.
-    pub(super) fn define_indexes(&mut self, calls: &[OwnedCall]) -> Result<(), String> {
+    /// Creates search indexes and their aliases. The first shard names those that exist already.
+    pub(super) fn define_indexes(&mut self, calls: &[OwnedCall], is_first: bool) -> Result<(), String> {
         if std::mem::take(&mut self.db) != 0 {
             self.call(&[b"SELECT", b"0"])?;
         }
         self.settle(0)?;
+        if is_first {
+            crate::migrate::indexes::name_existing(&mut self.client, calls)
+                .map_err(|error| error.to_string())?;
+        }
         crate::migrate::indexes::define(&mut self.client, calls).map_err(|error| error.to_string())
     }
 

@@ -18,7 +18,7 @@ pub(super) const LIMITS: &str = "\
 Keys are copied one by one, so the new server never has them as they were at one moment. A change arrives when its event does, and \
 events are lost if that connection breaks. Stop writing to the old server before the new one takes over. Scripts that clients call by \
 their digest (EVALSHA) are not copied: libraries send them again when they are missing. Search indexes are created as FT.INFO \
-    shows them, without aliases and EF_RUNTIME.";
+    shows them.";
 /// Keys read in one go.
 const BATCH: usize = 200;
 /// Timeout of waiting for an event, after which the stop flag is checked.
@@ -224,6 +224,7 @@ fn in_words(error: io::Error) -> String {
 /// Defines the search indexes of the source on each primary of the target.
 fn copy_indexes(from: &RemoteServer, to: &mut RemoteServer) -> Result<(), String> {
     let definitions = indexes::definitions(&mut from.open()?).map_err(in_words)?;
+    indexes::name_existing(&mut to.open()?, &definitions).map_err(in_words)?;
     for primary in primaries(to)? {
         indexes::define(&mut primary.open()?, &definitions).map_err(in_words)?;
     }

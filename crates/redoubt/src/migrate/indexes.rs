@@ -4,6 +4,9 @@ use redoubt_server::remote::{Client, Frame, text};
 use redoubt_server::store::search::{OwnedCall, shown_call};
 use std::io;
 
+const CREATE: &str = "FT._CREATEIFNX";
+const ALIAS_ADD: &str = "FT._ALIASADDIFNX";
+
 /// Sends calls that define indexes. One that is refused is named, and the others go on: the keys matter more.
 pub(crate) fn define(client: &mut Client, calls: &[OwnedCall]) -> io::Result<()> {
     for call in calls {
@@ -14,13 +17,53 @@ pub(crate) fn define(client: &mut Client, calls: &[OwnedCall]) -> io::Result<()>
     Ok(())
 }
 
-/// Returns calls that create the indexes of a server as FT.INFO shows them. A server without search has none.
+/// Names the indexes and aliases among these calls that a server has already, since `define` leaves them as they are.
+pub(crate) fn name_existing(client: &mut Client, calls: &[OwnedCall]) -> io::Result<()> {
+    for call in calls {
+        let (kind, name) = match &call[..] {
+            [command, name, ..] if command == CREATE.as_bytes() => ("search index", name),
+            [command, name, ..] if command == ALIAS_ADD.as_bytes() => ("alias", name),
+            _ => continue,
+        };
+        if let Frame::Array(_) = client.call(&[&b"FT.INFO"[..], name])? {
+            let name = name.escape_ascii();
+            eprintln!(
+                "The {kind} '{name}' is there already and stays as it is. Skipped: {}",
+                shown_call(call)
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Returns calls that create the indexes and aliases of a server as FT.INFO shows them, and names what it does not show. A
+/// server without search has none.
 pub(super) fn definitions(client: &mut Client) -> io::Result<Vec<OwnedCall>> {
-    let names = client.call(&["FT._LIST"])?;
-    items(&names)
-        .iter()
-        .map(|name| Ok(definition(name, items(&client.call(&["FT.INFO", &text(name)])?))))
-        .collect()
+    let mut calls = Vec::new();
+    for name in items(&client.call(&["FT._LIST"])?) {
+        let (info, index) = (client.call(&["FT.INFO", &text(name)])?, text(name));
+        let info = items(&info);
+        calls.push(definition(name, info));
+        match value(info, "aliases") {
+            Some(aliases) => calls.extend(
+                items(aliases)
+                    .iter()
+                    .map(|alias| vec![ALIAS_ADD.into(), text(alias).into(), index.clone().into()]),
+            ),
+            None => eprintln!(
+                "The old server does not show the aliases of the index '{index}'. Add them again with FT.ALIASADD."
+            ),
+        }
+        for field in value(info, "attributes").map(items).unwrap_or_default().iter().map(items) {
+            if value(field, "ef_construction").is_some() && value(field, "ef_runtime").is_none() {
+                let field = value(field, "attribute").map(text).unwrap_or_default();
+                eprintln!(
+                    "The old server does not show EF_RUNTIME of '{field}' in the index '{index}'. It gets the default."
+                );
+            }
+        }
+    }
+    Ok(calls)
 }
 
 fn items(frame: &Frame) -> &[Frame] {
@@ -64,7 +107,7 @@ fn definition(name: &Frame, info: &[Frame]) -> OwnedCall {
     const FLAGS: &[&str] =
         &["CASESENSITIVE", "NOSTEM", "INDEXEMPTY", "INDEXMISSING", "SORTABLE", "UNF", "NOINDEX"];
     let part = |name| value(info, name).map(items).unwrap_or_default();
-    let mut words = vec!["FT._CREATEIFNX".to_owned(), text(name)];
+    let mut words = vec![CREATE.to_owned(), text(name)];
     words.extend(
         [
             options(part("index_definition"), RULE),

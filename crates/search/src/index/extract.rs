@@ -212,7 +212,7 @@ impl<'s> Extraction<'s> {
             ));
         }
         self.taken += bytes.len();
-        let vector = format.read(bytes).ok_or("Could not add vector whose length is not finite")?;
+        let vector = format.read(bytes).ok_or("Could not add vector with a number that is not finite")?;
         self.values[field] = ColumnValue::Vector(vector, Neighbours::new());
         Ok(())
     }

@@ -7,8 +7,7 @@ mod insert;
 mod remove;
 mod search;
 
-pub use search::Exploration;
-pub(crate) use search::{AcceptAll, Filtered};
+pub(crate) use search::{AcceptAll, Exploration, Filtered};
 
 use crate::near::Near;
 use crate::rows::Rows;

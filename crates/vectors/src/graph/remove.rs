@@ -27,6 +27,21 @@ impl Graph {
         }
     }
 
+    /// Gives the place and the links of an element to a new one with the same vector.
+    pub(crate) fn hand_over(&mut self, element: u32, heir: u32) {
+        self.add(heir, self.level(element));
+        for level in 0..=self.level(element) {
+            for other in self.linked(element, level).to_vec() {
+                self.unlink(element, other, level);
+                self.link(heir, other, level);
+            }
+        }
+        self.upper.remove(&element);
+        if self.entry == Some(element) {
+            self.entry = Some(heir);
+        }
+    }
+
     /// Links each of these elements to the nearest other one that it is not linked to yet, if both have room.
     fn join(&mut self, space: &impl Points, elements: &[u32], level: usize) {
         for element in elements {

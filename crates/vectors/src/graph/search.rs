@@ -50,7 +50,7 @@ const NEXT_BYTES: usize = 4096;
 
 /// State of a best-first search on one level of a graph. The graph may change between two steps, if elements keep their numbers.
 #[derive(Debug)]
-pub struct Exploration {
+pub(crate) struct Exploration {
     /// A bit for each element whose distance was computed.
     seen: Vec<u64>,
     /// Elements whose links have yet to be followed.
@@ -148,7 +148,7 @@ impl Exploration {
     }
 
     /// Returns the elements that were found, nearest first.
-    pub fn finish(self) -> Vec<Near> {
+    pub(crate) fn finish(self) -> Vec<Near> {
         self.found.into_sorted_vec()
     }
 }

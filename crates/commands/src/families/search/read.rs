@@ -260,7 +260,8 @@ pub fn explain_in_lines(
 /// FT.INFO index. <https://redis.io/docs/latest/commands/ft.info/>
 pub fn info(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (schema, statistics) = describe(ctx, args.get(1))?.ok_or(CommandError::text("Unknown index name"))?;
-    reply_info(&schema, &statistics, reply);
+    let aliases = ctx.txn.keyspace().indexes().catalog().aliases_of(schema.name());
+    reply_info(&schema, &aliases, &statistics, reply);
     Ok(())
 }
 

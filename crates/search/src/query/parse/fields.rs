@@ -77,9 +77,9 @@ impl QueryParser<'_> {
             } else if let Some(quoted) = self.tokens.take(Lexeme::Quoted) {
                 tags.push(normalize(&unescape(&quoted, |_| true).0));
             } else {
-                let mut words = vec![self.value()?];
+                let mut words = vec![self.term()?];
                 while self.sees_value(0) {
-                    words.push(self.value()?);
+                    words.push(self.term()?);
                 }
                 tags.push(normalize(&words.join(&b' ')));
             }

@@ -10,7 +10,7 @@ use super::pattern::TermPattern;
 use super::tree::{Clause, Proximity, SearchQuery, TermGroup};
 use crate::error::{Result, refusal, unsupported};
 use crate::schema::Schema;
-use crate::text::{TermKind, lower_case, stem, words};
+use crate::text::{TermKind, lower_case, stem, unescape_punctuation, words};
 use crate::words::{by_name, lossy, parse};
 use rust_stemmers::Algorithm;
 use std::collections::BTreeMap;
@@ -181,6 +181,12 @@ impl QueryParser<'_> {
         Ok(value.to_vec())
     }
 
+    /// Takes a word or a tag to look for. A parameter may escape punctuation as the query itself does.
+    fn term(&mut self) -> Result<Vec<u8>> {
+        let is_parameter = self.tokens.peek(0) == Some(Lexeme::Parameter);
+        self.value().map(|value| if is_parameter { unescape_punctuation(&value) } else { value })
+    }
+
     fn number(&mut self) -> Result<f64> {
         let sign = if self.tokens.accept("-") { -1.0 } else { 1.0 };
         parse(&self.value()?).map(|number: f64| sign * number).ok_or_else(|| self.tokens.reject())
@@ -198,7 +204,7 @@ impl QueryParser<'_> {
             (true, false) => TermPattern::Prefix,
             (false, true) => TermPattern::Suffix,
             (true, true) => TermPattern::Infix,
-        }(normalize(&self.value()?));
+        }(normalize(&self.term()?));
         if is_prefix {
             self.tokens.expect("*")?;
         }
@@ -221,7 +227,7 @@ impl QueryParser<'_> {
         }
         let edits = (0..3).take_while(|_| self.tokens.accept("%")).count();
         let pattern = if edits > 0 {
-            Some(TermPattern::Fuzzy(lower_case(&self.value()?), edits))
+            Some(TermPattern::Fuzzy(lower_case(&self.term()?), edits))
         } else {
             self.pattern(lower_case)?
         };
@@ -232,7 +238,7 @@ impl QueryParser<'_> {
         if self.tokens.accept("*") {
             return Ok(Some(Clause::Everything));
         }
-        let word = lower_case(&self.value()?);
+        let word = lower_case(&self.term()?);
         Ok(self.word(&word, !self.options.is_verbatim))
     }
 

@@ -31,7 +31,10 @@ pub(crate) fn vector_clause(
             "blob size ({size}) does not match index's expected size ({expected})"
         )));
     }
-    let vector = options.format.read(blob.to_vec().into()).ok_or_else(|| invalid("has no finite length"))?;
+    let vector = options
+        .format
+        .read(blob.to_vec().into())
+        .ok_or_else(|| invalid("has a number that is not finite"))?;
     let vector = QueryVector::new(&options.format, vector);
     Ok(VectorClause { field, vector, parameter: parameter.to_owned(), alias: None, options })
 }
