@@ -8,6 +8,17 @@ use InfoValue::{Bulk, Count, List, Map, Name, Number};
 use redoubt_resp::Reply;
 use rust_stemmers::Algorithm;
 
+/// The figures of Redis's garbage collector. All are 0, because a write frees at once what it replaces.
+const COLLECTOR_FIGURES: &[&str] = &[
+    "bytes_collected",
+    "total_ms_run",
+    "total_cycles",
+    "average_cycle_time_ms",
+    "last_run_time_ms",
+    "gc_numeric_trees_missed",
+    "gc_blocks_denied",
+];
+
 /// A value in the tree from which the reply of FT.INFO is written: a string, number, list or map.
 enum InfoValue<'a> {
     Name(&'a [u8]),
@@ -54,14 +65,6 @@ fn name(text: &str) -> InfoValue<'_> {
 
 /// Writes the reply of FT.INFO.
 pub fn reply_info(schema: &Schema, aliases: &[String], statistics: &IndexStatistics, reply: &mut Reply<'_>) {
-    let mut definition = vec![
-        ("key_type", name(if schema.is_json { "JSON" } else { "HASH" })),
-        ("prefixes", List(schema.prefixes.iter().map(|prefix| Name(prefix)).collect())),
-    ];
-    if schema.language != Algorithm::English {
-        definition.push(("default_language", name(name_of(LANGUAGES, &schema.language))));
-    }
-    definition.push(("default_score", Number(schema.score)));
     let (key, why) = statistics.last_failure.as_ref().map_or((&b"N/A"[..], "N/A"), |(key, why)| (key, why));
     let errors = vec![
         ("indexing failures", Count(statistics.failures)),
@@ -69,10 +72,11 @@ pub fn reply_info(schema: &Schema, aliases: &[String], statistics: &IndexStatist
         ("last indexing error key", Bulk(key)),
     ];
     let megabytes = |bytes: usize| Number(bytes as f64 / f64::from(1 << 20));
+    let share = |sum: usize, count: u64| Number(sum as f64 / count as f64);
     let mut pairs = vec![
         ("index_name", name(&schema.name)),
         ("index_options", List(Vec::new())),
-        ("index_definition", Map(definition)),
+        ("index_definition", definition(schema)),
         ("attributes", List(schema.fields.iter().map(|field| attribute(field, reply.is_resp3())).collect())),
         ("num_docs", Count(statistics.documents)),
         ("max_doc_id", Count(statistics.changes)),
@@ -83,10 +87,24 @@ pub fn reply_info(schema: &Schema, aliases: &[String], statistics: &IndexStatist
         ("doc_table_size_mb", megabytes(statistics.record_bytes)),
         ("sortable_values_size_mb", megabytes(statistics.column_bytes)),
         ("total_index_memory_sz_mb", megabytes(statistics.bytes())),
+        // Keys and positions are part of the table of documents, and the other structures do not exist here.
+        ("key_table_size_mb", megabytes(0)),
+        ("offset_vectors_sz_mb", megabytes(0)),
+        ("tag_overhead_sz_mb", megabytes(0)),
+        ("text_overhead_sz_mb", megabytes(0)),
+        ("geoshapes_sz_mb", megabytes(0)),
+        ("total_inverted_index_blocks", Count(0)),
+        ("records_per_doc_avg", share(statistics.postings, statistics.documents)),
+        ("bytes_per_record_avg", share(statistics.term_bytes, statistics.postings as u64)),
+        // Positions are not counted.
+        ("offsets_per_term_avg", Number(f64::NAN)),
+        ("offset_bits_per_record_avg", Number(f64::NAN)),
         ("hash_indexing_failures", Count(statistics.failures)),
         ("indexing", Count((statistics.unscanned > 0.0).into())),
         ("percent_indexed", Number(1.0 - statistics.unscanned)),
         ("number_of_uses", Count(statistics.searches)),
+        ("cleaning", Count(0)),
+        ("gc_stats", Map(COLLECTOR_FIGURES.iter().map(|figure| (*figure, Number(0.0))).collect())),
         ("Index Errors", Map(errors)),
         ("aliases", List(aliases.iter().map(|alias| name(alias)).collect())),
     ];
@@ -97,6 +115,18 @@ pub fn reply_info(schema: &Schema, aliases: &[String], statistics: &IndexStatist
             .map(|words| ("stopwords_list", List(words.iter().map(|word| Bulk(word)).collect()))),
     );
     Map(pairs).write(reply);
+}
+
+fn definition(schema: &Schema) -> InfoValue<'_> {
+    let mut pairs = vec![
+        ("key_type", name(if schema.is_json { "JSON" } else { "HASH" })),
+        ("prefixes", List(schema.prefixes.iter().map(|prefix| Name(prefix)).collect())),
+    ];
+    if schema.language != Algorithm::English {
+        pairs.push(("default_language", name(name_of(LANGUAGES, &schema.language))));
+    }
+    pairs.push(("default_score", Number(schema.score)));
+    Map(pairs)
 }
 
 fn attribute(field: &SchemaField, is_resp3: bool) -> InfoValue<'_> {

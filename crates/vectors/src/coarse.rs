@@ -167,7 +167,7 @@ mod tests {
         for round in 0..3000 {
             let metric = [Metric::Cosine, Metric::L2, Metric::InnerProduct][round % 3];
             let format = VectorFormat {
-                float: [FloatType::Single, FloatType::Half][round % 2],
+                float: [FloatType::Single, FloatType::Half, FloatType::Brain, FloatType::Double][round % 4],
                 dimensions: rng.usize(64..200),
                 metric,
             };

@@ -31,6 +31,12 @@ pub(crate) struct Kernels {
     /// The same for 16-bit floats.
     pub(crate) dot_halves: RawKernel,
     pub(crate) squares_halves: RawKernel,
+    /// The same for BFLOAT16.
+    pub(crate) dot_brains: RawKernel,
+    pub(crate) squares_brains: RawKernel,
+    /// The same for 64-bit floats. Each term is computed in 64 bits, and the terms are added in 32.
+    pub(crate) dot_doubles: RawKernel,
+    pub(crate) squares_doubles: RawKernel,
 }
 
 /// The fastest products that this processor can compute.
@@ -109,6 +115,34 @@ fn squares_halves(a: &[u8], b: &[u8]) -> f32 {
     sum(a.as_chunks().0, b.as_chunks().0, |a, b| square(widen(a) - widen(b)))
 }
 
+/// Converts a BFLOAT16, which is the upper half of a 32-bit float.
+#[inline(always)]
+pub(crate) fn widen_brain(bytes: [u8; 2]) -> f32 {
+    f32::from_bits(u32::from(u16::from_le_bytes(bytes)) << 16)
+}
+
+#[inline(always)]
+fn dot_brains(a: &[u8], b: &[u8]) -> f32 {
+    sum(a.as_chunks().0, b.as_chunks().0, |a, b| widen_brain(a) * widen_brain(b))
+}
+
+#[inline(always)]
+fn squares_brains(a: &[u8], b: &[u8]) -> f32 {
+    sum(a.as_chunks().0, b.as_chunks().0, |a, b| square(widen_brain(a) - widen_brain(b)))
+}
+
+#[inline(always)]
+fn dot_doubles(a: &[u8], b: &[u8]) -> f32 {
+    sum(a.as_chunks().0, b.as_chunks().0, |a, b| (f64::from_le_bytes(a) * f64::from_le_bytes(b)) as f32)
+}
+
+#[inline(always)]
+fn squares_doubles(a: &[u8], b: &[u8]) -> f32 {
+    sum(a.as_chunks().0, b.as_chunks().0, |a, b| {
+        square((f64::from_le_bytes(a) - f64::from_le_bytes(b)) as f32)
+    })
+}
+
 #[inline(always)]
 fn dot_bytes(a: &[i8], b: &[i8]) -> i32 {
     let mut sum = 0;
@@ -154,6 +188,10 @@ const PLAIN: Kernels = Kernels {
     squares_singles,
     dot_halves,
     squares_halves,
+    dot_brains,
+    squares_brains,
+    dot_doubles,
+    squares_doubles,
 };
 
 /// Defines products that use these instructions.
@@ -162,7 +200,8 @@ macro_rules! compiled_for {
     ($name:ident, $features:literal) => {
         const $name: Kernels = compiled_for!(
             $features: dot(f32) -> f32, dot_bytes(i8) -> i32, dot_nibbles(i16) -> i32, differing_bits(u64) -> u32,
-            dot_singles(u8) -> f32, squares_singles(u8) -> f32, dot_halves(u8) -> f32, squares_halves(u8) -> f32
+            dot_singles(u8) -> f32, squares_singles(u8) -> f32, dot_halves(u8) -> f32, squares_halves(u8) -> f32,
+            dot_brains(u8) -> f32, squares_brains(u8) -> f32, dot_doubles(u8) -> f32, squares_doubles(u8) -> f32
         );
     };
     ($features:literal: $($kernel:ident($number:ty) -> $result:ty),*) => {
@@ -220,8 +259,15 @@ mod tests {
             let raw =
                 |floats: &[f32]| -> Vec<u8> { floats.iter().flat_map(|float| float.to_le_bytes()).collect() };
             let raws = |of: &Kernels| {
-                [of.dot_singles, of.squares_singles, of.dot_halves, of.squares_halves]
-                    .map(|kernel| kernel(&raw(&a), &raw(&b)).to_bits())
+                [
+                    of.dot_singles,
+                    of.squares_singles,
+                    of.dot_halves,
+                    of.squares_halves,
+                    of.dot_doubles,
+                    of.squares_doubles,
+                ]
+                .map(|kernel| kernel(&raw(&a), &raw(&b)).to_bits())
             };
             assert_eq!(raws(kernels()), raws(&PLAIN), "{len} floats as bytes");
             assert_eq!(raws(&PLAIN)[0], dot(&a, &b).to_bits());

@@ -1,6 +1,6 @@
 //! Vectors in the form that clients send for search indexes, and their distances.
 
-use crate::kernel::{RawKernel, kernels};
+use crate::kernel::{RawKernel, kernels, widen_brain};
 use bytes::Bytes;
 use redoubt_datatype::half::{is_finite, narrow, widen};
 
@@ -8,13 +8,17 @@ use redoubt_datatype::half::{is_finite, narrow, widen};
 const SQUARE_MIN: f32 = 1e-30;
 const SQUARE_MAX: f32 = 1e37;
 
-/// Type of the numbers of a vector in a search index: 32-bit or 16-bit floats.
+/// Type of the numbers of a vector in a search index: floats of 16, 32 or 64 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FloatType {
     /// FLOAT32.
     Single,
     /// FLOAT16.
     Half,
+    /// BFLOAT16.
+    Brain,
+    /// FLOAT64.
+    Double,
 }
 
 /// Distance function of a vector field.
@@ -59,7 +63,12 @@ impl RawVector {
 impl VectorFormat {
     /// Size of a vector in bytes.
     pub fn bytes(&self) -> usize {
-        self.dimensions * if self.float == FloatType::Single { 4 } else { 2 }
+        self.dimensions
+            * match self.float {
+                FloatType::Half | FloatType::Brain => 2,
+                FloatType::Single => 4,
+                FloatType::Double => 8,
+            }
     }
 
     /// Appends a number to the bytes of a vector.
@@ -67,6 +76,12 @@ impl VectorFormat {
         match self.float {
             FloatType::Single => bytes.extend((number as f32).to_le_bytes()),
             FloatType::Half => bytes.extend(narrow(number).to_le_bytes()),
+            FloatType::Brain => {
+                // Rounds to the nearest, and of two to the even one.
+                let bits = (number as f32).to_bits();
+                bytes.extend(((bits.saturating_add(0x7FFF + (bits >> 16 & 1)) >> 16) as u16).to_le_bytes());
+            }
+            FloatType::Double => bytes.extend(number.to_le_bytes()),
         }
     }
 
@@ -78,6 +93,8 @@ impl VectorFormat {
         match self.float {
             FloatType::Single => each(bytes, |number| f32::from_le_bytes(number).into()),
             FloatType::Half => each(bytes, |number| widen(number).into()),
+            FloatType::Brain => each(bytes, |number| widen_brain(number).into()),
+            FloatType::Double => each(bytes, f64::from_le_bytes),
         }
     }
 
@@ -130,6 +147,8 @@ impl VectorFormat {
         match self.float {
             FloatType::Single => (all.dot_singles, all.squares_singles),
             FloatType::Half => (all.dot_halves, all.squares_halves),
+            FloatType::Brain => (all.dot_brains, all.squares_brains),
+            FloatType::Double => (all.dot_doubles, all.squares_doubles),
         }
     }
 
@@ -166,7 +185,13 @@ mod tests {
 
     #[test]
     fn finite_vectors_of_any_length_have_distances() {
-        let sizes = [(FloatType::Single, 3e38), (FloatType::Single, 1e-30)];
+        let sizes = [
+            (FloatType::Single, 3e38),
+            (FloatType::Single, 1e-30),
+            (FloatType::Brain, 3e38),
+            (FloatType::Double, 1e308),
+            (FloatType::Double, 1e-300),
+        ];
         for (float, size) in sizes {
             for metric in [Metric::Cosine, Metric::L2, Metric::InnerProduct] {
                 let format = VectorFormat { float, dimensions: 64, metric };

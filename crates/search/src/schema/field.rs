@@ -5,8 +5,12 @@ use crate::words::{ArgumentReader, by_name, lossy};
 use redoubt_json::Path;
 use redoubt_vectors::{DIMENSIONS_MAX, FloatType, GraphOptions, Metric, VectorFormat};
 
-pub(crate) const FLOAT_TYPES: &[(&str, FloatType)] =
-    &[("FLOAT32", FloatType::Single), ("FLOAT16", FloatType::Half)];
+pub(crate) const FLOAT_TYPES: &[(&str, FloatType)] = &[
+    ("FLOAT32", FloatType::Single),
+    ("FLOAT16", FloatType::Half),
+    ("BFLOAT16", FloatType::Brain),
+    ("FLOAT64", FloatType::Double),
+];
 pub(crate) const METRICS: &[(&str, Metric)] =
     &[("COSINE", Metric::Cosine), ("L2", Metric::L2), ("IP", Metric::InnerProduct)];
 
