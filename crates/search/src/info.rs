@@ -75,7 +75,7 @@ pub fn reply_info(schema: &Schema, aliases: &[String], statistics: &IndexStatist
     let share = |sum: usize, count: u64| Number(sum as f64 / count as f64);
     let mut pairs = vec![
         ("index_name", name(&schema.name)),
-        ("index_options", List(Vec::new())),
+        ("index_options", List(schema.options.flags().map(name).collect())),
         ("index_definition", definition(schema)),
         ("attributes", List(schema.fields.iter().map(|field| attribute(field, reply.is_resp3())).collect())),
         ("num_docs", Count(statistics.documents)),
@@ -122,10 +122,14 @@ fn definition(schema: &Schema) -> InfoValue<'_> {
         ("key_type", name(if schema.is_json { "JSON" } else { "HASH" })),
         ("prefixes", List(schema.prefixes.iter().map(|prefix| Name(prefix)).collect())),
     ];
+    let options = &schema.options;
+    pairs.extend(options.filter.as_ref().map(|filter| ("filter", name(&filter.text))));
     if schema.language != Algorithm::English {
         pairs.push(("default_language", name(name_of(LANGUAGES, &schema.language))));
     }
+    pairs.extend(options.language_field.as_deref().map(|field| ("language_field", name(field))));
     pairs.push(("default_score", Number(schema.score)));
+    pairs.extend(options.score_field.as_deref().map(|field| ("score_field", name(field))));
     Map(pairs)
 }
 
@@ -161,6 +165,7 @@ fn attribute(field: &SchemaField, is_resp3: bool) -> InfoValue<'_> {
         ("UNF", field.is_sortable && !field.is_normalized),
         ("NOSTEM", matches!(field.kind, FieldKind::Text { stems: false, .. })),
         ("NOINDEX", !field.is_indexed),
+        ("WITHSUFFIXTRIE", field.has_suffix_trie),
         ("INDEXEMPTY", field.indexes_empty),
         ("INDEXMISSING", field.indexes_missing),
     ];

@@ -10,6 +10,7 @@ mod cursor;
 mod datum;
 mod document;
 mod error;
+mod expression;
 mod geo;
 mod index;
 mod info;

@@ -2,6 +2,7 @@
 
 use crate::error::{Result, refusal};
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 /// The words of a command call, as owned byte strings.
@@ -15,6 +16,28 @@ pub(crate) fn lossy(bytes: &[u8]) -> Cow<'_, str> {
 /// Parses a number. NaN is none.
 pub(crate) fn parse<T: FromStr + PartialOrd>(bytes: &[u8]) -> Option<T> {
     str::from_utf8(bytes).ok()?.parse().ok().filter(|number: &T| number.partial_cmp(number).is_some())
+}
+
+/// Returns the length of the number at the beginning of a text, or 0.
+pub(crate) fn number_len(text: &[u8]) -> usize {
+    let digits = |from: usize| {
+        Some(from + text.get(from..)?.iter().take_while(|byte| byte.is_ascii_digit()).count())
+            .filter(|end| *end > from)
+    };
+    let behind = |at: usize, marks: &[u8]| text.get(at).filter(|byte| marks.contains(byte)).map(|_| at + 1);
+    let sign = behind(0, b"-").unwrap_or(0);
+    let Some(end) = behind(digits(sign).unwrap_or(sign), b".").and_then(digits).or(digits(sign)) else {
+        return 0;
+    };
+    behind(end, b"eE").and_then(|at| digits(behind(at, b"+-").unwrap_or(at))).unwrap_or(end)
+}
+
+/// The values of PARAMS by their names.
+pub(crate) type QueryParameters<'a> = BTreeMap<&'a [u8], &'a [u8]>;
+
+/// Returns the value of a parameter.
+pub(crate) fn parameter<'a>(parameters: &QueryParameters<'a>, name: &[u8]) -> Result<&'a [u8]> {
+    parameters.get(name).copied().ok_or_else(|| refusal!("No such parameter `{}`", lossy(name)))
 }
 
 /// Looks a keyword up in a table, in any case.

@@ -104,7 +104,7 @@ pub(super) fn clause(rng: &mut Rng, depth: u32) -> String {
 /// Returns a call whose reply depends neither on scores nor on the order of writes.
 pub(super) fn query(rng: &mut Rng) -> String {
     let (index, filter) = (rng.choice(["h", "j"]).unwrap(), clause(rng, 2));
-    let call = match rng.u32(..6) {
+    let call = match rng.u32(..9) {
         0 => format!("SEARCH {index} '({filter})=>[KNN 7 @v $v AS d]' SORTBY d RETURN 2 d title LIMIT 1 5"),
         // Redis sometimes loses the distance beside a negation.
         1 => format!("SEARCH {index} '@v:[VECTOR_RANGE 600000 $v] ({filter})' SORTBY id RETURN 1 n"),
@@ -112,6 +112,17 @@ pub(super) fn query(rng: &mut Rng) -> String {
             "AGGREGATE {index} '{filter}' GROUPBY 1 @n REDUCE COUNT 0 AS c REDUCE AVG 1 @id AS a APPLY '@a * 2 - @c' AS x SORTBY 2 @n DESC"
         ),
         3 => format!("SEARCH {index} '{filter}' SORTBY id DESC RETURN 3 n tag body LIMIT {} 4", rng.u32(..9)),
+        4 => format!(
+            "SEARCH {index} '{filter}' SORTBY id NOCONTENT FILTER n ({} 25 GEOFILTER at 10.5 50.5 40 km",
+            rng.i32(-10..20)
+        ),
+        5 => {
+            let keys: String = (0..40).map(|at| format!(" {index}:{}", 8 * at + rng.u32(..8))).collect();
+            format!("SEARCH {index} '{filter}' SORTBY id NOCONTENT INKEYS 40{keys}")
+        }
+        6 => format!(
+            "AGGREGATE {index} '{filter}' LOAD 1 @id APPLY '@id * 7654321' AS t APPLY 'format(\"%s %s\", timefmt(month(@t)), dayofyear(@t))' AS d GROUPBY 1 @d REDUCE MAX 1 @t AS m SORTBY 2 @m DESC"
+        ),
         _ => format!("SEARCH {index} '{filter}' SORTBY id NOCONTENT LIMIT 0 1000"),
     };
     format!("FT.{call} DIALECT 2 PARAMS 2 v \"{}\"", blob(vector(rng)))

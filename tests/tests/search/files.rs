@@ -60,6 +60,56 @@ fn a_restart_and_a_full_sync_read_the_graph() {
 }
 
 #[test]
+fn keys_that_the_scan_has_skipped_are_indexed_when_they_are_loaded() {
+    let folder = TestDir::with("unused", b"");
+    let start = || {
+        TestServer::ours(&[("dir", folder.path()), ("appendonly", "yes"), ("repl-diskless-sync-delay", "0")])
+    };
+    let (primary, early, late) = (start(), TestServer::ours(&[]), TestServer::ours(&[]));
+    follow(&early, primary.port);
+    settle(&primary, &early);
+    for line in ["HSET old t x", "FT.CREATE i SKIPINITIALSCAN SCHEMA t TAG", "HSET new t x"] {
+        run(&mut primary.client(), line);
+    }
+    follow(&late, primary.port);
+    [&early, &late].into_iter().for_each(|replica| settle(&primary, replica));
+    assert_eq!([&primary, &early, &late].map(|server| count(&mut server.client(), "i")), [1, 1, 2]);
+    let mut server = primary;
+    for preamble in ["no", "yes"] {
+        run(&mut server.client(), &format!("CONFIG SET aof-use-rdb-preamble {preamble}"));
+        run(&mut server.client(), "BGREWRITEAOF");
+        until("the file is rewritten", || number(&server, "persistence", "aof_rewrite_in_progress") == 0);
+        drop(server);
+        server = start();
+        until("the file is loaded", || number(&server, "persistence", "loading") == 0);
+        assert_eq!(count(&mut server.client(), "i"), 2);
+    }
+}
+
+#[test]
+fn options_of_redis_arrive_by_snapshot_and_by_copy() {
+    let Some(old) = TestServer::start(ServerKind::Redis8Modules, &[("repl-diskless-sync-delay", "0")]) else {
+        return;
+    };
+    run(
+        &mut old.client(),
+        "FT.CREATE i FILTER @n>1 LANGUAGE_FIELD l SCORE_FIELD s NOOFFSETS NOFIELDS NOFREQS SCHEMA t TEXT WITHSUFFIXTRIE",
+    );
+    run(&mut old.client(), "FT.CREATE plain SCHEMA t TEXT");
+    for more in [&["--copy"][..], &[]] {
+        let new = TestServer::ours(&[]);
+        let output =
+            migrate(&[&["--from", &url(&old), "--to", &url(&new), "--cutover", "auto"], more].concat());
+        assert!(output.status.success(), "{}", text(&output));
+        for part in ["index_options", "index_definition", "attributes"] {
+            for index in ["i", "plain"] {
+                assert_eq!(info(&mut new.client(), index, part), info(&mut old.client(), index, part));
+            }
+        }
+    }
+}
+
+#[test]
 fn other_servers_pass_over_indexes() {
     let ours = TestServer::ours(&[("rdb-version", "10")]);
     for line in
@@ -104,7 +154,7 @@ fn definitions_of_redis_are_read_or_named() {
     let said = tool(&["restore", "--to", &url(&restored), &format!("{}/dump.rdb", folder.path())]);
     for (server, said) in [(&started, started.log()), (&restored, said)] {
         assert!(
-            said.contains("FILTER is not supported")
+            said.contains("is not supported")
                 && said.contains("FT.CREATE l ON HASH PREFIX 1 \"\" FILTER @a>1"),
             "{said}"
         );

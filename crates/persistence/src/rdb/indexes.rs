@@ -15,10 +15,14 @@ const OWN_STOP_WORDS: u64 = 0x8;
 const SYNONYMS: u64 = 0x100;
 const TEMPORARY: u64 = 0x200;
 
+/// Options of an index by the flags that they clear.
+const OMISSIONS: &[(u64, &str)] = &[(0x1, "NOOFFSETS"), (0x2, "NOFIELDS"), (0x10, "NOFREQS"), (0x40, "NOHL")];
+
 /// Options of a field by their flags, in the order that FT.CREATE has them.
 const OPTIONS: &[(u64, &str)] = &[
     (2, "NOSTEM"),
     (8, "PHONETIC dm:en"),
+    (64, "WITHSUFFIXTRIE"),
     (256, "INDEXEMPTY"),
     (512, "INDEXMISSING"),
     (1, "SORTABLE"),
@@ -139,6 +143,7 @@ impl DefinitionReader<'_> {
         let language =
             LANGUAGES.iter().find(|(number, _)| *number == language).map_or("unknown", |(_, name)| name);
         self.push(&format!("LANGUAGE {language} SCORE {score}"));
+        OMISSIONS.iter().filter(|(flag, _)| flags & flag == 0).for_each(|(_, option)| self.push(option));
         if self.version >= INDEX_ALL_FROM {
             self.number()?;
         }

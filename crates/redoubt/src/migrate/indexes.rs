@@ -104,13 +104,22 @@ fn definition(name: &Frame, info: &[Frame]) -> OwnedCall {
         ("ef_construction", "EF_CONSTRUCTION"),
         ("ef_runtime", "EF_RUNTIME"),
     ];
-    const FLAGS: &[&str] =
-        &["CASESENSITIVE", "NOSTEM", "INDEXEMPTY", "INDEXMISSING", "SORTABLE", "UNF", "NOINDEX"];
+    const FLAGS: &[&str] = &[
+        "CASESENSITIVE",
+        "NOSTEM",
+        "WITHSUFFIXTRIE",
+        "INDEXEMPTY",
+        "INDEXMISSING",
+        "SORTABLE",
+        "UNF",
+        "NOINDEX",
+    ];
     let part = |name| value(info, name).map(items).unwrap_or_default();
     let mut words = vec![CREATE.to_owned(), text(name)];
     words.extend(
         [
             options(part("index_definition"), RULE),
+            part("index_options").iter().map(text).collect(),
             options(info, &[("stopwords_list", "STOPWORDS")]),
             vec!["SCHEMA".into()],
         ]

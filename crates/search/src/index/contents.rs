@@ -82,6 +82,8 @@ pub(crate) struct IndexContents {
     by_key: HashTable<u32>,
     hasher: RandomState,
     free: Vec<u32>,
+    /// The score of each document, if the index has a SCORE_FIELD.
+    scores: Vec<Option<f32>>,
     /// Bytes of all keys and occurrences.
     record_bytes: usize,
 }
@@ -101,6 +103,7 @@ impl IndexContents {
             by_key: HashTable::new(),
             hasher: RandomState::default(),
             free: Vec::new(),
+            scores: Vec::new(),
             record_bytes: 0,
         }
     }
@@ -108,6 +111,12 @@ impl IndexContents {
     #[inline]
     pub(crate) fn record(&self, document: u32) -> &DocumentRecord {
         &self.records[document as usize]
+    }
+
+    /// Returns the factor of all scores of a document.
+    #[inline]
+    pub(crate) fn score(&self, document: u32) -> f64 {
+        self.scores.get(document as usize).copied().flatten().map_or(self.schema.score, f64::from)
     }
 
     /// Returns the document number of a key.
@@ -168,6 +177,9 @@ impl IndexContents {
         }
         record.greatest_frequency = extraction.greatest_frequency().try_into().unwrap_or(u16::MAX);
         (record.slot, record.expire_ms) = (key.slot, key.expire_ms.unwrap_or(i64::MAX));
+        if self.schema.options.score_field.is_some() {
+            *row_mut(&mut self.scores, document, || None) = extraction.traits.score;
+        }
         self.columns
             .iter_mut()
             .zip(extraction.values)
@@ -209,5 +221,6 @@ impl IndexContents {
             + self.record_bytes
             + self.by_key.allocation_size()
             + size_of_val(&*self.free)
+            + size_of_val(&*self.scores)
     }
 }

@@ -1,5 +1,6 @@
 //! Extraction of the terms, numbers and vectors of a document. It needs no lock of the index.
 
+use super::rules::DocumentTraits;
 use super::terms::{Occurrence, POSITIONS};
 use crate::document::{DocumentRef, HashFields, find};
 use crate::geo::GeoPoint;
@@ -36,6 +37,7 @@ pub(super) struct Extraction<'s> {
     pub(super) values: Vec<ColumnValue>,
     /// Weighted number of words.
     pub(super) length: u64,
+    pub(super) traits: DocumentTraits,
     position: u32,
     /// Bytes of the values that the fields have taken.
     taken: usize,
@@ -53,11 +55,18 @@ fn document_size(schema: &Schema, document: DocumentRef<'_>) -> usize {
 }
 
 impl<'s> Extraction<'s> {
-    /// Extracts all fields. The error is the reason why the document cannot be indexed.
-    pub(super) fn of(schema: &'s Schema, document: DocumentRef<'_>) -> Result<Extraction<'s>, String> {
+    /// Extracts all fields, unless the filter of the index keeps the document out. The error is the reason why it cannot be indexed.
+    pub(super) fn of(
+        schema: &'s Schema,
+        key: &[u8],
+        document: DocumentRef<'_>,
+    ) -> Result<Option<Extraction<'s>>, String> {
+        let Some(traits) = DocumentTraits::of(schema, key, document).map_err(|why| why.to_string())? else {
+            return Ok(None);
+        };
         let values = schema.fields.iter().map(|_| ColumnValue::None).collect();
         let mut extraction =
-            Extraction { schema, terms: Vec::new(), values, length: 0, position: 0, taken: 0 };
+            Extraction { schema, terms: Vec::new(), values, length: 0, traits, position: 0, taken: 0 };
         let (budget, size) =
             (JsonBudget::default().for_search(), LazyCell::new(|| document_size(schema, document)));
         for (number, field) in schema.fields.iter().enumerate() {
@@ -78,7 +87,7 @@ impl<'s> Extraction<'s> {
         }
         extraction.terms.sort_unstable();
         extraction.terms.dedup();
-        Ok(extraction)
+        Ok(Some(extraction))
     }
 
     /// Returns the weighted frequency of the most frequent word or stem. Redis adds 1 for each vector.
@@ -179,7 +188,7 @@ impl<'s> Extraction<'s> {
             self.term(number, TermKind::Word, &word)?;
             if stems
                 && word.len() >= STEMMED_FROM
-                && let Some(stem) = stem(schema.language, &word)
+                && let Some(stem) = stem(self.traits.language, &word)
             {
                 self.term(number, TermKind::Stem, &stem)?;
             }

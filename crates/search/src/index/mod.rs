@@ -4,6 +4,7 @@ mod columns;
 mod contents;
 mod extract;
 mod image;
+mod rules;
 mod terms;
 
 pub use contents::IndexedKey;
@@ -83,11 +84,11 @@ pub struct SearchIndex {
 }
 
 impl SearchIndex {
-    /// Creates an empty index whose scan of existing keys has yet to begin.
+    /// Creates an empty index whose scan of existing keys has yet to begin, unless SKIPINITIALSCAN leaves it out.
     pub(crate) fn new(schema: Arc<Schema>) -> SearchIndex {
         SearchIndex {
+            scan: Mutex::new((!schema.options.skips_scan).then_some((0, 0))),
             contents: RwLock::new(IndexContents::new(schema, true)),
-            scan: Mutex::new(Some((0, 0))),
             loaded_image: Mutex::default(),
             last_failure: Mutex::default(),
             failures: AtomicU64::new(0),
@@ -131,7 +132,7 @@ impl SearchIndex {
         }
         let schema = self.schema();
         let document = document.filter(|document| matches!(document, DocumentRef::Json(_)) == schema.is_json);
-        match document.map(|document| Extraction::of(&schema, document)) {
+        match document.and_then(|document| Extraction::of(&schema, key.name, document).transpose()) {
             Some(Ok(mut extraction)) => {
                 for (field, value) in extraction.values.iter_mut().enumerate() {
                     if let ColumnValue::Vector(vector, neighbours) = value {

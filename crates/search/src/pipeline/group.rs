@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Bytes that a group takes beside its values and rows.
 const GROUP_BYTES: usize = 160;
+/// Most values of RANDOM_SAMPLE, as in Redis.
+const SAMPLE_MAX: usize = 1000;
 
 /// A REDUCE function of GROUPBY, which computes one value from all rows of a group. Each number is that of a column.
 #[derive(Debug)]
@@ -21,6 +23,15 @@ pub(super) enum Reducer {
     Numbers(usize, fn(&[f64]) -> f64),
     /// The value of the first row, by another column and a direction if they are given.
     FirstValue(usize, Option<(usize, bool)>),
+    /// The least number that this share of all numbers does not exceed.
+    Quantile(usize, f64),
+    /// So many values at equal intervals. Chance would give each replica another answer.
+    Sample(usize, usize),
+}
+
+fn quantile(mut numbers: Vec<f64>, share: f64) -> f64 {
+    let rank = ((share * numbers.len() as f64).ceil() as usize).saturating_sub(1);
+    if numbers.is_empty() { 0.0 } else { *numbers.select_nth_unstable_by(rank, f64::total_cmp).1 }
 }
 
 fn deviation(numbers: &[f64]) -> f64 {
@@ -55,7 +66,22 @@ impl Reducer {
             "AVG" => Reducer::Average(next()?),
             "STDDEV" => Reducer::Numbers(next()?, deviation),
             "FIRST_VALUE" => Reducer::FirstValue(next()?, None),
-            "QUANTILE" | "RANDOM_SAMPLE" | "HLL" | "HLL_SUM" => return Err(unsupported(name)),
+            "QUANTILE" => {
+                let (column, share) = (next()?, arguments.number(name)?);
+                if !(0.0..=1.0).contains(&share) {
+                    return Err(refusal!("Percentage must be between 0.0 and 1.0"));
+                }
+                // The result is exact, whatever resolution is asked for.
+                if !arguments.is_empty() {
+                    arguments.number::<u32>("<resolution>")?;
+                }
+                Reducer::Quantile(column, share)
+            }
+            "RANDOM_SAMPLE" => match (next()?, arguments.number("<sample size>")?) {
+                (column, size @ ..=SAMPLE_MAX) => Reducer::Sample(column, size),
+                _ => return Err(refusal!("Sample size too large")),
+            },
+            "HLL" | "HLL_SUM" => return Err(unsupported(name)),
             _ => return Err(refusal!("No such reducer: {name}")),
         };
         if let Reducer::FirstValue(_, order) = &mut reducer
@@ -92,6 +118,16 @@ impl Reducer {
             Reducer::Numbers(column, compute) => {
                 let numbers: Vec<f64> = values(column).filter_map(Datum::number).collect();
                 Datum::Number(if numbers.is_empty() { 0.0 } else { compute(&numbers) })
+            }
+            Reducer::Quantile(column, share) => {
+                Datum::Number(quantile(values(column).filter_map(Datum::number).collect(), share))
+            }
+            Reducer::Sample(column, size) => {
+                let all: Vec<&Datum> = values(column).collect();
+                let size = size.min(all.len());
+                Datum::List(
+                    (0..size).filter_map(|at| Some(all[at * all.len() / size].text()?.into())).collect(),
+                )
             }
             Reducer::FirstValue(column, order) => {
                 let first = order.map_or(rows.first(), |(by, descends)| {

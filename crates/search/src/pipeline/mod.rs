@@ -1,19 +1,17 @@
 //! The steps of FT.AGGREGATE and FT.HYBRID: LOAD, APPLY, FILTER, GROUPBY, SORTBY and LIMIT. They run on the node that the client asked,
 //! on values that are loaded already, without any lock.
 
-mod expression;
-mod functions;
 mod group;
 
 use crate::datum::Datum;
 use crate::document::LoadedField;
 use crate::error::{Result, SearchError, refusal};
+use crate::expression::RowExpression;
 use crate::meter::ResultMeter;
 use crate::query::QueryOptions;
 use crate::schema::Schema;
 use crate::select::Hit;
 use crate::words::ArgumentReader;
-use expression::RowExpression;
 use group::Reducer;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -262,13 +260,14 @@ impl AggregatePipeline {
                 PipelineStep::Apply(expression, column) => {
                     for (row, _) in &mut rows {
                         row.resize(row.len().max(column + 1), Datum::Missing);
-                        row[*column] = meter.count(expression.evaluate(row, options, meter)?)?;
+                        row[*column] =
+                            meter.count(expression.evaluate(row, &options.parameters, meter)?)?;
                     }
                 }
                 PipelineStep::Filter(expression) => {
                     let passed = rows.into_iter().filter_map(|row| {
                         expression
-                            .evaluate(&row.0, options, meter)
+                            .evaluate(&row.0, &options.parameters, meter)
                             .map(|value| value.is_true().then_some(row))
                             .transpose()
                     });

@@ -35,6 +35,7 @@ impl SearchQuery {
         let text = match clause {
             Clause::Nothing => "<empty>".into(),
             Clause::Everything => "<WILDCARD>".into(),
+            Clause::Keys(keys) => format!("IDS {{{}}}", lossy(&keys.join(&b','))),
             Clause::Terms(group) => describe_terms(&self.groups[*group], schema, budget)?,
             Clause::Range { field, range, is_open } => {
                 let (start, left) =

@@ -2,7 +2,7 @@
 
 use crate::error::{Result, SearchError, refusal};
 use crate::text::{first_word, unescape};
-use crate::words::lossy;
+use crate::words::{lossy, number_len};
 
 /// Most tokens of a query.
 const TOKENS_MAX: usize = 1 << 20;
@@ -33,20 +33,6 @@ struct QueryToken {
     text: Vec<u8>,
     start: usize,
     end: usize,
-}
-
-/// Returns the length of the number at the beginning of a text, or 0.
-pub(crate) fn number_len(text: &[u8]) -> usize {
-    let digits = |from: usize| {
-        Some(from + text.get(from..)?.iter().take_while(|byte| byte.is_ascii_digit()).count())
-            .filter(|end| *end > from)
-    };
-    let behind = |at: usize, marks: &[u8]| text.get(at).filter(|byte| marks.contains(byte)).map(|_| at + 1);
-    let sign = behind(0, b"-").unwrap_or(0);
-    let Some(end) = behind(digits(sign).unwrap_or(sign), b".").and_then(digits).or(digits(sign)) else {
-        return 0;
-    };
-    behind(end, b"eE").and_then(|at| digits(behind(at, b"+-").unwrap_or(at))).unwrap_or(end)
 }
 
 /// Reads the token at the beginning of a text: kind, text and length. Other punctuation separates tokens, as blanks do.

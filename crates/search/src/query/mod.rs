@@ -4,9 +4,9 @@ mod explain;
 mod lex;
 mod parse;
 mod pattern;
+mod restriction;
 mod tree;
 
-pub(crate) use lex::number_len;
 pub(crate) use parse::{QueryOptions, vector_clause};
 pub(crate) use pattern::TermPattern;
 pub(crate) use tree::{Clause, Proximity, SearchQuery, TermGroup, VectorClause};

@@ -21,7 +21,7 @@ pub(crate) struct SearchQuery {
 }
 
 /// A node in the tree of a parsed query: a condition on documents, or a combination of other clauses.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) enum Clause {
     #[default]
     Nothing,
@@ -46,6 +46,8 @@ pub(crate) enum Clause {
         vector: usize,
         radius: f32,
     },
+    /// The key is one of these, which are sorted.
+    Keys(Arc<[Box<[u8]>]>),
     And(Vec<Clause>, Proximity),
     Or(Vec<Clause>),
     Not(Box<Clause>),

@@ -6,7 +6,7 @@ use crate::document::LoadedField;
 use crate::error::{Result, refusal, unsupported};
 use crate::meter::ResultMeter;
 use crate::pipeline::NamedValues;
-use crate::query::{QueryOptions, SearchQuery};
+use crate::query::{Clause, QueryOptions, SearchQuery};
 use crate::schema::{Schema, read_language};
 use crate::select::{HitSelection, SCORERS, Scorer};
 use crate::words::{ArgumentReader, by_name, lossy};
@@ -17,11 +17,8 @@ use redoubt_resp::Reply;
 const UNSUPPORTED: &[&str] = &[
     "EXPANDER",
     "EXPLAINSCORE",
-    "FILTER",
     "FORMAT",
-    "GEOFILTER",
     "HIGHLIGHT",
-    "INKEYS",
     "PAYLOAD",
     "SUMMARIZE",
     "WITHCURSOR",
@@ -36,6 +33,8 @@ pub(super) struct CommonOptions<'a> {
     pub(super) timeout_ms: u64,
     /// Set by WITHCURSOR, which only FT.AGGREGATE has.
     pub(super) cursor: Option<CursorOptions>,
+    /// The conditions of FILTER, GEOFILTER and INKEYS.
+    conditions: Vec<Clause>,
 }
 
 impl<'a> CommonOptions<'a> {
@@ -75,6 +74,9 @@ impl<'a> CommonOptions<'a> {
                 query.fields = (!names.is_empty())
                     .then(|| names.iter().filter_map(|name| Some(schema.field(&lossy(name))?.0)).collect());
             }
+            "FILTER" => self.conditions.push(Clause::read_range(reader, schema)?),
+            "GEOFILTER" => self.conditions.push(Clause::read_circle(reader, schema)?),
+            "INKEYS" => self.conditions.push(Clause::read_keys(reader)?),
             // Matches are always counted.
             "WITHCOUNT" | "WITHOUTCOUNT" => {}
             _ if UNSUPPORTED.contains(&keyword) => return Err(unsupported(keyword)),
@@ -91,8 +93,10 @@ impl<'a> CommonOptions<'a> {
         fields: Vec<LoadedField>,
         is_whole: bool,
     ) -> Result<HitSelection> {
-        let (query, whole) =
-            (SearchQuery::parse(text, schema, &self.query)?, is_whole.then(|| LoadedField::new(schema, "$")));
+        let (query, whole) = (
+            SearchQuery::parse(text, schema, &self.query)?.restricted(&self.conditions),
+            is_whole.then(|| LoadedField::new(schema, "$")),
+        );
         Ok(HitSelection { query, fields, whole, timeout_ms: self.timeout_ms, ..HitSelection::default() })
     }
 }

@@ -55,6 +55,8 @@ pub(crate) struct SchemaField {
     pub(crate) is_indexed: bool,
     pub(crate) indexes_empty: bool,
     pub(crate) indexes_missing: bool,
+    /// WITHSUFFIXTRIE, which only FT.INFO shows: suffixes are found without it.
+    pub(crate) has_suffix_trie: bool,
 }
 
 impl SchemaField {
@@ -83,6 +85,7 @@ impl SchemaField {
             is_indexed: true,
             indexes_empty: false,
             indexes_missing: false,
+            has_suffix_trie: false,
         };
         while field.read_option(reader)? {}
         field.is_normalized &= !is_json
@@ -109,8 +112,7 @@ impl SchemaField {
                 }
             },
             ("CASESENSITIVE", FieldKind::Tag { keeps_case, .. }) => *keeps_case = true,
-            // Suffixes are found without it.
-            ("WITHSUFFIXTRIE", FieldKind::Text { .. } | FieldKind::Tag { .. }) => {}
+            ("WITHSUFFIXTRIE", FieldKind::Text { .. } | FieldKind::Tag { .. }) => self.has_suffix_trie = true,
             ("INDEXEMPTY", FieldKind::Text { .. } | FieldKind::Tag { .. }) => self.indexes_empty = true,
             ("INDEXMISSING", _) => self.indexes_missing = true,
             (_, FieldKind::Vector(_)) => return Ok(false),

@@ -1,6 +1,7 @@
 //! The definition of an index: the keys that it covers and their fields.
 
 mod field;
+mod options;
 
 pub(crate) use field::{FLOAT_TYPES, FieldKind, METRICS, SchemaField, VectorOptions};
 
@@ -8,6 +9,7 @@ use crate::error::left_out;
 use crate::error::{Result, refusal, unsupported};
 use crate::text::{LANGUAGES, STOP_WORDS, lower_case};
 use crate::words::{ArgumentReader, OwnedCall, by_name};
+use options::IndexOptions;
 use rust_stemmers::Algorithm;
 
 /// Most fields of an index, as in Redis.
@@ -27,6 +29,7 @@ pub struct Schema {
     pub(crate) score: f64,
     /// Sorted stop words, unless they are the default ones.
     pub(crate) stop_words: Option<Vec<Vec<u8>>>,
+    pub(crate) options: IndexOptions,
     pub(crate) fields: Vec<SchemaField>,
     /// Arguments of an FT.CREATE that gives this definition.
     arguments: OwnedCall,
@@ -49,6 +52,7 @@ impl Schema {
             language: Algorithm::English,
             score: 1.0,
             stop_words: None,
+            options: IndexOptions::default(),
             fields: Vec::new(),
             arguments: Vec::new(),
         };
@@ -81,10 +85,8 @@ impl Schema {
                 .stop_words
                 .insert(reader.counted(option)?.0.iter().map(|word| lower_case(word)).collect())
                 .sort(),
-            // Every index is as these ask for.
-            "MAXTEXTFIELDS" | "NOHL" => {}
-            "FILTER" | "LANGUAGE_FIELD" | "SCORE_FIELD" | "PAYLOAD_FIELD" | "TEMPORARY" | "NOOFFSETS"
-            | "NOFIELDS" | "NOFREQS" | "SKIPINITIALSCAN" | "INDEXALL" => return Err(unsupported(option)),
+            "PAYLOAD_FIELD" | "TEMPORARY" | "INDEXALL" => return Err(unsupported(option)),
+            _ if self.options.read(option, reader)? => {}
             _ => return Err(refusal!("Unknown argument `{option}`")),
         }
         Ok(())

@@ -41,6 +41,7 @@ impl QueryPlan<'_> {
             Clause::Terms(group) => Some(self.with_any_term(run, &self.terms[*group])?),
             Clause::Range { .. } | Clause::Circle { .. } => by_number(run, clause, RANGE_MAX),
             Clause::Within { vector, radius } => nearest::within(run, &self.query.vectors[*vector], *radius)?,
+            Clause::Keys(keys) => Some(by_key(run, keys)?),
             Clause::Weighted(_, clause) => self.of_clause(run, clause)?,
             Clause::Or(clauses) => {
                 let mut any = RoaringBitmap::new();
@@ -87,6 +88,18 @@ impl QueryPlan<'_> {
         }
         Ok(any)
     }
+}
+
+/// Returns the documents with these keys.
+fn by_key(run: &SearchRun<'_>, keys: &[Box<[u8]>]) -> Result<RoaringBitmap> {
+    const FIND_NS: u64 = 200;
+    let mut documents = RoaringBitmap::new();
+    for keys in keys.chunks((SLICE_NS / FIND_NS) as usize) {
+        run.spend(FIND_NS * keys.len() as u64)?;
+        let contents = run.slice();
+        documents.extend(keys.iter().filter_map(|key| contents.find(key)));
+    }
+    Ok(documents)
 }
 
 /// Returns the documents whose numbers may match a clause, unless there are more than `most`.

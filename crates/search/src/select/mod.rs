@@ -199,7 +199,9 @@ impl HitFinder<'_> {
         best.hits.total += documents.len();
         let Some(last) = self.kept().checked_sub(1) else { return };
         // For a mere filter one number of the record decides on the default score, and mostly it is that of the document before.
-        let is_uniform = self.selection.scorer == Some(Scorer::TfIdf) && plan.is_uniform(&plan.query.root);
+        let is_uniform = self.selection.scorer == Some(Scorer::TfIdf)
+            && contents.schema.options.score_field.is_none()
+            && plan.is_uniform(&plan.query.root);
         let (mut frequency, mut score) = (None, 0.0);
         for document in &documents {
             let record = contents.record(*document);

@@ -215,7 +215,7 @@ impl<'q> QueryPlan<'q> {
     pub(super) fn cost_ns(&self, clause: &Clause) -> u64 {
         match clause {
             Clause::Nothing | Clause::Everything | Clause::Range { .. } => 10,
-            Clause::Circle { .. } => 60,
+            Clause::Circle { .. } | Clause::Keys(_) => 60,
             Clause::Terms(group) => {
                 (if self.query.groups[*group].kind == TermKind::Word { 150 } else { 20 })
                     + 20 * self.terms[*group].len().min(100) as u64
@@ -300,6 +300,7 @@ impl DocumentMatcher<'_> {
                 let VectorClause { field, vector, .. } = &self.plan.query.vectors[*vector];
                 self.contents.columns[*field].vectors().within(vector, self.document, *radius).is_some()
             }
+            Clause::Keys(keys) => keys.binary_search(&self.contents.record(self.document).key).is_ok(),
             Clause::Not(clause) => !self.matches(clause),
             Clause::Weighted(_, clause) => self.matches(clause),
             Clause::Or(clauses) => clauses.iter().any(|clause| self.matches(clause)),
@@ -313,6 +314,9 @@ impl DocumentMatcher<'_> {
 
     /// Returns the sorted positions of the words by which each clause matches, for those clauses that have some.
     pub(super) fn positions<'c>(&self, clauses: impl Iterator<Item = &'c Clause>) -> Vec<Vec<u32>> {
+        if self.contents.schema.options.no_offsets {
+            return Vec::new();
+        }
         let (run, mut lists, mut bytes, mut pending_ns) = (self.plan.run, Vec::new(), 0, 0);
         for clause in clauses {
             let mut positions = Vec::new();

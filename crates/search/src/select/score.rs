@@ -34,7 +34,7 @@ impl DocumentMatcher<'_> {
     /// Returns the score of a document that matches the query.
     pub(super) fn score(&self, scorer: Scorer) -> f64 {
         let (query, record, factor) =
-            (self.plan.query, self.contents.record(self.document), self.contents.schema.score);
+            (self.plan.query, self.contents.record(self.document), self.contents.score(self.document));
         let is_only_vector = query.nearest.is_some() && matches!(query.root, Clause::Everything);
         let sum = if is_only_vector { 0.0 } else { self.sum(&query.root, scorer) };
         match scorer {
@@ -55,7 +55,7 @@ impl DocumentMatcher<'_> {
         let either = |a: f64, b: f64| if scorer == Scorer::DisMax { a.max(b) } else { a + b };
         let if_matching = |clause| if self.matches(clause) { self.sum(clause, scorer) } else { 0.0 };
         match clause {
-            Clause::Nothing | Clause::Not(_) | Clause::Within { .. } => 0.0,
+            Clause::Nothing | Clause::Not(_) | Clause::Keys(_) | Clause::Within { .. } => 0.0,
             Clause::Everything => self.term(scorer, 1.0, (1.0, 1.0)),
             Clause::Range { .. } | Clause::Circle { .. } => self.term(scorer, 1.0, (1.0, 0.0)),
             Clause::Terms(group) if matches!(self.plan.query.groups[*group].kind, TermKind::Missing(_)) => {
@@ -73,6 +73,7 @@ impl DocumentMatcher<'_> {
                         .iter()
                         .map(|at| self.contents.schema.fields[at.field()].frequency(term.is_stem))
                         .sum();
+                    let frequency = if self.contents.schema.options.no_frequencies { 1 } else { frequency };
                     let score = self.term(scorer, frequency as f64, (term.idf, term.bm25_idf));
                     if !self.plan.query.groups[*group].keys.is_empty() {
                         sum = either(sum, score);

@@ -11,9 +11,8 @@ use super::tree::{Clause, Proximity, SearchQuery, TermGroup};
 use crate::error::{Result, refusal, unsupported};
 use crate::schema::Schema;
 use crate::text::{TermKind, lower_case, stem, unescape_punctuation, words};
-use crate::words::{by_name, lossy, parse};
+use crate::words::{QueryParameters, by_name, lossy, parameter, parse};
 use rust_stemmers::Algorithm;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Deepest nesting of a query.
@@ -26,7 +25,7 @@ const SUBSTITUTED_MAX: usize = 64 << 20;
 pub(crate) struct QueryOptions<'a> {
     /// 0 stands for 1.
     pub(crate) dialect: u8,
-    pub(crate) parameters: BTreeMap<&'a [u8], &'a [u8]>,
+    pub(crate) parameters: QueryParameters<'a>,
     pub(crate) is_verbatim: bool,
     pub(crate) keeps_stop_words: bool,
     pub(crate) language: Option<Algorithm>,
@@ -37,7 +36,7 @@ pub(crate) struct QueryOptions<'a> {
 
 impl<'a> QueryOptions<'a> {
     pub(crate) fn parameter(&self, name: &[u8]) -> Result<&'a [u8]> {
-        self.parameters.get(name).copied().ok_or_else(|| refusal!("No such parameter `{}`", lossy(name)))
+        parameter(&self.parameters, name)
     }
 }
 
@@ -212,7 +211,7 @@ impl QueryParser<'_> {
     }
 
     fn terms(&mut self, kind: TermKind, keys: Vec<Vec<u8>>, patterns: Vec<TermPattern>) -> Clause {
-        let fields = self.fields.clone().filter(|_| kind == TermKind::Word);
+        let fields = self.fields.clone().filter(|_| kind == TermKind::Word && !self.schema.options.no_fields);
         self.query.groups.push(TermGroup { kind, keys, patterns, fields });
         Clause::Terms(self.query.groups.len() - 1)
     }

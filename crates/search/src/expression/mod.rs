@@ -1,12 +1,14 @@
 //! The expressions of APPLY and FILTER.
 
-use super::functions::{ScalarFunction, find_function, number_of};
+mod dates;
+mod functions;
+
 use crate::datum::Datum;
 use crate::error::{Result, SearchError, refusal};
 use crate::meter::ResultMeter;
-use crate::query::{QueryOptions, number_len};
 use crate::text::{first_word, unescape};
-use crate::words::{lossy, parse};
+use crate::words::{QueryParameters, lossy, number_len, parameter, parse};
+use functions::{ScalarFunction, find_function, number_of};
 
 /// Deepest nesting of an expression.
 const DEPTH_MAX: usize = 32;
@@ -19,7 +21,7 @@ const LEVELS: &[&[&str]] =
 
 /// A parsed APPLY or FILTER expression over the columns of a row.
 #[derive(Debug)]
-pub(super) enum RowExpression {
+pub(crate) enum RowExpression {
     Constant(Datum),
     /// Number and name of a column.
     Column(usize, String),
@@ -34,7 +36,7 @@ pub(super) enum RowExpression {
 
 impl RowExpression {
     /// Parses an expression. `column` returns the number of the column with a name.
-    pub(super) fn parse(text: &[u8], column: &mut dyn FnMut(&str) -> Result<usize>) -> Result<RowExpression> {
+    pub(crate) fn parse(text: &[u8], column: &mut dyn FnMut(&str) -> Result<usize>) -> Result<RowExpression> {
         if text.len() > BYTES_MAX {
             return Err(refusal!("The expression is longer than {BYTES_MAX} bytes"));
         }
@@ -43,21 +45,26 @@ impl RowExpression {
         if parser.rest.is_empty() { Ok(expression) } else { Err(parser.error()) }
     }
 
-    pub(super) fn evaluate(
+    pub(crate) fn evaluate(
         &self,
         row: &[Datum],
-        options: &QueryOptions<'_>,
+        parameters: &QueryParameters<'_>,
         meter: &ResultMeter<'_>,
     ) -> Result<Datum> {
-        let value = self.compute(row, options, meter)?;
+        let value = self.compute(row, parameters, meter)?;
         meter.pass(value.size()).map(|()| value)
     }
 
-    fn compute(&self, row: &[Datum], options: &QueryOptions<'_>, meter: &ResultMeter<'_>) -> Result<Datum> {
-        let value = |inner: &RowExpression| inner.evaluate(row, options, meter);
+    fn compute(
+        &self,
+        row: &[Datum],
+        parameters: &QueryParameters<'_>,
+        meter: &ResultMeter<'_>,
+    ) -> Result<Datum> {
+        let value = |inner: &RowExpression| inner.evaluate(row, parameters, meter);
         match self {
             RowExpression::Constant(value) => Ok(value.clone()),
-            RowExpression::Parameter(name) => Ok(Datum::Text(options.parameter(name)?.to_vec())),
+            RowExpression::Parameter(name) => Ok(Datum::Text(parameter(parameters, name)?.to_vec())),
             RowExpression::Column(column, name) => match &row[*column] {
                 Datum::Missing => Err(refusal!("{name}: has no value, consider using EXISTS if applicable")),
                 value => Ok(value.clone()),
@@ -65,7 +72,10 @@ impl RowExpression {
             RowExpression::Exists(column) => Ok(row[*column].exists().into()),
             RowExpression::Not(inner) => Ok((!value(inner)?.is_true()).into()),
             RowExpression::Call(function, arguments) => {
-                function(&arguments.iter().map(value).collect::<Result<Vec<_>>>()?)
+                // `format` may name a long value any number of times.
+                let values =
+                    arguments.iter().map(|inner| meter.count(value(inner)?)).collect::<Result<Vec<_>>>()?;
+                function(&values).inspect(|_| meter.give_back(values.iter().map(Datum::size).sum()))
             }
             RowExpression::Chain(first, rest) => {
                 rest.iter().try_fold(value(first)?, |left, (operator, right)| match *operator {
