@@ -112,7 +112,7 @@ pub(crate) fn unescape_punctuation(mut text: &[u8]) -> Vec<u8> {
     }
 }
 
-fn is_letter(byte: u8) -> bool {
+pub(crate) fn is_letter(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
 

@@ -104,7 +104,7 @@ pub(super) fn clause(rng: &mut Rng, depth: u32) -> String {
 /// Returns a call whose reply depends neither on scores nor on the order of writes.
 pub(super) fn query(rng: &mut Rng) -> String {
     let (index, filter) = (rng.choice(["h", "j"]).unwrap(), clause(rng, 2));
-    let call = match rng.u32(..9) {
+    let call = match rng.u32(..10) {
         0 => format!("SEARCH {index} '({filter})=>[KNN 7 @v $v AS d]' SORTBY d RETURN 2 d title LIMIT 1 5"),
         // Redis sometimes loses the distance beside a negation.
         1 => format!("SEARCH {index} '@v:[VECTOR_RANGE 600000 $v] ({filter})' SORTBY id RETURN 1 n"),
@@ -123,6 +123,7 @@ pub(super) fn query(rng: &mut Rng) -> String {
         6 => format!(
             "AGGREGATE {index} '{filter}' LOAD 1 @id APPLY '@id * 7654321' AS t APPLY 'format(\"%s %s\", timefmt(month(@t)), dayofyear(@t))' AS d GROUPBY 1 @d REDUCE MAX 1 @t AS m SORTBY 2 @m DESC"
         ),
+        7 => format!("SEARCH h {} SORTBY id HIGHLIGHT RETURN 2 title body", rng.choice(WORDS).unwrap()),
         _ => format!("SEARCH {index} '{filter}' SORTBY id NOCONTENT LIMIT 0 1000"),
     };
     format!("FT.{call} DIALECT 2 PARAMS 2 v \"{}\"", blob(vector(rng)))

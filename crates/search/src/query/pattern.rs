@@ -6,7 +6,7 @@ use crate::words::lossy;
 const AFFIX_MIN: usize = 2;
 
 /// A query pattern that matches several words or tags: by prefix, suffix, infix, wildcards or fuzzy match.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum TermPattern {
     Prefix(Vec<u8>),
     Suffix(Vec<u8>),

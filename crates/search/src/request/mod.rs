@@ -1,5 +1,7 @@
 //! The commands that query an index. Each is parsed into selections, which run on every shard, and a way to reply with their hits.
 
+mod excerpt;
+mod highlight;
 mod hybrid;
 mod options;
 mod search;

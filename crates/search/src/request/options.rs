@@ -14,16 +14,7 @@ use redoubt_budget::Exceeded;
 use redoubt_resp::Reply;
 
 /// Options of Redis that are refused by name.
-const UNSUPPORTED: &[&str] = &[
-    "EXPANDER",
-    "EXPLAINSCORE",
-    "FORMAT",
-    "HIGHLIGHT",
-    "PAYLOAD",
-    "SUMMARIZE",
-    "WITHCURSOR",
-    "WITHPAYLOADS",
-];
+const UNSUPPORTED: &[&str] = &["EXPANDER", "EXPLAINSCORE", "FORMAT", "PAYLOAD", "WITHCURSOR", "WITHPAYLOADS"];
 
 /// The options that all search commands have: those of the query, the scorer and the timeout.
 #[derive(Debug, Default)]

@@ -1,5 +1,6 @@
 //! Arguments and reply of FT.SEARCH. <https://redis.io/docs/latest/commands/ft.search/>
 
+use super::highlight::{HighlightOptions, Highlighter};
 use super::options::{CommonOptions, label, reply_rows, reply_values};
 use crate::datum::Datum;
 use crate::document::LoadedField;
@@ -26,6 +27,7 @@ pub(super) struct SearchLayout {
     names: Vec<String>,
     /// The field of SORTBY, which stands before the others.
     sorted: Option<String>,
+    highlighter: Option<Box<Highlighter>>,
 }
 
 impl SearchLayout {
@@ -38,11 +40,14 @@ impl SearchLayout {
         let text = reader.bytes("the query")?;
         let mut layout = SearchLayout { has_content: true, ..SearchLayout::default() };
         let (mut returned, mut page, mut descends) = (Vec::new(), 0..10, false);
+        let mut highlights = HighlightOptions::default();
         while let Some(keyword) = reader.keyword() {
             match &*keyword {
                 "NOCONTENT" => layout.has_content = false,
                 "WITHSCORES" => layout.has_scores = true,
                 "WITHSORTKEYS" => layout.has_sort_keys = true,
+                "HIGHLIGHT" => highlights.read_tags(&mut reader, schema)?,
+                "SUMMARIZE" => highlights.read_summary(&mut reader, schema)?,
                 "LIMIT" => page = reader.limit()?,
                 "SORTBY" => {
                     (layout.sorted, descends) =
@@ -85,6 +90,10 @@ impl SearchLayout {
             .iter_mut()
             .chain(&mut selection.whole)
             .for_each(|field| field.as_array = options.query.dialect >= 3);
+        // Tags and cuts would break the JSON arrays that DIALECT 3 returns.
+        if !(schema.is_json && options.query.dialect >= 3) {
+            layout.highlighter = highlights.for_query(&selection.query, schema).map(Box::new);
+        }
         Ok((layout, selection))
     }
 
@@ -123,7 +132,14 @@ impl SearchLayout {
         values
     }
 
-    pub(super) fn reply(&self, hits: Hits, reply: &mut Reply<'_>, meter: &ResultMeter<'_>) -> Result<()> {
+    pub(super) fn reply(&self, mut hits: Hits, reply: &mut Reply<'_>, meter: &ResultMeter<'_>) -> Result<()> {
+        if let Some(highlighter) = &self.highlighter {
+            for hit in &mut hits.page {
+                let named = self.names.iter().map(String::as_bytes).zip(&mut hit.values);
+                let mut values = named.chain(hit.content.iter_mut().map(|(name, value)| (&name[..], value)));
+                values.try_for_each(|(name, value)| highlighter.rewrite(name, value, meter))?;
+            }
+        }
         let parts = 1
             + usize::from(self.has_scores)
             + usize::from(self.has_sort_keys)
