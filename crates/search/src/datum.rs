@@ -1,5 +1,6 @@
 //! Values in the results of searches and aggregations.
 
+use crate::error::{Result, refusal};
 use crate::words::parse;
 use redoubt_resp::{Reply, general};
 use serde::{Deserialize, Serialize};
@@ -96,6 +97,11 @@ impl Datum {
             (_, None) => reply.null(),
         }
     }
+}
+
+/// Returns the argument of a function as text.
+pub(crate) fn text_of(value: &Datum) -> Result<Cow<'_, [u8]>> {
+    value.text().ok_or_else(|| refusal!("Could not convert value to a string"))
 }
 
 impl From<bool> for Datum {

@@ -6,7 +6,6 @@
 mod agreement;
 mod catalog;
 pub mod codec;
-mod cursor;
 mod datum;
 mod document;
 mod error;
@@ -27,13 +26,12 @@ mod words;
 
 pub use agreement::{AgreedDefinitions, CatalogStanding};
 pub use catalog::{Catalog, CatalogChange, ChangeKind, shown_call};
-pub use cursor::{CURSOR_IDLE_MS_MAX, CursorTable, OpenCursor};
 pub use document::{DocumentRef, HashFields};
 pub use error::SearchError;
 pub use index::{IndexStatistics, IndexedKey, SearchIndex};
 pub use info::{reply_info, reply_name};
 pub use meter::SearchScope;
-pub use request::{SearchDefaults, SearchKind, SearchRequest};
+pub use request::{CURSOR_IDLE_MS_MAX, CursorTable, OpenCursor, SearchDefaults, SearchKind, SearchRequest};
 pub use schema::Schema;
 pub use select::{DocumentReader, Hits};
 pub use spelling::{SpellCheck, TermCounts, TermQuery};

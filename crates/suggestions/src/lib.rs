@@ -12,8 +12,9 @@ const ENTRY_BYTES: usize = 112;
 /// A text in lower case, and as it was added.
 type EntryKey = (String, String);
 
+/// The score and the payload of a text.
 #[derive(Clone, Debug, Default)]
-struct Entry {
+struct Suggestion {
     /// Never NaN.
     score: f32,
     payload: Box<[u8]>,
@@ -33,7 +34,7 @@ pub struct Completion<'s> {
 /// A list of suggestions.
 #[derive(Clone, Debug, Default)]
 pub struct Suggestions {
-    entries: BTreeMap<EntryKey, Entry>,
+    entries: BTreeMap<EntryKey, Suggestion>,
     bytes: usize,
 }
 
@@ -46,7 +47,7 @@ fn key_of(text: &str) -> EntryKey {
     (fold(text), text.to_owned())
 }
 
-fn bytes_of(key: &EntryKey, entry: &Entry) -> usize {
+fn bytes_of(key: &EntryKey, entry: &Suggestion) -> usize {
     ENTRY_BYTES + key.0.len() + key.1.len() + entry.payload.len()
 }
 
@@ -77,7 +78,7 @@ impl Suggestions {
     pub fn set(&mut self, text: &str, score: f32, payload: &[u8]) {
         let key = key_of(text);
         let earlier = self.take(&key).unwrap_or_default().payload;
-        let entry = Entry { score, payload: if payload.is_empty() { earlier } else { payload.into() } };
+        let entry = Suggestion { score, payload: if payload.is_empty() { earlier } else { payload.into() } };
         self.bytes += bytes_of(&key, &entry);
         self.entries.insert(key, entry);
     }
@@ -87,7 +88,7 @@ impl Suggestions {
         self.take(&key_of(text)).is_some()
     }
 
-    fn take(&mut self, key: &EntryKey) -> Option<Entry> {
+    fn take(&mut self, key: &EntryKey) -> Option<Suggestion> {
         self.entries.remove(key).inspect(|entry| self.bytes -= bytes_of(key, entry))
     }
 

@@ -2,6 +2,7 @@
 
 use super::corpus::{clause, compare, create, document, fill, run};
 use fastrand::Rng;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::collections::BTreeMap;
 
@@ -45,6 +46,25 @@ fn the_same_documents_are_found_in_the_same_order() {
             [&mut peer, &mut ours].into_iter().for_each(TestClient::hello3);
         }
     }
+}
+
+#[test]
+fn three_nodes_and_six_find_the_same_documents() {
+    let Some(redis) = TestServer::start(ServerKind::Redis8Modules, &[]) else { return };
+    let prepare = |client: &mut TestClient| {
+        create(client, "FLAT");
+        fill(client, 0..300);
+    };
+    let (peer, rng) = (&mut redis.client(), &mut Rng::with_seed(52));
+    prepare(peer);
+    let mut check = |deployment: TestDeployment| {
+        prepare(&mut deployment.nodes[0].client());
+        deployment.nodes.iter().for_each(|node| compare(peer, &mut node.client(), rng, 50));
+    };
+    let three = TestDeployment::start(3, &[]);
+    three.wait_ready();
+    check(three);
+    check(TestDeployment::start_cluster(3, 1, &[("ha-route", "forward")]));
 }
 
 #[test]

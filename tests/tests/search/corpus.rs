@@ -112,6 +112,8 @@ pub(super) fn query(rng: &mut Rng) -> String {
             "AGGREGATE {index} '{filter}' GROUPBY 1 @n REDUCE COUNT 0 AS c REDUCE AVG 1 @id AS a APPLY '@a * 2 - @c' AS x SORTBY 2 @n DESC"
         ),
         3 => format!("SEARCH {index} '{filter}' SORTBY id DESC RETURN 3 n tag body LIMIT {} 4", rng.u32(..9)),
+        // Redis can lose all matches of a phrase beside these options.
+        4 | 5 if filter.contains('"') => format!("SEARCH {index} '{filter}' SORTBY id NOCONTENT"),
         4 => format!(
             "SEARCH {index} '{filter}' SORTBY id NOCONTENT FILTER n ({} 25 GEOFILTER at 10.5 50.5 40 km",
             rng.i32(-10..20)
@@ -121,7 +123,7 @@ pub(super) fn query(rng: &mut Rng) -> String {
             format!("SEARCH {index} '{filter}' SORTBY id NOCONTENT INKEYS 40{keys}")
         }
         6 => format!(
-            "AGGREGATE {index} '{filter}' LOAD 1 @id APPLY '@id * 7654321' AS t APPLY 'format(\"%s %s\", timefmt(month(@t)), dayofyear(@t))' AS d GROUPBY 1 @d REDUCE MAX 1 @t AS m SORTBY 2 @m DESC"
+            "AGGREGATE {index} '{filter}' LOAD 1 @id APPLY '@id * 1234567' AS t APPLY 'format(\"%s %s\", timefmt(month(@t)), dayofyear(@t))' AS d GROUPBY 1 @d REDUCE MAX 1 @t AS m SORTBY 2 @m DESC"
         ),
         7 => format!("SEARCH h {} SORTBY id HIGHLIGHT RETURN 2 title body", rng.choice(WORDS).unwrap()),
         _ => format!("SEARCH {index} '{filter}' SORTBY id NOCONTENT LIMIT 0 1000"),

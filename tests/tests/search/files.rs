@@ -164,7 +164,7 @@ fn definitions_of_redis_are_read_or_named() {
             client,
             "FT.CREATE same ON JSON PREFIX 2 p q LANGUAGE german SCORE 0.5 STOPWORDS 2 xx yy SCHEMA \
              $.a AS a TEXT WEIGHT 3 NOSTEM INDEXEMPTY $.b TAG SEPARATOR ; CASESENSITIVE INDEXMISSING $.c AS c NUMERIC SORTABLE NOINDEX \
-             $.e AS e VECTOR HNSW 10 TYPE FLOAT16 DIM 7 DISTANCE_METRIC IP M 9 EF_CONSTRUCTION 77 \
+             $.e AS e VECTOR HNSW 12 TYPE FLOAT16 DIM 7 DISTANCE_METRIC IP M 9 EF_CONSTRUCTION 77 EF_RUNTIME 33 \
              $.f AS f VECTOR FLAT 6 TYPE FLOAT32 DIM 5 DISTANCE_METRIC COSINE $.g AS g GEO",
         );
         for part in ["index_definition", "attributes", "stopwords_list"] {

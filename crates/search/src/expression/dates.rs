@@ -1,7 +1,6 @@
 //! The functions of expressions on Unix times in seconds. All dates are in UTC, and a value that is no time gives null.
 
-use super::functions::text_of;
-use crate::datum::Datum;
+use crate::datum::{Datum, text_of};
 use crate::error::Result;
 use jiff::Timestamp;
 use jiff::civil::DateTime;

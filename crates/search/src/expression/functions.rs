@@ -1,12 +1,11 @@
 //! The functions that expressions may call.
 
 use super::dates;
-use crate::datum::Datum;
+use crate::datum::{Datum, text_of};
 use crate::error::{Result, refusal, unsupported};
 use crate::geo::GeoPoint;
 use crate::text::lower_case;
 use crate::words::lossy;
-use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 /// A built-in function that APPLY and FILTER expressions can call: it computes one value from its arguments.
@@ -56,10 +55,6 @@ pub(super) fn find_function(name: &str, arguments: usize) -> Result<ScalarFuncti
 
 pub(super) fn number_of(value: &Datum) -> Result<f64> {
     value.number().ok_or_else(|| refusal!("Could not convert value to a number"))
-}
-
-pub(super) fn text_of(value: &Datum) -> Result<Cow<'_, [u8]>> {
-    value.text().ok_or_else(|| refusal!("Could not convert value to a string"))
 }
 
 fn math(values: &[Datum], compute: fn(f64) -> f64) -> Result<Datum> {

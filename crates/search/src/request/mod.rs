@@ -1,24 +1,27 @@
 //! The commands that query an index. Each is parsed into selections, which run on every shard, and a way to reply with their hits.
 
+mod cursor;
 mod excerpt;
 mod highlight;
 mod hybrid;
 mod options;
 mod search;
 
-use crate::cursor::{CursorOptions, OpenCursor};
+pub use cursor::{CURSOR_IDLE_MS_MAX, CursorTable, OpenCursor};
+
 use crate::error::Result;
 use crate::error::left_out;
 use crate::index::SearchIndex;
 use crate::meter::{ResultMeter, SearchScope};
-use crate::pipeline::{AggregatePipeline, ColumnSource, NamedValues};
+use crate::pipeline::{AggregatePipeline, ColumnSource};
 use crate::schema::Schema;
 use crate::select::{DocumentReader, HitSelection, Hits, RankBy};
 use crate::text::TermKind;
 use crate::vocabulary::Synonyms;
 use crate::words::ArgumentReader;
+use cursor::CursorOptions;
 use hybrid::Fusion;
-use options::{CommonOptions, label, reply_rows, reply_values};
+use options::{CommonOptions, reply_aggregate, reply_values};
 use redoubt_budget::{CallBudget, Exceeded};
 use redoubt_resp::Reply;
 use search::SearchLayout;
@@ -46,7 +49,7 @@ pub struct SearchDefaults {
 #[derive(Debug)]
 enum ReplyForm {
     Search(SearchLayout),
-    Aggregate(AggregatePipeline),
+    Aggregate(AggregatePipeline, Option<CursorOptions>),
     Hybrid(Fusion, AggregatePipeline),
 }
 
@@ -88,10 +91,10 @@ impl<'a> SearchRequest<'a> {
                 let (layout, selection) = SearchLayout::parse(reader, schema, &mut options)?;
                 (vec![selection], ReplyForm::Search(layout))
             }
-            SearchKind::Aggregate => (
-                vec![parse_aggregate(reader, schema, &mut options, &mut pipeline)?],
-                ReplyForm::Aggregate(pipeline),
-            ),
+            SearchKind::Aggregate => {
+                let (selection, cursor) = parse_aggregate(reader, schema, &mut options, &mut pipeline)?;
+                (vec![selection], ReplyForm::Aggregate(pipeline, cursor))
+            }
             SearchKind::Hybrid => {
                 let (fusion, selections) = hybrid::parse(reader, schema, &mut options, &mut pipeline)?;
                 (selections, ReplyForm::Hybrid(fusion, pipeline))
@@ -176,10 +179,10 @@ impl<'a> SearchRequest<'a> {
         let meter = ResultMeter::new(scope, self.options.timeout_ms);
         match &self.form {
             ReplyForm::Search(layout) => layout.reply(hits.remove(0), reply, &meter)?,
-            ReplyForm::Aggregate(pipeline) => {
+            ReplyForm::Aggregate(pipeline, cursor) => {
                 let Hits { total, page } = hits.remove(0);
                 let (total, rows) = pipeline.run(page, total, &self.options.query, &meter)?;
-                if let Some(options) = self.options.cursor {
+                if let Some(options) = *cursor {
                     let mut cursor = OpenCursor::new(rows, options);
                     return cursor.reply_page(total, &meter, reply).map(|()| Some(cursor));
                 }
@@ -205,30 +208,17 @@ impl<'a> SearchRequest<'a> {
     }
 }
 
-/// Writes rows as the reply of FT.AGGREGATE.
-pub(crate) fn reply_aggregate(
-    total: usize,
-    rows: Vec<&NamedValues>,
-    meter: &ResultMeter<'_>,
-    reply: &mut Reply<'_>,
-) -> Result<()> {
-    reply_rows(total, rows, 1, (reply, meter), |row, reply| {
-        label("extra_attributes", reply);
-        reply_values(row, reply);
-    })
-}
-
 /// Parses the arguments of FT.AGGREGATE. <https://redis.io/docs/latest/commands/ft.aggregate/>
 fn parse_aggregate<'a>(
     mut reader: ArgumentReader<'a>,
     schema: &Schema,
     options: &mut CommonOptions<'a>,
     pipeline: &mut AggregatePipeline,
-) -> Result<HitSelection> {
-    let (text, mut has_scores) = (reader.bytes("the query")?, false);
+) -> Result<(HitSelection, Option<CursorOptions>)> {
+    let (text, mut has_scores, mut cursor) = (reader.bytes("the query")?, false, None);
     while let Some(keyword) = reader.keyword() {
         match &*keyword {
-            "WITHCURSOR" => options.cursor = Some(CursorOptions::read(&mut reader)?),
+            "WITHCURSOR" => cursor = Some(CursorOptions::read(&mut reader)?),
             "ADDSCORES" => has_scores = true,
             _ if pipeline.read_step(&keyword, &mut reader, schema)? => {}
             _ => options.read(&keyword, &mut reader, schema)?,
@@ -246,9 +236,12 @@ fn parse_aggregate<'a>(
     if selection.query.nearest.is_some() {
         selection.order.by = RankBy::Distance(vectors.len() - 1);
     }
-    Ok(HitSelection {
-        scorer: has_scores.then_some(options.scorer),
-        page: 0..pipeline.hits_needed(),
-        ..selection
-    })
+    Ok((
+        HitSelection {
+            scorer: has_scores.then_some(options.scorer),
+            page: 0..pipeline.hits_needed(),
+            ..selection
+        },
+        cursor,
+    ))
 }

@@ -1,6 +1,5 @@
 //! The options that all search commands have, and the parts that their replies have in common.
 
-use crate::cursor::CursorOptions;
 use crate::datum::Datum;
 use crate::document::LoadedField;
 use crate::error::{Result, refusal, unsupported};
@@ -22,8 +21,6 @@ pub(super) struct CommonOptions<'a> {
     pub(super) query: QueryOptions<'a>,
     pub(super) scorer: Scorer,
     pub(super) timeout_ms: u64,
-    /// Set by WITHCURSOR, which only FT.AGGREGATE has.
-    pub(super) cursor: Option<CursorOptions>,
     /// The conditions of FILTER, GEOFILTER and INKEYS.
     conditions: Vec<Clause>,
 }
@@ -148,4 +145,17 @@ pub(super) fn reply_rows<T>(
     }
     empty("warning", reply);
     Ok(())
+}
+
+/// Writes rows as the reply of FT.AGGREGATE.
+pub(super) fn reply_aggregate(
+    total: usize,
+    rows: Vec<&NamedValues>,
+    meter: &ResultMeter<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<()> {
+    reply_rows(total, rows, 1, (reply, meter), |row, reply| {
+        label("extra_attributes", reply);
+        reply_values(row, reply);
+    })
 }

@@ -1,10 +1,10 @@
 //! Cursors of FT.AGGREGATE: results that a client reads in pages. A cursor holds its remaining rows, so later writes do not
 //! change them.
 
+use super::options::reply_aggregate;
 use crate::error::{Result, refusal};
 use crate::meter::{ResultMeter, SearchScope};
 use crate::pipeline::NamedValues;
-use crate::request::reply_aggregate;
 use crate::schema::Schema;
 use crate::words::ArgumentReader;
 use parking_lot::Mutex;
@@ -72,6 +72,7 @@ impl OpenCursor {
     }
 }
 
+/// A cursor with its index, its size and the time at which it ends.
 #[derive(Debug)]
 struct CursorEntry {
     schema: Arc<Schema>,
