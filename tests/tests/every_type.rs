@@ -64,6 +64,7 @@ impl ValueMaker {
     fn make(&mut self, kind: &str) {
         match kind {
             "string" => self.each("APPEND @ &"),
+            "trietype0" => self.each("FT.SUGADD @ Word# 1% PAYLOAD &"),
             "list" => self.each("RPUSH @ &"),
             "hash" => {
                 self.each("HSET @ f# &");

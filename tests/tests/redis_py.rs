@@ -108,3 +108,16 @@ fn commands_of_modules_pass_the_clients_own_tests() {
         }
     }
 }
+
+#[test]
+fn search_passes_the_clients_own_tests() {
+    // These need what docs/search.md lists as missing or different, or fail with Redis too.
+    const LEFT_OUT: &str = "Vamana Profile int8 geoshape phonetic chinese new_default_scorer query_with_timeout \
+        test_client test_get test_index_definition test_synupdate test_dialect empty_fields in_pipeline BytesKeys";
+    let server = TestServer::ours(&[("announce-version", "8.2.3")]);
+    let chosen = format!("not ({})", LEFT_OUT.split(' ').collect::<Vec<_>>().join(" or "));
+    for protocol in ["2", "3"] {
+        let count = passed(&server, &["--protocol", protocol, "-k", &chosen, "tests/test_search.py"]);
+        assert!(count.is_none_or(|count| count >= 70), "{count:?}");
+    }
+}

@@ -141,7 +141,7 @@ pub(crate) fn single(value: f64) -> Option<f32> {
 /// True if a 16-bit float holds the value exactly. Subnormal numbers are left out.
 fn fits_half(value: f32) -> bool {
     const NORMAL: std::ops::RangeInclusive<f32> = 1.0 / 16_384.0..=65_504.0;
-    // It has 13 bits of precision less.
+    // A 16-bit float has 13 bits of precision less.
     value == 0.0 || NORMAL.contains(&value.abs()) && value.to_bits().trailing_zeros() >= 13
 }
 

@@ -1,6 +1,7 @@
 //! The reply of FT.INFO.
 
 use crate::index::IndexStatistics;
+use crate::request::CursorTable;
 use crate::schema::{FLOAT_TYPES, FieldKind, METRICS, Schema, SchemaField};
 use crate::text::LANGUAGES;
 use crate::words::name_of;
@@ -63,8 +64,14 @@ fn name(text: &str) -> InfoValue<'_> {
     Name(text.as_bytes())
 }
 
-/// Writes the reply of FT.INFO.
-pub fn reply_info(schema: &Schema, aliases: &[String], statistics: &IndexStatistics, reply: &mut Reply<'_>) {
+/// Writes the reply of FT.INFO. The cursors are those of this node.
+pub fn reply_info(
+    schema: &Schema,
+    aliases: &[String],
+    cursors: &CursorTable,
+    statistics: &IndexStatistics,
+    reply: &mut Reply<'_>,
+) {
     let (key, why) = statistics.last_failure.as_ref().map_or((&b"N/A"[..], "N/A"), |(key, why)| (key, why));
     let errors = vec![
         ("indexing failures", Count(statistics.failures)),
@@ -105,6 +112,10 @@ pub fn reply_info(schema: &Schema, aliases: &[String], statistics: &IndexStatist
         ("number_of_uses", Count(statistics.searches)),
         ("cleaning", Count(0)),
         ("gc_stats", Map(COLLECTOR_FIGURES.iter().map(|figure| (*figure, Number(0.0))).collect())),
+        (
+            "cursor_stats",
+            Map(cursors.figures(&schema.name).map(|(name, count)| (name, Count(count as u64))).into()),
+        ),
         ("Index Errors", Map(errors)),
         ("aliases", List(aliases.iter().map(|alias| name(alias)).collect())),
     ];

@@ -185,7 +185,7 @@ impl ActiveProcess<'_> {
                 self.advance_commit();
             }
             NodeEffect::RetainBacklog(from) => self.running.data.keep(from),
-            // Nobody is slow for long here.
+            // No machine is slow for long here.
             NodeEffect::SetInSync(_) => {}
             NodeEffect::AdmitWrites(writes) => {
                 self.running.data.set_writes(writes);

@@ -130,7 +130,7 @@ fn field(sketch: &Sketch, at: usize) -> Option<Field<'_>> {
             _ => return None,
         }),
         Sketch::TopK(top) => top_field(top, at),
-        // They are written all at once.
+        // A t-digest is written in one part.
         Sketch::TDigest(_) => None,
     }
 }

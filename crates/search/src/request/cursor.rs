@@ -152,6 +152,17 @@ impl CursorTable {
         outcome.map(|()| reply.int(if is_done { 0 } else { id as i64 }))
     }
 
+    /// Returns `cursor_stats` of FT.INFO.
+    pub(crate) fn figures(&self, index: &str) -> [(&'static str, usize); 4] {
+        let table = self.0.lock();
+        [
+            ("global_idle", table.values().filter(|entry| entry.cursor.is_some()).count()),
+            ("global_total", table.len()),
+            ("index_capacity", CURSORS_MAX),
+            ("index_total", table.values().filter(|entry| entry.schema.name == index).count()),
+        ]
+    }
+
     /// Removes cursors, and returns them for the caller to free.
     pub fn remove(&self, picks: impl Fn(u64, &Schema) -> bool) -> Vec<OpenCursor> {
         let mut table = self.0.lock();

@@ -3,7 +3,7 @@
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::search_call::{CallServices, ShardCaller};
-use redoubt_store::search::{Schema, SearchDefaults, SearchError};
+use redoubt_store::search::{Catalog, Schema, SearchDefaults, SearchError};
 use redoubt_store::{Indexes, SLOTS};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -23,6 +23,16 @@ pub(super) const BEHIND: CommandError =
 /// Checks that this shard's indexes are those that the cluster has agreed on.
 pub(super) fn check_agreed(indexes: &Indexes) -> Result<(), CommandError> {
     if indexes.agreed().admits(indexes.standing()) { Ok(()) } else { Err(BEHIND) }
+}
+
+/// Reads the catalog. In a cluster that is the agreed one, since this node may belong to a shard without slots.
+pub(super) fn with_catalog<T>(ctx: &mut Context<'_>, read: impl FnOnce(&Catalog) -> T) -> T {
+    ctx.txn.search_generation();
+    let indexes = ctx.txn.keyspace().indexes();
+    match indexes.agreed().calls.filter(|_| check_agreed(indexes).is_err()) {
+        Some(calls) => read(&Catalog::of_definitions(&calls)),
+        None => read(&indexes.catalog()),
+    }
 }
 
 pub(super) fn services(ctx: &Context<'_>) -> Option<Arc<dyn CallServices>> {

@@ -1,6 +1,6 @@
 //! FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.EXPLAIN, FT.INFO and FT._LIST.
 
-use super::access::{AskedSlots, check_agreed, defaults, permit, services, shards};
+use super::access::{AskedSlots, check_agreed, defaults, permit, services, shards, with_catalog};
 use super::agreement::{SHARD_READ, describe_catalog};
 use crate::args::Args;
 use crate::context::Context;
@@ -260,8 +260,8 @@ pub fn explain_in_lines(
 /// FT.INFO index. <https://redis.io/docs/latest/commands/ft.info/>
 pub fn info(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (schema, statistics) = describe(ctx, args.get(1))?.ok_or(CommandError::text("Unknown index name"))?;
-    let aliases = ctx.txn.keyspace().indexes().catalog().aliases_of(schema.name());
-    reply_info(&schema, &aliases, &statistics, reply);
+    let aliases = with_catalog(ctx, |catalog| catalog.aliases_of(schema.name()));
+    reply_info(&schema, &aliases, ctx.txn.keyspace().indexes().cursors(), &statistics, reply);
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Commands that read terms and words: FT.TAGVALS, FT.SPELLCHECK, FT.SYNDUMP and FT.DICTDUMP.
 
-use super::access::{check_agreed, defaults, shards};
+use super::access::{defaults, shards, with_catalog};
 use super::agreement::SHARD_READ;
 use super::read::{describe, look_up_here, with_scope};
 use crate::args::Args;
@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
 use redoubt_store::search::codec::{decode, encode};
-use redoubt_store::search::{Catalog, SpellCheck, TermCounts, TermQuery};
+use redoubt_store::search::{SpellCheck, TermCounts, TermQuery};
 
 const NO_INDEX: CommandError = CommandError::text("Unknown Index name");
 
@@ -23,16 +23,6 @@ fn look_up(ctx: &mut Context<'_>, name: &[u8], query: &TermQuery) -> Result<Term
             .for_each(|(term, count)| *sum.entry(term).or_default() += count);
     }
     Ok(sum)
-}
-
-/// Reads the catalog. In a cluster that is the agreed one, since this node may belong to a shard without slots.
-fn with_catalog<T>(ctx: &mut Context<'_>, read: impl FnOnce(&Catalog) -> T) -> T {
-    ctx.txn.search_generation();
-    let indexes = ctx.txn.keyspace().indexes();
-    match indexes.agreed().calls.filter(|_| check_agreed(indexes).is_err()) {
-        Some(calls) => read(&Catalog::of_definitions(&calls)),
-        None => read(&indexes.catalog()),
-    }
 }
 
 /// FT.TAGVALS index field. <https://redis.io/docs/latest/commands/ft.tagvals/>
