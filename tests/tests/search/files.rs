@@ -242,3 +242,15 @@ fn migrations_bring_indexes_along() {
         until("the other nodes have the index too", || count(&mut reader, "alias") == 600);
     }
 }
+
+#[test]
+fn the_files_of_several_shards_restore_their_index_once() {
+    let cluster = TestDeployment::start_cluster(2, 0, &[("ha-route", "forward")]);
+    let (server, folder, node) = (TestServer::ours(&[]), TestDir::empty(), &cluster.nodes[0]);
+    let (client, file) = (&mut node.client(), format!("{}/backup.rdb", folder.path()));
+    run(client, "FT.CREATE books SCHEMA t TEXT");
+    (0..20).for_each(|key| drop(run(client, &format!("HSET {key} t word"))));
+    tool(&["backup", "--from", &format!("redis://127.0.0.1:{}", node.port), &file]);
+    let said = tool(&["restore", "--to", &url(&server), &file]);
+    assert!(!said.contains("is there already") && count(&mut server.client(), "books") == 20, "{said}");
+}

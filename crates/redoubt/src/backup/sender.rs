@@ -58,6 +58,8 @@ pub(super) struct KeySender {
     awaited: std::collections::VecDeque<ExpectedReply>,
     /// Bytes that were sent for those.
     bytes: usize,
+    /// The definitions of indexes that were sent. The files of all shards have the same ones.
+    defined: std::collections::BTreeSet<OwnedCall>,
     /// Keys that the server had, and that stayed.
     pub(super) kept: u64,
 }
@@ -65,7 +67,17 @@ pub(super) struct KeySender {
 impl KeySender {
     pub(super) fn new(client: Client, existing: ExistingKeyPolicy, is_redoubt: bool) -> KeySender {
         let (out, awaited) = (Vec::new(), std::collections::VecDeque::new());
-        KeySender { client, existing, is_redoubt, db: 0, out, awaited, bytes: 0, kept: 0 }
+        KeySender {
+            client,
+            existing,
+            is_redoubt,
+            db: 0,
+            out,
+            awaited,
+            bytes: 0,
+            defined: Default::default(),
+            kept: 0,
+        }
     }
 
     /// Sends the commands that restore one key, unless it has expired. The result says which of the two happened.
@@ -91,6 +103,8 @@ impl KeySender {
             self.call(&[b"SELECT", b"0"])?;
         }
         self.settle(0)?;
+        let calls =
+            &Vec::from_iter(calls.iter().filter(|call| self.defined.insert((*call).clone())).cloned());
         if is_first {
             crate::migrate::indexes::name_existing(&mut self.client, calls)
                 .map_err(|error| error.to_string())?;
