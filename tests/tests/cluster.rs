@@ -256,6 +256,8 @@ fn check_that_the_decider_is_not_missed(cluster: &mut TestDeployment) {
             let mut keys = (0..).map(|number| format!("count{number}"));
             let key = keys.find(|key| (client.call(&["CLUSTER", "KEYSLOT", key]).int() - slot).abs() < 2000);
             let key = key.unwrap();
+            // The controller applies a handover before the new primary hears that it is committed.
+            until("the primary serves", || !client.call(&["GET", &key]).is_error());
             scope.spawn(move || {
                 // The scope waits for this thread also when the test has failed.
                 while !ends.load(Relaxed) && began.elapsed() < COUNTS_AT_MOST {
