@@ -250,7 +250,7 @@ fn the_files_of_several_shards_restore_their_index_once() {
     let (client, file) = (&mut node.client(), format!("{}/backup.rdb", folder.path()));
     run(client, "FT.CREATE books SCHEMA t TEXT");
     (0..20).for_each(|key| drop(run(client, &format!("HSET {key} t word"))));
-    tool(&["backup", "--from", &format!("redis://127.0.0.1:{}", node.port), &file]);
+    tool(&["backup", "--from", &format!("redis://{}", node.address()), &file]);
     let said = tool(&["restore", "--to", &url(&server), &file]);
     assert!(!said.contains("is there already") && count(&mut server.client(), "books") == 20, "{said}");
 }
