@@ -1,12 +1,9 @@
 //! Changes of the settings that all nodes of a deployment have in common. They block the thread of their caller.
 
-use crate::ha::{FOLLOW, Request, await_applied};
+use crate::ha::{APPLY_TIMEOUT, FOLLOW, Request, await_applied};
 use crate::{Shared, other_nodes};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-/// Timeout for this node to apply a committed value.
-const TAKE_OVER: Duration = Duration::from_secs(5);
 
 /// Commits these settings through Raft. Returns when they hold on all nodes that answer.
 ///
@@ -27,7 +24,7 @@ pub fn agree(shared: &Arc<Shared>, settings: Vec<(String, String)>) -> Result<()
         let (name, value) = (name.clone(), Some(value.clone()));
         ha.request_blocking(|done| Request::Set { name, value, done })?;
     }
-    let end = Instant::now() + TAKE_OVER;
+    let end = Instant::now() + APPLY_TIMEOUT;
     let is_applied = || settings.iter().all(|(name, value)| shared.config.read().holds(name, value));
     await_applied(is_applied, end)?;
     if let Some(source) = source {
@@ -52,7 +49,7 @@ fn await_copies(shared: &Shared) {
 /// Blocks until `done` is true, for a limited time and only while this node is the serving primary.
 fn await_primary(shared: &Shared, done: impl Fn() -> bool) {
     let is_primary = || shared.gate.as_ref().is_some_and(|gate| gate.is_serving());
-    let end = Instant::now() + TAKE_OVER;
+    let end = Instant::now() + APPLY_TIMEOUT;
     while is_primary() && !done() && Instant::now() < end {
         std::thread::sleep(Duration::from_millis(1));
     }

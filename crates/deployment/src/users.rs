@@ -1,7 +1,7 @@
 //! Changes of users. In a deployment all nodes agree on them; what it has agreed on of a user counts more than the files of its nodes.
 
 use super::Shared;
-use crate::ha::await_applied;
+use crate::ha::{APPLY_TIMEOUT, await_applied};
 use parking_lot::Mutex;
 use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_commands::CommandError;
@@ -9,9 +9,6 @@ use redoubt_ha::entry::TopologyEntry;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-/// Timeout for this node to apply a committed change.
-const TAKE_OVER: Duration = Duration::from_secs(5);
 
 /// Between two times that the others are told of a user.
 const TELL_AGAIN: Duration = Duration::from_secs(1);
@@ -64,7 +61,7 @@ pub(crate) fn commit(shared: &Shared, entries: Vec<TopologyEntry>) -> Result<(),
         last = ha.agreed_blocking(entry)?;
     }
     // Whoever asks this node next is to find it done.
-    await_applied(|| ha.applied() >= last, Instant::now() + TAKE_OVER)
+    await_applied(|| ha.applied() >= last, Instant::now() + APPLY_TIMEOUT)
 }
 
 /// Commits this default user, if the deployment has agreed on one before. Those rules count more than `requirepass`, so a

@@ -1,17 +1,14 @@
 //! Commits the definitions of a cluster's search indexes through Raft.
 
 use crate::Shared;
-use crate::ha::{Request, await_applied};
+use crate::ha::{APPLY_TIMEOUT, Request, await_applied};
 use base64ct::{Base64, Encoding};
 use redoubt_commands::CommandError;
 use redoubt_ha::entry::{TopologyEntry, VoidReason};
 use redoubt_ha::topology::SEARCH_INDEXES;
 use redoubt_store::search::AgreedDefinitions;
 use redoubt_store::search::codec::encode;
-use std::time::{Duration, Instant};
-
-/// Timeout for this node to apply a committed version.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+use std::time::Instant;
 
 fn failed(why: impl std::fmt::Display) -> CommandError {
     CommandError::owned(format!("CLUSTERDOWN The nodes did not agree on the search indexes: {why}"))

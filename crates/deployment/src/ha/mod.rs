@@ -69,8 +69,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// Time that this node may take to learn what all have agreed on.
-const TAKE_OVER: Duration = Duration::from_secs(5);
+/// Timeout for this node to apply a committed entry.
+pub(crate) const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An operator's request to the failover driver. The answer gives its result, or the reason for refusing it.
 #[derive(Debug)]
@@ -357,7 +357,7 @@ impl Ha {
     /// Returns why it was refused.
     pub fn decide(&self, entry: &TopologyEntry) -> Result<(), String> {
         self.request_blocking(|done| Request::Decide { entry: entry.clone(), done })?;
-        self.await_view(|view| view.shows(entry), TAKE_OVER)
+        self.await_view(|view| view.shows(entry), APPLY_TIMEOUT)
     }
 
     /// Blocks until the view satisfies `done`, for at most `limit`.
@@ -393,7 +393,7 @@ impl Ha {
         if !may_live {
             self.await_silence(node)?;
         }
-        let end = Instant::now() + self.view().timing.with_slack(TAKE_OVER.into()).into();
+        let end = Instant::now() + self.view().timing.with_slack(APPLY_TIMEOUT.into()).into();
         loop {
             // The request may get lost on its way to the leader.
             let asked = self.request_blocking(|done| Request::Forget { node, done });
