@@ -358,7 +358,8 @@ impl E2eDeployment {
     /// When it does not come to that in time.
     pub fn wait_ready(&mut self) -> Result<usize> {
         // A start takes a dozen syncs, and the first one twice as many.
-        let patience = if self.system.is_some() { 3 * PATIENCE } else { PATIENCE };
+        // With `appendfsync always` a write waits for up to two syncs of the primary and two of a replica.
+        let (patience, for_write) = if self.system.is_some() { (3 * PATIENCE, 10 * ASK) } else { (PATIENCE, ASK) };
         self.until("all nodes in sync, and writes acknowledged", patience, |all| {
             let primary = all.primary()?;
             let facts = all.facts(primary)?;
@@ -369,7 +370,7 @@ impl E2eDeployment {
             all.witness.filter(|witness| all.nodes[*witness].is_up()).is_none_or(votes).then_some(())?;
             (facts.number("ha_in_sync") == up).then_some(())?;
             let mut link = TestClient::connect_within(all.nodes[primary].address(), ASK).ok()?;
-            let reply = link.call_within(&["SET", "e2e:ready", "1"], ASK).ok()?;
+            let reply = link.call_within(&["SET", "e2e:ready", "1"], for_write).ok()?;
             (!reply.is_error()).then_some(primary)
         })
     }
