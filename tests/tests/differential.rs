@@ -121,7 +121,7 @@ families! { FAMILIES, ServerKind::Redis7, every_family_has_a_test, families_thro
     string bitmap hyperloglog generic list hash set sorted_set lex expiry sort mixed multi geo pubsub dump
 }
 families! { NEWER, ServerKind::Redis8, every_newer_family_has_a_test, newer_families_through_nodes: newer hash_fields stream dump_newer }
-families! { MODULES, ServerKind::Redis8Modules, every_family_of_modules_has_a_test, modules_through_nodes: bloom cuckoo count_min top_k t_digest }
+families! { MODULES, ServerKind::Redis8Modules, every_family_of_modules_has_a_test, modules_through_nodes: bloom cuckoo count_min top_k t_digest time_series }
 families! { CURRENT, ServerKind::Redis88, every_current_family_has_a_test, current_families_through_nodes:
     arrays rings conditions bounded_counters combinations releases references
 }

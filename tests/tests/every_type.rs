@@ -65,6 +65,13 @@ impl ValueMaker {
         match kind {
             "string" => self.each("APPEND @ &"),
             "trietype0" => self.each("FT.SUGADD @ Word# 1% PAYLOAD &"),
+            "TSDB-TYPE" => {
+                let encoding = if self.key.ends_with("again") { "UNCOMPRESSED" } else { "COMPRESSED" };
+                self.add(&format!("TS.CREATE @ ENCODING {encoding} CHUNK_SIZE 128 LABELS kind test"));
+                self.each("TS.ADD @ #0 %");
+                self.some("TS.ADD @ #5 nan", 7);
+                self.add("TS.DEL @ 20 40");
+            }
             "list" => self.each("RPUSH @ &"),
             "hash" => {
                 self.each("HSET @ f# &");

@@ -85,6 +85,7 @@ mod snapshot;
 mod stateful_set;
 mod switched;
 mod through_replicas;
+mod time_series;
 mod tls;
 mod uninterrupted_writes;
 mod users;

@@ -43,6 +43,7 @@ pages! {
     search: "docs/search.md";
     security: "docs/security.md";
     sketches: "docs/sketches.md";
+    time_series: "docs/time-series.md";
     vector_sets: "docs/vector-sets.md";
     sentinel: "docs/sentinel.md";
 }

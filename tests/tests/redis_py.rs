@@ -110,6 +110,16 @@ fn commands_of_modules_pass_the_clients_own_tests() {
 }
 
 #[test]
+fn time_series_pass_the_clients_own_tests() {
+    // Later versions have further commands, which docs/time-series.md lists as missing.
+    let server = TestServer::ours(&[("announce-version", "8.8.0")]);
+    for protocol in ["2", "3"] {
+        let count = passed(&server, &["--protocol", protocol, "tests/test_timeseries.py"]);
+        assert!(count.is_none_or(|count| count >= 40), "{count:?}");
+    }
+}
+
+#[test]
 fn search_passes_the_clients_own_tests() {
     // These need what docs/search.md lists as missing or different, or fail with Redis too.
     const LEFT_OUT: &str = "Vamana Profile int8 geoshape phonetic chinese new_default_scorer query_with_timeout \

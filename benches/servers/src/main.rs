@@ -35,6 +35,7 @@ mod server;
 mod sketches;
 mod speed;
 mod stall;
+mod time_series;
 mod vectors;
 mod workers;
 
@@ -92,7 +93,8 @@ fn run_part(options: &BenchOptions, part: BenchPart, contenders: &[Contender]) -
     use BenchPart::*;
     let ours = &contenders[0];
     // These make their load in this process.
-    let is_own_load = matches!(part, Latency | Push | Blocked | Cache | Json | Sketches | Vectors | Search);
+    let is_own_load =
+        matches!(part, Latency | Push | Blocked | Cache | Json | Sketches | Vectors | Search | TimeSeries);
     pin(if is_own_load { LOAD_CORE } else { BOTH_CORES })?;
     match part {
         Speed if options.floor => speed::run(options, &[contenders, &[floor::contender()?]].concat())?,
@@ -126,6 +128,7 @@ fn run_part(options: &BenchOptions, part: BenchPart, contenders: &[Contender]) -
             json::speed(options, contenders)?.print();
         }
         Sketches => sketches::run(options, contenders)?,
+        TimeSeries => time_series::run(options, contenders)?,
         Vectors => vectors::table(options, contenders)?.print(),
         Search => search::table(options, contenders)?.print(),
         Manual => manual::run(options, contenders)?,
@@ -141,7 +144,11 @@ fn contenders(options: &BenchOptions, part: BenchPart, ours: &Path) -> Result<Ve
     let modules = peer("redis8-modules", "redis8-modules/redis-server");
     let peers = match part {
         BenchPart::Workers | BenchPart::Stall | BenchPart::Forward | BenchPart::Failover => Vec::new(),
-        BenchPart::Json | BenchPart::Sketches | BenchPart::Vectors | BenchPart::Search => {
+        BenchPart::Json
+        | BenchPart::Sketches
+        | BenchPart::Vectors
+        | BenchPart::Search
+        | BenchPart::TimeSeries => {
             vec![modules]
         }
         // Debian's builds cannot defragment.

@@ -116,6 +116,8 @@ pub(super) enum BenchPart {
     Vectors,
     /// Search indexes, beside Redis with its modules
     Search,
+    /// Time series, beside Redis with its modules
+    TimeSeries,
     /// The tables of docs/performance.md, in less than 8 minutes
     Manual,
 }

@@ -359,6 +359,10 @@ impl Selector {
                 .any(|key| key.access.covers(KeyPermission { reads: true, writes }) && key.fits(prefix))
     }
 
+    pub(crate) fn reads(&self, name: &[u8]) -> bool {
+        self.all_keys || self.allows_key(name, KeyPermission { reads: true, writes: false })
+    }
+
     fn allows_key(&self, name: &[u8], wanted: KeyPermission) -> bool {
         self.keys.iter().any(|key| key.access.covers(wanted) && key.fits(name))
     }

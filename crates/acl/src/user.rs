@@ -163,6 +163,12 @@ impl User {
         })
     }
 
+    /// True if a selector allows both a call and reading a key that it does not name.
+    #[must_use]
+    pub fn may_read_key(&self, command: &Command, args: &Args<'_>, db: usize, key: &[u8]) -> bool {
+        self.selectors.iter().any(|selector| selector.reads(key) && selector.check(command, args, db).is_ok())
+    }
+
     /// True if the user may subscribe to a channel or a channel pattern.
     #[must_use]
     pub fn may_listen(&self, name: &[u8], is_pattern: bool) -> bool {

@@ -4,7 +4,9 @@ use crate::budget::{CallBudget, READ_NS};
 use crate::error::CommandError;
 use crate::fieldsets::Fieldsets;
 use crate::search_call::SearchCall;
-use redoubt_store::{Hash, Key, List, Set, SortedSet, Str, StrMut, Stream, Txn, ValueRef};
+use redoubt_store::{
+    ExtensionSettings, Hash, Key, List, PartitionSet, Set, SortedSet, Str, StrMut, Stream, Txn, ValueRef,
+};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -34,6 +36,8 @@ pub struct Settings {
     /// Hard limit of `client-output-buffer-limit normal`, bytes; 0 = none. A reply that outgrows it ends the connection,
     /// so there is no use in finishing it.
     pub reply_bytes_max: usize,
+    /// The settings of the types beyond Redis's core.
+    pub extensions: ExtensionSettings,
 }
 
 impl Default for Settings {
@@ -50,6 +54,7 @@ impl Default for Settings {
             as_redis_8_6: false,
             rdb_version: redoubt_persistence::rdb::VERSION_DEFAULT,
             reply_bytes_max: 0,
+            extensions: ExtensionSettings::default(),
         }
     }
 }
@@ -101,6 +106,8 @@ pub struct Context<'t> {
     pub parked: Option<Park>,
     /// Conditions of a call whose row has the flag `SEARCHES`.
     pub search_call: Option<SearchCall>,
+    /// Set by `lock_linked`: the handler has changed nothing, and is to run again with these partitions.
+    pub wanted: Option<PartitionSet>,
 }
 
 impl<'t> Context<'t> {
@@ -118,6 +125,7 @@ impl<'t> Context<'t> {
             fieldsets: None,
             parked: None,
             search_call: None,
+            wanted: None,
         }
     }
 }

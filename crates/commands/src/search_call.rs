@@ -24,6 +24,9 @@ pub trait CallServices: Send + Sync {
     /// True if the client may read, or with `writes` also change, every key with this prefix.
     fn may_access(&self, prefix: &[u8], writes: bool) -> bool;
 
+    /// True if the client may read this key.
+    fn may_read(&self, key: &[u8]) -> bool;
+
     /// True if this server answers for all of these hash slots now.
     fn serves(&self, slots: RangeInclusive<u16>) -> bool;
 }

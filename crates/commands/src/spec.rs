@@ -26,7 +26,7 @@ pub enum Run {
 
 /// Set of command flags, named as `COMMAND` prints them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Flags(pub u32);
+pub struct Flags(pub u64);
 
 /// Set of ACL categories.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,6 +104,8 @@ pub mod internal {
     pub const ALL_SHARDS: Flags = Flags(1 << 15);
     /// With `SEARCHES`, `NOSCRIPT` and `NO_MULTI`: only a connection that has logged in as a node may call it.
     pub const ONLY_NODES: Flags = Flags(1 << 23);
+    /// Its handler may lock keys that are linked with those of the call. A transaction or a script with it holds every partition.
+    pub const LINKED_KEYS: Flags = Flags(1 << 32);
 }
 
 bits! { Categories, CATEGORY_NAMES:
@@ -136,6 +138,7 @@ bits! { Categories, CATEGORY_NAMES:
     JSON = 26, "json";
     ARRAY = 27, "array";
     SEARCH = 28, "search";
+    TIMESERIES = 29, "timeseries";
 }
 
 /// The form in which a successful write enters the replication log.

@@ -53,6 +53,7 @@ const FAMILIES: &[Family] = &[
     Family { group: "stream", rows: specs::stream::STREAM },
     Family { group: "string", rows: specs::string::STRING },
     Family { group: "t-digest", rows: specs::t_digest::TDIGEST },
+    Family { group: "time-series", rows: specs::time_series::TIME_SERIES },
     Family { group: "top-k", rows: specs::top_k::TOPK },
     Family { group: "transactions", rows: specs::transaction::TRANSACTION },
     Family { group: "vector-set", rows: specs::vectors::VECTORS },

@@ -499,6 +499,7 @@ impl Config {
             as_redis_8_6: is_at_least(&self.text("announce-version"), [8, 6]),
             rdb_version: self.number("rdb-version"),
             reply_bytes_max: self.output_limits().normal.hard_bytes as usize,
+            extensions: redoubt_store::ExtensionSettings::read(&|name| self.printed(name)),
         }
     }
 
@@ -511,6 +512,11 @@ impl Config {
             "nothing" => LogLevel::Nothing,
             _ => LogLevel::Notice,
         }
+    }
+
+    fn printed(&self, name: &str) -> String {
+        let (index, _) = crate::table::find(name).expect("the setting is in the table");
+        self.value(name).print(&crate::table::SETTINGS[index].kind)
     }
 
     pub(super) fn flag(&self, name: &str) -> bool {

@@ -22,6 +22,9 @@ pub const PART_ELEMENTS: usize = 1024;
 /// Bytes after which such a part ends early.
 pub const PART_BYTES: u64 = 64 * 1024;
 
+/// A function that returns the new key of a link, or `None` to remove the link.
+pub type LinkRenamer<'a> = dyn FnMut(&[u8]) -> Option<Box<[u8]>> + 'a;
+
 /// A type of value, with everything that the server does to a key without knowing its commands.
 ///
 /// The value is stored in its key's entry, and the largest type sets the size of all entries with collections. A large
@@ -65,6 +68,20 @@ pub trait DataType: Clone + Debug + Send + 'static {
 
     /// Returns the bytes that the value takes on the heap.
     fn memory(&self) -> usize;
+
+    /// Tells the value its key, whenever it is stored. For types whose layout in files has the key.
+    fn set_key(&mut self, _key: &[u8]) {}
+
+    /// Calls `visit` with the name and text of each label by which `Txn::visit_labelled` finds the key. A handler changes labels
+    /// only through `Txn::relabel`.
+    fn labels(_value: &Self::View, _visit: &mut dyn FnMut(&[u8], &[u8])) {}
+
+    /// Calls `visit` with each key that the value is linked with. A link holds only while both values name each other, so it
+    /// ends when either key is removed. RENAME keeps it, and a COPY has none.
+    fn links(_value: &Self::View, _visit: &mut dyn FnMut(&[u8])) {}
+
+    /// Replaces the key of each link with what `rename` returns for it. With `None` the link is removed.
+    fn relink(&mut self, _rename: &mut LinkRenamer<'_>) {}
 
     /// Releases spare capacity before the value is stored.
     fn shrink_to_fit(&mut self) {}

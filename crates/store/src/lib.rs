@@ -21,6 +21,7 @@ mod inspect;
 mod key;
 mod key_use;
 mod keyspace;
+mod labels;
 pub mod member_table;
 pub mod number;
 pub mod packed;
@@ -52,6 +53,7 @@ pub use key::{Key, SLOTS, hash_tag, slot_of};
 pub use keyspace::{
     CutKey, CutSink, DATABASES_MAX, Indexes, Keyspace, Lookahead, PARTITIONS_MAX, PartitionSet,
 };
+pub use labels::LabelPair;
 pub use recorder::{Recorder, Touch};
 pub use redoubt_datatype as datatype;
 pub use redoubt_datatype::mover::{DefragCounts, FragmentHint};

@@ -359,7 +359,8 @@ impl E2eDeployment {
     pub fn wait_ready(&mut self) -> Result<usize> {
         // A start takes a dozen syncs, and the first one twice as many.
         // With `appendfsync always` a write waits for up to two syncs of the primary and two of a replica.
-        let (patience, for_write) = if self.system.is_some() { (3 * PATIENCE, 10 * ASK) } else { (PATIENCE, ASK) };
+        let (patience, for_write) =
+            if self.system.is_some() { (3 * PATIENCE, 10 * ASK) } else { (PATIENCE, ASK) };
         self.until("all nodes in sync, and writes acknowledged", patience, |all| {
             let primary = all.primary()?;
             let facts = all.facts(primary)?;

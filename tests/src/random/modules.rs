@@ -7,6 +7,7 @@ pub const MODULES: &[(&str, &[&[&str]])] = &[
     ("count_min", &[COUNT_MIN, COPIES]),
     ("top_k", &[TOP_K, COPIES]),
     ("t_digest", &[T_DIGEST, COPIES]),
+    ("time_series", &[SAMPLES, SAMPLES, RANGES, COPIES]),
 ];
 
 /// Keys of other types, of none, and copies.
@@ -78,4 +79,28 @@ const T_DIGEST: &[&str] = &[
     "TDIGEST.TRIMMED_MEAN {k} (0|0.1|0.25|0.5) (0.5|0.9|1)",
     "TDIGEST.MIN {k}",
     "TDIGEST.MAX {k}",
+];
+
+/// Writes of series without rules.
+const SAMPLES: &[&str] = &[
+    "TS.CREATE {k} [RETENTION (0|30|x)] [UNCOMPRESSED] [DUPLICATE_POLICY (LAST|SUM|MIN|x)] [IGNORE 5 2] LABELS room (hall|attic) [floor (1|2)]",
+    "TS.ALTER {k} [DUPLICATE_POLICY (FIRST|MAX|LAST)] [LABELS room (hall|attic|cellar)]",
+    "TS.ADD {k} {time} ({i}|0.5|4.25|{i}|x) [ON_DUPLICATE (LAST|SUM|MAX)]",
+    "TS.ADD {k} {time} ({i}|0.5|4.25|{i}|x) LABELS room (hall|attic)",
+    "TS.MADD ({k} {time} ({i}|0.5|4.25|{i}|x))+ ({k} {time} ({i}|0.5|4.25|{i}|x))+",
+    "(TS.INCRBY|TS.DECRBY) {k} (1|2.5|-3) TIMESTAMP {time}",
+    "TS.DEL {k} {time} {time}",
+];
+
+/// Left out is what Redis gets wrong (docs/time-series.md).
+const RANGES: &[&str] = &[
+    "TS.GET {k}",
+    "(TS.RANGE|TS.REVRANGE) {k} (-|{time}) (+|{time}) [FILTER_BY_TS {time}+ {time}+] [FILTER_BY_VALUE -1 5] [COUNT {c}]",
+    "(TS.RANGE|TS.REVRANGE) {k} (-|{time}) (+|{time}) [ALIGN (3|start|end)] AGGREGATION (sum|avg|min|max|range|count) (1|7|20) [BUCKETTIMESTAMP (+|~)]",
+    "TS.RANGE {k} - + [COUNT {c}] AGGREGATION (first|last|sum|avg|var.p|var.s|std.p|std.s) (3|20) [EMPTY]",
+    "TS.RANGE {k} (-|{time}) (+|{time}) AGGREGATION twa (3|20)",
+    "TS.QUERYINDEX (room=hall|room=attic) [(floor=|floor!=|floor!=1|floor=2)]",
+    "TS.MGET [(WITHLABELS|SELECTED_LABELS floor)] FILTER (room=hall|room=attic)",
+    "(TS.MRANGE|TS.MREVRANGE) - + [AGGREGATION max 10] [WITHLABELS] FILTER (room=hall|room=attic)",
+    "TS.MRANGE - + [AGGREGATION max 10] FILTER room=hall GROUPBY room REDUCE (sum|min|count|range)",
 ];

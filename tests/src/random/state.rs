@@ -75,6 +75,7 @@ fn read_key(client: &mut TestClient, key: &[u8]) -> Result<Option<DumpedValue>> 
         "TDIS-TYPE" => (&[b"TDIGEST.QUANTILE", key, b"0", b"1"], 0),
         "MBbloom--" => (&[b"BF.SCANDUMP", key, b"0"], 0),
         "MBbloomCF" => (&[b"CF.SCANDUMP", key, b"0"], 0),
+        "TSDB-TYPE" => (&[b"TS.RANGE", key, b"-", b"+", b"LATEST"], 0),
         "vectorset" => (&[b"DUMP", key], 0),
         other => bail!("a key of type {other}"),
     };

@@ -25,6 +25,9 @@ const FIXED_LENGTH: &[&[u8]] = &[
     // Redis takes an empty word for any option.
     b"TDIGEST.MERGE",
     b"TOPK.LIST",
+    // Without its time the sample gets that of the clock, and Redis crashes.
+    b"TS.INCRBY",
+    b"TS.DECRBY",
 ];
 
 /// Calls of all templates, now and then with a word too many or too few.
@@ -132,6 +135,7 @@ fn word_class(name: &str) -> BoxedStrategy<Vec<u8>> {
         "r" => return radius(),
         // Enough to fill small filters.
         "item" => return (0..60u8).prop_map(|number| format!("item{number}").into_bytes()).boxed(),
+        "time" => return (0..70u8).prop_map(|time| time.to_string().into_bytes()).boxed(),
         _ => {}
     }
     // Fractions that are exact: 7.0 prints all digits of others, later versions the shortest form.

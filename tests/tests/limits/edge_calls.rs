@@ -42,6 +42,10 @@ const VALUES: &[&str] = &[
     "TOPK.RESERVE top-k 2",
     "TDIGEST.CREATE t-digest COMPRESSION 2",
     "TDIGEST.ADD t-digest 1 2 3",
+    "TS.CREATE time-series CHUNK_SIZE 48 DUPLICATE_POLICY SUM LABELS a b",
+    "TS.CREATE time-series:twa LABELS a b",
+    "TS.CREATERULE time-series time-series:twa AGGREGATION twa 2",
+    "TS.MADD time-series 1 1 time-series 2 2 time-series 5 3",
     "VADD vector-set VALUES 2 1 2 a",
     "FT.CREATE index PREFIX 1 hash SCHEMA a AS n NUMERIC b AS t TAG 1 TEXT",
 ];

@@ -21,4 +21,5 @@ pub mod sketches;
 pub mod sorted_set;
 pub mod stream;
 pub mod string;
+pub mod time_series;
 pub mod vectors;

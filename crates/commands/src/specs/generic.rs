@@ -81,6 +81,11 @@ pub const GENERIC: &[CommandSpec] = &[
         .complexity("O(N), N = keys in the database")
         .args(&[Arg::pattern("pattern")])
         .tips(&["request_policy:all_shards", "nondeterministic_output_order"]),
+    data("linkedkeys", -2, crate::linked_keys::linked_keys, MODIFY.with(internal::ONLY_STREAM))
+        .keys(&[KeySpec::range(RW_UPDATE, 1, -1, 1)])
+        .doc("8.0.0", "Names the keys that the next command of a stream depends on.")
+        .args(&[KEY.multiple()])
+        .system(),
     server("migrate", -6, ServerOp::Migrate)
         .flags(Flags::WRITE.with(Flags::MOVABLEKEYS))
         .categories(Categories::KEYSPACE.with(Categories::DANGEROUS))
@@ -177,11 +182,11 @@ pub const GENERIC: &[CommandSpec] = &[
         .doc("1.0.0", "Picks a key at random.")
         .tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"])
         .keys(&[]),
-    data("rename", 3, generic::rename, MODIFY)
+    data("rename", 3, generic::rename, MODIFY.with(internal::LINKED_KEYS))
         .keys(&[key(RW_ACCESS_DELETE), KeySpec::range(OW_UPDATE, 2, 0, 1)])
         .doc("1.0.0", "Gives a key another name, replacing what had it.")
         .args(&[KEY, Arg::key("newkey", 1)]),
-    data("renamenx", 3, generic::renamenx, MODIFY.fast())
+    data("renamenx", 3, generic::renamenx, MODIFY.fast().with(internal::LINKED_KEYS))
         .keys(&[key(RW_ACCESS_DELETE), KeySpec::range(KeyFlags::OW.with(KeyFlags::INSERT), 2, 0, 1)])
         .doc("1.0.0", "Gives a key another name unless that is taken.")
         .history(&[("3.2.0", "equal names are no error any more")])

@@ -36,6 +36,7 @@ pub mod sorted_set;
 pub mod stream;
 pub mod string;
 pub mod t_digest;
+pub mod time_series;
 pub mod top_k;
 pub mod transaction;
 pub mod vectors;

@@ -7,7 +7,8 @@ use crate::spec::{Arg, CommandSpec, Flags};
 const ADMIN: Flags = Flags::ADMIN.with(Flags::NOSCRIPT);
 
 /// Modules of Redis whose commands are here, and the versions that they answer like. Client libraries ask for them.
-pub const BUILT_IN: &[(&str, i64)] = &[("ReJSON", 20803), ("bf", 20802), ("search", 21005)];
+pub const BUILT_IN: &[(&str, i64)] =
+    &[("ReJSON", 20803), ("bf", 20802), ("search", 21005), ("timeseries", 11202)];
 
 /// Commands on modules, by name.
 pub const MODULE: &[CommandSpec] =

@@ -16,6 +16,7 @@ mod replication;
 mod scripting;
 mod search;
 mod security;
+mod time_series;
 mod tls;
 mod valkey;
 
@@ -110,6 +111,7 @@ pub static GROUPS: &[Group] = &[
     security::GROUP,
     scripting::GROUP,
     search::GROUP,
+    time_series::GROUP,
     persistence::GROUP,
     replication::GROUP,
     ha::GROUP,

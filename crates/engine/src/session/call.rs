@@ -98,7 +98,12 @@ impl Session {
         match self.call(&mut batch.ctx, command, args, self.resp3, &mut batch.output.buffer) {
             Ok(None) => {}
             Ok(Some(CommandError::OverBudget)) => {
-                return self.over_budget(command, (hits, misses), position, permit, batch);
+                take_back(batch, position, (hits, misses));
+                return self.over_budget(command, permit, batch);
+            }
+            Ok(Some(_)) if batch.ctx.wanted.is_some() => {
+                take_back(batch, position, (hits, misses));
+                return self.run_with_linked_keys(command, sent, permit, batch);
             }
             Ok(Some(error)) if self.failed(batch, command, args, &error.to_string()) != RunStatus::Close => {}
             Ok(Some(_)) | Err(()) => return RunStatus::Close,
@@ -116,26 +121,38 @@ impl Session {
         RunStatus::Done
     }
 
-    /// Takes a call to the pool whose handler has announced long work, before it changed anything. Before the handler the
-    /// transaction had counted these hits and misses, and the output ended at `position`.
+    /// Runs a handler again that needs more partitions than its keys have, and has changed nothing.
     #[cold]
-    fn over_budget(
+    #[inline(never)]
+    fn run_with_linked_keys(
         &mut self,
-        command: &Command,
-        (hits, misses): (u64, u64),
-        position: usize,
+        command: &'static Command,
+        sent: &Args<'_>,
         permit: &Permit,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
-        batch.output.buffer.truncate(position);
+        let wanted = batch.ctx.wanted.take().expect("the handler has asked for them");
+        // The handler may have removed an expired key.
+        self.publish(permit, &mut batch.ctx);
+        batch.ctx.txn.release();
+        if self.has_begun() {
+            batch.ctx.txn.acquire(wanted);
+            self.record(&mut batch.ctx.txn);
+        } else if !self.lock(&mut batch.ctx.txn, wanted) {
+            return self.wait_turn(wanted);
+        }
+        self.run_data(command, sent, permit, batch)
+    }
+
+    /// Takes a call to the pool whose handler has announced long work, before it changed anything.
+    #[cold]
+    fn over_budget(&mut self, command: &Command, permit: &Permit, batch: &mut Batch<'_>) -> RunStatus {
         if self.has_begun() {
             // In the pool only a cancelled read has a limit.
             self.reply(batch).error(&CANCELLED.to_string());
             return RunStatus::Done;
         }
-        let (held, txn) = (batch.ctx.txn.held(), &mut batch.ctx.txn);
-        (txn.counters.hits, txn.counters.misses) = (hits, misses);
-        txn.events.retain(|event| event.class != Class::KeyMiss);
+        let held = batch.ctx.txn.held();
         if command.spec.flags.has(internal::SEARCHES) {
             // The search may have removed an expired key.
             self.publish(permit, &mut batch.ctx);
@@ -321,4 +338,14 @@ impl Session {
             Run::Data(_) | Run::Container => unreachable!("only operations are run here"),
         }
     }
+}
+
+/// Takes back the reply and the counts of a handler that will run again. Before it the output ended at `position`, and the
+/// transaction had counted these hits and misses.
+#[cold]
+fn take_back(batch: &mut Batch<'_>, position: usize, (hits, misses): (u64, u64)) {
+    batch.output.buffer.truncate(position);
+    let txn = &mut batch.ctx.txn;
+    (txn.counters.hits, txn.counters.misses) = (hits, misses);
+    txn.events.retain(|event| event.class != Class::KeyMiss);
 }

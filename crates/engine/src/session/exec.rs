@@ -278,6 +278,9 @@ impl Session {
     pub(super) fn partitions_of_queue(&self, multi: &Multi) -> PartitionSet {
         let mut all = PartitionSet::EMPTY;
         for queued in multi.queue() {
+            if queued.command.spec.flags.has(internal::LINKED_KEYS) {
+                return self.core.keyspace.all_partitions();
+            }
             // What tells of the whole server looks at every partition: one that is not held looks empty to it.
             let looks = matches!(queued.command.spec.run, Run::Data(_))
                 || queued.command.spec.flags.has(internal::ALL_PARTITIONS);

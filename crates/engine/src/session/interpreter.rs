@@ -135,7 +135,8 @@ fn role(name: &str, at: usize) -> ArgumentRole {
         return ArgumentRole::Unknown;
     };
     let is_plain = matches!(command.spec.run, Run::Data(_)) && command.subcommands.is_empty();
-    if !is_plain || command.spec.flags.any(internal::ALL_PARTITIONS.with(internal::WALKS)) {
+    let reaches_further = internal::ALL_PARTITIONS.with(internal::WALKS).with(internal::LINKED_KEYS);
+    if !is_plain || command.spec.flags.any(reaches_further) {
         return ArgumentRole::Unknown;
     }
     let is_key = match command.spec.keys {

@@ -25,6 +25,7 @@ struct SearchServices {
     user: Option<Arc<User>>,
     /// First argument of the call, which rules of the user may name. Empty without a user.
     index: Vec<u8>,
+    db: usize,
     began: Instant,
     threads: usize,
     defaults: SearchDefaults,
@@ -50,6 +51,13 @@ impl CallServices for SearchServices {
             .is_none_or(|user| user.may_access_prefix(self.command, &Args::new(&words), prefix, writes))
     }
 
+    fn may_read(&self, key: &[u8]) -> bool {
+        let words = [self.command.spec.name.as_bytes(), &self.index];
+        self.user
+            .as_ref()
+            .is_none_or(|user| user.may_read_key(self.command, &Args::new(&words), self.db, key))
+    }
+
     fn serves(&self, mut slots: RangeInclusive<u16>) -> bool {
         self.core.gate.as_ref().is_none_or(|gate| gate.is_serving())
             && slots.all(|slot| self.core.has_slot(slot))
@@ -71,8 +79,8 @@ impl Session {
         // The wait for a thread counts towards TIMEOUT.
         let left = self.long.as_ref().and_then(|long| long.since).filter(|_| batch.ctx.may_block);
         let began = left.unwrap_or_else(Instant::now);
-        let defaults = batch.values.search_defaults;
-        let services = Arc::new(SearchServices { core, command, user, index, began, threads, defaults });
+        let (defaults, db) = (batch.values.search_defaults, self.db);
+        let services = Arc::new(SearchServices { core, command, user, index, db, began, threads, defaults });
         SearchCall { services, shards: None, may_unlock: false }
     }
 

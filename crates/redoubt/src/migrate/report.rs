@@ -263,10 +263,10 @@ mod tests {
     #[test]
     fn what_is_left_out_stands_in_nobodys_way() {
         let mut profile = profile();
-        profile.types.insert("TSDB-TYPE".into(), (1, "a".into()));
+        profile.types.insert("graphdata".into(), (1, "a".into()));
         let found = super::findings(&profile, &options("--check --skip-unknown"), &defaults());
         assert!(
-            found[0].to_string().starts_with("[note] 1 of the keys looked at are of type TSDB-TYPE"),
+            found[0].to_string().starts_with("[note] 1 of the keys looked at are of type graphdata"),
             "{found:?}"
         );
     }

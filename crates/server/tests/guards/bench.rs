@@ -1,11 +1,11 @@
 //! Runs data commands on a keyspace in this process, with a clock and a seed of its own.
 
 use redoubt_commands::keys::{KeyAt, KeyList, keys_of};
-use redoubt_commands::spec::{Propagate, Run};
+use redoubt_commands::spec::{Propagate, Run, internal};
 use redoubt_commands::{Args, Command, Context, Settings, find};
 use redoubt_resp::Reply;
 use redoubt_server::digest::Digest;
-use redoubt_store::{Keyspace, Touch, Txn};
+use redoubt_store::{Keyspace, Touch, Txn, ValueRef};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -40,6 +40,8 @@ pub(crate) struct CallTrace {
     pub(crate) touches: Vec<Touch>,
     /// Keys its key specs name.
     pub(crate) declared: Vec<KeyAt>,
+    /// Keys that those were linked with, if its row lets it follow links.
+    pub(crate) linked: Vec<Box<[u8]>>,
 }
 
 /// Type, digest and expiry by database and key.
@@ -73,11 +75,17 @@ impl GuardKeyspace {
         let mut txn = Txn::new(&self.space, self.now_ms, self.rng.fork());
         txn.set_db(db);
         txn.effects.enable(true);
-        txn.recorder.start();
         if self.follows {
             txn.judge_nothing();
         }
         txn.acquire(self.space.all_partitions());
+        let mut linked = Vec::new();
+        for key in declared.iter().filter(|_| command.spec.flags.has(internal::LINKED_KEYS)) {
+            if let Some(ValueRef::Extension(value)) = txn.view(&txn.key(words[key.index])) {
+                value.links(&mut |name| linked.push(name.into()));
+            }
+        }
+        txn.recorder.start();
         let mut ctx = Context::new(txn, &self.settings, &mut self.rng);
         let mut out = Vec::new();
         let outcome = handler(&mut ctx, &args, &mut Reply::new(&mut out, false));
@@ -95,6 +103,7 @@ impl GuardKeyspace {
             left_overs: !(txn.garbage.is_empty() && txn.signalled.is_empty()),
             touches: txn.recorder.take().unwrap_or_default(),
             declared: declared.to_vec(),
+            linked,
         })
     }
 

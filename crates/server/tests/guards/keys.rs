@@ -16,7 +16,7 @@ fn check(trace: &CallTrace, words: &GuardWords) -> Result<(), String> {
     if trace.command.spec.flags.has(internal::ALL_PARTITIONS) {
         return Ok(());
     }
-    for touch in &trace.touches {
+    for touch in trace.touches.iter().filter(|touch| !trace.linked.contains(&touch.key)) {
         let mut declared = trace.declared.iter().filter(|key| words[key.index] == *touch.key);
         let may_write = understated(trace) || declared.clone().any(|key| key.flags.any(WRITES));
         let fits = declared.next().is_some() && (!touch.write || may_write);
@@ -78,6 +78,7 @@ fn keys_match_access() {
         .filter(|command| !complete.contains(&command.id))
         // Its connection knows the fields, and there is none here.
         .filter(|command| command.full_name != "himport|set")
+        .filter(|command| !command.spec.flags.has(internal::ONLY_STREAM))
         .map(|command| command.full_name)
         .collect();
     assert!(idle.is_empty(), "no call of {} touched all keys that its key specs name", idle.join(" "));

@@ -3,7 +3,7 @@
 
 use super::bench::{GuardKeyspace, GuardWords, differences, dump};
 use super::scripts;
-use redoubt_commands::spec::{Propagate, Run};
+use redoubt_commands::spec::{Propagate, Run, internal};
 use redoubt_commands::{Args, find, table};
 use redoubt_server::config::Config;
 use redoubt_server::log::Consumer;
@@ -197,6 +197,7 @@ fn effects_reproduce_state_of_running_servers() {
     });
     // Its conversation is one of a node.
     let writers = writers.filter(|command| command.full_name != "cluster|flushslot");
+    let writers = writers.filter(|command| !command.spec.flags.has(internal::ONLY_STREAM));
     let silent: Vec<&str> =
         writers.filter(|command| !wrote.contains(&command.id)).map(|command| command.full_name).collect();
     assert!(silent.is_empty(), "no conversation makes {} leave anything in the log", silent.join(" "));

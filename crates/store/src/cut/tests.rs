@@ -84,6 +84,7 @@ fn describe(value: ValueRef<'_>) -> String {
         }
         ValueRef::Extension(ExtensionRef::Sketch(sketch)) => format!("{sketch:?}"),
         ValueRef::Extension(ExtensionRef::Suggestions(list)) => format!("{list:?}"),
+        ValueRef::Extension(ExtensionRef::TimeSeries(series)) => format!("{series:?}"),
         ValueRef::Extension(ExtensionRef::Json(document)) => {
             String::from_utf8_lossy(&Node::root(document).to_text()).into_owned()
         }
@@ -260,6 +261,7 @@ fn change(value: ValueMut<'_>, number: u8) {
             stream.create_group(&[number], StreamId::MIN, None);
         }
         ValueMut::Extension(Extension::Suggestions(list)) => list.set("text", number.into(), b""),
+        ValueMut::Extension(Extension::TimeSeries(series)) => drop(series.remove(0..=number.into())),
         ValueMut::Extension(Extension::Sketch(sketch)) => {
             CountMin::of_mut(sketch).expect("there is no other here").increment(&[number], 1);
         }

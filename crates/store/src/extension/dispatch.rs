@@ -17,7 +17,7 @@ impl ExtensionProgress {
 /// Defines `Extension` and `ExtensionRef` with one variant for each of the listed types.
 macro_rules! register {
     ($($name:ident($type:ty),)*) => {
-        use redoubt_datatype::DataType;
+        use redoubt_datatype::{DataType, LinkRenamer};
         use redoubt_datatype::mover::Mover;
         use redoubt_datatype::rdb::{RdbRead, RdbResult, RdbSkip, RdbWrite, TypeFormat};
 
@@ -85,6 +85,20 @@ macro_rules! register {
                 }
             }
 
+            /// See `DataType::set_key`.
+            pub(crate) fn set_key(&mut self, key: &[u8]) {
+                match self {
+                    $(Extension::$name(value) => DataType::set_key(value, key),)*
+                }
+            }
+
+            /// See `DataType::relink`.
+            pub fn relink(&mut self, rename: &mut LinkRenamer<'_>) {
+                match self {
+                    $(Extension::$name(value) => DataType::relink(value, rename),)*
+                }
+            }
+
             /// See `DataType::shrink_to_fit`.
             pub(crate) fn shrink_to_fit(&mut self) {
                 match self {
@@ -133,6 +147,20 @@ macro_rules! register {
             pub(crate) fn copy(self) -> Extension {
                 match self {
                     $(ExtensionRef::$name(value) => Extension::$name(<$type as DataType>::copy(value)),)*
+                }
+            }
+
+            /// See `DataType::labels`.
+            pub(crate) fn labels(self, visit: &mut dyn FnMut(&[u8], &[u8])) {
+                match self {
+                    $(ExtensionRef::$name(value) => <$type as DataType>::labels(value, visit),)*
+                }
+            }
+
+            /// See `DataType::links`.
+            pub fn links(self, visit: &mut dyn FnMut(&[u8])) {
+                match self {
+                    $(ExtensionRef::$name(value) => <$type as DataType>::links(value, visit),)*
                 }
             }
 

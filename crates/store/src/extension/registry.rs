@@ -7,6 +7,7 @@ pub use crate::types::array::Array;
 pub use redoubt_json as json;
 pub use redoubt_sketches::{self as sketches, Sketch};
 pub use redoubt_suggestions as suggestions;
+pub use redoubt_timeseries as time_series;
 pub use redoubt_vectors::{self as vectors, VectorSet};
 
 register! {
@@ -15,6 +16,21 @@ register! {
     Array(Array),
     Sketch(Sketch),
     Suggestions(Box<suggestions::Suggestions>),
+    TimeSeries(Box<time_series::TimeSeries>),
+}
+
+/// The settings of the registered types, as their handlers read them.
+#[derive(Clone, Debug, Default)]
+pub struct ExtensionSettings {
+    /// The settings `ts-*`.
+    pub time_series: time_series::SeriesSettings,
+}
+
+impl ExtensionSettings {
+    /// Reads the settings. `text` returns the value of one as CONFIG GET prints it.
+    pub fn read(text: &dyn Fn(&str) -> String) -> ExtensionSettings {
+        ExtensionSettings { time_series: time_series::SeriesSettings::read(text) }
+    }
 }
 
 // A small value of one type can be stored inside its key's entry. Entries have no kind left for a second such type.

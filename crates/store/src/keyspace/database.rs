@@ -11,8 +11,9 @@ use crate::key::{Key, SLOTS};
 use crate::table::{DetachedTable, EntryLocation, KeyTable, retire};
 use crossbeam_epoch::Guard;
 use std::cell::{Cell, RefCell, UnsafeCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicPtr, AtomicUsize};
 
@@ -61,6 +62,8 @@ pub(crate) struct DatabasePart {
     /// The finer bounds of the expiries of large slots.
     pub(crate) expiry_ranges: RefCell<BTreeMap<u16, ExpiryRanges>>,
     pub(crate) field_expiries: Cell<FieldExpiryIndex>,
+    /// The hash of each label, with the key whose value has it.
+    pub(crate) labels: RefCell<BTreeSet<(u64, Arc<[u8]>)>>,
 }
 
 impl DatabasePart {
@@ -250,7 +253,7 @@ impl Database {
         let Some(part) = self.part(partition) else { return };
         tables
             .extend(part.tables_from(0).filter(|(_, table)| table.len() > 0).map(|(_, table)| table.take()));
-        drop((part.expiry_ranges.take(), part.field_expiries.take()));
+        drop((part.expiry_ranges.take(), part.field_expiries.take(), part.labels.take()));
         let part = self.parts[partition].swap(ptr::null_mut(), Release);
         // SAFETY: the part came from a box, and is empty and unpublished, so any thread may drop it.
         unsafe { retire(true, move || drop(Box::from_raw(part))) };

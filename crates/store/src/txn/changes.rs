@@ -144,7 +144,9 @@ impl<'k> Txn<'k> {
         let old = location.replace(new);
         self.count_expire(key, before, after);
         self.forget_fields(key, old);
+        self.forget_labels(key, old);
         self.adopt_fields(key, new);
+        self.adopt_extension(key, new);
         self.discard(old);
     }
 
@@ -264,6 +266,7 @@ impl<'k> Txn<'k> {
     fn unlink(&mut self, key: &Key<'_>, location: EntryLocation) -> KeyEntry {
         self.touch_for_change(key);
         self.forget_fields(key, location.entry());
+        self.forget_labels(key, location.entry());
         self.signal_lost(key, location.entry());
         let space = self.space;
         let part = self.part_with(key);
@@ -292,6 +295,7 @@ impl<'k> Txn<'k> {
             self.note_expire(key, at, 1);
         }
         self.adopt_fields(key, entry);
+        self.adopt_extension(key, entry);
         self.event(key, Class::New, "new");
     }
 

@@ -34,6 +34,7 @@ const UNSAFE_ALLOWED: &[&str] = &[
     "crates/store/src/keyspace/cuts.rs",
     "crates/store/src/keyspace/database.rs",
     "crates/store/src/keyspace/mod.rs",
+    "crates/store/src/labels.rs",
     "crates/store/src/prefetch.rs",
     "crates/store/src/table.rs",
     "crates/store/src/table/bucket.rs",

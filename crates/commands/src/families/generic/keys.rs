@@ -78,6 +78,7 @@ pub fn rename(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         return Err(CommandError::NoSuchKey);
     }
     if from.bytes != to.bytes {
+        ctx.rename_links(&from, &to)?;
         move_value(ctx, &from, &to);
     }
     reply.ok();
@@ -92,6 +93,7 @@ pub fn renamenx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
     }
     let free = from.bytes != to.bytes && !ctx.txn.contains(&to);
     if free {
+        ctx.rename_links(&from, &to)?;
         move_value(ctx, &from, &to);
     }
     reply.int(i64::from(free));
@@ -158,6 +160,7 @@ pub fn copy(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
             let before = ctx.txn.type_told(&to);
             ctx.txn.unlink_key(&to);
             ctx.txn.insert(&to, value, expire_ms);
+            ctx.keep_links(&to, Vec::new());
             ctx.txn.bless(&to, is_blessed);
             ctx.txn.changed(&to, Class::Generic, "copy_to");
             ctx.txn.overwritten(&to, before);

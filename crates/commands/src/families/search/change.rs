@@ -1,6 +1,6 @@
 //! FT.CREATE, FT.ALTER, FT.DROPINDEX and the commands that change aliases, synonyms and dictionaries.
 
-use super::access::{AskedSlots, BEHIND, check_agreed, permit, shards};
+use super::access::{BEHIND, check_agreed, permit, shards};
 use super::agreement::{SHARD_WRITE, change_agreed};
 use super::read::ask_shards;
 use crate::args::Args;
@@ -8,6 +8,7 @@ use crate::context::Context;
 use crate::error::CommandError;
 use crate::families::json::as_json;
 use crate::search_call::ShardCaller;
+use crate::shard_access::AskedSlots;
 use redoubt_resp::Reply;
 use redoubt_store::number::parse_i64;
 use redoubt_store::search::{

@@ -1,11 +1,12 @@
 //! FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.EXPLAIN, FT.INFO and FT._LIST.
 
-use super::access::{AskedSlots, check_agreed, defaults, permit, services, shards, with_catalog};
+use super::access::{check_agreed, defaults, permit, shards, with_catalog};
 use super::agreement::{SHARD_READ, describe_catalog};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::search_call::{ShardCaller, WORKER_BUDGET_NS};
+use crate::shard_access::{AskedSlots, check_has_all_slots, services};
 use redoubt_resp::Reply;
 use redoubt_store::Txn;
 use redoubt_store::search::codec::{decode, encode};
@@ -207,9 +208,7 @@ pub fn query(
         (Arc::new(answer.schema), request, hits)
     } else {
         let found = query_here(ctx, kind, args.rest(1), None)?.ok_or_else(|| no_index(args.get(1)))?;
-        if !ctx.txn.keyspace().hidden().is_empty() {
-            return Err(CommandError::text("TRYAGAIN Slots have moved to another shard during the search"));
-        }
+        check_has_all_slots(ctx)?;
         found
     };
     with_scope(ctx, None, |ctx, scope| {

@@ -116,6 +116,8 @@ impl<'m> SlotChanges<'m> {
                 (true, true) => self.is_emptied = true,
                 // SORT reads keys that it does not name, which the target may lack.
                 (true, false) => coverage.copy_again(&keys),
+                // LINKEDKEYS: unless the target has all of them, it cannot repeat the command that follows.
+                (false, false) if flags.has(internal::ONLY_STREAM) => _ = coverage.repeats(&keys),
                 (false, false) if coverage.repeats(&keys) => link.add_frames(self.db, &self.input[bytes]),
                 (false, _) => {}
             }

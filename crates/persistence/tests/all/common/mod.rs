@@ -53,6 +53,7 @@ pub(crate) fn describe(value: ValueRef<'_>) -> String {
         }
         ValueRef::Extension(ExtensionRef::Sketch(sketch)) => format!("{sketch:?}"),
         ValueRef::Extension(ExtensionRef::Suggestions(list)) => format!("{list:?}"),
+        ValueRef::Extension(ExtensionRef::TimeSeries(series)) => format!("{series:?}"),
         ValueRef::Extension(ExtensionRef::Json(document)) => text(Node::root(document).to_text()),
         ValueRef::Extension(ExtensionRef::Vectors(set)) => {
             format!("{:?}", (0..set.len() as u32).map(|element| set.element(element)).collect::<Vec<_>>())

@@ -1,0 +1,44 @@
+//! Settings of time series.
+
+use super::{Group, Setting, ValueKind, int};
+use redoubt_store::time_series::{DefaultRule, DuplicatePolicy, parse_chunk_size};
+
+pub(super) const GROUP: Group = Group { title: "Time series", rows: ROWS };
+
+const ROWS: &[Setting] = &[
+    Setting::new("ts-retention-policy", int(0, i64::MAX), "0")
+        .about("the `RETENTION` of a new series that names none, in milliseconds; 0 is for ever"),
+    Setting::new("ts-duplicate-policy", ValueKind::Choice(&DuplicatePolicy::NAMES), "block")
+        .about("the `DUPLICATE_POLICY` of a new series that names none"),
+    Setting::new("ts-chunk-size-bytes", int(48, 1 << 20), "4096")
+        .verified(check_chunk_size)
+        .about("the `CHUNK_SIZE` of a new series that names none; a multiple of 8"),
+    Setting::new("ts-ignore-max-time-diff", int(0, i64::MAX), "0")
+        .about("the time of `IGNORE` for a new series that names none, in milliseconds"),
+    Setting::new("ts-ignore-max-val-diff", ValueKind::Text, "0")
+        .verified(check_difference)
+        .about("the difference of `IGNORE` for a new series that names none"),
+    Setting::new("ts-compaction-policy", ValueKind::Text, "")
+        .verified(|text| DefaultRule::parse_all(text).map(drop))
+        .about("the [compaction rules](time-series.md#compaction) of each series that a sample creates"),
+    Setting::new("ts-encoding", ValueKind::Choice(&["compressed", "uncompressed"]), "compressed")
+        .about("the `ENCODING` of the destinations that `ts-compaction-policy` creates"),
+    Setting::new("ts-num-threads", int(1, 16), "3")
+        .at_start()
+        .no_effect("queries over all shards run in the pool of long calls"),
+];
+
+fn check_chunk_size(text: &str) -> Result<(), String> {
+    text.parse()
+        .ok()
+        .and_then(parse_chunk_size)
+        .map(drop)
+        .ok_or_else(|| "argument must be a multiple of 8".into())
+}
+
+fn check_difference(text: &str) -> Result<(), String> {
+    match text.parse::<f64>() {
+        Ok(difference) if difference >= 0.0 => Ok(()),
+        _ => Err("argument must be a number that is not negative".into()),
+    }
+}

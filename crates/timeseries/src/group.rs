@@ -1,0 +1,65 @@
+//! The results of a query over several series: as they travel between shards, and joined by GROUPBY.
+
+use crate::aggregator::{Accumulator, Aggregator};
+use crate::chunk::TimeSample;
+use crate::labels::SeriesLabels;
+use crate::range::SeriesQuery;
+use crate::rows::{SampleRows, VALUE_NS};
+use bincode::Options;
+use redoubt_budget::{CallBudget, Exceeded};
+use serde::{Deserialize, Serialize};
+
+/// The first byte of the encoding between shards.
+const VERSION: u8 = 1;
+
+/// A series that a query by labels has found.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct FoundSeries {
+    /// Its key.
+    pub key: Box<[u8]>,
+    /// Its labels, if the reply needs them.
+    pub labels: SeriesLabels,
+    /// The samples that were asked for.
+    pub rows: SampleRows,
+}
+
+impl FoundSeries {
+    /// Encodes the result of one shard.
+    pub fn encode(found: &[FoundSeries]) -> Vec<u8> {
+        let mut bytes = vec![VERSION];
+        bincode::options().serialize_into(&mut bytes, found).expect("memory takes every value");
+        bytes
+    }
+
+    /// Decodes the result of one shard, unless it is damaged or of another version.
+    pub fn decode(bytes: &[u8]) -> Option<Vec<FoundSeries>> {
+        bincode::options().deserialize(bytes.strip_prefix(&[VERSION])?).ok()
+    }
+}
+
+/// Joins the results of `query` for several series: each time gets one value, from the series that have a sample at it.
+///
+/// # Errors
+/// If the time or the memory exceeds the budget.
+pub fn reduce(
+    members: &[&FoundSeries],
+    reducer: Aggregator,
+    query: &SeriesQuery,
+    budget: &CallBudget,
+) -> Result<SampleRows, Exceeded> {
+    let count = members.iter().map(|member| member.rows.count()).sum();
+    budget.spend(count, VALUE_NS)?;
+    budget.take(SampleRows::bytes(count, 1))?;
+    let rows = members.iter().flat_map(|member| member.rows.iter());
+    let mut samples: Vec<TimeSample> =
+        rows.map(|(time, values)| TimeSample { time, value: values[0] }).collect();
+    // The sort is stable, so values are added in the order of the keys.
+    samples.sort_by_key(|sample| if query.is_reversed { !sample.time } else { sample.time });
+    let joined = samples.chunk_by(|a, b| a.time == b.time).map(|run| {
+        let mut accumulator = Accumulator::new(reducer, 0, None);
+        accumulator.add(reducer, run);
+        let value = accumulator.value(reducer, 0, None);
+        TimeSample { time: run[0].time, value: value.unwrap_or(reducer.value_of_nothing()) }
+    });
+    Ok(joined.take(query.count.unwrap_or(usize::MAX)).collect())
+}
