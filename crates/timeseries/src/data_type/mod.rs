@@ -95,8 +95,9 @@ impl DataType for Box<TimeSeries> {
     }
 
     fn elements(&self) -> usize {
-        // Loading a sample takes about a quarter of the time of an element.
-        self.samples.count / 4 + self.labels.bytes() / BYTES_EACH + self.rules().len()
+        // Loading a sample takes about a quarter of the time of an element, and a chunk is written in its full size.
+        let written = self.samples.chunks.len().max(1) * self.options.chunk_size as usize / (8 * BYTES_EACH);
+        self.samples.count / 4 + written + self.labels.bytes() / BYTES_EACH + self.rules().len()
     }
 
     fn memory(&self) -> usize {
