@@ -1,6 +1,6 @@
 //! Changes of the settings that all nodes of a deployment have in common. They block the thread of their caller.
 
-use crate::ha::{APPLY_TIMEOUT, FOLLOW, Request, await_applied};
+use crate::ha::{FOLLOW, Request, await_applied};
 use crate::{Shared, other_nodes};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ pub fn agree(shared: &Arc<Shared>, settings: Vec<(String, String)>) -> Result<()
         let (name, value) = (name.clone(), Some(value.clone()));
         ha.request_blocking(|done| Request::Set { name, value, done })?;
     }
-    let end = Instant::now() + APPLY_TIMEOUT;
+    let end = Instant::now() + ha.apply_timeout();
     let is_applied = || settings.iter().all(|(name, value)| shared.config.read().holds(name, value));
     await_applied(is_applied, end)?;
     if let Some(source) = source {
@@ -48,8 +48,9 @@ fn await_copies(shared: &Shared) {
 
 /// Blocks until `done` is true, for a limited time and only while this node is the serving primary.
 fn await_primary(shared: &Shared, done: impl Fn() -> bool) {
+    let Some(ha) = &shared.ha else { return };
     let is_primary = || shared.gate.as_ref().is_some_and(|gate| gate.is_serving());
-    let end = Instant::now() + APPLY_TIMEOUT;
+    let end = Instant::now() + ha.apply_timeout();
     while is_primary() && !done() && Instant::now() < end {
         std::thread::sleep(Duration::from_millis(1));
     }

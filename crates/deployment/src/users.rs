@@ -1,7 +1,7 @@
 //! Changes of users. In a deployment all nodes agree on them; what it has agreed on of a user counts more than the files of its nodes.
 
 use super::Shared;
-use crate::ha::{APPLY_TIMEOUT, await_applied};
+use crate::ha::await_applied;
 use parking_lot::Mutex;
 use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_commands::CommandError;
@@ -61,7 +61,7 @@ pub(crate) fn commit(shared: &Shared, entries: Vec<TopologyEntry>) -> Result<(),
         last = ha.agreed_blocking(entry)?;
     }
     // Whoever asks this node next is to find it done.
-    await_applied(|| ha.applied() >= last, Instant::now() + APPLY_TIMEOUT)
+    await_applied(|| ha.applied() >= last, Instant::now() + ha.apply_timeout())
 }
 
 /// Commits this default user, if the deployment has agreed on one before. Those rules count more than `requirepass`, so a

@@ -1,7 +1,7 @@
 //! Commits the definitions of a cluster's search indexes through Raft.
 
 use crate::Shared;
-use crate::ha::{APPLY_TIMEOUT, Request, await_applied};
+use crate::ha::{Request, await_applied};
 use base64ct::{Base64, Encoding};
 use redoubt_commands::CommandError;
 use redoubt_ha::entry::{TopologyEntry, VoidReason};
@@ -29,6 +29,6 @@ pub(super) fn agree(shared: &Shared, definitions: &AgreedDefinitions) -> Result<
 
 /// Blocks until this node has this version of the definitions, or a later one.
 pub(super) fn await_version(shared: &Shared, version: u64) -> Result<(), CommandError> {
-    await_applied(|| shared.keyspace.indexes().agreed().version >= version, Instant::now() + APPLY_TIMEOUT)
-        .map_err(failed)
+    let end = Instant::now() + shared.ha.as_ref().ok_or(CommandError::NO_CLUSTER)?.apply_timeout();
+    await_applied(|| shared.keyspace.indexes().agreed().version >= version, end).map_err(failed)
 }

@@ -69,8 +69,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// Timeout for this node to apply a committed entry.
-pub(crate) const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for this node to apply a committed entry, where disks and links are fast.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An operator's request to the failover driver. The answer gives its result, or the reason for refusing it.
 #[derive(Debug)]
@@ -357,7 +357,13 @@ impl Ha {
     /// Returns why it was refused.
     pub fn decide(&self, entry: &TopologyEntry) -> Result<(), String> {
         self.request_blocking(|done| Request::Decide { entry: entry.clone(), done })?;
-        self.await_view(|view| view.shows(entry), APPLY_TIMEOUT)
+        self.await_view(|view| view.shows(entry), self.apply_timeout())
+    }
+
+    /// Returns the timeout for this node to apply a committed entry. It grows with the measured delays of disks and links.
+    #[doc(hidden)]
+    pub fn apply_timeout(&self) -> Duration {
+        self.view().timing.with_slack(APPLY_TIMEOUT.into()).into()
     }
 
     /// Blocks until the view satisfies `done`, for at most `limit`.
@@ -393,7 +399,7 @@ impl Ha {
         if !may_live {
             self.await_silence(node)?;
         }
-        let end = Instant::now() + self.view().timing.with_slack(APPLY_TIMEOUT.into()).into();
+        let end = Instant::now() + self.apply_timeout();
         loop {
             // The request may get lost on its way to the leader.
             let asked = self.request_blocking(|done| Request::Forget { node, done });

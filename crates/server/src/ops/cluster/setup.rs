@@ -23,8 +23,6 @@ use std::time::{Duration, Instant};
 
 /// Timeout for a reply from another node.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for this node to apply a committed entry.
-const TAKE_OVER: Duration = Duration::from_secs(5);
 /// Time after which a request is repeated.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 /// Timeout for a node to join another deployment.
@@ -313,7 +311,7 @@ fn carry_out(shared: &Shared, ha: &Ha, work: ClusterAction) -> Result<(), String
                 pass_shard_on(ha);
                 be_forgotten(ha, node, is_gone)?;
                 // A node with the only vote hands it on first: the others could agree on nothing without it.
-                let _ = ha.await_view(|view| !view.holds_vote(), TAKE_OVER);
+                let _ = ha.await_view(|view| !view.holds_vote(), ha.apply_timeout());
             }
             if ha.view().me.node == node {
                 ha.request_blocking(|done| Request::BeginAnew { done })?;
@@ -342,7 +340,7 @@ fn pass_shard_on(ha: &Ha) {
     let leads = |view: &View| matches!(view.role, Role::Primary { .. });
     if leads(&ha.view()) && ha.fail_over(None).is_ok() {
         // If nothing comes of it, the shard goes on with what its replicas have.
-        let _ = ha.await_view(|view| !leads(view), TAKE_OVER);
+        let _ = ha.await_view(|view| !leads(view), ha.apply_timeout());
     }
 }
 
@@ -409,7 +407,7 @@ fn range_of(text: &str) -> Option<(u16, u16)> {
 }
 
 fn meet(shared: &Shared, ha: &Ha, host: &str, port: u16, bus_port: Option<u16>) -> Result<(), String> {
-    ha.await_view(|view| view.cluster.is_some() && !view.topology.shards.is_empty(), TAKE_OVER)
+    ha.await_view(|view| view.cluster.is_some() && !view.topology.shards.is_empty(), ha.apply_timeout())
         .map_err(|_| "this node has not begun a deployment yet".to_owned())?;
     let view = ha.view();
     let neighbour = RemoteClusterInfo::ask(shared, host, port, bus_port);
