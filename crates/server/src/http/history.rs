@@ -79,7 +79,8 @@ impl StatusHistory {
                 _ => tokio::time::sleep(Duration::from_millis(1)).await,
             }
         }
-        self.commit_micros.store(begun.elapsed().as_micros() as u64, Relaxed);
+        // 0 stands for no measurement.
+        self.commit_micros.store((begun.elapsed().as_micros() as u64).max(1), Relaxed);
     }
 
     pub(super) fn samples(&self) -> Vec<ChartSample> {
