@@ -258,6 +258,33 @@ fn a_replica_expires_nothing_by_itself() {
     settle(&primary, &replica);
 }
 
+/// The primary may have extended the life of a key after the snapshot was taken, so only its stream may remove the key.
+#[test]
+fn a_snapshot_keeps_expired_keys_if_a_stream_follows_it() {
+    let mut primary = TestServer::ours(&[("enable-debug-command", "yes"), AT_ONCE[0]]);
+    let mut client = primary.client();
+    client.run_all(&["DEBUG SET-ACTIVE-EXPIRE 0", "SET k v PX 20", "SET clock v PX 20"]);
+    until("both have expired", || client.run("GET clock").is_nil());
+    let count = |server: &TestServer| server.client().run("DBSIZE").int();
+    let mut replica = TestServer::ours(&[("replicaof", &format!("127.0.0.1 {}", primary.port))]);
+    wait_link(&replica);
+    let after_sync = count(&replica);
+
+    let restart = |server: &mut TestServer| {
+        server.client().run("SAVE");
+        server.kill();
+        server.start();
+        until("it has loaded", || server.ask("DBSIZE").is_some_and(|reply| !reply.is_error()));
+    };
+    restart(&mut replica);
+    wait_link(&replica);
+    assert_eq!((after_sync, count(&replica)), (1, 1), "after a full sync, and after a restart");
+    assert_eq!(number(&primary, "stats", "sync_full"), 1);
+
+    restart(&mut primary);
+    until("the restarted primary has removed the key from its replica", || count(&replica) == 0);
+}
+
 #[test]
 fn messages_reach_subscribers_of_replicas() {
     for (primary, replica) in [

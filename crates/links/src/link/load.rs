@@ -298,6 +298,8 @@ fn receive(
     reader.skip_unknown(values.load.skip_unknown);
     let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
     txn.clock.lfu = values.commands.lfu;
+    // The stream behind the snapshot may extend the life of a key that has expired by now.
+    txn.judge_nothing();
     let (mut received, mut functions) = (SnapshotStreamInfo::default(), Vec::new());
     let mut loaded = Loaded::default();
     for record in &mut reader {

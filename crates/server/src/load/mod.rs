@@ -40,7 +40,9 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
             log = directory.ok();
         }
         LoadSource::Snapshot => {
-            let options = Options { verify: values.load.rdbchecksum, ..Options::default() };
+            // Nodes that start from copies of one file must have the same keys, whenever they start.
+            let keep_expired = shared.replication.is_watched();
+            let options = Options { verify: values.load.rdbchecksum, keep_expired, ..Options::default() };
             let loaded = snapshot(shared, &options)?;
             let origin = adopt(shared, loaded);
             shared.replication.claim_data(shared, &origin);

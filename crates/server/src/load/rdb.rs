@@ -11,6 +11,7 @@ use redoubt_persistence::Error;
 use redoubt_persistence::rdb::{KeyRecord, Part, RawKey, Reader, Record};
 use std::io::Read;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Options for loading an RDB file.
@@ -44,7 +45,7 @@ pub fn load<R: Read>(
     let insert = KeyInserter {
         shared,
         values: &values,
-        now_ms: if options.keep_expired { i64::MIN } else { unix_ms() },
+        now_ms: (if options.keep_expired { i64::MIN } else { unix_ms() }).into(),
         replace: options.replace,
     };
     let mut loaded = Loaded::default();
@@ -219,6 +220,9 @@ impl RdbLoader<'_, '_> {
                 self.shared.loading.set_used_mem(bytes);
                 tracing::info!("RDB memory usage when created {:.2} Mb", bytes as f64 / (1 << 20) as f64);
             }
+            // Replication can resume from this file. The other servers still have its expired keys, or have extended their
+            // lives, so only the log may remove them.
+            b"repl-id" => self.pool.insert.now_ms.store(i64::MIN, Relaxed),
             b"aof-base" if value == b"1" => tracing::info!("RDB is base AOF"),
             _ => {}
         }

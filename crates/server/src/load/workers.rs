@@ -7,7 +7,7 @@ use redoubt_links::Replicated;
 use redoubt_persistence::rdb::{Block, KeyRecord, RawKey, RawValue};
 use redoubt_store::{Expiry, Key, Lookahead, Txn};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{Scope, ScopedJoinHandle};
 
@@ -45,7 +45,7 @@ pub(super) struct KeyInserter<'i> {
     pub(super) shared: &'i Arc<Replicated>,
     pub(super) values: &'i Values,
     /// Keys that have expired by this time are skipped.
-    pub(super) now_ms: i64,
+    pub(super) now_ms: AtomicI64,
     /// True if existing keys are replaced.
     pub(super) replace: bool,
 }
@@ -61,7 +61,7 @@ impl<'i> KeyInserter<'i> {
     }
 
     fn has_expired(&self, expire_ms: Option<i64>) -> bool {
-        expire_ms.is_some_and(|at| at < self.now_ms)
+        expire_ms.is_some_and(|at| at < self.now_ms.load(Relaxed))
     }
 
     /// Inserts a key that the reading thread has already decoded.
