@@ -44,12 +44,12 @@ impl Context<'_> {
         Err(LOCKED)
     }
 
-    /// Logs that the next command depends on these keys, so that a move of their slot copies them together.
-    pub(crate) fn log_linked(&mut self, key: &Key<'_>, names: &[KeyName]) {
-        if self.settings.in_cluster && !names.is_empty() {
-            let names = names.iter().map(|name| &**name);
-            let words: Vec<&[u8]> = [&b"LINKEDKEYS"[..], key.bytes].into_iter().chain(names).collect();
-            self.txn.effect(&words);
+    /// Logs all keys that the next command depends on: those that it names, and those whose links it has followed. A move of their
+    /// slot then copies them together.
+    pub(crate) fn log_linked(&mut self, named: &[Key<'_>], followed: &[KeyName]) {
+        if self.settings.in_cluster && !followed.is_empty() {
+            let keys = named.iter().map(|key| key.bytes).chain(followed.iter().map(|name| &**name));
+            self.txn.effect(&Vec::from_iter([&b"LINKEDKEYS"[..]].into_iter().chain(keys)));
         }
     }
 
@@ -60,7 +60,7 @@ impl Context<'_> {
         if !names.is_empty() {
             self.lock_linked(&names)?;
             self.budget().spend(names.len(), 2 * LOOK_UP_NS)?;
-            self.log_linked(from, &names);
+            self.log_linked(&[*from, *to], &names);
         }
         names.retain(|name| {
             let other = self.key(name);

@@ -51,6 +51,44 @@ fn rules_survive_moves_of_their_slot_while_buckets_close() {
     assert_eq!(client.run("TS.QUERYINDEX kind=source").list().len(), 3);
 }
 
+/// Each call names keys that the target may lack, and changes a destination that the target may have.
+#[test]
+fn a_slot_moves_while_calls_with_several_keys_change_destinations() {
+    const PAIRS: u64 = 1500;
+    let cluster =
+        TestDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no"), ("ha-route", "forward")]);
+    let mut client = cluster.nodes[0].client();
+    let slot = client.run("CLUSTER KEYSLOT t").int();
+    let home = cluster.primary_of(slot);
+    let make = "for n = 0, ARGV[1] - 1 do local s, d = KEYS[1] .. 's' .. n, KEYS[1] .. 'd' .. n \
+        redis.call('TS.CREATE', s) redis.call('TS.CREATE', d) redis.call('TS.CREATERULE', s, d, 'AGGREGATION', 'sum', 1) \
+        redis.call('TS.ADD', s, 0, 1) for m = 1, 20 do redis.call('SET', s .. ':' .. m, m) end end";
+    assert!(client.call(&["EVAL", make, "1", "{t}", &PAIRS.to_string()]).is_nil());
+    let (is_done, steps) = (AtomicBool::new(false), AtomicU64::new(0));
+    let ends = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Relaxed) {
+                let step = 1 + steps.fetch_add(1, Relaxed);
+                let [a, b, c] = [0, 500, 1000].map(|offset| (step + offset) % PAIRS);
+                client.run(&format!("TS.MADD {{t}}s{a} {step} 1 {{t}}s{b} {step} 1"));
+                client.run_all(&[
+                    &format!("RENAME {{t}}s{c} {{t}}{step}"),
+                    &format!("RENAME {{t}}{step} {{t}}s{c}"),
+                ]);
+            }
+        });
+        until("samples are written", || steps.load(Relaxed) > 3);
+        let ends = [1 - home, home].map(|target| migrate(&cluster, (slot, slot), target));
+        is_done.store(true, Relaxed);
+        ends
+    });
+    assert_eq!(ends, [(); 2].map(|()| Some("success".to_owned())), "{}", cluster.nodes[home].log_tail(5));
+    for pair in 0..PAIRS {
+        let source = client.run(&format!("TS.RANGE {{t}}s{pair} - +"));
+        assert_eq!(client.run(&format!("TS.RANGE {{t}}d{pair} - + LATEST")), source, "pair {pair}");
+    }
+}
+
 fn fill_rooms(client: &mut TestClient) {
     for number in 0..40 {
         let (owner, room) = (if number % 10 == 0 { "ann" } else { "bob" }, number % 4);

@@ -42,6 +42,7 @@ fn long_calls_leave_their_worker_and_stay_within_their_memory() {
         ("TS.ADD k 10 5", "10"),
         ("TS.RANGE k 10 10", "6"),
         ("TS.DEL k 20 20", "1"),
+        ("TS.MADD k 9000002 1 k 9000001 1", "9000001"),
     ] {
         let before = long_calls();
         assert!(client.run(line).to_string().contains(expected), "{line}");

@@ -89,14 +89,14 @@ impl CheckedLinks {
         self.live.len() > usize::from(self.has_source)
     }
 
-    /// Completes a change of the series before it is logged: makes the changes to its destinations, and forgets the rules that have ended.
+    /// Completes a change of the series: makes the changes to its destinations, and forgets the rules that have ended. Returns the keys
+    /// for `Context::log_linked`.
     pub(super) fn complete(
         self,
         ctx: &mut Context<'_>,
         key: &Key<'_>,
         changes: Vec<(KeyName, DestinationChange)>,
-    ) -> HandlerResult {
-        ctx.log_linked(key, &self.named);
+    ) -> Result<Vec<KeyName>, CommandError> {
         for (name, change) in changes.into_iter().filter(|(name, _)| self.is_live(name)) {
             let (destination, has_closed) = (ctx.key(&name), matches!(change, DestinationChange::Closed(_)));
             series_mut(&mut ctx.txn, &destination)?.apply(change);
@@ -106,6 +106,6 @@ impl CheckedLinks {
             }
         }
         ctx.keep_links(key, self.live);
-        Ok(())
+        Ok(self.named)
     }
 }

@@ -8,30 +8,44 @@ use crate::args::Args;
 use crate::budget::{COMPARE_NS, LOOK_UP_NS};
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
+use crate::linked_keys::KeyName;
+use foldhash::{HashMap, HashMapExt};
 use redoubt_resp::Reply;
-use redoubt_store::time_series::{AddOutcome, DuplicatePolicy, TimeSample};
+use redoubt_store::time_series::{AddOutcome, DuplicatePolicy, TimeSample, TimeSeries};
 use redoubt_store::{Class, Key};
 
 const NO_SERIES: CommandError = tsdb!("the key is not a TSDB key");
 /// Most series of one TS.MADD that are fetched ahead. The caches would not keep more.
 const WARMED_MAX: usize = 1024;
-/// Samples of one TS.MADD whose order among themselves is left out of the estimate of its time.
-const UNORDERED_MAX: usize = 256;
-/// Estimated time for a further one that may be older than an earlier sample of the call, nanoseconds.
-const UNORDERED_NS: u64 = 10_000;
+
+/// The samples that a call has had for one series so far: their latest time, and their number.
+type EarlierSamples = (u64, usize);
 
 /// Locks what a sample at this time needs beside its series. Returns the estimated time to store it in nanoseconds, or `None` if
 /// the key is missing.
 #[inline]
-fn prepare(ctx: &mut Context<'_>, key: &Key<'_>, time: u64) -> Result<Option<u64>, CommandError> {
+fn prepare(
+    ctx: &mut Context<'_>,
+    key: &Key<'_>,
+    time: u64,
+    (latest, earlier): EarlierSamples,
+) -> Result<Option<u64>, CommandError> {
     let Some(value) = ctx.txn.peek(key) else { return Ok(None) };
     let series = series_of(Some(value)).map_err(|_| NO_SERIES)?;
-    let is_late = series.newest().is_some_and(|newest| time <= newest.time);
-    let (mut samples, mut keys) = (if is_late { series.work_at(time) } else { 0 }, 1);
-    if series.needs_links(time) {
+    let is_late =
+        series.newest().is_some_and(|newest| time <= newest.time) || (earlier > 0 && time <= latest);
+    let (mut samples, mut keys) = (series.rules().len(), 1);
+    if is_late {
+        samples += series.work_at(time) + earlier * (1 + samples);
+    }
+    if series.needs_links(time) || (is_late && !series.rules().is_empty()) {
         keys += 3 * lock_links(ctx, key)?;
-        for name in ctx.links_of(key).iter().filter(|_| is_late) {
-            samples += series_of(ctx.txn.view(&ctx.key(name))).map_or(0, |other| other.work_at(time));
+        for name in ctx.links_of(key) {
+            // A destination may have later samples of its own.
+            let destination = series_of(ctx.txn.view(&ctx.key(&name))).ok();
+            let is_rewritten =
+                |other: &&TimeSeries| is_late || other.newest().is_some_and(|newest| time <= newest.time);
+            samples += destination.filter(is_rewritten).map_or(0, |other| other.work_at(time));
         }
     }
     Ok(Some(samples as u64 * COMPARE_NS + keys as u64 * LOOK_UP_NS))
@@ -47,7 +61,8 @@ fn warm_up(ctx: &Context<'_>, keys: &[Key<'_>]) {
     found.iter().for_each(|series| series.warm_up());
 }
 
-/// Adds a sample for which `prepare` has run. Returns the time of the reply, and whether the sample is to be logged.
+/// Adds a sample for which `prepare` has run. Returns the time of the reply, and whether the sample is to be logged. The keys
+/// for `Context::log_linked` are added to `followed`.
 #[inline]
 fn store(
     ctx: &mut Context<'_>,
@@ -55,6 +70,7 @@ fn store(
     sample: TimeSample,
     on_duplicate: Option<DuplicatePolicy>,
     event: &'static str,
+    followed: &mut Vec<KeyName>,
 ) -> Result<(u64, bool), CommandError> {
     let (mut series, mut links) = (series_mut(&mut ctx.txn, key)?, None);
     if series.needs_links(sample.time) {
@@ -81,7 +97,9 @@ fn store(
         series.set_options(options);
         ctx.txn.effect(&[b"TS.ALTER", key.bytes, b"DUPLICATE_POLICY", default.name().as_bytes()]);
     }
-    links.map_or(Ok(()), |links| links.complete(ctx, key, changes))?;
+    if let Some(links) = links {
+        followed.extend(links.complete(ctx, key, changes)?);
+    }
     ctx.txn.changed(key, Class::Module, event);
     Ok((sample.time, true))
 }
@@ -90,14 +108,16 @@ fn store(
 pub fn add(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (key, value) = (ctx.key(args.get(1)), parse_value(args.get(3), ctx.applies())?);
     let (time, mut policy) = (parse_time(args.get(2), ctx.now_ms())?, None);
-    match prepare(ctx, &key, time)? {
+    match prepare(ctx, &key, time, (0, 0))? {
         None => create_for_sample("ts.add", ctx, &key, args.rest(4))?,
         Some(work_ns) => {
             policy = parse_policy(args.rest(4), "ON_DUPLICATE")?;
             ctx.budget().spend(1, work_ns)?;
         }
     }
-    let (answer, is_stored) = store(ctx, &key, TimeSample { time, value }, policy, "ts.add")?;
+    let mut followed = Vec::new();
+    let (answer, is_stored) = store(ctx, &key, TimeSample { time, value }, policy, "ts.add", &mut followed)?;
+    ctx.log_linked(&[key], &followed);
     if is_stored && ctx.txn.effects.is_enabled() {
         let (mut digits, name) = (itoa::Buffer::new(), policy.map_or("", DuplicatePolicy::name));
         let words = [
@@ -120,29 +140,30 @@ pub fn add_many(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
         return Err(CommandError::WrongArity("ts.madd".into()));
     };
     let (budget, keys) = (ctx.budget(), Vec::from_iter(triples.iter().map(|[name, _, _]| ctx.key(name))));
-    let (mut planned, mut latest) = (Vec::with_capacity(triples.len()), 0);
+    let (mut planned, mut by_key) = (Vec::with_capacity(keys.len()), HashMap::with_capacity(keys.len()));
     let mut work_ns = 0;
     warm_up(ctx, &keys[..keys.len().min(WARMED_MAX)]);
     for (key, [_, time, value]) in keys.iter().zip(triples) {
         let mut sample = parse_value(value, ctx.applies())
             .and_then(|value| Ok(TimeSample { time: parse_time(time, ctx.now_ms())?, value }));
         if let Ok(TimeSample { time, .. }) = sample {
-            match prepare(ctx, key, time) {
+            let earlier: &mut EarlierSamples = by_key.entry(key.hash).or_default();
+            match prepare(ctx, key, time, *earlier) {
                 Ok(Some(sample_ns)) => work_ns += sample_ns,
                 Err(error) if ctx.wanted.is_some() => return Err(error),
                 _ => sample = Err(NO_SERIES),
             }
-            work_ns += if planned.len() >= UNORDERED_MAX && time < latest { UNORDERED_NS } else { 0 };
-            latest = latest.max(time);
+            *earlier = (earlier.0.max(time), earlier.1 + 1);
         }
         planned.push(sample);
     }
     budget.spend(1, work_ns)?;
     let mut digits = itoa::Buffer::new();
     let (now, mut logged) = (digits.format(ctx.now_ms()).as_bytes(), vec![&b"TS.MADD"[..]]);
+    let mut followed = Vec::new();
     reply.array(planned.len());
     for ((key, sample), [name, time, value]) in keys.iter().zip(planned).zip(triples) {
-        match sample.and_then(|sample| store(ctx, key, sample, None, "ts.add")) {
+        match sample.and_then(|sample| store(ctx, key, sample, None, "ts.add", &mut followed)) {
             Ok((answer, is_stored)) => {
                 if is_stored && ctx.txn.effects.is_enabled() {
                     logged.extend([*name, if *time == b"*" { now } else { *time }, *value]);
@@ -153,6 +174,7 @@ pub fn add_many(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
         }
     }
     if logged.len() > 1 {
+        ctx.log_linked(&keys, &followed);
         ctx.txn.effect(&logged);
     }
     Ok(())
@@ -178,14 +200,15 @@ pub fn increment(sign: f64, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut 
     if newest.value.is_nan() {
         return Err(tsdb!("cannot increment/decrement NaN value"));
     }
-    match prepare(ctx, &key, time)? {
+    match prepare(ctx, &key, time, (0, 0))? {
         None => create_for_sample(command, ctx, &key, args.rest(3))?,
         Some(work_ns) => ctx.budget().spend(1, work_ns)?,
     }
     // Processors differ in the sign of the NaN that opposite infinities give.
     let value = Some(newest.value + sign * amount).filter(|value| !value.is_nan()).unwrap_or(f64::NAN);
-    let (answer, is_stored) =
-        store(ctx, &key, TimeSample { time, value }, Some(DuplicatePolicy::Last), command)?;
+    let (sample, mut followed) = (TimeSample { time, value }, Vec::new());
+    let (answer, is_stored) = store(ctx, &key, sample, Some(DuplicatePolicy::Last), command, &mut followed)?;
+    ctx.log_linked(&[key], &followed);
     if is_stored {
         ctx.txn.effect(&[
             logged,
@@ -219,7 +242,8 @@ pub fn delete(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         ));
     }
     let (removed, changes) = series.remove(from..=to);
-    links.complete(ctx, &key, changes)?;
+    let followed = links.complete(ctx, &key, changes)?;
+    ctx.log_linked(&[key], &followed);
     ctx.txn.changed(&key, Class::Module, "ts.del");
     reply.int(removed as i64);
     Ok(())

@@ -157,8 +157,9 @@ pub fn create_rule(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
     if !ctx.may_link(&source, destination.bytes) {
         return Err(tsdb!("the source key and destination key should be in the same hash slot"));
     }
-    of_source.complete(ctx, &source, Vec::new())?;
-    of_destination.complete(ctx, &destination, Vec::new())?;
+    let mut followed = of_source.complete(ctx, &source, Vec::new())?;
+    followed.extend(of_destination.complete(ctx, &destination, Vec::new())?);
+    ctx.log_linked(&[source, destination], &followed);
     link(ctx, &source, &destination, rule)?;
     ctx.txn.changed(&source, Class::Module, "ts.createrule:src");
     ctx.txn.changed_too(&destination, Class::Module, "ts.createrule:dest");
