@@ -30,7 +30,7 @@ impl Context<'_> {
         !self.settings.in_cluster || self.key(other).slot == key.slot
     }
 
-    /// Locks further keys. A handler does so before it changes anything and before it announces its work.
+    /// Locks further keys. A handler does so before it changes anything, and before it leaves for the pool.
     ///
     /// # Errors
     /// If one of them is locked by another call. The engine then locks all partitions in their order, and calls the handler again.
@@ -46,9 +46,14 @@ impl Context<'_> {
 
     /// Logs all keys that the next command depends on: those that it names, and those whose links it has followed. A move of their
     /// slot then copies them together.
-    pub(crate) fn log_linked(&mut self, named: &[Key<'_>], followed: &[KeyName]) {
-        if self.settings.in_cluster && !followed.is_empty() {
-            let keys = named.iter().map(|key| key.bytes).chain(followed.iter().map(|name| &**name));
+    pub(crate) fn log_linked<'n>(
+        &mut self,
+        named: &[Key<'_>],
+        followed: impl IntoIterator<Item = &'n KeyName>,
+    ) {
+        let mut followed = followed.into_iter().peekable();
+        if self.settings.in_cluster && followed.peek().is_some() {
+            let keys = named.iter().map(|key| key.bytes).chain(followed.map(|name| &**name));
             self.txn.effect(&Vec::from_iter([&b"LINKEDKEYS"[..]].into_iter().chain(keys)));
         }
     }

@@ -159,6 +159,39 @@ fn a_closing_bucket_waits_for_a_script_that_holds_its_destination() {
     assert_eq!(other.run("TS.RANGE {a} - +").list().len(), 3);
 }
 
+/// Each call is long before it comes to its rule. There are more of them than the pool runs at once, beside the script.
+#[test]
+fn long_calls_that_wait_for_a_destination_leave_its_holder_a_thread() {
+    let server = TestServer::ours(&[("busy-reply-threshold", "60000"), ("io-threads", "2")]);
+    let (mut holder, mut other) = (server.client(), server.client());
+    let sources = ["{a}", "{c}", "{d}", "{e}", "{f}", "{g}"];
+    for source in sources {
+        other.run_all(&[
+            &format!("TS.CREATE {source}"),
+            &format!("TS.CREATE {source}plain"),
+            &format!("TS.CREATE {{b}}{source}"),
+        ]);
+        other.run_all(&[
+            &format!("TS.CREATERULE {source} {{b}}{source} AGGREGATION sum 10"),
+            &format!("TS.ADD {source} 1 5"),
+        ]);
+    }
+    holder.send(&["EVAL", "while true do redis.call('EXISTS', KEYS[1]) end", "1", "{b}"]).unwrap();
+    until("the script runs", || number(&server, "stats", "redoubt_long_calls") == 1);
+    let mut writers = sources.map(|source| {
+        let samples: String = (0..20_000).map(|time| format!("{source}plain {time} 1 ")).collect();
+        let mut writer = server.client();
+        writer.send(&Vec::from_iter(format!("TS.MADD {samples}{source} 11 1").split(' '))).unwrap();
+        writer
+    });
+    writers.iter_mut().for_each(|writer| assert!(!writer.has_data(Duration::from_millis(100)).unwrap()));
+    other.run("SCRIPT KILL");
+    for (writer, source) in writers.iter_mut().zip(sources) {
+        assert!(writer.read().unwrap().list().iter().all(|reply| !reply.is_error()));
+        assert_eq!(other.run(&format!("TS.GET {{b}}{source}")).list()[1].text(), "5");
+    }
+}
+
 #[test]
 fn clients_on_several_workers_keep_destinations_exact() {
     let server = TestServer::ours(&[("io-threads", "4")]);

@@ -135,10 +135,9 @@ impl Session {
         // The handler may have removed an expired key.
         self.publish(permit, &mut batch.ctx);
         batch.ctx.txn.release();
-        if self.has_begun() {
-            batch.ctx.txn.acquire(wanted);
-            self.record(&mut batch.ctx.txn);
-        } else if !self.lock(&mut batch.ctx.txn, wanted) {
+        // A holder in the pool must not wait for another, so it queues up like a call that has not begun.
+        let had_begun = self.long.as_mut().is_some_and(|long| long.since.take().is_some());
+        if had_begun || !self.lock(&mut batch.ctx.txn, wanted) {
             return self.wait_turn(wanted);
         }
         self.run_data(command, sent, permit, batch)

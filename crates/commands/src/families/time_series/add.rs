@@ -9,10 +9,11 @@ use crate::budget::{COMPARE_NS, LOOK_UP_NS};
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
 use crate::linked_keys::KeyName;
-use foldhash::{HashMap, HashMapExt};
+use foldhash::{HashMap, HashMapExt, HashSet};
 use redoubt_resp::Reply;
 use redoubt_store::time_series::{AddOutcome, DuplicatePolicy, TimeSample, TimeSeries};
 use redoubt_store::{Class, Key};
+use std::collections::BTreeSet;
 
 const NO_SERIES: CommandError = tsdb!("the key is not a TSDB key");
 /// Most series of one TS.MADD that are fetched ahead. The caches would not keep more.
@@ -51,6 +52,13 @@ fn prepare(
     Ok(Some(samples as u64 * COMPARE_NS + keys as u64 * LOOK_UP_NS))
 }
 
+/// Locks the links of all these keys, for a call that goes on in the pool with the locks that it has.
+#[cold]
+fn lock_all_links(ctx: &mut Context<'_>, keys: &[Key<'_>]) -> HandlerResult {
+    let mut seen = HashSet::default();
+    keys.iter().filter(|key| seen.insert(key.bytes)).try_for_each(|key| lock_links(ctx, key).map(drop))
+}
+
 /// Fetches the memory of many series side by side. One after the other, each would wait for several cache misses in turn.
 fn warm_up(ctx: &Context<'_>, keys: &[Key<'_>]) {
     let ahead = ctx.txn.keyspace().lookahead(ctx.txn.db());
@@ -70,7 +78,7 @@ fn store(
     sample: TimeSample,
     on_duplicate: Option<DuplicatePolicy>,
     event: &'static str,
-    followed: &mut Vec<KeyName>,
+    followed: &mut BTreeSet<KeyName>,
 ) -> Result<(u64, bool), CommandError> {
     let (mut series, mut links) = (series_mut(&mut ctx.txn, key)?, None);
     if series.needs_links(sample.time) {
@@ -115,7 +123,7 @@ pub fn add(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Han
             ctx.budget().spend(1, work_ns)?;
         }
     }
-    let mut followed = Vec::new();
+    let mut followed = BTreeSet::new();
     let (answer, is_stored) = store(ctx, &key, TimeSample { time, value }, policy, "ts.add", &mut followed)?;
     ctx.log_linked(&[key], &followed);
     if is_stored && ctx.txn.effects.is_enabled() {
@@ -141,7 +149,6 @@ pub fn add_many(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
     };
     let (budget, keys) = (ctx.budget(), Vec::from_iter(triples.iter().map(|[name, _, _]| ctx.key(name))));
     let (mut planned, mut by_key) = (Vec::with_capacity(keys.len()), HashMap::with_capacity(keys.len()));
-    let mut work_ns = 0;
     warm_up(ctx, &keys[..keys.len().min(WARMED_MAX)]);
     for (key, [_, time, value]) in keys.iter().zip(triples) {
         let mut sample = parse_value(value, ctx.applies())
@@ -149,7 +156,8 @@ pub fn add_many(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
         if let Ok(TimeSample { time, .. }) = sample {
             let earlier: &mut EarlierSamples = by_key.entry(key.hash).or_default();
             match prepare(ctx, key, time, *earlier) {
-                Ok(Some(sample_ns)) => work_ns += sample_ns,
+                Ok(Some(work_ns)) if budget.spend(1, work_ns).is_ok() => {}
+                Ok(Some(_)) => return lock_all_links(ctx, &keys).and(Err(CommandError::OverBudget)),
                 Err(error) if ctx.wanted.is_some() => return Err(error),
                 _ => sample = Err(NO_SERIES),
             }
@@ -157,10 +165,9 @@ pub fn add_many(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
         }
         planned.push(sample);
     }
-    budget.spend(1, work_ns)?;
     let mut digits = itoa::Buffer::new();
     let (now, mut logged) = (digits.format(ctx.now_ms()).as_bytes(), vec![&b"TS.MADD"[..]]);
-    let mut followed = Vec::new();
+    let mut followed = BTreeSet::new();
     reply.array(planned.len());
     for ((key, sample), [name, time, value]) in keys.iter().zip(planned).zip(triples) {
         match sample.and_then(|sample| store(ctx, key, sample, None, "ts.add", &mut followed)) {
@@ -206,7 +213,7 @@ pub fn increment(sign: f64, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut 
     }
     // Processors differ in the sign of the NaN that opposite infinities give.
     let value = Some(newest.value + sign * amount).filter(|value| !value.is_nan()).unwrap_or(f64::NAN);
-    let (sample, mut followed) = (TimeSample { time, value }, Vec::new());
+    let (sample, mut followed) = (TimeSample { time, value }, BTreeSet::new());
     let (answer, is_stored) = store(ctx, &key, sample, Some(DuplicatePolicy::Last), command, &mut followed)?;
     ctx.log_linked(&[key], &followed);
     if is_stored {
