@@ -4,7 +4,7 @@ use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::ports::free_port;
 use redoubt_tests::reply::ok;
-use redoubt_tests::wait::{field, until};
+use redoubt_tests::wait::{field, info_field, until};
 use redoubt_tests::{TestClient, TestReply};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -103,6 +103,10 @@ fn a_primary_that_wakes_up_sends_its_clients_on() {
 fn other_nodes_take_no_place_of_a_client() {
     // A failover on a busy machine would end what the primary's own clients wait for.
     let mut all = TestDeployment::on_localhost(&[("maxclients", "20"), ("ha-node-timeout", "3000")]);
+    // While the nodes connect, a new connection may find no place.
+    let primary = all.primary();
+    let mut observer = all.nodes[primary].client();
+    observer.run("PING");
     let mut waiting: Vec<TestClient> = Vec::new();
     for node in &all.nodes {
         for _ in 0..15 {
@@ -112,12 +116,12 @@ fn other_nodes_take_no_place_of_a_client() {
         }
         // One node after the other: a node's connection takes a client's place until it has said whose it is.
         until("all wait at the primary", || {
-            field(&all.nodes[all.primary()], "clients", "blocked_clients") == waiting.len().to_string()
+            info_field(&mut observer, "clients", "blocked_clients") == waiting.len().to_string()
         });
     }
-    let primary = all.primary();
     // A replica that comes back finds a place, too.
-    assert_eq!(all.nodes[primary].client().call(&["CLIENT", "KILL", "TYPE", "replica"]), TestReply::Int(2));
+    assert_eq!(observer.call(&["CLIENT", "KILL", "TYPE", "replica"]), TestReply::Int(2));
+    drop(observer);
     all.settle();
     for node in &all.nodes {
         assert_eq!(node.client().line("SET k v"), ok());

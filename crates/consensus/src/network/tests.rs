@@ -251,8 +251,8 @@ async fn a_refused_caller_learns_why() {
 /// Reads until the other side has closed.
 async fn assert_closed(stream: &mut TcpStream) {
     let mut rest = Vec::new();
-    // A reset is as good as an end.
-    let _ = tokio::time::timeout(LONG, stream.read_to_end(&mut rest)).await.expect("it closes");
+    // A reset is as good as an end. The other side itself may wait for `LONG`.
+    let _ = tokio::time::timeout(2 * LONG, stream.read_to_end(&mut rest)).await.expect("it closes");
 }
 
 #[tokio::test]
