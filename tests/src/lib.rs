@@ -10,6 +10,7 @@ pub mod conversation;
 pub mod data;
 pub mod deployment;
 pub mod filling;
+pub mod foreign_module;
 pub mod http;
 pub mod manual;
 pub mod moving;

@@ -1,6 +1,7 @@
 //! Files, dumps and replication of a real Redis 8.8 (RDB 14), with the values that older servers do not have.
 
 use redoubt_tests::data::{self, TestDir};
+use redoubt_tests::foreign_module::redis_with_foreign_module;
 use redoubt_tests::moving::{migrate, url};
 use redoubt_tests::process::printed;
 use redoubt_tests::random::current::CURRENT;
@@ -119,8 +120,8 @@ fn migrate_copies_the_new_values() {
 
 #[test]
 fn tools_name_a_value_of_an_unknown_kind_or_leave_it_out() {
-    let Some(redis) = TestServer::start(ServerKind::Redis8Modules, AT_ONCE) else { return };
-    answers(&redis, &["SET text v", "BF.ADD filter item", "TS.ADD temperatures 1 20", "SAVE"]);
+    let Some(redis) = redis_with_foreign_module(AT_ONCE) else { return };
+    answers(&redis, &["SET text v", "BF.ADD filter item", "FOREIGN.SET temperatures", "SAVE"]);
     let (file, from) = (redis.dir.join("dump.rdb").display().to_string(), url(&redis));
     assert!(printed(&migrate(&["--check", "--from", &from])).contains("do not come along"));
     for (tool, arguments) in [

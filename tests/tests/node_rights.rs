@@ -35,10 +35,11 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
         );
     }
     for command in table().seen_by(Audience::Stream).all() {
-        if command.spec.flags.any(internal::ONLY_NODES.with(internal::ONLY_STREAM)) {
+        if command.spec.flags.has(internal::ONLY_NODES) {
             calls.push(match command.full_name {
                 "ft._shardread" => format!("FT._SHARDREAD {slot}-{slot} LIST"),
                 "ft._shardwrite" => format!("FT._SHARDWRITE {slot}-{slot} FT._CREATEIFNX i SCHEMA t TAG"),
+                "ts._shardread" => format!("TS._SHARDREAD {slot}-{slot} 0 ts.queryindex a=b"),
                 name => panic!("{name} needs a call here"),
             });
         }

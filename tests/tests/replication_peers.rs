@@ -2,6 +2,7 @@
 //! what they get they can read.
 
 use redoubt_tests::data::{TestDir, fill};
+use redoubt_tests::foreign_module::redis_with_foreign_module;
 use redoubt_tests::replication::{follow, settle, wait_link};
 use redoubt_tests::wait::{field, number, until};
 use redoubt_tests::{ServerKind, TestReply, TestServer};
@@ -75,14 +76,14 @@ fn a_redis_8_primary_and_our_replica() {
 /// A command of the primary that cannot run here takes the link down, and a snapshot brings what it did.
 #[test]
 fn what_cannot_run_ends_the_link() {
-    let Some(primary) = TestServer::start(ServerKind::Redis8Modules, AT_ONCE) else { return };
+    let Some(primary) = redis_with_foreign_module(AT_ONCE) else { return };
     let replica = TestServer::ours(&[]);
     follow(&replica, primary.port);
     let mut client = primary.client();
-    client.run_all(&["SET before 1", "TS.CREATE near", "SET after 1"]);
+    client.run_all(&["SET before 1", "FOREIGN.SET near", "SET after 1"]);
     until("the link goes down", || replica.field("replication", "master_link_status") == "down");
     let reason = field(&replica, "replication", "master_link_down_reason");
-    assert!(reason.contains("TS.CREATE near"), "{reason}\n{}", replica.log());
+    assert!(reason.contains("FOREIGN.SET near"), "{reason}\n{}", replica.log());
     assert!(replica.log().contains(&reason), "{}", replica.log());
     assert!(replica.client().line("GET after").is_nil(), "nothing after it is applied");
     client.run_all(&["DEL near"]);

@@ -5,12 +5,8 @@ use crate::chunk::TimeSample;
 use crate::labels::SeriesLabels;
 use crate::range::SeriesQuery;
 use crate::rows::{SampleRows, VALUE_NS};
-use bincode::Options;
 use redoubt_budget::{CallBudget, Exceeded};
 use serde::{Deserialize, Serialize};
-
-/// The first byte of the encoding between shards.
-const VERSION: u8 = 1;
 
 /// A series that a query by labels has found.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -21,20 +17,6 @@ pub struct FoundSeries {
     pub labels: SeriesLabels,
     /// The samples that were asked for.
     pub rows: SampleRows,
-}
-
-impl FoundSeries {
-    /// Encodes the result of one shard.
-    pub fn encode(found: &[FoundSeries]) -> Vec<u8> {
-        let mut bytes = vec![VERSION];
-        bincode::options().serialize_into(&mut bytes, found).expect("memory takes every value");
-        bytes
-    }
-
-    /// Decodes the result of one shard, unless it is damaged or of another version.
-    pub fn decode(bytes: &[u8]) -> Option<Vec<FoundSeries>> {
-        bincode::options().deserialize(bytes.strip_prefix(&[VERSION])?).ok()
-    }
 }
 
 /// Joins the results of `query` for several series: each time gets one value, from the series that have a sample at it.

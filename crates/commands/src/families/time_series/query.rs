@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
 use crate::shard_access::{AskedSlots, all_shards, check_has_all_slots, services};
 use redoubt_resp::Reply;
+use redoubt_store::search::codec::{decode, encode};
 use redoubt_store::time_series::{FoundSeries, LabelFilter, SeriesView};
 
 /// Estimated time to take a series into the result, to sort it and to write its part of the reply, nanoseconds.
@@ -99,9 +100,7 @@ fn run(kind: LabelQueryKind, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut
         let call = [&[db.as_bytes(), kind.command().as_bytes()], args.rest(1)].concat();
         for answer in shards.call_all("TS._SHARDREAD", &call, false)? {
             budget.take(2 * answer.len())?;
-            found.extend(
-                FoundSeries::decode(&answer).ok_or(tsdb!("a shard has answered in an unknown format"))?,
-            );
+            found.extend(decode::<Vec<FoundSeries>>(&answer)?);
         }
     } else {
         found = find_here(ctx, &query, None, &budget)?;
@@ -147,6 +146,6 @@ pub fn shard_read(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
     let own = ctx.txn.set_db(db.ok_or(CommandError::BAD_DB)?);
     let found = find_here(ctx, &query, Some(&slots), &budget);
     ctx.txn.set_db(own);
-    reply.bulk(&FoundSeries::encode(&found?));
+    reply.bulk(&encode(&found?));
     Ok(())
 }
