@@ -115,7 +115,7 @@ pub(super) fn rounds(event: Event, topology: Topology) -> Vec<Vec<Cell>> {
         [Short, Eval, Long, EvalWritesFirst, Fcall, Exec, ExecWithScript, Search, Woken, Expiry, Eviction];
     let stages = [Stage::Admitted, Stage::Locked, Stage::Written, Stage::Committed];
     let wanted = std::env::var("REDOUBT_CELLS").unwrap_or_default();
-    let shares = topology == Topology::Deployment && matches!(event, Event::Suspend | Event::Sigterm);
+    let shares = topology == Topology::Deployment && (event.ends_lease() || event == Event::Sigterm);
     let mut rounds = Vec::new();
     for route in [Route::Direct, Route::Replica] {
         for stage in stages {

@@ -32,6 +32,8 @@ pub(super) enum Event {
     Replicaof,
     /// SIGSTOP until another node serves.
     Suspend,
+    /// As `Suspend`, but the node wakes up and hears of the next primary while the calls are still held.
+    Demotion,
     SlotHandover,
     Flushall,
     /// BGSAVE.
@@ -40,6 +42,13 @@ pub(super) enum Event {
     HalfClose,
     ScriptKill,
     FullMemory,
+}
+
+impl Event {
+    /// True if the primary is suspended until its lease has ended.
+    pub(super) fn ends_lease(self) -> bool {
+        matches!(self, Event::Suspend | Event::Demotion)
+    }
 }
 
 /// An event from its beginning to the verdict.
@@ -98,7 +107,8 @@ impl RunningEvent {
             within(PAIR_FAILOVER_TIME, || state() == "failover-in-progress");
             return running;
         }
-        let is_handover = matches!(event, Event::Failover | Event::Sigterm | Event::SlotHandover);
+        let is_handover =
+            matches!(event, Event::Failover | Event::Sigterm | Event::Demotion | Event::SlotHandover);
         let limit = if is_handover { HANDOVER_TIME } else { LOCAL_TIME };
         running.came_first = within(limit, || running.has_ended(site));
         running
@@ -126,14 +136,21 @@ impl RunningEvent {
                 node.signal("TERM");
                 return until("the signal has arrived", || signals() > before);
             }
-            Event::Suspend => {
-                let others = site.replicas(self.primary);
-                node.signal("STOP");
-                let serves = |other: &&TestNode| other.field("ha", "ha_serving") == "1";
-                return until("another node serves", || others.iter().any(serves));
+            Event::Suspend => return self.suspend(site),
+            Event::Demotion => {
+                self.suspend(site);
+                node.signal("CONT");
+                return until("it has stepped down", || node.field("ha", "ha_role") != "primary");
             }
         };
         self.send(node, &line);
+    }
+
+    /// Suspends the primary, and waits until another node serves.
+    fn suspend(&self, site: &Site) {
+        let others = site.replicas(self.primary);
+        site.nodes()[self.primary].signal("STOP");
+        until("another node serves", || others.iter().any(|other| other.field("ha", "ha_serving") == "1"));
     }
 
     /// Sends the event's command, and waits until the server has read it.
@@ -175,6 +192,7 @@ impl RunningEvent {
         let event = self.event;
         match event {
             Event::Suspend => true,
+            Event::Demotion => node.field("replication", "master_link_status") == "up",
             // A server does not show that it has seen the end of the input.
             Event::HalfClose => false,
             Event::Sigterm => site.servers.nodes[self.primary].has_ended(),

@@ -102,6 +102,11 @@ fn a_suspended_primary_loses_its_lease() {
 }
 
 #[test]
+fn a_primary_wakes_up_as_a_replica() {
+    run(Event::Demotion, Topology::Deployment);
+}
+
+#[test]
 fn slot_handover() {
     run(Event::SlotHandover, Topology::Cluster);
 }

@@ -75,7 +75,7 @@ impl Site {
                 pair
             }
             // Each round waits for the lease to end.
-            Topology::Deployment if event == Event::Suspend => {
+            Topology::Deployment if event.ends_lease() => {
                 TestDeployment::start(3, &with(&[("ha-node-timeout", "1000")]))
             }
             Topology::Deployment => TestDeployment::start(3, OPTIONS),

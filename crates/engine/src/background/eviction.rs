@@ -65,8 +65,13 @@ pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize,
 
 /// True if keys may be evicted here now. During a pause or a handover the data stays as it is, and a replica has what its primary has.
 pub fn is_allowed(core: &Core, values: &Values) -> bool {
-    let ignores_maxmemory = values.replication.replica_ignore_maxmemory && core.follows();
-    !core.write_conditions().intersects(Situation::STANDS_STILL) && !ignores_maxmemory
+    is_allowed_in(core.write_conditions(), values)
+}
+
+fn is_allowed_in(situation: Situation, values: &Values) -> bool {
+    let ignores_maxmemory =
+        values.replication.replica_ignore_maxmemory && situation.intersects(Situation::FOLLOWS);
+    !situation.intersects(Situation::STANDS_STILL) && !ignores_maxmemory
 }
 
 /// Evicts keys if memory has stayed above `maxmemory` although no command asks for any, as after the limit was lowered.
@@ -169,10 +174,13 @@ fn evict(
     candidate: &Candidate,
 ) -> bool {
     let partition = core.keyspace.partition_of(txn.key(&candidate.key).slot);
-    let upkeep = UpkeepPermit::request(core, partition).ok();
+    // The role may have changed since the first key of this cycle.
+    let upkeep = UpkeepPermit::request(core, partition)
+        .ok()
+        .filter(|upkeep| is_allowed_in(upkeep.permit.situation(), values));
     reach(CallStage::Admitted, "eviction");
     let Some(upkeep) = upkeep.filter(|_| txn.acquire_one_in_time(partition)) else { return false };
-    txn.effects.enable(core.log.is_active() && !core.follows());
+    txn.effects.enable(core.log.is_active());
     let started = core.start_latency(values);
     reach(CallStage::Locked, "eviction");
     let evicted = txn.evict_candidate(policy, candidate);

@@ -42,9 +42,12 @@ struct Primary {
 
 impl Primary {
     fn new() -> Primary {
+        Primary::with(Config::new())
+    }
+
+    fn with(config: Config) -> Primary {
         let (gate, hook) = (Arc::new(Gate::default()), Arc::new(AppendHook::default()));
-        let core =
-            Arc::new(Core::new(Config::new(), std::sync::mpsc::channel().0, 1, Some(Arc::clone(&gate))));
+        let core = Arc::new(Core::new(config, std::sync::mpsc::channel().0, 1, Some(Arc::clone(&gate))));
         let replicas = core.log.copies_hold();
         core.log.attach(Arc::clone(&hook) as _, Some(&replicas));
         gate.serve(FOR_EVER);
@@ -165,4 +168,20 @@ fn a_script_is_shown_only_when_the_replicas_have_it() {
     assert_eq!(primary.sendable(&mut output), "");
     primary.replicas.release(primary.core.log.end());
     assert_eq!(primary.sendable(&mut output), "*1\r\n:1\r\n");
+}
+
+/// Its next primary would otherwise accept its offset, although it lacks keys.
+#[test]
+fn a_primary_that_is_demoted_while_it_evicts_logs_every_key_that_it_removes() {
+    for (ignores_maxmemory, evicted) in [("yes", 1), ("no", 3)] {
+        let config = Config::new().with("maxmemory-policy", "allkeys-random").unwrap();
+        let primary = Primary::with(config.with("replica-ignore-maxmemory", ignores_maxmemory).unwrap());
+        primary.run(&["MSET a 1 b 1 c 1"]);
+        primary.core.memory.set_limit(1);
+        primary.core.memory.credit(-(1 << 40));
+        primary.during_the_next_append(|core, _| core.situation.set(Situation::FOLLOWS, true));
+        let (output, _) = primary.run(&["EXISTS a b c"]);
+        let left = String::from_utf8(output.buffer).unwrap();
+        assert_eq!((primary.log().matches("DEL").count(), left), (evicted, format!(":{}\r\n", 3 - evicted)));
+    }
 }
