@@ -5,16 +5,18 @@ hands it in again, and no more tasks may need that than calls have failed. Print
 the end how many tasks are left ("left N ...").
 """
 
+import math
 import os
 import subprocess
 import sys
 import threading
 import time
 
-from celery import Celery
+from celery import Celery, signals
 from kombu.transport import redis as transport
 
-# After this time a task is handed in again, seconds. Celery itself restores what a worker has not acknowledged.
+# After this time a task is handed in again, seconds. Celery itself restores what a worker has not acknowledged. On a busy
+# machine a worker starts slowly and falls behind, so the time counts only once it is ready and has run the tasks before.
 PATIENCE = 30
 addresses = [word for word in sys.argv[1:] if ":" in word]
 broker = ";".join(f"redis://{address}/0" for address in addresses)
@@ -40,6 +42,11 @@ app.conf.update(
 @app.task(name="note")
 def note(number):
     print(f"ran {number}", flush=True)
+
+
+@signals.worker_ready.connect
+def say_ready(**_):
+    print("ready", flush=True)
 
 
 def counted(call):
@@ -86,12 +93,13 @@ def work():
 
 
 def main():
-    waiting = {}  # By number: when it was handed in.
+    waiting = {}  # By number: when it was handed in, or when a task before it ran.
+    ready_since = math.inf
     again, broken, is_open, worker = 0, 0, True, None
 
     def supervise():
         """Celery's workers end at some errors, and whoever runs them starts them again."""
-        nonlocal broken, worker
+        nonlocal broken, ready_since, worker
         while True:
             command = [sys.executable, __file__, "worker", *addresses]
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
@@ -100,8 +108,12 @@ def main():
                 word, _, number = line.strip().partition(" ")
                 if word == "broke":
                     broken += 1
+                elif word == "ready":
+                    ready_since = time.monotonic()
                 elif word == "ran":
                     waiting.pop(int(number), None)
+                    waiting.update((task, time.monotonic()) for task in list(waiting) if task > int(number))
+            ready_since = math.inf
 
     def wait_for_end():
         nonlocal is_open
@@ -124,7 +136,8 @@ def main():
     number = 0
     try:
         while is_open or waiting:
-            late = [task for task, since in list(waiting.items()) if time.monotonic() - since > PATIENCE]
+            overdue = time.monotonic() - PATIENCE
+            late = [task for task, since in list(waiting.items()) if max(since, ready_since) < overdue]
             for task in late:
                 again += 1
                 if again > broken:
