@@ -20,7 +20,7 @@ type Variables = Vec<(&'static str, OsString)>;
 /// Options of `cargo xtask test`.
 #[derive(clap::Args)]
 pub(crate) struct TestOptions {
-    /// Runs only unit tests, and conversations with our server. Installs nothing
+    /// Runs only the short unit tests, and conversations with our server. Installs nothing
     #[arg(long, conflicts_with = "arguments")]
     quick: bool,
     /// Parts of the names of the tests to run, such as cluster_slots::, store/unit or clippy. With any option, such as --test, all

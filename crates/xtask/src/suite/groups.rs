@@ -24,7 +24,7 @@ const ALONE: [&str; 2] = [
 ];
 
 /// Tests whose names have one of these parts are not quick.
-const SLOW: [&str; 11] = [
+const SLOW: &[&str] = &[
     "kubernetes/short ",
     "e2e/deployments ",
     "sim/seeds ",
@@ -36,6 +36,19 @@ const SLOW: [&str; 11] = [
     "server/inside guards::",
     "server/inside load::damaged_files",
     "server/inside snapshot::",
+    // Single tests that take four seconds or more.
+    "json/all paths::paths_that_would_never_end",
+    "persistence/all aof_crash::a_crash_at_any_step",
+    "persistence/all round_trip::any_value",
+    "persistence/all round_trip::big_values",
+    "search/unit tests::graphs::the_graph_finds_the_nearest",
+    "server/inside aof::rewriting::with_always",
+    "server/inside aof::writing::failed_syncs",
+    "server/inside saving::a_crash_in_any_step",
+    "store/unit cut::tests::a_cut_saves_what_was_there",
+    "store/unit types::sorted_set::tests::memory_of_a_million",
+    "vectors/unit set::tests::searches_find_what_is_near",
+    "xtask/unit tidy::tests::the_tree_is_tidy",
 ];
 
 impl TestGroup {
