@@ -87,8 +87,10 @@ fn told(client: &mut TestClient, line: &str) -> Vec<String> {
 
 #[test]
 fn what_only_valkey_has_answers_as_there() {
-    let Some(valkey) = TestServer::start(ServerKind::Valkey9, &[]) else { return };
-    let server = TestServer::ours(&[]);
+    // On a busy machine any call can be slow, in one server and not in the other.
+    let options = [("commandlog-execution-slower-than", "-1")];
+    let Some(valkey) = TestServer::start(ServerKind::Valkey9, &options) else { return };
+    let server = TestServer::ours(&options);
     let (mut ours, mut theirs) = (server.client(), valkey.client());
     for line in LINES {
         assert_eq!(told(&mut ours, line), told(&mut theirs, line), "{line}");
