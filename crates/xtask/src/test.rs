@@ -4,7 +4,7 @@ use crate::needs::{self, SetUp};
 use crate::process::{cargo, root, run as run_program, target_dir};
 use crate::suite::programs::{self, TestProgram};
 use crate::suite::runner::{self, RunLimits};
-use crate::suite::{TestGroup, TestJob, is_quick};
+use crate::suite::{TestGroup, TestJob, is_quick, unmatched_names};
 use crate::times::StepTimer;
 use anyhow::{Result, ensure};
 use std::ffi::OsString;
@@ -67,7 +67,11 @@ fn build_and_set_up(times: &StepTimer) -> Result<(Vec<TestProgram>, Variables)> 
 }
 
 fn jobs(programs: &[TestProgram]) -> Result<Vec<TestJob>> {
-    Ok(programs.iter().map(TestProgram::jobs).collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
+    let jobs: Vec<TestJob> =
+        programs.iter().map(TestProgram::jobs).collect::<Result<Vec<_>>>()?.into_iter().flatten().collect();
+    let unmatched = unmatched_names(&Vec::from_iter(jobs.iter().map(|job| job.name.as_str())));
+    ensure!(unmatched.is_empty(), "xtask/src/suite/groups.rs names tests that do not exist: {unmatched:?}");
+    Ok(jobs)
 }
 
 /// Returns the checks that compile, and so cannot be tests themselves.

@@ -70,3 +70,25 @@ impl TestGroup {
 pub(crate) fn is_quick(name: &str) -> bool {
     !SLOW.iter().any(|part| name.contains(part))
 }
+
+/// Returns the entries of the lists above that match none of these tests. A renamed test would otherwise leave its group unnoticed.
+pub(crate) fn unmatched_names(tests: &[&str]) -> Vec<&'static str> {
+    let alone = ALONE.iter().filter(|name| !tests.contains(name));
+    let slow = SLOW.iter().filter(|part| !tests.iter().any(|test| test.contains(**part)));
+    alone.chain(slow).copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renamed_test_is_noticed() {
+        let mut tests = Vec::from_iter(ALONE.iter().chain(SLOW).copied());
+        assert_eq!(unmatched_names(&tests), [""; 0]);
+        let renamed = format!("{}_now", ALONE[1]);
+        tests[1] = &renamed;
+        tests.retain(|test| *test != "sim/seeds ");
+        assert_eq!(unmatched_names(&tests), [ALONE[1], "sim/seeds "]);
+    }
+}

@@ -5,7 +5,7 @@ pub(crate) mod programs;
 pub(crate) mod report;
 pub(crate) mod runner;
 
-pub(crate) use groups::{TestGroup, is_quick};
+pub(crate) use groups::{TestGroup, is_quick, unmatched_names};
 
 use std::process::Command;
 
