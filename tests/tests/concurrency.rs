@@ -4,6 +4,7 @@
 
 use redoubt_tests::server::TestServer;
 use redoubt_tests::server::on_both;
+use redoubt_tests::wait::until_some;
 use redoubt_tests::{TestClient, TestReply};
 use std::collections::BTreeSet;
 use std::thread;
@@ -362,22 +363,40 @@ fn entries_are_delivered_once_to_a_group_of_many_consumers() {
     });
 }
 
-/// One worker; its clients ask while it sleeps, so they are all ready in its next turn.
+/// Sends a pipeline and four slow batches while the only worker sleeps, so that all are ready in its next turn. Returns how many
+/// of the slow batches ran before the pipeline's replies were written, or `None` if the worker did not run the pipeline first.
+fn slow_batches_before_the_replies(server: &TestServer) -> Option<usize> {
+    let (mut occupant, mut pipeline) = (server.client(), server.client());
+    let mut slow: Vec<TestClient> = (0..4).map(|_| server.client()).collect();
+    for client in slow.iter_mut().chain([&mut occupant]) {
+        client.line("DEL ran");
+    }
+    let id = pipeline.line("CLIENT ID").int();
+    let unanswered = format!(" tot-net-out={} ", format!(":{id}\r\n").len());
+    occupant.send(&["DEBUG", "SLEEP", "0.3"]).unwrap();
+    pipeline.send_raw(b"SET ran 1\r\nPING\r\n").unwrap();
+    let batch = format!("DEBUG SLEEP 0.01\r\nEXISTS ran\r\nCLIENT LIST ID {id}\r\n");
+    slow.iter_mut().for_each(|client| client.send_raw(batch.as_bytes()).unwrap());
+    let (mut pipeline_ran_first, mut before) = (true, 0);
+    for client in &mut slow {
+        assert_eq!(client.read().unwrap().text(), "OK");
+        pipeline_ran_first &= client.read().unwrap().int() == 1;
+        let line = client.read().unwrap().text();
+        assert!(line.contains(" tot-net-out="), "{line}");
+        before += usize::from(line.contains(&unanswered));
+    }
+    assert_eq!([pipeline.read().unwrap().text(), pipeline.read().unwrap().text()], ["OK", "PONG"]);
+    assert_eq!(occupant.read().unwrap().text(), "OK");
+    pipeline_ran_first.then_some(before)
+}
+
+/// A worker runs ready connections in no promised order, so the server itself reports what ran before what.
 #[test]
 fn a_pipeline_waits_for_one_slow_command_of_others_and_not_for_all() {
     let server = TestServer::ours(&[("io-threads", "1"), ("enable-debug-command", "yes")]);
-    let sleeps = ["DEBUG", "SLEEP", "0.3"];
-    let mut occupant = server.client();
-    let mut pipeline = server.client();
-    let mut slow: Vec<TestClient> = (0..4).map(|_| server.client()).collect();
-    occupant.send(&sleeps).unwrap();
-    pipeline.send_raw(b"PING\r\nPING\r\n").unwrap();
-    slow.iter_mut().for_each(|client| client.send(&sleeps).unwrap());
-    assert_eq!(pipeline.read().unwrap(), TestReply::Status("PONG".into()));
-    assert_eq!(pipeline.read().unwrap(), TestReply::Status("PONG".into()));
-    // At most one of them slept in between: the last sleeps a second later.
-    assert!(!slow[3].has_data(Duration::from_millis(20)).unwrap(), "all went first");
-    slow.iter_mut().for_each(|client| assert_eq!(client.read().unwrap(), TestReply::Status("OK".into())));
+    let before =
+        until_some("the worker runs the pipeline first", || slow_batches_before_the_replies(&server));
+    assert!(before <= 1, "{before} slow batches ran before the replies were written");
 }
 
 /// One worker; the command that has much to visit goes on in the pool.
