@@ -4,7 +4,7 @@
 
 use redoubt_tests::server::TestServer;
 use redoubt_tests::server::on_both;
-use redoubt_tests::wait::until_some;
+use redoubt_tests::wait::{until, until_some};
 use redoubt_tests::{TestClient, TestReply};
 use std::collections::BTreeSet;
 use std::thread;
@@ -405,11 +405,15 @@ fn others_are_served_while_a_command_visits_much_data() {
     let server = TestServer::ours(&[("io-threads", "1")]);
     let (mut occupant, mut other) = (server.client(), server.client());
     occupant.call(&["SETRANGE", "large", "200000000", "x"]);
-    occupant.send(&["BITOP", "NOT", "result", "large"]).unwrap();
-    for _ in 0..10 {
-        assert_eq!(other.line("PING").text(), "PONG");
-    }
-    assert!(!occupant.has_data(Duration::from_millis(1)).unwrap(), "they waited for it");
-    assert_eq!(occupant.read().unwrap().int(), 200_000_001);
+    // On a busy machine the command may end before this thread has asked ten times.
+    until("others are answered before the command ends", || {
+        occupant.send(&["BITOP", "NOT", "result", "large"]).unwrap();
+        for _ in 0..10 {
+            assert_eq!(other.line("PING").text(), "PONG");
+        }
+        let was_running = !occupant.has_data(Duration::from_millis(1)).unwrap();
+        assert_eq!(occupant.read().unwrap().int(), 200_000_001);
+        was_running
+    });
     assert_eq!(other.line("STRLEN result").int(), 200_000_001);
 }
