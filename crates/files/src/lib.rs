@@ -61,6 +61,7 @@ impl Storage {
             snapshots: Snapshots::default(),
             lineage,
         });
+        storage.snapshots.saves.update_write_refusal(&storage, &storage.values());
         let follower = Arc::downgrade(&storage);
         storage.on_settings(move |values| {
             if let Some(storage) = follower.upgrade() {

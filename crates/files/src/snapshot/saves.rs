@@ -4,6 +4,7 @@ use super::file::{FileTarget, SaveTrigger};
 use super::{Busy, Format, Purpose, SnapshotError, Ticket};
 use crate::Storage;
 use crate::{AppendPosition, BESIDE_FIELD};
+use parking_lot::Mutex;
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_config::Values;
 use std::sync::Arc;
@@ -12,12 +13,22 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 /// Seconds before a save that failed is tried again.
 const RETRY_SECONDS: i64 = 5;
 
+/// The two conditions under which saves stop writes. The refusal changes under their lock, so a client who is told of a
+/// failure also meets the refusal.
+#[derive(Debug, Default)]
+struct SaveFailure {
+    /// The last save failed.
+    failed: bool,
+    /// There are `save` rules, and `stop-writes-on-bgsave-error` is on.
+    stops_writes: bool,
+}
+
 /// The state of saves to the file `dbfilename`: times, counts and outcome of past saves, and whether one is scheduled.
 #[derive(Debug)]
 pub struct Saves {
     /// Unix time of the last save that succeeded, seconds; at first, of the start.
     last: AtomicI64,
-    failed: AtomicBool,
+    failure: Mutex<SaveFailure>,
     /// Seconds the last background save took; -1: there was none.
     took: AtomicI64,
     /// Saves that were begun, and that succeeded.
@@ -36,7 +47,7 @@ impl Default for Saves {
     fn default() -> Saves {
         Saves {
             last: AtomicI64::new(unix_ms() / 1000),
-            failed: AtomicBool::new(false),
+            failure: Mutex::default(),
             took: AtomicI64::new(-1),
             count: AtomicU64::new(0),
             successes: AtomicU64::new(0),
@@ -56,7 +67,7 @@ impl Saves {
 
     /// True if the last save failed.
     pub fn has_failed(&self) -> bool {
-        self.failed.load(Relaxed)
+        self.failure.lock().failed
     }
 
     /// Seconds that the last background save took; -1: there was none.
@@ -102,7 +113,7 @@ impl Saves {
         }
         match outcome {
             Ok(()) => {
-                self.failed.store(false, Relaxed);
+                self.change_failure(shared, |failure| failure.failed = false);
                 self.last.store(unix_ms() / 1000, Relaxed);
                 self.last_ms.store(steady_ms(), Relaxed);
                 self.saved_changes.store(dirty, Relaxed);
@@ -114,19 +125,24 @@ impl Saves {
             // Who cancels it knows.
             Err(SnapshotError::Cancelled) => {}
             Err(_) if background => {
-                self.failed.store(true, Relaxed);
+                self.change_failure(shared, |failure| failure.failed = true);
                 tracing::warn!("Background saving error");
             }
             Err(_) => {}
         }
-        self.update_write_refusal(shared, &shared.values());
     }
 
     /// Starts or stops refusing writes: they are refused if the last save failed, there are `save` rules, and
     /// `stop-writes-on-bgsave-error` is on.
     pub(crate) fn update_write_refusal(&self, shared: &Storage, values: &Values) {
         let refuses = values.snapshot.stop_writes_on_bgsave_error && !values.snapshot.save.is_empty();
-        shared.refusal.set_snapshot(refuses && self.has_failed());
+        self.change_failure(shared, |failure| failure.stops_writes = refuses);
+    }
+
+    fn change_failure(&self, shared: &Storage, change: impl FnOnce(&mut SaveFailure)) {
+        let mut failure = self.failure.lock();
+        change(&mut failure);
+        shared.refusal.set_snapshot(failure.failed && failure.stops_writes);
     }
 
     /// Starts a background save if a `save` rule is due or a save was scheduled.
