@@ -1,10 +1,12 @@
 //! The client in a pod: writers that count their writes, a load that fills a cache, and single calls.
 
+use crate::release::eventually;
 use anyhow::{Context, Result, bail};
 use redoubt_system::remote::{Client, Encryption, Frame, slot_of, text};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::io::Read;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -170,7 +172,12 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
         [kind, host, "write"] => println!("{}", serde_json::to_string(&write_all(host, kind == "tls")?)?),
         [_, host, "fill", keys] => fill(host, keys.parse()?)?,
         [kind, host, "call", ref call @ ..] => {
-            println!("{}", text(&ServiceClient::new(host, kind == "tls").call(call)?))
+            let mut client = ServiceClient::new(host, kind == "tls");
+            // kube-proxy routes a Service some time after its pods are ready. The call itself is sent once.
+            if host.parse::<IpAddr>().is_err() {
+                eventually(|| client.connection(host).map(drop))?;
+            }
+            println!("{}", text(&client.call(call)?));
         }
         _ => bail!("not understood: {words:?}"),
     }

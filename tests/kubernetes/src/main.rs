@@ -11,6 +11,7 @@ use cluster::{KubeCluster, KubeOptions};
 use release::HelmRelease;
 use scenarios::{KubeScenario, SCENARIOS};
 use std::num::NonZero;
+use std::process::ExitCode;
 use std::sync::Mutex;
 
 /// Runs the chart on a real Kubernetes.
@@ -39,8 +40,18 @@ enum PodCommand {
     },
 }
 
-fn main() -> Result<()> {
-    let arguments = KubeArguments::parse();
+fn main() -> ExitCode {
+    // Without a backtrace, the cause of a failure is in the last lines of the output.
+    start(KubeArguments::parse()).map_or_else(
+        |error| {
+            eprintln!("Error: {error:#}");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}
+
+fn start(arguments: KubeArguments) -> Result<()> {
     match arguments.in_pod {
         Some(PodCommand::Client { words }) => client::run(&words),
         None => run(

@@ -178,10 +178,15 @@ impl<'c> HelmRelease<'c> {
         output(self.client(host).args(line.split(' ')))
     }
 
-    /// Returns a section of INFO of a pod. Asks by its address, which leaves the cache of DNS as it is.
-    pub(crate) fn info(&self, ordinal: usize, section: &str) -> Result<String> {
+    /// Sends a command to a pod. Connects to its address, which leaves the cache of DNS as it is.
+    pub(crate) fn call_pod(&self, ordinal: usize, command: &str) -> Result<String> {
         let ip = self.kubectl(&format!("get pod {NAME}-{ordinal} --output=jsonpath={{.status.podIP}}"))?;
-        self.run_client(&ip, &format!("call INFO {section}"))
+        self.run_client(&ip, &format!("call {command}"))
+    }
+
+    /// Returns a section of INFO of a pod.
+    pub(crate) fn info(&self, ordinal: usize, section: &str) -> Result<String> {
+        self.call_pod(ordinal, &format!("INFO {section}"))
     }
 
     /// Returns the ordinal of the primary among three pods.

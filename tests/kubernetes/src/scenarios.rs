@@ -84,10 +84,8 @@ fn scale_with_kubectl(release: &HelmRelease<'_>, pods: usize) -> Result<()> {
 /// The scenario of CI.
 fn short(release: &HelmRelease<'_>) -> Result<()> {
     release.install_from(&root(), "--wait --set=persistence.enabled=false,drainSeconds=2,zone=north")?;
-    ensure!(
-        release.run_client(NAME, "call SET first 1")? == "OK",
-        "no write works after helm install --wait"
-    );
+    ensure!(release.call_pod(0, "SET first 1")? == "OK", "no write works after helm install --wait");
+    ensure!(release.run_client(NAME, "call INCR first")? == "2", "the Service does not lead to the data");
     ensure!(
         field_in(&release.info(0, "server")?, "availability_zone") == Some("north"),
         "the zone is not named"

@@ -17,6 +17,7 @@ fn a_release_without_persistence_keeps_its_data_through_a_rollout_and_a_scale_do
         .unwrap();
     if needs::has(check.status.success(), printed(&check).lines().last().unwrap_or_default()) {
         let mut run = Command::new(env!("CARGO_BIN_EXE_redoubt-kubernetes"));
-        assert!(run.arg("--server").arg(our_program()).arg("short").status().unwrap().success());
+        let output = run.arg("--server").arg(our_program()).arg("short").output().unwrap();
+        assert!(output.status.success(), "{}", printed(&output));
     }
 }
