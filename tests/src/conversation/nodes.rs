@@ -97,7 +97,8 @@ impl NodeRunner {
             let primary = nodes.nodes[nodes.primary()].address();
             let mut clients = vec![others[0].address(), others[1].address()];
             clients.insert(if resp3 { 2 } else { 1 }, primary);
-            let target = ConversationTarget { name: "three nodes", clients, primary };
+            let target =
+                ConversationTarget { name: "three nodes", clients, primary, indexes_in_background: false };
             let found = run_on(&file, &target, resp3)?.failures;
             if own.is_empty() && !changes_logins && found.is_empty() {
                 deployment.reset();

@@ -5,6 +5,7 @@ use crate::client::{ReadResult, TestClient};
 use crate::notation::{self, Expected};
 use crate::reply::TestReply;
 use crate::server::{ServerKind, TestServer};
+use crate::wait::until;
 use anyhow::Result;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -31,6 +32,8 @@ pub(super) struct ConversationTarget {
     pub(super) clients: Vec<SocketAddr>,
     /// The node on which blocked calls wait.
     pub(super) primary: SocketAddr,
+    /// True if it answers queries while it still scans the existing keys for an index, as Redis does.
+    pub(super) indexes_in_background: bool,
 }
 
 /// Runs in one protocol version against a fresh server. None if that server is not on this machine.
@@ -41,8 +44,12 @@ pub fn run(conversation: &Conversation, kind: ServerKind, resp3: bool) -> Result
     let mut options = vec![("enable-debug-command", "yes")];
     options.extend(conversation.config.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     let Some(server) = TestServer::start(kind, &options) else { return Ok(None) };
-    let target =
-        ConversationTarget { name: kind.name(), clients: vec![server.address()], primary: server.address() };
+    let target = ConversationTarget {
+        name: kind.name(),
+        clients: vec![server.address()],
+        primary: server.address(),
+        indexes_in_background: kind == ServerKind::Redis8Modules,
+    };
     run_on(conversation, &target, resp3).map(Some)
 }
 
@@ -102,7 +109,11 @@ impl ConversationRun<'_> {
             StepAction::Send(words) => self.send_blocking(words),
             StepAction::Call(words, expectation) => {
                 self.client().send(words)?;
-                self.expect(step, expectation)
+                self.expect(step, expectation)?;
+                if self.target.indexes_in_background && may_start_indexing(&words[0]) {
+                    self.wait_for_indexes()?;
+                }
+                Ok(())
             }
             StepAction::Read(expectation) => self.expect(step, expectation),
         }
@@ -138,6 +149,17 @@ impl ConversationRun<'_> {
             if self.client().has_data(Duration::from_millis(2))? || self.blocked_clients() > before {
                 break;
             }
+        }
+        Ok(())
+    }
+
+    /// Waits until no index scans keys. Until then Redis misses old keys, and indexes new ones twice, which changes scores.
+    fn wait_for_indexes(&self) -> Result<()> {
+        let mut client = TestClient::connect(self.target.primary)?;
+        for index in client.call(&["FT._LIST"]).list() {
+            until("the index has scanned the existing keys", || {
+                client.call(&["FT.INFO", &index.text()]).get("indexing") == Some(TestReply::Int(0))
+            });
         }
         Ok(())
     }
@@ -223,6 +245,12 @@ impl ConversationRun<'_> {
         let version = if self.folded { "RESP3" } else { "RESP2 or as the file says" };
         format!("{}:{}: ({}, {version})", self.conversation.path.display(), step.line, self.target.name)
     }
+}
+
+fn may_start_indexing(command: &[u8]) -> bool {
+    ["FT.CREATE", "FT._CREATEIFNX", "FT.ALTER", "FT._ALTERIFNX", "FT.SYNUPDATE", "EXEC"]
+        .iter()
+        .any(|name| command.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 fn indented(text: &str) -> String {
