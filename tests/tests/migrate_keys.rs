@@ -1,7 +1,9 @@
 //! MIGRATE between servers, ours and Redis, in both directions.
 
+use redoubt_tests::process::StopGuard;
 use redoubt_tests::reply::ok;
 use redoubt_tests::server::{ServerKind, TestServer};
+use redoubt_tests::wait::until;
 use redoubt_tests::{TestClient, TestReply};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -55,7 +57,8 @@ fn keys_go_to_another_server() {
 fn nothing_is_lost_while_clients_write() {
     let (from, to) = (TestServer::ours(&[]), TestServer::ours(&[]));
     let done = AtomicBool::new(false);
-    let counted: i64 = std::thread::scope(|scope| {
+    std::thread::scope(|scope| {
+        let _stop = StopGuard(&done);
         let writers: Vec<_> = (0..2)
             .map(|_| {
                 scope.spawn(|| {
@@ -73,18 +76,16 @@ fn nothing_is_lost_while_clients_write() {
         // What comes after a move counts from one again: it is added up there.
         let mut sum = 0;
         for _ in 0..50 {
-            if migrate(&mut client, &to, "hits", &["REPLACE"]) == ok() {
-                sum += to.client().line("GETDEL hits").text().parse::<i64>().unwrap();
-            }
+            until("a writer has made the key", || client.run("EXISTS hits").int() == 1);
+            assert_eq!(migrate(&mut client, &to, "hits", &["REPLACE"]), ok());
+            sum += to.client().line("GETDEL hits").text().parse::<i64>().unwrap();
         }
         done.store(true, Relaxed);
         let counted: i64 = writers.into_iter().map(|writer| writer.join().unwrap()).sum();
         let left = client.line("GET hits");
         let left = if left.is_nil() { 0 } else { left.text().parse().unwrap() };
         assert_eq!(sum + left, counted);
-        counted
     });
-    assert!(counted > 0);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! FLUSHALL and the file, DEBUG RELOAD and LOADAOF while clients write, and a server that is killed while it saves.
 
 use redoubt_tests::data::{self, TestDir, copy_folder};
+use redoubt_tests::process::StopGuard;
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::wait::{field, until, until_rewritten};
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
@@ -154,6 +155,8 @@ fn reloading_loses_no_write() {
                 })
             })
             .collect();
+        let _stop = StopGuard(&stop);
+        until("all write", || client.run("EXISTS counter0 counter1 counter2").int() == 3);
         for round in 0..12 {
             ok(&mut client, if round % 2 == 0 { "DEBUG RELOAD" } else { "DEBUG LOADAOF" });
         }
@@ -161,7 +164,6 @@ fn reloading_loses_no_write() {
         for writer in writers {
             let (key, acknowledged) = writer.join().expect("no panic");
             assert_eq!(client.call(&["GET", &key]).text(), acknowledged.to_string());
-            assert!(acknowledged > 0);
         }
     });
 }

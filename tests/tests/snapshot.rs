@@ -190,6 +190,7 @@ fn a_file_saved_under_load_is_one_moment() {
         }
         let _stop = StopGuard(&stop);
         let mut client = ours.client();
+        until("all write", || client.run("EXISTS second0 second1 second2").int() == 3);
         for _ in 0..5 {
             bgsave(&mut client);
             let mut loaded = load(&ours, &theirs);

@@ -65,6 +65,7 @@ fn nothing_stops_between_two_writes() {
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..3).map(|_| scope.spawn(|| work(&server, &ends))).collect();
         let end = StopGuard(&ends);
+        until("the workers write", || client.run("STRLEN {p}b").int() > 10);
         for _ in 0..12 {
             for line in [
                 "CONFIG SET maxmemory 1",
@@ -85,7 +86,7 @@ fn nothing_stops_between_two_writes() {
         workers.into_iter().for_each(|worker| worker.join().unwrap());
     });
     let (first, second) = (client.line("GET {p}a").text(), client.line("STRLEN {p}b").int());
-    assert!(second > 10 && first == second.to_string(), "{first} began, and {second} ended");
+    assert_eq!(first, second.to_string(), "{first} began, and {second} ended");
 }
 
 /// A job that is taken from one key is in the other, however full the memory is.
