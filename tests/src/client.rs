@@ -1,5 +1,6 @@
 //! A blocking client: sends words, decodes replies with the `redis-protocol` crate.
 
+use crate::poll::PATIENCE;
 use crate::reply::TestReply;
 use anyhow::{Context, Result, bail};
 use bytes::{Buf, BytesMut};
@@ -7,7 +8,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// Reply timeout after which a test fails.
+/// Reply timeout of the calls whose failure a test may handle.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which a waiting call checks whether to give up.
 const GIVE_UP_INTERVAL: Duration = Duration::from_millis(20);
@@ -97,6 +98,15 @@ impl TestClient {
         self.read_unless(REPLY_TIMEOUT, || false)
     }
 
+    /// Waits until the server has closed the connection.
+    ///
+    /// # Panics
+    /// When a reply comes first, or the connection stays open.
+    #[track_caller]
+    pub fn expect_close(&mut self) {
+        assert_eq!(self.receive(REPLY_TIMEOUT).expect("valid RESP"), ReadResult::Closed);
+    }
+
     /// Reads the next reply, and gives up as soon as `gives_up` returns true.
     ///
     /// # Errors
@@ -147,10 +157,10 @@ impl TestClient {
     /// Sends a call and reads its reply.
     ///
     /// # Panics
-    /// When there is none.
+    /// When there is none. It waits as long as for any condition, since a heavy call takes seconds beside other tests.
     #[track_caller]
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> TestReply {
-        match self.try_call(words) {
+        match self.call_within(words, PATIENCE) {
             Ok(reply) => reply,
             Err(error) => panic!("{}: {error:#}", String::from_utf8_lossy(words[0].as_ref())),
         }

@@ -223,7 +223,7 @@ fn a_client_that_goes_away_takes_nothing() {
             .collect();
         assert_eq!(ids.len(), 3);
         assert_eq!(client.call(&["CLIENT", "KILL", "ID", &ids[0]]).int(), 1);
-        assert!(parked[0].read().is_err(), "a killed client gets no reply");
+        parked[0].expect_close();
         wait_blocked(server, 2);
         assert_eq!(client.call(&["CLIENT", "UNBLOCK", &ids[1], "ERROR"]).int(), 1);
         assert_eq!(parked[1].read().unwrap().to_string(), "-UNBLOCKED client unblocked via CLIENT UNBLOCK");

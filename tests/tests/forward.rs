@@ -397,7 +397,7 @@ fn blocked_clients_are_reached_through_their_node() {
             .any(|line| line.starts_with(&format!("id={id} ")) && line.contains("flags=b"))
     });
     assert_eq!(ask(format!("cli KILL ID {id}")), TestReply::Int(1));
-    assert!(waiting.read().is_err());
+    waiting.expect_close();
     // What is pushed now is not lost to somebody who has gone.
     until("its connection to the primary is gone", || field(primary, "clients", "blocked_clients") == "0");
 }

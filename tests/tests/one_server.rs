@@ -181,7 +181,8 @@ fn clients_of_all_nodes_are_listed_once_and_reached_by_id() {
             "other filters stay on their node"
         );
         let killed: i64 = ids.iter().map(|id| client.run(&format!("CLIENT KILL ID {id}")).int()).sum();
-        assert!(killed >= 2 && workers.iter_mut().all(|worker| worker.read().is_err()));
+        assert!(killed >= 2);
+        workers.iter_mut().for_each(TestClient::expect_close);
         until("none is listed", || listed(&mut client, "worker", "id=").is_empty());
     }
 }

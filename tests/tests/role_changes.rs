@@ -233,7 +233,7 @@ fn blocked_clients_of_a_primary_that_follows_are_closed() {
         for client in &mut blocked {
             let reply = client.read().unwrap().text();
             assert!(reply.starts_with("UNBLOCKED force unblock"), "{reply}");
-            assert!(client.read().is_err(), "{kind:?} leaves it open");
+            client.expect_close();
         }
         settle(&other, &first);
         // On a replica one may wait for what only reads.

@@ -84,7 +84,7 @@ fn subscribers_lose_what_they_must_not_hear() {
     };
     let (mut one, mut other) = (listen("a"), listen("b"));
     assert_eq!(admin.line("ACL SETUSER u resetchannels &a"), ok());
-    until("it is disconnected", || other.read().is_err());
+    other.expect_close();
     assert_eq!(admin.line("PUBLISH a m"), TestReply::Int(1));
     assert_eq!(one.read().unwrap().list()[2].text(), "m");
 }

@@ -100,7 +100,7 @@ fn a_transaction_that_has_begun_goes_on_after_client_kill() {
     client.send(&["EXEC"]).unwrap();
     until_busy(&mut operator);
     operator.run(&format!("CLIENT KILL ID {id}"));
-    assert!(client.read().is_err());
+    client.expect_close();
     operator.run("SCRIPT KILL");
     until("the rest of the transaction has run", || operator.line("GET k").to_string().contains("after"));
 }

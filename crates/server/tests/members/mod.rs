@@ -242,7 +242,7 @@ fn replies_are_held_until_a_copy_has_what_they_tell() {
     log.void();
     primary.rest();
     drop(hold);
-    assert!(client.read().is_err(), "the connection is closed");
+    client.expect_close();
 }
 
 /// A client learns that its write may be lost, instead of waiting for replicas that never answer.
@@ -258,7 +258,7 @@ fn held_replies_end_in_an_error_when_no_copy_confirms() {
     log.give_up_after(0);
     let reply = client.read().expect("a reply");
     assert!(matches!(&reply, TestReply::Error(text) if text.starts_with("NOREPLICAS ")), "{reply:?}");
-    assert!(client.read().is_err(), "the connection is closed");
+    client.expect_close();
     drop(hold);
 }
 
