@@ -36,15 +36,13 @@ impl DefragPass {
     pub fn step(&mut self, txn: &mut Txn<'_>) -> Option<DefragCounts> {
         let mut mover = Mover::new(self.hint);
         if let Some(value) = self.large.pop() {
-            self.large.extend(step_in_value(txn, value, &mut mover));
+            self.large.extend(step_in_value(txn, value, &mut mover, &mut self.has_skipped));
             return Some(mover.counts());
         }
         let goes_on = txn.walk_on(&mut self.walk, |txn, table, cursor| {
             let next = table.defragment(cursor, &mut mover, &mut |entry, mover| {
                 let (hits, mut entry) = (mover.counts().hits, entry);
-                if is_being_saved(txn, entry) {
-                    self.has_skipped = true;
-                } else {
+                if !leave_to_snapshot(txn, entry, &mut self.has_skipped) {
                     // SAFETY: the partition is held, nothing refers to the entry, and the table takes the result in its place.
                     entry = unsafe { entry.defragment(mover) };
                     let rest = move_parts(entry, 0, mover);
@@ -59,20 +57,30 @@ impl DefragPass {
     }
 }
 
-/// True if a snapshot saves the value in parts, or is going to. It knows such a value by its address.
-fn is_being_saved(txn: &Txn<'_>, entry: KeyEntry) -> bool {
-    txn.is_pending(entry) && txn.space.cuts.running().is_some_and(|running| running.is_big(entry))
+/// Returns true and sets `has_skipped` if a snapshot saves the value in parts, or is going to. The snapshot knows such a value by its
+/// address.
+fn leave_to_snapshot(txn: &Txn<'_>, entry: KeyEntry, has_skipped: &mut bool) -> bool {
+    let is_being_saved =
+        txn.is_pending(entry) && txn.space.cuts.running().is_some_and(|running| running.is_big(entry));
+    *has_skipped |= is_being_saved;
+    is_being_saved
 }
 
-/// Moves the next parts of a large value. Returns it unless that is finished, or the key is gone.
-fn step_in_value(txn: &mut Txn<'_>, (db, name, cursor): LargeValue, mover: &mut Mover) -> Option<LargeValue> {
+/// Moves the next parts of a large value. Returns it unless that is finished, the key is gone, or a snapshot needs it.
+fn step_in_value(
+    txn: &mut Txn<'_>,
+    (db, name, cursor): LargeValue,
+    mover: &mut Mover,
+    has_skipped: &mut bool,
+) -> Option<LargeValue> {
     let key = txn.key(&name);
     if !txn.acquire_one_in_time(txn.space.partition_of(key.slot)) {
         return Some((db, name, cursor));
     }
     let entry = txn.database_of(db).and_then(|database| database.find(&key)).map(|location| location.entry());
-    let rest =
-        entry.filter(|entry| !is_being_saved(txn, *entry)).and_then(|entry| move_parts(entry, cursor, mover));
+    let rest = entry
+        .filter(|entry| !leave_to_snapshot(txn, *entry, has_skipped))
+        .and_then(|entry| move_parts(entry, cursor, mover));
     txn.release();
     rest.map(|cursor| (db, name, cursor))
 }

@@ -4,8 +4,8 @@ use super::{CutBudget, CutWalk};
 use crate::keyspace::{CutKey, CutSink};
 use crate::types::stream::StreamId;
 use crate::{
-    Array, EncodingLimits, Expiry, Extension, ExtensionRef, Hash, Keyspace, Lazy, List, Set, SortedSet,
-    Stream, Txn, Value, ValueMut, ValueRef, VectorSet,
+    Array, DefragPass, EncodingLimits, Expiry, Extension, ExtensionRef, Hash, Keyspace, Lazy, List, Set,
+    SortedSet, Stream, Txn, Value, ValueMut, ValueRef, VectorSet,
 };
 use parking_lot::Mutex;
 use proptest::prelude::*;
@@ -436,5 +436,30 @@ fn writers_on_other_threads_do_not_spoil_a_cut() {
             while cut.step(CutBudget { keys: 10, bytes: 1000 }) {}
         });
         assert_eq!(*sink.0.lock(), expected);
+    }
+}
+
+#[test]
+fn defragmentation_reports_a_large_value_that_it_left_to_a_cut() {
+    // The cut begins before the pass, while the pass is inside a sorted set, or never.
+    for cut_before_step in [Some(0), Some(1), Some(3), None] {
+        let space = Keyspace::new(1, 1, 1);
+        let mut txn = Txn::new(&space, 0, fastrand::Rng::with_seed(1));
+        hold(&mut txn);
+        run(&mut txn, &CutOp::Insert(1, 3, 5000, false));
+        txn.release();
+        let (mut pass, mut cut) = (DefragPass::new(|_| true), None);
+        for step in 0.. {
+            if cut_before_step == Some(step) {
+                hold(&mut txn);
+                cut = txn.begin_cut(Arc::new(RecordingSink::default()));
+                txn.release();
+            }
+            if pass.step(&mut txn).is_none() {
+                break;
+            }
+        }
+        assert_eq!(cut.is_some(), cut_before_step.is_some());
+        assert_eq!(pass.has_skipped(), cut.is_some(), "{cut_before_step:?}");
     }
 }
