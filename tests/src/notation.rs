@@ -19,6 +19,8 @@ pub enum Expected {
     Error(String),
     /// `(integer) 5`
     Int(i64),
+    /// `(integer) 91..100`: any from the first to the last, for a reply that changes as time passes.
+    IntRange(i64, i64),
     /// `"bulk"`
     Bulk(Vec<u8>),
     /// `(nil)`: a null of any kind.
@@ -73,6 +75,7 @@ fn render_lines(value: &Expected, indent: usize, lines: &mut Vec<String>) {
         Expected::Status(text) => (format!("+{text}"), &[]),
         Expected::Error(text) => (format!("-{text}"), &[]),
         Expected::Int(value) => (format!("(integer) {value}"), &[]),
+        Expected::IntRange(least, most) => (format!("(integer) {least}..{most}"), &[]),
         Expected::Bulk(bytes) => (words::quote(bytes), &[]),
         Expected::Nil => ("(nil)".into(), &[]),
         Expected::Double(value) => (format!("(double) {value}"), &[]),
@@ -134,7 +137,11 @@ fn parse_scalar(text: &str) -> Result<Expected> {
             } else if let Some(error) = text.strip_prefix('-') {
                 Expected::Error(error.into())
             } else if let Some(number) = text.strip_prefix("(integer) ") {
-                Expected::Int(number.parse().with_context(|| format!("integer {number:?}"))?)
+                let integer = |text: &str| text.parse().with_context(|| format!("integer {text:?}"));
+                match number.split_once("..") {
+                    Some((least, most)) => Expected::IntRange(integer(least)?, integer(most)?),
+                    None => Expected::Int(integer(number)?),
+                }
             } else if let Some(number) = text.strip_prefix("(double) ") {
                 Expected::Double(number.parse().with_context(|| format!("double {number:?}"))?)
             } else if let Some(number) = text.strip_prefix("(big) ") {
@@ -159,6 +166,7 @@ pub fn matches(expected: &Expected, reply: &TestReply, folded: bool) -> bool {
         (Expected::Status(a), TestReply::Status(b)) => a.as_bytes() == b.as_slice(),
         (Expected::Error(a), TestReply::Error(b)) => a == b,
         (Expected::Int(a), TestReply::Int(b)) => a == b,
+        (Expected::IntRange(least, most), TestReply::Int(b)) => (least..=most).contains(&b),
         (Expected::Int(a), TestReply::Bool(b)) => folded && *a == i64::from(*b),
         (Expected::Bulk(a), TestReply::Bulk(b)) => a == b,
         (Expected::Bulk(a), TestReply::Verbatim(b) | TestReply::Big(b)) => folded && a == b,
@@ -249,6 +257,13 @@ mod tests {
         assert_eq!(reply.to_string(), lines);
         assert!(parse(&["*1".into(), "\"a\"".into()]).is_err());
         assert!(parse(&["*0".into(), "\"a\"".into()]).is_err());
+    }
+
+    #[test]
+    fn a_range_includes_both_ends() {
+        let range = expected("(integer) 91..100");
+        let fits = [90, 91, 100, 101].map(|value| matches(&range, &TestReply::Int(value), false));
+        assert_eq!(fits, [false, true, true, false]);
     }
 
     #[test]

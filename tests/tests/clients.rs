@@ -210,7 +210,7 @@ fn others_are_killed_by_id_address_and_type() {
 
 #[test]
 fn no_touch_leaves_the_access_clock_alone() {
-    let options = [("maxmemory-policy", "allkeys-lfu"), ("lfu-log-factor", "0")];
+    let options = [("maxmemory-policy", "allkeys-lfu"), ("lfu-log-factor", "0"), ("lfu-decay-time", "0")];
     on_ours_and(ServerKind::Redis8, &options, |server| {
         let (mut quiet, mut other) = (server.client(), server.client());
         other.line("SET k v");

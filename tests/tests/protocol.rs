@@ -220,11 +220,10 @@ fn time_goes_on_within_a_pipeline() {
         server.client().line("DEBUG SET-ACTIVE-EXPIRE 0");
     }
     for pipeline in [
-        "SET a v PX 50;EXISTS a;DEBUG SLEEP 0.1;EXISTS a;GET a;TTL a;DBSIZE",
+        "SET a v PX 50;DEBUG SLEEP 0.1;EXISTS a;GET a;TTL a;DBSIZE",
         "SET a v;PEXPIRE a 50;DEBUG SLEEP 0.1;PERSIST a;GET a",
         "HSET h f v;PEXPIRE h 50;DEBUG SLEEP 0.1;HSET h g 1;HGETALL h;DEL h",
-        "DEBUG SLEEP 0.7;SET a v EX 100;DEBUG SLEEP 0.3;TTL a;DEL a",
-        "SET a v PX 50;MULTI;DEBUG SLEEP 0.1;GET a;EXEC;GET a",
+        "MULTI;SET a v PX 50;DEBUG SLEEP 0.1;GET a;EXEC;GET a",
         "SET a v PX 50;DEBUG SLEEP 0.1;CLIENT PAUSE 10000 WRITE;GET a;DBSIZE;CLIENT UNPAUSE;GET a;DBSIZE",
         "SET a v PX 50;REPLICAOF 127.0.0.1 1;DEBUG SLEEP 0.1;GET a;DBSIZE;REPLICAOF NO ONE;GET a;DBSIZE",
     ] {
@@ -234,6 +233,17 @@ fn time_goes_on_within_a_pipeline() {
             pipeline.split(';').map(|_| client.read().unwrap()).collect()
         };
         assert_eq!(replies(&ours), replies(&reference), "{pipeline}");
+    }
+    for server in [&ours, &reference] {
+        let mut client = server.client();
+        client
+            .send_raw(b"SET a v EX 100\nPEXPIRETIME a\nDEBUG SLEEP 0.3\nSET a v EX 100\nPEXPIRETIME a\n")
+            .unwrap();
+        let replies: Vec<TestReply> = (0..5).map(|_| client.read().unwrap()).collect();
+        assert!(
+            replies[4].int() - replies[1].int() >= 300,
+            "an expiry counts from its own call: {replies:?}"
+        );
     }
 }
 

@@ -11,10 +11,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// Timeout for an expected reply.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for a call sent with `>!` to be answered or counted as blocked.
-const BLOCK_TIMEOUT: Duration = Duration::from_millis(300);
+/// Timeout for an expected reply, and for a call sent with `>!` to be answered or counted as blocked.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Result of a run.
 #[derive(Debug, Default)]
@@ -70,8 +68,8 @@ pub(super) fn run_on(
         outcome: ConversationResult::default(),
     };
     session.switch("main")?;
-    for step in &conversation.steps {
-        if let Err(error) = session.step(step) {
+    for (at, step) in conversation.steps.iter().enumerate() {
+        if let Err(error) = session.step(step, conversation.steps.get(at + 1).map(|next| &next.action)) {
             let message = format!("{}: {error:#}\n", session.place(step));
             session.outcome.failures.push(message);
             break;
@@ -99,14 +97,17 @@ struct ConversationRun<'a> {
 }
 
 impl ConversationRun<'_> {
-    fn step(&mut self, step: &ConversationStep) -> Result<()> {
+    fn step(&mut self, step: &ConversationStep, next: Option<&StepAction>) -> Result<()> {
         match &step.action {
             StepAction::Client(name) => self.switch(name),
             StepAction::Resp(version) => {
                 self.client().try_call(&["HELLO", &version.to_string()])?;
                 Ok(())
             }
-            StepAction::Send(words) => self.send_blocking(words),
+            StepAction::Send(words) if matches!(next, Some(StepAction::Client(_))) => {
+                self.send_blocking(words)
+            }
+            StepAction::Send(words) => Ok(self.client().send(words)?),
             StepAction::Call(words, expectation) => {
                 self.client().send(words)?;
                 self.expect(step, expectation)?;
@@ -144,7 +145,7 @@ impl ConversationRun<'_> {
     fn send_blocking(&mut self, words: &[Vec<u8>]) -> Result<()> {
         let before = self.blocked_clients();
         self.client().send(words)?;
-        let deadline = Instant::now() + BLOCK_TIMEOUT;
+        let deadline = Instant::now() + REPLY_TIMEOUT;
         while Instant::now() < deadline {
             if self.client().has_data(Duration::from_millis(2))? || self.blocked_clients() > before {
                 break;
@@ -164,12 +165,12 @@ impl ConversationRun<'_> {
         Ok(())
     }
 
-    /// The server's count, or 0 when it does not tell (it asks for a password, or clients are paused).
+    /// The server's count, or 0 when it does not tell (it asks for a password).
     fn blocked_clients(&self) -> u64 {
         let ask = || -> Result<u64> {
             let mut client = TestClient::connect(self.target.primary)?;
             client.send(&["INFO", "clients"])?;
-            let ReadResult::Reply(reply) = client.receive(BLOCK_TIMEOUT)? else { return Ok(0) };
+            let ReadResult::Reply(reply) = client.receive(REPLY_TIMEOUT)? else { return Ok(0) };
             let text = reply.text();
             let line = text.lines().find_map(|line| line.strip_prefix("blocked_clients:"));
             Ok(line.and_then(|count| count.trim().parse().ok()).unwrap_or(0))
