@@ -12,7 +12,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
-use x509_cert::der::Decode;
+use x509_cert::der::{AnyRef, Decode};
 
 /// A list of DER-encoded certificates: a chain, or the trusted authorities.
 pub(super) type CertificateList = Vec<CertificateDer<'static>>;
@@ -83,7 +83,8 @@ pub(super) fn key(path: &Path, password: &str) -> Result<PrivateKeyDer<'static>,
             return Err(failed(&ENCRYPTED));
         }
         let info = EncryptedPrivateKeyInfo::try_from(&*encrypted).map_err(|error| failed(&error))?;
-        let key = info.decrypt(password).map_err(|_| failed(&WRONG_PASSWORD))?;
+        let key = info.decrypt(password).ok().filter(|key| is_key(key.as_bytes()));
+        let key = key.ok_or_else(|| failed(&WRONG_PASSWORD))?;
         return Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into());
     }
     if let Some(old) = OldKey::find(&String::from_utf8_lossy(&text)) {
@@ -93,6 +94,13 @@ pub(super) fn key(path: &Path, password: &str) -> Result<PrivateKeyDer<'static>,
         return old.open(password).ok_or_else(|| failed(&WRONG_PASSWORD));
     }
     PrivateKeyDer::from_pem_slice(&text).map_err(|error| failed(&error))
+}
+
+/// True for a DER sequence that begins with a version number, as all forms of private keys do. One wrong password in
+/// 256 gives random bytes with a valid padding, and some of those have a valid DER header too.
+fn is_key(decrypted: &[u8]) -> bool {
+    let fields = Vec::<AnyRef<'_>>::from_der(decrypted).unwrap_or_default();
+    fields.first().is_some_and(|version| version.decode_as::<u8>().is_ok())
 }
 
 /// The bytes of the first encrypted key of PKCS #8 in a PEM file.
@@ -140,9 +148,8 @@ impl OldKey {
             "AES-256-CBC" => self.decrypt::<Aes256>(password),
             "DES-EDE3-CBC" => self.decrypt::<TdesEde3>(password),
             _ => None,
-        }?;
-        // One wrong password in 256 gives a valid padding.
-        pkcs8::SecretDocument::try_from(key.as_slice()).ok()?;
+        };
+        let key = key.filter(|key| is_key(key))?;
         match self.kind.as_str() {
             "RSA" => Some(PrivateKeyDer::Pkcs1(key.into())),
             "EC" => Some(PrivateKeyDer::Sec1(key.into())),
@@ -161,5 +168,28 @@ impl OldKey {
         }
         let cipher = cbc::Decryptor::<C>::new_from_slices(&key[..C::key_size()], &self.vector).ok()?;
         cipher.decrypt_padded_vec_mut::<Pkcs7>(&self.bytes).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cbc::cipher::BlockEncryptMut;
+
+    fn opens(plain: &[u8]) -> bool {
+        let (password, vector) = ("secret", [7; 16]);
+        let key = Md5::new().chain_update(password).chain_update(&vector[..8]).finalize();
+        let bytes =
+            cbc::Encryptor::<Aes128>::new(&key, &vector.into()).encrypt_padded_vec_mut::<Pkcs7>(plain);
+        let old = OldKey { kind: "EC".into(), cipher: "AES-128-CBC".into(), vector: vector.into(), bytes };
+        old.open(password).is_some()
+    }
+
+    #[test]
+    fn random_bytes_with_a_der_header_mean_a_wrong_password() {
+        assert!(opens(b"\x30\x06\x02\x01\x01\x04\x01k"));
+        assert!(!opens(b"\x04\x06random"));
+        assert!(!opens(b"\x30\x06random"));
+        assert!(!opens(b"\x30\x06\x04\x04four"));
     }
 }
