@@ -1,8 +1,8 @@
 //! Converts openraft's instants to lease time. openraft uses the monotonic clock, which stops while the machine sleeps.
 
-use parking_lot::Mutex;
 use redoubt_clock::since_boot;
 use redoubt_ha::Time;
+use redoubt_locks::Mutex;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 

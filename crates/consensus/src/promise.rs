@@ -2,7 +2,7 @@
 //! rely on openraft's own promise, which is shorter (its longest election timeout) and lost on restart. See
 //! docs/decisions/0011-raft-leases.md.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 

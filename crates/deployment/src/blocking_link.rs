@@ -3,9 +3,9 @@
 use crate::Shared;
 use crate::ha::Endpoint;
 use crate::node_link::is_about_login;
-use parking_lot::Mutex;
 use redoubt_engine::log::frame;
 use redoubt_links::NodeCredentials;
+use redoubt_locks::Mutex;
 use redoubt_replication::NodeCommand;
 use redoubt_resp::{Reply, ReplyScanner};
 use redoubt_system::tls::PeerSocket;

@@ -1,13 +1,13 @@
 //! The state of a client that decides where its calls run, and that of a connection from another node.
 
 use crate::Shared;
-use parking_lot::Mutex;
 use redoubt_commands::CommandError;
 use redoubt_config::{Routing, Values};
 use redoubt_engine::admission::errors::{DEMOTED, NOT_PRIMARY};
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::session::Session;
+use redoubt_locks::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -2,10 +2,10 @@
 
 use super::Shared;
 use crate::ha::await_applied;
-use parking_lot::Mutex;
 use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_commands::CommandError;
 use redoubt_ha::entry::TopologyEntry;
+use redoubt_locks::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! The bounded pool of threads for calls that leave their worker, because they take long or wait for one that does.
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use redoubt_locks::{Condvar, Mutex, MutexGuard};
 use redoubt_store::{CallKind, CallQueue, PartitionSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

@@ -13,8 +13,8 @@ pub use replication_metadata::ReplicationMetadata;
 
 use aof::Aof;
 use disk::DiskFolder;
-use parking_lot::Mutex;
 use redoubt_engine::core::Core;
+use redoubt_locks::Mutex;
 use redoubt_persistence::disk::Folder;
 use redoubt_system::tls::Tls;
 use snapshot::Snapshots;

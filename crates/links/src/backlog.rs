@@ -1,9 +1,9 @@
 //! The backlog as a consumer of the log.
 
-use parking_lot::Mutex;
 use redoubt_engine::admission::situation::{SharedSituation, Situation};
 use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::log::Consumer;
+use redoubt_locks::Mutex;
 use redoubt_replication::{BacklogCursor, BacklogRing, Overrun};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

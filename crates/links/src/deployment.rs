@@ -8,12 +8,12 @@ use super::external_stream::OutsideStream;
 use super::link::{PrimaryAddress, PrimaryLinkState};
 use super::{Feed, Replication, new_id};
 use crate::Replicated;
-use parking_lot::{Mutex, MutexGuard};
 use redoubt_consensus::PeerAddresses;
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::Client;
 use redoubt_files::{ReplicationMetadata, epoch_record, said_epoch};
 use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition, Time, TimeSpan};
+use redoubt_locks::{Mutex, MutexGuard};
 use redoubt_replication::{MemberIdentity, MemberMismatch};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
@@ -471,9 +471,7 @@ impl Replication {
     /// Takes another process id. Under the new id nothing is acknowledged and no stream is requested before `discard` or
     /// the next `follow_epoch`.
     pub fn new_life(&self, me: Process) {
-        if let Some(link) = &*self.link.lock() {
-            link.rest();
-        }
+        self.rest_link();
         match &mut *self.deployment.role.lock() {
             StreamRole::Leads(membership) | StreamRole::Follows(membership) => membership.me = me,
             StreamRole::Rests => {}

@@ -5,9 +5,9 @@
 use super::Replication;
 use super::feed::Feed;
 use crate::Replicated;
-use parking_lot::Mutex;
 use redoubt_commands::CommandError;
 use redoubt_engine::commit::drain::WriteHold;
+use redoubt_locks::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Acquire, Ordering::Release};
 use std::time::{Duration, Instant};

@@ -4,9 +4,9 @@
 use super::Replication;
 use super::backlog::Backlog;
 use bytes::Bytes;
-use parking_lot::{Condvar, Mutex};
 use redoubt_engine::client::Client;
 use redoubt_engine::client::output::Output;
+use redoubt_locks::{Condvar, Mutex};
 use redoubt_replication::{BacklogCursor, ReplIdHistory, ReplconfState, ReplicaAck, SendWindow};
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Replicas that cannot read our snapshots. Where fields of hashes expire, no version can say so that redis before 7.4 or
 //! valkey before 9 read: they close the connection and ask again at once, for ever.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::time::{Duration, Instant};
 
 /// Initial and maximum backoff for such a replica.

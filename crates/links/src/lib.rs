@@ -61,7 +61,6 @@ pub use role::ReportedRole;
 pub use wait::{NO_APPEND_ONLY_FILE, WaitOutcome};
 
 use link::PrimaryLink;
-use parking_lot::{Condvar, Mutex, RwLock};
 use redoubt_commands::CommandError;
 use redoubt_config::Values;
 use redoubt_engine::admission::situation::{SharedSituation, Situation};
@@ -70,6 +69,7 @@ use redoubt_engine::client::{Client, flag};
 use redoubt_engine::core::Core;
 use redoubt_engine::log::{Consumer, Reader};
 use redoubt_files::Storage;
+use redoubt_locks::{Condvar, Mutex, RwLock};
 use redoubt_replication::{
     PsyncDecision, RESYNC, ReplId, ReplIdHistory, ReplconfState, ReplicaAck, good_replicas,
 };

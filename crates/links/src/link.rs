@@ -10,12 +10,12 @@ pub(super) use load::begin_empty;
 use super::external_stream::OutsideStream;
 use super::{OF_REPLICAS, Replication, new_id};
 use crate::Replicated;
-use parking_lot::{Condvar, Mutex};
 use redoubt_clock::steady_ms;
 use redoubt_config::{Source, Values};
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::{Mail, flag};
 use redoubt_engine::core::vital::VitalThread;
+use redoubt_locks::{Condvar, Mutex};
 use redoubt_system::page::InfoPage;
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
@@ -226,7 +226,7 @@ impl super::Replication {
     /// Runs a function while no change of the primary is applied and the role does not change.
     pub fn while_still<T>(&self, work: impl FnOnce() -> T) -> T {
         let _change = self.change.lock();
-        let state = self.link.lock().as_ref().map(|link| Arc::clone(&link.state));
+        let state = self.link_state();
         let _busy = state.as_ref().map(|state| state.busy.lock());
         work()
     }
@@ -281,11 +281,6 @@ impl PrimaryLink {
             }
         })?;
         Ok(PrimaryLink { state })
-    }
-
-    /// Asks for nothing, and acknowledges nothing, until `resume`.
-    pub(super) fn rest(&self) {
-        self.state.rest();
     }
 
     /// Resumes a paused link.
@@ -439,7 +434,7 @@ impl Replication {
     /// Tells the replication link that it is about to end, and waits at most `within` until it has applied all that the
     /// primary has sent. The link is not locked meanwhile, because INFO and the link's own thread need it.
     pub(super) fn finish_link(&self, within: Duration) {
-        let Some(state) = self.link.lock().as_ref().map(|link| Arc::clone(&link.state)) else { return };
+        let Some(state) = self.link_state() else { return };
         let end = Instant::now() + within;
         state.ends.store(true, Release);
         while state.phase() == PrimaryLinkPhase::Connected
@@ -537,8 +532,16 @@ impl Replication {
 
     /// Stops the link to the primary, if there is one, when the server ends.
     pub fn end(&self) {
-        if let Some(link) = &*self.link.lock() {
-            link.state.stop();
-        }
+        self.link_state().inspect(|state| state.stop());
+    }
+
+    /// Makes the link ask for nothing, and acknowledge nothing, until it is resumed.
+    pub(super) fn rest_link(&self) {
+        self.link_state().inspect(|state| state.rest());
+    }
+
+    /// Returns the state of the link, for a caller that waits for `busy`. The link's thread locks `link` while it holds that.
+    fn link_state(&self) -> Option<Arc<PrimaryLinkState>> {
+        self.link.lock().as_ref().map(|link| Arc::clone(&link.state))
     }
 }

@@ -2,10 +2,10 @@
 //! their two keys, so no change of users revokes them and no third node knows them. While the deployment has nodes of
 //! earlier versions, all use a key that they share.
 
-use parking_lot::{Mutex, RwLock};
 use redoubt_config::ReplicationValues;
 use redoubt_consensus::Secret;
 use redoubt_ha::NodeId;
+use redoubt_locks::{Mutex, RwLock};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};

@@ -1,7 +1,7 @@
 //! Streams whole and in pieces, what they leave in the data, and what is told of them.
 
-use parking_lot::Mutex;
 use proptest::prelude::*;
+use redoubt_locks::Mutex;
 use redoubt_server::apply::{Applier, ApplyError, ApplyErrorKind, Origin, Relay};
 use redoubt_server::config::Config;
 use redoubt_server::shared::Shared;

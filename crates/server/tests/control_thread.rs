@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Log consumer that stalls while the log and the keys are locked.
 struct SlowConsumer {
     begun: Sender<()>,
-    goes_on: parking_lot::Mutex<Receiver<()>>,
+    goes_on: redoubt_locks::Mutex<Receiver<()>>,
 }
 
 impl Consumer for SlowConsumer {
@@ -53,7 +53,7 @@ fn the_control_thread_waits_for_no_data() {
     primary
         .shared()
         .log
-        .attach(Arc::new(SlowConsumer { begun, goes_on: parking_lot::Mutex::new(goes_on) }), None);
+        .attach(Arc::new(SlowConsumer { begun, goes_on: redoubt_locks::Mutex::new(goes_on) }), None);
     std::thread::scope(|scope| {
         let written = scope.spawn(|| primary.execute(["SET", "large", "value"]));
         has_begun.recv_timeout(PATIENCE).expect("the write is appended");

@@ -1,6 +1,6 @@
 //! The replication log seen through a consumer: order, content, and replies held until it lets them go.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use redoubt_server::config::Config;
 use redoubt_server::log::{Consumer, ReleaseGate};
 use redoubt_server::{Handle, Server};

@@ -1,7 +1,7 @@
 //! Snapshots taken while clients write: each is the data at one moment.
 
 use crate::common::{LOCAL, config_of, connect};
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use redoubt_persistence::rdb::{KeyRecord, Options, Reader, Record};
 use redoubt_server::apply::{Applier, Origin};
 use redoubt_server::digest::Digest;

@@ -3,8 +3,8 @@
 //! For programs that are the server (`redoubt-server`); embedding it in another program needs none of this.
 #![allow(unsafe_code, reason = "plain calls of libc, each with its own argument why it is sound")]
 
-use parking_lot::Mutex;
 use redoubt_config::Values;
+use redoubt_locks::Mutex;
 use std::io;
 use std::mem::MaybeUninit;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

@@ -1,7 +1,7 @@
 //! Statistics of the workers for INFO: wake-ups, reads, writes and busy time.
 
 use crate::process::{CpuSeconds, cpu_seconds_of, thread_id};
-use parking_lot::RwLock;
+use redoubt_locks::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::runtime::RuntimeMetrics;

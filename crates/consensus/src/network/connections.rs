@@ -1,6 +1,6 @@
 //! Registry of the open peer connections, and the queue of outgoing frames of each.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};

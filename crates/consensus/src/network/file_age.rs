@@ -1,7 +1,7 @@
 //! Notices that this node runs from an older copy of its Raft file. Nodes count the writes to their files, and tell the count
 //! before anything that depends on it. Each remembers the counts of the others, and tells them back on a new connection.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use tokio::sync::watch;

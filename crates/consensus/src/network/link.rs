@@ -8,7 +8,7 @@ use super::handshake::HandshakeError;
 use super::trust::{GRACE, TrustedPeer};
 use super::wire::{self, AddressReport, Frame, RaftRequest, RaftResponse, ReadTimeouts, WireError};
 use super::{RaftTransport, Stream};
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

@@ -7,7 +7,7 @@ use super::link::write;
 use super::trust::{GRACE, TrustedPeer};
 use super::wire::{self, Frame, ReadTimeouts, WireError};
 use super::{RaftTransport, RpcHandler, Stream};
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Name lookups. They run in the background, so no timeout limits them, and less and less often while the answer stays the same.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::collections::HashMap;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use super::wire::{Frame, WireError};
 use super::*;
 use crate::codec::{self, HEADER, RecordKind};
 use openraft::raft::VoteRequest;
-use parking_lot::Mutex as SyncMutex;
+use redoubt_locks::Mutex as SyncMutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -7,7 +7,7 @@ use super::handshake::Introduction;
 use super::keyring::{Credential, Keyring, MemberKeys};
 use super::wire::{Frame, WireError};
 use super::{Peer, RaftTransport};
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::OnceLock;

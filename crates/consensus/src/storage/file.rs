@@ -1,9 +1,9 @@
 //! The database's file. Space is preallocated, so that a disk filled by others does not keep a node from voting. If
 //! space runs out anyway, writes wait for it.
 
-use parking_lot::Mutex;
 use redb::backends::FileBackend;
 use redb::{BackendError, StorageBackend};
+use redoubt_locks::Mutex;
 use std::fs::File;
 use std::io;
 use std::ops::Bound;

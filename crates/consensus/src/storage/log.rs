@@ -6,7 +6,7 @@ use super::disk::{self, DiskWriter, Write, WriteCallback};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;

@@ -11,7 +11,7 @@ use futures_util::{Stream, TryStreamExt};
 use openraft::entry::{EntryPayload, RaftEntry};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{OptionalSend, StoredMembership};
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::io;
 use std::sync::Arc;
 

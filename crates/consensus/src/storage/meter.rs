@@ -1,6 +1,6 @@
 //! Counts and times the writes to the Raft file.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::time::{Duration, Instant};
 
 /// The number of writes that the Raft file has taken in all its life, and how long they take.

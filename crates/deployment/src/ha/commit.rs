@@ -1,9 +1,9 @@
 //! The commit offset as threads share it: the thread that reads an acknowledgement releases the replies that waited for it.
 
-use parking_lot::Mutex;
 use redoubt_engine::log::{Log, ReleaseGate};
 use redoubt_ha::commit::{CommitProgress, CommitRule, CommitTracker};
 use redoubt_ha::{Epoch, Process};
+use redoubt_locks::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst, fence};
 
 /// The commit tracker, and the gate of the log that it releases.

@@ -3,12 +3,12 @@
 
 use super::commit::SharedCommit;
 use crate::Shared;
-use parking_lot::Mutex;
 use redoubt_engine::core::Core;
 use redoubt_engine::core::vital::VitalThread;
 use redoubt_ha::node::DataOrder;
 use redoubt_ha::{Epoch, Process};
 use redoubt_links::{Membership, Watcher};
+use redoubt_locks::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Acquire, Ordering::Release};
 use std::sync::mpsc;

@@ -57,12 +57,12 @@ pub use start::{ReadyNode, know_oneself, start};
 pub use view::{Endpoint, Failover, Heard, Role, Route, View};
 
 use crate::Shared;
-use parking_lot::Mutex;
 use redoubt_config::HaValues;
 use redoubt_consensus::{Connection, Connections, Traffic};
 use redoubt_ha::NodeId;
 use redoubt_ha::claims::ranges;
 use redoubt_ha::entry::TopologyEntry;
+use redoubt_locks::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};

@@ -3,10 +3,10 @@
 
 use super::{Ha, Request, View};
 use crate::Shared;
-use parking_lot::Mutex;
 use redoubt_ha::NodeId;
 use redoubt_ha::departure::{Departure, DepartureStep, mark};
 use redoubt_ha::entry::TopologyEntry;
+use redoubt_locks::Mutex;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, Release};

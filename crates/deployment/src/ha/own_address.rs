@@ -2,9 +2,9 @@
 
 use super::address::addresses;
 use crate::Shared;
-use parking_lot::Mutex;
 use redoubt_config::{Values, join_host_port};
 use redoubt_ha::topology::Announcement;
+use redoubt_locks::Mutex;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

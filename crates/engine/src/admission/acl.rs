@@ -2,9 +2,9 @@
 
 use crate::client::Client;
 use crate::client::line::describe;
-use parking_lot::{Mutex, RwLock};
 use redoubt_acl::{AclLogEntry, DenialContext, DenialLog, Users};
 use redoubt_clock::unix_ms;
+use redoubt_locks::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
@@ -121,7 +121,7 @@ impl Acl {
     }
 
     /// Locks and returns the log of recent denials.
-    pub fn log(&self) -> parking_lot::MutexGuard<'_, DenialLog> {
+    pub fn log(&self) -> redoubt_locks::MutexGuard<'_, DenialLog> {
         self.log.lock()
     }
 

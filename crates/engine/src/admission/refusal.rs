@@ -1,7 +1,7 @@
 //! Disk errors that make the server refuse writes: failed snapshots, or an unwritable append-only file.
 
-use parking_lot::Mutex;
 use redoubt_commands::CommandError;
+use redoubt_locks::Mutex;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 
 const SNAPSHOT: u8 = 1;
@@ -61,7 +61,7 @@ impl Refusal {
                  Redis logs for details about the RDB error.",
             ));
         }
-        let reason = || format!("MISCONF Errors writing to the AOF file: {}", self.append.lock());
+        let reason = || format!("MISCONF Errors writing to the AOF file: {}", *self.append.lock());
         (reasons & APPEND != 0).then(|| CommandError::owned(reason()))
     }
 }

@@ -1,6 +1,6 @@
 //! The hash slots that this server answers for, in a cluster. Looked at for every command that names keys.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use redoubt_store::{SlotSet, SlotSnapshot};
 
 /// An inclusive range of hash slots: first and last.

@@ -3,8 +3,8 @@
 
 use crate::client::output::Output;
 use bytes::Bytes;
-use parking_lot::Mutex;
 use redoubt_ha::release::ReplyWait;
+use redoubt_locks::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Acquire, Ordering::Release};
 
 /// Messages of up to this size are copied to each receiver, which is quicker than sharing them; bytes.

@@ -9,7 +9,7 @@ pub mod wakeups;
 use crate::client::inbox::Inbox;
 use crate::client::wakeups::WakeQueue;
 use atomic_waker::AtomicWaker;
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Release};
 use std::sync::{Arc, OnceLock};

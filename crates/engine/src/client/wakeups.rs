@@ -3,7 +3,7 @@
 
 use crate::client::Client;
 use atomic_waker::AtomicWaker;
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use smallvec::SmallVec;
 use std::cell::Cell;
 use std::future::poll_fn;

@@ -3,8 +3,8 @@
 use crate::admission::errors::{BUSY, STILL_RUNS};
 use crate::admission::situation::Situation;
 use crate::core::Core;
-use parking_lot::Mutex;
 use redoubt_commands::CommandError;
+use redoubt_locks::Mutex;
 use redoubt_store::{CallKind, CallQueue, PartitionSet, Txn};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

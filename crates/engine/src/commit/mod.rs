@@ -11,7 +11,7 @@ use crate::commit::parked::post_rechecks;
 use crate::commit::permit::Permit;
 use crate::core::Core;
 use crate::pubsub::{Delivery, event_record};
-use parking_lot::MutexGuard;
+use redoubt_locks::MutexGuard;
 use redoubt_store::Txn;
 
 /// Appends the effects to the log. Returns where the log ends after them, if there are any.

@@ -1,8 +1,8 @@
 //! State, progress and result of loading data.
 
 use crate::scripting::functions::Functions;
-use parking_lot::Mutex;
 use redoubt_clock::unix_ms;
+use redoubt_locks::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;

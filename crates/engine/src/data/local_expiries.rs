@@ -1,7 +1,7 @@
 //! Keys that a replica's own clients have given an expiry (`replica-read-only no`): they expire here, by this server's
 //! clock, whereas what the primary wrote stays until the primary says otherwise.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use redoubt_store::GivenExpiry;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

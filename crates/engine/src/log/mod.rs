@@ -14,8 +14,8 @@ pub(crate) use release::sample;
 pub use release::{Hold, ReleaseGate, ReplyWait};
 
 use crate::client::Client;
-use parking_lot::Mutex;
 use redoubt_ha::release::ReleaseSource;
+use redoubt_locks::Mutex;
 use redoubt_store::Effects;
 use release::ReleaseGates;
 use std::sync::atomic::{

@@ -5,10 +5,10 @@
 
 use crate::client::wakeups::wake_together;
 use crate::client::{Client, Mail};
-use parking_lot::{Mutex, MutexGuard};
 use redoubt_clock::steady_ms;
 pub use redoubt_ha::release::ReplyWait;
 use redoubt_ha::release::{ReleaseLedger, ReleaseOffsets, ReleaseSource, Released};
+use redoubt_locks::{Mutex, MutexGuard};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Acquire, Ordering::Release};

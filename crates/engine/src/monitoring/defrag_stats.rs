@@ -1,6 +1,6 @@
 //! The figures of active defragmentation.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use redoubt_store::DefragCounts;
 use std::time::{Duration, Instant};
 

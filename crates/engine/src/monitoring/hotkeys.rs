@@ -1,6 +1,6 @@
 //! HOTKEYS: finds the keys that take the most time and traffic. <https://redis.io/docs/latest/commands/hotkeys/>
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use redoubt_store::slot_of;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -2,7 +2,7 @@
 //!
 //! Rules: <https://redis.io/docs/latest/operate/oss_and_stack/management/optimization/latency-monitor/>
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write;
 

@@ -1,6 +1,6 @@
 //! Rates over the last moments: operations and bytes per second, from samples the control thread takes.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 

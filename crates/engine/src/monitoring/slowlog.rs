@@ -1,7 +1,7 @@
 //! The log of slow calls behind SLOWLOG: <https://redis.io/docs/latest/commands/slowlog-get/>
 
-use parking_lot::Mutex;
 use redoubt_config::Config;
+use redoubt_locks::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 

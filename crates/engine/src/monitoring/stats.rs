@@ -3,8 +3,8 @@
 use crate::client::Client;
 use crate::monitoring::histogram::{Distribution, Histogram};
 use dashmap::DashMap;
-use parking_lot::Mutex;
 use redoubt_commands::table;
+use redoubt_locks::Mutex;
 use redoubt_resp::ProtocolError;
 use redoubt_store::Counters;
 use std::sync::OnceLock;

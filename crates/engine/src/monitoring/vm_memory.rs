@@ -1,6 +1,6 @@
 //! Memory of the interpreters that run scripts and functions, as INFO tells it.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use redoubt_script::Engine;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};

@@ -3,7 +3,7 @@
 use super::event_record::RecordedEvent;
 use super::{Delivery, Hub};
 use crate::log::ReplyWait;
-use parking_lot::MutexGuard;
+use redoubt_locks::MutexGuard;
 use redoubt_store::Class;
 use std::sync::atomic::Ordering::Relaxed;
 

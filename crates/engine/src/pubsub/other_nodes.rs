@@ -4,7 +4,7 @@
 
 use super::{CacheAligned, ChannelKind, Hub};
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
+use redoubt_locks::{Mutex, RwLock};
 use redoubt_store::glob;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -6,8 +6,8 @@
 use super::Delivery;
 use crate::client::{Client, flag};
 use dashmap::DashMap;
-use parking_lot::RwLock;
 use redoubt_ha::release::ReplyWait;
+use redoubt_locks::RwLock;
 use redoubt_resp::Reply;
 use redoubt_store::{Class, Event, Keyspace};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! The code of the libraries of functions. The interpreter of each thread follows what changes.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -1,7 +1,7 @@
 //! Scripts that the server knows, and those that run.
 
 use crate::monitoring::vm_memory::{VmMemory, VmUsage};
-use parking_lot::{Mutex, RwLock};
+use redoubt_locks::{Mutex, RwLock};
 use redoubt_script::{Engine, ScriptFlags};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};

@@ -9,10 +9,10 @@ use crate::commit;
 use crate::commit::permit::Permit;
 use crate::commit::stages::{CallStage, reach};
 use crate::pubsub::event_record;
-use parking_lot::MutexGuard;
 use redoubt_clock::unix_ms;
 use redoubt_commands::Context;
 use redoubt_ha::release::{ReleaseSource, ReplyWait};
+use redoubt_locks::MutexGuard;
 use redoubt_store::Class;
 
 impl Session {

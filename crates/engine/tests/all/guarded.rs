@@ -1,7 +1,6 @@
 //! A server command that panics ends its own client and nothing else, whatever it was in the middle of.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use parking_lot::Mutex;
 use redoubt_commands::operation::ServerOp;
 use redoubt_commands::table::{Audience, Command};
 use redoubt_commands::{Args, CommandError};
@@ -15,6 +14,7 @@ use redoubt_engine::session::local::WorkerLocal;
 use redoubt_engine::session::{
     Admission, Batch, Flow, Host, OpResult, Rights, RunStatus, Session, SessionStart,
 };
+use redoubt_locks::Mutex;
 use redoubt_store::Value;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use crate::guarded::{connect, run_batch};
-use parking_lot::Mutex;
 use redoubt_config::Config;
 use redoubt_engine::admission::gate::Gate;
 use redoubt_engine::admission::situation::Situation;
@@ -12,6 +11,7 @@ use redoubt_engine::log::{Consumer, ReleaseGate};
 use redoubt_engine::session::Flow;
 use redoubt_ha::Time;
 use redoubt_ha::agent::WriteAdmission;
+use redoubt_locks::Mutex;
 use std::sync::Arc;
 
 const FOR_EVER: Time = Time(u64::MAX);

@@ -1,7 +1,7 @@
 //! Statistics of the append-only file, for INFO.
 
-use parking_lot::Mutex;
 use redoubt_clock::steady_ms;
+use redoubt_locks::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 

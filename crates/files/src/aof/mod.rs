@@ -21,10 +21,10 @@ pub use start::start;
 pub use start::start_anew;
 
 use crate::Storage;
-use parking_lot::Mutex;
 use queue::AofQueue;
 use redoubt_config::Values;
 use redoubt_engine::log::{Consumer, ReleaseGate};
+use redoubt_locks::Mutex;
 use redoubt_persistence::aof::{Directory, Mark};
 use redoubt_replication::ReplId;
 use std::sync::Arc;

@@ -33,7 +33,8 @@ pub(super) fn ended(shared: &Storage, first: bool, outcome: Result<(), String>) 
                 if let Some(appender) = &running.appender {
                     shared.log.switch(&appender.hold, shared.aof.policy().holds(shared));
                 }
-                // What is synced is safe from now on.
+                // What is synced is safe from now on. Whoever waits for that takes `running` under its own lock.
+                drop(state);
                 shared.lineage.synced();
             }
         }

@@ -5,10 +5,10 @@
 //! reading while too much has gathered.
 
 use crate::aof::ticket::RotationTicket;
-use parking_lot::{Condvar, Mutex};
 use redoubt_clock::unix_ms;
 use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::log::Consumer;
+use redoubt_locks::{Condvar, Mutex};
 use redoubt_persistence::aof::{annotate_place, annotate_time};
 use redoubt_replication::ReplId;
 use std::collections::VecDeque;

@@ -1,6 +1,6 @@
 //! A rewrite's request that the writer start the next incremental file, and its result.
 
-use parking_lot::{Condvar, Mutex};
+use redoubt_locks::{Condvar, Mutex};
 use redoubt_persistence::disk::File;
 use std::io;
 use std::time::Duration;

@@ -16,8 +16,8 @@ pub use saves::{Saves, save, save_in_background};
 
 pub use super::replication_metadata::Aux;
 use crate::Storage;
-use parking_lot::{Condvar, Mutex};
 use redoubt_clock::steady_ms;
+use redoubt_locks::{Condvar, Mutex};
 use redoubt_persistence::rdb;
 use shutdown_state::ShutdownState;
 use std::io;

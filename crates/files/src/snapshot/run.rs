@@ -61,8 +61,8 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     targets.iter_mut().for_each(|target| target.cut(offset));
     let aux = aux(offset);
     let sizes = sizes(&txn);
-    let indexes =
-        (shared.keyspace.indexes().catalog().definitions(), redoubt_engine::background::indexes::all(shared));
+    let definitions = shared.keyspace.indexes().catalog().definitions();
+    let indexes = (definitions, redoubt_engine::background::indexes::all(shared));
     txn.release();
     shared.note_latency("snapshot-cut", held);
     shared.snapshots.note_cut(walk.keys());

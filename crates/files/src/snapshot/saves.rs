@@ -4,9 +4,9 @@ use super::file::{FileTarget, SaveTrigger};
 use super::{Busy, Format, Purpose, SnapshotError, Ticket};
 use crate::Storage;
 use crate::{AppendPosition, BESIDE_FIELD};
-use parking_lot::Mutex;
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_config::Values;
+use redoubt_locks::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 

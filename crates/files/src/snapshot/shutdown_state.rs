@@ -1,7 +1,7 @@
 //! State of a shutdown in progress, which `shutdown` carries out. No automatic snapshot starts meanwhile.
 
 use super::Snapshots;
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
 /// The flags, lock and deadline that coordinate a shutdown: whether it runs, was aborted or failed to save, and how

@@ -1,8 +1,8 @@
 //! Buffer of serialized keys, until the snapshot's thread takes them.
 
 use super::Format;
-use parking_lot::Mutex;
 use redoubt_engine::data::memory::Buffers;
+use redoubt_locks::Mutex;
 use redoubt_persistence::{Error, PartPlace, aof, rdb};
 use redoubt_store::{AccessClock, CutKey, CutSink};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //! crash has lost or torn whatever was not synced. One seed decides everything.
 
 use super::{File, Folder, Source, Syncer};
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, Error, ErrorKind, Result, Write};
 use std::sync::Arc;

@@ -17,7 +17,7 @@ use crate::schema::{FieldKind, Schema};
 use columns::FieldColumn;
 use extract::{ColumnValue, Extraction};
 use image::SavedDocument;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use redoubt_locks::{Mutex, RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

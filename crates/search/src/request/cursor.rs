@@ -7,7 +7,7 @@ use crate::meter::{ResultMeter, SearchScope};
 use crate::pipeline::NamedValues;
 use crate::schema::Schema;
 use crate::words::ArgumentReader;
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use redoubt_resp::Reply;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use crate::document::DocumentRef;
 use crate::error::{Result, SearchError};
 use crate::index::{DocumentRecord, IndexContents, SearchIndex};
 use crate::meter::SearchScope;
-use parking_lot::RwLockReadGuard;
+use redoubt_locks::RwLockReadGuard;
 use roaring::RoaringBitmap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
@@ -72,7 +72,7 @@ impl SearchRun<'_> {
     ) -> Result<Vec<S>> {
         let total_ns = documents.len().saturating_mul(each_ns);
         self.spend(total_ns)?;
-        let remaining = parking_lot::Mutex::new(documents.iter());
+        let remaining = redoubt_locks::Mutex::new(documents.iter());
         let work = || {
             let (mut state, mut slice) = (S::default(), Vec::new());
             loop {

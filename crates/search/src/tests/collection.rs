@@ -2,7 +2,7 @@
 
 use crate::*;
 use bytes::Bytes;
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! History for the charts of the status page: a few minutes of samples, and the last failovers.
 
-use parking_lot::Mutex;
 use redoubt_deployment::Shared;
 use redoubt_deployment::ha::Failover;
+use redoubt_locks::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};

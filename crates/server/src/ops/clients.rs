@@ -3,7 +3,6 @@
 
 use super::ServerCall;
 use super::client_filter::ClientFilter;
-use parking_lot::Mutex;
 use redoubt_commands::operation::ClientOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::join_host_port;
@@ -12,6 +11,7 @@ use redoubt_deployment::other_nodes;
 use redoubt_engine::client::line::describe;
 use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_engine::session::{OpResult, RunStatus};
+use redoubt_locks::Mutex;
 use redoubt_replication::NodeCommand;
 use std::fmt::Write;
 use std::sync::Arc;

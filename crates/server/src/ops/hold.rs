@@ -4,19 +4,19 @@
 //! reaches the stage connects, removes the socket's file, and blocks its thread until the test closes the connection.
 
 use redoubt_engine::commit::stages::{CallStage, HOOK};
+use redoubt_locks::Mutex;
 use std::ffi::OsStr;
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 
 /// The folder of the sockets. Its lock lets only one call take each.
 static FOLDER: Mutex<PathBuf> = Mutex::new(PathBuf::new());
 
 /// Has all calls of this process look for sockets in this folder from now on.
 pub(super) fn begin(folder: &[u8]) {
-    *FOLDER.lock().unwrap_or_else(PoisonError::into_inner) = OsStr::from_bytes(folder).into();
+    *FOLDER.lock() = OsStr::from_bytes(folder).into();
     HOOK.get_or_init(|| hold);
 }
 
@@ -28,7 +28,7 @@ fn hold(stage: CallStage, name: &str) {
 }
 
 fn take_socket(stage: CallStage, name: &str) -> Option<UnixStream> {
-    let folder = FOLDER.lock().unwrap_or_else(PoisonError::into_inner);
+    let folder = FOLDER.lock();
     let path = folder.join(format!("{stage:?}-{name}"));
     let test = UnixStream::connect(&path).ok()?;
     std::fs::remove_file(path).ok().map(|()| test)

@@ -26,7 +26,7 @@ use crate::entry::{KeyEntry, PHASE};
 use crate::keyspace::{CutSink, DATABASES_MAX, OwnedEntry, RemovedData, RunningCut};
 use crate::table::DetachedTable;
 use crate::txn::Txn;
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 

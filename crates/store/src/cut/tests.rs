@@ -7,9 +7,9 @@ use crate::{
     Array, DefragPass, EncodingLimits, Expiry, Extension, ExtensionRef, Hash, Keyspace, Lazy, List, Set,
     SortedSet, Stream, Txn, Value, ValueMut, ValueRef, VectorSet,
 };
-use parking_lot::Mutex;
 use proptest::prelude::*;
 use redoubt_json::{Change, Document, Node, Place, TooLarge};
+use redoubt_locks::Mutex;
 use redoubt_sketches::{CountMin, Family, Sketch};
 use redoubt_vectors::{Quantization, Shape};
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use crate::entry::KeyEntry;
 use crate::inspect::ViewCell;
 use crate::table::DetachedTable;
 use crate::value::ValueRef;
-use parking_lot::{Mutex, RwLock};
+use redoubt_locks::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 

@@ -1,6 +1,6 @@
 //! The search indexes of a keyspace. They cover database 0, as in Redis.
 
-use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
+use redoubt_locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use redoubt_search::{AgreedDefinitions, Catalog, CatalogStanding, CursorTable};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 

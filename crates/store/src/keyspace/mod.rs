@@ -21,8 +21,9 @@ use crate::slot_set::SlotSet;
 use crate::table::KeyTable;
 use crate::watchers::KeyWatchers;
 use crossbeam_epoch as epoch;
+use parking_lot::RawMutex;
 use parking_lot::lock_api::{RawMutex as _, RawMutexTimed as _};
-use parking_lot::{Mutex, RawMutex};
+use redoubt_locks::{LockOrder, Mutex};
 use std::cell::UnsafeCell;
 use std::ptr;
 use std::sync::OnceLock;
@@ -37,6 +38,9 @@ pub const DATABASES_MAX: usize = 1 << 15;
 const LOCK_TIMEOUT: Duration = Duration::from_millis(2);
 /// Time to wait for a partition that has been held for longer than `LOCK_TIMEOUT` already.
 const LOCK_TIMEOUT_SLOW: Duration = Duration::from_micros(50);
+
+/// The place of all partitions in the order of locks. `Txn` keeps the order among them.
+pub(crate) static PARTITION_ORDER: LockOrder = LockOrder::new::<Partition>();
 
 /// A set of partition numbers as a bitmap, such as the partitions that a transaction needs or holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -396,17 +400,18 @@ impl Keyspace {
     #[inline]
     pub(crate) fn lock(&self, partition: usize) {
         self.partitions[partition].lock.lock();
+        PARTITION_ORDER.note_locked();
     }
 
     pub(crate) fn try_lock(&self, partition: usize) -> bool {
-        self.partitions[partition].lock.try_lock()
+        PARTITION_ORDER.note_tried(self.partitions[partition].lock.try_lock())
     }
 
     /// Locks a partition, unless somebody holds it for long. Returns whether it is locked.
     #[inline]
     pub(crate) fn lock_in_time(&self, partition: usize) -> bool {
         let partition = &self.partitions[partition];
-        partition.lock.try_lock() || partition.lock_in_time()
+        PARTITION_ORDER.note_tried(partition.lock.try_lock() || partition.lock_in_time())
     }
 
     /// Unlocks a partition.
@@ -415,6 +420,7 @@ impl Keyspace {
     /// The caller holds the lock.
     #[inline]
     pub(crate) unsafe fn unlock(&self, partition: usize) {
+        PARTITION_ORDER.note_unlocked();
         // SAFETY: by the caller.
         unsafe { self.partitions[partition].lock.unlock() }
     }

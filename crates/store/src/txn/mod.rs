@@ -17,7 +17,7 @@ use crate::events::Event;
 use crate::garbage::{Garbage, Lazy};
 use crate::inline::OpenedCollection;
 use crate::key::Key;
-use crate::keyspace::{Database, DatabasePart, Keyspace, PartitionSet};
+use crate::keyspace::{Database, DatabasePart, Keyspace, PARTITION_ORDER, PartitionSet};
 use crate::recorder::Recorder;
 use crate::table::EntryLocation;
 use crate::value::ValueRef;
@@ -205,10 +205,17 @@ impl<'k> Txn<'k> {
         });
     }
 
+    /// Checks that waiting for a partition cannot deadlock. A wait with a timeout counts too, because callers repeat it.
+    #[inline]
+    fn check_may_wait(&self) {
+        assert!(self.single == NOTHING, "acquiring while holding could deadlock");
+        PARTITION_ORDER.check_wait();
+    }
+
     /// Locks one partition. Nothing may be held.
     #[inline]
     pub fn acquire_one(&mut self, partition: usize) {
-        assert!(self.single == NOTHING, "acquiring while holding could deadlock");
+        self.check_may_wait();
         self.space.lock(partition);
         self.single = partition;
         self.touched = false;
@@ -227,7 +234,7 @@ impl<'k> Txn<'k> {
         partitions: PartitionSet,
         lock: impl Fn(&Keyspace, usize) -> bool,
     ) -> Result<(), usize> {
-        assert!(self.single == NOTHING, "acquiring while holding could deadlock");
+        self.check_may_wait();
         let mut taken = PartitionSet::EMPTY;
         for partition in partitions.iter() {
             if !lock(self.space, partition) {
@@ -249,7 +256,7 @@ impl<'k> Txn<'k> {
     #[inline]
     #[must_use]
     pub fn acquire_one_in_time(&mut self, partition: usize) -> bool {
-        assert!(self.single == NOTHING, "acquiring while holding could deadlock");
+        self.check_may_wait();
         let locked = self.space.lock_in_time(partition);
         if locked {
             self.single = partition;

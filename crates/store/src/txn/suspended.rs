@@ -5,7 +5,7 @@ use super::{Counters, GivenExpiry, MANY, Txn, UnindexedKeys};
 use crate::effects::Effects;
 use crate::events::Event;
 use crate::garbage::Garbage;
-use crate::keyspace::PartitionSet;
+use crate::keyspace::{PARTITION_ORDER, PartitionSet};
 use crate::watchers::Signal;
 
 /// State of a transaction that changes threads. Its partitions stay locked until another transaction of the same keyspace resumes it.
@@ -39,6 +39,7 @@ impl Txn<'_> {
     pub fn suspend(&mut self) -> SuspendedTxn {
         self.put_back();
         let held = self.held();
+        held.iter().for_each(|_| PARTITION_ORDER.note_unlocked());
         // Nobody unlocks them before `resume`.
         (self.single, self.many) = (super::NOTHING, PartitionSet::EMPTY);
         SuspendedTxn {
@@ -64,6 +65,7 @@ impl Txn<'_> {
         assert!(self.held().is_empty(), "what was suspended is held already");
         let SuspendedTxn { held, effects, events, signalled, garbage, garbage_of_caller, lapsed, .. } =
             suspended;
+        held.iter().for_each(|_| PARTITION_ORDER.note_locked());
         if !held.is_empty() {
             (self.single, self.many) = (MANY, held);
         }

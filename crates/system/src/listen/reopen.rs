@@ -1,8 +1,8 @@
 //! Listening on other addresses while the server runs (CONFIG SET bind, port): one thread asks, the control thread does it.
 
 use super::{BindAddress, listen_on, look_up};
-use parking_lot::Mutex;
 use redoubt_config::Values;
+use redoubt_locks::Mutex;
 use std::io;
 use std::net::TcpListener;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Sessions that clients resume with a shorter handshake (`tls-session-cache-size`, `tls-session-cache-timeout`).
 
-use parking_lot::Mutex;
 use redoubt_clock::steady_ms;
+use redoubt_locks::Mutex;
 use rustls::server::StoresServerSessions;
 use std::collections::{HashMap, VecDeque};
 

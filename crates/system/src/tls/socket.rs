@@ -1,6 +1,6 @@
 //! Encrypted connections of clients and of nodes.
 
-use parking_lot::Mutex;
+use redoubt_locks::Mutex;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, Stream};
 use std::future::Future;

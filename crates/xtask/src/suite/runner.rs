@@ -36,6 +36,8 @@ struct RunningTest {
     output: PathBuf,
     /// The file in which it records why it is skipped.
     skips: PathBuf,
+    /// The file in which it and its servers report locks that they take in opposite orders.
+    inversions: PathBuf,
     /// The command lines of its processes, once they are killed for exceeding the time limit.
     killed: Option<String>,
 }
@@ -101,9 +103,12 @@ impl RunningTest {
         if job.group == TestGroup::Computing {
             job.command = with_lowest_priority(&job.command);
         }
+        let inversions = files.with_extension("inversions");
+        File::create(&inversions)?;
+        job.command.env("REDOUBT_LOCK_ORDER", &inversions);
         job.command.env("REDOUBT_SKIPS", &skips).stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
         let child = job.command.spawn().with_context(|| format!("starting {}", show(&job.command)))?;
-        Ok(RunningTest { job, child, began: Instant::now(), output, skips, killed: None })
+        Ok(RunningTest { job, child, began: Instant::now(), output, skips, inversions, killed: None })
     }
 
     /// Returns the result if the test has ended. Kills it if it has exceeded its time.
@@ -117,7 +122,9 @@ impl RunningTest {
         let processor_time = processor_time_of_children()?.saturating_sub(before);
         let output = String::from_utf8_lossy(&fs::read(&self.output)?).into_owned();
         let reasons: Vec<String> = fs::read_to_string(&self.skips)?.lines().map(str::to_owned).collect();
+        let inversions = fs::read_to_string(&self.inversions)?;
         let outcome = match () {
+            () if !inversions.is_empty() => TestOutcome::Failed(format!("{output}\n{inversions}")),
             () if let Some(killed) = &self.killed => {
                 TestOutcome::Failed(format!("{output}\nkilled after {limit:?}:\n{killed}"))
             }
@@ -206,6 +213,14 @@ mod tests {
         let (summary, marks) = run_scripts("once", LONG, &[(TestGroup::Servers, script)]);
         assert!(summary.ends_with("0 passed, 1 failed, 0 skipped"), "{summary}");
         assert_eq!(marks, "run\n");
+    }
+
+    #[test]
+    fn a_test_whose_server_reports_a_lock_inversion_has_failed() {
+        let script =
+            "sh -c 'echo inversion >> $REDOUBT_LOCK_ORDER'; echo test result: ok. 1 passed | tee marks";
+        let (summary, _) = run_scripts("locks", LONG, &[(TestGroup::Servers, script)]);
+        assert!(summary.ends_with("0 passed, 1 failed, 0 skipped"), "{summary}");
     }
 
     #[test]

@@ -9,6 +9,7 @@ use serde_json::Value;
 /// no row: see `may_use_with_types`.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("redoubt-resp", &[]),
+    ("redoubt-locks", &[]),
     ("redoubt-budget", &[]),
     ("redoubt-datatype", &[]),
     ("redoubt-json", &["redoubt-budget", "redoubt-datatype"]),
@@ -103,6 +104,10 @@ fn may_use_with_types(name: &str, dependency: &str, ours: &[&str], types: &[&str
 }
 
 fn may_use(name: &str, dependency: &str, ours: &[&str]) -> bool {
+    // Decision 0043.
+    if dependency == "redoubt-locks" {
+        return true;
+    }
     if PURE.contains(&name) && IMPURE_PACKAGES.contains(&dependency) {
         return false;
     }

@@ -1,10 +1,10 @@
-//! Rules about one Rust file: its first line, its length, the length of its functions, `unsafe`, unfinished code.
+//! Rules about one Rust file: its first line, its length, the length of its functions, `unsafe`, locks, unfinished code.
 
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 use syn::{
-    Attribute, Block, Expr, Field, ImplItemFn, ItemFn, ItemImpl, ItemMod, ItemStruct, ItemTrait, Macro,
-    Signature, Stmt, TraitItemFn, Visibility,
+    Attribute, Block, Expr, Field, ImplItemFn, ItemFn, ItemImpl, ItemMod, ItemStruct, ItemTrait, ItemUse,
+    Macro, Signature, Stmt, TraitItemFn, UseTree, Visibility,
 };
 
 const FILE_LINES_MAX: usize = 800;
@@ -50,6 +50,9 @@ const UNSAFE_ALLOWED: &[&str] = &[
     "crates/system/src/socket.rs",
     "crates/vectors/src/kernel.rs",
 ];
+
+/// Sources below `crates/` that may use locks whose order is not checked: the check itself, and tools.
+const UNCHECKED_LOCKS_ALLOWED: &[&str] = &["crates/locks/", "crates/redoubt/src/migrate/", "crates/xtask/"];
 
 /// Folders with shared state, where a struct's fields must be all visible to other modules or all private.
 const GUARDED: &[&str] = &[
@@ -134,6 +137,34 @@ impl SourceChecker<'_> {
         }
     }
 
+    /// Refuses a path that names a lock of `std` or `parking_lot`.
+    fn lock(&mut self, path: &[&syn::Ident]) {
+        let is_checked = self.name.starts_with("crates/")
+            && self.name.contains("/src/")
+            && !UNCHECKED_LOCKS_ALLOWED.iter().any(|folder| self.name.starts_with(folder));
+        let is_lock = |name: &&syn::Ident| {
+            ["Mutex", "RwLock", "FairMutex", "ReentrantMutex"].iter().any(|lock| *name == lock)
+        };
+        if let [root, rest @ ..] = path
+            && is_checked
+            && (*root == "std" || *root == "parking_lot")
+            && rest.iter().any(is_lock)
+        {
+            self.add(root.span().start().line, "take locks from `redoubt_locks`, which checks their order");
+        }
+    }
+
+    fn import(&mut self, prefix: &[&syn::Ident], tree: &UseTree) {
+        match tree {
+            UseTree::Path(path) => self.import(&[prefix, &[&path.ident]].concat(), &path.tree),
+            UseTree::Group(group) => group.items.iter().for_each(|item| self.import(prefix, item)),
+            UseTree::Name(syn::UseName { ident }) | UseTree::Rename(syn::UseRename { ident, .. }) => {
+                self.lock(&[prefix, &[ident]].concat());
+            }
+            UseTree::Glob(_) => {}
+        }
+    }
+
     fn unsafety(&mut self, line: usize) {
         if !UNSAFE_ALLOWED.contains(&self.name) {
             self.add(line, "`unsafe` outside the modules that may hold it");
@@ -203,6 +234,15 @@ impl<'ast> Visit<'ast> for SourceChecker<'_> {
         visit::visit_item_trait(self, item);
     }
 
+    fn visit_item_use(&mut self, item: &'ast ItemUse) {
+        self.import(&[], &item.tree);
+    }
+
+    fn visit_path(&mut self, path: &'ast syn::Path) {
+        self.lock(&Vec::from_iter(path.segments.iter().map(|segment| &segment.ident)));
+        visit::visit_path(self, path);
+    }
+
     fn visit_macro(&mut self, item: &'ast Macro) {
         if let Some(name) = UNFINISHED.iter().find(|name| item.path.is_ident(name)) {
             self.add(item.path.span().start().line, &format!("`{name}!` marks unfinished code"));
@@ -243,6 +283,18 @@ mod tests {
         assert_eq!(check("a.rs", "//!\nfn f() { unsafe {} }").len(), 1);
         assert!(check("crates/store/src/table.rs", "//!\nfn f() { unsafe {} }").is_empty());
         assert_eq!(check("a.rs", concat!("//!\nfn f() { to", "do!() }")).len(), 1);
+    }
+
+    #[test]
+    fn locks_whose_order_is_not_checked_are_refused() {
+        for (item, offences) in [
+            ("use std::sync::{Arc, Mutex};", 1),
+            ("use parking_lot::RwLock as Lock;", 1),
+            ("fn f() { std::sync::Mutex::new(1); }", 1),
+            ("use redoubt_locks::Mutex;", 0),
+        ] {
+            assert_eq!(check("crates/files/src/a.rs", &format!("//! P.\n{item}")).len(), offences, "{item}");
+        }
     }
 
     #[test]

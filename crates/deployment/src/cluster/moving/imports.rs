@@ -3,7 +3,6 @@
 use super::task::{MigrationState, MigrationTask};
 use crate::Shared;
 use crate::blocking_link::BlockingLink;
-use parking_lot::Mutex;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::background::foreign_keys::{filled_slots, remove_slice};
 use redoubt_engine::client::{Client, flag};
@@ -11,6 +10,7 @@ use redoubt_engine::commit::drain::FlushHold;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
 use redoubt_ha::topology::Topology;
+use redoubt_locks::Mutex;
 use redoubt_replication::NodeCommand;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::AcqRel, Ordering::Release};

@@ -9,9 +9,9 @@ use crate::Shared;
 use crate::blocking_link::BlockingLink;
 use crate::ha::{Ha, View};
 use crate::sentinel::run_id;
-use parking_lot::{Condvar, Mutex};
 use redoubt_ha::claims::{claims, ranges};
 use redoubt_ha::{NodeId, ShardId};
+use redoubt_locks::{Condvar, Mutex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
@@ -178,7 +178,11 @@ impl SlotMoveQueue {
             let mut state = lane.state.lock();
             let slots: Vec<u16> = state.slots().collect();
             let is_migrating = |state: &mut SlotLaneState| slots.iter().any(|slot| state.has(*slot));
-            lane.changed.wait_while_until(&mut state, is_migrating, end);
+            lane.changed.wait_while_for(
+                &mut state,
+                is_migrating,
+                end.saturating_duration_since(Instant::now()),
+            );
         }
     }
 

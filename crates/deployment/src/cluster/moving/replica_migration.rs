@@ -3,11 +3,11 @@
 
 use crate::Shared;
 use crate::ha::{Request, View};
-use parking_lot::Mutex;
 use redoubt_config::ClusterValues;
 use redoubt_ha::draining::DrainPlan;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::{NodeId, Process, ShardId, placement};
+use redoubt_locks::Mutex;
 use std::time::{Duration, Instant};
 
 /// A replica, the shard that it should move to, and since when that has been the best move.

@@ -1,10 +1,10 @@
 //! One requested slot migration and its progress.
 
 use crate::sentinel::run_id;
-use parking_lot::Mutex;
 use redoubt_clock::unix_ms;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_ha::NodeId;
+use redoubt_locks::Mutex;
 use redoubt_resp::Reply;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
