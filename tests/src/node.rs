@@ -1,7 +1,7 @@
 //! One server process, across restarts. Single servers and the nodes of all deployments are of this type.
 
 use crate::client::TestClient;
-use crate::poll::field_in;
+use crate::poll::{PATIENCE, field_in};
 use crate::ports::SENTINEL_PORT;
 use crate::process::{ChildGuard, signal};
 use crate::reply::TestReply;
@@ -61,6 +61,13 @@ impl TestNode {
         self.arguments.extend([format!("--{name}"), value.to_owned()]);
     }
 
+    /// Removes a setting with one value for all later starts, so that its default holds.
+    pub fn unset(&mut self, name: &str) {
+        while let Some(at) = self.arguments.iter().position(|word| word.strip_prefix("--") == Some(name)) {
+            self.arguments.drain(at..at + 2);
+        }
+    }
+
     /// Adds settings for all later starts, each value split at blanks.
     pub fn set_all(&mut self, settings: &[(&str, &str)]) {
         for (name, value) in settings {
@@ -113,6 +120,16 @@ impl TestNode {
     /// Ends the process with SIGKILL, as a crash does, and waits until it is gone.
     pub fn kill(&mut self) {
         self.child = None;
+    }
+
+    /// Stops the process with SIGTERM, and waits until it is gone.
+    ///
+    /// # Panics
+    /// When it does not exit with code 0.
+    #[track_caller]
+    pub fn stop(&mut self) {
+        self.signal("TERM");
+        assert_eq!(self.wait_exit(PATIENCE).ok(), Some(Some(0)), "{}", self.log_tail(20));
     }
 
     /// Sends the process a [`signal`].

@@ -26,6 +26,7 @@ mod cluster_slots;
 mod cluster_tools;
 mod command_table;
 mod concurrency;
+mod copies;
 mod coverage;
 mod current_redis;
 mod deployment;

@@ -275,6 +275,7 @@ impl Reader<'_> {
                     self.faults.push((index, fail(reason)));
                 }
                 self.config.values[index] = value;
+                self.config.named[index] = true;
             }
             // A folder of another machine's file does not matter if the command line names one of this.
             Err(reason) if setting.kind == ValueKind::Folder => self.faults.push((index, fail(reason))),

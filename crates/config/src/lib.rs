@@ -53,6 +53,8 @@ use table::WITH_MAXMEMORY;
 #[derive(Clone, Debug)]
 pub struct Config {
     values: Vec<Value>,
+    /// For each setting, true if it was given a value, even its default.
+    named: Vec<bool>,
     /// Path of the configuration file, if any. CONFIG REWRITE writes there.
     file: Option<PathBuf>,
     renames: Vec<Rename>,
@@ -109,7 +111,13 @@ impl Changed {
 impl Default for Config {
     fn default() -> Config {
         let values = SETTINGS.iter().map(|setting| default_value(setting)).collect();
-        Config { values, file: None, renames: Vec::new(), users: Vec::new() }
+        Config {
+            values,
+            named: vec![false; SETTINGS.len()],
+            file: None,
+            renames: Vec::new(),
+            users: Vec::new(),
+        }
     }
 }
 
@@ -162,7 +170,13 @@ impl Config {
         let (index, name) = table::find(name).ok_or_else(|| ConfigError::Unknown(name.into()))?;
         self.values[index] =
             self.parse_text(index, value).map_err(|reason| ConfigError::refused(name, reason))?;
+        self.named[index] = true;
         Ok(self)
+    }
+
+    /// True if a file, the command line, the program or CONFIG SET has given this setting a value.
+    pub fn is_named(&self, name: &str) -> bool {
+        table::find(name).is_some_and(|(index, _)| self.named[index])
     }
 
     /// Names and texts of the settings that match any of the glob `patterns`, as CONFIG GET prints them: old names are
@@ -295,6 +309,7 @@ impl Config {
     pub fn take(&mut self, copy: &Config, changed: &Changed) {
         for (index, _) in &changed.before {
             self.values[*index] = copy.values[*index].clone();
+            self.named[*index] = true;
         }
         if changed.has("requirepass") {
             self.set_default_password();

@@ -76,7 +76,12 @@ impl Config {
         (0..SETTINGS.len())
             .filter(|index| {
                 let kind = &SETTINGS[*index].kind;
-                self.values[*index].print(kind) != read.values[*index].print(kind)
+                // In a deployment, a file without `appendonly` does not mean `no`.
+                let is_unsaid = SETTINGS[*index].name == "appendonly"
+                    && self.named[*index]
+                    && !read.named[*index]
+                    && self.values().ha.enabled;
+                is_unsaid || self.values[*index].print(kind) != read.values[*index].print(kind)
             })
             .collect()
     }

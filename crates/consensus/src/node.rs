@@ -229,6 +229,12 @@ impl Node {
         self.net.file_age.is_outdated()
     }
 
+    /// True if this process has started from an older copy of its file, even if it has caught up since.
+    #[must_use]
+    pub fn was_outdated(&self) -> bool {
+        *self.net.file_age.state.borrow() != super::network::FileState::Trusted
+    }
+
     /// Returns this node's id and incarnation.
     #[must_use]
     pub fn me(&self) -> Process {

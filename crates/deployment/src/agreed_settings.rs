@@ -1,6 +1,6 @@
 //! Changes of the settings that all nodes of a deployment have in common. They block the thread of their caller.
 
-use crate::ha::{FOLLOW, Request, await_applied};
+use crate::ha::{FOLLOW, FOLLOW_REPEATED, Request, await_applied};
 use crate::{Shared, other_nodes};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,6 +19,9 @@ pub fn agree(shared: &Arc<Shared>, settings: Vec<(String, String)>) -> Result<()
     }
     if source.as_ref().is_some_and(String::is_empty) {
         await_copies(shared);
+    } else if source.is_some() && source.as_ref() == ha.view().topology.settings.get(FOLLOW) {
+        let (name, value) = (FOLLOW_REPEATED.to_owned(), Some(redoubt_clock::unix_ms().to_string()));
+        ha.request_blocking(|done| Request::Set { name, value, done })?;
     }
     for (name, value) in &settings {
         let (name, value) = (name.clone(), Some(value.clone()));

@@ -26,6 +26,9 @@ pub fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_raft_applied", view.standing.applied);
     if let Some(source) = shared.replication.shown_outside() {
         page.field("ha_follows", source);
+        if let Some(why) = shared.replication.follow_stopped() {
+            page.field("ha_follow_stopped", why);
+        }
         if let Some((_, offset)) = shared.replication.outside_stream().at(shared.log.end()) {
             page.field("ha_follows_offset", offset);
         }

@@ -2,7 +2,7 @@
 
 use redoubt_config::{Changed, Config, ConfigError, Values, os_reason};
 use redoubt_files::Storage;
-use redoubt_files::aof::rewrite;
+use redoubt_files::aof::{self, rewrite};
 use redoubt_files::disk::DiskFolder;
 use redoubt_persistence::aof::Directory;
 use redoubt_system::listen::{self, RebindSender};
@@ -49,6 +49,11 @@ fn apply(
         let stays = if shared.gate.is_some() { Err(reason.to_owned()) } else { fits_log(shared, &values) };
         stays.map_err(|reason| ConfigError::refused("dir", reason))?;
     }
+    if let Some(name) =
+        ["appendonly", "appendfsync", "no-appendfsync-on-rewrite"].into_iter().find(|name| changed.has(name))
+    {
+        shared.recovery.revoke().map_err(|error| ConfigError::refused(name, os_reason(&error)))?;
+    }
     if changed.has("maxclients") {
         fit_open_files(&values)?;
     }
@@ -91,9 +96,12 @@ fn fits_log(shared: &Storage, values: &Values) -> Result<(), String> {
         return Ok(());
     }
     let folder = Arc::new(DiskFolder::new(&values.dir));
-    let opened = Directory::open(folder, &values.appendfilename, &values.appenddirname);
-    let mut opened = opened.map_err(|error| error.to_string())?;
-    opened.make_folder().map(drop).map_err(|error| format!("{}: {}", values.appenddirname, os_reason(&error)))
+    Directory::open(Arc::clone(&folder) as _, &values.appendfilename, &values.appenddirname)
+        .map_err(|error| error.to_string())?;
+    if values.dir.canonicalize().is_ok_and(|dir| dir == shared.place()) {
+        return Ok(());
+    }
+    aof::lock_files(&*folder, values).map(drop).map_err(|error| error.to_string())
 }
 
 fn switch_append_only(shared: &Arc<Storage>, on: bool) -> Result<(), ConfigError> {

@@ -102,7 +102,29 @@ impl Syncer for DiskFile {
     }
 }
 
+/// A locked file. It is unlocked on drop, since a child process may have a copy of its descriptor.
+struct LockedFile(fs::File);
+
+impl Drop for LockedFile {
+    fn drop(&mut self) {
+        // Closing it releases the lock too.
+        let _ = self.0.unlock();
+    }
+}
+
 impl Folder for DiskFolder {
+    fn lock(&self, name: &str) -> Result<Box<dyn Send + Sync>> {
+        let file = OpenOptions::new().append(true).create(true).open(self.file(name))?;
+        match file.try_lock() {
+            Ok(()) => {}
+            Err(fs::TryLockError::Error(error)) => {
+                tracing::warn!("The file system cannot lock {name} against other servers: {error}")
+            }
+            Err(taken) => return Err(taken.into()),
+        }
+        Ok(Box::new(LockedFile(file)))
+    }
+
     fn create(&self, name: &str) -> Result<Box<dyn File>> {
         Ok(Box::new(DiskFile(fs::File::create(self.file(name))?)))
     }

@@ -4,16 +4,20 @@ pub mod aof;
 mod aof_position;
 pub mod disk;
 mod position_commands;
+pub mod received;
+mod recovery_state;
 mod replication_metadata;
 pub mod snapshot;
 
 pub use aof_position::{AppendPosition, FIELD as BESIDE_FIELD};
 pub use position_commands::{SOURCE_MARK, epoch_record, said_epoch};
+pub use recovery_state::RecoveryState;
 pub use replication_metadata::ReplicationMetadata;
 
 use aof::Aof;
 use disk::DiskFolder;
 use redoubt_engine::core::Core;
+use redoubt_ha::{Epoch, ShardPosition};
 use redoubt_locks::Mutex;
 use redoubt_persistence::disk::Folder;
 use redoubt_system::tls::Tls;
@@ -34,6 +38,8 @@ pub struct Storage {
     pub aof: Aof,
     /// Snapshots of the data.
     pub snapshots: Snapshots,
+    /// In a deployment: the facts that the next start may rely on.
+    pub recovery: RecoveryState,
     /// Knows whose data they are.
     pub lineage: Arc<dyn ReplicationMetadata>,
     /// Certificates.
@@ -59,6 +65,7 @@ impl Storage {
             tls: Arc::default(),
             aof: Aof::default(),
             snapshots: Snapshots::default(),
+            recovery: RecoveryState::default(),
             lineage,
         });
         storage.snapshots.saves.update_write_refusal(&storage, &storage.values());
@@ -95,6 +102,44 @@ impl Storage {
     /// Stores files on this disk instead of the file system. Before anything uses it.
     pub fn use_disk(&self, disk: Arc<dyn Folder>) {
         let _ = self.disk.set(disk);
+    }
+
+    /// True if the settings ask for an append-only file or for snapshots.
+    pub fn is_persistent(&self) -> bool {
+        let values = self.values();
+        values.appendonly || !values.snapshot.save.is_empty()
+    }
+
+    /// Returns the position to which files load that have all data. The append-only file leaves out the pings of a primary.
+    pub fn data_end(&self) -> ShardPosition {
+        let (epoch, end) = self.log.position();
+        ShardPosition { epoch: Epoch(epoch), offset: self.aof.data_end().unwrap_or(end) }
+    }
+
+    /// Has all data saved soon, if snapshots are the only persistence.
+    pub fn store_all(&self) {
+        if self.is_persistent() && !self.values().appendonly {
+            self.snapshots.saves.schedule();
+        }
+    }
+
+    /// Returns whether the files that the settings ask for have the log up to `end`, after which nothing was appended; `None` if
+    /// the disk refuses. Asks for the save that it may take.
+    pub fn has_stored(&self, end: u64) -> Option<bool> {
+        let saves = &self.snapshots.saves;
+        match self.fsynced_offset() {
+            Some(_) if self.refusal.append_fails() || self.aof.awaits_base() || !self.aof.is_on() => None,
+            Some(_) if self.aof.policy() == aof::Policy::No => Some(self.aof.waiting_bytes() == 0),
+            Some(synced) => Some(synced >= end),
+            None if !self.is_persistent() || saves.saved_offset() == end => Some(true),
+            None if saves.has_failed() => None,
+            None => {
+                if self.snapshots.running().is_none() {
+                    self.store_all();
+                }
+                Some(false)
+            }
+        }
     }
 
     /// Offset up to which the log is safe in our append-only file; none without such a file.

@@ -105,7 +105,7 @@ pub enum HaEvent {
 /// The condition that keeps a shard from getting a primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FailoverBlocker {
-    /// This member of the in-sync set holds what was acknowledged and cannot be reached.
+    /// This member may have acknowledged writes that the others lack, and is away, hangs or loads its data.
     ForMember(NodeId),
     /// Members of the in-sync set can be reached, but none can lead (hung, loading), or no node may (priority 0).
     ForCandidate,

@@ -49,6 +49,7 @@ pub mod ranking;
 pub mod release;
 pub mod rules;
 pub mod slot_move;
+pub mod stored_copy;
 pub mod time;
 pub mod topology;
 

@@ -3,6 +3,7 @@
 
 use crate::bootstrap::Hello;
 use crate::ids::{Epoch, NodeId, Process, SetVersion, ShardId, ShardPosition};
+use crate::stored_copy::StoredCopy;
 use crate::time::{Time, TimeSpan};
 use crate::topology::Announcement;
 use serde::{Deserialize, Serialize};
@@ -125,6 +126,8 @@ pub enum ControlMessage {
     /// To the nodes that are left of a deployment whose majority is gone for good: it goes on under this name, and begins at
     /// this address.
     Refounded(u128, String),
+    /// With each heartbeat of a restarted node, while a recovery can use it. Earlier versions log that they cannot read it.
+    Stored(Process, StoredCopy),
 }
 
 impl ControlMessage {

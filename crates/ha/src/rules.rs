@@ -16,9 +16,9 @@
 //! 5. Only a member of the set is promoted, the one that holds most (`ranking`); the entry is void if that is no longer so
 //!    when it is applied (`entry`). Streams and acknowledgements of other epochs are refused. The epoch of a position is that
 //!    of the last record held.
-//! 6. The set holds processes, not nodes. A restart, and throwing data away for a full resync, makes another process,
-//!    known to all before it matters; it acknowledges nothing until the old data is gone. Only if the whole set has restarted
-//!    the best recovered copy leads (`controller/shards`).
+//! 6. The set holds processes, not nodes. A restart, and replacing the data in a full resync, makes another process,
+//!    known to all before it matters; it acknowledges nothing until it has the new data. A restarted node leads only if
+//!    no missing member can have an acknowledged write that it lacks (`controller/recovery`).
 //! 7. The set does not shrink below `min-replicas-to-write` replicas, not by a promotion either, and with fewer nothing is
 //!    acknowledged.
 //! 8. Raft is initialised once, by whoever holds the kept promises of `ha-bootstrap-expect` nodes (`bootstrap`).
@@ -73,6 +73,12 @@ pub enum SafetyRule {
     OldStreams,
     /// Rule 6: before a process throws its data away for a full resync it becomes another one, by an applied entry.
     DiscardByEntry,
+    /// Rule 6: a recovery waits for every member that may have more, however long it is away.
+    AwaitCopies,
+    /// Rule 6: a recovery waits for nobody if a restarted member has stored every acknowledged write.
+    CompleteCopy,
+    /// Rule 6: a full resync replaces the old data only when the new data are complete and stored.
+    StoreFirst,
     /// Slots move only if both shards still have the primaries that copied them.
     MoveInEpochs,
     /// Slots that are about to change hands are served by nobody.
@@ -99,7 +105,7 @@ impl SafetyRule {
     ];
 
     /// Additional rules that the ten design rules depend on.
-    pub const MENDED: [SafetyRule; 9] = [
+    pub const MENDED: [SafetyRule; 12] = [
         SafetyRule::VoterPromise,
         SafetyRule::LateVoter,
         SafetyRule::TransferWait,
@@ -109,6 +115,9 @@ impl SafetyRule {
         SafetyRule::OnlyReleased,
         SafetyRule::OldStreams,
         SafetyRule::DiscardByEntry,
+        SafetyRule::AwaitCopies,
+        SafetyRule::CompleteCopy,
+        SafetyRule::StoreFirst,
     ];
 
     /// The rules that keep slots consistent during a migration.

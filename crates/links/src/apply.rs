@@ -7,6 +7,7 @@ use redoubt_commands::operation::{ConnectionOp, ReplicationOp, ServerOp};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
+use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::Client;
 use redoubt_engine::commit::permit::Permit;
 use redoubt_engine::scripting::scripts::EVAL_RECORD;
@@ -51,8 +52,13 @@ impl Host for StreamHost {
         match op {
             ServerOp::Connection(ConnectionOp::Ping) => {
                 if let [_, message] = args.words() {
+                    let was_partial = self.0.situation.any(Situation::PARTIAL);
                     // It may be a record.
                     replication.note_record(message);
+                    if was_partial && self.0.lineage.is_whole(&self.0) {
+                        // An import has ended.
+                        self.0.store_all();
+                    }
                     session.replay_events(message, &mut batch.ctx);
                     if let Some(body) = message.strip_prefix(EVAL_RECORD) {
                         remember_script(&self.0, body, false);

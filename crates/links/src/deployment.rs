@@ -6,13 +6,14 @@
 
 use super::external_stream::OutsideStream;
 use super::link::{PrimaryAddress, PrimaryLinkState};
-use super::{Feed, Replication, new_id};
+use super::{Feed, Replication};
 use crate::Replicated;
+use crate::history_tag::HistoryTag;
 use redoubt_consensus::PeerAddresses;
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::Client;
 use redoubt_files::{ReplicationMetadata, epoch_record, said_epoch};
-use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition, Time, TimeSpan};
+use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, Time, TimeSpan};
 use redoubt_locks::{Mutex, MutexGuard};
 use redoubt_replication::{MemberIdentity, MemberMismatch};
 use std::io;
@@ -70,8 +71,8 @@ pub(super) struct ManagedReplication {
     defers_acks: AtomicBool,
     /// Version of the commands that are sent to other nodes.
     protocol: AtomicU8,
-    /// The old data was given up, and the new data is not complete yet.
-    void: AtomicBool,
+    /// True if a full sync from the present primary may replace the data.
+    allows_full_sync: AtomicBool,
     /// The epoch that the record being applied begins; 0: none.
     said: AtomicU64,
     /// Reason why the current primary's stream cannot be applied here. This node has nothing of it from that point on.
@@ -151,7 +152,7 @@ impl Default for ManagedReplication {
             addresses: Mutex::default(),
             defers_acks: AtomicBool::new(false),
             protocol: AtomicU8::new(0),
-            void: AtomicBool::new(false),
+            allows_full_sync: AtomicBool::new(false),
             said: AtomicU64::new(0),
         }
     }
@@ -191,15 +192,12 @@ impl ManagedReplication {
         }
     }
 
-    /// True if the local data was discarded and the new data is not complete yet.
-    pub(super) fn is_void(&self) -> bool {
-        self.void.load(Acquire)
+    pub(super) fn allows_full_sync(&self) -> bool {
+        self.allows_full_sync.load(Acquire)
     }
 
-    /// Marks the data from a full sync as complete.
-    pub(super) fn fill(&self) {
-        self.void.store(false, Release);
-        self.belong();
+    pub(super) fn forbid_full_sync(&self) {
+        self.allows_full_sync.store(false, Release);
     }
 
     /// Records that the local data now belong to the shard that this node leads or follows.
@@ -347,12 +345,20 @@ impl Replication {
                  maxmemory on all nodes"
             );
         }
-        self.deployment.belong();
+        if self.copy.caveats.lock().intact_until.is_some() && shared.aof.is_on() {
+            // The command would fail again at each start, and the files would count only up to there.
+            shared.aof.schedule_rewrite_at_once();
+        }
+        self.belong();
+        self.clear_refusal();
+        self.deployment.forbid_full_sync();
+        self.copy.bounded.lock().clear();
         self.drop_feeds(shared);
         // While this server counts as a replica, nothing is written.
         self.open_backlog(shared, &shared.values());
+        self.outside.is_confirmed.store(false, Relaxed);
         let outside = self.outside.wanted();
-        self.begin_epoch(shared, membership.epoch.0, outside.is_some());
+        self.begin_epoch(shared, membership, outside.is_some());
         match outside {
             Some(source) => self.link_outside(shared, source),
             None => self.take_writes(shared),
@@ -364,11 +370,13 @@ impl Replication {
     /// one of the two.
     ///
     /// With `follows`, the stream of an external primary continues from the position that the previous primary reached.
-    fn begin_epoch(&self, shared: &Replicated, epoch: u64, follows: bool) {
+    fn begin_epoch(&self, shared: &Replicated, membership: Membership, follows: bool) {
+        let (epoch, id) =
+            (membership.epoch.0, HistoryTag::new(membership.cluster, membership.shard).new_id());
         let mut record = Vec::new();
         epoch_record(&mut record, epoch);
         shared.while_all_held(|txn| {
-            self.history.lock().branch(new_id(), shared.log.end());
+            self.history.lock().branch(id, shared.log.end());
             self.name_stream(shared);
             let (end, db) = shared.log.place();
             let outside = self.outside.stream().at(end);
@@ -447,6 +455,7 @@ impl Replication {
         shared.quiesce_blocking();
         let _change = self.change.lock();
         let db = self.end_link();
+        self.deployment.forbid_full_sync();
         self.clear_refusal();
         *self.deployment.role.lock() = StreamRole::Follows(membership);
         self.drop_feeds(shared);
@@ -480,7 +489,7 @@ impl Replication {
 
     /// Allows this node to replace its data by those of the primary.
     pub fn discard(&self) {
-        self.deployment.void.store(true, Release);
+        self.deployment.allows_full_sync.store(true, Release);
         self.clear_refusal();
         if let Some(link) = &*self.link.lock() {
             link.resume();
@@ -490,8 +499,8 @@ impl Replication {
     /// Gives up all data, and what is known of where they come from: this node begins anew in another deployment.
     pub fn begin_empty(&self, shared: &Arc<Replicated>) {
         let _change = self.change.lock();
+        self.end_link();
         super::link::begin_empty(shared);
-        self.deployment.void.store(false, Release);
         self.deployment.own_keys.store(0, Relaxed);
         self.deployment.hold(None);
         self.clear_refusal();
@@ -532,22 +541,9 @@ impl Replication {
         self.deployment.refusal.lock().clone()
     }
 
-    /// Returns this node's epoch and replication offset; `None` while its data is incomplete.
-    pub fn position(&self, shared: &Replicated) -> Option<ShardPosition> {
-        let (epoch, offset) = shared.log.position();
-        (self.is_whole(shared) && !self.refuses()).then_some(ShardPosition { epoch: Epoch(epoch), offset })
-    }
-
-    /// True if the local data were discarded and no full sync is replacing them.
+    /// True if a full sync may replace the data, and is not loading its snapshot.
     pub fn has_given_up(&self, shared: &Replicated) -> bool {
-        self.deployment.is_void() && !shared.is_loading()
-    }
-
-    /// Returns the shard whose data this node holds, if it belongs to `cluster`. Always `None` outside cluster mode, where
-    /// there is only one shard.
-    pub fn held_shard(&self, shared: &Replicated, cluster: Option<u128>) -> Option<ShardId> {
-        let held = self.deployment.held().filter(|_| shared.slots.is_some());
-        held.filter(|(owner, _)| Some(*owner) == cluster).map(|(_, shard)| shard)
+        self.deployment.allows_full_sync() && !shared.is_loading()
     }
 
     /// Stores the epoch that a record in the stream names for what follows it, for `take_said`.

@@ -16,7 +16,7 @@ use redoubt_replication::ReplId;
 use redoubt_store::Txn;
 use redoubt_system::remote::{Remote, fields};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// Timeout for applying the external primary's last bytes when the deployment stops following it.
@@ -33,6 +33,12 @@ pub(super) struct ExternalPrimary {
     stream: Mutex<OutsideStream>,
     /// A record of the outside primary's own deployment was met, and is not in the log yet.
     pub(super) has_records: AtomicBool,
+    /// The reason why this primary has stopped following, until the operator repeats the command.
+    pub(super) stopped: Mutex<Option<String>>,
+    /// True from the operator's command until the link is up: the source may replace all data.
+    pub(super) is_confirmed: AtomicBool,
+    /// The mark of the last command that named the same source again.
+    repeated: Mutex<Option<String>>,
 }
 
 impl ExternalPrimary {
@@ -91,6 +97,11 @@ impl Replication {
         }
         match wanted {
             Some(source) => {
+                self.outside.is_confirmed.store(
+                    before.is_none_or(|before| before.hosts != source.hosts)
+                        || self.follow_stopped().is_some(),
+                    Relaxed,
+                );
                 self.begin_to_follow(&shared.values());
                 shared.quiesce_blocking();
                 let _change = self.change.lock();
@@ -98,6 +109,21 @@ impl Replication {
             }
             None => self.leave_outside(shared),
         }
+    }
+
+    /// Follows a source again that seemed to be rebuilt, if `mark` is that of a new command to follow it.
+    pub fn repeat_follow(&self, mark: Option<String>) {
+        if std::mem::replace(&mut *self.outside.repeated.lock(), mark.clone()) != mark
+            && self.follow_stopped().is_some()
+        {
+            self.outside.is_confirmed.store(true, Relaxed);
+            *self.outside.stopped.lock() = None;
+        }
+    }
+
+    /// Returns the reason why this primary has stopped following the external one, if it has.
+    pub fn follow_stopped(&self) -> Option<String> {
+        self.outside.stopped.lock().clone()
     }
 
     /// Links this primary with the outside one. Clients may write no more.
@@ -154,6 +180,8 @@ impl Replication {
         shared.flush_all(txn);
         shared.loading.functions().set(Vec::new());
         let mut frames = Vec::new();
+        // First: no node may take the emptied data for complete ones, or save them.
+        OutsideStream::Partial.record(&mut frames);
         frame(&mut frames, &[b"FLUSHALL"]);
         frame(&mut frames, &[b"FUNCTION", b"FLUSH"]);
         self.record_external_stream(shared, txn, frames, None, stream);
@@ -200,7 +228,13 @@ impl Replication {
     /// Forgets the position in the external primary's stream, which forces a full resync. Used when the data has diverged.
     pub(super) fn distrust_outside(&self, shared: &Replicated) {
         shared.while_all_held(|txn| {
-            self.record_external_stream(shared, txn, Vec::new(), None, OutsideStream::None)
+            let (end, db) = shared.log.place();
+            self.begin_outside_stream(
+                shared,
+                txn,
+                (crate::new_id(), self.outside_offset(end)),
+                db.unwrap_or(0),
+            );
         });
     }
 

@@ -161,6 +161,12 @@ impl Feed {
         self.phase.load(Acquire) == ONLINE
     }
 
+    /// True if an online replica has not confirmed the snapshot that it was sent.
+    pub(super) fn is_loading(&self) -> bool {
+        let inner = self.inner.lock();
+        !inner.confirmed && inner.standing.offset < inner.start
+    }
+
     pub fn standing(&self) -> ReplicaAck {
         self.inner.lock().standing
     }

@@ -7,7 +7,7 @@
 //!   its task copies from the ring what the next write takes (`feed`). So a slow replica costs a cursor and the part of the ring that
 //!   it has not read, which `client-output-buffer-limit` bounds. A replica that needs a snapshot waits up to 100 ms for others: all
 //!   share one walk over the data, whose bytes go to the sockets as they are made (`full`).
-//! - **A replica** has a thread for its link (`link`): handshake, snapshot into the emptied keyspace, then the stream. The bytes of each
+//! - **A replica** has a thread for its link (`link`): handshake, snapshot (stored first, then loaded), then the stream. The bytes of each
 //!   command are appended to this server's log as they are, under the locks of the command. So a snapshot taken here has a true
 //!   offset, and replicas of this server read the primary's bytes. What clients of a writable replica do is told aside
 //!   (`Consumer::aside`): to the append-only file, without an offset, and to no replica.
@@ -24,6 +24,7 @@
 pub mod apply;
 mod backlog;
 mod client;
+mod copy;
 mod cron;
 mod cursor;
 mod deployment;
@@ -35,9 +36,12 @@ mod failover;
 mod feed;
 mod feeding_worker;
 mod full;
+mod history_tag;
 mod incompatible;
 mod info;
 mod link;
+#[doc(hidden)]
+pub mod loader;
 mod node_login;
 mod pace;
 mod restart;
@@ -53,6 +57,7 @@ pub use deployment::{Membership, Watcher};
 pub use failover::{FailoverArgs as FailoverRequest, NOT_A_REPLICA};
 pub(crate) use feed::Feed;
 pub use feed::Refill;
+pub use history_tag::HISTORY_BITS;
 pub use info::print;
 pub use link::ReplicaofOutcome;
 pub use node_login::{NodeCredentials, NodeLogin};
@@ -148,6 +153,7 @@ pub struct Replication {
     refusals: incompatible::IncompatibleReplicas,
     failover: failover::ManualFailover,
     deployment: deployment::ManagedReplication,
+    copy: copy::MemberCopy,
     /// Credentials with which the nodes of the deployment log in to each other.
     nodes: node_login::NodeLogin,
     outside: external_primary::ExternalPrimary,
@@ -198,6 +204,7 @@ impl Replication {
             refusals: incompatible::IncompatibleReplicas::default(),
             failover: failover::ManualFailover::default(),
             deployment: deployment::ManagedReplication::default(),
+            copy: copy::MemberCopy::default(),
             nodes: node_login::NodeLogin::default(),
             outside: external_primary::ExternalPrimary::default(),
             progress: pace::ReplicaProgress::default(),
@@ -340,6 +347,11 @@ impl Replication {
         let role = self.deployment.settled_role();
         if let Some(member) = &member {
             role.greet(member).map_err(|stranger| CommandError::owned(format!("ERR {stranger}")))?;
+            if self.copy.bounded.lock().contains(&redoubt_ha::NodeId(member.node)) {
+                return Err(CommandError::text(
+                    "NOMASTERLINK the primary has yet to note that this node is back",
+                ));
+            }
         }
         match self.decide(psync) {
             PsyncDecision::Partial(offset) if feed.resume(offset, &self.history.lock()) => {

@@ -1,8 +1,10 @@
 //! This server as a replica: a thread that keeps the link to the primary, takes over its snapshot and runs its stream. The primary
 //! of a deployment has one too, while the deployment follows a primary outside of it.
 
+mod import;
 mod load;
 mod session;
+mod transfer;
 mod wire;
 
 pub(super) use load::begin_empty;
@@ -89,6 +91,8 @@ pub(crate) struct PrimaryLinkState {
     /// Size of the snapshot, -1 where unknown, and bytes of it read.
     sync_total: AtomicI64,
     sync_read: AtomicU64,
+    /// Attempts in a row at which the snapshot could not be stored.
+    spool_failures: AtomicUsize,
     /// The primary has asked for the offset of this replica.
     ack_wanted: AtomicBool,
     /// The link is about to end: what the primary has sent is still applied.
@@ -120,6 +124,7 @@ impl PrimaryLinkState {
             db: AtomicUsize::new(db),
             sync_total: AtomicI64::new(-1),
             sync_read: AtomicU64::new(0),
+            spool_failures: AtomicUsize::new(0),
             ack_wanted: AtomicBool::new(false),
             ends: AtomicBool::new(false),
             is_dry: AtomicBool::new(false),
@@ -243,13 +248,16 @@ impl PrimaryLink {
             let (mut retry, mut refused) = (RETRY_FIRST, REFUSED_FIRST);
             if let Some(shared) = shared.upgrade() {
                 shared.replication.take_foreign(&shared, &own);
+                if own.outside().is_some() {
+                    import::repeat_interrupted(&shared, &own);
+                }
             }
             while !own.is_stopped() {
                 let Some(shared) = shared.upgrade() else { return };
                 if *shared.stop.borrow() {
                     return;
                 }
-                if shared.replication.refuses() {
+                if shared.replication.refuses() || shared.replication.follow_stopped().is_some() {
                     drop(shared);
                     own.pause(RETRY_MOST);
                     continue;
@@ -450,6 +458,7 @@ impl Replication {
     pub(super) fn end_link(&self) -> Option<usize> {
         let link = self.link.lock().take()?;
         link.state.stop();
+        *self.outside.stopped.lock() = None;
         Some(link.state.db.load(Relaxed))
     }
 

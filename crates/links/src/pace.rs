@@ -69,12 +69,15 @@ impl Replication {
 
     fn follower(&self, shared: &Replicated, feed: &Feed) -> Option<PacedReplica> {
         let process = process(&feed.peer().member?);
-        let (place, sent) = feed.reached()?;
+        let (place, mut sent) = feed.reached()?;
         let stage = if !feed.is_online() {
             let (done, all) = shared.snapshots.running().map_or((1, 1), |running| running.keys);
             CatchUpStage::Copies(done, all)
         } else if self.deployment.is_in_sync(process) {
             CatchUpStage::InSync
+        } else if feed.is_loading() {
+            sent = feed.client().net_in.load(Relaxed);
+            CatchUpStage::Loads
         } else {
             CatchUpStage::CatchesUp
         };

@@ -6,10 +6,11 @@ use super::{Replication, new_id};
 use crate::Replicated;
 use crate::digest::Digest;
 use redoubt_clock::unix_ms;
+use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::core::Core;
 use redoubt_files::ReplicationMetadata;
 use redoubt_files::snapshot::Aux;
-use redoubt_ha::ShardId;
+use redoubt_ha::{Epoch, ShardId, ShardPosition};
 use redoubt_replication::ReplId;
 use redoubt_store::Txn;
 use std::sync::atomic::Ordering::Relaxed;
@@ -29,6 +30,8 @@ pub struct Origin {
     outside: OutsideStream,
     /// Fields that tell one file from another: when it was written, and how much memory was in use.
     file: Vec<u8>,
+    /// The position after which a command of the files has failed.
+    intact_until: Option<ShardPosition>,
 }
 
 impl Origin {
@@ -67,6 +70,23 @@ impl Origin {
         &mut self.outside
     }
 
+    /// Notes that a command has failed which follows the present position.
+    pub fn note_failure(&mut self) {
+        self.intact_until = self.intact_until.or(Some(self.position()));
+    }
+
+    pub(crate) fn position(&self) -> ShardPosition {
+        ShardPosition { epoch: Epoch(self.epoch), offset: self.offset.unwrap_or(0) }
+    }
+
+    pub(crate) fn stream(&self) -> Option<(ReplId, u64)> {
+        self.id.zip(self.offset)
+    }
+
+    pub(crate) fn db(&self) -> usize {
+        self.db
+    }
+
     /// Records the database that the stream has selected.
     pub fn select(&mut self, db: usize) {
         self.db = db;
@@ -91,13 +111,15 @@ impl Replication {
         // A primary says the database again after a snapshot; a replica's stream is as it is.
         let db = core.log.place().1.filter(|_| self.follows()).unwrap_or(0);
         let id = *self.history.lock().id();
+        let intact = self.copy.caveats.lock().intact_until;
+        // The record of an epoch may have come after the cut.
+        let (epoch, offset) =
+            intact.map_or((core.log.epoch_at(offset), offset), |intact| (intact.epoch.0, intact.offset));
         let mut aux = vec![
             ("repl-stream-db".into(), db.to_string()),
             ("repl-id".into(), id.to_string()),
             ("repl-offset".into(), offset.to_string()),
         ];
-        // The record may have come after the cut.
-        let epoch = core.log.epoch_at(offset);
         if epoch != 0 {
             aux.push(("redoubt-epoch".into(), epoch.to_string()));
         }
@@ -122,6 +144,11 @@ impl Replication {
     pub fn restore_applied(&self, shared: &Replicated, origin: &Origin) {
         if self.is_watched() {
             self.restore(shared, origin, true);
+            origin
+                .intact_until
+                .filter(|_| origin.epoch != 0)
+                .into_iter()
+                .for_each(|intact| self.diverge(intact));
         }
     }
 
@@ -169,7 +196,7 @@ impl Replication {
     /// Restores the replication id and offset from a snapshot that was just loaded, with no writes since. A replica resumes
     /// from there; the replicas of a primary may too, if they have not got further.
     pub fn restore(&self, shared: &Replicated, origin: &Origin, will_follow: bool) {
-        let Some((id, offset)) = origin.id.zip(origin.offset) else { return };
+        let Some((id, offset)) = origin.stream() else { return };
         shared.log.restart(offset, origin.epoch);
         self.deployment.hold(origin.shard);
         let will_follow = will_follow || self.is_watched();
@@ -192,7 +219,7 @@ impl Replication {
 impl ReplicationMetadata for Replication {
     /// True if the data is complete: not being loaded or synchronized, and not left over from a failed attempt.
     fn is_whole(&self, core: &Core) -> bool {
-        !(core.is_loading() || self.deployment.is_void())
+        !(core.is_loading() || core.situation.any(Situation::PARTIAL))
     }
 
     /// Like `describe`, for a saved file. Empty without a backlog, since replication could not resume from it.

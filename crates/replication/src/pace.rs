@@ -14,6 +14,8 @@ const NOTHING_BYTES: u64 = 1 << 20;
 pub enum CatchUpStage {
     /// The replica has copied so many keys of so many. What is written meanwhile waits for it.
     Copies(u64, u64),
+    /// The replica has stored the snapshot and loads it, for a time that is not known.
+    Loads,
     /// The replica has the data, and takes what was written meanwhile.
     CatchesUp,
     /// Replies wait for it.
@@ -27,7 +29,7 @@ pub struct PacedReplica {
     pub id: u64,
     /// Up to which offset it has the stream, or will have once it has copied the data.
     pub place: u64,
-    /// Bytes that its connection has taken: a single value may take long.
+    /// Bytes that its connection has taken: a single value may take long. While it loads, its keepalives.
     pub sent: u64,
     /// Its stage.
     pub stage: CatchUpStage,
@@ -100,6 +102,11 @@ impl PaceSample {
             CatchUpStage::Copies(done, all) => Some(place + limit / 8 + share(limit / 8 * 5, done, all)),
             CatchUpStage::CatchesUp if end.saturating_sub(place) <= NOTHING_BYTES.max(self.speed / 2) => None,
             CatchUpStage::CatchesUp => Some(most.min(end + self.speed / 2)),
+            // The less room is left, the slower it is used, so that writes never stop.
+            CatchUpStage::Loads => {
+                let room = most.saturating_sub(end);
+                Some(most.min(end + share(room / 16, room, limit)))
+            }
             CatchUpStage::InSync => Some(most),
         }
     }

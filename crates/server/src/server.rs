@@ -90,7 +90,8 @@ impl Builder {
     ///
     /// # Errors
     /// When an address cannot be bound or a thread cannot be started; nothing keeps running then.
-    pub fn open(self) -> Result<Handle, StartError> {
+    pub fn open(mut self) -> Result<Handle, StartError> {
+        ha::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();
         let users = self.config.users().map_err(|why| StartError::Listen(std::io::Error::other(why)))?;
         let mut listeners = listen::open(&values).map_err(StartError::Listen)?;
@@ -407,7 +408,7 @@ fn start_control(
         files.snapshots.cancel();
         files.snapshots.wait_for_running();
         // Nothing is committed any more.
-        files.aof.stop(&files);
+        files.close();
     });
     thread.map_err(StartError::Thread)
 }

@@ -180,7 +180,7 @@ fn await_calls(shared: &Shared, saves: bool) -> bool {
 }
 
 /// In a deployment, waits for the first base of the append-only file: while it is being written, and up to
-/// `shutdown-timeout` for that to begin. A node writes one after each full sync, and a signal that it refuses is not sent again.
+/// `shutdown-timeout` for that to begin. A signal that a node refuses is not sent again.
 fn await_base(shared: &Shared) {
     let (state, began) = (&shared.snapshots.ending, Instant::now());
     let is_due =

@@ -86,7 +86,7 @@ impl ActiveProcess<'_> {
             if self.setup.moves {
                 self.tick_moves();
             }
-            if self.running.ticks.is_multiple_of(40) {
+            if self.running.ticks.is_multiple_of(self.running.data.fsync.period()) {
                 self.running.data.sync();
             }
         }
@@ -369,6 +369,10 @@ impl ActiveProcess<'_> {
 
     /// Carries out queued orders, unless the data threads hang.
     fn run_orders(&mut self) {
+        if self.now < self.running.loaded_at {
+            self.running.orders_at = Some(self.running.loaded_at);
+            return;
+        }
         self.running.orders_at = None;
         while let Some((number, order)) = self.running.orders.pop_front() {
             self.note(|| format!("{order:?}"));
@@ -386,11 +390,13 @@ impl ActiveProcess<'_> {
                     self.step.discarded = true;
                 }
                 DataOrder::Empty => {
-                    data.discard();
-                    data.loaded = true;
+                    data.clear();
+                    data.sync();
                     self.step.discarded = true;
                 }
-                DataOrder::Settings(_) => {}
+                DataOrder::BoundAbsent(nodes) => data.bound_absent(nodes),
+                // Every crash here is one of the machine, which unsynced writes do not survive.
+                DataOrder::OnlyCopy(_) | DataOrder::Settings(_) => {}
             }
             self.running.orders_done = number;
         }
@@ -430,9 +436,10 @@ impl ActiveProcess<'_> {
             done: running.orders_done,
             drained: running.drained,
             resync: running.resync.take(),
-            position: running.data.position(),
+            position: (self.now >= running.loaded_at).then(|| running.data.position()),
             shard: running.data.holds,
-            is_void: !running.data.loaded,
+            is_of_other_deployment: false,
+            stored: Some(Arc::clone(&running.stored)),
             progress: running.commit.progress().clone(),
             receiving: Vec::new(),
         }));

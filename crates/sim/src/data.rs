@@ -1,12 +1,15 @@
 //! The data plane in small: a log of records that is streamed to followers, replies that wait for the commit offset, and a
 //! disk that holds what the fsync policy says. Its offsets count records.
 
+use crate::files::{Fsync, SimFiles, WriteRecord};
 use fastrand::Rng;
 use redoubt_ha::agent::WriteAdmission;
 use redoubt_ha::release::{ReleaseLedger, ReleaseSource, ReplyWait};
 use redoubt_ha::topology::ONLY_SHARD;
-use redoubt_ha::{Epoch, NodeId, Process, SafetyRule, SafetyRules, ShardId, ShardPosition, Time, TimeSpan};
-use std::collections::BTreeMap;
+use redoubt_ha::{
+    Epoch, Incarnation, NodeId, Process, SafetyRule, SafetyRules, ShardId, ShardPosition, Time, TimeSpan,
+};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// Keys that clients use of each shard.
@@ -34,25 +37,6 @@ const SHARDS: usize = 3;
 /// The shard that a key belongs to at the beginning.
 pub(crate) fn shard_of(key: u8) -> ShardId {
     ShardId(u64::from(key) / KEYS as u64)
-}
-
-/// One write in the simulated replication log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct WriteRecord {
-    pub(crate) epoch: Epoch,
-    pub(crate) key: u8,
-    pub(crate) value: u32,
-}
-
-/// The simulated fsync policy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fsync {
-    /// Nothing is written.
-    Off,
-    /// Now and then.
-    EverySecond,
-    /// Before a write is acknowledged to anybody.
-    Always,
 }
 
 /// A simulated replication message between a primary and a replica: sync request or refusal, snapshot, records or
@@ -145,12 +129,12 @@ pub(crate) struct DataPlane {
     kept: Option<usize>,
     /// Value and offset of each key's last write.
     latest: [(u32, usize); KEYS * SHARDS],
-    /// True if the log is complete: no full resync is in progress.
-    pub(crate) loaded: bool,
-    pub(crate) disk: Vec<WriteRecord>,
-    /// The shard whose data is on the disk.
-    written: Option<ShardId>,
-    fsync: Fsync,
+    /// True from the permission for a full resync until its snapshot has arrived.
+    pub(crate) resyncs: bool,
+    pub(crate) files: SimFiles,
+    /// The incarnations of this process.
+    incarnations: Vec<Incarnation>,
+    pub(crate) fsync: Fsync,
     rules: SafetyRules,
     role: DataRole,
     /// The shard it takes part in, once that is known.
@@ -181,19 +165,20 @@ pub(crate) struct DataPlane {
 impl DataPlane {
     pub(crate) fn new(
         me: Process,
-        (disk, holds): (Vec<WriteRecord>, Option<ShardId>),
+        files: SimFiles,
         fsync: Fsync,
         rules: SafetyRules,
         session: u64,
     ) -> DataPlane {
+        let (disk, holds) = (files.records.clone(), files.shard);
         let mut data = DataPlane {
             log: Vec::new(),
             first: 0,
             kept: None,
             latest: [(0, 0); KEYS * SHARDS],
-            loaded: true,
-            disk: disk.clone(),
-            written: holds,
+            resyncs: false,
+            files,
+            incarnations: Vec::new(),
             fsync,
             rules,
             role: DataRole::Rest,
@@ -218,6 +203,7 @@ impl DataPlane {
             data.push(record);
         }
         data.first = data.log.len();
+        data.new_incarnation(me);
         data
     }
 
@@ -226,9 +212,9 @@ impl DataPlane {
         self.kept = from.map(|from| from as usize);
     }
 
-    pub(crate) fn position(&self) -> Option<ShardPosition> {
+    pub(crate) fn position(&self) -> ShardPosition {
         let epoch = self.log.last().map_or(Epoch(0), |record| record.epoch);
-        self.loaded.then_some(ShardPosition { epoch, offset: self.log.len() as u64 })
+        ShardPosition { epoch, offset: self.log.len() as u64 }
     }
 
     /// For traces: the stream as both ends see it.
@@ -237,8 +223,8 @@ impl DataPlane {
             format!("{node}: {} session {} sent {} acked {}", one.process, one.session, one.sent, one.acked)
         });
         let followers: Vec<String> = followers.collect();
-        let (session, silent, loaded) = (self.session, self.silent, self.loaded);
-        format!("session {session} silent {silent} loaded {loaded} followers {followers:?}")
+        let (session, silent, resyncs) = (self.session, self.silent, self.resyncs);
+        format!("session {session} silent {silent} resyncs {resyncs} followers {followers:?}")
     }
 
     /// True if a reply could be sent now.
@@ -273,34 +259,50 @@ impl DataPlane {
 
     /// Writes the log to the simulated disk. A log that was restarted replaces the old one as a whole.
     pub(crate) fn sync(&mut self) {
-        if self.fsync == Fsync::Off || !self.loaded {
+        if self.fsync == Fsync::Off {
             return;
         }
-        let is_prefix = self.written == self.holds
-            && self.disk.len() <= self.log.len()
-            && self.disk.last() == self.disk.len().checked_sub(1).map(|last| &self.log[last]);
+        let SimFiles { records, shard, .. } = &mut self.files;
+        let is_prefix = *shard == self.holds
+            && records.len().checked_sub(1).and_then(|last| self.log.get(last)) == records.last();
         if !is_prefix {
-            self.disk.clear();
+            records.clear();
         }
-        self.disk.extend_from_slice(&self.log[self.disk.len()..]);
-        self.written = self.holds;
+        records.extend_from_slice(&self.log[records.len()..]);
+        *shard = self.holds;
+    }
+
+    /// Stores everything at a planned stop.
+    pub(crate) fn stop(&mut self) {
+        self.sync();
+        if self.fsync != Fsync::Off {
+            self.files.stored.complete.extend(&self.incarnations);
+        }
     }
 
     /// Returns the disk's content after a crash: the synced records, and perhaps some of the rest.
-    pub(crate) fn crashed(mut self, rng: &mut Rng) -> (Vec<WriteRecord>, Option<ShardId>) {
-        if self.fsync == Fsync::EverySecond && self.loaded && rng.bool() {
+    pub(crate) fn crashed(mut self, rng: &mut Rng) -> SimFiles {
+        if matches!(self.fsync, Fsync::EverySecond | Fsync::No) && rng.bool() {
             let keeps = rng.usize(0..=self.log.len());
-            if keeps > self.disk.len() {
+            if keeps > self.files.records.len() {
                 self.log.truncate(keeps);
                 self.sync();
             }
         }
-        (self.disk, self.written)
+        self.files
+    }
+
+    /// Ends the streams to these replicas, and stores how much they can have.
+    pub(crate) fn bound_absent(&mut self, nodes: BTreeSet<NodeId>) {
+        let Some(epoch) = self.leads() else { return };
+        self.followers.retain(|node, _| !nodes.contains(node));
+        self.files.stored.absent =
+            self.files.stored.absent.updated((self.me.incarnation, epoch), nodes, self.position());
     }
 
     pub(crate) fn lead(&mut self, me: Process, shard: ShardId, epoch: Epoch) {
         (self.me, self.shard) = (me, shard);
-        self.role = DataRole::Lead { epoch };
+        (self.role, self.resyncs) = (DataRole::Lead { epoch }, false);
         self.holds = Some(shard);
         self.followers.clear();
     }
@@ -310,7 +312,7 @@ impl DataPlane {
         if let DataRole::Follow { primary, epoch } = self.role {
             self.former = Some((self.session, epoch, primary));
         }
-        self.role = DataRole::Follow { primary, epoch };
+        (self.role, self.resyncs) = (DataRole::Follow { primary, epoch }, false);
         self.end_session();
     }
 
@@ -321,6 +323,10 @@ impl DataPlane {
 
     pub(crate) fn new_incarnation(&mut self, me: Process) {
         self.me = me;
+        self.incarnations.push(me.incarnation);
+        if self.fsync == Fsync::Always {
+            self.files.stored.complete.insert(me.incarnation);
+        }
         self.end_session();
         self.silent = true;
     }
@@ -330,13 +336,21 @@ impl DataPlane {
         (self.streaming, self.silent, self.heard) = (false, false, Time(0));
     }
 
+    /// Allows a full resync.
     pub(crate) fn discard(&mut self) {
+        if !self.rules.hold(SafetyRule::StoreFirst) {
+            self.clear();
+        }
+        self.resyncs = true;
+        self.end_session();
+    }
+
+    pub(crate) fn clear(&mut self) {
         self.log.clear();
         self.first = 0;
         self.latest = [(0, 0); KEYS * SHARDS];
-        (self.loaded, self.holds) = (false, None);
+        self.holds = None;
         self.ledger.restart();
-        self.end_session();
     }
 
     pub(crate) fn serve(&mut self, until: Time) {
@@ -460,13 +474,13 @@ impl DataPlane {
         match self.role {
             DataRole::Rest => {}
             DataRole::Follow { primary, epoch } => {
-                let timeout = if self.loaded { STREAM_TIMEOUT } else { SNAPSHOT_TIMEOUT };
+                let timeout = if self.resyncs { SNAPSHOT_TIMEOUT } else { STREAM_TIMEOUT };
                 let is_due = now.since(self.heard) > timeout || self.heard == Time(0);
                 if is_due && !self.silent {
                     self.end_session();
                     self.heard = now;
                     let (from, session, position, holds) =
-                        (self.me, self.session, self.position(), self.holds);
+                        (self.me, self.session, (!self.resyncs).then(|| self.position()), self.holds);
                     let sync = DataMessage::Sync { from, epoch, session, position, holds };
                     out.push((primary.node, sync, 0));
                 }
@@ -496,7 +510,9 @@ impl DataPlane {
     pub(crate) fn on_sync(&mut self, now: Time, sync: DataMessage, out: &mut DataOutbox, rng: &mut Rng) {
         let DataMessage::Sync { from, epoch, session, position, holds } = sync else { return };
         // Who has not applied this epoch yet, or knows a newer one, is not served.
-        if self.role != (DataRole::Lead { epoch }) {
+        if self.role != (DataRole::Lead { epoch })
+            || self.files.stored.absent.of((self.me.incarnation, epoch), from.node).is_some()
+        {
             return;
         }
         // A connection is asked for once, whatever the network does to the message.
@@ -533,21 +549,22 @@ impl DataPlane {
         if session != self.session {
             return self.on_former(&message);
         }
-        if self.loaded {
+        if !self.resyncs {
             self.heard = now;
         }
         self.streaming = true;
         match message {
-            DataMessage::Snapshot { records, .. } if !self.loaded => {
-                (self.loaded, self.holds) = (true, Some(self.shard));
+            DataMessage::Snapshot { records, .. } if self.resyncs => {
+                self.clear();
+                (self.resyncs, self.holds) = (false, Some(self.shard));
                 records.iter().for_each(|record| self.push(*record));
                 self.first = self.log.len();
-                self.changed();
+                if self.rules.hold(SafetyRule::StoreFirst) { self.sync() } else { self.changed() }
             }
             DataMessage::Records { start, records, .. } => self.append(start, &records)?,
             _ => {}
         }
-        self.loaded.then_some((primary, epoch))
+        (!self.resyncs).then_some((primary, epoch))
     }
 
     /// Applies records from an older epoch's stream, only if Rule 5 is disabled. Returns the primary and epoch to
@@ -563,7 +580,7 @@ impl DataPlane {
     }
 
     fn append(&mut self, start: usize, records: &[WriteRecord]) -> Option<()> {
-        if !self.loaded || start > self.log.len() {
+        if self.resyncs || start > self.log.len() {
             return None;
         }
         let known = self.log.len() - start;

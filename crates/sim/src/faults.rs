@@ -1,6 +1,6 @@
 //! The faults of a run and their timing, drawn from the seed.
 
-use crate::data::Fsync;
+use crate::files::Fsync;
 use crate::network::NetworkQuality;
 use fastrand::Rng;
 use redoubt_ha::topology::{ACKS, MIN_REPLICAS};
@@ -82,7 +82,16 @@ pub(crate) struct SimPlan {
     pub(crate) moves: Option<u64>,
     pub(crate) expect: usize,
     pub(crate) clients: usize,
-    pub(crate) fsync: Fsync,
+    /// The persistence of all nodes; `None`: each start draws its own.
+    pub(crate) fsync: Option<Fsync>,
+    /// Longest time that a start takes to load its files.
+    pub(crate) load_time: u64,
+    /// Number of crashes that are left to inject during repairs.
+    pub(crate) second_faults: u32,
+    /// True if crashed machines may stay away for longer than every timeout.
+    pub(crate) long_crashes: bool,
+    /// Time of a power cut after which a minority stays off. There is no other fault then.
+    pub(crate) outage_at: Option<u64>,
     /// Time at which the faults end.
     pub(crate) calm_at: u64,
     /// Longest time between two faults.
@@ -127,7 +136,11 @@ impl SimPlan {
             moves: None,
             expect,
             clients: rng.usize(2..=4),
-            fsync: [Fsync::Off, Fsync::Off, Fsync::EverySecond, Fsync::Always][rng.usize(0..4)],
+            fsync: Some([Fsync::Off, Fsync::Snapshots, Fsync::EverySecond, Fsync::Always][rng.usize(0..4)]),
+            load_time: 0,
+            second_faults: 0,
+            long_crashes: false,
+            outage_at: None,
             calm_at: rng.u64(4_000_000..9_000_000),
             pace: rng.u64(150_000..1_500_000),
             apply_lag: [0, 5_000, 60_000][rng.usize(0..3)],
@@ -181,7 +194,11 @@ impl SimPlan {
             moves: None,
             expect: machines,
             clients: 4,
-            fsync: Fsync::Off,
+            fsync: Some(Fsync::Off),
+            load_time: 0,
+            second_faults: 0,
+            long_crashes: false,
+            outage_at: None,
             calm_at: 10_000_000,
             pace: 3_500_000,
             apply_lag: 0,
@@ -204,6 +221,47 @@ impl SimPlan {
         SimPlan { machines: 3, expect: 3, only_elections: true, ..SimPlan::patient(rng) }
     }
 
+    /// Three or five nodes, two and a witness, or shards with one or two replicas, each with any persistence.
+    fn any_shape(rng: &mut Rng) -> SimPlan {
+        let (machines, shards, witnesses) =
+            [(3, 1, 0), (3, 1, 0), (5, 1, 0), (3, 1, 1), (3, 1, 1), (6, 3, 0), (6, 2, 0)][rng.usize(0..7)];
+        let (fsync, load_time) =
+            (Fsync::ALL.get(rng.usize(0..=Fsync::ALL.len())).copied(), rng.u64(0..400_000));
+        let thread_lag = [0, 2_000, 40_000][rng.usize(0..3)];
+        SimPlan {
+            machines,
+            shards,
+            witnesses,
+            expect: machines,
+            fsync,
+            load_time,
+            thread_lag,
+            ..SimPlan::patient(rng)
+        }
+    }
+
+    /// Mostly crashes, and further ones while those are repaired.
+    pub(crate) fn repairs(rng: &mut Rng) -> SimPlan {
+        let (apply_lag, local) = ([0, 5_000, 60_000][rng.usize(0..3)], rng.u8(0..6) == 0);
+        SimPlan {
+            second_faults: 4,
+            long_crashes: true,
+            deadly: 75,
+            sly: 0,
+            operated: 20,
+            apply_lag,
+            local,
+            ..SimPlan::any_shape(rng)
+        }
+    }
+
+    /// One power cut, which is followed by `length` without a minority.
+    pub(crate) fn outage(length: u64, rng: &mut Rng) -> SimPlan {
+        let (plan, at) = (SimPlan::any_shape(rng), rng.u64(3_500_000..4_000_000));
+        let fsync = if rng.bool() { Some(Fsync::Always) } else { plan.fsync };
+        SimPlan { outage_at: Some(at), calm_at: at + length, fsync, ..plan }
+    }
+
     /// The next fault.
     pub(crate) fn fault(&self, rng: &mut Rng) -> SimFault {
         if self.only_elections {
@@ -212,6 +270,7 @@ impl SimPlan {
         let machine = rng.usize(0..self.machines);
         let other = rng.usize(0..self.machines);
         let length = [rng.u64(20_000..400_000), rng.u64(300_000..2_500_000)][rng.usize(0..2)];
+        let length = if self.long_crashes && length > 1_000_000 { length * 2 } else { length };
         if rng.u32(0..100) < self.sly {
             return self.sly(machine, other, rng);
         }

@@ -4,13 +4,15 @@
 //!
 //! Checked all the time: at most one process can acknowledge at any instant; nothing acknowledged is lost by failures that
 //! the rules cover; every member of the in-sync set has what was acknowledged, and so have as many machines as
-//! `min-replicas-to-write` asks for; epochs only grow; who is named primary has everything; there is one Raft group and one
+//! `min-replicas-to-write` asks for; epochs only grow; who is named primary has everything, and after a recovery as much as the best
+//! copy that any member has kept; there is one Raft group and one
 //! log, and snapshots of it say the same. At the end: the history is linearizable, and once the faults are over all is well within [`LIVENESS_BOUND`].
 
 mod active;
 mod client;
 mod data;
 mod faults;
+mod files;
 pub mod linear;
 mod machine;
 mod moves;
@@ -18,6 +20,7 @@ mod moving;
 mod network;
 mod operator;
 mod oracle;
+mod outage;
 mod process;
 mod raft;
 mod world;
@@ -40,6 +43,10 @@ pub enum SimKind {
     Elections,
     /// Two servers and a witness.
     Witness,
+    /// Any shape and persistence, with long crashes, and further ones during full syncs, loads and recoveries.
+    Repairs,
+    /// Any shape and persistence: all machines lose power, and a minority stays off.
+    Outage,
 }
 
 /// Runs one seed.

@@ -1,7 +1,8 @@
 //! One machine: a clock, a disk, and the process that runs on it when it runs.
 
 use crate::active::ActiveProcess;
-use crate::data::{DataPlane, WriteRecord};
+use crate::data::DataPlane;
+use crate::files::{Fsync, SimFiles, WriteRecord};
 use crate::moves::KeyMoves;
 use crate::process::{RunningNode, SimDisk, SimMessage, SimSetup, StepResult};
 use crate::raft::{PayloadKind, Raft};
@@ -82,7 +83,8 @@ impl SimMachine {
     pub(crate) fn start(&mut self, now: u64, fresh_id: impl FnOnce() -> NodeId, rng: &mut Rng) {
         let local = self.local(now);
         let id = *self.disk.id.get_or_insert_with(fresh_id);
-        self.disk.incarnation += 1;
+        // As in the server, only a running process takes the very next number.
+        self.disk.incarnation += 10;
         self.life += 1;
         let me = Process { node: id, incarnation: Incarnation(self.disk.incarnation) };
         let SimSetup { timing, rules, fsync, expect, shards, .. } = self.setup.clone();
@@ -97,8 +99,9 @@ impl SimMachine {
             None => Raft::new(id, timing.clone(), rules),
         };
         self.disk.sessions += 1 << 20;
-        let held = (std::mem::take(&mut self.disk.data), self.disk.shard);
-        let data = DataPlane::new(me, held, fsync, rules, self.disk.sessions);
+        let stored = Arc::new(self.disk.files.stored.clone());
+        let fsync = fsync.unwrap_or_else(|| Fsync::ALL[rng.usize(..Fsync::ALL.len())]);
+        let data = DataPlane::new(me, std::mem::take(&mut self.disk.files), fsync, rules, self.disk.sessions);
         let setup = NodeSetup {
             me,
             announcement,
@@ -123,6 +126,8 @@ impl SimMachine {
             apply_at: 0,
             told_group: Rc::default(),
             ticks: 0,
+            loaded_at: now + if self.setup.load_time == 0 { 0 } else { rng.u64(..self.setup.load_time) },
+            stored,
             orders: VecDeque::new(),
             orders_done: 0,
             orders_at: None,
@@ -140,7 +145,7 @@ impl SimMachine {
     pub(crate) fn crash(&mut self, rng: &mut Rng) {
         if let Some(running) = self.running.take() {
             self.disk.raft = Some(running.raft);
-            (self.disk.data, self.disk.shard) = running.data.crashed(rng);
+            self.disk.files = running.data.crashed(rng);
         }
         self.inbox.clear();
         self.data_inbox.clear();
@@ -150,16 +155,23 @@ impl SimMachine {
     /// Stops the process gracefully, syncing its data first if persistence is on.
     pub(crate) fn stop(&mut self, rng: &mut Rng) {
         if let Some(running) = &mut self.running {
-            running.data.sync();
+            running.data.stop();
         }
         self.crash(rng);
     }
 
-    /// Returns a copy of the write records in this machine's memory, and the shard that they belong to, if any. Returns
-    /// `None` if the machine is down or has not loaded its data.
-    pub(crate) fn held(&self) -> Option<(Vec<WriteRecord>, Option<ShardId>)> {
+    /// Returns the data in this machine's memory as files, if it runs.
+    pub(crate) fn held(&self) -> Option<SimFiles> {
         let data = &self.running.as_ref()?.data;
-        data.loaded.then(|| (data.log.clone(), data.holds))
+        Some(SimFiles { records: data.log.clone(), shard: data.holds, ..SimFiles::default() })
+    }
+
+    /// Returns the data that this machine has of a shard, in memory and on its disk.
+    pub(crate) fn copies(&self, shard: ShardId) -> impl Iterator<Item = &[WriteRecord]> {
+        let data = self.running.as_ref().map(|running| &running.data);
+        let files = data.map_or(&self.disk.files, |data| &data.files);
+        let all = data.map(|data| (&data.log, data.holds)).into_iter().chain([(&files.records, files.shard)]);
+        all.filter(move |(_, held)| *held == Some(shard)).map(|(records, _)| &records[..])
     }
 
     pub(crate) fn wipe(&mut self) {

@@ -12,13 +12,15 @@ use std::time::{Duration, Instant};
 const PROGRESS: Duration = Duration::from_secs(10);
 
 /// The values of `--shards`, each with its help text.
-const KINDS: [(&str, SimKind, &str); 6] = [
+const KINDS: [(&str, SimKind, &str); 8] = [
     ("one", SimKind::Single, "one shard"),
     ("many", SimKind::Sharded, "several shards"),
     ("moving", SimKind::Moving, "several shards, and keys that move between them"),
     ("readers", SimKind::Readers, "one shard, some of whose nodes may not lead"),
     ("elections", SimKind::Elections, "one shard, whose Raft leader is cut off again and again"),
     ("witness", SimKind::Witness, "two servers and a witness"),
+    ("repairs", SimKind::Repairs, "second faults during full syncs, loads and recoveries"),
+    ("outage", SimKind::Outage, "a power cut after which a minority stays off"),
 ];
 
 /// Simulates whole deployments under faults, on virtual time.

@@ -175,7 +175,7 @@ impl Simulation {
             let data = self.machines[machine].held().filter(|_| keeps_data);
             self.crash(machine, true, 50_000);
             let disk = &mut self.machines[machine].disk;
-            ((disk.data, disk.shard), disk.joins) = (data.unwrap_or_default(), true);
+            (disk.files, disk.joins) = (data.unwrap_or_default(), true);
         } else {
             self.schedule(self.now + AGAIN, SimEvent::Readmit { machine });
         }

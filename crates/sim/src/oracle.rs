@@ -1,6 +1,7 @@
 //! The invariants that must hold at every instant, checked with a view of all machines.
 
-use crate::data::{DataPlane, SimHeldReply, WriteRecord, shard_of};
+use crate::data::{DataPlane, SimHeldReply, shard_of};
+use crate::files::WriteRecord;
 use crate::linear::RegisterOp;
 use crate::machine::SimMachine;
 use crate::process::SimSetup;
@@ -200,11 +201,11 @@ impl Oracle {
     }
 
     /// Records which writes this machine holds, committed or not.
-    pub(crate) fn note_holder(&mut self, machine: &SimMachine) {
+    pub(crate) fn note_holder(&mut self, machine: &SimMachine, is_replaced: bool) {
         self.noted.resize(self.noted.len().max(machine.index + 1), 0);
         let noted = &mut self.noted[machine.index];
         let log = machine.running.as_ref().map_or(&[][..], |running| &running.data.log);
-        *noted = (*noted).min(log.len());
+        *noted = if is_replaced { 0 } else { (*noted).min(log.len()) };
         for record in &log[*noted..] {
             let value = record.value as usize;
             self.holders.resize(self.holders.len().max(value + 1), 0);
@@ -295,12 +296,13 @@ impl Oracle {
     ) -> Result<(), String> {
         let epochs: BTreeMap<ShardId, Epoch> =
             self.topology.shards.iter().map(|(&id, shard)| (id, shard.epoch)).collect();
+        let was_in_sync = matches!(entry, TopologyEntry::Forget { process, .. } if self.topology.counts_as_copy(process.node));
         let applied = self.topology.apply(entry, setup.rules);
         let id = match applied {
             Ok(TopologyChange::Primary(id)) => id,
-            Ok(TopologyChange::Forgotten) => return self.on_forgotten(entry, machines),
+            Ok(TopologyChange::Forgotten) if was_in_sync => return self.on_forgotten(entry, machines),
             // What was there when it was decided may be gone when it counts.
-            Ok(TopologyChange::Set(_) | TopologyChange::Member(_)) => {
+            Ok(TopologyChange::Set(_) | TopologyChange::Member(_) | TopologyChange::Forgotten) => {
                 self.on_loss(machines);
                 return Ok(());
             }
@@ -316,7 +318,7 @@ impl Oracle {
             Some(running) => {
                 let Some(judged) = self.shards.get(&id) else { return Ok(()) };
                 let (held, all) = (judged.held(&running.data.log), judged.committed.len());
-                if held < all && !judged.lossy {
+                if held < all {
                     return Err(format!("{primary} is to lead with {held} of {all} acknowledged records"));
                 }
             }
@@ -325,26 +327,19 @@ impl Oracle {
         Ok(())
     }
 
-    /// After copies were destroyed, marks a shard as lossy and drops the missing records if no in-sync member has everything
-    /// any more, in memory or on disk. The rules promise nothing for those records.
+    /// After a fault has destroyed copies, drops the acknowledged records that no member of their shard has any more, in
+    /// memory or on disk, and marks the shard as lossy. All others must survive.
     pub(crate) fn on_loss(&mut self, machines: &[SimMachine]) {
         for (id, shard) in &self.topology.shards {
             let Some(judged) = self.shards.get_mut(id) else { continue };
-            let mut best = 0;
-            for machine in machines {
-                if !machine.id().is_some_and(|node| shard.in_sync.contains_key(&node)) {
-                    continue;
-                }
-                if let Some(running) = &machine.running {
-                    // In another life too: who leaves keeps its data until it is gone.
-                    if running.data.loaded {
-                        best = best.max(judged.held(&running.data.log));
-                    }
-                    best = best.max(judged.held(&running.data.disk));
-                } else {
-                    best = best.max(judged.held(&machine.disk.data));
-                }
-            }
+            let members = machines
+                .iter()
+                .filter(|machine| machine.id().is_some_and(|node| shard.replicas.contains(&node)));
+            let best = members
+                .flat_map(|machine| machine.copies(*id))
+                .map(|copy| judged.held(copy))
+                .max()
+                .unwrap_or(0);
             if best < judged.committed.len() {
                 judged.lossy = true;
                 judged.committed.truncate(best);
@@ -352,7 +347,42 @@ impl Oracle {
         }
     }
 
-    /// Fails if a node with the only copy of acknowledged writes was forgotten while its disk still exists. Operators may
+    /// Checks that each shard has acknowledged a write after the given epoch.
+    pub(crate) fn has_written_since(&self, shards: &[(ShardId, Epoch)]) -> Result<(), String> {
+        let last_epoch = |id| Some(self.shards.get(id)?.committed.last()?.epoch);
+        match shards.iter().find(|(id, epoch)| last_epoch(id) <= Some(*epoch)) {
+            Some((id, _)) => Err(format!("shard {id} takes no writes, although a present node has all data")),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that a full sync has not left a machine with fewer acknowledged records than [`Oracle::holding`] had found.
+    pub(crate) fn on_step(
+        &self,
+        machine: &SimMachine,
+        (had, resynced): (Option<(ShardId, usize)>, bool),
+    ) -> Result<(), String> {
+        let Some(data) = machine.running.as_ref().map(|running| &running.data) else { return Ok(()) };
+        let is_own =
+            |id| machine.id().and_then(|node| self.topology.shard_of(node)).is_some_and(|(own, _)| own == id);
+        if let Some((id, had)) =
+            had.filter(|(id, _)| is_own(*id) && data.shard == *id && (data.resyncs || resynced))
+            && let Some(judged) = self.shards.get(&id)
+            && judged.held(&data.log) < had.min(judged.committed.len())
+        {
+            return Err(format!("m{} gives up {had} acknowledged records for fewer", machine.index));
+        }
+        Ok(())
+    }
+
+    /// Returns the shard whose data a machine has in memory with the number of its acknowledged records, and true during a
+    /// full sync.
+    pub(crate) fn holding(&self, machine: &SimMachine) -> (Option<(ShardId, usize)>, bool) {
+        let Some(data) = machine.running.as_ref().map(|running| &running.data) else { return (None, false) };
+        (data.holds.and_then(|id| Some((id, self.shards.get(&id)?.held(&data.log)))), data.resyncs)
+    }
+
+    /// Fails if an in-sync node with the only copy of acknowledged writes was forgotten while its disk still exists. Operators may
     /// give up the last copy; silence alone may not.
     fn on_forgotten(&mut self, entry: &TopologyEntry, machines: &[SimMachine]) -> Result<(), String> {
         let TopologyEntry::Forget { process, .. } = entry else { return Ok(()) };
@@ -370,7 +400,7 @@ impl Oracle {
         let mut logs: BTreeMap<ShardId, &[WriteRecord]> = BTreeMap::new();
         machines.filter_map(|machine| machine.running.as_ref()).all(|running| {
             let first = *logs.entry(running.data.shard).or_insert(&running.data.log);
-            running.data.loaded && running.data.log == first
+            !running.data.resyncs && running.data.log == first
         })
     }
 

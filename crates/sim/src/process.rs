@@ -1,12 +1,14 @@
 //! The state of a simulated process, its disk, and the output of one step.
 
-use crate::data::{DataMessage, DataPlane, Fsync, SimHeldReply, SimReply, SimRequest, WriteRecord, shard_of};
+use crate::data::{DataMessage, DataPlane, SimHeldReply, SimReply, SimRequest, shard_of};
+use crate::files::{Fsync, SimFiles};
 use crate::moves::{KeyMoves, MoveMessage, slot_of};
 use crate::raft::{Raft, RaftMessage, SimMembership};
 use redoubt_ha::bootstrap::BootstrapAttempt;
 use redoubt_ha::commit::CommitTracker;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::node::{DataOrder, HaNode, MessageSender, NodeInput};
+use redoubt_ha::stored_copy::StoredCopy;
 use redoubt_ha::topology::Topology;
 use redoubt_ha::{Epoch, NodeId, SafetyRule, SafetyRules, ShardId, Timing, message};
 use std::collections::VecDeque;
@@ -72,7 +74,8 @@ pub(crate) struct StepResult {
 pub(crate) struct SimSetup {
     pub(crate) timing: Timing,
     pub(crate) rules: SafetyRules,
-    pub(crate) fsync: Fsync,
+    pub(crate) fsync: Option<Fsync>,
+    pub(crate) load_time: u64,
     pub(crate) expect: usize,
     pub(crate) shards: u64,
     /// Longest time a committed entry waits to be applied.
@@ -118,9 +121,7 @@ pub(crate) struct SimDisk {
     pub(crate) id: Option<NodeId>,
     pub(crate) incarnation: u64,
     pub(crate) raft: Option<Raft>,
-    pub(crate) data: Vec<WriteRecord>,
-    /// The shard that the data belongs to.
-    pub(crate) shard: Option<ShardId>,
+    pub(crate) files: SimFiles,
     pub(crate) tries: u64,
     pub(crate) promised: Option<BootstrapAttempt>,
     pub(crate) sessions: u64,
@@ -143,6 +144,10 @@ pub(crate) struct RunningNode {
     /// The group the node knows.
     pub(crate) told_group: Rc<SimMembership>,
     pub(crate) ticks: u64,
+    /// Time at which the files are loaded.
+    pub(crate) loaded_at: u64,
+    /// The facts that the disk had at the start.
+    pub(crate) stored: Arc<StoredCopy>,
     pub(crate) orders: VecDeque<(u64, DataOrder)>,
     pub(crate) orders_done: u64,
     pub(crate) orders_at: Option<u64>,

@@ -11,7 +11,7 @@ use crate::oracle::Oracle;
 use crate::process::{Recipient, SimMessage, SimSetup, StepResult};
 use crate::raft::SimMembership;
 use fastrand::Rng;
-use redoubt_ha::{NodeId, SafetyRules, ShardId, TimeSpan, Timing};
+use redoubt_ha::{Epoch, NodeId, SafetyRules, ShardId, TimeSpan, Timing};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::rc::Rc;
@@ -23,6 +23,8 @@ pub const LIVENESS_BOUND: u64 = 8_000_000;
 /// Delay after the last fault before permanently hung processes are restarted, if no other is in sync.
 const OPERATOR_AFTER: u64 = 3_500_000;
 
+/// Time for which a minority stays off after a power cut. It is longer than every timeout of the control plane.
+pub(crate) const OUTAGE: u64 = 4_000_000;
 /// Between two ticks of a process.
 const TICK: u64 = 12_500;
 
@@ -61,6 +63,10 @@ pub(crate) enum SimEvent {
         machine: usize,
     },
     Fault,
+    /// All machines lose power, and a minority stays off.
+    Outage,
+    /// Each of these shards must have acknowledged a write in a later epoch.
+    ExpectWrites(Vec<(ShardId, Epoch)>),
     /// A key is to move to another shard.
     MoveKey,
     /// A node has asked how far the group's log is agreed on.
@@ -136,7 +142,7 @@ pub(crate) struct Simulation {
     order: u64,
     queue: BinaryHeap<Reverse<Scheduled>>,
     pub(crate) rng: Rng,
-    plan: SimPlan,
+    pub(crate) plan: SimPlan,
     pub(crate) setup: SimSetup,
     pub(crate) machines: Vec<SimMachine>,
     /// The machine on which each node runs or ran.
@@ -158,6 +164,8 @@ impl Simulation {
             SimKind::Moving => SimPlan::moving(&mut rng),
             SimKind::Elections => SimPlan::elections(&mut rng),
             SimKind::Witness => SimPlan::with_witness(&mut rng),
+            SimKind::Repairs => SimPlan::repairs(&mut rng),
+            SimKind::Outage => SimPlan::outage(OUTAGE, &mut rng),
             SimKind::Readers => SimPlan::with_readers(&mut rng),
         };
         // Scripts of the simulator are as short as its runs, and the dead are replaced within them.
@@ -168,6 +176,7 @@ impl Simulation {
             timing,
             rules,
             fsync: plan.fsync,
+            load_time: plan.load_time,
             expect: plan.expect,
             shards: plan.shards,
             apply_lag: plan.apply_lag,
@@ -221,7 +230,10 @@ impl Simulation {
         for client in 0..self.plan.clients {
             self.schedule(1_000_000, SimEvent::Invoke { client });
         }
-        self.schedule(if self.plan.rough_start { 100_000 } else { 1_500_000 }, SimEvent::Fault);
+        match self.plan.outage_at {
+            Some(at) => self.schedule(at, SimEvent::Outage),
+            None => self.schedule(if self.plan.rough_start { 100_000 } else { 1_500_000 }, SimEvent::Fault),
+        }
         if self.plan.moves.is_some() {
             self.schedule(1_000_000, SimEvent::MoveKey);
         }
@@ -330,6 +342,8 @@ impl Simulation {
                     self.schedule(next, SimEvent::Fault);
                 }
             }
+            SimEvent::Outage => self.begin_outage(),
+            SimEvent::ExpectWrites(shards) => self.check(self.oracle.has_written_since(&shards)),
             SimEvent::MoveKey => self.move_key(),
             SimEvent::SettleFills { machine } => {
                 let agreed = self.oracle.agreed();
@@ -368,12 +382,14 @@ impl Simulation {
         work: impl FnOnce(&mut SimMachine, u64, &mut Rng, &mut StepResult),
     ) {
         let mut step = StepResult::default();
+        let before = self.oracle.holding(&self.machines[index]);
         work(&mut self.machines[index], self.now, &mut self.rng, &mut step);
+        self.check(self.oracle.on_step(&self.machines[index], before));
         for note in std::mem::take(&mut step.notes) {
             let process = self.machines[index].process();
             self.note(|| format!("m{index} ({}): {note}", process.map_or("-".into(), |one| one.to_string())));
         }
-        self.oracle.note_holder(&self.machines[index]);
+        self.oracle.note_holder(&self.machines[index], before.1);
         let forgotten = self.oracle.topology.forgotten.len();
         let committed = self.oracle.on_committed(&self.machines, index, &self.setup);
         self.check(committed);
@@ -390,6 +406,9 @@ impl Simulation {
         let (machine, life) = (index, self.machines[index].life);
         for at in step.wakes {
             self.schedule(at, SimEvent::Wake { machine, life });
+        }
+        if step.discarded || step.led.is_some() {
+            self.disturb_repair(index);
         }
         if step.discarded {
             let discarded = self.oracle.on_discard(&self.machines[index]);
@@ -498,6 +517,7 @@ impl Simulation {
         let process = self.machines[index].process();
         self.note(|| format!("m{index} starts as {process:?}"));
         self.step(index, |machine, now, rng, step| machine.tick(now, rng, step));
+        self.disturb_repair(index);
         let at = self.now + self.rng.u64(1..TICK);
         self.schedule(at, SimEvent::Tick { machine, life });
     }
@@ -512,7 +532,7 @@ impl Simulation {
 
     /// Tells the oracle that a process has ended and its data may be lost, and schedules its restart.
     pub(crate) fn gone(&mut self, machine: usize, start_after: u64) {
-        self.oracle.note_holder(&self.machines[machine]);
+        self.oracle.note_holder(&self.machines[machine], true);
         self.oracle.on_loss(&self.machines);
         self.schedule(self.now + start_after, SimEvent::Start { machine });
     }
@@ -599,7 +619,7 @@ impl Simulation {
     }
 
     /// Returns the index of the machine that a fault targets, resolving the placeholders `LEADER` and `PRIMARY`.
-    fn named(&self, machine: usize) -> usize {
+    pub(crate) fn named(&self, machine: usize) -> usize {
         match machine {
             LEADER => self.raft_leader(),
             PRIMARY => self.machines.iter().position(|machine| self.is_primary(machine)).unwrap_or(0),
@@ -736,7 +756,7 @@ impl Simulation {
                 )),
                 running.and_then(|running| running.node.agent().leads()),
                 running.and_then(|running| running.node.agent().follows()),
-                running.and_then(|running| running.data.position()),
+                running.map(|running| running.data.position()),
                 machine.is_hung(self.now),
                 running.map(|running| running.data.link()),
             )

@@ -84,6 +84,21 @@ fn a_thousand_seeds_with_two_servers_and_a_witness_hold() {
 }
 
 #[test]
+fn the_best_copy_survives_second_faults_during_repairs() {
+    let violation = |seed| run(SimKind::Repairs, seed, SafetyRules::default(), false).violation;
+    assert_eq!(first(0..1_000, violation), None, "`cargo xtask sim --shards repairs --seed N` shows how");
+    is_missed(SafetyRule::AwaitCopies, SimKind::Repairs, 0..1_000);
+    is_missed(SafetyRule::StoreFirst, SimKind::Repairs, 0..100);
+}
+
+#[test]
+fn after_a_power_cut_a_majority_with_every_write_goes_on() {
+    let violation = |seed| run(SimKind::Outage, seed, SafetyRules::default(), false).violation;
+    assert_eq!(first(0..500, violation), None, "`cargo xtask sim --shards outage --seed N` shows how");
+    is_missed(SafetyRule::CompleteCopy, SimKind::Outage, 0..100);
+}
+
+#[test]
 fn seeds_that_failed_once_hold() {
     for seed in REGRESSIONS {
         assert_eq!(violation(*seed), None, "seed {seed}");

@@ -71,6 +71,16 @@ impl SmallDisk {
         run(Command::new("mount").args(["-o", "remount,abort"]).arg(&self.dir))
     }
 
+    /// Drops what was not synced, as a power cut does. No process may use the disk.
+    ///
+    /// # Errors
+    /// When it cannot be mounted again.
+    pub fn cut_power(&self) -> Result<()> {
+        self.fail()?;
+        run(Command::new("umount").arg(&self.dir))?;
+        run(Command::new("mount").args(["-o", "loop"]).arg(self.dir.with_extension("disk")).arg(&self.dir))
+    }
+
     /// Goes on with what waited; nothing, if it is not frozen.
     pub fn thaw(&self) {
         let _ = run(Command::new("fsfreeze").arg("-u").arg(&self.dir));

@@ -37,7 +37,7 @@ const ROWS: &[Setting] = &[
         .about("how many of these snapshots are kept"),
     Setting::new("last-backup-time", int(0, i64::MAX), "0")
         .about("Unix time of the last backup, for the metrics; `backup --keep` sets it"),
-    Setting::new("appendonly", ValueKind::Bool, "no").of_data().about("every write goes into the append-only file"),
+    Setting::new("appendonly", ValueKind::Bool, "no").of_data().about("every write goes into the append-only file; on for a new node of a deployment whose settings name neither this nor `save`"),
     Setting::new(
         "appendfilename",
         ValueKind::FileName("appendfilename can't be a path, just a filename"),

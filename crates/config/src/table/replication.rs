@@ -39,11 +39,11 @@ const ROWS: &[Setting] = &[
     Setting::new("repl-diskless-sync-delay", int(0, I32), "5").about("above 0, a full sync waits 100 ms for more replicas to share it"),
     Setting::new("repl-diskless-sync-max-replicas", int(0, I32), "0").about("the number of waiting replicas that ends that wait; 0: none does"),
     Setting::new("repl-diskless-load", ValueKind::Choice(&["disabled", "on-empty-db", "swapdb"]), "disabled")
-        .no_effect("a replica always parses the snapshot as it comes, into the emptied keyspace"),
+        .no_effect("a replica keeps its data until it has received and checked the whole snapshot"),
     Setting::new(
         "propagation-error-behavior",
         ValueKind::Choice(&["ignore", "panic", "panic-on-replicas"]),
         "ignore",
     )
-    .no_effect("errors in the stream are logged and counted"),
+    .no_effect("errors in the stream are logged and counted, and a read-only replica copies all data again"),
 ];

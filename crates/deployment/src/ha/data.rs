@@ -2,10 +2,12 @@
 //! streams tell in return.
 
 use super::commit::SharedCommit;
+use super::peers::HaRaftGroup;
 use crate::Shared;
 use redoubt_engine::core::Core;
 use redoubt_engine::core::vital::VitalThread;
-use redoubt_ha::node::DataOrder;
+use redoubt_ha::node::{DataOrder, DataReport};
+use redoubt_ha::stored_copy::StoredCopy;
 use redoubt_ha::{Epoch, Process};
 use redoubt_links::{Membership, Watcher};
 use redoubt_locks::Mutex;
@@ -36,6 +38,8 @@ pub(super) struct DataPlaneEvents {
     /// The epoch of a primary that cannot go on from what is held, and 1; 0: none.
     resync: AtomicU64,
     loaded: AtomicBool,
+    /// The facts that earlier processes have stored about the loaded files.
+    pub(super) stored: Mutex<Option<Arc<StoredCopy>>>,
     /// The last order that was carried out.
     done: AtomicU64,
     /// The last of the drains that are over.
@@ -48,12 +52,35 @@ impl DataPlaneEvents {
         DataPlaneEvents { core: Arc::downgrade(core), ..DataPlaneEvents::default() }
     }
 
-    pub(super) fn take_receiving(&self) -> BTreeSet<(Process, Epoch)> {
-        std::mem::take(&mut self.receiving.lock())
-    }
-
-    pub(super) fn take_resync(&self) -> Option<Epoch> {
-        self.resync.swap(0, Acquire).checked_sub(1).map(Epoch)
+    /// Returns the state of the data plane, and takes its events.
+    pub(super) fn report(&self, shared: &Arc<Shared>, group: &HaRaftGroup) -> DataReport {
+        let replication = &shared.replication;
+        // Before the position is looked at: nobody acknowledges what is not there, and nothing is written after a drain.
+        let (done, drained) = (self.last_done(), self.drained.load(Acquire));
+        let resync = self.resync.swap(0, Acquire).checked_sub(1).map(Epoch);
+        let progress = self.commit.progress(&shared.log);
+        let position = self.is_loaded().then(|| replication.position(shared)).flatten();
+        let (shard, is_of_other_deployment) = (
+            replication.held_shard(shared, group.cluster()),
+            replication.is_of_other_deployment(group.cluster()),
+        );
+        if (group.was_outdated() || is_of_other_deployment) && self.stored.lock().take().is_some() {
+            let shared = Arc::clone(shared);
+            tokio::task::spawn_blocking(move || shared.recovery.forget_earlier());
+        }
+        let stored = self.stored.lock().clone();
+        let receiving = std::mem::take(&mut *self.receiving.lock()).into_iter().collect();
+        DataReport {
+            done,
+            drained,
+            resync,
+            position,
+            shard,
+            is_of_other_deployment,
+            stored,
+            progress,
+            receiving,
+        }
     }
 
     /// Records that the data is loaded and wakes the driver. Orders are carried out from now on.
@@ -67,11 +94,6 @@ impl DataPlaneEvents {
     pub(super) fn drained(&self, number: u64) {
         self.drained.fetch_max(number, Release);
         self.arrived.notify_one();
-    }
-
-    /// The last drain that is over.
-    pub(super) fn last_drained(&self) -> u64 {
-        self.drained.load(Acquire)
     }
 
     /// The last order that was carried out.
@@ -137,6 +159,11 @@ impl OrderQueue {
         let _ = self.sender.send(task);
     }
 
+    /// Gives an order of the driver itself, which concerns no other node.
+    pub(super) fn give_own(&self, number: u64, order: DataOrder) {
+        self.give(OrderTask { number, order, deployment: 0, address: None });
+    }
+
     /// Starts the thread that executes the orders, once the data is loaded.
     pub(super) fn start(&mut self, shared: &Arc<Shared>) -> std::io::Result<()> {
         let Some(waiting) = self.waiting.take_if(|_| self.data_events.is_loaded()) else { return Ok(()) };
@@ -175,7 +202,12 @@ fn carry_out(shared: &Arc<Shared>, task: OrderTask) {
             }
         }
         DataOrder::Rest => replication.rest(shared),
-        DataOrder::SetIncarnation(me) => replication.new_life(me),
+        DataOrder::SetIncarnation(me) => {
+            replication.new_life(me);
+            shared.recovery.begin_incarnation(shared, me.incarnation);
+        }
+        DataOrder::OnlyCopy(on) => shared.aof.set_only_copy(shared, on),
+        DataOrder::BoundAbsent(nodes) => replication.bound_absent(shared, nodes),
         DataOrder::Discard => replication.discard(),
         DataOrder::Empty => replication.begin_empty(shared),
         DataOrder::Settings(settings) => super::settings::take_over(shared, &settings),

@@ -136,6 +136,7 @@ impl HaDriver {
             shared.replication.watch(Arc::clone(&data_events) as _);
             PreviousNode { orders: OrderQueue::new(Arc::clone(&data_events)), data_events, asked: 0 }
         });
+        orders.give_own(asked, DataOrder::SetIncarnation(group.me()));
         let invitation = Invitation::read(&group).await;
         let setup = NodeSetup {
             me: group.me(),
@@ -241,12 +242,8 @@ impl HaDriver {
         self.group.stop().await;
         self.departure.map(|departure| {
             let asked = self.node.asked() + 1;
-            self.orders.give(OrderTask {
-                number: asked,
-                order: DataOrder::Rest,
-                deployment: 0,
-                address: None,
-            });
+            self.orders.give_own(asked - 1, DataOrder::OnlyCopy(false));
+            self.orders.give_own(asked, DataOrder::Rest);
             (PreviousNode { orders: self.orders, data_events: self.data_events, asked }, departure)
         })
     }
@@ -415,17 +412,7 @@ impl HaDriver {
     }
 
     async fn report_data_events(&mut self) {
-        // Before the position is looked at: nobody acknowledges what is not there, and nothing is written after a drain.
-        let (done, drained) = (self.data_events.last_done(), self.data_events.last_drained());
-        let (resync, progress) =
-            (self.data_events.take_resync(), self.data_events.commit.progress(&self.shared.log));
-        let position =
-            self.data_events.is_loaded().then(|| self.shared.replication.position(&self.shared)).flatten();
-        let shard = self.shared.replication.held_shard(&self.shared, self.group.cluster());
-        let is_void = self.data_events.is_loaded() && self.shared.replication.has_given_up(&self.shared);
-        let receiving = self.data_events.take_receiving().into_iter().collect();
-        let report =
-            node::DataReport { done, drained, resync, position, shard, is_void, progress, receiving };
+        let report = self.data_events.report(&self.shared, &self.group);
         self.step(NodeInput::DataReport(report)).await;
     }
 

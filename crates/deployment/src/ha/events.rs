@@ -23,7 +23,7 @@ pub(super) fn tell(event: &HaEvent, view: &View) {
         }
         HaEvent::NoCandidate { why: FailoverBlocker::ForMember(node), .. } => {
             tracing::warn!(
-                "No primary: waiting for {}, which has what was acknowledged. Start it again",
+                "No primary: waiting for {}, which may have acknowledged writes that the others lack",
                 name(*node)
             );
         }

@@ -2,9 +2,10 @@
 //! time without a primary.
 
 use super::driver::HaDriver;
-use super::outage::OutageFacts;
+use super::outage::{OutageCause, OutageFacts};
 use super::{Founders, Ha, Route, View};
 use redoubt_commands::CommandError;
+use redoubt_ha::topology::Shard;
 use redoubt_ha::{NodeId, Time, TimeSpan};
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -21,6 +22,8 @@ pub(crate) struct NodeMeasures {
     pub(crate) round_trips: BTreeMap<NodeId, Duration>,
     /// The cause of a long time without a primary.
     pub(crate) outage: Option<String>,
+    /// The members that any shard waits for, as a cause.
+    pub(crate) awaited: Option<String>,
 }
 
 fn has_primary(view: &View, now: Time) -> bool {
@@ -36,7 +39,8 @@ impl Ha {
     /// Adds the cause of a long time without a primary to a CLUSTERDOWN error.
     #[must_use]
     pub fn explain(&self, error: CommandError) -> CommandError {
-        match &self.measures.lock().outage {
+        let measures = self.measures.lock();
+        match measures.outage.as_ref().or(measures.awaited.as_ref()) {
             Some(cause) if error.to_string().starts_with("CLUSTERDOWN") => {
                 CommandError::owned(format!("{error}: {cause}"))
             }
@@ -55,8 +59,12 @@ impl HaDriver {
             lookup: lookup.as_ref().map(|(_, took)| *took).unwrap_or_default(),
             round_trips: self.group.round_trips(),
             outage: None,
+            awaited: None,
         };
         let (view, now) = (self.ha().view(), redoubt_consensus::now());
+        let awaited = self.missing_members(view.topology.shards.values().filter(|_| !view.is_cut_off), now);
+        measures.awaited = (!awaited.is_empty())
+            .then(|| OutageCause::Awaited(awaited).to_string().replace(char::is_control, " "));
         let outage = self.outage.take().unwrap_or((now, Vec::new()));
         if !has_primary(&view, now) {
             let (since, mut logged) = outage;
@@ -74,6 +82,14 @@ impl HaDriver {
         *self.ha().measures.lock() = measures;
     }
 
+    fn missing_members<'s>(&self, shards: impl IntoIterator<Item = &'s Shard>, now: Time) -> Vec<String> {
+        shards
+            .into_iter()
+            .flat_map(|shard| self.node.missing_members(now, shard))
+            .map(|node| self.name(node))
+            .collect()
+    }
+
     fn outage_facts(&self, view: &View, measures: &NodeMeasures, now: Time) -> OutageFacts {
         let voters = &view.standing.voters;
         let founders = match *self.ha().founders.lock() {
@@ -85,9 +101,6 @@ impl HaDriver {
             count => voters.iter().filter(|node| !view.is_down(**node, now)).count() > count / 2,
         };
         let farthest = measures.round_trips.iter().max_by_key(|(_, trip)| **trip);
-        let in_sync = view.shard().into_iter().flat_map(|shard| shard.in_sync.keys().copied());
-        let (silent, heard): (Vec<NodeId>, Vec<NodeId>) = in_sync.partition(|node| view.is_down(*node, now));
-        let can_lead = heard.into_iter().any(|node| view.is_in_sync(node));
         let outdated =
             self.group.outdated_peers().into_iter().chain(self.group.is_outdated().then_some(view.me.node));
         OutageFacts {
@@ -100,7 +113,7 @@ impl HaDriver {
             sync: self.group.latency().sync.into(),
             lookup: None,
             failures: self.group.failed_links().into_iter().chain(self.search.failed_lookups()).collect(),
-            awaited: silent.into_iter().filter(|_| !can_lead).map(|node| self.name(node)).collect(),
+            awaited: self.missing_members(view.shard(), now),
         }
     }
 }

@@ -16,6 +16,7 @@
 mod address;
 mod commit;
 mod data;
+mod default_persistence;
 mod driver;
 mod encryption;
 mod events;
@@ -40,6 +41,8 @@ mod start;
 mod view;
 mod watchdog;
 
+#[doc(hidden)]
+pub use default_persistence::choose_persistence;
 pub(crate) use key::{hex, is_key};
 pub(crate) use measures::NodeMeasures;
 #[doc(hidden)]
@@ -49,8 +52,8 @@ pub use peers::Invitation;
 #[doc(hidden)]
 pub use peers::new_name;
 pub use redoubt_engine::admission::gate::{Gate, Tenure};
-#[doc(hidden)]
 pub use settings::FOLLOW;
+pub(crate) use settings::FOLLOW_REPEATED;
 pub(crate) use settings::HOST_NAME;
 #[doc(hidden)]
 pub use start::{ReadyNode, know_oneself, start};
@@ -482,6 +485,12 @@ impl Ha {
             return Err(format!(
                 "a witness holds no data, and the files in {folder} have {keys} keys. Give it an empty folder"
             ));
+        }
+        let stored = shared.replication.examine_loaded(shared, !self.had_record.load(Relaxed));
+        let stored = stored
+            .map_err(|error| format!("recovery.state is out of date and cannot be changed: {error}"))?;
+        if let Some(data_events) = self.data_events.get() {
+            *data_events.stored.lock() = Some(Arc::new(stored));
         }
         if shared.slots.is_none() || self.had_record.load(Relaxed) {
             return Ok(());

@@ -28,7 +28,7 @@ pub(super) struct OutageFacts {
     pub(super) lookup: Option<(String, Duration)>,
     /// The addresses and names that lead to no node, each with the reason.
     pub(super) failures: BTreeMap<String, String>,
-    /// The silent nodes of the in-sync set, if no other is left.
+    /// The silent nodes that may have acknowledged writes which no other has.
     pub(super) awaited: Vec<String>,
 }
 
@@ -38,11 +38,13 @@ pub(super) enum OutageCause {
     OutdatedFolders(Vec<String>),
     FullDisk,
     SlowLookup(String, Duration),
-    Unreachable(BTreeMap<String, String>),
+    /// The addresses with their errors, and true if the deployment has not begun.
+    Unreachable(BTreeMap<String, String>, bool),
     Far(String, Duration),
     Awaited(Vec<String>),
     SlowDisk(Duration),
     Founders,
+    NoMajority,
     NoCandidate,
 }
 
@@ -56,13 +58,16 @@ impl OutageFacts {
         let lookup = self.lookup.filter(|(_, took)| !self.hears_enough && *took > SLOW_LOOKUP);
         match (far, lookup) {
             _ if !self.outdated.is_empty() => OutageCause::OutdatedFolders(self.outdated),
+            _ if self.hears_enough && !self.awaited.is_empty() => OutageCause::Awaited(self.awaited),
             _ if self.lacks_space => OutageCause::FullDisk,
             (Some((node, trip)), _) => OutageCause::Far(node, trip),
             (_, Some((name, took))) => OutageCause::SlowLookup(name, took),
-            _ if !self.hears_enough && !self.failures.is_empty() => OutageCause::Unreachable(self.failures),
+            _ if !self.hears_enough && !self.failures.is_empty() => {
+                OutageCause::Unreachable(self.failures, self.is_new)
+            }
             _ if self.sync > self.node_timeout / 2 && self.hears_enough => OutageCause::SlowDisk(self.sync),
-            _ if !self.awaited.is_empty() => OutageCause::Awaited(self.awaited),
             _ if self.is_new => OutageCause::Founders,
+            _ if !self.hears_enough => OutageCause::NoMajority,
             _ => OutageCause::NoCandidate,
         }
     }
@@ -83,13 +88,14 @@ impl fmt::Display for OutageCause {
                 "the DNS lookup of {name} takes {} ms. Mend the resolver, or put IP addresses into ha-peers and ha-announce-peers",
                 took.as_millis()
             ),
-            OutageCause::Unreachable(failures) => {
+            OutageCause::Unreachable(failures, is_new) => {
                 let all: Vec<String> =
                     failures.iter().take(3).map(|(at, why)| format!("{at} ({why})")).collect();
                 write!(
                     f,
-                    "no connection to {}. Start these nodes, or check ha-peers and ha-port",
-                    all.join(", ")
+                    "no connection to {}. Start these nodes, or check {}ha-peers and ha-port",
+                    all.join(", "),
+                    if *is_new { "ha-bootstrap-expect, " } else { "" }
                 )
             }
             OutageCause::Far(node, trip) => write!(
@@ -100,8 +106,9 @@ impl fmt::Display for OutageCause {
             ),
             OutageCause::Awaited(nodes) => write!(
                 f,
-                "only {} has all acknowledged writes, and does not answer. Start it, or give its data up with CLUSTER FORGET",
-                nodes.join(" or ")
+                "waiting for {}, which may have acknowledged writes that no running node has. Start it, or give its data up with \
+                 CLUSTER FORGET",
+                nodes.join(" and for ")
             ),
             OutageCause::SlowDisk(sync) => write!(
                 f,
@@ -111,8 +118,9 @@ impl fmt::Display for OutageCause {
             OutageCause::Founders => f.write_str(
                 "too few nodes are ready to begin the deployment. Check ha-peers and ha-bootstrap-expect",
             ),
+            OutageCause::NoMajority => f.write_str("too few of the nodes that vote answer. See INFO ha"),
             OutageCause::NoCandidate => f.write_str(
-                "the nodes in sync load their data, hang, or have replica-priority 0. See INFO ha",
+                "the nodes with the newest data load them, hang, or have replica-priority 0. See INFO ha",
             ),
         }
     }

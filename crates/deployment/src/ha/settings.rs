@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 
 /// The primary outside of the deployment that it follows.
 pub const FOLLOW: &str = "ha-follow";
+/// Entry that changes whenever an operator names the same source again.
+pub(crate) const FOLLOW_REPEATED: &str = "ha-follow repeated";
 /// Setting for the number of replicas per shard. Primaries that used different numbers would move slots back and forth.
 const COPIES: &str = "cluster-replicas-per-shard";
 /// Prefix of the entries that hold a node's hostname instead of a setting. The node id follows.
@@ -28,7 +30,9 @@ const LOOK_AGAIN: Duration = Duration::from_millis(20);
 /// Applies the committed settings. Call it on a thread that may block.
 pub(super) fn take_over(shared: &Arc<Shared>, settings: &BTreeMap<String, String>) {
     take_over_indexes(shared, settings);
-    for (name, value) in settings.iter().filter(|(name, _)| *name != SEARCH_INDEXES) {
+    for (name, value) in
+        settings.iter().filter(|(name, _)| *name != SEARCH_INDEXES && *name != FOLLOW_REPEATED)
+    {
         if name.starts_with(HOST_NAME) || name.starts_with(LEAVING) || shared.config.read().holds(name, value)
         {
             continue;
@@ -46,6 +50,7 @@ pub(super) fn take_over(shared: &Arc<Shared>, settings: &BTreeMap<String, String
     // Not what this node's own file says: nodes may have different ones.
     let source = settings.get(FOLLOW).filter(|source| !source.is_empty());
     shared.replication.follow_outside(shared, source.and_then(|source| source.parse().ok()));
+    shared.replication.repeat_follow(settings.get(FOLLOW_REPEATED).cloned());
 }
 
 /// Passes the definitions of search indexes among the agreed settings to the keyspace.

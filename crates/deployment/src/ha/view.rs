@@ -46,6 +46,8 @@ pub struct Endpoint {
 }
 
 const CUT_OFF: &str = "a majority of the deployment's nodes cannot be reached";
+const NOT_BEGUN: &str =
+    "this node has found no deployment, and a new one waits for the number of nodes in ha-bootstrap-expect";
 
 /// This node's routing of data commands: run them here, send them to the primary, wait for one, or report that it is down.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -393,6 +395,7 @@ impl View {
         let primary = match self.role {
             Role::Primary { serving: true, .. } => return Route::Local,
             _ if self.is_starting() => return Route::Wait,
+            _ if self.is_cut_off && self.cluster.is_none() => return Route::Down(NOT_BEGUN),
             _ if self.is_cut_off => return Route::Down(CUT_OFF),
             Role::Replica { primary, .. } => Some(primary),
             Role::Nobody if self.is_witness() => self.shard().map(|shard| shard.primary),

@@ -3,7 +3,8 @@
 //! A commit copies its bytes into a queue (`queue`). Replies wait in the log until their bytes are in the file, so that the
 //! end of the process loses nothing that was acknowledged: workers write for themselves, at the end of their turn
 //! (`write_through`), and a thread writes what is left over and syncs (`writer`). Where failover is built in the other
-//! copies outlive the process, and nobody waits. With `appendfsync always` replies wait until the bytes are safe, and the
+//! copies outlive the process, and replies wait only while there is none.
+//! With `appendfsync always` replies wait until the bytes are safe, and the
 //! thread does all of it; one sync serves everything that has gathered. A rewrite is a cut of the keyspace, written as the
 //! next base file, while the next incremental file begins at the cut's offset (`rewrite`).
 
@@ -26,7 +27,10 @@ use redoubt_config::Values;
 use redoubt_engine::log::{Consumer, ReleaseGate};
 use redoubt_locks::Mutex;
 use redoubt_persistence::aof::{Directory, Mark};
+use redoubt_persistence::disk::Folder;
 use redoubt_replication::ReplId;
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
@@ -60,9 +64,9 @@ impl Policy {
     }
 
     /// True if replies wait for the file, since written data survives the process even without a sync. In a deployment
-    /// replicas ensure that, so replies wait for the disk only with `always`.
+    /// replicas ensure that while there are any in sync.
     fn holds(self, shared: &Storage) -> bool {
-        self == Policy::Always || shared.gate.is_none()
+        self == Policy::Always || shared.gate.is_none() || shared.aof.is_only_copy.load(SeqCst)
     }
 }
 
@@ -117,6 +121,10 @@ pub struct Aof {
     /// Time of the next check that the files still exist, by `steady_ms`.
     look_at_ms: AtomicI64,
     resuming: Mutex<()>,
+    /// True on a primary of a deployment without replicas in sync.
+    is_only_copy: AtomicBool,
+    /// The `dir` in which this server has locked the files, and the lock.
+    locked: Mutex<Option<(PathBuf, Box<dyn Send + Sync>)>>,
     /// For INFO.
     pub figures: Figures,
 }
@@ -153,6 +161,49 @@ impl Aof {
         let values = shared.values();
         let directory = Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname);
         directory.ok()?.state().ok()?.map(|(mark, _)| mark)
+    }
+
+    /// Opens the folder in order to change it, and keeps other servers from doing so.
+    ///
+    /// # Errors
+    /// When another server writes these files, or the folder cannot be used.
+    pub fn open_locked(&self, shared: &Storage) -> io::Result<Directory> {
+        let values = shared.values();
+        let mut locked = self.locked.lock();
+        let is_there = || shared.folder().subfolder(&values.appenddirname)?.exists(&lock_name(&values));
+        if !(locked.as_ref().is_some_and(|(dir, _)| *dir == values.dir) && is_there().unwrap_or(false)) {
+            *locked = None;
+            *locked = Some((values.dir.clone(), lock_files(&*shared.folder(), &values)?));
+        }
+        Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname)
+            .map_err(io::Error::other)
+    }
+
+    /// Lets other servers write the files.
+    pub(crate) fn unlock(&self) {
+        *self.locked.lock() = None;
+    }
+
+    /// Returns the offset of the log after the last command that was queued for the file, while it is written.
+    pub(crate) fn data_end(&self) -> Option<u64> {
+        let running = self.running.lock();
+        Some(running.as_ref().filter(|running| !running.awaits_base)?.appender.as_ref()?.queue.data_end())
+    }
+
+    /// Sets whether this node is the only copy of its shard, whose replies wait for the file. If so, returns when the earlier
+    /// writes are in the file too, or the disk has refused them.
+    pub fn set_only_copy(&self, shared: &Storage, on: bool) {
+        self.is_only_copy.store(on, SeqCst);
+        let running = self.running.lock();
+        let Some(ActiveAof { appender: Some(appender), awaits_base: false, .. }) = &*running else { return };
+        shared.log.switch(&appender.hold, self.policy().holds(shared));
+        let (queue, writer) = (Arc::clone(&appender.queue), Arc::clone(&appender.writer));
+        drop(running);
+        if on && self.policy() != Policy::Always {
+            writer.lock().write_queued();
+            // Its thread has to sync that, or to try again.
+            queue.nudge();
+        }
     }
 
     /// Bytes that are not in the file yet.
@@ -197,9 +248,9 @@ impl Aof {
 
     /// Writes the queued commands on the calling worker, whose replies wait for that, if it can be done at once.
     /// Otherwise the writer's thread does it: without delay, or after its usual one if the file is just being opened or
-    /// closed. Does nothing with `appendfsync always` or in a deployment.
+    /// closed. Does nothing with `appendfsync always`, or if replies do not wait.
     pub fn write_through(&self, shared: &Storage) {
-        if self.policy() == Policy::Always || shared.gate.is_some() {
+        if self.policy() == Policy::Always || !self.policy().holds(shared) {
             return;
         }
         // Held for longer only while files are opened or closed.
@@ -267,8 +318,29 @@ impl Aof {
     }
 }
 
+fn lock_name(values: &Values) -> String {
+    format!(".{}.lock", values.appendfilename)
+}
+
+/// Locks the append-only files below `root` until the result is dropped. Creates their folder if it is missing.
+///
+/// # Errors
+/// When another server writes these files, or the folder cannot be used.
+pub fn lock_files(root: &dyn Folder, values: &Values) -> io::Result<Box<dyn Send + Sync>> {
+    let folder = &values.appenddirname;
+    root.make_subfolder(folder).and_then(|folder| folder.lock(&lock_name(values))).map_err(
+        |error| match error.kind() {
+            io::ErrorKind::WouldBlock => io::Error::other(format!(
+                "another server is writing {folder}/{}. Give each server a 'dir' of its own",
+                values.appendfilename
+            )),
+            kind => io::Error::new(kind, format!("{folder}: {}", redoubt_config::os_reason(&error))),
+        },
+    )
+}
+
 /// Removes the files that the last rewrites have replaced. What cannot be removed now is tried again after the next one.
-fn remove_history(directory: &mut Directory) {
+pub(crate) fn remove_history(directory: &mut Directory) {
     match directory.remove_history() {
         Ok(names) => {
             for name in names {

@@ -27,6 +27,8 @@ pub(super) struct AofBatch {
     /// Run of the log they end in, and its offset after them.
     pub(super) run: u64,
     pub(super) end: u64,
+    /// The offset after the last of these commands, without the pings that follow it; 0 if there is none.
+    pub(super) data_end: u64,
     /// The log has got further, by what is not written.
     pub(super) passed: bool,
     /// Set if the commands after this batch go to the next file.
@@ -59,6 +61,8 @@ struct AofQueueState {
     stream: Option<ReplId>,
     /// Replication offset of the next command, if it follows from the file's contents.
     expected: Option<u64>,
+    /// The offset after the last command that was queued, or at which the queue began.
+    data_end: u64,
 }
 
 /// Commands that wait for the writer of the append-only file.
@@ -88,6 +92,7 @@ impl Consumer for AofQueue {
         inner.longest = inner.longest.max(frames.len());
         inner.current.bytes.extend_from_slice(frames);
         inner.current.end = offset + frames.len() as u64;
+        (inner.current.data_end, inner.data_end) = (inner.current.end, inner.current.end);
         self.note_memory(&inner);
         // Costs nothing unless the writer waits.
         self.filled.notify_one();
@@ -104,6 +109,7 @@ impl Consumer for AofQueue {
     fn attached(&self, run: u64, offset: u64) {
         let mut inner = self.inner.lock();
         (inner.current.run, inner.current.end, inner.current.passed) = (run, offset, true);
+        inner.data_end = offset;
         self.filled.notify_one();
     }
 
@@ -287,6 +293,10 @@ impl AofQueue {
     /// Returns the length in bytes of the longest appended piece that may still be unwritten.
     pub(super) fn longest(&self) -> usize {
         self.inner.lock().longest
+    }
+
+    pub(super) fn data_end(&self) -> u64 {
+        self.inner.lock().data_end
     }
 
     /// Bytes that wait.

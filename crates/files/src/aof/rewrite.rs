@@ -130,8 +130,7 @@ fn prepare(
         ));
     }
     let values = shared.values();
-    let directory = Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname)
-        .map_err(|error| error.to_string())?;
+    let directory = shared.aof.open_locked(shared).map_err(|error| error.to_string())?;
     let directory = Arc::new(Mutex::new(directory));
     let Some(running) = state else { return Ok((directory, IncrementalPlan::Alone)) };
     let file = directory.lock().begin_apart().map_err(|error| os_reason(&error))?;
@@ -202,8 +201,11 @@ fn rewrite_if_removed(shared: &Storage) {
 /// When it cannot begin; everything is as before then.
 #[expect(clippy::result_unit_err, reason = "the reason is logged")]
 pub fn enable(shared: &Arc<Storage>) -> Result<(), ()> {
-    let values = shared.values();
-    let directory = Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname)
+    // Replies do not wait for a file without a base.
+    shared.recovery.revoke().map_err(|error| tracing::error!("Can't begin the append-only file: {error}"))?;
+    let directory = shared
+        .aof
+        .open_locked(shared)
         .map_err(|error| tracing::error!("Can't open the append-only file: {error}"))?;
     let directory = Arc::new(Mutex::new(directory));
     *shared.aof.running.lock() = Some(ActiveAof { directory, appender: None, awaits_base: true });

@@ -21,23 +21,24 @@ use std::sync::atomic::Ordering::Relaxed;
 /// # Errors
 /// The error of the file system; nothing has begun then.
 pub fn start(shared: &Arc<Storage>, directory: Directory) -> io::Result<()> {
-    append_to(shared, directory, !shared.values().aof_disable_auto_gc)
+    append_to(shared, directory, false)
 }
 
-/// Begins to append behind a base file of the data, which have been loaded from elsewhere. What the folder had is not needed
-/// any more, and stays until the next rewrite all the same.
+/// Begins to append behind a base file of the data, which have been loaded from elsewhere. The files that a start has
+/// not loaded are set aside.
 ///
 /// # Errors
 /// The error of the file system; nothing has begun then, and the data are where they were.
 pub fn start_anew(shared: &Arc<Storage>) -> io::Result<()> {
     super::rewrite::write_base(shared)?;
-    let values = shared.values();
-    let directory = Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname);
-    append_to(shared, directory.map_err(io::Error::other)?, false)
+    append_to(shared, shared.aof.open_locked(shared)?, shared.loading.is_on())
 }
 
-fn append_to(shared: &Arc<Storage>, mut directory: Directory, removes_history: bool) -> io::Result<()> {
+fn append_to(shared: &Arc<Storage>, mut directory: Directory, keeps_history: bool) -> io::Result<()> {
     let values = shared.values();
+    for name in directory.set_aside_unused(keeps_history)? {
+        tracing::warn!("A file that was not loaded is kept as {}/{name}", directory.folder_name());
+    }
     for name in directory.remove_leftovers()? {
         tracing::info!("Removing the temporary file {name} that an interrupted rewrite has left");
     }
@@ -50,7 +51,7 @@ fn append_to(shared: &Arc<Storage>, mut directory: Directory, removes_history: b
     let verb = if new { "Creating" } else { "Opening" };
     tracing::info!("{verb} AOF incr file {name} on server start");
     directory.settle()?;
-    if removes_history {
+    if !values.aof_disable_auto_gc {
         super::remove_history(&mut directory);
     }
     let total = directory.total_len()?;
@@ -65,6 +66,7 @@ fn append_to(shared: &Arc<Storage>, mut directory: Directory, removes_history: b
     let directory = Arc::new(Mutex::new(directory));
     let hold = Arc::new(shared.log.local_hold());
     let (writer, thread) = AofWriter::new(shared, &queue, &directory, &hold, file, size)?.spawn()?;
+    figures.rewritten();
     let consumer: Arc<dyn Consumer> = Arc::clone(&queue) as _;
     shared.log.attach(Arc::clone(&consumer), Policy::of(&values).holds(shared).then_some(&*hold));
     let appender = Some(Appender { queue, consumer, hold, writer, thread });

@@ -157,6 +157,13 @@ impl AofWriter {
         outcome.is_ok()
     }
 
+    /// Writes everything that is queued, on the calling thread. Returns false if the disk refuses.
+    pub(super) fn write_queued(&mut self) -> bool {
+        let outcome = self.drain();
+        self.report(&outcome);
+        outcome.is_ok()
+    }
+
     fn policy(&self) -> Policy {
         self.shared.aof.policy()
     }
@@ -227,6 +234,9 @@ impl AofWriter {
         }
         self.shared.aof.figures.pending_bytes.store(0, Relaxed);
         self.end = (batch.run, batch.end);
+        if always {
+            self.shared.recovery.note_synced(batch.data_end);
+        }
         self.hold.release_of(batch.run, batch.end);
         if always && self.size == self.synced {
             self.note_synced(self.end);
@@ -384,6 +394,8 @@ impl AofWriter {
         match (&reason, &self.failing) {
             (Some(reason), before) if before.as_ref() != Some(reason) => {
                 tracing::error!("Error writing to the AOF file: {reason}");
+                // Reads do not wait for the file now. No write is acknowledged unsynced, even if the promise stays.
+                let _ = self.shared.recovery.revoke();
             }
             (None, Some(_)) => tracing::warn!("AOF write error looks solved, the server can write again."),
             _ => {}
@@ -412,8 +424,6 @@ fn turn(writer: &Mutex<AofWriter>, queue: &AofQueue) -> bool {
         queue.gather(GATHER);
     }
     let closed = queue.is_closed();
-    let mut writer = writer.lock();
-    let outcome = writer.drain();
-    writer.report(&outcome);
-    closed && (outcome.is_err() || queue.len() == 0)
+    let is_written = writer.lock().write_queued();
+    closed && (!is_written || queue.len() == 0)
 }

@@ -34,8 +34,8 @@ pub(super) struct FileTarget {
     unsynced: usize,
     bytes: u64,
     started: Instant,
-    /// Changes counted before the cut.
-    dirty: u64,
+    /// Changes counted before the cut, and the offset of the log there.
+    cut: (u64, u64),
 }
 
 impl FileTarget {
@@ -52,7 +52,7 @@ impl FileTarget {
             unsynced: 0,
             bytes: 0,
             started: Instant::now(),
-            dirty: 0,
+            cut: (0, 0),
         }
     }
 
@@ -71,8 +71,8 @@ impl Target for FileTarget {
         Purpose::Save
     }
 
-    fn cut(&mut self, _offset: u64) {
-        self.dirty = self.shared.stats.dirty();
+    fn cut(&mut self, offset: u64) {
+        self.cut = (self.shared.stats.dirty(), offset);
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -107,6 +107,6 @@ impl Target for FileTarget {
             tracing::info!("DB saved on disk: {} bytes in {seconds:.3} s", self.bytes);
         }
         let seconds = self.started.elapsed().as_secs();
-        self.shared.snapshots.saves.ended(&self.shared, self.trigger, self.dirty, seconds, &outcome);
+        self.shared.snapshots.saves.ended(&self.shared, self.trigger, self.cut, seconds, &outcome);
     }
 }

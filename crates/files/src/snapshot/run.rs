@@ -52,7 +52,8 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
     txn.acquire(shared.keyspace.all_partitions());
     let held = Instant::now();
-    let is_torn = shared.situation.any(Situation::TORN);
+    // Half-loaded data of a full sync must not replace any file either.
+    let is_torn = shared.situation.any(Situation::TORN | Situation::LOADING);
     let format = settled(format, &mut txn);
     let sink = Arc::new(Sink::new(format, facts, staged_max(shared), Arc::clone(&shared.memory.buffers)));
     let walk = txn.begin_cut(Arc::clone(&sink) as Arc<dyn CutSink>);

@@ -36,6 +36,8 @@ pub struct Saves {
     successes: AtomicU64,
     /// Changes the last save has in it, of those counted since the start.
     saved_changes: AtomicU64,
+    /// The offset of the log at the last save.
+    saved_offset: AtomicU64,
     /// End of the last successful save (at first, the server's start) and start of the last attempt, by `steady_ms`.
     last_ms: AtomicI64,
     tried_ms: AtomicI64,
@@ -52,6 +54,7 @@ impl Default for Saves {
             count: AtomicU64::new(0),
             successes: AtomicU64::new(0),
             saved_changes: AtomicU64::new(0),
+            saved_offset: AtomicU64::new(0),
             last_ms: AtomicI64::new(steady_ms()),
             tried_ms: AtomicI64::new(0),
             scheduled: AtomicBool::new(false),
@@ -80,6 +83,10 @@ impl Saves {
         self.count.load(Relaxed)
     }
 
+    pub(crate) fn saved_offset(&self) -> u64 {
+        self.saved_offset.load(Relaxed)
+    }
+
     pub(super) fn succeeded(&self) -> u64 {
         self.successes.load(Relaxed)
     }
@@ -103,7 +110,7 @@ impl Saves {
         &self,
         shared: &Storage,
         trigger: SaveTrigger,
-        dirty: u64,
+        (dirty, offset): (u64, u64),
         seconds: u64,
         outcome: &Result<(), SnapshotError>,
     ) {
@@ -117,6 +124,7 @@ impl Saves {
                 self.last.store(unix_ms() / 1000, Relaxed);
                 self.last_ms.store(steady_ms(), Relaxed);
                 self.saved_changes.store(dirty, Relaxed);
+                self.saved_offset.store(offset, Relaxed);
                 self.successes.fetch_add(1, Relaxed);
                 if background {
                     tracing::info!("Background saving terminated with success");
@@ -209,7 +217,7 @@ pub fn save_in_background(shared: &Arc<Storage>) -> Result<Ticket, Busy> {
 pub fn emptied(shared: &Arc<Storage>) {
     let snapshots = &shared.snapshots;
     // What is half loaded must not take the place of the file it comes from.
-    if shared.loading.is_on() {
+    if !shared.lineage.is_whole(shared) {
         return;
     }
     snapshots.cancel_save();

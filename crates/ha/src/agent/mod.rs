@@ -99,7 +99,7 @@ pub enum AgentEffect {
     /// `Follow` nothing is acknowledged and no stream is requested: an acknowledgement of the old data would count for
     /// the new.
     PersistIncarnation(Incarnation),
-    /// To replication: the data may be thrown away now, for a full resync.
+    /// To replication: a full resync from the present primary may replace the data.
     Discard,
     /// To the data threads: drop all data, regardless of its shard.
     Empty,
@@ -278,7 +278,12 @@ impl Agent {
             AgentInput::Tick => {}
             AgentInput::Topology(topology) => self.on_topology(now, topology, effects),
             AgentInput::Lease(lease) => self.on_lease(now, lease, effects),
-            AgentInput::Position(position) => self.position = position,
+            AgentInput::Position(position) => {
+                // A recovery may be waiting for it.
+                self.last_heartbeat
+                    .take_if(|_| self.position.is_none() && matches!(self.role, AgentRole::Nobody));
+                self.position = position;
+            }
             AgentInput::Progress(progress) => {
                 if let AgentRole::Primary(leadership) = &mut self.role {
                     leadership.take_progress(progress);
@@ -343,14 +348,17 @@ impl Agent {
             AgentRole::Primary(leadership) => Some(leadership.report(now, &self.timing)),
             _ => None,
         };
+        let is_in_sync =
+            self.topology.shard_of(self.me.node).is_some_and(|(_, shard)| shard.is_in_sync(self.me));
         effects.push(AgentEffect::Heartbeat(Box::new(Heartbeat {
             from: self.me,
             seq: self.seq,
             sent: now,
             announcement: self.announcement.clone(),
-            position: self.position.filter(|_| !self.will_discard() && !self.announcement.is_witness()),
+            position: self.position.filter(|_| !self.announcement.is_witness()),
             stalled_for: self.stalled_for,
-            writable: self.writable,
+            // A recovery passes over a writable node without a position.
+            writable: self.writable && (self.position.is_some() || is_in_sync),
             leading,
         })));
     }
@@ -390,7 +398,7 @@ impl Agent {
         self.discard_if_known(effects);
     }
 
-    /// Starts a new incarnation without data if this node was assigned to another shard, where its data is useless.
+    /// Starts a new incarnation if this node was assigned to another shard, where its data is useless.
     fn resettle(&mut self, effects: &mut Vec<AgentEffect>) {
         let next = Process { incarnation: self.me.incarnation.next(), ..self.me };
         // Only that entry gives a process that runs another number.
@@ -398,11 +406,11 @@ impl Agent {
             return;
         }
         self.fence_if_serving(effects);
-        (self.role, self.me, self.resync, self.position) = (AgentRole::Nobody, next, false, None);
+        (self.role, self.me, self.resync) = (AgentRole::Nobody, next, false);
         let begins = self.topology.shard_of(next.node).is_some_and(|(_, shard)| shard.primary == next);
+        effects.extend([AgentEffect::PersistIncarnation(next.incarnation), AgentEffect::Rest]);
         // Nobody has data for a shard that begins.
-        let without = if begins { AgentEffect::Empty } else { AgentEffect::Discard };
-        effects.extend([AgentEffect::PersistIncarnation(next.incarnation), AgentEffect::Rest, without]);
+        effects.extend(begins.then_some(AgentEffect::Empty));
     }
 
     fn become_nobody(&mut self, effects: &mut Vec<AgentEffect>) {
@@ -519,7 +527,6 @@ impl Agent {
             return;
         }
         if !self.rules.hold(SafetyRule::DiscardByEntry) {
-            self.position = None;
             effects.push(AgentEffect::Discard);
             return;
         }
@@ -539,20 +546,16 @@ impl Agent {
         self.heartbeat(now, effects);
     }
 
-    /// True if the local data is about to be discarded, which rules this node out for promotion. Data is kept while the
-    /// primary that would replace it is known to be gone; that primary cannot return within the epoch.
-    fn will_discard(&self) -> bool {
-        let shard = self.topology.shard_of(self.me.node).map(|(_, shard)| shard);
-        self.resync && shard.is_some_and(|shard| self.topology.is_current(shard.primary))
-    }
-
+    /// Allows the full resync once no node relies on the old data, unless the primary is known to be gone.
     fn discard_if_known(&mut self, effects: &mut Vec<AgentEffect>) {
         let Some((_, shard)) = self.topology.shard_of(self.me.node) else { return };
         let counted_on = shard.in_sync.contains_key(&self.me.node);
-        if self.will_discard() && self.topology.is_current(self.me) && !counted_on {
+        if self.resync
+            && self.topology.is_current(shard.primary)
+            && self.topology.is_current(self.me)
+            && !counted_on
+        {
             self.resync = false;
-            // No heartbeat may tell of it any more, not even one of this very step.
-            self.position = None;
             effects.push(AgentEffect::Discard);
         }
     }

@@ -1,17 +1,19 @@
 //! The controller: chooses each shard's primary and in-sync set, and the Raft voters. It runs and receives heartbeats
 //! on every node, but acts only on the Raft leader.
 
+mod recovery;
 mod shards;
 #[cfg(test)]
 mod tests;
 
 use crate::entry::TopologyEntry;
 use crate::event::HaEvent;
-use crate::ids::{Epoch, NodeId, Process, ShardId};
+use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId};
 use crate::lease;
 use crate::membership;
 use crate::message::{HandoverRequest, Heartbeat, Lease};
 use crate::rules::{SafetyRule, SafetyRules};
+use crate::stored_copy::StoredCopy;
 use crate::time::{Time, TimeSpan, Timing};
 use crate::topology::{MandateHolder, Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +28,8 @@ pub enum ControllerInput {
     Topology(Arc<Topology>),
     /// By an agent, this node's included.
     Heartbeat(Box<Heartbeat>),
+    /// By a restarted node: the facts in its folder.
+    Stored(Process, StoredCopy),
     /// By Raft: this node leads the group.
     Elected {
         /// True if the previous leader transferred leadership, so its leases may still be valid.
@@ -94,6 +98,8 @@ struct LastHeartbeat {
     heartbeat: Box<Heartbeat>,
     /// Time of arrival.
     heard: Time,
+    /// Time at which this incarnation's first heartbeat arrived.
+    first_heard: Time,
     /// From when on silence is counted: later than that if this controller was stopped in between.
     at: Time,
     /// Time at which the node first reported its current position.
@@ -128,9 +134,10 @@ pub struct Controller {
     seen: BTreeMap<NodeId, LastHeartbeat>,
     /// Time of the last heartbeat of each removed member. Such nodes vote until they are replaced.
     leaving: BTreeMap<NodeId, Time>,
-    /// Time at which each node was moved to another shard. Its reported position may briefly still be that of the old
-    /// shard.
-    placed: BTreeMap<NodeId, Time>,
+    /// The facts that restarted nodes have reported, each with the incarnation that did.
+    stored: BTreeMap<NodeId, (Incarnation, StoredCopy)>,
+    /// The members of in-sync sets that were listed while `ha-acks` was `local`.
+    not_awaited: BTreeSet<Process>,
     /// From when on silence is counted for a node that was never heard.
     began: Time,
     last_step: Time,
@@ -169,7 +176,8 @@ impl Controller {
             tenure: 0,
             seen: BTreeMap::new(),
             leaving: BTreeMap::new(),
-            placed: BTreeMap::new(),
+            stored: BTreeMap::new(),
+            not_awaited: BTreeSet::new(),
             began: now,
             last_step: now,
             granted: BTreeMap::new(),
@@ -241,7 +249,10 @@ impl Controller {
         };
         match input {
             ControllerInput::Tick => {}
-            ControllerInput::Topology(topology) => self.on_topology(now, topology),
+            ControllerInput::Topology(topology) => self.on_topology(topology),
+            ControllerInput::Stored(from, stored) => {
+                return drop(self.stored.insert(from.node, (from.incarnation, stored)));
+            }
             ControllerInput::Heartbeat(heartbeat) => answer = self.on_heartbeat(now, heartbeat),
             ControllerInput::Elected { by_transfer } => self.become_leader(now, by_transfer, effects),
             ControllerInput::Deposed => self.leadership = None,
@@ -328,17 +339,14 @@ impl Controller {
         }
     }
 
-    fn on_topology(&mut self, now: Time, topology: Arc<Topology>) {
-        for (id, shard) in topology.shards.iter().filter(|_| topology.shards.len() > 1) {
-            let Some(before) = self.topology.shards.get(id) else { continue };
-            self.placed.extend(shard.replicas.difference(&before.replicas).map(|node| (*node, now)));
-        }
-        self.placed.retain(|_, at| now.since(*at) < self.timing.lease.times(2));
+    fn on_topology(&mut self, topology: Arc<Topology>) {
         self.topology = topology;
+        self.note_local_acks();
         let topology = &self.topology;
         let epoch_of = |shard: &ShardId| topology.shards.get(shard).map(|shard| shard.epoch);
         self.moving.retain(|shard, (epoch, _)| epoch_of(shard) == Some(*epoch));
         self.seen.retain(|node, _| !topology.forgotten.contains(node));
+        self.stored.retain(|node, _| topology.counts_as_copy(*node));
     }
 
     /// Records a heartbeat. Returns its sender if the heartbeat is new and comes from a primary, which may then get a lease.
@@ -356,8 +364,10 @@ impl Controller {
         let same =
             last.filter(|seen| seen.heartbeat.from == from && seen.heartbeat.position == heartbeat.position);
         let moved = same.map_or(now, |seen| seen.moved);
+        let first_heard =
+            last.filter(|seen| seen.heartbeat.from == from).map_or(now, |seen| seen.first_heard);
         let asks = heartbeat.leading.is_some();
-        self.seen.insert(from.node, LastHeartbeat { heartbeat, heard: now, at: now, moved });
+        self.seen.insert(from.node, LastHeartbeat { heartbeat, heard: now, first_heard, at: now, moved });
         asks.then_some(from.node)
     }
 
@@ -431,7 +441,7 @@ impl Controller {
     /// Rule 6: processes the topology does not know yet are announced before anything else is decided about them.
     fn announce_members(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         let mut entries = Vec::new();
-        for LastHeartbeat { heartbeat, .. } in self.seen.values() {
+        for seen @ LastHeartbeat { heartbeat, .. } in self.seen.values() {
             let known = self.topology.members.get(&heartbeat.from.node);
             let has_changed = known.is_none_or(|member| {
                 let is_newer = member.incarnation < heartbeat.from.incarnation;
@@ -439,7 +449,7 @@ impl Controller {
                     && member.announcement != heartbeat.announcement;
                 is_newer || has_moved
             });
-            if has_changed {
+            if has_changed && !self.defers_announcement(now, seen) {
                 let announcement = heartbeat.announcement.clone();
                 entries.push(TopologyEntry::Announce { process: heartbeat.from, announcement });
             }

@@ -52,7 +52,7 @@ impl Controller {
         }
     }
 
-    fn change(
+    pub(super) fn change(
         &mut self,
         now: Time,
         id: ShardId,
@@ -166,19 +166,19 @@ impl Controller {
     }
 
     /// True if this incarnation of the node was heard recently.
-    fn is_heard(&self, now: Time, process: Process) -> bool {
+    pub(super) fn is_heard(&self, now: Time, process: Process) -> bool {
         self.seen.get(&process.node).is_some_and(|LastHeartbeat { heartbeat, heard, .. }| {
             heartbeat.from == process && now.since(*heard) < self.timing.reachable
         })
     }
 
     /// True if this incarnation of the node was heard recently and is not stalled.
-    fn is_fit(&self, now: Time, process: Process) -> bool {
+    pub(super) fn is_fit(&self, now: Time, process: Process) -> bool {
         let hangs = |seen: &LastHeartbeat| seen.heartbeat.stalled_for >= self.timing.replica_timeout;
         self.is_heard(now, process) && !self.seen.get(&process.node).is_some_and(hangs)
     }
 
-    fn candidate(&self, process: Process) -> Option<FailoverCandidate> {
+    pub(super) fn candidate(&self, process: Process) -> Option<FailoverCandidate> {
         let heartbeat = &self.seen.get(&process.node)?.heartbeat;
         let priority = heartbeat.announcement.priority;
         Some(FailoverCandidate {
@@ -207,7 +207,7 @@ impl Controller {
     }
 
     /// True if a replica with a priority above 0 is alive. Until it has the data, a node with priority 0 can stand in for it.
-    fn has_successor(&self, now: Time, shard: &Shard) -> bool {
+    pub(super) fn has_successor(&self, now: Time, shard: &Shard) -> bool {
         self.replicas(&self.topology, shard).any(|process| {
             let may_lead = self.candidate(process).is_some_and(|candidate| candidate.may_lead());
             process != shard.primary && self.is_heard(now, process) && may_lead
@@ -229,7 +229,7 @@ impl Controller {
     }
 
     /// Returns the current process of each node of the shard.
-    fn replicas<'a>(
+    pub(super) fn replicas<'a>(
         &self,
         topology: &'a Topology,
         shard: &'a Shard,
@@ -253,14 +253,9 @@ impl Controller {
         failing: &PrimaryFailure,
         effects: &mut Vec<ControllerEffect>,
     ) {
-        if self.topology.current_in_sync(shard).next().is_none() {
-            return self.recover(now, id, shard, effects);
-        }
         let named = failing.surrender.map(|surrender| surrender.to);
         let Some(candidate) = named.or_else(|| self.successor(now, shard).map(|best| best.process)) else {
-            let event = HaEvent::NoCandidate { shard: id, why: self.awaited(now, shard) };
-            self.note(now, event, effects);
-            return;
+            return self.recover(now, id, shard, effects);
         };
         if failing.waits_for_lease && !self.leases_are_over(now, id, shard) {
             return;
@@ -276,77 +271,6 @@ impl Controller {
             let event = HaEvent::FailingOver { shard: id, to: candidate, cause: failing.cause, took };
             effects.push(ControllerEffect::Event(event));
         }
-    }
-
-    /// Returns the reason why a shard without a primary cannot get one yet.
-    fn awaited(&self, now: Time, shard: &Shard) -> FailoverBlocker {
-        let mut members = self.topology.current_in_sync(shard);
-        let missing = members.find(|process| !self.is_fit(now, *process));
-        missing.map_or(FailoverBlocker::ForCandidate, |process| FailoverBlocker::ForMember(process.node))
-    }
-
-    /// Rule 6: recovers a shard whose whole in-sync set has restarted. Once all members are heard again, the most
-    /// complete copy leads, even if it is outside the set: with all disks read, no node can have more.
-    fn recover(&mut self, now: Time, id: ShardId, shard: &Shard, effects: &mut Vec<ControllerEffect>) {
-        let topology = self.topology.clone();
-        let heard = |process: Process| self.is_heard(now, process) && self.has_position(process);
-        let missing = shard.in_sync.keys().find(|node| {
-            let Some(member) = topology.members.get(node) else { return false };
-            !heard(Process { node: **node, incarnation: member.incarnation })
-        });
-        // A node outside the set may have more on its disk than all of it has: the set gets smaller while all are stopped one
-        // after the other. It is waited for as long as it loads, or as a node may take to come back.
-        let is_late = |process: &Process| match self.seen.get(&process.node) {
-            Some(seen) if self.is_heard(now, *process) => {
-                seen.heartbeat.position.is_none() && !seen.heartbeat.writable
-            }
-            _ => self.silent_for(now, process.node) < self.timing.replace,
-        };
-        let late = || self.replicas(&topology, shard).find(is_late).map(|process| process.node);
-        if let Some(node) = missing.copied().or_else(late) {
-            let event = HaEvent::NoCandidate { shard: id, why: FailoverBlocker::ForMember(node) };
-            return self.note(now, event, effects);
-        }
-        if !topology.members.contains_key(&shard.primary.node) && !self.leases_are_over(now, id, shard) {
-            return;
-        }
-        // Who has just come to this shard and was never in its set has nothing of it, and leads only if nobody has.
-        let is_new = |process: &Process| {
-            let placed = self.placed.get(&process.node);
-            !shard.in_sync.contains_key(&process.node)
-                && placed.is_some_and(|at| now.since(*at) < self.timing.lease.times(2))
-        };
-        let all = self.replicas(&topology, shard).filter(|process| self.is_heard(now, *process));
-        let (new, known): (Vec<Process>, Vec<Process>) = all.partition(is_new);
-        let has_successor = self.has_successor(now, shard);
-        let best_of = |all: Vec<Process>| {
-            best(all.into_iter().filter_map(|process| self.candidate(process)), has_successor)
-        };
-        let nobody = || self.empty_candidate(now, shard);
-        let Some(candidate) = best_of(known).or_else(|| best_of(new)).or_else(nobody) else {
-            let event = HaEvent::NoCandidate { shard: id, why: FailoverBlocker::ForCandidate };
-            return self.note(now, event, effects);
-        };
-        // Who has most and hangs is waited for, not overwritten.
-        if !self.is_fit(now, candidate.process) {
-            let event =
-                HaEvent::NoCandidate { shard: id, why: FailoverBlocker::ForMember(candidate.process.node) };
-            return self.note(now, event, effects);
-        }
-        if self.change(now, id, shard, ShardChange::Recover { candidate: candidate.process }, effects) {
-            self.moving.insert(id, (shard.epoch, now));
-            let from = candidate.position.unwrap_or_default();
-            effects.push(ControllerEffect::Event(HaEvent::PossibleLoss { shard: id, from }));
-        }
-    }
-
-    /// Returns the replica that begins with no data, once all nodes that had the shard's data are forgotten.
-    fn empty_candidate(&self, now: Time, shard: &Shard) -> Option<FailoverCandidate> {
-        if shard.in_sync.keys().any(|node| self.topology.members.contains_key(node)) {
-            return None;
-        }
-        let mut replicas = self.replicas(&self.topology, shard).filter(|process| self.is_fit(now, *process));
-        replicas.find_map(|process| self.candidate(process).filter(|candidate| candidate.writable))
     }
 
     fn has_position(&self, process: Process) -> bool {
@@ -365,6 +289,10 @@ impl Controller {
         if shard.in_sync.len() <= 1 + self.topology.min_replicas(shard)
             && self.rules.hold(SafetyRule::MinReplicas)
         {
+            return None;
+        }
+        // A primary that has died with its replica must not be left as the only member.
+        if !self.is_heard(now, shard.primary) {
             return None;
         }
         let others = self.topology.current_in_sync(shard).filter(|process| *process != shard.primary);
@@ -550,7 +478,7 @@ impl Controller {
     }
 
     /// Emits an event, at most once per retry interval.
-    fn note(&mut self, now: Time, event: HaEvent, effects: &mut Vec<ControllerEffect>) {
+    pub(super) fn note(&mut self, now: Time, event: HaEvent, effects: &mut Vec<ControllerEffect>) {
         self.once(now, ControllerEffect::Event(event), effects);
     }
 }

@@ -276,8 +276,11 @@ fn after_a_full_stop_the_fullest_copy_is_waited_for() {
             fixture.pass(100);
             assert_eq!(fixture.shard().primary, process(3, 2));
         } else {
-            fixture.pass(8000);
-            assert_eq!(fixture.shard().cause, FailoverCause::AllRestarted, "but not for ever");
+            fixture.pass(60_000);
+            assert_eq!(fixture.shard().epoch, Epoch(1), "silence says nothing about its disk");
+            fixture.step(ControllerInput::Request(ControllerRequest::Forget(NodeId(3))));
+            fixture.pass(100);
+            assert_eq!(fixture.shard().cause, FailoverCause::AllRestarted);
         }
     }
 }

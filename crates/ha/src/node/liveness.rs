@@ -101,6 +101,10 @@ impl HaNode {
         if lacks_majority {
             told = self.topology.members.keys().copied().filter(|node| *node != self.me().node).collect();
         }
+        if let Some(stored) = self.stored_for_recovery() {
+            effects.push(NodeEffect::Send(direct.clone(), ControlMessage::Stored(self.me(), stored.clone())));
+            self.controller_input(controller::ControllerInput::Stored(self.me(), stored));
+        }
         effects.push(NodeEffect::Send(direct, ControlMessage::Heartbeat(heartbeat.clone())));
         if (self.controller.in_office() || lacks_majority) && !told.is_empty() {
             effects.push(NodeEffect::Send(told, ControlMessage::Silent(self.silent(now))));

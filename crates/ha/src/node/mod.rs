@@ -2,6 +2,7 @@
 //! nodes. The server and the simulator carry out its effects.
 
 mod backlog;
+mod copies;
 mod discovery;
 mod liveness;
 mod plans;
@@ -24,9 +25,11 @@ use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use crate::message::ControlMessage;
 use crate::quorum_loss::Survivors;
 use crate::rules::SafetyRules;
+use crate::stored_copy::StoredCopy;
 use crate::time::{Latency, Time, TimeSpan, Timing};
 use crate::topology::{Announcement, Topology};
 use backlog::BacklogNeeds;
+use copies::MissingCopies;
 use discovery::Discovery;
 use plans::{PlannedFailover, WriteDrain};
 use quorum_recovery::QuorumRecovery;
@@ -99,8 +102,10 @@ pub struct DataReport {
     pub position: Option<ShardPosition>,
     /// The shard that the data belongs to, if known: a file may predate the node's assignment to its shard.
     pub shard: Option<ShardId>,
-    /// True if what was held is given up, and nothing has taken its place yet.
-    pub is_void: bool,
+    /// True if the data are known to come from another deployment.
+    pub is_of_other_deployment: bool,
+    /// The facts that earlier processes have stored about the loaded files, unless they are in doubt.
+    pub stored: Option<Arc<StoredCopy>>,
     /// The acknowledgements and the commit offset.
     pub progress: CommitProgress,
     /// Replicas that have received more of a command that is not complete there yet, each with its epoch.
@@ -134,7 +139,11 @@ pub enum DataOrder {
     Rest,
     /// The process has a new incarnation. Nothing is acknowledged, and no stream asked for, before `Discard` or the next `Follow`.
     SetIncarnation(Process),
-    /// The data may be thrown away now, for a full resync.
+    /// Sets whether this primary is the only copy, so that replies wait for its append-only file.
+    OnlyCopy(bool),
+    /// These replicas are away: store bounds for them and for no others ([`crate::stored_copy::AbsentBounds`]).
+    BoundAbsent(BTreeSet<NodeId>),
+    /// A full resync from the present primary may replace the data.
     Discard,
     /// The data are given up, and there are none instead.
     Empty,
@@ -260,14 +269,14 @@ pub struct HaNode {
     /// The position that the data threads last reported, and its shard if known.
     reported: Option<ShardPosition>,
     held: Option<ShardId>,
-    is_void: bool,
+    is_of_other_deployment: bool,
+    stored: Option<Arc<StoredCopy>>,
+    missing: MissingCopies,
     /// The last number of an order or a drain.
     asked: u64,
     done: u64,
-    /// The number of the last order to throw the data away.
-    discard: u64,
-    /// True if that order leaves the node empty, instead of copying the data of another.
-    empties: bool,
+    /// The number of an order to empty the data, until it is carried out.
+    emptying: Option<u64>,
     leading: Option<PrimaryEpoch>,
     told: ServingState,
     /// The backlog needs last passed to replication; `None` before the first time.
@@ -317,8 +326,7 @@ impl HaNode {
             held: None,
             asked,
             done: 0,
-            discard: 0,
-            empties: false,
+            emptying: None,
             leading: None,
             told: ServingState::default(),
             others: None,
@@ -328,7 +336,9 @@ impl HaNode {
             leaderless_since: None,
             is_headless: false,
             minority_reported: None,
-            is_void: false,
+            is_of_other_deployment: false,
+            stored: None,
+            missing: MissingCopies::default(),
             transferred_at: None,
             leaves_until: None,
             ticked: now,
@@ -465,6 +475,7 @@ impl HaNode {
         self.give_up_drain(now);
         self.hand_data_on(now, effects);
         self.keep_stream(now, effects);
+        self.bound_absent_replicas(now, effects);
         self.meet(now, effects);
     }
 
@@ -519,7 +530,8 @@ impl HaNode {
         if report.resync.is_some() && report.resync == self.agent.follows().map(|(_, epoch)| epoch) {
             self.agent_input(agent::AgentInput::ResyncNeeded);
         }
-        (self.reported, self.held, self.is_void) = (report.position, report.shard, report.is_void);
+        (self.reported, self.held, self.stored) = (report.position, report.shard, report.stored);
+        self.is_of_other_deployment = report.is_of_other_deployment;
         // Before the acknowledgements: nobody acknowledges what is not there, or is about to go.
         self.accept_data_position(effects);
         self.agent_input(agent::AgentInput::Progress(report.progress));
@@ -527,52 +539,6 @@ impl HaNode {
             self.agent_input(agent::AgentInput::Receives { from, epoch });
         }
         self.hand_over_if_drained(report.drained);
-    }
-
-    /// Accepts the reported position if the data is to be kept and belongs to this node's shard. With several shards, a
-    /// process is sure of its shard only once it sees itself as a member.
-    fn accept_data_position(&mut self, effects: &mut Vec<NodeEffect>) {
-        let (me, settled) = (self.me(), self.done >= self.discard);
-        if settled && self.empties {
-            self.empties = false;
-            self.told.log_has_begun();
-        }
-        let is_placed = self.topology.shard_count() == 1 || self.topology.is_current(me);
-        let is_foreign = self.is_foreign(self.held);
-        let position = self.reported.filter(|_| settled && is_placed && !is_foreign);
-        if position != self.position {
-            self.position = position;
-            self.agent_input(agent::AgentInput::Position(position));
-        }
-        // Others may wait to hear what is here of their shard: it is nothing.
-        let own_shard = self.topology.shard_of(me.node).map(|(_, shard)| shard);
-        let is_alone = own_shard.is_some_and(|shard| shard.in_sync.keys().eq([&me.node]));
-        if self.is_void && is_alone && is_placed && settled {
-            // Whoever had data of this shard is gone for good.
-            self.empty(effects);
-        } else if is_foreign && is_placed && own_shard.is_some() && settled && self.reported.is_some() {
-            // It is empty also if nobody else has ever had any.
-            if is_alone {
-                self.empty(effects);
-            } else {
-                self.discard = self.order(DataOrder::Discard, effects);
-            }
-        }
-    }
-
-    /// Orders the data threads to start with an empty data set.
-    fn empty(&mut self, effects: &mut Vec<NodeEffect>) {
-        (self.discard, self.empties) = (self.order(DataOrder::Empty, effects), true);
-    }
-
-    /// True if data of `shard` is of no use in this node's shard. With several shards, an unassigned node could be
-    /// given any of them.
-    fn is_foreign(&self, shard: Option<ShardId>) -> bool {
-        let Some(shard) = shard else { return false };
-        match self.topology.shard_of(self.me().node) {
-            Some((own_shard, _)) => own_shard != shard,
-            None => self.topology.shard_count() != 1,
-        }
     }
 
     fn on_message(
@@ -590,7 +556,10 @@ impl HaNode {
             ControlMessage::Heartbeat(heartbeat) if heartbeat.from.node == from.node => {
                 self.on_heartbeat(now, heartbeat);
             }
-            ControlMessage::Heartbeat(_) => {}
+            ControlMessage::Stored(process, stored) if process.node == from.node => {
+                self.controller_input(controller::ControllerInput::Stored(process, stored));
+            }
+            ControlMessage::Heartbeat(_) | ControlMessage::Stored(..) => {}
             ControlMessage::Silent(silent) => self.on_silent(now, &silent),
             ControlMessage::Lease(lease) => self.agent_input(agent::AgentInput::Lease(lease)),
             ControlMessage::HandOver(order) => self.on_hand_over(now, order, effects),

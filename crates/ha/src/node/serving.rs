@@ -99,7 +99,7 @@ impl HaNode {
                 effects.push(NodeEffect::PersistIncarnation(incarnation));
                 self.order(DataOrder::SetIncarnation(me), effects);
             }
-            Wanted::Discard => self.discard = self.order(DataOrder::Discard, effects),
+            Wanted::Discard => _ = self.order(DataOrder::Discard, effects),
             Wanted::Empty => self.empty(effects),
             Wanted::LogEvent(event) => effects.push(NodeEffect::LogEvent(event)),
         }
@@ -138,8 +138,8 @@ impl HaNode {
         }
         let leading = self.leading.filter(|leading| self.done >= leading.order);
         let mut rule = self.agent.commit_rule(now);
-        if leading.is_none() || self.position.is_none() {
-            // The log is not that of this epoch yet.
+        if self.awaits_file(effects) || leading.is_none() || self.position.is_none() {
+            // The data threads are not ready for this epoch, or for this in-sync set.
             rule.required = None;
         }
         self.set_commit_rule(rule, effects);

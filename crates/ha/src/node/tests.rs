@@ -147,7 +147,8 @@ impl NodeFixture {
             resync: None,
             position,
             shard: None,
-            is_void: false,
+            is_of_other_deployment: false,
+            stored: None,
             progress: self.tracker.progress().clone(),
             receiving: Vec::new(),
         }))

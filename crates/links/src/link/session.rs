@@ -1,10 +1,11 @@
 //! One connection to the primary, from the handshake to its end.
 
 use super::wire::{PrimarySocket, SessionError};
-use super::{PrimaryLinkPhase, PrimaryLinkState, load};
+use super::{PrimaryLinkPhase, PrimaryLinkState, import, load};
 use crate::Replicated;
 use crate::apply::{Applier, Origin, Relay};
 use crate::external_stream::without_records;
+use crate::history_tag::HistoryTag;
 use crate::shared_settings;
 use redoubt_clock::unix_ms;
 use redoubt_config::Values;
@@ -13,6 +14,7 @@ use redoubt_engine::client::output;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::log::frame;
 use redoubt_files::aof::Policy;
+use redoubt_ha::{Epoch, ShardPosition};
 use redoubt_replication::{
     AUTH, Handshake, MemberIdentity, ReplicaIdentity, ResumePoint, SyncError, SyncOutcome,
 };
@@ -75,6 +77,12 @@ impl Drop for LinkRegistration<'_> {
 pub(super) fn run(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(), SessionError> {
     let is_member = shared.replication.deployment.follower().is_some();
     run_once(shared, state).inspect_err(|error| {
+        if matches!(error, SessionError::SourceRebuilt(_)) {
+            let _busy = state.busy.lock();
+            if !state.is_over() {
+                *shared.replication.outside.stopped.lock() = Some(error.to_string());
+            }
+        }
         if is_member && error.is_refusal() {
             let hint = match error {
                 SessionError::OwnData { .. } => "",
@@ -129,13 +137,13 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
         outcome => outcome?,
     };
     match outcome {
-        outcome if state.outside().is_some() => load::begin_outside(shared, state, &mut wire, outcome)?,
+        outcome if state.outside().is_some() => import::begin_outside(shared, state, &mut wire, outcome)?,
         SyncOutcome::Partial { id } => {
             shared.log.set_db(state.db.load(Relaxed));
             replication.go_on(shared, &values, id);
-            replication.deployment.belong();
+            replication.belong();
         }
-        _ if member.is_some() && !replication.deployment.is_void() => {
+        _ if member.is_some() && !replication.deployment.allows_full_sync() => {
             return Err(unasked("the primary wants to send everything"));
         }
         SyncOutcome::Full { id, offset } => load::take_over(shared, state, &mut wire, Some((id, offset)))?,
@@ -147,7 +155,10 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
     state.set_phase(PrimaryLinkPhase::Connected);
     replication.link_found(shared);
     replication.moved();
-    wire.follow(shared, state, member.is_some())
+    wire.follow(shared, state, member.is_some()).map_err(|error| match error {
+        SessionError::Diverged => unasked(&error.to_string()),
+        error => error,
+    })
 }
 
 impl PrimarySocket {
@@ -211,6 +222,14 @@ impl PrimarySocket {
         }
         set_fatal_errors(&mut applier, shared, is_member);
         applier.relay_to(Box::new(LogRelay { shared: Arc::clone(shared), state: Arc::clone(state) }));
+        // A member enters the in-sync set, and may lead, only with the append-only file that its settings ask for.
+        if is_member
+            && shared.values().appendonly
+            && (!shared.aof.is_on() || shared.aof.awaits_base())
+            && !shared.replication.is_in_sync()
+        {
+            return Err(SessionError::Other("the append-only file has not been written yet".into()));
+        }
         let (mut ack_at, before) = (Instant::now(), self.bytes_read);
         while !state.is_over() {
             if state.outside().is_some() && shared.replication.halts_outside(shared) {
@@ -260,8 +279,14 @@ impl PrimarySocket {
         if state.is_over() {
             return Ok(false);
         }
-        let (replication, end) = (&shared.replication, shared.log.end());
+        let (replication, (epoch, end)) = (&shared.replication, shared.log.position());
+        let before = ShardPosition { epoch: Epoch(epoch), offset: end };
         let outcome = replication.time_applying(|| applier.feed(&mut self.input));
+        // A command that cannot run at all ends the stream, and is counted too.
+        if is_member && applier.faults() > u64::from(outcome.is_err()) {
+            replication.diverge(before);
+            return Err(SessionError::Diverged);
+        }
         if let Err(error) = outcome.map_err(SessionError::from) {
             // A snapshot has what a command did that cannot run here. A member waits to be told.
             if state.outside().is_some() {
@@ -410,7 +435,7 @@ impl crate::Replication {
             let position = self.outside.stream().at(shared.log.end());
             return position.map_or(ResumePoint::Nothing, |(id, offset)| ResumePoint::From { id, offset });
         }
-        if self.deployment.is_void() {
+        if self.deployment.allows_full_sync() {
             return ResumePoint::Nothing;
         }
         ResumePoint::From { id: *self.history.lock().id(), offset: shared.log.end() }
@@ -437,8 +462,10 @@ impl crate::Replication {
     }
 
     /// Takes a new replication id to force a full sync, because the data has diverged from the primary's.
-    pub(super) fn distrust(&self) {
-        self.history.lock().restart(super::new_id());
+    pub(crate) fn distrust(&self) {
+        let mut history = self.history.lock();
+        let id = HistoryTag::of(history.id()).map_or_else(super::new_id, HistoryTag::new_id);
+        history.restart(id);
     }
 }
 

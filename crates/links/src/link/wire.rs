@@ -2,6 +2,7 @@
 
 use super::PrimaryLinkState;
 use crate::apply::{ApplyError, ApplyErrorKind};
+use crate::loader::LoadError;
 use redoubt_clock::steady_ms;
 use redoubt_config::Values;
 use redoubt_persistence::ErrorKind;
@@ -34,8 +35,17 @@ pub(crate) enum SessionError {
     Stream(#[from] ApplyError),
     #[error("a full sync is needed")]
     ResyncNeeded,
+    #[error("a command of the primary has failed here")]
+    Diverged,
     #[error("the snapshot: {0}")]
     Snapshot(#[from] redoubt_persistence::Error),
+    #[error("the snapshot cannot be stored: {0}")]
+    NotStored(io::Error),
+    #[error(
+        "the source {0}, so it may have been rebuilt. This deployment keeps its data and has stopped following. Repeat REPLICAOF or \
+         CONFIG SET ha-follow to copy the source anyway, or send REPLICAOF NO ONE"
+    )]
+    SourceRebuilt(String),
     #[error("the primary has more databases")]
     Databases,
     #[error(
@@ -47,11 +57,23 @@ pub(crate) enum SessionError {
     Other(String),
 }
 
+impl From<LoadError> for SessionError {
+    fn from(error: LoadError) -> SessionError {
+        match error {
+            LoadError::File { error, .. } => SessionError::Snapshot(error),
+            LoadError::Database { .. } => SessionError::Databases,
+            other => SessionError::Other(other.to_string()),
+        }
+    }
+}
+
 impl SessionError {
     /// True if a retry would fail the same way unless the data changes.
     pub(super) fn is_lasting(&self) -> bool {
         let passes = |kind: &ErrorKind| matches!(kind, ErrorKind::Io(_) | ErrorKind::Truncated);
-        self.is_refusal() || matches!(self, SessionError::Snapshot(error) if !passes(&error.kind))
+        self.is_refusal()
+            || matches!(self, SessionError::NotStored(_))
+            || matches!(self, SessionError::Snapshot(error) if !passes(&error.kind))
     }
 
     /// True if this server cannot apply the primary's data or commands, so that a retry would fail too.

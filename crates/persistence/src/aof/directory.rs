@@ -5,7 +5,7 @@
 
 use super::Mark;
 use super::manifest::{Entry, FileKind, Manifest, ManifestError};
-use crate::disk::{File, Folder, Source};
+use crate::disk::{File, Folder, Source, set_aside};
 use std::io::{self, ErrorKind, Read};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -180,7 +180,7 @@ impl Directory {
         folder.append(&entry.name)?.sync()
     }
 
-    /// Returns the AOF's end position and, if known, the modification time of its last file; `None` if there is nothing
+    /// Returns the AOF's end position and, if known, the time of its last write; `None` if there is nothing
     /// to load. A single file from before Redis 7 counts, upgraded or not.
     ///
     /// # Errors
@@ -196,7 +196,53 @@ impl Directory {
         };
         let (base, incremental) = (self.manifest.base_seq(), self.manifest.incremental_seq());
         let mark = Mark { base, incremental, bytes: self.len(last)? };
-        Ok(Some((mark, self.folder()?.modified(&last.name)?)))
+        // The time of an empty file says nothing about the data: it may have been emptied.
+        let newest = self.manifest.files().filter(|entry| self.len(entry).is_ok_and(|len| len > 0)).last();
+        Ok(Some((mark, self.folder()?.modified(&newest.unwrap_or(last).name)?)))
+    }
+
+    /// Returns the incremental file in which `mark` lies, if it has become shorter than that and is not the last one.
+    pub fn shortened_before_end(&self, mark: Mark) -> Option<&Entry> {
+        let (_, earlier) =
+            self.manifest.incremental.split_last().filter(|_| self.manifest.base_seq() == mark.base)?;
+        earlier
+            .iter()
+            .find(|entry| entry.seq == mark.incremental && self.len(entry).is_ok_and(|len| len < mark.bytes))
+    }
+
+    /// Returns the files that hold a part of the data and that the manifest does not list: it is missing, or has lost a line.
+    ///
+    /// # Errors
+    /// The error of the file system.
+    pub fn unlisted_data(&self) -> io::Result<Vec<String>> {
+        let Some(folder) = &self.folder else { return Ok(Vec::new()) };
+        let mut names = folder.names()?;
+        if names.contains(&self.temporary_manifest()) {
+            // A crash has interrupted the step that was to list them.
+            return Ok(Vec::new());
+        }
+        names.retain(|name| !self.is_listed(name));
+        names.sort();
+        let base_seq =
+            |name: &String| self.seq_of(name, ".base.rdb").or_else(|| self.seq_of(name, ".base.aof"));
+        let incremental_seq = |name: &String| self.seq_of(name, ".incr.aof");
+        let was_appended_to = !self.is_empty() || names.iter().any(|name| incremental_seq(name).is_some());
+        // An incremental file may belong to another base, which a later one has replaced or which never came into force.
+        let follows_other_base = |seq: u64| {
+            let is_later = seq > self.manifest.incremental_seq();
+            names.iter().filter_map(base_seq).any(|other| (other > self.manifest.base_seq()) == is_later)
+        };
+        let mut unlisted = Vec::new();
+        for name in &names {
+            let is_needed = match (&self.manifest.base, incremental_seq(name)) {
+                (None, seq) => seq.is_some() || (was_appended_to && base_seq(name).is_some()),
+                (Some(_), seq) => seq.is_some_and(|seq| !follows_other_base(seq)),
+            };
+            if is_needed && folder.len(name)? > 0 {
+                unlisted.push(name.clone());
+            }
+        }
+        Ok(unlisted)
     }
 
     /// Returns the path relative to the server's folder, for messages.
@@ -315,6 +361,11 @@ impl Directory {
         } else {
             manifest.retire_incremental(kept);
         }
+        if apart {
+            // Tells the next start that the renamed incremental file was never in force, if this step is interrupted.
+            folder.create(&self.temporary_manifest())?;
+            folder.sync()?;
+        }
         let mut renamed = folder.rename(&self.temporary_base(), &base);
         if let Some(name) = &incremental {
             renamed = renamed.and_then(|()| folder.rename(&self.apart_name(), name));
@@ -354,18 +405,42 @@ impl Directory {
         Ok(names)
     }
 
-    /// Removes what an interrupted step has left: temporary files, and files that were begun and that no manifest came to
-    /// name. Returns the names.
+    /// Sets aside the files with contents that no manifest came to name, and with `history` those that were replaced.
+    /// Returns their new names.
+    ///
+    /// # Errors
+    /// The error of the file system.
+    pub fn set_aside_unused(&mut self, history: bool) -> io::Result<Vec<String>> {
+        let Some(folder) = self.folder.clone() else { return Ok(Vec::new()) };
+        let mut unused = Vec::new();
+        for name in folder.names()? {
+            let is_replaced = history && self.manifest.history.iter().any(|entry| entry.name == name);
+            if (is_replaced || self.is_orphan(&name)) && folder.len(&name)? > 0 {
+                // No manifest that a crash could bring back may name it.
+                self.settle()?;
+                unused.push(name);
+            }
+        }
+        set_aside::files(&*folder, &unused)
+    }
+
+    /// Removes what an interrupted step has left: temporary files, and empty files that no manifest came to name. Returns
+    /// the names.
     ///
     /// # Errors
     /// The error of the file system.
     pub fn remove_leftovers(&mut self) -> io::Result<Vec<String>> {
         let Some(folder) = self.folder.clone() else { return Ok(Vec::new()) };
-        let known = [self.apart_name(), format!("temp-{}", self.manifest_name())];
         let mut removed = Vec::new();
         for name in folder.names()? {
             let base = name.starts_with("temp-rewriteaof-") && name.ends_with(".aof");
-            if base || known.contains(&name) || self.is_orphan(&name) {
+            // `unlisted_data` needs it until there is a manifest.
+            let manifest = name == self.temporary_manifest() && !self.is_empty();
+            if base
+                || manifest
+                || name == self.apart_name()
+                || (self.is_orphan(&name) && folder.len(&name)? == 0)
+            {
                 // No manifest that a crash could bring back may name it.
                 self.settle()?;
                 folder.remove(&name)?;
@@ -390,9 +465,8 @@ impl Directory {
     /// false without a manifest.
     fn is_orphan(&self, name: &str) -> bool {
         let beyond = |ending: &str, last: u64| self.seq_of(name, ending).is_some_and(|seq| seq > last);
-        let named = |entry: &Entry| entry.name == name;
         !self.is_empty()
-            && !self.manifest.files().chain(&self.manifest.history).any(named)
+            && !self.is_listed(name)
             && (beyond(".incr.aof", self.manifest.incremental_seq())
                 || beyond(".base.rdb", self.manifest.base_seq())
                 || beyond(".base.aof", self.manifest.base_seq()))
@@ -415,7 +489,7 @@ impl Directory {
     fn put(&mut self, manifest: Manifest) -> io::Result<()> {
         let folder = Arc::clone(self.folder()?);
         let (name, text) = (self.manifest_name(), manifest.to_text());
-        let temporary = format!("temp-{name}");
+        let temporary = self.temporary_manifest();
         let written = folder.create(&temporary).and_then(|mut file| {
             file.write_all(text.as_bytes())?;
             file.sync()
@@ -433,6 +507,14 @@ impl Directory {
 
     fn incremental_name(&self, seq: u64) -> String {
         format!("{}.{seq}.incr.aof", self.file_name)
+    }
+
+    fn temporary_manifest(&self) -> String {
+        format!("temp-{}", self.manifest_name())
+    }
+
+    fn is_listed(&self, name: &str) -> bool {
+        self.manifest.files().chain(&self.manifest.history).any(|entry| entry.name == name)
     }
 
     fn apart_name(&self) -> String {

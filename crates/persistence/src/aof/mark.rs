@@ -22,6 +22,11 @@ impl Mark {
         numbers.next().is_none().then_some(mark)
     }
 
+    /// True if this position is in the same file as `other`, and before it.
+    pub fn is_short_of(self, other: Mark) -> bool {
+        (self.base, self.incremental) == (other.base, other.incremental) && self.bytes < other.bytes
+    }
+
     /// True if this position equals `earlier` or can follow from it. File numbers never fall, and files only grow.
     pub fn continues(self, earlier: Mark) -> bool {
         let numbers = (self.incremental, self.base);

@@ -6,6 +6,7 @@
 //! under a temporary name, synced, renamed, and its folder is synced. `replace` does that for small files.
 
 pub mod faults;
+pub mod set_aside;
 
 use std::io::{Read, Result, Seek, Write};
 use std::sync::Arc;
@@ -80,6 +81,12 @@ pub trait Folder: Send + Sync {
     /// Returns a file's modification time, if known.
     fn modified(&self, _name: &str) -> Result<Option<SystemTime>> {
         Ok(None)
+    }
+
+    /// Locks a file against other servers until the result is dropped, and creates it if it is missing. `WouldBlock` if
+    /// another has the lock.
+    fn lock(&self, _name: &str) -> Result<Box<dyn Send + Sync>> {
+        Ok(Box::new(()))
     }
 
     /// Names of all files and folders in it, in no order.

@@ -68,6 +68,7 @@ struct AofWorkload {
 impl AofWorkload {
     fn start(disk: &Disk, seed: u64) -> io::Result<AofWorkload> {
         let mut directory = open(disk);
+        directory.set_aside_unused(false)?;
         directory.remove_leftovers()?;
         let last = load(&mut directory).len() as u64;
         if directory.is_empty() {
@@ -161,6 +162,11 @@ fn work(disk: &Disk, seed: u64) -> (u64, u64) {
 /// Checks what a disk holds after a crash; then it must be good for another life.
 fn check(disk: &Disk, least: u64, most: u64) -> u64 {
     let mut directory = open(disk);
+    assert_eq!(
+        directory.unlisted_data().expect("no faults"),
+        [""; 0],
+        "a crash never looks like a damaged manifest"
+    );
     let numbers = load(&mut directory);
     let found = numbers.len() as u64;
     assert_eq!(numbers, (1..=found).collect::<Vec<_>>());
@@ -204,7 +210,7 @@ fn a_killed_process_loses_nothing_that_was_written() {
 
 /// Covers a crash between the creation of a file and the manifest that lists it.
 #[test]
-fn files_that_no_manifest_came_to_name_are_removed() {
+fn files_that_no_manifest_came_to_name_are_set_aside() {
     let disk = Disk::new(1);
     let mut writer = AofWorkload::start(&disk, 1).expect("no faults");
     (0..20).for_each(|_| writer.step().expect("no faults"));
@@ -220,9 +226,11 @@ fn files_that_no_manifest_came_to_name_are_removed() {
         folder.create(name).and_then(|mut file| file.write_all(b"something")).expect("room");
     }
     let mut directory = open(&disk);
-    let mut removed = directory.remove_leftovers().expect("no faults");
-    removed.sort();
-    assert_eq!(removed, orphans);
+    assert_eq!(directory.remove_leftovers().expect("no faults"), orphans[2..]);
+    let mut aside = directory.set_aside_unused(false).expect("no faults");
+    aside.sort();
+    assert_eq!(aside, [0, 1].map(|at| format!("{}.set-aside-1", orphans[at])));
+    aside.iter().for_each(|name| folder.remove(name).expect("no faults"));
     let mut kept = unlisted_files(&directory);
     kept.sort();
     assert_eq!(kept, [&others[1], &others[0], &others[2]].map(Clone::clone));

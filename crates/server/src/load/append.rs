@@ -1,13 +1,12 @@
 //! Loading the append-only file: its base, which is an RDB file or commands, then its increments in order.
 
-use super::LoadError;
-use super::rdb::{self, Options};
+use super::{LoadError, Options};
 use redoubt_engine::data::loading::Loaded;
 use redoubt_links::Origin;
 use redoubt_links::Replicated;
 use redoubt_links::apply::{self, Applier};
 use redoubt_persistence::aof::{CommandReader, Directory, Entry, FileKind};
-use redoubt_persistence::disk::Source;
+use redoubt_persistence::disk::{Source, set_aside};
 use redoubt_persistence::{Error, ErrorKind};
 use std::io::{self, Cursor, Read, Seek};
 use std::sync::Arc;
@@ -47,7 +46,6 @@ pub(super) fn load(shared: &Arc<Replicated>, directory: &mut Directory) -> Resul
         before += size;
     }
     tracing::info!("DB loaded from append only file: {:.3} seconds", started.elapsed().as_secs_f64());
-    traced.said(shared.replication.take_said());
     *traced.outside() = shared.replication.outside_stream();
     Ok(traced)
 }
@@ -105,7 +103,7 @@ impl AofFileLoader<'_> {
             replace: false,
             before: self.before,
         };
-        let (loaded, source) = rdb::load(self.shared, source, &self.name(), &options)?;
+        let (loaded, source) = super::load(self.shared, source, &self.name(), &options)?;
         loaded.tell();
         loaded.aux.iter().for_each(|(name, value)| traced.note(name, value));
         // Records that follow may say something else.
@@ -119,11 +117,43 @@ impl AofFileLoader<'_> {
 
     /// Replays the commands in `source`, which begins at byte `offset` of the file.
     fn commands(&self, source: impl Read, offset: u64, traced: &mut Origin) -> Result<(), LoadError> {
-        let mut reader = CommandReader::new(source, offset, self.size);
         let mut applier = Applier::new(self.shared, apply::Origin::Loading);
         if self.shared.values().load.skip_unknown {
             applier.pass_unknown();
         }
+        self.replay(CommandReader::new(source, offset, self.size), &mut applier, traced)?;
+        if applier.faults() > 0 {
+            let (failed, kept) = (applier.faults(), self.set_aside(0)?);
+            tracing::warn!(
+                "{failed} commands of {} have failed and are skipped. The file is kept as {kept}",
+                self.name()
+            );
+            if self.shared.values().appendonly {
+                self.shared.aof.schedule_rewrite_at_once();
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the file from this byte on, and returns the path of the copy.
+    fn set_aside(&self, from: u64) -> Result<String, LoadError> {
+        let kept =
+            self.directory.folder().and_then(|folder| set_aside::copy(&**folder, &self.entry.name, from));
+        let failed = |error| {
+            LoadError::Append(format!(
+                "the bytes of {} that cannot be loaded cannot be set aside: {error}",
+                self.name()
+            ))
+        };
+        Ok(format!("{}/{}", self.directory.folder_name(), kept.map_err(failed)?))
+    }
+
+    fn replay(
+        &self,
+        mut reader: CommandReader<impl Read>,
+        applier: &mut Applier,
+        traced: &mut Origin,
+    ) -> Result<(), LoadError> {
         let mut buffer = Vec::new();
         loop {
             let before = applier.position();
@@ -148,6 +178,10 @@ impl AofFileLoader<'_> {
             if let Some(place) = place {
                 traced.go_on(&place.stream, place.offset);
             }
+            if applier.faults() > 0 {
+                traced.note_failure();
+            }
+            traced.said(self.shared.replication.take_said());
             traced.pass((applier.position() - before) as i64);
             traced.select(applier.db());
             self.shared.loading.advance(self.before + reader.position());
@@ -165,7 +199,18 @@ impl AofFileLoader<'_> {
         }
         tracing::warn!("!!! Warning: short read while loading the AOF file {}!!!", self.name());
         tracing::warn!("AOF {} loaded anyway because aof-load-truncated is enabled", self.name());
-        tracing::warn!("Truncating the AOF {} from {} to {intact} bytes", self.name(), self.size);
+        let values = self.shared.values();
+        if !(values.appendonly && self.directory.is_named(&values.appendfilename, &values.appenddirname)) {
+            // Nothing is appended to it here, and another server may be writing it.
+            return Ok(());
+        }
+        // A damaged length looks the same as a torn end, and whole commands may follow it.
+        let kept = self.set_aside(intact)?;
+        tracing::warn!(
+            "Truncating the AOF {} from {} to {intact} bytes. The rest is kept as {kept}",
+            self.name(),
+            self.size
+        );
         self.directory.truncate(self.entry, intact).map_err(|error| self.io(error))
     }
 }

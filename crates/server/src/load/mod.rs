@@ -1,24 +1,19 @@
 //! Getting the data back when the server starts. Sockets are open meanwhile: commands on data are answered -LOADING.
 //!
-//! One thread reads the RDB file and finds where keys end without decoding values. It hands out blocks of bytes, from which one
-//! thread per worker decodes and inserts the keys of its own partitions. A record that is longer than a block is decoded by the
-//! reading thread as it comes, so no memory is taken for what has not arrived. An append-only file goes before the snapshot: its
-//! base is loaded the same way, and its commands run through `redoubt_engine::apply`.
+//! `redoubt_links::loader` loads a snapshot or the base of an append-only file, whose commands then run through
+//! `redoubt_engine::apply`. Bytes that cannot be used stop the start, or are set aside.
 
 mod append;
-mod error;
-mod failure;
 mod newest;
-mod rdb;
 mod reload;
-mod workers;
 
-pub use error::LoadError;
-pub use rdb::{Options, load};
 pub use redoubt_engine::data::loading::{Loaded, Loading, Progress};
+pub use redoubt_links::loader::{LoadError, Options, load};
 pub(crate) use reload::{ReloadOptions, load_append_only, reload};
 
 use newest::LoadSource;
+use redoubt_files::RecoveryState;
+use redoubt_files::received::remove_abandoned;
 use redoubt_links::Replicated;
 use redoubt_persistence::aof::Directory;
 use std::io;
@@ -33,6 +28,15 @@ use std::time::Instant;
 pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
     let values = shared.values();
     let (file_name, folder_name) = (&values.appendfilename, &values.appenddirname);
+    if values.appendonly {
+        let directory =
+            shared.aof.open_locked(shared).map_err(|error| LoadError::Append(error.to_string()))?;
+        directory.folder().into_iter().for_each(|folder| remove_abandoned(&**folder));
+    }
+    remove_abandoned(&*shared.folder());
+    if !shared.replication.is_watched() {
+        RecoveryState::remove(&shared.place());
+    }
     let mut log = None;
     match newest::find(shared)? {
         LoadSource::Nothing => {

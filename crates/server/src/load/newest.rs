@@ -8,7 +8,7 @@ use super::LoadError;
 use redoubt_files::{AppendPosition, BESIDE_FIELD};
 use redoubt_links::Replicated;
 use redoubt_persistence::aof::{Directory, Mark, find_others};
-use redoubt_persistence::disk::Folder;
+use redoubt_persistence::disk::{Folder, set_aside};
 use redoubt_persistence::rdb::{Part, Reader, Record};
 use redoubt_store::EncodingLimits;
 use std::sync::Arc;
@@ -53,6 +53,9 @@ fn is_newer(log: &AofCandidate, snapshot: &RdbCandidate, appends: bool) -> bool 
         Some(AppendPosition::Idle(mark) | AppendPosition::Written(mark)) if log.mark.continues(mark) => {
             return true;
         }
+        Some(AppendPosition::Idle(mark) | AppendPosition::Written(mark)) if log.mark.is_short_of(mark) => {
+            return false;
+        }
         _ => {}
     }
     let Some((written, made)) = log.modified.zip(snapshot.made) else { return appends };
@@ -70,13 +73,20 @@ pub(super) fn find(shared: &Replicated) -> Result<LoadSource, LoadError> {
     let (folder, appends) = (shared.folder(), values.appendonly);
     let (file_name, folder_name) = (&values.appendfilename, &values.appenddirname);
     let name = &values.load.dbfilename;
-    let log = match Directory::open(Arc::clone(&folder), file_name, folder_name) {
+    let has_snapshot = folder.exists(name).map_err(|error| LoadError::Io { file: name.clone(), error })?;
+    let snapshot = has_snapshot.then(|| describe(&*folder, name));
+    let mark = snapshot
+        .and_then(|snapshot| snapshot.beside)
+        .map(|(AppendPosition::Idle(mark) | AppendPosition::Written(mark))| mark);
+    let opened =
+        Directory::open(Arc::clone(&folder), file_name, folder_name).map_err(|error| error.to_string());
+    let log = match opened.and_then(|directory| check_whole(directory, mark)) {
         Ok(directory) => match look(&directory) {
             // Loading it says what is wrong.
             Err(_) if appends => return Ok(LoadSource::Log(directory)),
             state => state.ok().flatten().map(|log| (directory, log)),
         },
-        Err(error) if appends => return Err(LoadError::Append(error.to_string())),
+        Err(error) if appends => return Err(LoadError::Append(error)),
         Err(error) => {
             tracing::warn!("The append-only file is not looked at, since appendonly is no: {error}");
             None
@@ -87,12 +97,17 @@ pub(super) fn find(shared: &Replicated) -> Result<LoadSource, LoadError> {
         None if appends => newest_other(&folder, file_name, folder_name),
         log => log,
     };
-    let snapshot = folder.exists(name).unwrap_or(false).then(|| describe(&*folder, name));
     let snapshot_is_older =
         |log: &AofCandidate| snapshot.is_none_or(|snapshot| is_newer(log, &snapshot, appends));
     Ok(match log {
         Some((directory, log)) if snapshot_is_older(&log) => {
             let path = directory.place();
+            if is_configured && mark.is_some_and(|mark| !log.mark.continues(mark)) {
+                // Only the times of the files speak against it, and the next save would replace it.
+                let kept = set_aside::files(&*folder, std::slice::from_ref(name))
+                    .map_err(|error| LoadError::Io { file: name.clone(), error })?;
+                tracing::warn!("{name} may have data that {path} lacks. It is kept as {}", kept.concat());
+            }
             if !appends {
                 tracing::warn!("Loading {path} although appendonly is no: {name} is older or missing");
             } else if !is_configured {
@@ -113,6 +128,27 @@ pub(super) fn find(shared: &Replicated) -> Result<LoadSource, LoadError> {
         }
         _ => LoadSource::Nothing,
     })
+}
+
+/// Refuses an append-only file with a gap. `mark` is the position that it had when the snapshot was saved.
+fn check_whole(directory: Directory, mark: Option<Mark>) -> Result<Directory, String> {
+    let folder = directory.folder_name();
+    let unlisted = directory.unlisted_data().map_err(|error| format!("{folder}: {error}"))?;
+    if !unlisted.is_empty() {
+        return Err(format!(
+            "{folder}/{} is missing or does not list {}. Add a line 'file NAME seq NUMBER type b' for a base file, or with \
+             'type i' for an incremental file. To start without their data, move them out of the folder",
+            directory.manifest_name(),
+            unlisted.join(", ")
+        ));
+    }
+    match mark.and_then(|mark| directory.shortened_before_end(mark)) {
+        Some(entry) => Err(format!(
+            "{folder}/{} is shorter than it was when the snapshot was saved. To start from the snapshot, move {folder} out of 'dir'",
+            entry.name
+        )),
+        None => Ok(directory),
+    }
 }
 
 fn look(directory: &Directory) -> std::io::Result<Option<AofCandidate>> {

@@ -1,10 +1,13 @@
 //! Random faults at random times, round after round: each round has servers of its own, and one seed.
 
+mod copies;
+mod ledger;
 mod nodes;
 mod operator;
 mod rounds;
 mod trouble;
 
+pub use copies::{CopiesPlan, Persistence, Repair, Shape, run as run_copies};
 pub use nodes::judge;
 pub use rounds::{RoundPlan, run as run_applications};
 pub use trouble::Trouble;
@@ -55,6 +58,8 @@ pub enum Subject {
     Deployment,
     /// Applications on a cluster of three shards with a replica each.
     Cluster,
+    /// Second faults during repairs, and power cuts, with any persistence. The best copy must survive.
+    Copies,
 }
 
 impl Subject {
@@ -77,6 +82,7 @@ pub fn run(settings: &TortureOptions) -> Result<()> {
         let subject = settings.subject.unwrap_or_else(|| Subject::of(seed));
         let done = match subject {
             Subject::Nodes => nodes::round(settings, seed),
+            Subject::Copies => copies::run(&CopiesPlan::random(settings, seed)),
             _ => rounds::run(&RoundPlan::random(settings, seed, subject == Subject::Cluster)),
         };
         let done = done.with_context(|| format!("seed {seed}"))?;

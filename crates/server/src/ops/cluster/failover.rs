@@ -8,6 +8,7 @@ use redoubt_deployment::ha::{Ha, Request, View, new_name};
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::quorum_loss::{LossExtent, ShardLoss, Survivors};
 use redoubt_ha::topology::Shard;
+use redoubt_links::HISTORY_BITS;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -105,7 +106,9 @@ fn go_on_without_majority(ha: &Ha) -> Result<(), String> {
         );
     }
     let losses = view.topology.losses(&left);
-    let cluster = new_name().map_err(|error| error.to_string())?;
+    // The epochs go on, so the positions in the files still count.
+    let cluster = (new_name().map_err(|error| error.to_string())? & !HISTORY_BITS)
+        | (view.cluster.unwrap_or(0) & HISTORY_BITS);
     ha.request_blocking(|done| Request::Refound { cluster, done })?;
     let goes_on = |view: &View| {
         let mut shards = view.topology.shards.values().filter(|shard| !shard.replicas.is_empty());

@@ -2,8 +2,8 @@
 
 use super::error::LoadError;
 use super::failure::{RdbContentError, is_empty};
+use crate::Replicated;
 use redoubt_config::Values;
-use redoubt_links::Replicated;
 use redoubt_persistence::rdb::{Block, KeyRecord, RawKey, RawValue};
 use redoubt_store::{Expiry, Key, Lookahead, Txn};
 use std::sync::Arc;

@@ -3,10 +3,10 @@
 use super::error::LoadError;
 use super::failure::RdbContentError;
 use super::workers::{DecodePool, HashedRawKey, KeyInserter, KeyLoadStatus};
+use crate::Replicated;
 use redoubt_clock::unix_ms;
 use redoubt_engine::background::indexes;
 use redoubt_engine::data::loading::Loaded;
-use redoubt_links::Replicated;
 use redoubt_persistence::Error;
 use redoubt_persistence::rdb::{KeyRecord, Part, RawKey, Reader, Record};
 use std::io::Read;

@@ -1,6 +1,6 @@
 //! Errors of loading data.
 
-use redoubt_links::apply::ApplyErrorKind;
+use crate::apply::ApplyErrorKind;
 use redoubt_persistence::Error;
 use std::io;
 

@@ -1,0 +1,29 @@
+//! Switches the append-only file on for a new node whose settings say nothing about persistence.
+
+use redoubt_config::Config;
+use std::fs::File;
+use std::io;
+
+/// An empty file in the folder of such a node. Folders without it keep the default of Redis.
+const MARK: &str = "appendonly.default";
+
+/// Sets `appendonly` for a node of a deployment, unless the settings name it. To be called before the Raft file is opened.
+///
+/// # Errors
+/// A text for the operator, when the folder cannot be read or written.
+#[doc(hidden)]
+pub fn choose_persistence(config: &mut Config) -> Result<(), String> {
+    let values = config.values();
+    if !values.ha.enabled || values.ha.is_witness || config.is_named("appendonly") {
+        return Ok(());
+    }
+    let mark = values.dir.join(MARK);
+    let failed = |error: io::Error| format!("{}: {error}", mark.display());
+    if !config.is_named("save") && !redoubt_consensus::has_record(&values.dir) {
+        File::create(&mark).and_then(|_| File::open(&values.dir)?.sync_all()).map_err(failed)?;
+    }
+    if mark.try_exists().map_err(failed)? {
+        config.note("appendonly", "yes");
+    }
+    Ok(())
+}

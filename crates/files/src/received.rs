@@ -1,0 +1,145 @@
+//! The snapshot of a full sync on the disk: a temporary file while it arrives, and then the dump or the base file.
+
+use crate::Storage;
+use crate::aof::{self, rewrite};
+use redoubt_persistence::aof::Directory;
+use redoubt_persistence::disk::{File, Folder, Source};
+use std::io::{self, Write};
+use std::sync::Arc;
+
+const PREFIX: &str = "temp-sync-";
+/// Bytes between two syncs, so that the last one is short.
+const SYNC_BYTES: usize = 8 << 20;
+
+/// The file that a received snapshot is to become.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SnapshotDestination {
+    /// None: it is removed once it is loaded.
+    Nowhere,
+    /// The file of this name in `dir`.
+    File(String),
+    /// The base of the append-only file.
+    Base,
+}
+
+impl SnapshotDestination {
+    /// Returns the file that the next start would load.
+    pub fn of(shared: &Storage) -> SnapshotDestination {
+        let values = shared.values();
+        if !shared.is_persistent() {
+            SnapshotDestination::Nowhere
+        } else if values.appendonly || shared.aof.mark(shared).is_some() {
+            // Even one that is switched off: a snapshot of another server cannot show that it is newer.
+            SnapshotDestination::Base
+        } else {
+            SnapshotDestination::File(values.snapshot.dbfilename.clone())
+        }
+    }
+}
+
+/// A temporary file with the snapshot of a primary. It is removed on drop, unless it was installed.
+pub struct ReceivedSnapshot {
+    destination: SnapshotDestination,
+    folder: Arc<dyn Folder>,
+    name: String,
+    file: Box<dyn File>,
+    unsynced: usize,
+    /// Tells other servers in the same folder that the file is no leftover.
+    _lock: Box<dyn Send + Sync>,
+}
+
+impl ReceivedSnapshot {
+    /// Creates the file beside its destination, and removes those that crashed servers have left there.
+    ///
+    /// # Errors
+    /// The error of the file system.
+    pub fn create(shared: &Storage, destination: SnapshotDestination) -> io::Result<ReceivedSnapshot> {
+        let folder = match destination {
+            SnapshotDestination::Base => shared.aof.open_locked(shared)?.make_folder()?,
+            _ => shared.folder(),
+        };
+        remove_abandoned(&*folder);
+        let name = format!("{PREFIX}{:016x}.rdb", fastrand::u64(..));
+        let (_lock, file) = (folder.lock(&name)?, folder.create(&name)?);
+        Ok(ReceivedSnapshot { destination, folder, name, file, unsynced: 0, _lock })
+    }
+
+    /// Makes the complete file durable under its final name, and returns it for loading. For a base file, the append-only
+    /// file must be off and no snapshot may run.
+    ///
+    /// # Errors
+    /// The error of the file system. A start then finds the old data or the new ones.
+    pub fn install(mut self, shared: &Storage) -> io::Result<Box<dyn Source>> {
+        let source = self.folder.read(&self.name)?;
+        self.flush()?;
+        match &self.destination {
+            SnapshotDestination::Nowhere => {}
+            SnapshotDestination::File(name) => {
+                self.folder.rename(&self.name, name).and_then(|()| self.folder.sync())?
+            }
+            SnapshotDestination::Base => self.install_base(shared, shared.aof.open_locked(shared)?)?,
+        }
+        Ok(source)
+    }
+
+    fn install_base(&self, shared: &Storage, mut directory: Directory) -> io::Result<()> {
+        self.folder.rename(&self.name, &directory.temporary_base())?;
+        directory.finish_rewrite(true, false, 0)?;
+        if !shared.values().aof_disable_auto_gc {
+            aof::remove_history(&mut directory);
+        }
+        directory.settle()
+    }
+}
+
+impl Write for ReceivedSnapshot {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.unsynced >= SYNC_BYTES {
+            self.flush()?;
+        }
+        self.file.write(bytes).inspect(|count| self.unsynced += count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let is_due =
+            std::mem::take(&mut self.unsynced) > 0 && self.destination != SnapshotDestination::Nowhere;
+        if is_due { self.file.sync() } else { Ok(()) }
+    }
+}
+
+impl Drop for ReceivedSnapshot {
+    fn drop(&mut self) {
+        // It has another name by now, or is left to `remove_abandoned`.
+        let _ = self.folder.remove(&self.name);
+    }
+}
+
+/// Removes the unfinished snapshots of servers that have ended. One that cannot be removed only takes space.
+pub fn remove_abandoned(folder: &dyn Folder) {
+    for name in folder.names().unwrap_or_default().iter().filter(|name| name.starts_with(PREFIX)) {
+        let _ = folder.lock(name).and_then(|_lock| folder.remove(name));
+    }
+}
+
+/// Goes on with persistence once an installed snapshot is loaded. `differs`: keys of the file were left out.
+///
+/// # Errors
+/// When the append-only file cannot be opened. It is then written anew as soon as possible.
+pub fn resume_persistence(
+    shared: &Arc<Storage>,
+    stored_as: &SnapshotDestination,
+    differs: bool,
+) -> io::Result<()> {
+    let values = shared.values();
+    let is_base = *stored_as == SnapshotDestination::Base;
+    if values.appendonly && is_base {
+        let started = shared.aof.open_locked(shared).and_then(|directory| aof::start(shared, directory));
+        started.inspect_err(|_| rewrite::resume(shared))?;
+        if differs || !values.aof_use_rdb_preamble {
+            shared.aof.schedule_rewrite();
+        }
+    } else if is_base || (differs && shared.is_persistent()) {
+        shared.snapshots.saves.schedule();
+    }
+    Ok(())
+}

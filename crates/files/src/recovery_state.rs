@@ -1,0 +1,246 @@
+//! The file `recovery.state` of a node: the facts from which its next start knows whether its files have every write that it
+//! acknowledged (docs/decisions/0042-copies.md). A missing, damaged or copied file proves nothing.
+//!
+//! The file is one line, overwritten in place: a CRC-32C of the rest, the format version, and JSON.
+
+use crate::Storage;
+use redoubt_ha::stored_copy::{AbsentBounds, StoredCopy};
+use redoubt_ha::{Epoch, Incarnation, ShardPosition};
+use redoubt_locks::Mutex;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+const FILE: &str = "recovery.state";
+const VERSION: &str = "1";
+const LINE_BYTES_MAX: u64 = 1 << 20;
+/// Number of incarnations that are remembered. A node may start several times before its shard has a primary again.
+const INCARNATIONS_MAX: usize = 16;
+
+/// The inode number and the creation time of a file. A copy has others.
+type FileIdentity = (u64, u64);
+/// The contents of the file: its own identity, and `required`, `seed` and `stored` of [`RecoveryFacts`].
+type RecoveryLine = (FileIdentity, ShardPosition, Option<ShardPosition>, StoredCopy);
+
+/// The open file with its contents, and this process's part in them.
+#[derive(Default)]
+struct RecoveryFacts {
+    /// The data folder; `None` on a single server, and until the data are loaded.
+    folder: Option<PathBuf>,
+    file: Option<(File, FileIdentity)>,
+    /// Files that load to a lower position are damaged or older.
+    required: ShardPosition,
+    /// The position of the data that the node brought into its deployment.
+    seed: Option<ShardPosition>,
+    stored: StoredCopy,
+    /// The incarnations of this process.
+    own: Vec<Incarnation>,
+    /// True once this process may acknowledge writes that are not synced.
+    is_revoked: bool,
+}
+
+/// Keeps `recovery.state` true. A fact is removed from the disk before it stops being true.
+#[derive(Default)]
+pub struct RecoveryState(Mutex<RecoveryFacts>);
+
+impl RecoveryState {
+    /// Reads the file after the data were loaded up to `loaded`. Returns the facts that still hold, and true if the data are
+    /// those that the node brought along. `is_new`: the node starts for the first time.
+    ///
+    /// # Errors
+    /// When facts that no longer hold cannot be removed.
+    pub fn open(
+        &self,
+        folder: PathBuf,
+        loaded: ShardPosition,
+        is_new: bool,
+    ) -> io::Result<(StoredCopy, bool)> {
+        let mut facts = self.0.lock();
+        let (identity, line) = read(&folder.join(FILE)).unwrap_or_default();
+        let (written_as, required, seed, found) = line;
+        facts.seed = if is_new { Some(loaded).filter(|loaded| loaded.epoch != Epoch(0)) } else { seed };
+        (facts.folder, facts.required) = (Some(folder), loaded);
+        if identity == written_as && !is_new {
+            facts.stored = found.clone();
+        }
+        if loaded.epoch < required.epoch || loaded.offset < required.offset {
+            facts.stored.complete.clear();
+        }
+        if facts.stored != found {
+            tracing::warn!(
+                "The files may lack writes that this node has acknowledged: they are a copy, or end before {required}"
+            );
+        }
+        if facts.stored != found || facts.seed != seed {
+            facts.store()?;
+        }
+        Ok((facts.stored.clone(), facts.seed == Some(loaded)))
+    }
+
+    /// Removes the file of a former node, whose data a single server is about to change.
+    pub fn remove(folder: &Path) {
+        // Where it cannot be removed, no data can be saved either.
+        let _ = fs::remove_file(folder.join(FILE));
+    }
+
+    /// Notes an incarnation that has acknowledged nothing yet. It counts as complete if each write is synced first.
+    pub fn begin_incarnation(&self, shared: &Storage, incarnation: Incarnation) {
+        let values = shared.values();
+        let mut facts = self.0.lock();
+        facts.own.push(incarnation);
+        if values.appendonly
+            && values.appendfsync == "always"
+            && !values.no_appendfsync_on_rewrite
+            && !facts.is_revoked
+        {
+            facts.stored.complete.insert(incarnation);
+            facts.store_or_log();
+        }
+    }
+
+    /// Notes that the append-only file is synced up to this offset of the log. That is a lower bound, so it needs no sync.
+    pub(crate) fn note_synced(&self, offset: u64) {
+        let mut facts = self.0.lock();
+        if offset > facts.required.offset && facts.promises() {
+            facts.required.offset = offset;
+            // An error leaves the former line, or one with a wrong checksum.
+            let _ = facts.write();
+        }
+    }
+
+    /// Notes that the data and their files were replaced, while no other node relied on them.
+    pub fn note_replaced(&self, shared: &Storage) {
+        let end = shared.data_end();
+        let mut facts = self.0.lock();
+        facts.required = end;
+        if !facts.stored.complete.is_empty() {
+            facts.store_or_log();
+        }
+    }
+
+    /// Takes back the promise that this process syncs each write before it acknowledges it.
+    ///
+    /// # Errors
+    /// When the disk may still have the promise.
+    pub fn revoke(&self) -> io::Result<()> {
+        let mut facts = self.0.lock();
+        facts.is_revoked = true;
+        if !facts.promises() {
+            return Ok(());
+        }
+        let complete = std::mem::take(&mut facts.stored.complete);
+        facts.store().inspect_err(|_| facts.stored.complete = complete)
+    }
+
+    /// Drops the facts of earlier processes, because the files have turned out to be an older copy or another deployment's.
+    pub fn forget_earlier(&self) {
+        let facts = &mut *self.0.lock();
+        facts.stored.complete.retain(|incarnation| facts.own.contains(incarnation));
+        facts.stored.absent = AbsentBounds::default();
+        facts.store_or_log();
+    }
+
+    /// Changes the bounds of absent replicas.
+    pub fn update_absent(&self, shared: &Storage, update: impl FnOnce(&AbsentBounds) -> AbsentBounds) {
+        let is_persistent = shared.is_persistent();
+        let mut facts = self.0.lock();
+        let absent = update(&facts.stored.absent);
+        if absent != facts.stored.absent && (is_persistent || facts.file.is_some()) {
+            facts.stored.absent = absent;
+            facts.store_or_log();
+        }
+    }
+
+    /// Notes that this process has stopped, and has acknowledged nothing beyond `end`.
+    fn close(&self, end: ShardPosition) {
+        let facts = &mut *self.0.lock();
+        facts.required = end;
+        facts.stored.complete.extend(&facts.own);
+        facts.store_or_log();
+        facts.folder = None;
+    }
+}
+
+impl Storage {
+    /// Completes and closes the files, once nothing is committed or acknowledged any more.
+    pub fn close(&self) {
+        let end = self.data_end();
+        self.aof.stop(self);
+        self.aof.unlock();
+        if self.is_persistent() {
+            self.recovery.close(end);
+        }
+    }
+}
+
+impl RecoveryFacts {
+    /// True if the file says that this process syncs each write before it acknowledges it.
+    fn promises(&self) -> bool {
+        self.own.iter().any(|incarnation| self.stored.complete.contains(incarnation))
+    }
+
+    fn write(&self) -> io::Result<&File> {
+        let (file, identity) = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        let rest = format!(
+            "{VERSION} {}",
+            serde_json::to_string(&(identity, self.required, self.seed, &self.stored))?
+        );
+        file.write_all_at(format!("{} {rest}\n", checksum(&rest)).as_bytes(), 0).map(|()| file)
+    }
+
+    /// Makes the facts durable, or else removes the file.
+    fn store(&mut self) -> io::Result<()> {
+        let Some(folder) = self.folder.clone() else { return Ok(()) };
+        while self.stored.complete.len() > INCARNATIONS_MAX {
+            self.stored.complete.pop_first();
+        }
+        let Err(error) = self.open_file(&folder).and_then(|()| self.write()?.sync_data()) else {
+            return Ok(());
+        };
+        tracing::warn!("{FILE} cannot be written, so a recovery may wait for all nodes: {error}");
+        self.file = None;
+        match fs::remove_file(folder.join(FILE)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => File::open(folder)?.sync_all(),
+        }
+    }
+
+    fn store_or_log(&mut self) {
+        if let Err(error) = self.store() {
+            tracing::error!(
+                "{FILE} cannot be removed either. Delete it before this node starts again: {error}"
+            );
+        }
+    }
+
+    fn open_file(&mut self, folder: &Path) -> io::Result<()> {
+        if self.file.is_none() {
+            let file = File::options().write(true).create(true).truncate(false).open(folder.join(FILE))?;
+            let identity = identity_of(&file)?;
+            File::open(folder)?.sync_all()?;
+            self.file = Some((file, identity));
+        }
+        Ok(())
+    }
+}
+
+fn identity_of(file: &File) -> io::Result<FileIdentity> {
+    let metadata = file.metadata()?;
+    // Not every file system knows the time.
+    let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    Ok((metadata.ino(), created.map_or(0, |since| since.as_nanos() as u64)))
+}
+
+fn checksum(text: &str) -> String {
+    format!("{:08x}", crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, text.as_bytes()))
+}
+
+fn read(path: &Path) -> Option<(FileIdentity, RecoveryLine)> {
+    let file = File::open(path).ok()?;
+    let line = BufReader::new((&file).take(LINE_BYTES_MAX)).lines().next()?.ok()?;
+    let (_, rest) = line.split_once(' ').filter(|(sum, rest)| *sum == checksum(rest))?;
+    let (_, json) = rest.split_once(' ').filter(|(version, _)| *version == VERSION)?;
+    Some((identity_of(&file).ok()?, serde_json::from_str(json).ok()?))
+}

@@ -1,0 +1,180 @@
+//! Rule 6: the choice of a primary for a shard whose in-sync set has no running member that could lead
+//! (docs/decisions/0042-copies.md).
+//!
+//! The recovery waits for every member that may hold an acknowledged write which no present node has. Then the best copy
+//! leads.
+
+use super::{Controller, ControllerEffect, LastHeartbeat};
+use crate::entry::ShardChange;
+use crate::event::{FailoverBlocker, FailoverCause, HaEvent};
+use crate::ids::{NodeId, Process, ShardId, ShardPosition};
+use crate::ranking::{FailoverCandidate, best};
+use crate::rules::SafetyRule;
+use crate::stored_copy::StoredCopy;
+use crate::time::Time;
+use crate::topology::Shard;
+
+impl Controller {
+    /// Takes the next step for a shard whose primary has failed and has no successor.
+    pub(super) fn recover(
+        &mut self,
+        now: Time,
+        id: ShardId,
+        shard: &Shard,
+        effects: &mut Vec<ControllerEffect>,
+    ) {
+        let has_restarted = self.topology.members.contains_key(&shard.primary.node)
+            && !self.topology.is_current(shard.primary);
+        let change = match self.recovery_step(now, shard) {
+            Ok(_) if !has_restarted && !self.leases_are_over(now, id, shard) => return,
+            Ok(change) => change,
+            Err(why) => return self.note(now, HaEvent::NoCandidate { shard: id, why }, effects),
+        };
+        if !self.change(now, id, shard, change.clone(), effects) || matches!(change, ShardChange::Grow { .. })
+        {
+            return;
+        }
+        self.moving.insert(id, (shard.epoch, now));
+        if let ShardChange::Recover { candidate } = change
+            && self.complete_position(now, shard).is_none()
+        {
+            let from = self.candidate(candidate).and_then(|candidate| candidate.position).unwrap_or_default();
+            effects.push(ControllerEffect::Event(HaEvent::PossibleLoss { shard: id, from }));
+        }
+    }
+
+    fn recovery_step(&self, now: Time, shard: &Shard) -> Result<ShardChange, FailoverBlocker> {
+        if let Some(candidate) = self.placeholder(now, shard) {
+            return Ok(ShardChange::Promote {
+                candidate,
+                old_leaves: false,
+                cause: FailoverCause::AllRestarted,
+            });
+        }
+        if let Some(node) = self.awaited(now, shard).first() {
+            return Err(FailoverBlocker::ForMember(*node));
+        }
+        let complete = self.complete_position(now, shard);
+        let may_lead = |copy: &FailoverCandidate| {
+            self.is_fit(now, copy.process)
+                && (copy.position > complete || self.is_complete(copy.process, shard))
+        };
+        let chosen = best(self.present(now, shard).filter(may_lead), self.has_successor(now, shard));
+        let candidate = chosen.ok_or(FailoverBlocker::ForCandidate)?.process;
+        match self.topology.current_in_sync(shard).next() {
+            None => Ok(ShardChange::Recover { candidate }),
+            // It has every acknowledged write, so it is in sync, and an ordinary failover follows.
+            Some(_) if complete.is_some() => {
+                Ok(ShardChange::Grow { version: shard.version, member: candidate })
+            }
+            Some(_) => Err(FailoverBlocker::ForCandidate),
+        }
+    }
+
+    /// Returns the members without which a shard that has no successor cannot get a primary.
+    fn awaited(&self, now: Time, shard: &Shard) -> Vec<NodeId> {
+        let has_all = self.complete_position(now, shard).is_some();
+        let fit = self.present(now, shard).filter(|copy| self.is_fit(now, copy.process));
+        let most = fit.filter_map(|copy| copy.position).max();
+        let is_awaited = |process: &Process| match self.recent(now, process.node).map(|seen| &seen.heartbeat)
+        {
+            // Its position comes soon, and would show up a copy that wrongly passes for complete.
+            Some(heartbeat) if heartbeat.position.is_none() && !heartbeat.writable => {
+                !has_all || heartbeat.stalled_for <= self.timing.stall_timeout
+            }
+            _ if has_all => false,
+            _ if shard.is_in_sync(*process) => !self.is_fit(now, *process),
+            Some(heartbeat) if heartbeat.position.is_none() => shard.in_sync.contains_key(&process.node),
+            Some(heartbeat) => heartbeat.from != *process || heartbeat.position > most,
+            None => self.may_have_more(now, process.node, shard, most),
+        };
+        self.replicas(&self.topology, shard).filter(is_awaited).map(|process| process.node).collect()
+    }
+
+    /// Returns the silent members that the shard waits for, as far as this node has heard.
+    pub(crate) fn missing_members(&self, now: Time, shard: &Shard) -> Vec<NodeId> {
+        if self.topology.current_in_sync(shard).any(|member| self.is_heard(now, member)) {
+            return Vec::new();
+        }
+        self.awaited(now, shard).into_iter().filter(|node| self.recent(now, *node).is_none()).collect()
+    }
+
+    /// True unless an absent member is known to have no more than `most`. Its disk can have more than all others even if it
+    /// has left the in-sync set long ago, since the others may have lost their data.
+    fn may_have_more(&self, now: Time, absent: NodeId, shard: &Shard, most: Option<ShardPosition>) -> bool {
+        let bound = |copy: FailoverCandidate| {
+            self.stored_by(copy.process)?.bound_of(absent, copy.process.node, shard)
+        };
+        let is_covered = self.present(now, shard).filter_map(bound).any(|bound| Some(bound) <= most);
+        let is_given_up =
+            !self.rules.hold(SafetyRule::AwaitCopies) && self.silent_for(now, absent) >= self.timing.replace;
+        shard.in_sync.contains_key(&absent) || !(is_covered || is_given_up)
+    }
+
+    /// Returns the highest position of the restarted nodes that have every acknowledged write.
+    fn complete_position(&self, now: Time, shard: &Shard) -> Option<ShardPosition> {
+        let is_complete = |copy: &FailoverCandidate| {
+            self.is_fit(now, copy.process) && self.is_complete(copy.process, shard)
+        };
+        self.present(now, shard).filter(is_complete).filter_map(|copy| copy.position).max()
+    }
+
+    /// True if every acknowledged write has waited for an earlier process of this node, and its files have them all.
+    fn is_complete(&self, process: Process, shard: &Shard) -> bool {
+        let member = self.stored_by(process).and_then(|stored| stored.covered_member(process.node, shard));
+        member.is_some_and(|member| !self.not_awaited.contains(&member))
+            && self.rules.hold(SafetyRule::CompleteCopy)
+    }
+
+    fn stored_by(&self, process: Process) -> Option<&StoredCopy> {
+        let (incarnation, stored) = self.stored.get(&process.node)?;
+        (*incarnation == process.incarnation).then_some(stored)
+    }
+
+    /// Returns the nodes of the shard that are heard.
+    fn present<'a>(&'a self, now: Time, shard: &'a Shard) -> impl Iterator<Item = FailoverCandidate> {
+        let heard = self.replicas(&self.topology, shard).filter(move |process| self.is_heard(now, *process));
+        heard.filter_map(|process| self.candidate(process))
+    }
+
+    /// Returns the last heartbeat of any process of the node, if it is recent.
+    fn recent(&self, now: Time, node: NodeId) -> Option<&LastHeartbeat> {
+        self.seen.get(&node).filter(|seen| now.since(seen.heard) < self.timing.reachable)
+    }
+
+    /// True if the announcement of a new incarnation has to wait. It takes the old one out of the in-sync set, which is the
+    /// only proof that this node has every write. So the primary must show that it is alive, or be replaced first.
+    pub(super) fn defers_announcement(&self, now: Time, seen: &LastHeartbeat) -> bool {
+        let new = seen.heartbeat.from;
+        let Some((_, shard)) = self.topology.shard_of(new.node) else { return false };
+        let Some(old) = shard.in_sync.get(&new.node).filter(|old| **old < new.incarnation) else {
+            return false;
+        };
+        // A running process takes the next number when it leaves the set, and writes wait until it has. A start skips some.
+        let has_outlived =
+            |primary: &LastHeartbeat| new.incarnation == old.next() || primary.heard > seen.first_heard;
+        let is_alive =
+            self.is_heard(now, shard.primary) && self.seen.get(&shard.primary.node).is_some_and(has_outlived);
+        shard.primary.node != new.node && self.topology.is_current(shard.primary) && !is_alive
+    }
+
+    /// Returns an ended process of the in-sync set to put in the place of a silent primary. No write is acknowledged in its
+    /// epoch, so the members that restart stay listed.
+    fn placeholder(&self, now: Time, shard: &Shard) -> Option<Process> {
+        if self.silent_for(now, shard.primary.node) <= self.timing.lease {
+            return None;
+        }
+        let has_ended = |member: &Process| {
+            self.seen.get(&member.node).is_some_and(|seen| self.defers_announcement(now, seen))
+        };
+        self.topology.current_in_sync(shard).find(has_ended)
+    }
+
+    /// Notes the members of in-sync sets that writes have not waited for (`ha-acks local`).
+    pub(super) fn note_local_acks(&mut self) {
+        let listed = self.topology.shards.values().flat_map(|shard| &shard.in_sync);
+        let listed = listed.map(|(&node, &incarnation)| Process { node, incarnation });
+        self.not_awaited =
+            listed.filter(|member| self.topology.acks_local() || self.not_awaited.contains(member)).collect();
+    }
+}

@@ -1,0 +1,113 @@
+//! This node's copy of the data: the position that it counts for, and what a primary does while other copies are missing.
+
+use super::{DataOrder, HaNode, NodeEffect};
+use crate::agent::AgentInput;
+use crate::ids::{Epoch, NodeId, ShardId, ShardPosition};
+use crate::stored_copy::StoredCopy;
+use crate::time::Time;
+use crate::topology::Shard;
+use std::collections::BTreeSet;
+
+/// The last orders about missing copies.
+#[derive(Debug, Default)]
+pub(super) struct MissingCopies {
+    /// The number of the order that makes replies wait for the file, while this node is the only copy.
+    only_copy: Option<u64>,
+    absent: BTreeSet<NodeId>,
+    absent_ordered: Time,
+}
+
+impl HaNode {
+    /// Returns the silent members without which a shard cannot get a primary. Empty if this node does not get their heartbeats.
+    #[must_use]
+    pub fn missing_members(&self, now: Time, shard: &Shard) -> Vec<NodeId> {
+        let me = self.me().node;
+        let hears =
+            !self.topology.is_large() || self.standing.voters.contains(&me) || shard.replicas.contains(&me);
+        if hears { self.controller.missing_members(now, shard) } else { Vec::new() }
+    }
+
+    /// Tells the agent the position that the data count for, and empties a first primary that has data of another shard.
+    pub(super) fn accept_data_position(&mut self, effects: &mut Vec<NodeEffect>) {
+        if self.emptying.take_if(|order| self.done >= *order).is_some() {
+            self.told.log_has_begun();
+        }
+        // A process is sure of its shard only once it sees itself as a member.
+        let is_known = self.emptying.is_none() && self.topology.is_current(self.me());
+        let mut position = self.reported.filter(|_| is_known).and_then(|reported| self.counted(reported));
+        let leads =
+            self.topology.shard_of(self.me().node).is_some_and(|(_, shard)| shard.primary == self.me());
+        if leads && position.is_some() && self.is_of_other_shard(self.held) {
+            self.empty(effects);
+            position = None;
+        }
+        if position != self.position {
+            self.position = position;
+            self.agent_input(AgentInput::Position(position));
+        }
+    }
+
+    /// Returns the rank of the data in this node's shard: a position counts only in the history that it belongs to. Data of
+    /// another deployment rank above none and below all of this one's.
+    fn counted(&self, reported: ShardPosition) -> Option<ShardPosition> {
+        let me = self.me().node;
+        if self.is_of_other_shard(self.held) {
+            return self.topology.shard_of(me).map(|_| ShardPosition::default());
+        }
+        let is_foreign = |shard: &Shard| self.is_of_other_deployment || reported.epoch > shard.epoch;
+        let epoch =
+            if self.topology.shard_for(me).is_some_and(is_foreign) { Epoch(0) } else { reported.epoch };
+        Some(ShardPosition { epoch, ..reported })
+    }
+
+    /// Orders the data threads to start with an empty data set.
+    pub(super) fn empty(&mut self, effects: &mut Vec<NodeEffect>) {
+        self.emptying = Some(self.order(DataOrder::Empty, effects));
+    }
+
+    /// True if data of `shard` is of no use in this node's shard. With several shards, an unassigned node could be
+    /// given any of them.
+    fn is_of_other_shard(&self, shard: Option<ShardId>) -> bool {
+        let Some(shard) = shard else { return false };
+        match self.topology.shard_of(self.me().node) {
+            Some((own_shard, _)) => own_shard != shard,
+            None => self.topology.shard_count() != 1 || self.topology.shards.len() > 1,
+        }
+    }
+
+    /// Returns the stored facts, while a recovery can use them.
+    pub(super) fn stored_for_recovery(&self) -> Option<StoredCopy> {
+        let me = self.me().node;
+        let (_, shard) = self.topology.shard_of(me).filter(|_| self.position.is_some())?;
+        self.stored.as_deref().filter(|stored| stored.applies_to(me, shard)).cloned()
+    }
+
+    fn led_shard(&self) -> Option<&Shard> {
+        self.agent.leads().and(self.topology.shard_of(self.me().node)).map(|(_, shard)| shard)
+    }
+
+    /// Makes replies wait for the file while this primary is the only copy. Returns true until that is in effect.
+    pub(super) fn awaits_file(&mut self, effects: &mut Vec<NodeEffect>) -> bool {
+        let is_only_copy = self.led_shard().is_some_and(|shard| shard.in_sync.len() == 1);
+        if is_only_copy != self.missing.only_copy.is_some() {
+            let order = self.order(DataOrder::OnlyCopy(is_only_copy), effects);
+            self.missing.only_copy = is_only_copy.then_some(order);
+        }
+        self.missing.only_copy.is_some_and(|order| self.done < order)
+    }
+
+    /// Has a primary store how much its absent replicas can have. The order is repeated, because a replica gets no bound
+    /// while its connection is open.
+    pub(super) fn bound_absent_replicas(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
+        let Some(shard) = self.led_shard() else { return self.missing.absent.clear() };
+        let is_absent = |node: &NodeId| {
+            !shard.in_sync.contains_key(node) && self.controller.silent_for(now, *node) > self.timing.lease
+        };
+        let absent: BTreeSet<NodeId> = shard.replicas.iter().copied().filter(is_absent).collect();
+        let is_due = !absent.is_empty() && now.since(self.missing.absent_ordered) > self.timing.retry;
+        if is_due || absent != self.missing.absent {
+            self.order(DataOrder::BoundAbsent(absent.clone()), effects);
+            (self.missing.absent, self.missing.absent_ordered) = (absent, now);
+        }
+    }
+}

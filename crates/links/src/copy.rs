@@ -1,0 +1,116 @@
+//! A member's copy of the data, as it tells the control plane: its position, its history, and the bounds that a primary
+//! stores for absent replicas.
+
+use crate::deployment::StreamRole;
+use crate::history_tag::HistoryTag;
+use crate::{Replicated, Replication};
+use redoubt_ha::stored_copy::StoredCopy;
+use redoubt_ha::{Epoch, NodeId, ShardId, ShardPosition};
+use redoubt_locks::Mutex;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Acquire};
+
+/// The reasons why the data in memory may count for less than their position. They end when the node leads, or has its
+/// primary's data.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CopyCaveats {
+    /// The history that the loaded files name.
+    loaded_from: Option<HistoryTag>,
+    /// True if the files name none, and are those that this node brought into the deployment.
+    is_seed: bool,
+    /// The position after which a command has failed here.
+    pub(crate) intact_until: Option<ShardPosition>,
+}
+
+/// The state of a member's copy. Part of `Replication`.
+#[derive(Default)]
+pub(crate) struct MemberCopy {
+    pub(crate) caveats: Mutex<CopyCaveats>,
+    /// True during a full sync, which may end with either the old data or the new ones.
+    pub(crate) is_syncing: AtomicBool,
+    /// The replicas that must not be fed, because the disk may have bounds for them.
+    pub(crate) bounded: Mutex<BTreeSet<NodeId>>,
+}
+
+impl Replication {
+    /// Returns this node's epoch and replication offset; `None` while its data are loaded or replaced, and while it is in the
+    /// in-sync set although it cannot apply the stream.
+    pub fn position(&self, shared: &Replicated) -> Option<ShardPosition> {
+        let is_changing = || shared.is_loading() || self.copy.is_syncing.load(Acquire);
+        let position = (!is_changing()).then(|| self.intact_position(shared))?;
+        (!(is_changing() || (self.refuses() && self.is_in_sync()))).then_some(position)
+    }
+
+    /// True if this process is a replica in the in-sync set.
+    pub(crate) fn is_in_sync(&self) -> bool {
+        matches!(self.deployment.role(), StreamRole::Follows(own) if self.deployment.is_in_sync(own.me))
+    }
+
+    fn intact_position(&self, shared: &Replicated) -> ShardPosition {
+        let (epoch, offset) = shared.log.position();
+        self.copy.caveats.lock().intact_until.unwrap_or(ShardPosition { epoch: Epoch(epoch), offset })
+    }
+
+    /// Notes that a command after this position has failed here. The data count only up to there, and need a full sync.
+    pub(crate) fn diverge(&self, intact: ShardPosition) {
+        self.copy.caveats.lock().intact_until.get_or_insert(intact);
+        self.distrust();
+    }
+
+    /// Records that the local data now belong to the shard that this node leads or follows.
+    pub(crate) fn belong(&self) {
+        self.deployment.belong();
+        *self.copy.caveats.lock() = CopyCaveats::default();
+    }
+
+    /// Finds out where the loaded data come from, and returns the facts that earlier processes have stored about them.
+    /// `is_new`: this node starts for the first time.
+    ///
+    /// # Errors
+    /// When facts that no longer hold cannot be removed from the disk.
+    pub fn examine_loaded(&self, shared: &Replicated, is_new: bool) -> io::Result<StoredCopy> {
+        let (stored, is_seed) = shared.recovery.open(shared.place(), self.intact_position(shared), is_new)?;
+        let loaded_from = HistoryTag::of(self.history.lock().id());
+        let mut caveats = self.copy.caveats.lock();
+        (caveats.loaded_from, caveats.is_seed) = (loaded_from, is_seed && loaded_from.is_none());
+        Ok(stored)
+    }
+
+    /// True if the data are known to come from another deployment than this one.
+    pub fn is_of_other_deployment(&self, deployment: Option<u128>) -> bool {
+        let CopyCaveats { loaded_from, is_seed, .. } = *self.copy.caveats.lock();
+        is_seed || loaded_from.zip(deployment).is_some_and(|(tag, deployment)| !tag.belongs_to(deployment))
+    }
+
+    /// Returns the shard whose data this node holds, if it belongs to `cluster`. Always `None` outside cluster mode, where
+    /// there is only one shard.
+    pub fn held_shard(&self, shared: &Replicated, cluster: Option<u128>) -> Option<ShardId> {
+        let cluster = cluster.filter(|_| shared.slots.is_some())?;
+        let held = self.deployment.held().map(|(owner, shard)| HistoryTag::new(owner, shard));
+        self.copy
+            .caveats
+            .lock()
+            .loaded_from
+            .or(held)
+            .filter(|tag| tag.belongs_to(cluster))
+            .map(|tag| tag.shard)
+    }
+
+    /// Stores how much these replicas can have, unless they are still connected. All others may be fed when this returns.
+    pub fn bound_absent(&self, shared: &Replicated, mut nodes: BTreeSet<NodeId>) {
+        // No feed begins while the role is locked.
+        let role = self.deployment.settled_role();
+        let StreamRole::Leads(own) = *role else { return };
+        for member in self.feeds().iter().filter_map(|feed| feed.peer().member) {
+            nodes.remove(&NodeId(member.node));
+        }
+        self.copy.bounded.lock().extend(&nodes);
+        drop(role);
+        let end = shared.data_end();
+        shared.recovery.update_absent(shared, |bounds| {
+            bounds.updated((own.me.incarnation, own.epoch), nodes.iter().copied(), end)
+        });
+        *self.copy.bounded.lock() = nodes;
+    }
+}

@@ -1,0 +1,55 @@
+//! Second faults during a repair, and power cuts after which a minority of the machines stays off.
+
+use crate::faults::SimFault;
+use crate::files::Fsync;
+use crate::world::{OUTAGE, SimEvent, Simulation};
+use redoubt_ha::NodeId;
+use redoubt_ha::topology::Shard;
+
+impl Simulation {
+    /// May crash a machine soon, because a full sync, a load or a recovery has just begun on `machine`.
+    pub(crate) fn disturb_repair(&mut self, machine: usize) {
+        if self.plan.second_faults == 0 || self.now < 1_500_000 || self.rng.u8(0..4) != 0 {
+            return;
+        }
+        self.plan.second_faults -= 1;
+        let other = self.rng.usize(0..self.machines.len());
+        let machine = [machine, other, self.named(crate::faults::PRIMARY)][self.rng.usize(0..3)];
+        let length = [self.rng.u64(20_000..400_000), self.rng.u64(400_000..OUTAGE)][self.rng.usize(0..2)];
+        let fault =
+            if self.rng.u8(0..6) == 0 { SimFault::PowerCut } else { SimFault::Crash { machine, length } };
+        let at = self.now + self.rng.u64(0..300_000);
+        self.schedule(at, SimEvent::Inflict(fault));
+    }
+
+    /// Cuts the power of a healthy deployment, and leaves any minority of the voters off.
+    pub(crate) fn begin_outage(&mut self) {
+        let mut order: Vec<usize> = (0..self.machines.len()).collect();
+        self.rng.shuffle(&mut order);
+        let off = self.rng.usize(1..=(order.len().min(5) - 1) / 2);
+        let (off, on) = order.split_at(off);
+        self.note(|| format!("the power is cut, and {off:?} stay off"));
+        let topology = &self.oracle.topology;
+        let returning =
+            |node: &NodeId| on.iter().map(|index| &self.machines[*index]).find(|one| one.id() == Some(*node));
+        let goes_on = |shard: &Shard| {
+            let present =
+                || shard.replicas.iter().filter_map(returning).filter_map(|one| one.running.as_ref());
+            let has_all =
+                present().any(|one| one.data.fsync == Fsync::Always && shard.is_in_sync(one.node.me()));
+            (has_all || present().count() == shard.replicas.len())
+                && present().count() > topology.min_replicas(shard)
+        };
+        let shards = topology
+            .shards
+            .iter()
+            .filter(|(_, shard)| goes_on(shard))
+            .map(|(id, shard)| (*id, shard.epoch))
+            .collect();
+        self.schedule(self.now + OUTAGE - 1, SimEvent::ExpectWrites(shards));
+        for machine in 0..self.machines.len() {
+            let length = if off.contains(&machine) { OUTAGE } else { self.rng.u64(20_000..500_000) };
+            self.crash(machine, false, length);
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! A deployment that follows a source keeps its data when the source loses its own.
+
+use super::*;
+use redoubt_tests::TestServer;
+
+fn follow(standby: &TestNode, source: &TestNode) {
+    standby.client().run(&format!("REPLICAOF {} {}", source.ip, source.port));
+}
+
+/// Starts a standby that has copied and stored the 1000 keys of this source.
+fn standby_of(source: &TestNode, settings: Settings<'_>) -> (TestDeployment, Vec<usize>) {
+    let (standby, order) = deploy(3, settings);
+    write(source, 0..1000);
+    follow(&standby.nodes[0], source);
+    until("the source is copied", || {
+        standby.nodes[order[0]].field("replication", "master_link_status") == "up"
+    });
+    (standby, order)
+}
+
+#[track_caller]
+fn await_stop(standby: &TestDeployment, reason: &str) {
+    until("it stops following", || {
+        standby.nodes[standby.primary()].field("ha", "ha_follow_stopped").contains(reason)
+    });
+    assert_eq!(keys(&standby.nodes[standby.primary()]), 1000);
+}
+
+#[test]
+fn an_import_is_saved_when_the_link_is_up() {
+    let mut source = TestServer::ours(&[]);
+    let (mut standby, _) = standby_of(&source, SNAPSHOTS);
+    kill_all(&mut standby);
+    source.kill();
+    start_all(&mut standby);
+    assert_eq!(keys(&standby.nodes[0]), 1000);
+}
+
+#[test]
+fn a_transfer_that_breaks_leaves_the_old_data() {
+    let mut source = TestServer::ours(EVERYSEC);
+    let (standby, order) = standby_of(&source, &[]);
+    source.kill();
+    source.set("rdb-key-save-delay", "200000");
+    source.start();
+    await_transfer(&standby.nodes[order[0]]);
+    source.kill();
+    standby.nodes[0].client().run("REPLICAOF NO ONE");
+    write(&standby.nodes[0], 1000..1001);
+    assert_eq!(keys(&standby.nodes[0]), 1001);
+}
+
+#[test]
+fn an_interrupted_import_is_completed_without_the_source() {
+    let (mut first, mut second) = (TestServer::ours(&[]), TestServer::ours(DEBUG));
+    let (mut standby, order) =
+        standby_of(&first, &[EVERYSEC, &[("auto-aof-rewrite-percentage", "0")]].concat());
+    second.client().run("DEBUG POPULATE 6000 key 10000");
+    // The import waits for a replica that lacks 32 MB.
+    standby.nodes[order[2]].signal("STOP");
+    follow(&standby.nodes[order[0]], &second);
+    let file = aof_file(&standby.nodes[order[0]], ".incr.aof");
+    until("the old data are gone", || file.metadata().unwrap().len() > 30 << 20);
+    kill_all(&mut standby);
+    first.kill();
+    second.kill();
+    let order_now = start_all(&mut standby);
+    let owner = &standby.nodes[order[0]];
+    if order_now[0] != order[0] {
+        owner.client().run("CLUSTER FAILOVER");
+    }
+    assert_eq!(keys(owner), 6000);
+    until("the stored snapshot is removed", || !owner.dir.join("import.rdb").exists());
+}
+
+#[test]
+fn a_source_that_has_lost_its_data_is_copied_only_on_command() {
+    let mut source = TestServer::ours(EVERYSEC);
+    let (mut standby, _) = standby_of(&source, EVERYSEC);
+    // It restarts with its data and a new replication id, which is no reason to stop.
+    source.kill();
+    source.start();
+    assert_eq!(keys(&source), 1000);
+    source.client().run("SET {a}0 restarted");
+    until("it is followed again", || {
+        standby.nodes[0].ask("GET {a}0").is_some_and(|value| value.text() == "restarted")
+    });
+
+    source.kill();
+    source.empty();
+    source.start();
+    write(&source, 5000..7000);
+    await_stop(&standby, "0 of the 1000 keys");
+    standby.kill_primary();
+    await_stop(&standby, "0 of the 1000 keys");
+    follow(standby.other(), &source);
+    until("the source is copied", || keys(&standby.nodes[0]) == 2000);
+}
+
+#[test]
+fn another_deployment_at_the_same_address_is_not_followed() {
+    let mut source = TestDeployment::new(1, &[]);
+    source.nodes[0].start();
+    let (standby, _) = standby_of(&source.nodes[0], &[]);
+    source.nodes[0].kill();
+    source.nodes[0].empty();
+    source.nodes[0].start();
+    await_stop(&standby, "another deployment");
+    standby.nodes[0].client().run("REPLICAOF NO ONE");
+    write(&standby.nodes[0], 1000..1001);
+    assert_eq!(keys(&standby.nodes[0]), 1001);
+}
