@@ -110,12 +110,10 @@ fn files_of_redis_come_in_by_a_pipe() {
     assert!(saved.status.success(), "{}", printed(&saved));
     let folder = TestDir::empty();
     let file = folder.0.join("half.rdb");
-    // Half a file says so, and how far it came.
     std::fs::write(&file, &saved.stdout[..saved.stdout.len() / 2]).unwrap();
     let server = TestServer::ours(&[]);
     let half = run(&["restore", "--to", &url(&server), &file.display().to_string()]);
-    assert!(!half.status.success() && printed(&half).contains("keys restored before"), "{}", printed(&half));
-    server.client().line("FLUSHALL");
+    assert!(!half.status.success() && printed(&half).contains("Nothing was changed"), "{}", printed(&half));
     std::fs::write(&file, &saved.stdout).unwrap();
     let whole = run(&["restore", "--to", &url(&server), &file.display().to_string()]);
     assert!(whole.status.success(), "{}", printed(&whole));

@@ -5,6 +5,7 @@
 mod alerts;
 mod aof_exchange;
 mod backup;
+mod backup_checks;
 mod backup_series;
 mod before_auth;
 mod blocked;
@@ -54,6 +55,7 @@ mod maxmemory;
 mod memory;
 mod memory_kept;
 mod migrate;
+mod migrate_checks;
 mod migrate_keys;
 mod migrate_killed;
 mod node_passwords;

@@ -7,6 +7,7 @@ mod check;
 mod cli;
 mod demo;
 mod encryption;
+mod files;
 mod https;
 mod kubernetes;
 mod migrate;

@@ -151,7 +151,12 @@ fn tool(words: &[&str]) -> String {
 fn definitions_of_redis_are_read_or_named() {
     let folder = TestDir::with("dump.rdb", OF_REDIS);
     let (started, restored) = (TestServer::ours(&[("dir", folder.path())]), TestServer::ours(&[]));
-    let said = tool(&["restore", "--to", &url(&restored), &format!("{}/dump.rdb", folder.path())]);
+    let file = format!("{}/dump.rdb", folder.path());
+    let strict = TestServer::ours(&[]);
+    let output =
+        Command::new(our_program()).args(["restore", "--to", &url(&strict), &file]).output().unwrap();
+    assert!(!output.status.success() && text(&output).contains("--skip-unknown"), "{}", text(&output));
+    let said = tool(&["restore", "--skip-unknown", "--to", &url(&restored), &file]);
     for (server, said) in [(&started, started.log()), (&restored, said)] {
         assert!(
             said.contains("is not supported")

@@ -1,18 +1,21 @@
 //! `backup` and `restore`: all data of a running server or deployment as one RDB file, those of a cluster as one for each shard, and
 //! back into an empty one.
 
+mod completeness;
+mod plan;
 mod restore;
 mod s3;
 mod save;
 mod sender;
 mod series;
+mod shard_files;
 
 use crate::check::SKIP_UNKNOWN;
 use crate::encryption;
+use crate::migrate::server::RemoteServer;
 use redoubt_server::config::Source;
-use redoubt_server::remote::{Client, Encryption, fields};
+use redoubt_server::remote::{Client, Encryption};
 use sender::ExistingKeyPolicy;
-use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
@@ -119,23 +122,14 @@ pub(crate) fn run(options: &BackupOptions) -> Result<(), String> {
     }
     let began = Instant::now();
     while options.wait.is_some_and(|limit| began.elapsed().as_secs() < limit as u64)
-        && connect(&server).is_err()
+        && (connect(&server).is_err() || RemoteServer::new(&server).stored_keys().is_err())
     {
         std::thread::sleep(Duration::from_millis(250));
     }
     match (options.direction, file.zip(options.keep)) {
         (BackupDirection::Save, Some((place, keep))) => series::add(&server, place, keep),
-        (BackupDirection::Save, None) => save::run(&server, file),
+        (BackupDirection::Save, None) => save::run(&server, file).map(drop),
         (BackupDirection::Restore, _) => restore::run(&server, file, options.skips_unknown, options.existing),
-    }
-}
-
-/// Returns the file name for a shard of a cluster: `path` with `-<number>` before its extension.
-fn of_shard(path: &str, number: usize) -> String {
-    let folder = path.rfind('/').map_or(0, |at| at + 1);
-    match path[folder..].rfind('.').filter(|at| *at > 0) {
-        Some(at) => format!("{}-{number}{}", &path[..folder + at], &path[folder + at..]),
-        None => format!("{path}-{number}"),
     }
 }
 
@@ -143,16 +137,8 @@ fn of_shard(path: &str, number: usize) -> String {
 fn connect(server: &Source) -> Result<Client, String> {
     let found = encryption::remote(server).and_then(|remote| remote.find(TIMEOUT));
     let (host, port) = found.map_err(|error| error.to_string())?;
-    connect_to(server, &host, port)
-}
-
-fn connect_to(server: &Source, host: &str, port: u16) -> Result<Client, String> {
-    let client = encryption::remote(server).and_then(|remote| remote.connect(host, port, TIMEOUT));
+    let client = encryption::remote(server).and_then(|remote| remote.connect(&host, port, TIMEOUT));
     client.map_err(|error| format!("{host}:{port}: {error}"))
-}
-
-fn info(client: &mut Client, section: &str) -> Result<BTreeMap<String, String>, String> {
-    client.call(&["INFO", section]).map(|reply| fields(&reply)).map_err(|error| error.to_string())
 }
 
 /// Prints the progress of a backup or restore to standard error: in place on a terminal, every ten seconds otherwise.
@@ -187,6 +173,7 @@ fn mebibytes(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::shard_files::of_shard;
     use super::*;
 
     #[test]

@@ -1,19 +1,18 @@
 //! From a file to a server, key by key: any node of a deployment will do, and clients see it grow.
 
+use super::plan::{BackupReader, CheckedRestore};
 use super::sender::{ExistingKeyPolicy, KeySender, RestoreOutcome};
-use super::series::{StoredBackup, is_series};
-use super::{ProgressLine, connect, info, of_shard};
-use crate::migrate::nodes::shards;
+use super::shard_files::FileOrigin;
+use super::{ProgressLine, connect};
+use crate::migrate::nodes::{primaries, shards};
+use crate::migrate::requirements::without_evictions;
 use crate::migrate::server::RemoteServer;
+use crate::migrate::{indexes, libraries};
 use redoubt_server::config::Source;
-use redoubt_server::persistence::rdb::{Reader, Record};
+use redoubt_server::persistence::rdb::Record;
 use redoubt_server::remote::slot_of;
-use redoubt_server::store::EncodingLimits;
 use redoubt_server::store::search::OwnedCall;
 use redoubt_server::store::search::codec::{DEFINITIONS_FIELD, UNREADABLE_FIELD, decode};
-use std::fs::File;
-use std::io::{self, BufReader, Read};
-use std::path::Path;
 
 /// Keys that are named of those left out.
 const UNKNOWN_NAMED: u64 = 100;
@@ -24,35 +23,39 @@ pub(super) fn run(
     skips_unknown: bool,
     existing: ExistingKeyPolicy,
 ) -> Result<(), String> {
+    let plan = CheckedRestore::check(server, file, skips_unknown, existing)
+        .map_err(|why| format!("{why}. Nothing was changed"))?;
     let mut target = RestoreTarget::open(server, existing)?;
-    let Some(path) = file else { return restore(&mut target, Box::new(io::stdin().lock()), skips_unknown) };
-    if is_series(path) {
-        let backup = StoredBackup::find(path)?;
-        // The connections may have timed out while the files were checked.
-        target = RestoreTarget::open(server, existing)?;
-        return backup.files.iter().try_for_each(|file| {
-            eprintln!("{file}:");
-            restore(&mut target, backup.read(file)?, skips_unknown)
-        });
-    }
-    let open = |path: &str| File::open(path).map_err(|error| format!("{path}: {error}"));
-    let whole = open(path);
-    let mut shards =
-        (1..).map(|number| of_shard(path, number)).take_while(|file| Path::new(file).exists()).peekable();
-    if whole.is_ok() || shards.peek().is_none() {
-        return restore(&mut target, Box::new(whole?), skips_unknown);
-    }
-    shards.try_for_each(|file| {
-        eprintln!("{file}:");
-        restore(&mut target, Box::new(open(&file)?), skips_unknown)
-    })
+    without_evictions(&RemoteServer::new(server), || {
+        load_libraries(&plan, server, existing)?;
+        plan.read(|name, reader| {
+            if file.is_some_and(|given| given != name) {
+                eprintln!("{name}:");
+            }
+            restore(&mut target, reader)
+        })
+    })?;
+    indexes::require_all(target.refused_indexes, skips_unknown)
 }
 
-fn restore(target: &mut RestoreTarget, source: Box<dyn Read>, skips_unknown: bool) -> Result<(), String> {
-    let reader = Reader::new(BufReader::new(source), EncodingLimits::default());
-    let mut reader = reader.map_err(|error| format!("this is no RDB file: {error}"))?;
-    reader.skip_unknown(skips_unknown);
+fn load_libraries(plan: &CheckedRestore, server: &Source, existing: ExistingKeyPolicy) -> Result<(), String> {
+    for mut shard in primaries(&mut RemoteServer::new(server))? {
+        let mut wanted = plan.libraries().clone();
+        if existing == ExistingKeyPolicy::Kept && !wanted.is_empty() {
+            for (name, code) in libraries::read(&mut shard)? {
+                if wanted.remove(&name).is_some_and(|saved| saved != code) {
+                    eprintln!("The function library '{name}' is there already and stays as it is.");
+                }
+            }
+        }
+        libraries::load(&mut shard, &wanted)?;
+    }
+    Ok(())
+}
+
+fn restore(target: &mut RestoreTarget, reader: BackupReader<'_>) -> Result<(), String> {
     let (mut count, mut expired, mut unknown, mut progress) = (0u64, 0u64, 0u64, ProgressLine::new());
+    let (mut origin, mut stray) = (FileOrigin::default(), 0u64);
     let so_far = |count: u64| format!("{count} keys restored");
     for record in reader {
         let record = match record {
@@ -64,10 +67,7 @@ fn restore(target: &mut RestoreTarget, source: Box<dyn Read>, skips_unknown: boo
             }
         };
         match record {
-            Record::Function(library) => {
-                let load = |shard: &mut KeySender| shard.call(&[b"FUNCTION", b"LOAD", b"REPLACE", &library]);
-                target.shards.iter_mut().try_for_each(load)?;
-            }
+            Record::Key(record) if origin.is_stray(&record.key) => stray += 1,
             Record::Key(record) => match target.shard_of(&record.key).restore(&record)? {
                 RestoreOutcome::Restored => count += 1,
                 RestoreOutcome::Expired => expired += 1,
@@ -80,14 +80,15 @@ fn restore(target: &mut RestoreTarget, source: Box<dyn Read>, skips_unknown: boo
             }
             Record::Aux(name, value) if name == DEFINITIONS_FIELD => {
                 let calls: Vec<OwnedCall> = decode(&value).map_err(|error| error.to_string())?;
-                (0..)
-                    .zip(&mut target.shards)
-                    .try_for_each(|(at, shard)| shard.define_indexes(&calls, at == 0))?;
+                for (at, shard) in target.shards.iter_mut().enumerate() {
+                    target.refused_indexes += shard.define_indexes(&calls, at == 0)?;
+                }
             }
             Record::Aux(name, why) if name == UNREADABLE_FIELD => {
                 eprintln!("Search indexes are left out: {}", why.escape_ascii())
             }
-            Record::Aux(..) | Record::Select(_) | Record::Resize { .. } | Record::End => {}
+            Record::Aux(name, value) => origin.note(&name, &value),
+            Record::Function(_) | Record::Select(_) | Record::Resize { .. } | Record::End => {}
         }
         progress.tell(|| so_far(count));
     }
@@ -97,7 +98,9 @@ fn restore(target: &mut RestoreTarget, source: Box<dyn Read>, skips_unknown: boo
     count -= kept;
     let gone = if expired > 0 { format!(", {expired} had expired") } else { String::new() };
     let left = if unknown > 0 { format!(", {unknown} of unknown types left out") } else { String::new() };
-    progress.end(&format!("{}{stayed}{gone}{left}", so_far(count)));
+    let moved =
+        if stray > 0 { format!(", {stray} in slots of other shards left out") } else { String::new() };
+    progress.end(&format!("{}{stayed}{gone}{left}{moved}", so_far(count)));
     Ok(())
 }
 
@@ -106,26 +109,15 @@ struct RestoreTarget {
     shards: Vec<KeySender>,
     /// Ranges of slots, and which shard has them.
     slots: Vec<((u16, u16), usize)>,
+    refused_indexes: usize,
 }
 
 impl RestoreTarget {
-    /// Connects to every shard of the target. Fails if one has keys, unless the policy is to keep or replace existing keys.
+    /// Connects to every shard of the target.
     fn open(server: &Source, existing: ExistingKeyPolicy) -> Result<RestoreTarget, String> {
-        // Whoever is not there is not waited for.
-        connect(server)?;
-        let mut target = RestoreTarget { shards: Vec::new(), slots: Vec::new() };
-        for (number, (shard, slots)) in shards(&mut RemoteServer::new(server))?.into_iter().enumerate() {
-            let mut client = connect(&shard.address)?;
-            let keys = info(&mut client, "keyspace")?;
-            if let Some((db, found)) = keys.iter().next().filter(|_| existing == ExistingKeyPolicy::Refused) {
-                return Err(format!(
-                    "{} has data already ({db}: {found}). Nothing was changed. --merge adds the keys that it lacks, --replace also \
-                     gives the others the values of the file",
-                    shard.address.shown()
-                ));
-            }
-            let is_redoubt = info(&mut client, "server")?.contains_key("redoubt_version");
-            target.shards.push(KeySender::new(client, existing, is_redoubt));
+        let mut target = RestoreTarget { shards: Vec::new(), slots: Vec::new(), refused_indexes: 0 };
+        for (number, (mut shard, slots)) in shards(&mut RemoteServer::new(server))?.into_iter().enumerate() {
+            target.shards.push(KeySender::new(connect(&shard.address)?, existing, shard.is_redoubt()?));
             target.slots.extend(slots.into_iter().map(|slots| (slots, number)));
         }
         Ok(target)

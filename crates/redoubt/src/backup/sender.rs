@@ -1,5 +1,6 @@
 //! Sends keys to a server that clients may be writing to: many at a time, and large values in parts.
 
+use crate::migrate::requirements::{TargetRequirements, ValueTransfer};
 use redoubt_server::log::frame;
 use redoubt_server::persistence::PartPlace;
 use redoubt_server::persistence::aof::write_key_part;
@@ -82,8 +83,7 @@ impl KeySender {
 
     /// Sends the commands that restore one key, unless it has expired. The result says which of the two happened.
     pub(super) fn restore(&mut self, record: &KeyRecord) -> Result<RestoreOutcome, String> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
-        if record.expire_ms.is_some_and(|at| at <= now) {
+        if has_expired(record) {
             return Ok(RestoreOutcome::Expired);
         }
         if self.db != record.db {
@@ -97,8 +97,9 @@ impl KeySender {
         Ok(RestoreOutcome::Restored)
     }
 
-    /// Creates search indexes and their aliases. The first shard names those that exist already.
-    pub(super) fn define_indexes(&mut self, calls: &[OwnedCall], is_first: bool) -> Result<(), String> {
+    /// Creates search indexes and their aliases. The first shard names those that exist already. Returns the number of
+    /// definitions that were refused.
+    pub(super) fn define_indexes(&mut self, calls: &[OwnedCall], is_first: bool) -> Result<usize, String> {
         if std::mem::take(&mut self.db) != 0 {
             self.call(&[b"SELECT", b"0"])?;
         }
@@ -114,24 +115,14 @@ impl KeySender {
 
     fn restore_value(&mut self, record: &KeyRecord) -> Result<(), String> {
         if let ValueRef::Str(text) = record.value.as_ref()
+            && !needs_payload(record, text.len())
             && text.len() <= VALUE_BYTES
-            && record.idle_s.is_none()
-            && record.frequency.is_none()
         {
             self.set(record, text.as_bytes(&mut itoa::Buffer::new()));
             return self.sent(ExpectedReply::Key);
         }
-        let value = match self.is_redoubt {
-            true => dump(record.value.as_ref()),
-            false => dump_as(record.value.as_ref(), VERSION_MIN_WRITTEN),
-        };
-        let value = value.map_err(|error| error.to_string())?;
-        let whole_bytes = match record.value.as_ref() {
-            ValueRef::Extension(value) if !value.rewrites_in_steps() => usize::MAX,
-            ValueRef::Stream(_) if self.is_redoubt => STREAM_BYTES,
-            _ => VALUE_BYTES,
-        };
-        if value.len() > whole_bytes {
+        let (value, is_whole) = payload(record, self.is_redoubt)?;
+        if !is_whole {
             drop(value);
             return self.restore_in_parts(record);
         }
@@ -204,7 +195,7 @@ impl KeySender {
     }
 
     /// Makes a call whose answer only matters if it is an error.
-    pub(super) fn call(&mut self, words: &[&[u8]]) -> Result<(), String> {
+    fn call(&mut self, words: &[&[u8]]) -> Result<(), String> {
         frame(&mut self.out, words);
         self.sent(ExpectedReply::Done)
     }
@@ -270,6 +261,57 @@ impl KeySender {
             false => "",
         };
         Err(format!("the server refuses: {why}{hint}. What was sent before stays"))
+    }
+}
+
+fn has_expired(record: &KeyRecord) -> bool {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+    record.expire_ms.is_some_and(|at| at <= now)
+}
+
+/// True if a string of so many bytes is sent with RESTORE, to keep its idle time or frequency.
+fn needs_payload(record: &KeyRecord, bytes: usize) -> bool {
+    bytes <= VALUE_BYTES && (record.idle_s.is_some() || record.frequency.is_some())
+}
+
+/// Returns the DUMP payload of a value, and true if it is sent in one call.
+fn payload(record: &KeyRecord, is_redoubt: bool) -> Result<(Vec<u8>, bool), String> {
+    let value = match is_redoubt {
+        true => dump(record.value.as_ref()),
+        false => dump_as(record.value.as_ref(), VERSION_MIN_WRITTEN),
+    };
+    let value = value.map_err(|error| error.to_string())?;
+    let whole_bytes = match record.value.as_ref() {
+        ValueRef::Extension(value) if !value.rewrites_in_steps() => usize::MAX,
+        ValueRef::Stream(_) if is_redoubt => STREAM_BYTES,
+        _ => VALUE_BYTES,
+    };
+    let is_whole = value.len() <= whole_bytes;
+    Ok((value, is_whole))
+}
+
+/// Adds what `KeySender::restore` will need for this key to the requirements.
+pub(super) fn require(
+    record: &KeyRecord,
+    is_redoubt: bool,
+    requirements: &mut TargetRequirements,
+) -> Result<(), String> {
+    let mut add = |value: ValueTransfer<'_>| requirements.add(record.db, &record.key, value);
+    match record.value.as_ref() {
+        _ if has_expired(record) => Ok(()),
+        ValueRef::Str(text) if !needs_payload(record, text.len()) => {
+            add(ValueTransfer::Text { bytes: text.len(), expires: record.expire_ms.is_some() })
+        }
+        value => {
+            let (payload, is_whole) = payload(record, is_redoubt)?;
+            // Only a payload shows whether another server has the module.
+            let is_tried = is_whole || (!is_redoubt && matches!(value, ValueRef::Extension(_)));
+            add(if is_tried {
+                ValueTransfer::Payload(&payload)
+            } else {
+                ValueTransfer::Parts { bytes: payload.len() }
+            })
+        }
     }
 }
 

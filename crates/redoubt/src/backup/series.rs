@@ -4,7 +4,9 @@
 use super::s3::S3Folder;
 use super::{connect, save};
 use redoubt_server::config::Source;
+use redoubt_server::persistence::rdb::{Reader, Record};
 use redoubt_server::remote::{Frame, text};
+use redoubt_server::store::EncodingLimits;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -26,6 +28,11 @@ pub(super) fn is_series(place: &str) -> bool {
 
 fn is_backup(name: &str) -> bool {
     jiff::civil::DateTime::strptime(NAME, name).is_ok()
+}
+
+fn is_dump(file: &str) -> bool {
+    let number = file.strip_prefix("dump-").and_then(|rest| rest.strip_suffix(".rdb"));
+    file == "dump.rdb" || number.is_some_and(|number| number.parse::<usize>().is_ok())
 }
 
 fn at(path: &Path) -> impl Fn(io::Error) -> String {
@@ -89,14 +96,31 @@ impl BackupStore {
         }
     }
 
+    /// True unless the backup is known to have no keys.
+    fn may_have_keys(&self, backup: &str, files: &BTreeSet<(String, String)>) -> bool {
+        files.iter().filter(|(of, file)| of == backup && is_dump(file)).any(|(_, file)| {
+            let source = self.read(&format!("{backup}/{file}")).ok();
+            let reader = source.and_then(|source| Reader::new(source, EncodingLimits::default()).ok());
+            reader.is_none_or(|mut reader| reader.any(|record| matches!(record, Ok(Record::Key(_)) | Err(_))))
+        })
+    }
+
     /// Removes all but the `keep` newest complete backups, and incomplete ones. Those after `newest` belong to another run.
-    fn prune(&self, newest: &str, keep: usize) -> Result<(), String> {
+    fn prune(&self, newest: &str, written: &[String], keep: usize) -> Result<(), String> {
         let files = self.list()?;
         let older = || files.iter().filter(|(backup, _)| backup.as_str() <= newest);
-        let complete = older().rev().filter(|(_, file)| file == COMPLETE).map(|(backup, _)| backup);
-        let kept: Vec<&String> = complete.take(keep).collect();
-        if kept.first().is_none_or(|first| *first != newest) {
+        let mut complete = older().rev().filter(|(_, file)| file == COMPLETE).map(|(backup, _)| backup);
+        let mut kept: Vec<&String> = complete.clone().take(keep).collect();
+        let is_listed = |file: &String| files.contains(&(newest.to_owned(), file.clone()));
+        if kept.first().is_none_or(|first| *first != newest) || !written.iter().all(is_listed) {
             return Err(format!("{newest} was written, and is not listed"));
+        }
+        // A server that has lost its data must not cost them their last backup.
+        if let Some(last) = complete.find(|backup| self.may_have_keys(backup, &files))
+            && !kept.contains(&last)
+        {
+            eprintln!("{last} is kept as well: the later backups have no keys");
+            kept.push(last);
         }
         // `complete` is the first of a backup's files, so that half of one never counts.
         older()
@@ -104,26 +128,27 @@ impl BackupStore {
             .try_for_each(|(backup, file)| self.remove(backup, file))
     }
 
-    /// Saves the data into `folder`, and from there into this store.
-    fn write(&self, server: &Source, folder: &Path, backup: &str) -> Result<(), String> {
-        save::run(server, Some(&folder.join("dump.rdb").to_string_lossy()))?;
-        let mut files = names_in(folder)?;
-        files.sort();
+    /// Saves the data into `folder`, and from there into this store. Returns the names of the RDB files.
+    fn write(&self, server: &Source, folder: &Path, backup: &str) -> Result<Vec<String>, String> {
+        let paths = save::run(server, Some(&folder.join("dump.rdb").to_string_lossy()))?;
+        let files: Vec<String> =
+            paths.iter().filter_map(|path| path.rsplit('/').next()).map(str::to_owned).collect();
         let (list, part) = (folder.join(COMPLETE), folder.join("list.part"));
         let sync = |path: &Path| File::open(path)?.sync_all();
         let written = fs::write(&part, files.join("\n") + "\n").and_then(|()| sync(&part));
         written.and_then(|()| fs::rename(&part, &list)).and_then(|()| sync(folder)).map_err(at(&list))?;
         match self {
-            BackupStore::Folder(series) => sync(series).map_err(at(series)),
+            BackupStore::Folder(series) => sync(series).map_err(at(series))?,
             BackupStore::S3(store) => {
                 for file in &files {
                     let name = format!("{backup}/{file}");
                     store.upload(&folder.join(file), &name)?;
                     save::check(store.read(&name)?)?;
                 }
-                store.upload(&list, &format!("{backup}/{COMPLETE}"))
+                store.upload(&list, &format!("{backup}/{COMPLETE}"))?;
             }
         }
+        Ok(files)
     }
 }
 
@@ -143,9 +168,9 @@ pub(super) fn add(server: &Source, place: &str, keep: usize) -> Result<(), Strin
     if written.is_err() || matches!(store, BackupStore::S3(_)) {
         let _ = fs::remove_dir_all(&folder);
     }
-    written?;
+    let written = written?;
     eprintln!("{}/{backup} is complete", place.trim_end_matches('/'));
-    store.prune(&backup, keep)?;
+    store.prune(&backup, &written, keep)?;
     let time = now.as_second().to_string();
     let call = ["CONFIG", "SET", "last-backup-time", &time];
     match connect(server).and_then(|mut client| client.call(&call).map_err(|error| error.to_string())) {
@@ -166,7 +191,7 @@ pub(super) struct StoredBackup {
 }
 
 impl StoredBackup {
-    /// Finds the backup that `place` names, or the newest of the series there, and checks all its files.
+    /// Finds the backup that `place` names, or the newest of the series there.
     pub(super) fn find(place: &str) -> Result<StoredBackup, String> {
         let place = place.trim_end_matches('/');
         let (series, wanted) = match place.rsplit_once('/').unwrap_or((".", place)) {
@@ -175,9 +200,9 @@ impl StoredBackup {
         };
         let store = BackupStore::open(series)?;
         let is_it =
-            |(backup, file): &(String, String)| file == COMPLETE && wanted.is_none_or(|name| name == backup);
-        let (backup, _) =
-            store.list()?.into_iter().rfind(is_it).ok_or(format!("{place} has no complete backup"))?;
+            |(backup, file): &&(String, String)| file == COMPLETE && wanted.is_none_or(|name| name == backup);
+        let present = store.list()?;
+        let (backup, _) = present.iter().rfind(is_it).ok_or(format!("{place} has no complete backup"))?;
         let mut list = String::new();
         let read = store.read(&format!("{backup}/{COMPLETE}"))?.take(1 << 20).read_to_string(&mut list);
         read.map_err(|error| format!("{backup}/{COMPLETE}: {error}"))?;
@@ -185,8 +210,11 @@ impl StoredBackup {
         if files.is_empty() {
             return Err(format!("{backup}/{COMPLETE} lists no file"));
         }
-        for file in &files {
-            save::check(store.read(file)?).map_err(|why| format!("{file}: {why}. Nothing was changed"))?;
+        let dumps = present.iter().filter(|(of, file)| of == backup && is_dump(file));
+        if let Some(file) =
+            dumps.map(|(_, file)| format!("{backup}/{file}")).find(|file| !files.contains(file))
+        {
+            return Err(format!("{backup}/{COMPLETE} does not list {file}"));
         }
         Ok(StoredBackup { store, files })
     }

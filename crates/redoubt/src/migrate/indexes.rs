@@ -1,5 +1,6 @@
 //! Creating the search indexes of a snapshot or of another server.
 
+use super::server::RemoteServer;
 use redoubt_server::remote::{Client, Frame, text};
 use redoubt_server::store::search::{OwnedCall, shown_call};
 use std::io;
@@ -7,14 +8,51 @@ use std::io;
 const CREATE: &str = "FT._CREATEIFNX";
 const ALIAS_ADD: &str = "FT._ALIASADDIFNX";
 
-/// Sends calls that define indexes. One that is refused is named, and the others go on: the keys matter more.
-pub(crate) fn define(client: &mut Client, calls: &[OwnedCall]) -> io::Result<()> {
+/// Sends calls that define indexes, and returns how many were refused. These are named, and the others go on: the keys matter more.
+pub(crate) fn define(client: &mut Client, calls: &[OwnedCall]) -> io::Result<usize> {
+    let mut refused = 0;
     for call in calls {
         if let Frame::Error(error) = client.call(call)? {
             eprintln!("A search index is missing ({error}): {}", shown_call(call));
+            refused += 1;
         }
     }
+    Ok(refused)
+}
+
+/// Fails if definitions were refused, unless the operator has allowed that.
+pub(crate) fn require_all(refused: usize, skips_unknown: bool) -> Result<(), String> {
+    if refused > 0 && !skips_unknown {
+        return Err(
+            "all keys have arrived, but the search indexes named above have not. --skip-unknown accepts that"
+                .into(),
+        );
+    }
     Ok(())
+}
+
+/// Fails if a server has no search, or forbids it.
+pub(crate) fn check_support(server: &mut RemoteServer) -> Result<(), String> {
+    server
+        .order(&["FT._LIST"])
+        .map_err(|why| format!("there are search indexes, and {why}. --skip-unknown leaves them out"))
+}
+
+/// Returns the names of a server's indexes; none if it has no search. Fails if it refuses to show them, unless `skips_unknown`.
+pub(super) fn names(server: &mut RemoteServer, skips_unknown: bool) -> Result<Vec<String>, String> {
+    let found = match server.call(&["FT._LIST"])? {
+        Frame::Error(error) if error.contains("unknown command") => Ok(Vec::new()),
+        Frame::Error(error) => Err(error),
+        list => items(&list)
+            .iter()
+            .map(text)
+            .map(|name| server.order(&["FT.INFO", &name]).map(|()| name))
+            .collect(),
+    };
+    found.or_else(|why| match skips_unknown {
+        true => Ok(Vec::new()),
+        false => Err(format!("the search indexes cannot be read: {why}. --skip-unknown leaves them out")),
+    })
 }
 
 /// Names the indexes and aliases among these calls that a server has already, since `define` leaves them as they are.
@@ -36,14 +74,13 @@ pub(crate) fn name_existing(client: &mut Client, calls: &[OwnedCall]) -> io::Res
     Ok(())
 }
 
-/// Returns calls that create the indexes and aliases of a server as FT.INFO shows them, and names what it does not show. A
-/// server without search has none.
-pub(super) fn definitions(client: &mut Client) -> io::Result<Vec<OwnedCall>> {
+/// Returns calls that create these indexes and their aliases as FT.INFO shows them, and names what it does not show.
+pub(super) fn definitions(client: &mut Client, names: &[String]) -> io::Result<Vec<OwnedCall>> {
     let mut calls = Vec::new();
-    for name in items(&client.call(&["FT._LIST"])?) {
-        let (info, index) = (client.call(&["FT.INFO", &text(name)])?, text(name));
+    for index in names {
+        let info = client.call(&["FT.INFO", index])?;
         let info = items(&info);
-        calls.push(definition(name, info));
+        calls.push(definition(index, info));
         match value(info, "aliases") {
             Some(aliases) => calls.extend(
                 items(aliases)
@@ -86,7 +123,7 @@ fn options(pairs: &[Frame], names: &[(&str, &str)]) -> Vec<String> {
     names.iter().flat_map(option).collect()
 }
 
-fn definition(name: &Frame, info: &[Frame]) -> OwnedCall {
+fn definition(name: &str, info: &[Frame]) -> OwnedCall {
     const RULE: &[(&str, &str)] = &[
         ("key_type", "ON"),
         ("prefixes", "PREFIX"),
@@ -115,7 +152,7 @@ fn definition(name: &Frame, info: &[Frame]) -> OwnedCall {
         "NOINDEX",
     ];
     let part = |name| value(info, name).map(items).unwrap_or_default();
-    let mut words = vec![CREATE.to_owned(), text(name)];
+    let mut words = vec![CREATE.to_owned(), name.to_owned()];
     words.extend(
         [
             options(part("index_definition"), RULE),

@@ -1,17 +1,24 @@
 //! `redoubt-server migrate`: moves a running Redis here without stopping its clients. It looks before it acts; interrupted at any
 //! step, the old server serves on, and the same command goes on where it was.
 
+mod changes;
 mod copy;
+mod durability;
+mod identity;
 pub(crate) mod indexes;
+pub(crate) mod libraries;
 pub(crate) mod nodes;
+mod plan;
 mod profile;
 mod report;
+pub(crate) mod requirements;
 mod sentinels;
 pub(crate) mod server;
 mod steps;
 
 use crate::check::SKIP_UNKNOWN;
 use crate::encryption;
+use plan::CheckedMigration;
 use redoubt_server::config::Source;
 use redoubt_server::remote::Encryption;
 use server::RemoteServer;
@@ -149,52 +156,26 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
             to.shown()
         ));
     }
-    move_to(options, to).map_err(|error| {
+    let plan = CheckedMigration::check(options, to).map_err(|why| format!("{why}. Nothing was changed"))?;
+    move_to(&plan, to).map_err(|error| {
         format!(
             "{error}\nThe old server serves on, unless it says READONLY or NOREPLICAS. The same command goes on from here."
         )
     })
 }
 
-fn move_to(options: &MigrateOptions, to: &Source) -> Result<(), String> {
+fn move_to(plan: &CheckedMigration<'_>, to: &Source) -> Result<(), String> {
+    let options = plan.options();
     if options.copies {
-        let (mut from, mut to) = (RemoteServer::new(&options.from), RemoteServer::new(to));
-        let mut primaries = nodes::primaries(&mut to)?;
-        for primary in &mut primaries {
-            refuse_data(primary, options.replaces)?;
-        }
-        for mut primary in primaries {
-            let keys = primary.keys()?;
-            if keys > 0 {
-                println!("{keys} keys of {} are deleted (--replace).", primary.address.shown());
-                primary.order(&["FLUSHALL"])?;
-            }
-        }
         let cutover = options.cutover;
-        copy::run(&mut from, &mut to, options.skips_unknown, move || {
+        copy::run(plan, move || {
             // Whatever the answer is, what was written until then is copied.
             ServerMigration::await_cutover(cutover);
         })?;
-        println!("{} has everything that {} told of.", to.address.shown(), from.address.shown());
+        println!("{} has everything that {} told of.", to.shown(), options.from.shown());
         return Ok(());
     }
-    if RemoteServer::new(to).is_cluster()? {
-        return Err(format!(
-            "{} is a node of a cluster, which cannot follow another server. With --copy its keys are written into the cluster, one \
-             by one",
-            to.shown()
-        ));
-    }
-    let mut target = RemoteServer::new(to);
-    if options.skips_unknown {
-        target.order(&["CONFIG", "SET", "load-skip-unknown", "yes"])?;
-        println!(
-            "{} leaves out what it does not know (load-skip-unknown), and names it in its log. Keep that setting until the \
-             append-only file has been rewritten after the takeover: it has the old server's commands.",
-            to.shown()
-        );
-    }
-    let mut all = ServerMigration::begin(RemoteServer::new(&options.from), target, options.replaces)?;
+    let mut all = ServerMigration::begin(plan)?;
     match all.stage {
         CutoverStage::TakenOver => return all.demote(None),
         CutoverStage::LastStep => {
@@ -211,18 +192,6 @@ fn move_to(options: &MigrateOptions, to: &Source) -> Result<(), String> {
     }
     all.catch_up()?;
     all.switch()
-}
-
-/// Fails if the new server has keys, which would be lost, unless `replaces` is set.
-fn refuse_data(to: &mut RemoteServer, replaces: bool) -> Result<(), String> {
-    let keys = to.keys()?;
-    if keys > 0 && !replaces {
-        return Err(format!(
-            "{} has {keys} keys, which would be lost: add --replace if they may go",
-            to.address.shown()
-        ));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

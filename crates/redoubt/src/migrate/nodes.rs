@@ -3,8 +3,9 @@
 
 use super::server::RemoteServer;
 use redoubt_server::config::host_and_port;
-use redoubt_server::remote::{Client, slot_of, text};
-use std::collections::BTreeMap;
+use redoubt_server::remote::{Client, Frame, slot_of, text};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 
 /// Most redirections that are followed for one key.
 pub(super) const TRIES_MAX: u32 = 20;
@@ -15,7 +16,7 @@ pub(crate) fn primaries(server: &mut RemoteServer) -> Result<Vec<RemoteServer>, 
 }
 
 /// The primary of one shard of a cluster in a migration, and the ranges of its slots.
-type RemoteShard = (RemoteServer, Vec<(u16, u16)>);
+pub(super) type RemoteShard = (RemoteServer, Vec<(u16, u16)>);
 
 /// Returns the shards of a cluster with their ranges of slots.
 pub(crate) fn shards(server: &mut RemoteServer) -> Result<Vec<RemoteShard>, String> {
@@ -27,6 +28,39 @@ pub(crate) fn shards(server: &mut RemoteServer) -> Result<Vec<RemoteShard>, Stri
     let found: Vec<_> =
         nodes.lines().filter_map(|line| Some((server.at(primary(line, &host)?), slots(line)))).collect();
     if found.is_empty() { Err(format!("no node of the cluster at {host} has slots")) } else { Ok(found) }
+}
+
+/// Fails if a slot of a cluster is being migrated, so that its keys are on two nodes. Otherwise returns the slots of each shard.
+pub(crate) fn refuse_moving_slots(server: &mut RemoteServer) -> Result<BTreeSet<Vec<(u16, u16)>>, String> {
+    let (is_cluster, mut owners) = (server.is_cluster()?, BTreeSet::new());
+    for (mut primary, slots) in shards(server)? {
+        // A node shows only its own migrations.
+        if is_cluster && text(&primary.call(&["CLUSTER", "NODES"])?).contains("->-") {
+            return Err(format!(
+                "slots are moving away from {}: try again when they have arrived",
+                primary.address.shown()
+            ));
+        }
+        owners.insert(slots);
+    }
+    Ok(owners)
+}
+
+/// Returns a random key name in `slot`. It begins as `like` does, since a user may be limited to such keys. A hash tag in
+/// `like` must be of that slot.
+pub(super) fn probe_key(like: &[u8], slot: u16) -> Vec<u8> {
+    let (prefix, random) = (&like[..like.len().min(128)], RandomState::new().hash_one(slot));
+    let mut names =
+        (0u64..).map(|number| [prefix, format!(":probe:{random:x}:{number}").as_bytes()].concat());
+    names.find(|name| slot_of(name) == slot).expect("the numbers reach every slot")
+}
+
+/// Selects a database.
+pub(super) fn select(client: &mut Client, db: u32) -> Result<(), String> {
+    match client.call(&["SELECT", &db.to_string()]).map_err(|error| error.to_string())? {
+        Frame::Error(error) => Err(format!("database {db}: {error}")),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the slot ranges in a line of CLUSTER NODES.
@@ -54,6 +88,8 @@ pub(super) struct ClusterWriter<'s> {
     start: &'s RemoteServer,
     addresses: Vec<(String, u16)>,
     clients: Vec<Client>,
+    /// The database of all connections.
+    db: u32,
     /// Index of the connection for each slot, as far as learned from MOVED errors.
     owners: BTreeMap<u16, usize>,
 }
@@ -61,12 +97,18 @@ pub(super) struct ClusterWriter<'s> {
 impl ClusterWriter<'_> {
     pub(super) fn new(start: &RemoteServer) -> Result<ClusterWriter<'_>, String> {
         let (addresses, clients) = (vec![start.host_and_port()?], vec![start.open()?]);
-        Ok(ClusterWriter { start, addresses, clients, owners: BTreeMap::new() })
+        Ok(ClusterWriter { start, addresses, clients, db: 0, owners: BTreeMap::new() })
     }
 
     /// Returns the index of the connection to the node that owns the key's slot, or 0 if the owner is not known yet.
     pub(super) fn connection_of(&self, key: &[u8]) -> usize {
         self.owners.get(&slot_of(key)).copied().unwrap_or(0)
+    }
+
+    /// Selects a database on all connections, also on those that are opened later.
+    pub(super) fn select(&mut self, db: u32) -> Result<(), String> {
+        self.db = db;
+        self.clients.iter_mut().try_for_each(|client| select(client, db))
     }
 
     pub(super) fn client(&mut self, number: usize) -> &mut Client {
@@ -85,7 +127,9 @@ impl ClusterWriter<'_> {
         let number = match self.addresses.iter().position(|known| *known == address) {
             Some(number) => number,
             None => {
-                self.clients.push(self.start.at(address.clone()).open()?);
+                let mut client = self.start.at(address.clone()).open()?;
+                select(&mut client, self.db)?;
+                self.clients.push(client);
                 self.addresses.push(address);
                 self.addresses.len() - 1
             }

@@ -18,6 +18,9 @@ const RETRY: Duration = Duration::from_millis(100);
 /// The setting by which a replica encrypts the connection to its primary.
 pub(super) const ENCRYPTS: &str = "tls-replication";
 
+/// The fields of a reply to INFO.
+pub(crate) type InfoFields = BTreeMap<String, String>;
+
 /// The address of the old or the new server of a migration, and a connection to it that is reopened as needed.
 pub(crate) struct RemoteServer {
     pub(crate) address: Source,
@@ -72,12 +75,12 @@ impl RemoteServer {
     }
 
     /// Sends a command once, without retrying, and returns the reply. If this fails, the command may or may not have run.
-    pub(super) fn call(&mut self, words: &[&str]) -> Result<OwnedFrame, String> {
+    pub(super) fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<OwnedFrame, String> {
         let outcome = self.try_call(words);
         outcome.map_err(|error| self.failed(&error))
     }
 
-    fn try_call(&mut self, words: &[&str]) -> io::Result<OwnedFrame> {
+    fn try_call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<OwnedFrame> {
         let mut client = match self.client.take() {
             Some(client) => client,
             None => self.connect(TIMEOUT)?,
@@ -137,20 +140,72 @@ impl RemoteServer {
         if ha.get("ha_role").is_none_or(|role| role == "primary") || self.is_cluster()? {
             return Ok(self);
         }
-        let mut nodes = ha.iter().filter(|(name, _)| name.starts_with("ha_node")).map(|(_, node)| node);
-        let primary = nodes.find(|node| node.contains(",role=primary,"));
-        let address = primary.and_then(|node| node.split(',').find_map(|part| part.strip_prefix("address=")));
-        Ok(match address.and_then(host_and_port) {
-            Some(address) => self.at(address),
-            None => self,
-        })
+        Ok(self.member(",role=primary,")?.unwrap_or(self))
+    }
+
+    /// Returns a node of this deployment that answers, and whose line in INFO ha has `pattern`. Seen from here, as through a
+    /// tunnel, the address that a node announces may lead to a stranger.
+    pub(crate) fn member(&mut self, pattern: &str) -> Result<Option<RemoteServer>, String> {
+        let ha = self.info("ha")?;
+        Ok(members(&ha, pattern).find_map(|address| {
+            let mut node = self.at(address);
+            let own = fields(&node.call(&["INFO", "ha"]).ok()?);
+            (own.get("ha_cluster_id") == ha.get("ha_cluster_id")).then_some(node)
+        }))
+    }
+
+    /// Returns the node whose INFO describes the data at this address.
+    pub(super) fn data_node(&self) -> Result<RemoteServer, String> {
+        RemoteServer::new(&self.address).leading()
+    }
+
+    /// Returns the number of keys at this address. Fails where INFO would show too few: while they are loaded, and on a
+    /// node of a deployment that has no copy.
+    pub(crate) fn stored_keys(&self) -> Result<u64, String> {
+        let mut node = self.data_node()?;
+        node.refuse_loading()?;
+        let ha = node.info("ha")?;
+        let has_copy =
+            has(&ha, "ha_role", "primary") || (has(&ha, "ha_role", "replica") && has(&ha, "ha_ready", "1"));
+        if has(&ha, "ha_enabled", "1") && !has_copy {
+            return Err(format!(
+                "{} has no current copy of the data, and its primary does not answer",
+                self.address.shown()
+            ));
+        }
+        node.keys()
+    }
+
+    /// Fails while the server loads its data.
+    pub(super) fn refuse_loading(&mut self) -> Result<(), String> {
+        if has(&self.info("persistence")?, "loading", "1") {
+            return Err(format!("{} is still loading its data", self.address.shown()));
+        }
+        Ok(())
+    }
+
+    /// Fails if the server or its deployment follows another, whose next full sync would discard what is written here.
+    pub(super) fn refuse_replica(&mut self) -> Result<(), String> {
+        let follows = match self.is_deployment()? {
+            true => self.info("ha")?.contains_key("ha_follows"),
+            false => has(&self.info("replication")?, "role", "slave"),
+        };
+        if follows {
+            Err(format!("{} is a replica: REPLICAOF NO ONE there ends that", self.address.shown()))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// True if the server is Redoubt.
+    pub(crate) fn is_redoubt(&mut self) -> Result<bool, String> {
+        Ok(self.info("server")?.contains_key("redoubt_version"))
     }
 
     /// Returns the reason why the server's link to its primary last ended; empty if it has not, or no reason is
     /// reported.
     pub(super) fn link_trouble(&mut self) -> Result<String, String> {
-        let mut leading = RemoteServer::new(&self.address).leading()?;
-        Ok(leading.info("replication")?.remove("master_link_down_reason").unwrap_or_default())
+        Ok(self.data_node()?.info("replication")?.remove("master_link_down_reason").unwrap_or_default())
     }
 
     /// Returns the server's major version, which tells what it can do. An unknown version is taken to be current.
@@ -178,6 +233,24 @@ impl RemoteServer {
     }
 }
 
+/// True if INFO has a field with this value.
+pub(super) fn has(info: &InfoFields, name: &str, value: &str) -> bool {
+    info.get(name).is_some_and(|found| found == value)
+}
+
+/// Returns a number of INFO; 0 if the server does not report it.
+pub(super) fn number(info: &InfoFields, name: &str) -> u64 {
+    info.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
+}
+
+/// Returns the addresses of the nodes whose lines in INFO ha have `pattern`.
+pub(super) fn members(ha: &InfoFields, pattern: &str) -> impl Iterator<Item = (String, u16)> {
+    let lines = ha.iter().filter(move |(name, line)| name.starts_with("ha_node") && line.contains(pattern));
+    lines.filter_map(|(_, line)| {
+        host_and_port(line.split(',').find_map(|part| part.strip_prefix("address="))?)
+    })
+}
+
 /// First number of a server's version, by INFO.
 pub(super) fn major(info: &BTreeMap<String, String>) -> u32 {
     let version = info.get("redis_version").and_then(|version| version.split('.').next()?.parse().ok());
@@ -196,9 +269,9 @@ pub(super) fn keys(info: &BTreeMap<String, String>) -> u64 {
 }
 
 /// Databases that have keys, and how many.
-pub(super) fn databases(info: &BTreeMap<String, String>) -> impl Iterator<Item = (&str, u64)> {
+pub(super) fn databases(info: &BTreeMap<String, String>) -> impl Iterator<Item = (u32, u64)> {
     info.iter().filter_map(|(name, value)| {
-        let number = name.strip_prefix("db").filter(|number| number.parse::<u32>().is_ok())?;
+        let number = name.strip_prefix("db")?.parse().ok()?;
         let keys = value.split(',').find_map(|part| part.strip_prefix("keys="))?;
         Some((number, keys.parse().ok()?))
     })

@@ -1,9 +1,10 @@
 //! Moving: the new server follows the old one, takes over when told, and the old one follows it then.
 
-use super::Cutover;
+use super::plan::CheckedMigration;
 use super::profile::ServerProfile;
 use super::sentinels;
-use super::server::{ENCRYPTS, RemoteServer, can_follow};
+use super::server::{ENCRYPTS, RemoteServer, can_follow, keys};
+use super::{Cutover, durability};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::Source;
 use std::io::{self, IsTerminal, Write};
@@ -22,12 +23,24 @@ const LAST_BYTES: Duration = Duration::from_millis(2500);
 /// The settings by which a server refuses writes, by the names that all versions know.
 const MIN_REPLICAS: &str = "min-slaves-to-write";
 const MAX_LAG: &str = "min-slaves-max-lag";
-/// More replicas than anybody has are our mark that a move is in its last step. Which number it is says where to.
+/// More replicas than anybody has are our mark that a move is in its last step. The last six digits are a hash of the new
+/// server's address. The millions are a hash of its current run, or 1 if an earlier version has set the mark.
 const FENCES: u32 = 1_000_000;
+/// Hashes of runs. The setting takes numbers below 2^31.
+const RUNS: u32 = 2111;
 
-fn fence_of(to: &Source) -> String {
-    let sum = to.shown().bytes().fold(0u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(byte)));
-    (FENCES + sum % FENCES).to_string()
+fn hash(text: &str) -> u32 {
+    text.bytes().fold(0u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(byte)))
+}
+
+/// Returns the mark for a move to this server. The mark changes when the server, or all of a deployment, restarts.
+fn fence_of(to: &mut RemoteServer) -> Result<u32, String> {
+    let mut ha = to.info("ha")?;
+    let run = match ha.remove("ha_cluster_id") {
+        Some(id) => id + &ha.remove("ha_recoveries").unwrap_or_default(),
+        None => to.info("server")?.remove("run_id").unwrap_or_default(),
+    };
+    Ok((2 + hash(&run) % RUNS) * FENCES + hash(&to.address.shown()) % FENCES)
 }
 
 fn is_fence(setting: &str) -> bool {
@@ -53,6 +66,14 @@ pub(super) fn has_moved(from: &Source, to: &Source, facts: &ServerProfile) -> Re
     if follows {
         // The last call may have been interrupted before it did. Nothing is paused there if this is refused.
         let _ = from.call(&["CLIENT", "UNPAUSE"]);
+    }
+    if follows && !is("master_link_status", "up") && RemoteServer::new(to).stored_keys()? < keys(&facts.info)
+    {
+        return Err(format!(
+            "{} is a replica of {}, but its link is down and that server has fewer keys. REPLICAOF NO ONE at the replica keeps them",
+            from.address.shown(),
+            to.shown()
+        ));
     }
     Ok(follows)
 }
@@ -84,6 +105,8 @@ pub(super) struct ServerMigration {
     pub(super) to: RemoteServer,
     /// The new server is a deployment of Redoubt's.
     is_deployment: bool,
+    /// The old server follows even a new one without persistence.
+    is_forced: bool,
     pub(super) stage: CutoverStage,
     /// Settings of the new server that are others while it follows, as they were; none if an earlier call changed them.
     login: Vec<(&'static str, String)>,
@@ -91,18 +114,23 @@ pub(super) struct ServerMigration {
 
 impl ServerMigration {
     /// Starts a migration by making the new server a replica of the old one, or resumes an interrupted one at its
-    /// stage. Fails if the new server has data that would be lost, unless `replaces` is set.
-    pub(super) fn begin(
-        from: RemoteServer,
-        mut to: RemoteServer,
-        replaces: bool,
-    ) -> Result<ServerMigration, String> {
+    /// stage. Fails if the new server has data that would be lost, unless `--replace` allows that.
+    pub(super) fn begin(plan: &CheckedMigration<'_>) -> Result<ServerMigration, String> {
+        let ((from, mut to), is_forced) = (plan.servers(), plan.options().forced);
         let is_deployment = to.is_deployment()?;
-        let mut all =
-            ServerMigration { from, to, is_deployment, stage: CutoverStage::Follows, login: Vec::new() };
+        let mut all = ServerMigration {
+            from,
+            to,
+            is_deployment,
+            is_forced,
+            stage: CutoverStage::Follows,
+            login: Vec::new(),
+        };
         let setting = all.from.setting(MIN_REPLICAS)?;
         let is_fenced = is_fence(&setting);
-        if is_fenced && setting != fence_of(&all.to.address) {
+        if is_fenced
+            && setting.parse().map(|fence: u32| fence % FENCES) != Ok(fence_of(&mut all.to)? % FENCES)
+        {
             return Err(format!(
                 "{} is in the last step of a move to another server: call this with the same --to as then",
                 all.from.address.shown()
@@ -110,8 +138,9 @@ impl ServerMigration {
         }
         let follows = all.follows_already()?;
         if is_fenced && !follows {
+            all.refuse_restarted()?;
             println!("{} has taken over already.", all.to.address.shown());
-            if all.to.keys()? == 0 && all.from.keys()? > 0 {
+            if all.to.data_node()?.keys()? == 0 && all.from.keys()? > 0 {
                 return Err(format!(
                     "{} has lost its data since: {} still has them, and takes writes again after CONFIG SET {MIN_REPLICAS} 0",
                     all.to.address.shown(),
@@ -130,10 +159,39 @@ impl ServerMigration {
                     all.from.address.shown()
                 ));
             }
-            super::refuse_data(&mut all.to, replaces)?;
+            plan.allow_full_sync()?;
+        }
+        if durability::method(&mut all.to.data_node()?)?.is_none() {
+            println!(
+                "{} has no persistence (appendonly, save): after a restart it is empty, and so is each server that follows it.",
+                all.to.address.shown()
+            );
+        }
+        if plan.options().skips_unknown {
+            all.to.order(&["CONFIG", "SET", "load-skip-unknown", "yes"])?;
+            println!(
+                "{} leaves out what it does not know (load-skip-unknown), and names it in its log. Keep that setting until the \
+                 append-only file has been rewritten after the takeover: it has the old server's commands.",
+                all.to.address.shown()
+            );
+        }
+        if !is_fenced && !follows {
             all.follow()?;
         }
         Ok(all)
+    }
+
+    /// Fails if the new server has restarted since the old one took its last write: it may have loaded older data.
+    fn refuse_restarted(&mut self) -> Result<(), String> {
+        let fence: u32 = self.from.setting(MIN_REPLICAS)?.parse().unwrap_or(0);
+        if fence / FENCES == 1 || fence == fence_of(&mut self.to)? {
+            return Ok(());
+        }
+        let (from, to) = (self.from.address.shown(), self.to.address.shown());
+        Err(format!(
+            "{to} has restarted during the takeover, and may lack writes. {from} has all from before the takeover. To begin \
+             again from these, run CONFIG SET {MIN_REPLICAS} 0 there and add --replace"
+        ))
     }
 
     /// True if the new server already follows the old one, after an interrupted earlier run.
@@ -266,7 +324,7 @@ impl ServerMigration {
         if self.from.setting(MAX_LAG)? == "0" {
             self.from.order(&["CONFIG", "SET", MAX_LAG, "10"])?;
         }
-        self.from.order(&["CONFIG", "SET", MIN_REPLICAS, &fence_of(&self.to.address)])?;
+        self.from.order(&["CONFIG", "SET", MIN_REPLICAS, &fence_of(&mut self.to)?.to_string()])?;
         Ok(before)
     }
 
@@ -316,21 +374,42 @@ impl ServerMigration {
         self.demote(before.as_deref())
     }
 
-    /// Makes the old server a replica of the new one, which has taken over.
+    /// Has the new server store its data. Returns the reason why the old server must not follow it, if there is one.
+    fn secure(&mut self) -> Result<Option<&'static str>, String> {
+        let mut node = self.to.data_node()?;
+        let method = durability::method(&mut node)?;
+        if let Some(method) = &method {
+            println!("Waiting until {} has its data on disk.", node.address.shown());
+            method.store(&mut node)?;
+        }
+        // INFO comes first: it reconnects if the connection has timed out meanwhile.
+        let is_too_old = !can_follow(self.from.major()?, self.to.major()?);
+        self.refuse_restarted()?;
+        Ok(if is_too_old {
+            Some("is too old to follow it")
+        } else if method.is_none() && !self.is_forced && durability::method(&mut self.from)?.is_some() {
+            Some("has the only copy on disk, and follows a server without persistence only with --force")
+        } else {
+            None
+        })
+    }
+
+    /// Makes the old server a replica of the new one, which has taken over, once that has stored the data.
     pub(super) fn demote(&mut self, before: Option<&str>) -> Result<(), String> {
+        // On the way back, the new server may still have the mark of the move away from it.
+        if is_fence(&self.to.setting(MIN_REPLICAS)?) {
+            lift_fence(&mut self.to, None)?;
+            self.to.keep_settings()?;
+        }
         if !self.from.is_deployment()? {
             self.from.pin()?;
             sentinels::dismiss(&self.from.address)?;
         }
-        if !can_follow(self.from.major()?, self.to.major()?) {
-            // The fence stays. Nothing is paused there if that was refused.
-            let _ = self.from.call(&["CLIENT", "UNPAUSE"]);
-            self.from.keep_settings()?;
-            println!(
-                "{} is too old to follow it. It keeps the data of that moment, and refuses writes ({MIN_REPLICAS}).",
-                self.from.address.shown()
-            );
-            return Ok(());
+        if let Some(reason) = self.secure()? {
+            // The fence stays.
+            return self.release(&format!(
+                "{reason}. It keeps the data of that moment, and refuses writes ({MIN_REPLICAS})"
+            ));
         }
         if self.from.is_deployment()? {
             // Its nodes have a login of their own in the settings.
@@ -346,12 +425,14 @@ impl ServerMigration {
             self.from.order(&["REPLICAOF", &host, &port.to_string()])?;
         }
         lift_fence(&mut self.from, before)?;
+        self.release("follows it, so clients that still write there get READONLY, and the way back is open")
+    }
+
+    /// Ends the pause of the old server, prints its `state`, and has it save its settings.
+    fn release(&mut self, state: &str) -> Result<(), String> {
         // Nothing is paused there if it was refused.
         let _ = self.from.call(&["CLIENT", "UNPAUSE"]);
-        println!(
-            "{} follows it, so clients that still write there get READONLY, and the way back is open.",
-            self.from.address.shown()
-        );
+        println!("{} {state}.", self.from.address.shown());
         if !self.from.keep_settings()? {
             println!(
                 "Do not restart {}: it cannot save its settings (CONFIG REWRITE), and would take writes again.",

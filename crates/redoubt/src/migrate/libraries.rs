@@ -1,0 +1,64 @@
+//! The function libraries of a server.
+
+use super::server::{RemoteServer, number};
+use redoubt_server::persistence::rdb::restore_functions;
+use redoubt_server::remote::{Frame, text};
+use std::collections::BTreeMap;
+
+/// The code of function libraries, by name.
+pub(crate) type NamedLibraries = BTreeMap<String, Vec<u8>>;
+
+/// Returns the name in a library's first line, `#!lua name=...`.
+pub(crate) fn name_of(code: &[u8]) -> String {
+    let line = String::from_utf8_lossy(code.split(|byte| *byte == b'\n').next().unwrap_or_default());
+    let mut options =
+        line.split_whitespace().filter_map(|word| word.trim_matches(['"', '\'']).split_once('='));
+    let name = options.find(|(option, _)| option.eq_ignore_ascii_case("name"));
+    name.map_or(&*line, |(_, name)| name.trim_matches(['"', '\''])).to_owned()
+}
+
+/// Returns the libraries of a server. A refusal counts as an answer only if INFO shows no library, as before version 7.
+pub(crate) fn read(server: &mut RemoteServer) -> Result<NamedLibraries, String> {
+    let all = match server.call(&["FUNCTION", "DUMP"])? {
+        Frame::BulkString(payload) => restore_functions(&payload).map_err(|error| error.to_string()),
+        _ if number(&server.info("memory")?, "number_of_libraries") == 0 => Ok(Vec::new()),
+        refusal => Err(text(&refusal)),
+    };
+    let all =
+        all.map_err(|why| format!("the functions of {} cannot be read: {why}", server.address.shown()))?;
+    Ok(all.into_iter().map(|code| (name_of(&code), code)).collect())
+}
+
+/// Fails if there are libraries to load, and the server has no functions or forbids them.
+pub(crate) fn check_support(server: &mut RemoteServer, wanted: &NamedLibraries) -> Result<(), String> {
+    if wanted.is_empty() { Ok(()) } else { server.order(&["FUNCTION", "LIST"]) }
+}
+
+/// Fails if loading `wanted` would overwrite other code on the server.
+pub(crate) fn refuse_overwriting(server: &mut RemoteServer, wanted: &NamedLibraries) -> Result<(), String> {
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    match read(server)?.iter().find(|(name, code)| wanted.get(*name).is_some_and(|new| new != *code)) {
+        Some((name, _)) => Err(would_be_lost(server, name)),
+        None => Ok(()),
+    }
+}
+
+/// Returns the error for a library that only `--replace` may overwrite.
+pub(super) fn would_be_lost(server: &RemoteServer, name: &str) -> String {
+    format!(
+        "{} has its own function library '{name}', which would be lost: add --replace if it may go",
+        server.address.shown()
+    )
+}
+
+/// Loads libraries, in place of those with the same names.
+pub(crate) fn load(server: &mut RemoteServer, libraries: &NamedLibraries) -> Result<(), String> {
+    for (name, code) in libraries {
+        if let Frame::Error(error) = server.call(&[b"FUNCTION".as_slice(), b"LOAD", b"REPLACE", code])? {
+            return Err(format!("{} refuses the library '{name}': {error}", server.address.shown()));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,182 @@
+//! Collects what the data of a restore or a copy need from their target, and checks the target without changing it.
+
+use super::nodes::{RemoteShard, probe_key, refuse_moving_slots, shards};
+use super::server::{RemoteServer, number};
+use redoubt_server::remote::{Frame, slot_of};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Part of a server's reply to a value that it cannot read.
+pub(super) const UNKNOWN: &str = "Bad data format";
+/// The type byte of a DUMP payload that a module's id of nine bytes follows.
+const MODULE_TYPE: u8 = 7;
+
+/// The way in which a value is sent to the target.
+#[derive(Clone, Copy)]
+pub(crate) enum ValueTransfer<'v> {
+    /// With SET or APPEND.
+    Text { bytes: usize, expires: bool },
+    /// With RESTORE and this payload.
+    Payload(&'v [u8]),
+    /// With the commands of its type, some elements at a time.
+    Parts { bytes: usize },
+}
+
+/// A call that writes nothing, and that the target refuses if it would refuse the key.
+struct TrialCall {
+    command: &'static str,
+    key: Vec<u8>,
+    arguments: Vec<Vec<u8>>,
+    /// Size of the key's value.
+    bytes: usize,
+}
+
+/// The needs of the keys that go to one shard.
+#[derive(Default)]
+struct ShardRequirements {
+    databases: BTreeSet<u64>,
+    /// One call for each format of values, with the smallest value.
+    trials: BTreeMap<Vec<u8>, TrialCall>,
+    /// Size of all names and values.
+    bytes: u64,
+    /// Size of the longest argument or string.
+    longest: usize,
+}
+
+/// The checks that the operator's options relax.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CheckExemptions {
+    /// The target is emptied first, so it may be out of memory now.
+    pub(crate) is_emptied: bool,
+    pub(crate) ignores_maxmemory: bool,
+    pub(crate) skips_unknown: bool,
+}
+
+/// The shards of a target, each with the needs of its keys.
+pub(crate) struct TargetRequirements(Vec<(RemoteShard, ShardRequirements)>);
+
+impl TargetRequirements {
+    pub(crate) fn new(target: &mut RemoteServer) -> Result<TargetRequirements, String> {
+        refuse_moving_slots(target)?;
+        Ok(TargetRequirements(
+            shards(target)?.into_iter().map(|shard| (shard, ShardRequirements::default())).collect(),
+        ))
+    }
+
+    /// Adds a key. Fails if no shard has its slot.
+    pub(crate) fn add(&mut self, db: u64, key: &[u8], value: ValueTransfer<'_>) -> Result<(), String> {
+        let slot = slot_of(key);
+        let owner = self
+            .0
+            .iter_mut()
+            .find(|((_, slots), _)| slots.iter().any(|(first, last)| (*first..=*last).contains(&slot)));
+        let (_, shard) = owner.ok_or_else(|| format!("no node of the target has slot {slot}"))?;
+        shard.databases.insert(db);
+        shard.bytes += key.len() as u64;
+        // XX needs a key that exists, and an absolute TTL of 1 ms is in the past.
+        match value {
+            ValueTransfer::Text { bytes, expires: false } => {
+                shard.add(b"text", "SET", key, &[b"", b"XX"], bytes)
+            }
+            ValueTransfer::Text { bytes, expires: true } => {
+                shard.add(b"expiring", "SET", key, &[b"", b"XX", b"PXAT", b"1"], bytes)
+            }
+            ValueTransfer::Payload(payload) => {
+                shard.add(&format_of(payload), "RESTORE", key, &[b"1", payload, b"ABSTTL"], payload.len())
+            }
+            ValueTransfer::Parts { bytes } => shard.bytes += bytes as u64,
+        }
+        Ok(())
+    }
+
+    /// Fails if a shard would refuse one of its keys.
+    pub(crate) fn check(self, exemptions: CheckExemptions) -> Result<(), String> {
+        self.0.into_iter().try_for_each(|((mut server, _), shard)| {
+            check_databases(&server, shard.databases.iter().copied())?;
+            shard.check_sizes(&mut server, exemptions)?;
+            shard.trials.values().try_for_each(|trial| trial.check(&mut server, exemptions))
+        })
+    }
+}
+
+impl ShardRequirements {
+    fn add(&mut self, format: &[u8], command: &'static str, key: &[u8], arguments: &[&[u8]], bytes: usize) {
+        self.bytes += bytes as u64;
+        self.longest = self.longest.max(bytes).max(key.len());
+        if self.trials.get(format).is_none_or(|known| bytes < known.bytes) {
+            let arguments = arguments.iter().map(|word| word.to_vec()).collect();
+            self.trials.insert(format.to_vec(), TrialCall { command, key: key.to_vec(), arguments, bytes });
+        }
+    }
+
+    fn check_sizes(&self, server: &mut RemoteServer, exemptions: CheckExemptions) -> Result<(), String> {
+        let shown = server.address.shown();
+        let limit = number(&server.info("memory")?, "maxmemory");
+        if limit != 0 && self.bytes > limit && !exemptions.ignores_maxmemory {
+            return Err(format!(
+                "{shown} may use {limit} bytes (maxmemory), and the data have {}",
+                self.bytes
+            ));
+        }
+        // A managed service forbids CONFIG.
+        match server.setting("proto-max-bulk-len").unwrap_or_default().parse::<usize>() {
+            Ok(limit) if self.longest > limit => Err(format!(
+                "{shown} takes values of {limit} bytes (proto-max-bulk-len), and one has {}",
+                self.longest
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl TrialCall {
+    fn check(&self, server: &mut RemoteServer, exemptions: CheckExemptions) -> Result<(), String> {
+        let name = probe_key(&self.key, slot_of(&self.key));
+        let mut words = vec![self.command.as_bytes(), &name];
+        words.extend(self.arguments.iter().map(Vec::as_slice));
+        match server.call(&words)? {
+            Frame::Error(error) if exemptions.is_emptied && error.starts_with("OOM") => Ok(()),
+            Frame::Error(error) if exemptions.skips_unknown && error.contains(UNKNOWN) => Ok(()),
+            Frame::Error(error) => {
+                Err(format!("{} would refuse '{}': {error}", server.address.shown(), self.key.escape_ascii()))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns the bytes of a DUMP payload that name its type and its version.
+fn format_of(payload: &[u8]) -> Vec<u8> {
+    let kind = payload.iter().take(if payload.first() == Some(&MODULE_TYPE) { 10 } else { 1 });
+    kind.chain(payload.iter().rev().skip(8).take(2)).copied().collect()
+}
+
+/// Fails unless the server has all these databases.
+pub(super) fn check_databases(
+    server: &RemoteServer,
+    databases: impl Iterator<Item = u64>,
+) -> Result<(), String> {
+    let mut own = RemoteServer::new(&server.address);
+    databases.filter(|db| *db != 0).try_for_each(|db| {
+        own.order(&["SELECT", &db.to_string()])
+            .map_err(|why| format!("there are keys in database {db}, and {why}"))
+    })
+}
+
+/// Runs `write`, and fails if the target has evicted keys meanwhile.
+pub(crate) fn without_evictions(
+    target: &RemoteServer,
+    write: impl FnOnce() -> Result<(), String>,
+) -> Result<(), String> {
+    let evicted = || -> Result<u64, String> {
+        let count = |(shard, _): RemoteShard| Ok(number(&shard.data_node()?.info("stats")?, "evicted_keys"));
+        shards(&mut RemoteServer::new(&target.address))?.into_iter().map(count).sum()
+    };
+    let before = evicted()?;
+    write()?;
+    match evicted()?.saturating_sub(before) {
+        0 => Ok(()),
+        count => {
+            Err(format!("{} has evicted {count} keys meanwhile: raise its maxmemory", target.address.shown()))
+        }
+    }
+}

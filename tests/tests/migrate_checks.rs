@@ -1,0 +1,239 @@
+//! `migrate` checks both servers before it changes one, and gives up the old data only when the new server has stored them.
+
+use crate::backup_checks::{QUICK, assert_fails, garbling_proxy, keys, load_library, tool, url};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::process::printed;
+use redoubt_tests::replication::{follow, settle};
+use redoubt_tests::wait::{field, until};
+use redoubt_tests::{ServerKind, TestServer, moving};
+use std::fs;
+use std::process::Stdio;
+
+const SAVES: (&str, &str) = ("save", "3600 1");
+
+fn migrate(options: &str, from: &str, to: &str) -> Result<String, String> {
+    tool(&format!("migrate --cutover auto {options} --from {from} --to {to}"), b"")
+}
+
+fn server_with(settings: &[(&str, &str)], calls: &[&str]) -> TestServer {
+    let server = TestServer::ours(&[&[QUICK], settings].concat());
+    server.client().run_all(calls);
+    server
+}
+
+fn restart(server: &mut TestNode) {
+    server.kill();
+    server.start();
+    until("the server has loaded its data", || server.field("persistence", "loading") == "0");
+}
+
+/// Asserts that no migration between the addresses begins, and that `holder` keeps its key and takes writes.
+#[track_caller]
+fn assert_same_data(holder: &TestNode, from: &str, to: &str) {
+    holder.client().run("SET k v");
+    for options in ["--copy --replace --force", "--replace --force"] {
+        assert_fails(migrate(options, from, to), "the same data");
+        assert_eq!(holder.client().run("GETSET k v").text(), "v");
+        assert_eq!(holder.client().run("KEYS *probe*").list(), []);
+    }
+}
+
+#[test]
+fn one_server_under_two_addresses_is_refused() {
+    let server = server_with(&[], &[]);
+    let anonymous = garbling_proxy(server.address(), &["run_id", "master_replid"]);
+    for other in [url(&server), format!("redis://localhost:{}", server.port), anonymous] {
+        assert_same_data(&server, &url(&server), &other);
+        assert_same_data(&server, &other, &url(&server));
+    }
+}
+
+#[test]
+fn two_nodes_of_one_deployment_or_cluster_are_refused() {
+    for all in
+        [TestDeployment::on_localhost(&[]), TestDeployment::start_cluster(2, 0, &[("ha-route", "forward")])]
+    {
+        assert_same_data(&all.nodes[0], &url(&all.nodes[0]), &url(&all.nodes[1]));
+    }
+}
+
+#[test]
+fn a_source_that_replicates_the_target_is_refused() {
+    let [primary, replica, last] = [(); 3].map(|()| server_with(&[], &[]));
+    follow(&replica, primary.port);
+    follow(&last, replica.port);
+    assert_same_data(&primary, &url(&last), &url(&primary));
+    let standby = TestDeployment::start(1, &[]);
+    standby.nodes[0].client().run(&format!("CONFIG SET ha-follow {}", url(&replica)));
+    until("the standby follows", || !standby.nodes[0].field("ha", "ha_follows_offset").is_empty());
+    assert_same_data(&primary, &url(&standby.nodes[0]), &url(&primary));
+}
+
+#[test]
+fn a_replica_without_a_link_has_not_moved() {
+    let (old, new) = (
+        server_with(&[("masteruser", "nobody"), ("masterauth", "wrong")], &["SET k v"]),
+        server_with(&[], &[]),
+    );
+    old.client().run(&format!("REPLICAOF 127.0.0.1 {}", new.port));
+    assert_fails(migrate("", &url(&old), &url(&new)), "fewer keys");
+    assert_same_data(&new, &url(&old), &format!("redis://localhost:{}", new.port));
+}
+
+#[test]
+fn a_replica_is_no_target_of_a_copy() {
+    let (old, new) = (server_with(&[], &["SET k v"]), server_with(&[("replica-read-only", "no")], &[]));
+    follow(&new, old.port);
+    assert_fails(migrate("--copy --replace", &url(&old), &url(&new)), "is a replica");
+}
+
+#[test]
+fn a_witness_does_not_hide_the_keys_of_its_deployment() {
+    let (old, mut new) = (server_with(&[], &["SET k v"]), TestDeployment::new(3, &[]));
+    new.nodes[2].set("ha-witness", "yes");
+    new.nodes.iter_mut().for_each(TestNode::start);
+    until("the deployment takes writes", || {
+        new.nodes[2].ask("SET own 1").is_some_and(|reply| !reply.is_error())
+    });
+    for options in ["--copy", ""] {
+        assert_fails(migrate(options, &url(&old), &url(&new.nodes[2])), "would be lost");
+    }
+}
+
+#[test]
+fn a_target_with_too_few_databases_keeps_its_data() {
+    let (old, new) =
+        (server_with(&[], &["SELECT 5", "SET k v"]), server_with(&[("databases", "2")], &["SET own 1"]));
+    for options in ["--copy --replace", "--replace"] {
+        assert_fails(migrate(options, &url(&old), &url(&new)), "database 5");
+        assert_eq!(new.client().run("GETSET own 1").text(), "1");
+    }
+}
+
+#[test]
+fn a_target_that_lacks_a_type_keeps_its_data() {
+    let Some(new) = TestServer::start(ServerKind::Redis7, &[]) else { return };
+    new.client().run("SET own 1");
+    let old = server_with(&[("rdb-version", "10")], &["SET k v", "SELECT 2", "BF.ADD filter item"]);
+    assert_fails(migrate("--copy --replace", &url(&old), &url(&new)), "filter");
+    assert_eq!(new.client().run("EXISTS own").int(), 1);
+}
+
+#[test]
+fn a_source_that_cannot_be_read_costs_the_target_nothing() {
+    let (old, new) =
+        (server_with(&[], &["SET k v", "FT.CREATE i SCHEMA t TEXT"]), server_with(&[], &["SET own 1"]));
+    load_library(&old, 1);
+    for command in ["function", "ft._list", "ft.info", "dump", "scan", "pttl"] {
+        old.client().run(&format!("ACL SETUSER default +@all -{command}"));
+        assert_fails(migrate("--copy --replace", &url(&old), &url(&new)), "NOPERM");
+        assert_eq!(new.client().run("EXISTS own").int(), 1, "{command}");
+    }
+}
+
+#[test]
+fn a_refused_migration_leaves_libraries_and_settings() {
+    let (old, new) = (server_with(&[], &[]), server_with(&[], &[]));
+    load_library(&old, 1);
+    load_library(&new, 2);
+    for options in ["--copy", "--skip-unknown"] {
+        assert_fails(migrate(options, &url(&old), &url(&new)), "library");
+    }
+    assert_eq!(new.client().run("CONFIG GET load-skip-unknown").list()[1].text(), "no");
+}
+
+#[test]
+fn a_copy_selects_the_database_on_each_shard() {
+    let old = server_with(&[], &["SELECT 1", "MSET a 1 b 1"]);
+    let new = TestDeployment::start_cluster(2, 0, &[("cluster-databases", "2")]);
+    migrate("--copy", &url(&old), &url(&new.nodes[0])).unwrap();
+    for node in &new.nodes {
+        assert!(field(node, "keyspace", "db1").starts_with("keys=1,"));
+    }
+}
+
+/// Copies a server that has the key `k`, and runs `change` between the first pass and the cutover.
+fn copy_during(old: &TestNode, new: &TestNode, change: impl FnOnce()) -> Result<String, String> {
+    let mut command = moving::command(&["--copy", "--from", &url(old), "--to", &url(new)]);
+    let copying = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    until("the key is copied", || new.client().run("EXISTS k").int() == 1);
+    change();
+    let output = copying.wait_with_output().unwrap();
+    if output.status.success() { Ok(printed(&output)) } else { Err(printed(&output)) }
+}
+
+#[test]
+fn a_copy_that_misses_changes_fails() {
+    for (rule, call, reason) in [
+        ("-config", "SET late 1", "keyspace events"),
+        ("-config|set", "SET late 1", "keyspace events"),
+        ("-psubscribe", "SET late 1", "keyspace events"),
+        ("+@all", "SWAPDB 0 1", "SWAPDB"),
+    ] {
+        let (old, new) =
+            (server_with(&[], &["SET k v", &format!("ACL SETUSER default {rule}")]), server_with(&[], &[]));
+        assert_fails(copy_during(&old, &new, || drop(old.client().run(call))), reason);
+        // Without writes, no events are needed.
+        migrate("--copy --replace", &url(&old), &url(&new)).unwrap();
+    }
+}
+
+#[test]
+fn a_copy_has_the_libraries_and_indexes_of_its_end() {
+    let (old, new) = (server_with(&[], &["SET k v"]), server_with(&[], &[]));
+    let change = || {
+        load_library(&old, 1);
+        old.client().run("FT.CREATE i SCHEMA t TEXT");
+    };
+    copy_during(&old, &new, change).unwrap();
+    new.client().run_all(&["FCALL version 0", "FT.INFO i"]);
+}
+
+/// Returns an old server, and a new one that has got one key by a full sync and another from the stream.
+fn following(settings: &[(&str, &str)]) -> (TestServer, TestServer) {
+    let (old, new) = (server_with(&[SAVES], &["SET early 1"]), server_with(settings, &[]));
+    migrate("--cutover never", &url(&old), &url(&new)).unwrap();
+    old.client().run("SET late 1");
+    settle(&old, &new);
+    (old, new)
+}
+
+#[test]
+fn the_new_server_survives_a_crash_after_the_cutover() {
+    for persistence in [SAVES, ("appendonly", "yes")] {
+        let (old, mut new) = following(&[persistence, ("rdb-key-save-delay", "200000")]);
+        migrate("", &url(&old), &url(&new)).unwrap();
+        restart(&mut new);
+        assert_eq!(keys(&new), 2, "{persistence:?}");
+        assert_eq!(field(&old, "replication", "role"), "slave");
+    }
+}
+
+#[test]
+fn the_old_server_follows_neither_a_failed_save_nor_an_older_snapshot() {
+    let (old, mut new) = following(&[SAVES]);
+    new.client().run("SAVE");
+    old.client().run("SET last 1");
+    let (dump, aside) = (new.dir.join("dump.rdb"), new.dir.join("aside"));
+    fs::rename(&dump, &aside).unwrap();
+    fs::create_dir(&dump).unwrap();
+    assert_fails(migrate("", &url(&old), &url(&new)), "could not store");
+    fs::remove_dir(&dump).and_then(|()| fs::rename(&aside, &dump)).unwrap();
+    restart(&mut new);
+    assert_fails(migrate("", &url(&old), &url(&new)), "has restarted");
+    assert_eq!((field(&old, "replication", "role").as_str(), keys(&old)), ("master", 3));
+}
+
+#[test]
+fn a_server_with_persistence_does_not_follow_one_without() {
+    let (old, new) = following(&[]);
+    let said = migrate("", &url(&old), &url(&new)).unwrap();
+    assert_eq!(field(&old, "replication", "role"), "master");
+    assert!(said.contains("no persistence") && old.client().line("SET k v").is_error(), "{said}");
+    new.client().run("SET k v");
+    migrate("--replace", &url(&new), &url(&old)).unwrap();
+    assert_eq!(old.client().run("GETSET k w").text(), "v", "the way back is open");
+    migrate("--force", &url(&old), &url(&new)).unwrap();
+    assert_eq!(field(&old, "replication", "role"), "slave");
+}
