@@ -5,7 +5,7 @@ use redoubt_tests::needs;
 use redoubt_tests::server::our_program;
 use redoubt_tests::{ServerKind, TestServer};
 use std::fs;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -230,4 +230,57 @@ fn files_of_others_are_not_repaired() {
     fs::copy(server.dir.join("dump.rdb"), &path).expect("a file can be copied");
     let (good, text) = run(&tools.ours, &["--fix", "--yes", name], "");
     assert!(good && text.contains("is valid"), "{text}");
+}
+
+const PING: &str = "*1\r\n$4\r\nPING\r\n";
+
+#[test]
+fn a_second_repair_keeps_what_the_first_cut_off() {
+    let folder = TestDir::empty();
+    for tail in ["*first", "*second"] {
+        let file = folder.file("a.aof", format!("{PING}{tail}"));
+        assert!(run(&our_program(), &["--check-aof", "--fix", "--yes", &file], "").0);
+    }
+    let kept = ["a.aof.cut-from-14.1", "a.aof.cut-from-14"]
+        .map(|name| fs::read_to_string(folder.0.join(name)).unwrap());
+    assert_eq!(kept, ["*first", "*second"]);
+}
+
+#[test]
+fn a_file_that_grows_during_the_check_is_not_cut() {
+    let folder = TestDir::empty();
+    let file = folder.file("a.aof", format!("{PING}*1\r\n"));
+    let mut command = Command::new(our_program());
+    command.args(["--check-aof", "--fix", &file]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains("This will shrink")));
+    folder.file("a.aof", PING.repeat(3));
+    child.stdin.take().unwrap().write_all(b"y\n").unwrap();
+    assert!(!child.wait().unwrap().success());
+    assert_eq!(fs::read_to_string(file).unwrap(), PING.repeat(3));
+}
+
+#[test]
+fn a_manifest_that_lacks_the_last_increment_is_not_valid() {
+    let folder = TestDir::with("a.aof.1.base.aof", PING.as_bytes());
+    folder.file("a.aof.1.incr.aof", PING);
+    let manifest = folder.file("a.aof.manifest", "file a.aof.1.base.aof seq 1 type b\n");
+    let (good, text) = run(&our_program(), &["--check-aof", &manifest], "");
+    assert!(!good && text.contains("a.aof.1.incr.aof"), "{text}");
+}
+
+#[test]
+fn the_demo_removes_only_a_folder_that_it_has_made() {
+    let (folder, server) = (TestDir::empty(), TestServer::ours(&[]));
+    // The port is taken, so the demo ends at once.
+    let script = format!("mkdir \"$TMPDIR/redoubt-demo-$$\" && exec \"$0\" demo --port {}", server.port);
+    let output = Command::new("sh")
+        .args(["-c", &script])
+        .arg(our_program())
+        .env("TMPDIR", &folder.0)
+        .output()
+        .unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("is not available"));
+    assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 1);
 }

@@ -1,10 +1,11 @@
 //! Checking append-only files: one, or all that a manifest names; and cutting off what a crash has left half written.
 
 use super::{Console, rdb, tells_version};
+use crate::files::{folder_of, sync_name, unused_name};
 use redoubt_server::config::os_reason;
 use redoubt_server::persistence::aof::{CommandReader, Manifest};
 use redoubt_server::persistence::{Error, ErrorKind, rdb as format};
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Cursor, Read, Seek};
 use std::path::{Path, PathBuf};
 
@@ -94,6 +95,7 @@ fn check_all(
     console: &mut Console<'_>,
 ) -> AofCheckResult {
     console.say("Start checking Multi Part AOF");
+    refuse_unlisted(path, manifest)?;
     let folder = path.parent().unwrap_or(Path::new(""));
     let last = manifest.files().last().map(|entry| entry.name.clone());
     let check = |name: &str, what: &str, console: &mut Console<'_>| {
@@ -116,6 +118,26 @@ fn check_all(
         }
     }
     console.say("All AOF files and manifest are valid");
+    Ok(())
+}
+
+/// Fails if an increment with commands lies beside the manifest, and is later than all that the manifest names.
+fn refuse_unlisted(path: &Path, manifest: &Manifest) -> AofCheckResult {
+    let (folder, prefix) = (folder_of(path), format!("{}.", path.file_stem().unwrap_or_default().display()));
+    for entry in fs::read_dir(folder).map_err(cannot_open(folder))? {
+        let entry = entry.map_err(cannot_open(folder))?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let seq =
+            name.strip_prefix(&prefix).and_then(|rest| rest.strip_suffix(".incr.aof")?.parse::<u64>().ok());
+        if seq.is_some_and(|seq| seq > manifest.incremental_seq())
+            && manifest.files().chain(&manifest.history).all(|listed| listed.name != name)
+            && entry.metadata().map_err(cannot_open(&entry.path()))?.len() > 0
+        {
+            return Err(format!(
+                "The manifest does not name {name}, which has later writes: it may have lost a line"
+            ));
+        }
+    }
     Ok(())
 }
 
@@ -220,7 +242,7 @@ impl AofFileCheck<'_> {
                 self.shown
             ));
         }
-        self.cut(offset, console)?;
+        self.cut(scan, offset, console)?;
         console.say(format_args!("Successfully truncated AOF {} to timestamp {at}", self.shown));
         Ok(())
     }
@@ -244,7 +266,7 @@ impl AofFileCheck<'_> {
         if !unasked && !console.confirms() {
             return Err("Aborting...".into());
         }
-        self.cut(intact, console)?;
+        self.cut(scan, intact, console)?;
         console.say(format_args!("Successfully truncated AOF {}", self.shown));
         Ok(())
     }
@@ -257,7 +279,18 @@ impl AofFileCheck<'_> {
     }
 
     /// Truncates the file to `len` bytes, after saving the tail in a `.cut-from-<len>` file beside it.
-    fn cut(&self, len: u64, console: &mut Console<'_>) -> AofCheckResult {
+    fn cut(&self, scan: &AofScan, len: u64, console: &mut Console<'_>) -> AofCheckResult {
+        let failed =
+            |error: io::Error| format!("Failed to truncate AOF {}: {}", self.shown, os_reason(&error));
+        let file = OpenOptions::new().write(true).open(self.path).map_err(failed)?;
+        let refuse_change = || match file.metadata().map_err(failed)?.len() == scan.size {
+            true => Ok(()),
+            false => Err(format!(
+                "Nothing is cut off: {} has changed during the check. Stop the server first",
+                self.shown
+            )),
+        };
+        refuse_change()?;
         let kept = self.path.with_file_name(format!(
             "{}.cut-from-{len}",
             self.path.file_name().unwrap_or_default().to_string_lossy()
@@ -266,20 +299,22 @@ impl AofFileCheck<'_> {
             let (kept, reason) = (kept.display(), os_reason(&error));
             format!("Nothing is cut off: what would go cannot be kept in {kept}: {reason}")
         })?;
+        refuse_change()?;
         console.say(format_args!("What is cut off is kept in {}", kept.display()));
-        let cut = |file: File| file.set_len(len).and_then(|()| file.sync_all());
-        let done = OpenOptions::new().write(true).open(self.path).and_then(cut);
-        done.map_err(|error| format!("Failed to truncate AOF {}: {}", self.shown, os_reason(&error)))
+        file.set_len(len).and_then(|()| file.sync_all()).map_err(failed)
     }
-}
 
-impl AofFileCheck<'_> {
+    /// Copies the end of the file to `kept`. The tail of an earlier repair at the same offset gets a number.
     fn keep_tail(&self, from: u64, kept: &Path) -> io::Result<()> {
         let mut file = File::open(self.path)?;
         file.seek(io::SeekFrom::Start(from))?;
-        let mut copy = File::create(kept)?;
+        if kept.is_file() {
+            fs::rename(kept, unused_name(kept))?;
+        }
+        let mut copy = File::create_new(kept)?;
         io::copy(&mut file, &mut copy)?;
-        copy.sync_all()
+        copy.sync_all()?;
+        sync_name(kept)
     }
 }
 

@@ -68,7 +68,9 @@ struct DemoDir(PathBuf);
 impl DemoDir {
     fn new() -> Result<DemoDir, String> {
         let path = std::env::temp_dir().join(format!("redoubt-demo-{}", std::process::id()));
-        fs::create_dir_all(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+        // A demo that was killed may have left its data under this name.
+        let path = crate::files::unused_name(&path);
+        fs::create_dir(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(DemoDir(path))
     }
 }
