@@ -3,7 +3,7 @@
 use crate::Storage;
 use crate::aof::{self, rewrite};
 use redoubt_persistence::aof::Directory;
-use redoubt_persistence::disk::{File, Folder, Source};
+use redoubt_persistence::disk::{File, Folder, Source, set_aside};
 use std::io::{self, Write};
 use std::sync::Arc;
 
@@ -44,6 +44,7 @@ pub struct ReceivedSnapshot {
     name: String,
     file: Box<dyn File>,
     unsynced: usize,
+    keeps_replaced: bool,
     /// Tells other servers in the same folder that the file is no leftover.
     _lock: Box<dyn Send + Sync>,
 }
@@ -61,7 +62,12 @@ impl ReceivedSnapshot {
         remove_abandoned(&*folder);
         let name = format!("{PREFIX}{:016x}.rdb", fastrand::u64(..));
         let (_lock, file) = (folder.lock(&name)?, folder.create(&name)?);
-        Ok(ReceivedSnapshot { destination, folder, name, file, unsynced: 0, _lock })
+        Ok(ReceivedSnapshot { destination, folder, name, file, unsynced: 0, keeps_replaced: false, _lock })
+    }
+
+    /// Has `install` set the old files aside instead of removing them.
+    pub fn keep_replaced(&mut self) {
+        self.keeps_replaced = true;
     }
 
     /// Makes the complete file durable under its final name, and returns it for loading. For a base file, the append-only
@@ -75,6 +81,9 @@ impl ReceivedSnapshot {
         match &self.destination {
             SnapshotDestination::Nowhere => {}
             SnapshotDestination::File(name) => {
+                if self.keeps_replaced && self.folder.exists(name)? {
+                    log_kept(&set_aside::files(&*self.folder, std::slice::from_ref(name))?);
+                }
                 self.folder.rename(&self.name, name).and_then(|()| self.folder.sync())?
             }
             SnapshotDestination::Base => self.install_base(shared, shared.aof.open_locked(shared)?)?,
@@ -85,11 +94,21 @@ impl ReceivedSnapshot {
     fn install_base(&self, shared: &Storage, mut directory: Directory) -> io::Result<()> {
         self.folder.rename(&self.name, &directory.temporary_base())?;
         directory.finish_rewrite(true, false, 0)?;
+        if self.keeps_replaced {
+            log_kept(&directory.set_aside_unused(true)?);
+        }
         if !shared.values().aof_disable_auto_gc {
             aof::remove_history(&mut directory);
         }
         directory.settle()
     }
+}
+
+fn log_kept(names: &[String]) {
+    tracing::warn!(
+        "The full sync replaces the data of another deployment. They are kept as {}",
+        names.join(", ")
+    );
 }
 
 impl Write for ReceivedSnapshot {

@@ -7,6 +7,18 @@ use crate::topology::Shard;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The deployment that has written a node's data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DataWriter {
+    /// The node's own deployment.
+    #[default]
+    Own,
+    /// The files do not say: they come from a single server or an earlier version.
+    Unknown,
+    /// Another deployment.
+    Other,
+}
+
 /// The facts that earlier processes of a node have stored about its files. The default proves nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredCopy {

@@ -4,7 +4,7 @@
 use crate::deployment::StreamRole;
 use crate::history_tag::HistoryTag;
 use crate::{Replicated, Replication};
-use redoubt_ha::stored_copy::StoredCopy;
+use redoubt_ha::stored_copy::{DataWriter, StoredCopy};
 use redoubt_ha::{Epoch, NodeId, ShardId, ShardPosition};
 use redoubt_locks::Mutex;
 use std::collections::BTreeSet;
@@ -16,9 +16,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Acquire};
 #[derive(Clone, Copy, Default)]
 pub(crate) struct CopyCaveats {
     /// The history that the loaded files name.
-    loaded_from: Option<HistoryTag>,
-    /// True if the files name none, and are those that this node brought into the deployment.
-    is_seed: bool,
+    pub(crate) loaded_from: Option<HistoryTag>,
+    /// The writer of files that name no history. Those that a new node brings along are another deployment's.
+    pub(crate) unnamed_writer: DataWriter,
     /// The position after which a command has failed here.
     pub(crate) intact_until: Option<ShardPosition>,
 }
@@ -73,14 +73,25 @@ impl Replication {
         let (stored, is_seed) = shared.recovery.open(shared.place(), self.intact_position(shared), is_new)?;
         let loaded_from = HistoryTag::of(self.history.lock().id());
         let mut caveats = self.copy.caveats.lock();
-        (caveats.loaded_from, caveats.is_seed) = (loaded_from, is_seed && loaded_from.is_none());
+        caveats.loaded_from = loaded_from;
+        caveats.unnamed_writer = if is_seed { DataWriter::Other } else { DataWriter::Unknown };
         Ok(stored)
     }
 
-    /// True if the data are known to come from another deployment than this one.
-    pub fn is_of_other_deployment(&self, deployment: Option<u128>) -> bool {
-        let CopyCaveats { loaded_from, is_seed, .. } = *self.copy.caveats.lock();
-        is_seed || loaded_from.zip(deployment).is_some_and(|(tag, deployment)| !tag.belongs_to(deployment))
+    /// Returns the writer of the data, as a member of `deployment` sees it.
+    pub fn data_writer(&self, deployment: Option<u128>) -> DataWriter {
+        let caveats = *self.copy.caveats.lock();
+        match (caveats.loaded_from, deployment) {
+            (Some(tag), Some(deployment)) if tag.belongs_to(deployment) => DataWriter::Own,
+            (Some(_), Some(_)) => DataWriter::Other,
+            (Some(_), None) => DataWriter::Unknown,
+            (None, _) => caveats.unnamed_writer,
+        }
+    }
+
+    /// True if this replica has another deployment's data, of which its primary has no better copy.
+    pub(crate) fn has_foreign_data(&self) -> bool {
+        matches!(self.deployment.role(), StreamRole::Follows(own) if self.data_writer(Some(own.cluster)) == DataWriter::Other)
     }
 
     /// Returns the shard whose data this node holds, if it belongs to `cluster`. Always `None` outside cluster mode, where

@@ -236,6 +236,10 @@ impl Replication {
                 db.unwrap_or(0),
             );
         });
+        if shared.aof.is_on() {
+            // The command would fail again at each start.
+            shared.aof.schedule_rewrite_at_once();
+        }
     }
 
     /// Returns the external primary's replication offset that corresponds to log offset `end`.

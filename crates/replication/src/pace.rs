@@ -162,6 +162,17 @@ mod tests {
     }
 
     #[test]
+    fn writes_go_on_within_the_limit_while_a_replica_loads() {
+        let (mut pace, mut end) = (WritePacer::default(), 0);
+        for look in 0..6000 {
+            let replica = PacedReplica { id: 1, place: 0, sent: look / 4, stage: CatchUpStage::Loads };
+            let ceiling = pace.ceiling(look * 50, end, LIMIT, &[replica]).expect("a ceiling");
+            assert!(end < ceiling && ceiling <= LIMIT, "{ceiling} after {end}");
+            end = ceiling;
+        }
+    }
+
+    #[test]
     fn who_does_not_move_is_waited_for_no_more() {
         for stage in [CatchUpStage::InSync, CatchUpStage::CatchesUp, CatchUpStage::Copies(1, 9)] {
             let mut pace = WritePacer::default();

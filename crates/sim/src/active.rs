@@ -13,6 +13,7 @@ use redoubt_ha::group;
 use redoubt_ha::node::{
     DataOrder, DataReport, LocalStatus, MessageSender, NodeEffect, NodeInput, OperatorRequest,
 };
+use redoubt_ha::stored_copy::DataWriter;
 use redoubt_ha::topology::Topology;
 use redoubt_ha::{Process, SafetyRule, ShardId, Time, TimeSpan, message};
 use std::sync::Arc;
@@ -438,7 +439,7 @@ impl ActiveProcess<'_> {
             resync: running.resync.take(),
             position: (self.now >= running.loaded_at).then(|| running.data.position()),
             shard: running.data.holds,
-            is_of_other_deployment: false,
+            writer: DataWriter::Own,
             stored: Some(Arc::clone(&running.stored)),
             progress: running.commit.progress().clone(),
             receiving: Vec::new(),

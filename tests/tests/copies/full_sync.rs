@@ -120,7 +120,7 @@ fn a_member_whose_transfer_breaks_leads_with_its_old_data() {
     until("the replica has left the set", || primary.field("ha", "ha_in_sync") == "1");
     primary.client().run("CLIENT KILL TYPE replica");
     until("the backlog has moved on", || {
-        write(primary, 70..5000);
+        write(primary, 70..1000);
         number(primary, "replication", "repl_backlog_first_byte_offset") > 100_000
     });
     hold_snapshots(primary, true);

@@ -154,9 +154,10 @@ fn a_snapshot_of_another_deployment_does_not_outrank_newer_data() {
     let (mut deployment, order) = deploy(3, SNAPSHOTS);
     write(&deployment.nodes[0], 0..1000);
     order.iter().for_each(|node| deployment.nodes[*node].stop());
-    std::fs::write(deployment.nodes[order[0]].dir.join("dump.rdb"), snapshot).unwrap();
+    std::fs::write(deployment.nodes[order[0]].dir.join("dump.rdb"), &snapshot).unwrap();
     start_all(&mut deployment);
     assert_eq!(keys(&deployment.nodes[0]), 1000);
+    assert_eq!(std::fs::read(deployment.nodes[order[0]].dir.join("dump.rdb.set-aside-1")).unwrap(), snapshot);
 }
 
 #[test]

@@ -119,6 +119,30 @@ fn a_file_with_a_command_that_fails_is_set_aside() {
 }
 
 #[test]
+fn a_file_with_skipped_commands_is_set_aside() {
+    let mut server = crashed("PING");
+    edit(&aof_file(&server, ".incr.aof"), |bytes| bytes.extend(encode_lines(&["FOREIGN.SET precious"])));
+    server.set("load-skip-unknown", "yes");
+    server.start();
+    assert_eq!(keys(&server), 1000);
+    assert_set_aside(&mut server, "appendonlydir", "precious");
+}
+
+#[test]
+fn the_files_of_a_running_server_are_not_repaired() {
+    let server = TestServer::ours(ALWAYS);
+    write(&server, 0..10);
+    let incremental = aof_file(&server, ".incr.aof");
+    edit(&incremental, |bytes| bytes.extend(b"*1\r\n"));
+    for file in [&aof_file(&server, ".manifest"), &incremental] {
+        let mut tool = std::process::Command::new(&server.program[0]);
+        let output = tool.args(["--check-aof", "--fix", "--yes"]).arg(file).output().unwrap();
+        assert!(!output.status.success() && find(&output.stderr, "Stop the server").is_some(), "{output:?}");
+        assert!(fs::read(&incremental).unwrap().ends_with(b"*1\r\n"));
+    }
+}
+
+#[test]
 fn two_servers_never_write_the_same_append_only_files() {
     let mut first = TestServer::ours(ALWAYS);
     let dir = first.dir.display().to_string();

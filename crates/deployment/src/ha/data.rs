@@ -7,7 +7,7 @@ use crate::Shared;
 use redoubt_engine::core::Core;
 use redoubt_engine::core::vital::VitalThread;
 use redoubt_ha::node::{DataOrder, DataReport};
-use redoubt_ha::stored_copy::StoredCopy;
+use redoubt_ha::stored_copy::{DataWriter, StoredCopy};
 use redoubt_ha::{Epoch, Process};
 use redoubt_links::{Membership, Watcher};
 use redoubt_locks::Mutex;
@@ -60,27 +60,15 @@ impl DataPlaneEvents {
         let resync = self.resync.swap(0, Acquire).checked_sub(1).map(Epoch);
         let progress = self.commit.progress(&shared.log);
         let position = self.is_loaded().then(|| replication.position(shared)).flatten();
-        let (shard, is_of_other_deployment) = (
-            replication.held_shard(shared, group.cluster()),
-            replication.is_of_other_deployment(group.cluster()),
-        );
-        if (group.was_outdated() || is_of_other_deployment) && self.stored.lock().take().is_some() {
+        let (shard, writer) =
+            (replication.held_shard(shared, group.cluster()), replication.data_writer(group.cluster()));
+        if (group.was_outdated() || writer == DataWriter::Other) && self.stored.lock().take().is_some() {
             let shared = Arc::clone(shared);
             tokio::task::spawn_blocking(move || shared.recovery.forget_earlier());
         }
         let stored = self.stored.lock().clone();
         let receiving = std::mem::take(&mut *self.receiving.lock()).into_iter().collect();
-        DataReport {
-            done,
-            drained,
-            resync,
-            position,
-            shard,
-            is_of_other_deployment,
-            stored,
-            progress,
-            receiving,
-        }
+        DataReport { done, drained, resync, position, shard, writer, stored, progress, receiving }
     }
 
     /// Records that the data is loaded and wakes the driver. Orders are carried out from now on.

@@ -126,6 +126,11 @@ impl StreamApplier {
         self.stream().passed = Some(BTreeSet::new());
     }
 
+    /// True if an unknown command was passed over.
+    pub fn has_passed_unknown(&mut self) -> bool {
+        self.stream().passed.as_ref().is_some_and(|names| !names.is_empty())
+    }
+
     /// Selects the database that the writer of the stream has selected. False if there can be none of that number.
     pub fn select(&mut self, db: usize) -> bool {
         let exists = self.session.core().keyspace.take_database(db);

@@ -170,7 +170,8 @@ impl Aof {
     pub fn open_locked(&self, shared: &Storage) -> io::Result<Directory> {
         let values = shared.values();
         let mut locked = self.locked.lock();
-        let is_there = || shared.folder().subfolder(&values.appenddirname)?.exists(&lock_name(&values));
+        let is_there =
+            || shared.folder().subfolder(&values.appenddirname)?.exists(&lock_name(&values.appendfilename));
         if !(locked.as_ref().is_some_and(|(dir, _)| *dir == values.dir) && is_there().unwrap_or(false)) {
             *locked = None;
             *locked = Some((values.dir.clone(), lock_files(&*shared.folder(), &values)?));
@@ -318,8 +319,18 @@ impl Aof {
     }
 }
 
-fn lock_name(values: &Values) -> String {
-    format!(".{}.lock", values.appendfilename)
+fn lock_name(file_name: &str) -> String {
+    format!(".{file_name}.lock")
+}
+
+/// Locks the append-only files to which the file `name` belongs, if a server has ever locked them.
+///
+/// # Errors
+/// `WouldBlock` while a server writes them.
+pub fn lock_for_repair(folder: &dyn Folder, name: &str) -> io::Result<Option<Box<dyn Send + Sync>>> {
+    // NAME.1.incr.aof, or NAME itself after an upgrade.
+    let lock = lock_name(name.rsplitn(4, '.').nth(3).unwrap_or(name));
+    folder.exists(&lock)?.then(|| folder.lock(&lock)).transpose()
 }
 
 /// Locks the append-only files below `root` until the result is dropped. Creates their folder if it is missing.
@@ -328,7 +339,7 @@ fn lock_name(values: &Values) -> String {
 /// When another server writes these files, or the folder cannot be used.
 pub fn lock_files(root: &dyn Folder, values: &Values) -> io::Result<Box<dyn Send + Sync>> {
     let folder = &values.appenddirname;
-    root.make_subfolder(folder).and_then(|folder| folder.lock(&lock_name(values))).map_err(
+    root.make_subfolder(folder).and_then(|folder| folder.lock(&lock_name(&values.appendfilename))).map_err(
         |error| match error.kind() {
             io::ErrorKind::WouldBlock => io::Error::other(format!(
                 "another server is writing {folder}/{}. Give each server a 'dir' of its own",

@@ -154,7 +154,7 @@ pub fn look(shared: &Arc<Storage>) {
     rewrite_if_removed(shared);
     let limited =
         aof.figures.failures.load(Relaxed) >= FAILURES_LIMIT && steady_ms() < aof.not_before_ms.load(Relaxed);
-    if limited || shared.snapshots.running().is_some() {
+    if limited || shared.is_loading() || shared.snapshots.running().is_some() {
         return;
     }
     if aof.scheduled.load(Relaxed) {

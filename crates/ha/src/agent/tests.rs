@@ -483,7 +483,7 @@ fn alone_it_commits_what_it_is_told_of_and_no_more() {
 }
 
 #[test]
-fn who_gets_another_shard_throws_its_data_away() {
+fn a_node_that_gets_another_shard_follows_as_a_new_process() {
     let mut fixture = AgentFixture::leading();
     fixture.holds(7);
     let promote =
@@ -508,9 +508,8 @@ fn who_gets_another_shard_throws_its_data_away() {
     let effects = fixture.tell();
     let life =
         effects.iter().position(|effect| *effect == AgentEffect::PersistIncarnation(me.incarnation.next()));
-    let discard = effects.iter().position(|effect| *effect == AgentEffect::Discard);
     let follow = effects.iter().position(|effect| matches!(effect, AgentEffect::Follow { .. }));
-    assert!(life.is_some() && life < discard && discard < follow, "{effects:?}");
+    assert!(life.is_some() && life < follow, "{effects:?}");
     assert_eq!(heartbeat(&fixture.after(1000)).unwrap().position, None);
     // A shard that begins has no data to wait for.
     let me = fixture.agent.me();

@@ -3,7 +3,7 @@
 use super::{DataOrder, HaNode, NodeEffect};
 use crate::agent::AgentInput;
 use crate::ids::{Epoch, NodeId, ShardId, ShardPosition};
-use crate::stored_copy::StoredCopy;
+use crate::stored_copy::{DataWriter, StoredCopy};
 use crate::time::Time;
 use crate::topology::Shard;
 use std::collections::BTreeSet;
@@ -54,7 +54,11 @@ impl HaNode {
         if self.is_of_other_shard(self.held) {
             return self.topology.shard_of(me).map(|_| ShardPosition::default());
         }
-        let is_foreign = |shard: &Shard| self.is_of_other_deployment || reported.epoch > shard.epoch;
+        let is_foreign = |shard: &Shard| match self.writer {
+            DataWriter::Own => false,
+            DataWriter::Unknown => reported.epoch > shard.epoch,
+            DataWriter::Other => true,
+        };
         let epoch =
             if self.topology.shard_for(me).is_some_and(is_foreign) { Epoch(0) } else { reported.epoch };
         Some(ShardPosition { epoch, ..reported })

@@ -25,7 +25,7 @@ use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use crate::message::ControlMessage;
 use crate::quorum_loss::Survivors;
 use crate::rules::SafetyRules;
-use crate::stored_copy::StoredCopy;
+use crate::stored_copy::{DataWriter, StoredCopy};
 use crate::time::{Latency, Time, TimeSpan, Timing};
 use crate::topology::{Announcement, Topology};
 use backlog::BacklogNeeds;
@@ -102,8 +102,8 @@ pub struct DataReport {
     pub position: Option<ShardPosition>,
     /// The shard that the data belongs to, if known: a file may predate the node's assignment to its shard.
     pub shard: Option<ShardId>,
-    /// True if the data are known to come from another deployment.
-    pub is_of_other_deployment: bool,
+    /// The deployment that has written the data.
+    pub writer: DataWriter,
     /// The facts that earlier processes have stored about the loaded files, unless they are in doubt.
     pub stored: Option<Arc<StoredCopy>>,
     /// The acknowledgements and the commit offset.
@@ -269,7 +269,7 @@ pub struct HaNode {
     /// The position that the data threads last reported, and its shard if known.
     reported: Option<ShardPosition>,
     held: Option<ShardId>,
-    is_of_other_deployment: bool,
+    writer: DataWriter,
     stored: Option<Arc<StoredCopy>>,
     missing: MissingCopies,
     /// The last number of an order or a drain.
@@ -336,7 +336,7 @@ impl HaNode {
             leaderless_since: None,
             is_headless: false,
             minority_reported: None,
-            is_of_other_deployment: false,
+            writer: DataWriter::Own,
             stored: None,
             missing: MissingCopies::default(),
             transferred_at: None,
@@ -531,7 +531,7 @@ impl HaNode {
             self.agent_input(agent::AgentInput::ResyncNeeded);
         }
         (self.reported, self.held, self.stored) = (report.position, report.shard, report.stored);
-        self.is_of_other_deployment = report.is_of_other_deployment;
+        self.writer = report.writer;
         // Before the acknowledgements: nobody acknowledges what is not there, or is about to go.
         self.accept_data_position(effects);
         self.agent_input(agent::AgentInput::Progress(report.progress));

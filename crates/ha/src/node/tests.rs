@@ -147,7 +147,7 @@ impl NodeFixture {
             resync: None,
             position,
             shard: None,
-            is_of_other_deployment: false,
+            writer: crate::stored_copy::DataWriter::Own,
             stored: None,
             progress: self.tracker.progress().clone(),
             receiving: Vec::new(),

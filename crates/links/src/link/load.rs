@@ -75,6 +75,12 @@ impl FullSync<'_> {
             ));
         }
         rewrite::disable(shared);
+        if let Spool::Disk(file) = &mut spool
+            && has_data
+            && shared.replication.has_foreign_data()
+        {
+            file.keep_replaced();
+        }
         let source = spool.install(shared).inspect_err(|_| rewrite::resume(shared))?;
         let loaded = self.load(KeepaliveReader(source, keepalive)).inspect_err(|error| {
             if !*shared.stop.borrow() {

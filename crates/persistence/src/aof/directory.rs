@@ -371,11 +371,11 @@ impl Directory {
             renamed = renamed.and_then(|()| folder.rename(&self.apart_name(), name));
         }
         if let Err(error) = renamed.and_then(|()| folder.sync()).and_then(|()| self.put(manifest)) {
-            let _ = folder.remove(&base);
             if let Some(name) = &incremental {
-                // The file is still written to; a later attempt takes it in.
-                let _ = folder.rename(name, &self.apart_name());
+                // The file is still written to; a later attempt takes it in. Without its base it would look like a lost line.
+                let _ = folder.rename(name, &self.apart_name()).and_then(|()| folder.sync());
             }
+            let _ = folder.remove(&base);
             return Err(error);
         }
         Ok(Rewritten { base, incremental })

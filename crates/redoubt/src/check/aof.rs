@@ -2,12 +2,15 @@
 
 use super::{Console, rdb, tells_version};
 use crate::files::{folder_of, sync_name, unused_name};
+use redoubt_server::aof::lock_for_repair;
 use redoubt_server::config::os_reason;
-use redoubt_server::persistence::aof::{CommandReader, Manifest};
+use redoubt_server::disk::DiskFolder;
+use redoubt_server::persistence::aof::{CommandReader, Directory, Manifest};
 use redoubt_server::persistence::{Error, ErrorKind, rdb as format};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Cursor, Read, Seek};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Bytes of a manifest that are read.
 const MANIFEST_MAX: u64 = 64 << 20;
@@ -95,7 +98,7 @@ fn check_all(
     console: &mut Console<'_>,
 ) -> AofCheckResult {
     console.say("Start checking Multi Part AOF");
-    refuse_unlisted(path, manifest)?;
+    refuse_unlisted(path)?;
     let folder = path.parent().unwrap_or(Path::new(""));
     let last = manifest.files().last().map(|entry| entry.name.clone());
     let check = |name: &str, what: &str, console: &mut Console<'_>| {
@@ -121,24 +124,16 @@ fn check_all(
     Ok(())
 }
 
-/// Fails if an increment with commands lies beside the manifest, and is later than all that the manifest names.
-fn refuse_unlisted(path: &Path, manifest: &Manifest) -> AofCheckResult {
-    let (folder, prefix) = (folder_of(path), format!("{}.", path.file_stem().unwrap_or_default().display()));
-    for entry in fs::read_dir(folder).map_err(cannot_open(folder))? {
-        let entry = entry.map_err(cannot_open(folder))?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let seq =
-            name.strip_prefix(&prefix).and_then(|rest| rest.strip_suffix(".incr.aof")?.parse::<u64>().ok());
-        if seq.is_some_and(|seq| seq > manifest.incremental_seq())
-            && manifest.files().chain(&manifest.history).all(|listed| listed.name != name)
-            && entry.metadata().map_err(cannot_open(&entry.path()))?.len() > 0
-        {
-            return Err(format!(
-                "The manifest does not name {name}, which has later writes: it may have lost a line"
-            ));
-        }
+/// Fails if a server would refuse the manifest, because files with data are missing from it.
+fn refuse_unlisted(path: &Path) -> AofCheckResult {
+    let (folder, name) = (folder_of(path), path.file_stem().unwrap_or_default().to_string_lossy());
+    let directory =
+        Directory::open(Arc::new(DiskFolder::new(folder)), &name, ".").map_err(|error| error.to_string())?;
+    let unlisted = directory.unlisted_data().map_err(cannot_open(folder))?;
+    if unlisted.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    Err(format!("The manifest does not name {}: it may have lost a line", unlisted.join(", ")))
 }
 
 fn begins_as_rdb(file: File) -> bool {
@@ -283,6 +278,15 @@ impl AofFileCheck<'_> {
         let failed =
             |error: io::Error| format!("Failed to truncate AOF {}: {}", self.shown, os_reason(&error));
         let file = OpenOptions::new().write(true).open(self.path).map_err(failed)?;
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        let _lock = lock_for_repair(&DiskFolder::new(folder_of(self.path)), &name).map_err(|error| {
+            match error.kind() {
+                io::ErrorKind::WouldBlock => {
+                    format!("Nothing is cut off: {name} is in use. Stop the server first")
+                }
+                _ => failed(error),
+            }
+        })?;
         let refuse_change = || match file.metadata().map_err(failed)?.len() == scan.size {
             true => Ok(()),
             false => Err(format!(
@@ -291,10 +295,7 @@ impl AofFileCheck<'_> {
             )),
         };
         refuse_change()?;
-        let kept = self.path.with_file_name(format!(
-            "{}.cut-from-{len}",
-            self.path.file_name().unwrap_or_default().to_string_lossy()
-        ));
+        let kept = self.path.with_file_name(format!("{name}.cut-from-{len}"));
         self.keep_tail(len, &kept).map_err(|error| {
             let (kept, reason) = (kept.display(), os_reason(&error));
             format!("Nothing is cut off: what would go cannot be kept in {kept}: {reason}")

@@ -105,6 +105,9 @@ impl AofFileLoader<'_> {
         };
         let (loaded, source) = super::load(self.shared, source, &self.name(), &options)?;
         loaded.tell();
+        if loaded.unknown > 0 {
+            self.keep_skipped();
+        }
         loaded.aux.iter().for_each(|(name, value)| traced.note(name, value));
         // Records that follow may say something else.
         self.shared.replication.note_outside(*traced.outside());
@@ -131,8 +134,16 @@ impl AofFileLoader<'_> {
             if self.shared.values().appendonly {
                 self.shared.aof.schedule_rewrite_at_once();
             }
+        } else if applier.has_passed_unknown() {
+            self.keep_skipped();
         }
         Ok(())
+    }
+
+    fn keep_skipped(&self) {
+        if let Ok(folder) = self.directory.folder() {
+            super::keep_skipped(self.shared, &**folder, &self.entry.name);
+        }
     }
 
     /// Copies the file from this byte on, and returns the path of the copy.

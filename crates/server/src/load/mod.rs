@@ -16,6 +16,7 @@ use redoubt_files::RecoveryState;
 use redoubt_files::received::remove_abandoned;
 use redoubt_links::Replicated;
 use redoubt_persistence::aof::Directory;
+use redoubt_persistence::disk::{Folder, set_aside};
 use std::io;
 use std::sync::Arc;
 use std::time::Instant;
@@ -48,6 +49,9 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
             let keep_expired = shared.replication.is_watched();
             let options = Options { verify: values.load.rdbchecksum, keep_expired, ..Options::default() };
             let loaded = snapshot(shared, &options)?;
+            if loaded.unknown > 0 {
+                keep_skipped(shared, &*shared.folder(), &values.load.dbfilename);
+            }
             let origin = adopt(shared, loaded);
             shared.replication.claim_data(shared, &origin);
         }
@@ -86,6 +90,18 @@ fn snapshot(shared: &Arc<Replicated>, options: &Options) -> Result<Loaded, LoadE
     loaded.tell();
     tracing::info!("DB loaded from disk: {:.3} seconds", started.elapsed().as_secs_f64());
     Ok(loaded)
+}
+
+/// Sets a file aside of which `load-skip-unknown` has left something out, if this server would replace it. An error does not
+/// stop the start, because the operator has accepted the loss.
+fn keep_skipped(shared: &Replicated, folder: &dyn Folder, name: &str) {
+    match shared.is_persistent().then(|| set_aside::copy(folder, name, 0)) {
+        Some(Ok(kept)) => tracing::warn!("{name} has data that were skipped. The file is kept as {kept}"),
+        Some(Err(error)) => {
+            tracing::warn!("{name} has data that were skipped, and cannot be set aside: {error}")
+        }
+        None => {}
+    }
 }
 
 /// Adds the Lua scripts in a snapshot's auxiliary fields, which the nodes of a deployment share, to the script cache.

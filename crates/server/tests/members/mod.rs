@@ -149,18 +149,18 @@ fn a_new_life_acknowledges_nothing() {
 }
 
 #[test]
-fn nothing_is_held_while_it_is_taken_over() {
+fn the_position_of_a_full_sync_is_reported_only_with_all_its_data() {
     let (primary, mut follower) = (MemberNode::new(1, &[]), MemberNode::new(2, &[]));
     primary.lead(1);
     primary.line("DEBUG POPULATE 20000 k 1000");
     follower.follow(&primary, 1);
     eventually("a full sync is needed", || follower.resyncs() == [1]);
+    let before = follower.position();
     follower.start_over();
-    assert_eq!(follower.position(), None);
     eventually("it arrives", || {
         let position = follower.position();
-        assert!(position.is_none() || position == primary.position(), "{position:?}");
-        position.is_some()
+        assert!([None, before, primary.position()].contains(&position), "{position:?}");
+        position == primary.position()
     });
     assert_eq!(follower.line("DBSIZE"), "20000");
 }

@@ -2,7 +2,9 @@
 
 use super::common::{MemberNode, join, pair};
 use crate::common::eventually;
+use redoubt_files::RecoveryState;
 use redoubt_ha::{Epoch, ShardPosition};
+use redoubt_tests::data::TestDir;
 
 use redoubt_persistence::aof::Directory;
 use redoubt_persistence::disk::faults::{Disk, Operation};
@@ -248,17 +250,21 @@ fn files_are_of_one_history() {
     other.await_ack(&follower, 2);
 }
 
-/// If the append-only file cannot be restarted after a full sync, the follower reports that it has nothing on disk, and
-/// retries until it succeeds.
+/// If the files of a full sync cannot be written, the follower reports that it has nothing on disk, and retries until it
+/// succeeds.
 #[test]
 fn nothing_is_acknowledged_that_no_file_has() {
+    [Operation::Create, Operation::Rename, Operation::Sync].into_iter().for_each(syncs_despite_failures);
+}
+
+fn syncs_despite_failures(operation: Operation) {
     let settings = [("appendonly", "yes"), ("appendfsync", "always")];
     let (primary, mut follower) = (MemberNode::new(1, &[]), MemberNode::new(2, &settings));
     primary.lead(1);
     primary.line("SET k v");
     follower.follow(&primary, 1);
     eventually("a full sync is needed", || follower.resyncs() == [1]);
-    follower.disk.fail(Operation::Create, ErrorKind::StorageFull, 6);
+    follower.disk.fail(operation, ErrorKind::StorageFull, 2);
     follower.start_over();
     eventually("it has the data", || follower.line("GET k") == "v" && follower.position().is_some());
     primary.line("SET k w");
@@ -273,4 +279,25 @@ fn nothing_is_acknowledged_that_no_file_has() {
         safe >= Some(primary.end())
     });
     primary.await_ack(&follower, 1);
+}
+
+#[test]
+fn files_whose_sync_has_failed_do_not_count_as_complete() {
+    let (node, folder) =
+        (MemberNode::new(1, &[("appendonly", "yes"), ("appendfsync", "always")]), TestDir::empty());
+    let shared = node.server.shared();
+    shared.recovery.open(folder.0.clone(), ShardPosition::default(), true).expect("a folder");
+    shared.recovery.begin_incarnation(shared, node.me.incarnation);
+    let is_complete_at_next_start = || {
+        let end = ShardPosition { epoch: Epoch(1), offset: u64::MAX };
+        let (stored, _) = RecoveryState::default().open(folder.0.clone(), end, false).expect("a folder");
+        stored.complete.contains(&node.me.incarnation)
+    };
+    node.lead(1);
+    node.line("SET k v");
+    eventually("the files count as complete", is_complete_at_next_start);
+    node.disk.fail(Operation::Sync, ErrorKind::Other, 1);
+    let mut client = node.client();
+    client.send(&["SET", "k", "w"]).expect("a connection");
+    eventually("the files no longer count as complete", || !is_complete_at_next_start());
 }

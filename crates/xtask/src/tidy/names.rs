@@ -22,7 +22,7 @@ const EXPORTED_NAMES: &[(&str, &[&str])] = &[
     ("Group", &["config", "store"]),
     ("Inbox", &["consensus", "engine"]),
     ("Iter", &["store", "store", "store", "store"]),
-    ("LoadError", &["config", "server"]),
+    ("LoadError", &["config", "links"]),
     ("Message", &["engine", "server"]),
     ("Node", &["consensus", "json"]),
     ("Operation", &["persistence", "store"]),
