@@ -197,7 +197,7 @@ fn the_bytes_are_relayed_under_the_locks_and_transactions_whole() {
     ];
     let whole = parts.concat();
     assert_eq!(applier.feed(&mut whole.clone()).expect("all can run"), whole.len());
-    let told = told.lock();
+    let told = told.lock().clone();
     let bytes: Vec<u8> = told.iter().flat_map(|(bytes, ..)| bytes.clone()).collect();
     assert_eq!(bytes, whole);
     let seen: Vec<(usize, bool)> = told.iter().map(|(_, db, held)| (*db, *held)).collect();

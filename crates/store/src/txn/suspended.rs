@@ -111,7 +111,8 @@ mod tests {
         });
         let mut txn = begin();
         assert!(txn.acquire_one_in_time(partition), "it is free again");
-        let others = begin().acquire_in_time(space.all_partitions());
+        let lock_all = || begin().acquire_in_time(space.all_partitions());
+        let others = std::thread::scope(|scope| scope.spawn(lock_all).join().unwrap());
         assert!(!others, "nobody waits for long");
         txn.release();
         assert!(begin().acquire_in_time(space.all_partitions()));
