@@ -1,7 +1,11 @@
 //! The HTTP port: probes, metrics beside redis_exporter's, the status page in a browser.
 
+use crate::matrix::cell::Stage;
+use crate::matrix::hook::{Hold, can_hold_calls};
 use redoubt_tests::data::TestDir;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::needs;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::ports::free_port;
 use redoubt_tests::process::{ChildGuard, printed};
 use redoubt_tests::wait::until;
@@ -11,6 +15,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 /// Metrics of redis_exporter 1.45 that are about itself, or about KeyDB.
 const NOT_HERE: &[&str] = &[
@@ -65,6 +70,61 @@ fn probes_tell_how_it_is() {
     let mut client = replica.client();
     client.send(&["DEBUG", "SLEEP", "1"]).unwrap();
     assert_eq!(get(its, "/livez").0, 200);
+}
+
+const DEBUG: (&str, &str) = ("enable-debug-command", "yes");
+const QUICK_STALL: (&str, &str) = ("ha-stall-timeout", "2000");
+
+/// Blocks a worker of this node, and expects the liveness probe to fail until the worker goes on.
+fn check_stuck_worker(node: &TestNode, port: u16) {
+    if !can_hold_calls(node) {
+        return;
+    }
+    assert_eq!(get(port, "/livez").0, 200);
+    let mut client = node.client();
+    client.line("READONLY");
+    let hold = Hold::next(node, Stage::Locked, "get", || client.send(&["GET", "key"]).unwrap());
+    until("the probe fails", || get(port, "/livez").0 == 503);
+    drop(hold);
+    until("the probe succeeds again", || get(port, "/livez").0 == 200);
+}
+
+#[test]
+fn a_stuck_worker_fails_livez_on_a_single_server() {
+    let (server, port) = start(&[QUICK_STALL, DEBUG]);
+    check_stuck_worker(&server, port);
+}
+
+#[test]
+fn a_stuck_worker_fails_livez_on_a_replica_and_on_a_primary() {
+    let mut deployment = TestDeployment::new(3, &[QUICK_STALL, DEBUG]);
+    let ports = [free_port(), free_port(), free_port()];
+    for (node, port) in deployment.nodes.iter_mut().zip(ports) {
+        node.set_all(&[("http-bind", "127.0.0.1"), ("http-port", &port.to_string())]);
+        node.start();
+    }
+    for after_primary in [1, 0] {
+        let node = (deployment.wait_ready() + after_primary) % 3;
+        check_stuck_worker(&deployment.nodes[node], ports[node]);
+    }
+}
+
+#[test]
+fn slow_commands_and_long_scripts_do_not_fail_livez() {
+    let (server, port) = start(&[QUICK_STALL]);
+    let mut client = server.client();
+    // The commands of a transaction stay on their worker.
+    client.run_all(&["SETRANGE a 4000 a", "SETRANGE b 4000 b", "MULTI"]);
+    client.run_all(&["LCS a b LEN"; 5000]);
+    let (scripted, its) = start(&[QUICK_STALL]);
+    let mut script = scripted.client();
+    client.send(&["EXEC"]).unwrap();
+    script.send(&["EVAL", "while true do end", "0"]).unwrap();
+    // A server that is stuck shows when the probe has had the time to fail.
+    let (stuck, stuck_port) = start(&[("ha-stall-timeout", "3000"), DEBUG]);
+    check_stuck_worker(&stuck, stuck_port);
+    assert_eq!((get(port, "/livez").0, get(its, "/livez").0), (200, 200));
+    assert!(!client.has_data(Duration::from_millis(1)).unwrap(), "the transaction still runs");
 }
 
 #[test]

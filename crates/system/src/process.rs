@@ -317,6 +317,26 @@ pub(crate) fn cpu_seconds_of(thread: i32) -> Option<CpuSeconds> {
     Some(CpuSeconds { user, system: seconds()? })
 }
 
+/// A thread of this process, and the processor time that it has used.
+pub struct ThreadUse {
+    /// The kernel's id of the thread.
+    pub id: i32,
+    /// The first 15 bytes of its name.
+    pub name: String,
+    /// Seconds in the kernel and outside it.
+    pub seconds: f64,
+}
+
+/// Returns the threads of this process, or `None` if `/proc` does not list them.
+pub fn threads() -> Option<Vec<ThreadUse>> {
+    let read = |task: std::fs::DirEntry| {
+        let id = task.file_name().to_str()?.parse().ok()?;
+        let name = std::fs::read_to_string(task.path().join("comm")).ok()?.trim_end().to_owned();
+        cpu_seconds_of(id).map(|used| ThreadUse { id, name, seconds: used.system + used.user })
+    };
+    Some(std::fs::read_dir("/proc/self/task").ok()?.flatten().filter_map(read).collect())
+}
+
 /// Processor time used so far by this process, its children or this thread.
 pub fn cpu_seconds(whose: Whose) -> CpuSeconds {
     let who = match whose {

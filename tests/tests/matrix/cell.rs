@@ -29,7 +29,7 @@ pub(super) enum Kind {
 
 /// A stage at which the server can hold a call. The names are those of the engine's `CallStage`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     Admitted,
     Locked,
     Written,

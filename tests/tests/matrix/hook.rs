@@ -9,7 +9,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::{Duration, Instant};
 
 /// Requires a server that can hold calls, and tells it where their files are.
-pub(super) fn can_hold_calls(node: &TestNode) -> bool {
+pub(crate) fn can_hold_calls(node: &TestNode) -> bool {
     let reply = node.client().call(&["DEBUG", "HOLD-CALLS", node.dir.to_str().unwrap()]);
     // A server of the tests' own build has them, so a refusal there is a fault.
     let is_own_build = our_program().ends_with("debug/redoubt-server");
@@ -30,13 +30,13 @@ pub(super) fn within(limit: Duration, mut done: impl FnMut() -> bool) -> bool {
 }
 
 /// A call that stands at a stage until this is dropped.
-pub(super) struct Hold {
+pub(crate) struct Hold {
     _connection: UnixStream,
 }
 
 impl Hold {
     /// Runs `cause`, and returns when the next call of this name has reached the stage on this node.
-    pub(super) fn next(node: &TestNode, stage: Stage, name: &str, cause: impl FnOnce()) -> Hold {
+    pub(crate) fn next(node: &TestNode, stage: Stage, name: &str, cause: impl FnOnce()) -> Hold {
         let listener = UnixListener::bind(node.dir.join(format!("{stage:?}-{name}"))).unwrap();
         listener.set_nonblocking(true).unwrap();
         cause();

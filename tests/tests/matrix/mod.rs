@@ -5,11 +5,11 @@
 //! `REDOUBT_CELLS=Eval/Written` runs only the cells whose names contain that text.
 
 mod call;
-mod cell;
+pub(crate) mod cell;
 mod cutover;
 mod event;
 mod handover;
-mod hook;
+pub(crate) mod hook;
 mod imports;
 mod site;
 mod verdict;

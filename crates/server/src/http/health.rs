@@ -1,9 +1,13 @@
 //! Liveness and readiness probes. They take no lock that a command may hold.
 
+use super::stuck_workers::StuckWorkers;
 use redoubt_deployment::Shared;
 
-/// Liveness: checks that the server has had no fatal error, regardless of its data.
-pub(super) fn is_alive(shared: &Shared) -> Result<(), &str> {
+/// Liveness: checks that the server has had no fatal error and that no worker is stuck, regardless of its data.
+pub(super) fn is_alive<'s>(shared: &'s Shared, stuck: &StuckWorkers) -> Result<(), &'s str> {
+    if stuck.any() {
+        return Err("a thread that serves clients is stuck");
+    }
     shared.failure().map_or(Ok(()), Err)
 }
 

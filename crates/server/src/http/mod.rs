@@ -1,7 +1,7 @@
 //! The HTTP port: metrics for Prometheus, probes, the status page. On a thread of its own, so that probes are answered whatever
 //! commands do. Nothing can be changed through it.
 //!
-//! - `health`: what probes are told.
+//! - `health`, `stuck_workers`: what probes are told.
 //! - `access`: who may see more than that.
 //! - `status_data`: what the server says of itself, asked as a client asks.
 //! - `metrics`, `names`: the same for Prometheus, by the names of redis_exporter.
@@ -15,6 +15,7 @@ mod metrics;
 mod names;
 mod status;
 mod status_data;
+mod stuck_workers;
 
 use crate::net::workers::Workers;
 use history::StatusHistory;
@@ -34,6 +35,7 @@ use std::net::{IpAddr, TcpListener};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use stuck_workers::StuckWorkers;
 use tokio::sync::Semaphore;
 
 /// Connections at the same time; more are closed at once.
@@ -52,13 +54,19 @@ const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-ances
 struct HttpState {
     shared: Arc<Shared>,
     workers: Workers,
+    stuck: StuckWorkers,
     history: StatusHistory,
 }
 
 /// Starts the thread, which ends with the server.
 pub(crate) fn start(workers: &Workers, listeners: Vec<TcpListener>) -> std::io::Result<JoinHandle<()>> {
     let shared = Arc::clone(workers.shared());
-    let state = HttpState { shared, workers: workers.clone(), history: StatusHistory::default() };
+    let state = HttpState {
+        shared,
+        workers: workers.clone(),
+        stuck: StuckWorkers::default(),
+        history: StatusHistory::default(),
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     std::thread::Builder::new().name("http".into()).spawn(move || {
         let state = Arc::new(state);
@@ -68,6 +76,7 @@ pub(crate) fn start(workers: &Workers, listeners: Vec<TcpListener>) -> std::io::
                 tokio::spawn(accept(Arc::clone(&state), listener));
             }
             tokio::select! {
+                () = state.stuck.watch(&state.shared) => {}
                 () = state.history.watch(&state.shared) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
@@ -117,7 +126,7 @@ impl HttpState {
         }
         let path = request.uri().path();
         Ok(match path {
-            "/livez" => probe(health::is_alive(&self.shared)),
+            "/livez" => probe(health::is_alive(&self.shared, &self.stuck)),
             "/readyz" => probe(health::is_ready(&self.shared)),
             "/primary" => probe(health::is_primary(&self.shared)),
             "/replica" => probe(health::is_replica(&self.shared)),
