@@ -71,6 +71,7 @@ mod rare_requests;
 mod rdb_exchange;
 mod redis_py;
 mod reload;
+mod replay;
 mod replication;
 mod replication_peers;
 mod role_changes;

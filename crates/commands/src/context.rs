@@ -10,10 +10,13 @@ use redoubt_store::{
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+/// Length to which a replayed call may grow a string whatever the settings say. It keeps a damaged offset from ending the process.
+const REPLAYED_STRING_BYTES_MAX: usize = 16 << 30;
+
 /// Settings that change how data commands behave. Copied out of the configuration when it changes.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// `proto-max-bulk-len`, bytes: no string grows beyond it.
+    /// `proto-max-bulk-len`, bytes. Writes ask `Context::string_bytes_max`, since it does not limit replayed calls.
     pub bulk_len_max: usize,
     /// `hash-max-listpack-entries`, `hash-max-listpack-value` and their kin.
     pub encoding: redoubt_store::EncodingLimits,
@@ -148,9 +151,9 @@ impl Context<'_> {
         self.txn.judges_nothing()
     }
 
-    /// True in a cluster with one database, where commands that name another are refused.
+    /// True in a cluster with one database, where clients' commands that name another are refused.
     pub fn has_one_database(&self) -> bool {
-        self.settings.in_cluster && self.txn.keyspace().databases() == 1
+        self.settings.in_cluster && self.txn.keyspace().databases() == 1 && !self.applies()
     }
 
     /// Returns a `Key` for these bytes, with its hash and slot computed.
@@ -181,6 +184,16 @@ impl Context<'_> {
     #[inline]
     pub(crate) fn value_bytes_max(&self) -> usize {
         if self.applies() { isize::MAX as usize } else { self.call_bytes.min(self.settings.bulk_len_max) }
+    }
+
+    /// Returns the length to which this call may grow a string.
+    #[inline]
+    pub(crate) fn string_bytes_max(&self) -> usize {
+        if self.applies() {
+            REPLAYED_STRING_BYTES_MAX.max(self.settings.bulk_len_max)
+        } else {
+            self.settings.bulk_len_max
+        }
     }
 
     /// Returns the budget of a call that overwrites a key, less the time to free its old value.

@@ -202,7 +202,11 @@ impl Session {
         ctx.txn.begin_call();
         let position = out.len();
         let (mut reply, changes) = (Reply::new(out, resp3), ctx.txn.counters.dirty);
-        if !command.spec.is_write() {
+        let keep_expired = ctx.txn.keep_expired;
+        if command.spec.is_write() {
+            // Replicas expire nothing by themselves, so a write has to remove what it treats as missing, also in `import-mode`.
+            ctx.txn.keep_expired = false;
+        } else {
             // The reply of a write may have the only copy of what it has removed.
             reply.limit_to(ctx.call_bytes);
         }
@@ -210,6 +214,7 @@ impl Session {
             Ok(()) if reply.is_over_limit() => Err(CommandError::over_memory()),
             outcome => outcome,
         }));
+        ctx.txn.keep_expired = keep_expired;
         if let Ok(Ok(())) = called {
             reach(CallStage::Written, command.full_name);
             return Ok(None);

@@ -5,7 +5,7 @@ use crate::admission::situation::Situation;
 use crate::commit;
 use crate::commit::permit::Permit;
 use crate::scripting::scripts::{EVAL_RECORD, KILLED, Script};
-use crate::session::interpreter::{compile_script, with_functions};
+use crate::session::interpreter::{compile_script, remember_script, with_functions};
 use redoubt_commands::operation::{EngineOp, ScriptOp};
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
@@ -30,6 +30,7 @@ fn key_count(count: i64, args: &Args<'_>) -> Result<usize, CommandError> {
 }
 
 impl Session {
+    /// Runs EVAL, FCALL or SCRIPT. A replayed SCRIPT LOAD compiles nothing, so it also succeeds on a server without Lua.
     pub(super) fn script_op(
         &mut self,
         op: ScriptOp,
@@ -83,6 +84,7 @@ impl Session {
                 self.await_all_nodes(permit);
             }
             ScriptOp::Kill => self.kill_script(batch)?,
+            ScriptOp::Load if self.stream.is_some() => remember_script(&core, args.get(2), true),
             ScriptOp::Load => {
                 let sha = sha1_hex(args.get(2));
                 if !scripts.get(&sha).is_some_and(|script| script.loaded.load(Relaxed)) {

@@ -62,6 +62,9 @@ impl Session {
         batch.host = Some(host);
         batch.ctx.may_block = self.stream.is_none();
         batch.ctx.on_worker = self.may_leave;
+        if self.repeats() {
+            batch.ctx.call_bytes = isize::MAX as usize;
+        }
         batch.tenure = batch.tenure.filter(|_| self.stream.is_none());
         batch.source = source.map(|source| source as &mut dyn StreamProgress);
         self.prepare(&mut batch.ctx.txn, &values);

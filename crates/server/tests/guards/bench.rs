@@ -87,6 +87,9 @@ impl GuardKeyspace {
         }
         txn.recorder.start();
         let mut ctx = Context::new(txn, &self.settings, &mut self.rng);
+        if self.follows {
+            ctx.call_bytes = 0;
+        }
         let mut out = Vec::new();
         let outcome = handler(&mut ctx, &args, &mut Reply::new(&mut out, false));
         let txn = &mut ctx.txn;
@@ -109,17 +112,39 @@ impl GuardKeyspace {
 
     /// Applies a command of the log.
     pub(crate) fn apply(&mut self, db: usize, words: &GuardWords) {
+        self.relay(db, words);
+    }
+
+    /// Applies a command of the log, and returns what the target of a slot migration would log for it.
+    pub(crate) fn relay(&mut self, db: usize, words: &GuardWords) -> Vec<(usize, GuardWords)> {
         let shown = || words.iter().map(|word| String::from_utf8_lossy(word)).collect::<Vec<_>>().join(" ");
         // Libraries and scripts are beside the keys.
         if [&b"FUNCTION"[..], b"SCRIPT"].contains(&words[0].as_slice()) {
-            return;
+            return Vec::new();
         }
         match self.run(db, words) {
             None => panic!("the log holds what is no data command: {}", shown()),
             Some(CallTrace { error: Some(error), .. }) => {
                 panic!("a replica answers {} with {error}", shown())
             }
-            Some(_) => {}
+            Some(trace) => trace.effects,
+        }
+    }
+
+    /// Returns the fields of a hash or the members of a set, after the command and the token that give them an expiry.
+    pub(crate) fn parts(&self, db: usize, key: &[u8]) -> Option<([&'static str; 2], GuardWords)> {
+        let mut txn = Txn::new(&self.space, self.now_ms, fastrand::Rng::with_seed(0));
+        txn.set_db(db);
+        txn.acquire(self.space.all_partitions());
+        match txn.view(&txn.key(key))? {
+            ValueRef::Hash(hash) => Some((
+                ["HPEXPIREAT", "FIELDS"],
+                hash.timed_fields().map(|(field, ..)| field.to_vec()).collect(),
+            )),
+            ValueRef::Set(set) => {
+                Some((["SPEXPIREAT", "MEMBERS"], set.iter().map(|member| member.to_vec()).collect()))
+            }
+            _ => None,
         }
     }
 
@@ -147,7 +172,7 @@ pub(crate) fn dump(space: &Keyspace, now_ms: i64) -> Dump {
     for db in 0..space.databases() {
         txn.set_db(db);
         txn.for_each(|key, value, expires| {
-            let digest = Digest::of_value(value).hex();
+            let digest = digest_of(value);
             all.insert((db, key.to_vec()), (value.type_name(), digest, expires));
         });
         for ((_, key), (_, digest, _)) in all.range_mut((db, Vec::new())..) {
@@ -157,6 +182,19 @@ pub(crate) fn dump(space: &Keyspace, now_ms: i64) -> Dump {
         }
     }
     all
+}
+
+/// Returns the digest of a value, with what DEBUG DIGEST leaves out: times of expiry of its parts, and remembered messages.
+pub(crate) fn digest_of(value: ValueRef<'_>) -> String {
+    let sum = match value {
+        ValueRef::Hash(hash) => hash.timed_fields().filter_map(|(_, _, at)| at).fold(0, i64::wrapping_add),
+        ValueRef::Set(set) => {
+            set.iter().filter_map(|member| set.expiry_of(&member.to_vec())?).fold(0, i64::wrapping_add)
+        }
+        ValueRef::Stream(stream) => stream.producers().map_or(0, |producers| producers.messages() as i64),
+        _ => 0,
+    };
+    format!("{} {sum}", Digest::of_value(value).hex())
 }
 
 /// Lines that say where two dumps differ.

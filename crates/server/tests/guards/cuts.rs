@@ -1,9 +1,8 @@
 //! `cuts_hold_still`: a snapshot that begins before a call holds what was there before it, whatever the call does.
 
-use super::bench::{Dump, GuardKeyspace, differences, dump};
+use super::bench::{Dump, GuardKeyspace, differences, digest_of, dump};
 use super::scripts::{self, GuardStep};
 use redoubt_commands::Settings;
-use redoubt_server::digest::Digest;
 use redoubt_store::{CutBudget, CutKey, CutSink, CutWalk, Keyspace, Txn};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -16,7 +15,7 @@ struct DumpSink(Mutex<Dump>);
 
 impl CutSink for DumpSink {
     fn save(&self, key: &CutKey<'_>) -> usize {
-        let digest = Digest::of_value(key.value).hex() + if key.is_blessed { " NO-EVICT" } else { "" };
+        let digest = digest_of(key.value) + if key.is_blessed { " NO-EVICT" } else { "" };
         let mut saved = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = saved.insert((key.db, key.key.to_vec()), (key.value.type_name(), digest, key.expire_ms));
         assert!(before.is_none(), "{} was saved twice", key.key.escape_ascii());

@@ -21,7 +21,7 @@ fn offset(ctx: &Context<'_>, text: &[u8], unit: i64) -> Result<usize, CommandErr
     number::parse_i64(text)
         .and_then(|value| value.checked_mul(unit))
         .and_then(|value| usize::try_from(value).ok())
-        .filter(|value| value / 8 < ctx.settings.bulk_len_max)
+        .filter(|value| value / 8 < ctx.string_bytes_max())
         .ok_or(CommandError::BadBitOffset)
 }
 

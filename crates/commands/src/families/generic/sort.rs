@@ -272,7 +272,14 @@ fn look_up(ctx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Option<Vec<
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(&name));
     match (ctx.txn.get(&key)?, field) {
         (ValueRef::Str(text), None) => Some(text.to_vec()),
-        (ValueRef::Hash(hash), Some(field)) => hash.get(field, now_ms).map(|value| value.to_vec()),
+        (ValueRef::Hash(hash), Some(field)) => {
+            let value = hash.get(field, now_ms).map(|value| value.to_vec());
+            if value.is_none() && hash.has_due(now_ms) {
+                // A replica sees the field until its removal is in the log.
+                ctx.txn.expire_fields(&key, &[field]);
+            }
+            value
+        }
         _ => None,
     }
 }

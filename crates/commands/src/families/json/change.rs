@@ -194,7 +194,7 @@ pub fn strappend(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
     at_most(args, 4)?;
     let (word, added) = if args.len() == 4 { (args.get(2), args.get(3)) } else { (ROOT, args.get(2)) };
     let (key, path, added) = (ctx.key(args.get(1)), path(ctx, word)?, whole_value(added)?);
-    let limit = ctx.settings.bulk_len_max;
+    let limit = ctx.string_bytes_max();
     let call =
         PathUpdate { key, path: &path, event: "json.strappend", words: Some(args.words()), budget: &budget };
     let outcome = call.run(ctx, |node| {

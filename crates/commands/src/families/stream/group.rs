@@ -161,6 +161,8 @@ pub(crate) fn xack(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
         && let Some(stream) = stream.filter(|stream| stream.group(args.get(2)).is_none())
         && idempotence::apply(stream, args.get(2), args.get(3))
     {
+        // The target of a slot migration passes the record on to its replicas.
+        ctx.txn.effect(args.words());
         reply.int(0);
         return Ok(());
     }

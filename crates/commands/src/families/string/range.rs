@@ -9,7 +9,7 @@ use std::ops::Range;
 
 /// Fails with "ERR string exceeds maximum allowed size" if `kept` plus `added` bytes exceed `proto-max-bulk-len`.
 pub(crate) fn check_length(ctx: &Context<'_>, kept: usize, added: usize) -> Result<(), CommandError> {
-    let len = kept.checked_add(added).filter(|len| *len <= ctx.settings.bulk_len_max);
+    let len = kept.checked_add(added).filter(|len| *len <= ctx.string_bytes_max());
     len.map(|_| ()).ok_or(CommandError::StringTooLong)
 }
 
