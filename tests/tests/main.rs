@@ -58,6 +58,7 @@ mod migrate;
 mod migrate_checks;
 mod migrate_keys;
 mod migrate_killed;
+mod new_shards;
 mod node_passwords;
 mod node_rights;
 mod notifications;

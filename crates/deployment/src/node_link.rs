@@ -51,7 +51,7 @@ pub(crate) fn is_about_login(error: &str) -> bool {
 }
 
 /// Returns the name that `rename-command` has given a command, which is the same on all nodes.
-fn renamed<'s>(shared: &'s Shared, name: &'static [u8]) -> &'s [u8] {
+pub(crate) fn renamed<'s>(shared: &'s Shared, name: &'static [u8]) -> &'s [u8] {
     shared.renamed.as_ref().and_then(|renames| renames.name_of(name)).unwrap_or(name)
 }
 

@@ -47,13 +47,30 @@ fn ask_until(
     (command, arguments): (NodeCommand, &[&[u8]]),
     end: Instant,
 ) -> Vec<Vec<u8>> {
-    let Some(ha) = &shared.ha else { return Vec::new() };
     let mut request = Vec::new();
     node_link::add_request(&mut request, shared, command, arguments);
+    send_until(shared, is_asked, &request, end)
+}
+
+/// Sends a client's command to those of these nodes that are up, and returns the texts of those that answer with one.
+pub(crate) fn call(shared: &Arc<Shared>, nodes: &[NodeId], words: &[&[u8]]) -> Vec<Vec<u8>> {
+    let mut request = Vec::new();
+    redoubt_resp::write_request(&mut request, words);
+    send_until(shared, |node| nodes.contains(&node), &request, deadline(shared))
+}
+
+fn send_until(
+    shared: &Arc<Shared>,
+    is_asked: impl Fn(NodeId) -> bool,
+    request: &[u8],
+    end: Instant,
+) -> Vec<Vec<u8>> {
+    let Some(ha) = &shared.ha else { return Vec::new() };
     let (sender, arrivals) = mpsc::channel();
     // A connection to a frozen node blocks for longer than the caller waits, so each node gets a thread.
     let start = |to: &Endpoint| {
-        let (shared, to, request, sender) = (Arc::clone(shared), to.clone(), request.clone(), sender.clone());
+        let (shared, to, request, sender) =
+            (Arc::clone(shared), to.clone(), request.to_vec(), sender.clone());
         let work = move || drop(sender.send((to.node, ask_one(&shared, &to, &request, end))));
         std::thread::Builder::new().name("ask-node".into()).spawn(work).is_ok()
     };

@@ -1,5 +1,6 @@
 //! The definitions of indexes that the shards of a cluster have agreed on, and the relation of one shard's catalog to them.
 
+use crate::catalog::{CatalogChange, ChangeKind};
 use crate::words::OwnedCall;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -46,18 +47,32 @@ impl AgreedDefinitions {
     }
 
     /// Returns the definitions that the next change begins from. They are the agreed ones, unless there are none or a
-    /// shard was flushed since. Then only those remain that every shard has.
+    /// shard was flushed since. Then only those remain that every shard has. The first agreement also keeps what a new shard
+    /// cannot have yet: synonyms and dictionaries, and everything if its catalog is empty.
     pub fn next_base(&self, shards: &[(CatalogStanding, Vec<OwnedCall>)]) -> Vec<OwnedCall> {
         let is_changed =
             shards.iter().any(|(standing, _)| *standing == CatalogStanding::ChangedSince(self.version));
         if let Some(calls) = self.calls.as_ref().filter(|_| !is_changed) {
             return calls.to_vec();
         }
+        let may_lack = |calls: &[OwnedCall], call: &OwnedCall| {
+            self.calls.is_none() && (calls.is_empty() || has_words(call))
+        };
         // A shard that has missed an FT.ALTER has the beginning of the others' call.
-        let all_have =
-            |call: &&OwnedCall| shards.iter().all(|(_, calls)| calls.iter().any(|own| own.starts_with(call)));
+        let all_have = |call: &&OwnedCall| {
+            shards
+                .iter()
+                .all(|(_, calls)| may_lack(calls, call) || calls.iter().any(|own| own.starts_with(call)))
+        };
         shards.iter().flat_map(|(_, calls)| calls).filter(all_have).cloned().collect()
     }
+}
+
+/// True for a call that defines synonyms or a dictionary.
+fn has_words(call: &OwnedCall) -> bool {
+    let words = Vec::from_iter(call.iter().map(Vec::as_slice));
+    CatalogChange::from_call(&words)
+        .is_some_and(|change| matches!(change.kind, ChangeKind::SynUpdate | ChangeKind::DictAdd))
 }
 
 #[cfg(test)]

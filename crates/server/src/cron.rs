@@ -3,7 +3,9 @@
 
 use redoubt_config::Values;
 use redoubt_deployment::Shared;
-use redoubt_deployment::cluster::{IndexReconciler, announce_name, clean, rebalance, use_spares};
+use redoubt_deployment::cluster::{
+    IndexReconciler, LibraryFetcher, announce_name, clean, rebalance, use_spares,
+};
 use redoubt_deployment::key_use::KeyUseSender;
 use redoubt_engine::background::defrag::Defragmenter;
 use redoubt_engine::background::eviction::{evict_clients, make_room_idle};
@@ -58,7 +60,7 @@ fn run(shared: &Arc<Shared>) {
     let mut shrunk = Instant::now();
     let (mut indexer, mut reconciler) = (IndexBuilder::default(), IndexReconciler::default());
     let (mut defragmenter, mut key_use) = (Defragmenter::default(), KeyUseSender::default());
-    let mut quiet = IdleDetector::default();
+    let (mut quiet, mut libraries) = (IdleDetector::default(), LibraryFetcher::default());
     // Whether the last look found anything that will expire.
     let mut may_expire = true;
     let mut totals = shared.totals();
@@ -79,6 +81,7 @@ fn run(shared: &Arc<Shared>) {
         shared.aof.bound(shared);
         indexer.look(shared);
         reconciler.look(shared);
+        libraries.look(shared);
         shared.keyspace.indexes().cursors().expire(redoubt_clock::unix_ms());
         if defragmenter.look(shared) {
             redoubt_system::process::end_huge_pages();

@@ -50,7 +50,7 @@ impl IndexReconciler {
 }
 
 /// True if this node is the serving primary of a shard that has slots.
-fn leads_slots(shared: &Shared) -> bool {
+pub(super) fn leads_slots(shared: &Shared) -> bool {
     let Some(view) = shared.ha.as_ref().filter(|ha| ha.gate.is_serving()).map(|ha| ha.view()) else {
         return false;
     };

@@ -39,7 +39,7 @@ impl From<io::Error> for ShardFailure {
 }
 
 /// Returns the primary of a shard, unless it is down.
-fn primary_of(view: &View, shard: ShardId) -> Option<Endpoint> {
+pub(super) fn primary_of(view: &View, shard: ShardId) -> Option<Endpoint> {
     let node = view.topology.shards.get(&shard)?.primary.node;
     view.endpoint(node).filter(|_| !view.is_down(node, redoubt_consensus::now()))
 }

@@ -43,7 +43,7 @@ pub(crate) struct LibraryChanges {
 }
 
 /// The name that the first line of a library gives it: `#!lua name=...`.
-pub(crate) fn library_name(library: &[u8]) -> &[u8] {
+pub fn library_name(library: &[u8]) -> &[u8] {
     let first = library.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let mut words = first.split(u8::is_ascii_whitespace);
     words.find_map(|word| word.strip_prefix(b"name=")).unwrap_or_default()

@@ -198,6 +198,13 @@ impl Scripts {
         self.end_harmless();
     }
 
+    /// Returns the scripts that SCRIPT LOAD has brought and whose hashes are wanted, each with its hash.
+    pub fn loaded(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<(String, Arc<Script>)> {
+        let known = self.known.read();
+        let wanted = known.iter().filter(|(sha, script)| script.loaded.load(Relaxed) && is_wanted(sha));
+        wanted.map(|(sha, script)| (sha.clone(), Arc::clone(script))).collect()
+    }
+
     /// Returns all cached scripts.
     pub fn bodies(&self) -> Vec<Arc<Script>> {
         self.known.read().values().cloned().collect()

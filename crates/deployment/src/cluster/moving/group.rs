@@ -6,6 +6,7 @@ use super::imports::VOID;
 use super::task::MigrationTask;
 use crate::Shared;
 use crate::blocking_link::{BlockingLink, UNKNOWN};
+use crate::cluster::offered_code::OfferedCode;
 use crate::ha::{Ha, Request};
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::client::Mail;
@@ -14,6 +15,7 @@ use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
 use redoubt_ha::{Epoch, ShardId};
 use redoubt_replication::NodeCommand;
 use redoubt_store::PartitionSet;
+use std::cell::RefCell;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -37,6 +39,8 @@ pub(super) struct GroupMigration<'m> {
     pub(super) task: &'m MigrationTask,
     pub(super) route: MigrationRoute,
     pub(super) slots: SlotBounds,
+    /// Shared by all groups of the task.
+    pub(super) offered: &'m RefCell<OfferedCode>,
 }
 
 impl GroupMigration<'_> {
@@ -74,6 +78,8 @@ impl GroupMigration<'_> {
             if !copy.is_complete() {
                 continue;
             }
+            self.offer_libraries(link)?;
+            self.offered.borrow_mut().offer_scripts(self.shared, link).map_err(|error| error.to_string())?;
             link.settle().map_err(|error| error.to_string())?;
             // During the handover no new call competes for the partition.
             match catch_up.after(began.elapsed() - waited, self.pause_limit()) {
@@ -91,12 +97,19 @@ impl GroupMigration<'_> {
         Duration::from_micros(self.ha.view().timing.handover.0 / 2)
     }
 
+    fn target_has_slots(&self) -> bool {
+        self.ha.view().topology.slots.iter().any(|range| range.shard == self.route.to.0)
+    }
+
+    fn offer_libraries(&self, link: &mut BlockingLink) -> Result<(), String> {
+        let offered = self.offered.borrow_mut().offer_libraries(self.shared, link, self.target_has_slots());
+        offered.map_err(|error| error.to_string())
+    }
+
     /// Gives the search indexes to a shard without slots, which changes of indexes pass by. A later change begins the copy anew.
     fn add_indexes(&self, link: &mut BlockingLink) {
         let catalog = self.shared.keyspace.indexes().catalog();
-        if catalog.iter().len() == 0
-            || self.ha.view().topology.slots.iter().any(|range| range.shard == self.route.to.0)
-        {
+        if catalog.iter().len() == 0 || self.target_has_slots() {
             return;
         }
         link.add(0, &[b"MULTI"]);
@@ -185,6 +198,7 @@ impl GroupMigration<'_> {
                 return Ok(false);
             }
             if copy.is_complete() {
+                self.offer_libraries(link)?;
                 copy.seal(link);
                 return link.settle().map(|()| true).map_err(|error| error.to_string());
             }

@@ -224,6 +224,7 @@ fn move_all(shared: &Arc<Shared>, ha: &Ha, task: &MigrationTask, is_gentle: bool
     let route = route_of(&view, task)?;
     let endpoint = view.endpoint(task.target).ok_or("the other node has no address")?;
     let mut link = BlockingLink::connect(shared, &endpoint).map_err(|error| error.to_string())?;
+    let offered = std::cell::RefCell::default();
     for &(first, last) in &task.slots {
         let mut slot = first;
         while slot <= last {
@@ -237,7 +238,8 @@ fn move_all(shared: &Arc<Shared>, ha: &Ha, task: &MigrationTask, is_gentle: bool
             if !(slot..=end).all(|slot| ha.view().topology.owner_of(slot) == Some(route.from.0)) {
                 return Err("some of the slots were taken away meanwhile".into());
             }
-            GroupMigration { shared, ha, task, route, slots: (slot, end) }.run(&mut link)?;
+            GroupMigration { shared, ha, task, route, slots: (slot, end), offered: &offered }
+                .run(&mut link)?;
             slot = end + 1;
             task.has_moved(u64::from(slot - begin));
             if is_gentle {

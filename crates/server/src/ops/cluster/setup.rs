@@ -8,6 +8,7 @@ use redoubt_commands::operation::ClusterOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::host_and_port;
 use redoubt_deployment::Shared;
+use redoubt_deployment::cluster::{fetch_libraries, fetch_libraries_later};
 use redoubt_deployment::ha::{Ha, Invitation, Request, Role, View};
 use redoubt_engine::background::foreign_keys::filled_slots;
 use redoubt_engine::session::{OpResult, RunStatus};
@@ -39,10 +40,17 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View, op: ClusterOp) -> 
     }
     let work = plan(call, view, op)?;
     let shared = Arc::clone(call.shared);
+    let own_shard = view.topology.shard_of(view.me.node).map(|(id, _)| id);
+    let gets_first_slots = matches!(op, ClusterOp::Addslots | ClusterOp::Addslotsrange)
+        && own_slots(&view.topology, own_shard).next().is_none()
+        && !shared.ha.as_ref().is_some_and(|ha| ha.is_claiming());
     let work = match work {
         None => None,
         // In a transaction nobody waits for what all nodes have to agree on: they do right after it.
         Some(ClusterAction::Claim(slots)) => {
+            if gets_first_slots {
+                fetch_libraries_later(&shared);
+            }
             let asked = shared.ha.as_ref().map_or(Ok(()), |ha| ha.claim(slots));
             asked.map_err(|why| CommandError::owned(format!("ERR {why}")))?;
             None
@@ -56,6 +64,9 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View, op: ClusterOp) -> 
     };
     Ok(call.session.wait_for("cluster", move || {
         let Some(ha) = &shared.ha else { return Ok(()) };
+        if gets_first_slots {
+            fetch_libraries(&shared);
+        }
         carry_out(&shared, ha, work).map_err(|why| CommandError::owned(format!("ERR {why}")))
     }))
 }
@@ -299,7 +310,7 @@ fn slots(args: &Args<'_>, by_range: bool) -> Result<BTreeSet<u16>, CommandError>
     Ok(slots)
 }
 
-fn carry_out(shared: &Shared, ha: &Ha, work: ClusterAction) -> Result<(), String> {
+fn carry_out(shared: &Arc<Shared>, ha: &Ha, work: ClusterAction) -> Result<(), String> {
     match work {
         ClusterAction::Decide(entries) => entries.iter().try_for_each(|entry| ha.decide(entry)),
         ClusterAction::Claim(slots) => ha.request_blocking(|done| Request::Claim { slots, done }),
@@ -406,7 +417,7 @@ fn range_of(text: &str) -> Option<(u16, u16)> {
     Some((first.parse().ok()?, last.parse().ok()?))
 }
 
-fn meet(shared: &Shared, ha: &Ha, host: &str, port: u16, bus_port: Option<u16>) -> Result<(), String> {
+fn meet(shared: &Arc<Shared>, ha: &Ha, host: &str, port: u16, bus_port: Option<u16>) -> Result<(), String> {
     ha.await_view(|view| view.cluster.is_some() && !view.topology.shards.is_empty(), ha.apply_timeout())
         .map_err(|_| "this node has not begun a deployment yet".to_owned())?;
     let view = ha.view();
@@ -456,6 +467,9 @@ fn meet(shared: &Shared, ha: &Ha, host: &str, port: u16, bus_port: Option<u16>) 
     // Whom it has not heard yet it would call failed.
     let has_heard_all = |view: &View| view.topology.members.keys().all(|node| view.heard.contains_key(node));
     let _ = ha.await_view(has_heard_all, HEARS_WITHIN);
+    if !slots.is_empty() {
+        fetch_libraries(shared);
+    }
     Ok(())
 }
 

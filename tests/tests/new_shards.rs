@@ -1,0 +1,132 @@
+//! A new shard gets the state outside the keys, however it comes to its slots.
+
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::reply::ok;
+use redoubt_tests::wait::until;
+
+const SCRIPT: &str = "return 1";
+const SHA: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+const OPTIONS: &[(&str, &str)] = &[("cluster-node-timeout", "2000")];
+
+/// Loads a library with one function of the same name, which returns `answer`.
+fn load(node: &TestNode, name: &str, answer: &str) {
+    let code =
+        format!("#!lua name={name}\nredis.register_function('{name}', function() return '{answer}' end)");
+    assert_eq!(node.client().call(&["FUNCTION", "LOAD", "REPLACE", &code]).text(), name);
+}
+
+fn call(node: &TestNode, name: &str) -> String {
+    node.client().run(&format!("FCALL {name} 0")).text()
+}
+
+#[track_caller]
+fn until_shows(node: &TestNode, line: &str, part: &str) {
+    until(&format!("{line} shows {part}"), || {
+        node.ask(line).is_some_and(|reply| !reply.is_error() && reply.to_string().contains(part))
+    });
+}
+
+fn set_state(node: &TestNode) {
+    load(node, "everywhere", "new");
+    assert_eq!(node.client().call(&["SCRIPT", "LOAD", SCRIPT]).text(), SHA);
+    node.client().run_all(&[
+        "FT.CREATE books SCHEMA title TEXT",
+        "FT.ALIASADD shelf books",
+        "FT.SYNUPDATE books group novel story",
+        "FT.DICTADD names tolkien",
+        "ACL SETUSER reader on nopass +get",
+        "CONFIG SET maxmemory-policy allkeys-lfu",
+    ]);
+}
+
+/// Waits for all of `set_state` but the script. A search succeeds only if every shard has the agreed definitions.
+fn check_state(node: &TestNode) {
+    until_shows(node, "FCALL everywhere 0", "new");
+    until_shows(node, "FT.SEARCH shelf *", "0");
+    until_shows(node, "FT.SYNDUMP books", "story");
+    until_shows(node, "FT.DICTDUMP names", "tolkien");
+    until_shows(node, "ACL USERS", "reader");
+    until_shows(node, "CONFIG GET maxmemory-policy", "allkeys-lfu");
+}
+
+fn add_slots(node: &TestNode, range: &str) {
+    until("the node takes slots", || node.ask(&format!("CLUSTER ADDSLOTSRANGE {range}")) == Some(ok()));
+}
+
+fn meet(node: &TestNode, other: &TestNode) {
+    node.client().run(&format!("CLUSTER MEET {} {}", other.ip, other.port));
+}
+
+#[test]
+fn a_shard_that_starts_by_itself_has_the_state_also_after_a_failover() {
+    let mut cluster = TestDeployment::start_part_of_cluster((2, 1), 2, OPTIONS);
+    let old = cluster.leaders();
+    set_state(&cluster.nodes[cluster.primary_of(0)]);
+    cluster.nodes[4..].iter_mut().for_each(TestNode::start);
+    until("all shards have their share", || {
+        cluster.slot_counts().iter().filter(|count| count.abs_diff(16384 / 3) <= 2).count() == 3
+    });
+    cluster.wait_cluster();
+    let slot = (0..16384).step_by(1000).find(|slot| !old.contains(&cluster.primary_of(*slot))).unwrap();
+    let (primary, replica) = (cluster.primary_of(slot), cluster.replica_of(slot));
+    assert_eq!(call(&cluster.nodes[primary], "everywhere"), "new");
+    check_state(&cluster.nodes[primary]);
+    cluster.nodes[replica].client().run("CLUSTER FAILOVER");
+    until("the replica leads", || cluster.try_primary_of(slot) == Some(replica));
+    check_state(&cluster.nodes[replica]);
+    assert_eq!(cluster.nodes[replica].client().call(&["EVALSHA", SHA, "0"]).int(), 1);
+}
+
+#[test]
+fn a_move_adds_libraries_and_replaces_them_only_on_a_shard_without_slots() {
+    let cluster = TestDeployment::start_apart(2, OPTIONS);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    add_slots(source, "0 16383");
+    set_state(source);
+    meet(target, source);
+    load(target, "everywhere", "stale");
+    load(target, "own", "kept");
+    let id = target.client().line("CLUSTER MYID").text();
+    let move_slot = |slot: i64| {
+        let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}");
+        until("the move begins", || source.ask(&line) == Some(ok()));
+        until("the slot has moved", || cluster.try_primary_of(slot) == Some(1));
+    };
+    move_slot(0);
+    assert_eq!([call(target, "everywhere"), call(target, "own")], ["new", "kept"]);
+    assert_eq!(target.client().call(&["EVALSHA", SHA, "0"]).int(), 1);
+    check_state(target);
+    load(target, "everywhere", "newer");
+    load(source, "later", "added");
+    move_slot(1);
+    assert_eq!([call(target, "everywhere"), call(target, "later")], ["newer", "added"]);
+}
+
+#[test]
+fn shards_that_get_slots_without_a_move_have_the_state() {
+    let cluster = TestDeployment::start_apart(4, OPTIONS);
+    let [first, adds, brings, claims] = &cluster.nodes[..] else { unreachable!("four were started") };
+    add_slots(first, "0 16383");
+    set_state(first);
+    first.client().run("CLUSTER DELSLOTS 0 1 2");
+    meet(adds, first);
+    add_slots(adds, "0 0");
+    assert_eq!(adds.client().run("FUNCTION LIST").list().len(), 1);
+    add_slots(brings, "1 1");
+    meet(brings, first);
+    meet(claims, first);
+    // As `redis-cli --cluster fix` does.
+    claims.client().run_all(&["MULTI", "CLUSTER ADDSLOTS 2", "EXEC"]);
+    cluster.nodes.iter().for_each(check_state);
+}
+
+#[test]
+fn a_shard_that_restarts_without_its_data_has_the_state() {
+    let mut cluster = TestDeployment::start_cluster(3, 0, &[("save", ""), ("appendonly", "no")]);
+    cluster.nodes.iter().for_each(|node| load(node, "everywhere", "new"));
+    set_state(&cluster.nodes[0]);
+    cluster.nodes[2].kill();
+    cluster.nodes[2].start();
+    check_state(&cluster.nodes[2]);
+}
