@@ -105,7 +105,14 @@ fn a_move_adds_libraries_and_replaces_them_only_on_a_shard_without_slots() {
 
 #[test]
 fn shards_that_get_slots_without_a_move_have_the_state() {
-    let cluster = TestDeployment::start_apart(4, OPTIONS);
+    ["yes", "no"].into_iter().for_each(check_shards_without_a_move);
+}
+
+fn check_shards_without_a_move(full_coverage: &str) {
+    let cluster = TestDeployment::start_apart(
+        4,
+        &[OPTIONS, &[("cluster-require-full-coverage", full_coverage)]].concat(),
+    );
     let [first, adds, brings, claims] = &cluster.nodes[..] else { unreachable!("four were started") };
     add_slots(first, "0 16383");
     set_state(first);

@@ -70,6 +70,8 @@ pub(crate) struct HaDriver {
     own_address: OwnAddress,
     /// The slots of this node's shard, in a cluster, as the data threads know them.
     slots: Vec<SlotAssignment>,
+    /// The slots of the other shards, which the keyspace hides.
+    foreign_slots: Vec<SlotAssignment>,
     /// True if the data threads serve these slots.
     is_up: bool,
     /// This tick is between two heartbeats: what can wait is left for the next.
@@ -175,6 +177,7 @@ impl HaDriver {
             key_proposal: None,
             own_address: OwnAddress::new(&shared),
             slots: Vec::new(),
+            foreign_slots: Vec::new(),
             is_up: false,
             is_between: true,
             gets_on: redoubt_consensus::now(),
@@ -398,12 +401,15 @@ impl HaDriver {
         let (heard, now) = (self.node.heard(), redoubt_consensus::now());
         let silent = |node: NodeId| now.since(heard.get(&node).map_or(self.began, |heard| heard.at));
         let is_up = !cluster.require_full_coverage || is_covered(topology, silent, cluster.node_timeout);
+        // First, and whether the cluster is up or not: keys in hidden slots are removed.
+        let foreign = topology.slots.iter().filter(|range| Some(range.shard) != shard);
+        if !foreign.clone().eq(&self.foreign_slots) {
+            self.foreign_slots = foreign.clone().copied().collect();
+            self.shared.keyspace.hidden().set(foreign.flat_map(|range| range.first..=range.last));
+        }
         let own = topology.slots.iter().filter(|range| Some(range.shard) == shard);
         if !own.clone().eq(&self.slots) || is_up != self.is_up {
             (self.slots, self.is_up) = (own.copied().collect(), is_up);
-            // First, and whether the cluster is up or not: keys in hidden slots are removed.
-            let foreign = topology.slots.iter().filter(|range| Some(range.shard) != shard);
-            self.shared.keyspace.hidden().set(foreign.flat_map(|range| range.first..=range.last));
             let open = self.slots.iter().filter(|_| is_up);
             slots.set(open.map(|range| (range.first, range.last)).collect());
             // Some may listen to channels of slots that have gone.
