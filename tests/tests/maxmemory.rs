@@ -131,8 +131,13 @@ fn a_small_limit_leaves_room_for_keys() {
 
 #[test]
 fn a_node_with_failover_takes_little_and_leaves_room_for_keys() {
-    let deployment =
-        TestDeployment::on_localhost(&[("maxmemory", "5mb"), ("maxmemory-policy", "allkeys-lru")]);
+    let mut deployment = TestDeployment::new(3, &[("maxmemory", "5mb"), ("maxmemory-policy", "allkeys-lru")]);
+    for node in &mut deployment.nodes {
+        // The check of the lock order takes more than a megabyte.
+        node.environment.push(("REDOUBT_LOCK_ORDER", "".into()));
+        node.start();
+    }
+    deployment.settle();
     let primary = &deployment.nodes[deployment.primary()];
     until("what the first copies took is free again", || number(primary, "memory", "used_memory") < 6 << 20);
     let mut client = primary.client();

@@ -221,6 +221,7 @@ fn released_nodes_get_through_an_upgrade_and_back_and_the_shared_key_ends() {
     add_admin(&all, "old");
     run(&all.nodes[0], &["ACL", "SETUSER", "app", "on", ">pw", "~*", "+@read", "+@write"]);
     run(&all.nodes[0], &["CONFIG", "SET", "requirepass", "new"]);
+    let released_has_keys = field(&all.nodes[0], "ha_shared_key").is_some();
     let mut replace = |number: usize, is_new: bool, has_shared_key: &str| {
         let node = &mut all.nodes[number];
         node.signal("TERM");
@@ -246,7 +247,7 @@ fn released_nodes_get_through_an_upgrade_and_back_and_the_shared_key_ends() {
     for (number, is_new, has_shared_key) in
         [(0, true, "1"), (1, true, "1"), (2, true, "0"), (1, false, "1"), (1, true, "0")]
     {
-        replace(number, is_new, has_shared_key);
+        replace(number, is_new, if released_has_keys { "0" } else { has_shared_key });
     }
     assert_eq!(admin(&all.nodes[0]).unwrap().line("GET count").text(), "45");
     assert_refused(&mut all, 3, &[0, 1, 2]);

@@ -61,8 +61,13 @@ fn a_witness_waits_until_the_servers_are_upgraded() {
     deployment.wait_ready();
     deployment.nodes[WITNESS].set("ha-witness", "yes");
     deployment.nodes[WITNESS].start();
-    until("it says why it waits", || deployment.nodes[WITNESS].log().contains("Upgrade it first"));
-    assert_eq!(field(&deployment.nodes[0], "ha", "ha_members"), "2");
+    if deployment.nodes[0].client().line("CONFIG GET ha-witness").list().is_empty() {
+        until("it says why it waits", || deployment.nodes[WITNESS].log().contains("Upgrade it first"));
+        assert_eq!(field(&deployment.nodes[0], "ha", "ha_members"), "2");
+    } else {
+        // That version has witnesses already.
+        settle(&deployment);
+    }
     deployment.nodes[..WITNESS].iter_mut().for_each(TestNode::kill);
     deployment.nodes[..WITNESS].iter_mut().for_each(TestNode::start);
     settle(&deployment);
@@ -108,7 +113,8 @@ fn a_server_that_missed_writes_never_takes_over() {
     until("one copy takes writes", || !client.line("SET alone 1").is_error());
     deployment.nodes[last].kill();
     deployment.nodes[other].start();
-    let awaited = format!("only {} has all acknowledged writes", deployment.nodes[last].address());
+    let awaited =
+        format!("waiting for {}, which may have acknowledged writes", deployment.nodes[last].address());
     until("the other waits", || deployment.nodes[other].field("ha", "ha_outage_cause").contains(&awaited));
     deployment.nodes[last].start();
     until("the write is there", || client.line("GET alone").text() == "1");

@@ -4,6 +4,8 @@ use redoubt_persistence::aof::Mark;
 
 /// The field of a snapshot that says `AppendPosition`.
 pub const FIELD: &str = "redoubt-aof";
+/// The field that tells which append-only file the position is in: the fingerprint of its base file.
+pub const BASE_FIELD: &str = "redoubt-aof-base";
 
 /// The end position of the append-only file as a snapshot records it, and whether the file was still being written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ mod recovery_state;
 mod replication_metadata;
 pub mod snapshot;
 
-pub use aof_position::{AppendPosition, FIELD as BESIDE_FIELD};
+pub use aof_position::{AppendPosition, BASE_FIELD, FIELD as BESIDE_FIELD};
 pub use position_commands::{SOURCE_MARK, epoch_record, said_epoch};
 pub use recovery_state::RecoveryState;
 pub use replication_metadata::ReplicationMetadata;

@@ -15,9 +15,13 @@ pub const SOURCE_MARK: &str = "redoubt-source:";
 pub(super) fn position_as_commands(aux: &Aux) -> Vec<u8> {
     let said = |name: &str| aux.iter().find(|(field, _)| field == name).map(|(_, value)| value.as_str());
     let mut out = Vec::new();
-    if let (Some(id), Some(Ok(offset))) = (said("repl-id"), said("repl-offset").map(str::parse)) {
+    let (intact_epoch, intact_offset) =
+        said("redoubt-intact").and_then(|position| position.split_once('/')).unzip();
+    if let (Some(id), Some(Ok(offset))) =
+        (said("repl-id"), intact_offset.or(said("repl-offset")).map(str::parse))
+    {
         frame(&mut out, &[b"SELECT", said("repl-stream-db").unwrap_or("0").as_bytes()]);
-        if let Some(Ok(epoch)) = said("redoubt-epoch").map(str::parse) {
+        if let Some(Ok(epoch)) = intact_epoch.or(said("redoubt-epoch")).map(str::parse) {
             epoch_record(&mut out, epoch);
         }
         if let Some(stream) = said("redoubt-source") {

@@ -93,7 +93,9 @@ impl ReceivedSnapshot {
 
     fn install_base(&self, shared: &Storage, mut directory: Directory) -> io::Result<()> {
         self.folder.rename(&self.name, &directory.temporary_base())?;
-        directory.finish_rewrite(true, false, 0)?;
+        // With its first increment, whose number then follows those of the old files.
+        directory.begin_apart()?;
+        directory.finish_rewrite(true, true, 0)?;
         if self.keeps_replaced {
             log_kept(&directory.set_aside_unused(true)?);
         }
@@ -106,7 +108,7 @@ impl ReceivedSnapshot {
 
 fn log_kept(names: &[String]) {
     tracing::warn!(
-        "The full sync replaces the data of another deployment. They are kept as {}",
+        "The full sync replaces files that may have other data than this deployment. They are kept as {}",
         names.join(", ")
     );
 }

@@ -19,8 +19,11 @@ const LINE_BYTES_MAX: u64 = 1 << 20;
 /// Number of incarnations that are remembered. A node may start several times before its shard has a primary again.
 const INCARNATIONS_MAX: usize = 16;
 
-/// The inode number and the creation time of a file. A copy has others.
-type FileIdentity = (u64, u64);
+/// Bytes that are reserved beyond the end of the file. A copy that is written over the file frees them.
+const RESERVED_BYTES: u64 = 128 << 10;
+
+/// The inode number and the creation time of a file, and true if it has its reserved bytes. A copy differs in one of them.
+type FileIdentity = (u64, u64, bool);
 /// The contents of the file: its own identity, and `required`, `seed` and `stored` of [`RecoveryFacts`].
 type RecoveryLine = (FileIdentity, ShardPosition, Option<ShardPosition>, StoredCopy);
 
@@ -218,7 +221,11 @@ impl RecoveryFacts {
     fn open_file(&mut self, folder: &Path) -> io::Result<()> {
         if self.file.is_none() {
             let file = File::options().write(true).create(true).truncate(false).open(folder.join(FILE))?;
+            // Not every file system can do that, and the identity then says so.
+            #[cfg(target_os = "linux")]
+            let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, RESERVED_BYTES);
             let identity = identity_of(&file)?;
+            file.sync_all()?;
             File::open(folder)?.sync_all()?;
             self.file = Some((file, identity));
         }
@@ -230,7 +237,11 @@ fn identity_of(file: &File) -> io::Result<FileIdentity> {
     let metadata = file.metadata()?;
     // Not every file system knows the time.
     let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    Ok((metadata.ino(), created.map_or(0, |since| since.as_nanos() as u64)))
+    Ok((
+        metadata.ino(),
+        created.map_or(0, |since| since.as_nanos() as u64),
+        metadata.blocks() * 512 >= RESERVED_BYTES,
+    ))
 }
 
 fn checksum(text: &str) -> String {

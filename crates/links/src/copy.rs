@@ -19,7 +19,9 @@ pub(crate) struct CopyCaveats {
     pub(crate) loaded_from: Option<HistoryTag>,
     /// The writer of files that name no history. Those that a new node brings along are another deployment's.
     pub(crate) unnamed_writer: DataWriter,
-    /// The position after which a command has failed here.
+    /// True if the loaded files go on beyond `intact_until`.
+    pub(crate) has_other_writes: bool,
+    /// The position after which the data differ from the deployment's, as when a command has failed here.
     pub(crate) intact_until: Option<ShardPosition>,
 }
 
@@ -89,9 +91,11 @@ impl Replication {
         }
     }
 
-    /// True if this replica has another deployment's data, of which its primary has no better copy.
+    /// True if this replica may have data of which its primary has no better copy.
     pub(crate) fn has_foreign_data(&self) -> bool {
-        matches!(self.deployment.role(), StreamRole::Follows(own) if self.data_writer(Some(own.cluster)) == DataWriter::Other)
+        let has_other_writes = self.copy.caveats.lock().has_other_writes;
+        has_other_writes
+            || matches!(self.deployment.role(), StreamRole::Follows(own) if self.data_writer(Some(own.cluster)) == DataWriter::Other)
     }
 
     /// Returns the shard whose data this node holds, if it belongs to `cluster`. Always `None` outside cluster mode, where

@@ -11,9 +11,13 @@ use redoubt_engine::core::Core;
 use redoubt_files::ReplicationMetadata;
 use redoubt_files::snapshot::Aux;
 use redoubt_ha::{Epoch, ShardId, ShardPosition};
+use redoubt_persistence::aof::Place;
 use redoubt_replication::ReplId;
 use redoubt_store::Txn;
 use std::sync::atomic::Ordering::Relaxed;
+
+/// The stream of the commands that a single server has appended to a node's files.
+const NO_STREAM: [u8; 40] = [b'0'; 40];
 
 /// The replication position of loaded data, collected from its files so that the server can resume without a full sync:
 /// replication id, offset, database, epoch and shard.
@@ -30,7 +34,7 @@ pub struct Origin {
     outside: OutsideStream,
     /// Fields that tell one file from another: when it was written, and how much memory was in use.
     file: Vec<u8>,
-    /// The position after which a command of the files has failed.
+    /// The position after which the data differ from the deployment's: by a failed command, a gap, or a single server's writes.
     intact_until: Option<ShardPosition>,
 }
 
@@ -42,6 +46,7 @@ impl Origin {
             b"repl-id" => self.id = ReplId::parse(value),
             b"repl-offset" => self.offset = number(),
             b"redoubt-epoch" => self.epoch = number().unwrap_or(0),
+            b"redoubt-intact" => self.intact_until = read_position(value),
             b"redoubt-shard" => self.shard = read_shard(value),
             b"redoubt-source" => self.outside = OutsideStream::parse(value).unwrap_or_default(),
             b"repl-stream-db" => self.db = number().map_or(0, |db| db as usize),
@@ -60,6 +65,23 @@ impl Origin {
         (self.id, self.offset) = (ReplId::parse(stream), Some(offset));
     }
 
+    /// Goes on at a place that the append-only file names. Returns false if commands are missing before it.
+    pub fn enter(&mut self, shared: &Replicated, place: &Place) -> bool {
+        if place.stream == NO_STREAM {
+            self.note_failure();
+            return true;
+        }
+        // The keys that a node has brought into its deployment have no position.
+        let is_whole = self
+            .offset
+            .map_or_else(|| place.follows == 0 || shared.count_keys() > 0, |offset| offset >= place.follows);
+        if !is_whole {
+            self.note_failure();
+        }
+        self.go_on(&place.stream, place.offset);
+        is_whole
+    }
+
     /// Sets the epoch to the one that a later record named; `None` leaves it unchanged.
     pub fn said(&mut self, epoch: Option<u64>) {
         self.epoch = epoch.unwrap_or(self.epoch);
@@ -70,7 +92,7 @@ impl Origin {
         &mut self.outside
     }
 
-    /// Notes that a command has failed which follows the present position.
+    /// Notes that the data differ from the deployment's after the present position.
     pub fn note_failure(&mut self) {
         self.intact_until = self.intact_until.or(Some(self.position()));
     }
@@ -98,6 +120,12 @@ impl Origin {
     }
 }
 
+/// Parses `epoch/offset`, as `describe` writes it.
+fn read_position(value: &[u8]) -> Option<ShardPosition> {
+    let (epoch, offset) = std::str::from_utf8(value).ok()?.split_once('/')?;
+    Some(ShardPosition { epoch: Epoch(epoch.parse().ok()?), offset: offset.parse().ok()? })
+}
+
 /// Parses `cluster/shard`, as `describe` writes it.
 fn read_shard(value: &[u8]) -> Option<(u128, ShardId)> {
     let (cluster, shard) = std::str::from_utf8(value).ok()?.split_once('/')?;
@@ -111,15 +139,23 @@ impl Replication {
         // A primary says the database again after a snapshot; a replica's stream is as it is.
         let db = core.log.place().1.filter(|_| self.follows()).unwrap_or(0);
         let id = *self.history.lock().id();
-        let intact = self.copy.caveats.lock().intact_until;
+        // A single server has left its former deployment's history only once its log has moved.
+        let intact = self
+            .copy
+            .caveats
+            .lock()
+            .intact_until
+            .filter(|intact| self.is_watched() || offset > intact.offset);
         // The record of an epoch may have come after the cut.
-        let (epoch, offset) =
-            intact.map_or((core.log.epoch_at(offset), offset), |intact| (intact.epoch.0, intact.offset));
+        let epoch = core.log.epoch_at(offset);
         let mut aux = vec![
             ("repl-stream-db".into(), db.to_string()),
             ("repl-id".into(), id.to_string()),
             ("repl-offset".into(), offset.to_string()),
         ];
+        aux.extend(
+            intact.map(|intact| ("redoubt-intact".into(), format!("{}/{}", intact.epoch.0, intact.offset))),
+        );
         if epoch != 0 {
             aux.push(("redoubt-epoch".into(), epoch.to_string()));
         }
@@ -144,11 +180,13 @@ impl Replication {
     pub fn restore_applied(&self, shared: &Replicated, origin: &Origin) {
         if self.is_watched() {
             self.restore(shared, origin, true);
-            origin
-                .intact_until
-                .filter(|_| origin.epoch != 0)
-                .into_iter()
-                .for_each(|intact| self.diverge(intact));
+        }
+    }
+
+    /// On a single server with a node's append-only file, marks the commands from now on as not the deployment's.
+    pub fn leave_history(&self, shared: &Replicated, origin: &Origin) {
+        if let Some(none) = ReplId::parse(&NO_STREAM).filter(|_| !self.is_watched() && origin.epoch != 0) {
+            shared.aof.set_stream(none);
         }
     }
 
@@ -156,7 +194,7 @@ impl Replication {
     /// When the deployment chooses its first primary, such data ranks above none, and more of it above less. Copies of one
     /// file count as the same data on each node, and data that differs from the primary's is not discarded.
     pub fn claim_data(&self, shared: &Replicated, origin: &Origin) {
-        if !self.is_watched() || origin.epoch != 0 {
+        if !self.is_watched() || origin.epoch != 0 || self.copy.caveats.lock().has_other_writes {
             return;
         }
         let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
@@ -209,8 +247,18 @@ impl Replication {
             *self.no_replica_since.lock() = Some(std::time::Instant::now());
         }
         self.restored_db.store(origin.db, Relaxed);
+        drop(history);
+        match origin.intact_until {
+            Some(intact) if self.is_watched() => {
+                self.diverge(intact);
+                self.copy.caveats.lock().has_other_writes = true;
+            }
+            intact if !will_follow && origin.epoch != 0 => {
+                self.copy.caveats.lock().intact_until = intact.or(Some(origin.position()))
+            }
+            _ => {}
+        }
         if origin.outside != OutsideStream::None {
-            drop(history);
             self.note_outside(origin.outside);
         }
     }

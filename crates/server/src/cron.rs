@@ -12,6 +12,7 @@ use redoubt_engine::background::eviction::{evict_clients, make_room_idle};
 use redoubt_engine::background::expiry::{expire_own_key, expire_slice, sample_ttls};
 use redoubt_engine::background::indexes::IndexBuilder;
 use redoubt_engine::core::vital::VitalThread;
+use redoubt_links::ImportFileKeeper;
 use redoubt_store::Txn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -56,11 +57,22 @@ impl IdleDetector {
     }
 }
 
+/// Asks for a handover to this replica if it has the snapshot of an import that has stopped.
+fn complete_import(shared: &Shared, import_file: &mut ImportFileKeeper) {
+    if let Some(ha) = &shared.ha
+        && import_file.look(shared)
+        && ha.fail_over(Some(ha.view().me.node)).is_ok()
+    {
+        tracing::warn!("This node asks to lead, to complete an interrupted import from its stored snapshot");
+    }
+}
+
 fn run(shared: &Arc<Shared>) {
     let mut shrunk = Instant::now();
     let (mut indexer, mut reconciler) = (IndexBuilder::default(), IndexReconciler::default());
     let (mut defragmenter, mut key_use) = (Defragmenter::default(), KeyUseSender::default());
     let (mut quiet, mut libraries) = (IdleDetector::default(), LibraryFetcher::default());
+    let mut import_file = ImportFileKeeper::default();
     // Whether the last look found anything that will expire.
     let mut may_expire = true;
     let mut totals = shared.totals();
@@ -82,6 +94,7 @@ fn run(shared: &Arc<Shared>) {
         indexer.look(shared);
         reconciler.look(shared);
         libraries.look(shared);
+        complete_import(shared, &mut import_file);
         shared.keyspace.indexes().cursors().expire(redoubt_clock::unix_ms());
         if defragmenter.look(shared) {
             redoubt_system::process::end_huge_pages();

@@ -3,6 +3,7 @@
 use super::*;
 use redoubt_tests::client::encode_lines;
 use redoubt_tests::data::TestDir;
+use redoubt_tests::needs::{TestNeed, require};
 
 fn goes_on_without_any_node(copies: usize) {
     let (mut deployment, mut order) = deploy(copies, ALWAYS);
@@ -127,6 +128,16 @@ fn a_file_with_a_failing_command_proves_nothing() {
 
 #[test]
 fn an_older_copy_of_the_folder_proves_nothing() {
+    waits_with_older_copy(false);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn an_older_copy_that_overwrites_the_files_proves_nothing() {
+    waits_with_older_copy(true);
+}
+
+fn waits_with_older_copy(in_place: bool) {
     let older = TestDir::empty();
     let copy = |from: &Path, to: &Path| {
         assert!(
@@ -143,7 +154,9 @@ fn an_older_copy_of_the_folder_proves_nothing() {
         ALWAYS,
         |node| copy(&node.dir, &older.0),
         |node| {
-            node.empty();
+            if !in_place {
+                node.empty();
+            }
             copy(&older.0, &node.dir);
         },
     );
@@ -152,4 +165,43 @@ fn an_older_copy_of_the_folder_proves_nothing() {
 #[test]
 fn a_folder_of_an_earlier_version_proves_nothing() {
     waits_in_doubt(ALWAYS, |_| (), |node| std::fs::remove_file(node.dir.join("recovery.state")).unwrap());
+}
+
+#[test]
+fn an_older_base_file_proves_nothing() {
+    let older = std::cell::OnceCell::new();
+    let rewrite = |node: &TestNode| {
+        older.set(std::fs::read(aof_file(node, ".base.rdb")).unwrap()).unwrap();
+        node.client().run("BGREWRITEAOF");
+        redoubt_tests::wait::until_rewritten(node);
+    };
+    waits_in_doubt(ALWAYS, rewrite, |node| {
+        std::fs::write(aof_file(node, ".base.rdb"), older.get().unwrap()).unwrap()
+    });
+}
+
+#[test]
+fn an_emptied_increment_before_the_last_proves_nothing() {
+    let increments = |node: &TestNode| files_with(&node.dir.join("appendonlydir"), ".incr.aof");
+    let begin_rewrite = |node: &TestNode| {
+        hold_snapshots(node, true);
+        node.client().run("BGREWRITEAOF");
+        until("the next increment has begun", || increments(node).len() == 2);
+    };
+    waits_in_doubt(ALWAYS, begin_rewrite, |node| edit(&increments(node)[0], Vec::clear));
+}
+
+#[test]
+fn released_and_new_nodes_recover_together_from_each_others_folders() {
+    let need = TestNeed::Other("the server of an earlier version in REDOUBT_RELEASED");
+    let Some(released) = require(std::env::var_os("REDOUBT_RELEASED"), need) else { return };
+    let mut deployment = TestDeployment::new(3, ALWAYS);
+    for (round, old) in (0..).zip([0..3, 1..3, 2..3, 0..0, 0..2, 0..3]) {
+        deployment.nodes[old].iter_mut().for_each(|node| node.start_program(released.as_ref()));
+        start_all(&mut deployment);
+        assert_eq!(keys(&deployment.nodes[0]), round * 100);
+        write(&deployment.nodes[0], 0..round * 100 + 100);
+        kill_all(&mut deployment);
+    }
+    assert!(deployment.nodes.iter().all(|node| !node.log().contains("Writes are missing")));
 }

@@ -161,6 +161,44 @@ fn a_snapshot_of_another_deployment_does_not_outrank_newer_data() {
 }
 
 #[test]
+fn the_writes_of_a_single_server_do_not_raise_the_position_of_a_node() {
+    for (settings, folder) in [(ALWAYS, "appendonlydir"), (SNAPSHOTS, "")] {
+        let (mut deployment, order) = deploy(3, settings);
+        write(&deployment.nodes[0], 0..100);
+        deployment.nodes[order[2]].stop();
+        write(&deployment.nodes[order[0]], 100..200);
+        deployment.nodes[order[0]].client().run("SAVE");
+        kill_all(&mut deployment);
+        let dir = deployment.nodes[order[2]].dir.clone();
+        let mut single =
+            redoubt_tests::TestServer::ours(&[settings, &[("dir", dir.to_str().unwrap())]].concat());
+        write(&single, 500..1000);
+        single.stop();
+        start_all(&mut deployment);
+        assert_eq!(keys(&deployment.nodes[0]), 200);
+        let kept = files_with(&dir.join(folder), ".set-aside-");
+        assert!(kept.iter().any(|path| find(&std::fs::read(path).unwrap(), "value 999").is_some()));
+    }
+}
+
+#[test]
+fn the_files_of_another_shard_are_set_aside() {
+    let mut cluster = TestDeployment::start_cluster(3, 0, ALWAYS);
+    let [from, to] = [15495, 0].map(|slot| cluster.primary_of(slot));
+    write(&cluster.nodes[from], 0..100);
+    kill_all(&mut cluster);
+    let [from, to] = [from, to].map(|node| cluster.nodes[node].dir.join("appendonlydir"));
+    std::fs::remove_dir_all(&to).unwrap();
+    std::fs::rename(from, &to).unwrap();
+    cluster.nodes.iter_mut().for_each(TestNode::start);
+    until("the keys are set aside", || {
+        files_with(&to, ".set-aside-")
+            .iter()
+            .any(|path| find(&std::fs::read(path).unwrap(), "value 99").is_some())
+    });
+}
+
+#[test]
 fn only_a_new_folder_without_named_persistence_gets_the_append_only_file() {
     let mut deployment = TestDeployment::new(3, &[("ha-node-timeout", "1000")]);
     let folder = TestDir::empty();

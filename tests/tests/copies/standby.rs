@@ -50,27 +50,47 @@ fn a_transfer_that_breaks_leaves_the_old_data() {
     assert_eq!(keys(&standby.nodes[0]), 1001);
 }
 
-#[test]
-fn an_interrupted_import_is_completed_without_the_source() {
+/// Kills a standby's primary during an import of 6000 keys, and the source. Returns when another node leads, with the source and
+/// the number of the killed node.
+fn interrupt_import() -> (TestDeployment, TestServer, usize) {
     let (mut first, mut second) = (TestServer::ours(&[]), TestServer::ours(DEBUG));
     let (mut standby, order) =
         standby_of(&first, &[EVERYSEC, &[("auto-aof-rewrite-percentage", "0")]].concat());
-    second.client().run("DEBUG POPULATE 6000 key 10000");
+    second.client().run_all(&["DEBUG POPULATE 6000 key 10000", "SAVE"]);
     // The import waits for a replica that lacks 32 MB.
     standby.nodes[order[2]].signal("STOP");
     follow(&standby.nodes[order[0]], &second);
     let file = aof_file(&standby.nodes[order[0]], ".incr.aof");
     until("the old data are gone", || file.metadata().unwrap().len() > 30 << 20);
-    kill_all(&mut standby);
+    standby.nodes[order[0]].kill();
     first.kill();
     second.kill();
-    let order_now = start_all(&mut standby);
-    let owner = &standby.nodes[order[0]];
-    if order_now[0] != order[0] {
-        owner.client().run("CLUSTER FAILOVER");
-    }
+    standby.nodes[order[2]].signal("CONT");
+    until("another node leads", || {
+        order[1..].iter().any(|node| standby.nodes[*node].field("ha", "ha_serving") == "1")
+    });
+    (standby, second, order[0])
+}
+
+#[track_caller]
+fn assert_returns_to_all_keys(owner: &mut TestNode) {
+    owner.start();
     assert_eq!(keys(owner), 6000);
     until("the stored snapshot is removed", || !owner.dir.join("import.rdb").exists());
+}
+
+#[test]
+fn an_interrupted_import_is_completed_without_the_source() {
+    let (mut standby, _source, owner) = interrupt_import();
+    assert_returns_to_all_keys(&mut standby.nodes[owner]);
+}
+
+#[test]
+fn the_snapshot_of_an_interrupted_import_is_removed_after_a_later_import() {
+    let (mut standby, mut source, owner) = interrupt_import();
+    source.start();
+    assert_eq!(keys(&standby.nodes[(owner + 1) % 3]), 6000);
+    assert_returns_to_all_keys(&mut standby.nodes[owner]);
 }
 
 #[test]

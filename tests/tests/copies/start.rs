@@ -56,6 +56,8 @@ fn a_manifest_that_lacks_a_file_is_refused() {
     }
     fs::remove_file(&path).unwrap();
     assert_refuses(&mut server, "2.base.rdb, appendonly.aof.2.incr.aof");
+    server.set("appendonly", "no");
+    assert_refuses(&mut server, "2.base.rdb");
     fs::write(&path, whole).unwrap();
     server.start();
     assert_eq!(keys(&server), 1000);
@@ -93,6 +95,28 @@ fn a_snapshot_beside_an_unrelated_append_only_file_is_set_aside() {
     server.start();
     assert_eq!(keys(&server), 5);
     assert_set_aside(&mut server, "", "value 999");
+}
+
+#[test]
+fn a_snapshot_of_another_server_does_not_beat_the_log_that_began_with_it() {
+    let (other, mut server) = (TestServer::ours(ALWAYS), TestServer::ours(&[]));
+    write(&other, 0..1000);
+    other.client().run("SAVE");
+    server.kill();
+    fs::copy(other.dir.join("dump.rdb"), server.dir.join("dump.rdb")).unwrap();
+    server.set_all(ALWAYS);
+    server.start();
+    write(&server, 1000..1100);
+    server.kill();
+    server.start();
+    assert_eq!(keys(&server), 1100);
+}
+
+#[test]
+fn an_emptied_base_file_is_refused() {
+    let mut server = crashed("PING");
+    edit(&aof_file(&server, ".base.rdb"), Vec::clear);
+    assert_refuses(&mut server, "2.base.rdb is empty");
 }
 
 #[test]

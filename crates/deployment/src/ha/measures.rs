@@ -62,7 +62,10 @@ impl HaDriver {
             awaited: None,
         };
         let (view, now) = (self.ha().view(), redoubt_consensus::now());
-        let awaited = self.missing_members(view.topology.shards.values().filter(|_| !view.is_cut_off), now);
+        // A shard without any running node gets the plain error of Redis.
+        let recovers =
+            |shard: &&Shard| !view.is_cut_off && shard.replicas.iter().any(|node| !view.is_down(*node, now));
+        let awaited = self.missing_members(view.topology.shards.values().filter(recovers), now);
         measures.awaited = (!awaited.is_empty())
             .then(|| OutageCause::Awaited(awaited).to_string().replace(char::is_control, " "));
         let outage = self.outage.take().unwrap_or((now, Vec::new()));

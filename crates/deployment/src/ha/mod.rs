@@ -52,6 +52,7 @@ pub use peers::Invitation;
 #[doc(hidden)]
 pub use peers::new_name;
 pub use redoubt_engine::admission::gate::{Gate, Tenure};
+#[doc(hidden)]
 pub use settings::FOLLOW;
 pub(crate) use settings::FOLLOW_REPEATED;
 pub(crate) use settings::HOST_NAME;

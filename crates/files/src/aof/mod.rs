@@ -156,11 +156,12 @@ impl Aof {
         }
     }
 
-    /// Returns the end position of the files in the folder; `None` if there are no readable ones.
-    pub(crate) fn mark(&self, shared: &Storage) -> Option<Mark> {
+    /// Returns the end position of the files in the folder, and the fingerprint of their base; `None` if there are no readable ones.
+    pub(crate) fn mark(&self, shared: &Storage) -> Option<(Mark, Option<String>)> {
         let values = shared.values();
-        let directory = Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname);
-        directory.ok()?.state().ok()?.map(|(mark, _)| mark)
+        let directory =
+            Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname).ok()?;
+        directory.state().ok()?.map(|(mark, _)| (mark, directory.base_fingerprint()))
     }
 
     /// Opens the folder in order to change it, and keeps other servers from doing so.

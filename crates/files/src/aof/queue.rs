@@ -9,7 +9,7 @@ use redoubt_clock::unix_ms;
 use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::log::Consumer;
 use redoubt_locks::{Condvar, Mutex};
-use redoubt_persistence::aof::{annotate_place, annotate_time};
+use redoubt_persistence::aof::{annotate_follows, annotate_place, annotate_time};
 use redoubt_replication::ReplId;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -131,7 +131,7 @@ impl Consumer for AofQueue {
 
     fn restarted(&self, run: u64) {
         let mut inner = self.inner.lock();
-        (inner.current.run, inner.current.end) = (run, 0);
+        (inner.current.run, inner.current.end, inner.data_end) = (run, 0, 0);
         inner.expected = None;
     }
 }
@@ -165,6 +165,7 @@ impl AofQueueState {
     fn annotate_position(&mut self, offset: u64, len: usize) {
         let Some(stream) = &self.stream else { return };
         if self.expected != Some(offset) {
+            annotate_follows(&mut self.current.bytes, self.data_end);
             annotate_place(&mut self.current.bytes, stream.as_str(), offset);
         }
         self.expected = Some(offset + len as u64);

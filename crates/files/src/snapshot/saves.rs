@@ -3,7 +3,7 @@
 use super::file::{FileTarget, SaveTrigger};
 use super::{Busy, Format, Purpose, SnapshotError, Ticket};
 use crate::Storage;
-use crate::{AppendPosition, BESIDE_FIELD};
+use crate::{AppendPosition, BASE_FIELD, BESIDE_FIELD};
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_config::Values;
 use redoubt_locks::Mutex;
@@ -186,7 +186,8 @@ fn begin(shared: &Arc<Storage>, trigger: SaveTrigger) -> Result<Ticket, Busy> {
     let aux = move |offset| {
         let mut aux = of_cut.lineage.describe_saved(&of_cut, offset);
         aux.push(("aof-base".to_owned(), "0".to_owned()));
-        if let Some(mark) = mark {
+        if let Some((mark, base)) = mark {
+            aux.extend(base.map(|base| (BASE_FIELD.to_owned(), base)));
             // Without a base file it is no data yet, and what is in the folder is older.
             let is_written = of_cut.aof.is_on() && !of_cut.aof.awaits_base();
             let beside = if is_written { AppendPosition::Written(mark) } else { AppendPosition::Idle(mark) };

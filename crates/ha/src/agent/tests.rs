@@ -510,7 +510,7 @@ fn a_node_that_gets_another_shard_follows_as_a_new_process() {
         effects.iter().position(|effect| *effect == AgentEffect::PersistIncarnation(me.incarnation.next()));
     let follow = effects.iter().position(|effect| matches!(effect, AgentEffect::Follow { .. }));
     assert!(life.is_some() && life < follow, "{effects:?}");
-    assert_eq!(heartbeat(&fixture.after(1000)).unwrap().position, None);
+    assert!(!effects.contains(&AgentEffect::Discard), "the data stay until a full sync replaces them");
     // A shard that begins has no data to wait for.
     let me = fixture.agent.me();
     fixture

@@ -403,8 +403,12 @@ impl Controller {
     /// True if every lease of the shard's epoch has certainly expired.
     fn leases_are_over(&self, now: Time, id: ShardId, shard: &Shard) -> bool {
         let granted = self.granted.get(&id).filter(|(epoch, _)| *epoch == shard.epoch);
-        let quiet = self.leadership.as_ref().is_some_and(|leadership| now >= leadership.quiet_until);
-        quiet && granted.is_none_or(|(_, end)| now >= *end)
+        !self.former_leases_may_run(now) && granted.is_none_or(|(_, end)| now >= *end)
+    }
+
+    /// True while a lease of another controller may still be valid.
+    fn former_leases_may_run(&self, now: Time) -> bool {
+        self.leadership.as_ref().is_none_or(|leadership| now < leadership.quiet_until)
     }
 
     /// Makes all decisions that follow from the current heartbeats and topology.

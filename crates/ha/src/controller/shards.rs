@@ -91,7 +91,9 @@ impl Controller {
         if let Some(surrender) = report.surrender {
             let cause =
                 if seen.heartbeat.writable { FailoverCause::Planned } else { FailoverCause::Unwritable };
-            let mut planned = PrimaryFailure::new(cause, false);
+            // The primary may have withdrawn this request, and got a new lease from the previous controller.
+            let may_be_withdrawn = self.former_leases_may_run(now) && primary != self.me;
+            let mut planned = PrimaryFailure::new(cause, may_be_withdrawn);
             planned.surrender = Some(surrender);
             return Some(planned);
         }

@@ -360,6 +360,20 @@ fn a_leader_made_by_transfer_waits_one_lease() {
 }
 
 #[test]
+fn a_leader_made_by_transfer_waits_one_lease_before_it_trusts_a_surrender() {
+    let mut fixture = ControllerFixture::new();
+    fixture.step(ControllerInput::Deposed);
+    fixture.controller.granted.clear();
+    fixture.controller.me = process(2, 1);
+    fixture.surrender = Some(PromotionRequest { to: process(3, 1), leaving: true });
+    fixture.step(ControllerInput::Elected { by_transfer: true });
+    fixture.pass(400);
+    assert!(fixture.promotions().is_empty());
+    fixture.pass(100);
+    assert_eq!(fixture.promotions()[0], (process(3, 1), FailoverCause::Planned));
+}
+
+#[test]
 fn lagging_and_silent_members_leave_down_to_the_minimum() {
     let mut fixture = ControllerFixture::new();
     fixture.lagging = vec![(process(2, 1), TimeSpan::millis(1100))];

@@ -81,7 +81,11 @@ impl HaNode {
         let is_due = self
             .transferred_at
             .is_none_or(|at| now.since(at) > self.timing.with_slack(self.timing.election_max));
-        let successor = self.heir(now).filter(|_| is_due)?;
+        // A new leader would wait one lease before it completes this primary's handover, so the handover gets that time first.
+        let has_just_begun =
+            |until: Time| now.plus(self.timing.handover.times(2)) < until.plus(self.timing.lease);
+        let hands_over = self.agent.leads().is_some() && self.leaves_until.is_some_and(has_just_begun);
+        let successor = self.heir(now).filter(|_| is_due && !hands_over)?;
         self.transferred_at = Some(now);
         Some(NodeEffect::TransferLeadership(successor))
     }

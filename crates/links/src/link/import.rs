@@ -6,6 +6,7 @@ use super::wire::{PrimarySocket, SessionError};
 use super::{PrimaryLinkState, new_id};
 use crate::external_stream::OutsideStream;
 use crate::history_tag::HistoryTag;
+use crate::import_file::IMPORT_FILE;
 use crate::{Origin, Replicated};
 use redoubt_clock::unix_ms;
 use redoubt_engine::background::indexes;
@@ -23,8 +24,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// The complete snapshot, from before the old data are removed until the usual files have the new ones.
-const IMPORT_FILE: &str = "import.rdb";
 /// Bytes between two looks at whether others keep up with a snapshot that goes into the log.
 const PACE_BYTES: usize = 1 << 20;
 /// Time between two looks while they do not.

@@ -11,6 +11,7 @@ use redoubt_engine::data::loading::Loaded;
 use redoubt_engine::session::interpreter::remember_field;
 use redoubt_files::aof::{self, rewrite};
 use redoubt_files::received::{SnapshotDestination, resume_persistence};
+use redoubt_persistence::disk::set_aside;
 use redoubt_replication::ReplId;
 use redoubt_store::Txn;
 use std::io::Read;
@@ -138,6 +139,12 @@ impl FullSync<'_> {
 
 /// Removes all data and functions, as if this server had never been part of a deployment. It must neither lead nor follow.
 pub(crate) fn begin_empty(shared: &Arc<Replicated>) {
+    let is_misplaced = shared.replication.copy.caveats.lock().loaded_from.is_some();
+    // Data that a start has loaded in vain may be the only copy of another shard. Files are set aside while loading.
+    let keeps_files = is_misplaced && transfer::has_data(shared);
+    if keeps_files {
+        shared.loading.begin(0);
+    }
     rewrite::disable(shared);
     shared.replication.drop_feeds(shared);
     empty(shared, 0);
@@ -146,7 +153,14 @@ pub(crate) fn begin_empty(shared: &Arc<Replicated>) {
     if values.appendonly && aof::start_anew(shared).is_err() {
         rewrite::resume(shared);
     }
-    if shared.place().join(&values.snapshot.dbfilename).exists()
+    if keeps_files {
+        shared.loading.end();
+        if let Ok(kept) =
+            set_aside::files(&*shared.folder(), std::slice::from_ref(&values.snapshot.dbfilename))
+        {
+            tracing::warn!("The snapshot of another shard is kept as {}", kept.concat());
+        }
+    } else if shared.place().join(&values.snapshot.dbfilename).exists()
         && redoubt_files::snapshot::save(shared).is_err()
     {
         // Its data would be taken for this node's after a restart: they are told apart by their shard then.

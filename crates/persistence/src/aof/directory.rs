@@ -201,6 +201,14 @@ impl Directory {
         Ok(Some((mark, self.folder()?.modified(&newest.unwrap_or(last).name)?)))
     }
 
+    /// Returns a text that tells the base file from those of the same number in other folders; `None` if it cannot be read.
+    pub fn base_fingerprint(&self) -> Option<String> {
+        let (base, mut head) = (self.manifest.base.as_ref()?, Vec::new());
+        self.read(base).ok()?.take(4096).read_to_end(&mut head).ok()?;
+        let checksum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &head);
+        Some(format!("{}.{checksum:08x}", self.len(base).ok()?))
+    }
+
     /// Returns the incremental file in which `mark` lies, if it has become shorter than that and is not the last one.
     pub fn shortened_before_end(&self, mark: Mark) -> Option<&Entry> {
         let (_, earlier) =

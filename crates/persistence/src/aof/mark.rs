@@ -27,12 +27,9 @@ impl Mark {
         (self.base, self.incremental) == (other.base, other.incremental) && self.bytes < other.bytes
     }
 
-    /// True if this position equals `earlier` or can follow from it. File numbers never fall, and files only grow.
+    /// True if this position equals `earlier` or can follow from it. A new base may number its increments from 1 again.
     pub fn continues(self, earlier: Mark) -> bool {
-        let numbers = (self.incremental, self.base);
-        let before = (earlier.incremental, earlier.base);
-        let none_fell = numbers.0 >= before.0 && numbers.1 >= before.1;
-        none_fell && (numbers != before || self.bytes >= earlier.bytes)
+        (self.base, self.incremental, self.bytes) >= (earlier.base, earlier.incremental, earlier.bytes)
     }
 }
 
@@ -57,6 +54,7 @@ mod tests {
             ("1.1.50", "1.2.0", true),
             ("2.2.50", "1.1.500", false),
             ("2.1.0", "1.2.0", false),
+            ("3.3.50", "4.1.0", true),
         ] {
             assert_eq!(mark(now).continues(mark(earlier)), continues, "{earlier} and then {now}");
         }

@@ -29,6 +29,13 @@ pub fn annotate_time(out: &mut Vec<u8>, unix_seconds: i64) {
 
 /// Prefix of the annotation that gives the replication offset of the following commands.
 const PLACE: &str = "#redoubt-place:";
+/// Prefix of the annotation that gives the replication offset which the preceding commands have reached.
+const FOLLOWS: &str = "#redoubt-follows:";
+
+/// Adds the line that tells a gap in the files from bytes of the stream that were left out on purpose. A place must follow it.
+pub fn annotate_follows(out: &mut Vec<u8>, offset: u64) {
+    out.extend_from_slice(format!("{FOLLOWS}{offset}\r\n").as_bytes());
+}
 
 /// Adds the line that says that the next command stands behind `offset` bytes of a replication stream. Everybody who
 /// reads the file passes over it.

@@ -36,12 +36,14 @@ pub struct Place {
     pub stream: [u8; 40],
     /// Bytes of it before the place.
     pub offset: u64,
+    /// The offset that the files must have reached before the place; 0 if they do not say.
+    pub follows: u64,
 }
 
 impl Place {
-    fn parse(line: &str) -> Option<Place> {
+    fn parse(line: &str, follows: u64) -> Option<Place> {
         let (stream, offset) = line.strip_prefix(super::PLACE)?.split_once(':')?;
-        Some(Place { stream: stream.as_bytes().try_into().ok()?, offset: offset.parse().ok()? })
+        Some(Place { stream: stream.as_bytes().try_into().ok()?, offset: offset.parse().ok()?, follows })
     }
 }
 
@@ -60,6 +62,7 @@ pub struct CommandReader<R> {
     intact: u64,
     in_multi: bool,
     timestamp: Option<(u64, i64)>,
+    follows: u64,
     place: Option<Place>,
     /// Found behind what was handed out last.
     failed: Option<Error>,
@@ -96,6 +99,7 @@ impl<R: Read> CommandReader<R> {
             in_multi: false,
             timestamp: None,
             place: None,
+            follows: 0,
             failed: None,
         }
     }
@@ -215,8 +219,12 @@ impl<R: Read> CommandReader<R> {
         let seconds = line.trim_end().strip_prefix("#TS:").and_then(|text| text.parse().ok());
         if let Some(seconds) = seconds {
             self.timestamp = Some((self.base + from as u64, seconds));
-        } else if let Some(place) = Place::parse(line.trim_end()) {
-            self.place = Some(place);
+        } else if let Some(offset) = line.trim_end().strip_prefix(super::FOLLOWS) {
+            self.follows = offset.parse().unwrap_or(0);
+        } else if let Some(place) = Place::parse(line.trim_end(), std::mem::take(&mut self.follows)) {
+            // Without a command in between, only the first place says what has preceded.
+            self.place =
+                Some(Place { follows: self.place.map_or(place.follows, |first| first.follows), ..place });
         }
     }
 

@@ -85,6 +85,8 @@ impl AofFileLoader<'_> {
         source.rewind().map_err(|error| self.io(error))?;
         if redoubt_persistence::rdb::begins(&magic) {
             self.snapshot(source, traced)?;
+        } else if self.size == 0 && self.entry.name.ends_with(".base.rdb") {
+            return Err(LoadError::Append(format!("{} is empty: it has lost its data", self.name())));
         } else {
             self.commands(source, 0, traced)?;
         }
@@ -178,7 +180,15 @@ impl AofFileLoader<'_> {
                 }
                 Err(error) => return Err(LoadError::Format { file: self.name(), error }),
             };
-            let (offset, place) = (chunk.offset, chunk.place);
+            let offset = chunk.offset;
+            if let Some(place) = chunk.place
+                && !traced.enter(self.shared, &place)
+            {
+                tracing::error!(
+                    "Writes are missing before byte {offset} of {}: an earlier file is damaged or older",
+                    self.name()
+                );
+            }
             buffer.clear();
             buffer.extend_from_slice(chunk.bytes);
             applier.feed(&mut buffer).map_err(|error| LoadError::Command {
@@ -186,9 +196,7 @@ impl AofFileLoader<'_> {
                 reason: error.kind,
                 offset: offset + (error.offset - before),
             })?;
-            if let Some(place) = place {
-                traced.go_on(&place.stream, place.offset);
-            }
+
             if applier.faults() > 0 {
                 traced.note_failure();
             }

@@ -38,7 +38,7 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
     if !shared.replication.is_watched() {
         RecoveryState::remove(&shared.place());
     }
-    let mut log = None;
+    let (mut log, mut origin) = (None, redoubt_links::Origin::default());
     match newest::find(shared)? {
         LoadSource::Nothing => {
             let directory = Directory::open(shared.folder(), file_name, folder_name);
@@ -56,7 +56,7 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
             shared.replication.claim_data(shared, &origin);
         }
         LoadSource::Log(mut directory) => {
-            let origin = append::load(shared, &mut directory)?;
+            origin = append::load(shared, &mut directory)?;
             shared.replication.restore_applied(shared, &origin);
             shared.replication.claim_data(shared, &origin);
             log = directory.is_named(file_name, folder_name).then_some(directory);
@@ -68,6 +68,7 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
             None => redoubt_files::aof::start_anew(shared),
         };
         begun.map_err(|error| LoadError::Append(error.to_string()))?;
+        shared.replication.leave_history(shared, &origin);
     }
     shared.loading.end();
     redoubt_engine::data::memory::flush_thread_cache();

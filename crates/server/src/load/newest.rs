@@ -5,7 +5,7 @@
 //! got when it was made. Where it does not, because another server made it, the times of the files decide.
 
 use super::LoadError;
-use redoubt_files::{AppendPosition, BESIDE_FIELD};
+use redoubt_files::{AppendPosition, BASE_FIELD, BESIDE_FIELD};
 use redoubt_links::Replicated;
 use redoubt_persistence::aof::{Directory, Mark, find_others};
 use redoubt_persistence::disk::{Folder, set_aside};
@@ -35,6 +35,8 @@ struct RdbCandidate {
     made: Option<i64>,
     modified: Option<i64>,
     beside: Option<AppendPosition>,
+    /// True if that position is known to be in this folder's append-only file, and not in another server's.
+    has_same_base: bool,
 }
 
 /// End position and modification time of an append-only file, which decide whether it is newer than the snapshot.
@@ -53,7 +55,9 @@ fn is_newer(log: &AofCandidate, snapshot: &RdbCandidate, appends: bool) -> bool 
         Some(AppendPosition::Idle(mark) | AppendPosition::Written(mark)) if log.mark.continues(mark) => {
             return true;
         }
-        Some(AppendPosition::Idle(mark) | AppendPosition::Written(mark)) if log.mark.is_short_of(mark) => {
+        Some(AppendPosition::Idle(mark) | AppendPosition::Written(mark))
+            if snapshot.has_same_base && log.mark.is_short_of(mark) =>
+        {
             return false;
         }
         _ => {}
@@ -74,19 +78,24 @@ pub(super) fn find(shared: &Replicated) -> Result<LoadSource, LoadError> {
     let (file_name, folder_name) = (&values.appendfilename, &values.appenddirname);
     let name = &values.load.dbfilename;
     let has_snapshot = folder.exists(name).map_err(|error| LoadError::Io { file: name.clone(), error })?;
-    let snapshot = has_snapshot.then(|| describe(&*folder, name));
+    let opened =
+        Directory::open(Arc::clone(&folder), file_name, folder_name).map_err(|error| error.to_string());
+    let base = opened.as_ref().ok().and_then(Directory::base_fingerprint);
+    let snapshot = has_snapshot.then(|| describe(&*folder, name, base));
     let mark = snapshot
         .and_then(|snapshot| snapshot.beside)
         .map(|(AppendPosition::Idle(mark) | AppendPosition::Written(mark))| mark);
-    let opened =
-        Directory::open(Arc::clone(&folder), file_name, folder_name).map_err(|error| error.to_string());
-    let log = match opened.and_then(|directory| check_whole(directory, mark)) {
+    let own_mark = mark.filter(|_| snapshot.is_some_and(|snapshot| snapshot.has_same_base));
+    // Files with a gap may have the newest data whatever `appendonly` is, unless the snapshot was saved after they were given up.
+    let is_given_up = matches!(snapshot.and_then(|snapshot| snapshot.beside), Some(AppendPosition::Idle(_)));
+    let is_needed = appends || (opened.is_ok() && !is_given_up);
+    let log = match opened.and_then(|directory| check_whole(directory, own_mark)) {
         Ok(directory) => match look(&directory) {
             // Loading it says what is wrong.
             Err(_) if appends => return Ok(LoadSource::Log(directory)),
             state => state.ok().flatten().map(|log| (directory, log)),
         },
-        Err(error) if appends => return Err(LoadError::Append(error)),
+        Err(error) if is_needed => return Err(LoadError::Append(error)),
         Err(error) => {
             tracing::warn!("The append-only file is not looked at, since appendonly is no: {error}");
             None
@@ -173,7 +182,7 @@ fn newest_other(
 }
 
 /// Reads the fields at the beginning of a snapshot. One that cannot be read says nothing; loading it says why.
-fn describe(folder: &dyn Folder, name: &str) -> RdbCandidate {
+fn describe(folder: &dyn Folder, name: &str, base: Option<String>) -> RdbCandidate {
     let modified = folder.modified(name).ok().flatten().and_then(unix_seconds);
     let mut snapshot = RdbCandidate { modified, ..RdbCandidate::default() };
     let Some(mut reader) =
@@ -186,6 +195,8 @@ fn describe(folder: &dyn Folder, name: &str) -> RdbCandidate {
             snapshot.made = std::str::from_utf8(&value).ok().and_then(|value| value.parse().ok());
         } else if field == BESIDE_FIELD.as_bytes() {
             snapshot.beside = AppendPosition::parse(&value);
+        } else if field == BASE_FIELD.as_bytes() {
+            snapshot.has_same_base = base.as_ref().is_some_and(|base| base.as_bytes() == value);
         }
     }
     snapshot
@@ -205,6 +216,7 @@ mod tests {
             made: some(made),
             modified: some(modified),
             beside: AppendPosition::parse(beside.as_bytes()),
+            has_same_base: false,
         }
     }
 

@@ -266,7 +266,8 @@ fn held_replies_end_in_an_error_when_no_copy_confirms() {
 #[test]
 fn plain_replicas_are_fed_too() {
     let (primary, follower) = pair(&[]);
-    let config = config_of(&[&[("port", "0"), ("replicaof", &format!("127.0.0.1 {}", primary.port()))]]);
+    let config =
+        config_of(&[&[("port", "0"), ("save", ""), ("replicaof", &format!("127.0.0.1 {}", primary.port()))]]);
     let plain = redoubt_server::Server::builder().config(config).start().expect("a free port");
     let mut client = connect(&plain);
     primary.line("SET k v");

@@ -26,7 +26,7 @@ const EXPORTED_NAMES: &[(&str, &[&str])] = &[
     ("Message", &["engine", "server"]),
     ("Node", &["consensus", "json"]),
     ("Operation", &["persistence", "store"]),
-    ("Options", &["persistence", "server"]),
+    ("Options", &["links", "persistence"]),
     ("Origin", &["engine", "links"]),
     ("Packed", &["store", "vectors"]),
     ("Place", &["config", "json", "persistence"]),

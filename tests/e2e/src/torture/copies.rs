@@ -240,8 +240,14 @@ impl CopiesRound<'_> {
         self.deployment.until("the replicas are disconnected", PATIENCE, |all| {
             all.ask(primary, &["CLIENT", "KILL", "TYPE", "replica"])
         })?;
+        let offset =
+            |all: &E2eDeployment, name| all.nodes[primary].field("replication", name).parse::<u64>().ok();
+        let sent = offset(&self.deployment, "master_repl_offset");
         self.fill()?;
         self.fill()?;
+        self.deployment.until("the backlog has moved on", PATIENCE, |all| {
+            (offset(all, "repl_backlog_first_byte_offset")? > sent? + 1).then_some(())
+        })?;
         self.deployment.nodes[replica].signal("CONT");
         self.deployment.until("a full sync begins", PATIENCE, |all| (full_syncs(all) > before).then_some(()))
     }
