@@ -94,6 +94,14 @@ impl TestServer {
         TestServer::launch(ServerKind::Ours, &our_program(), port, options)
     }
 
+    /// Starts this build of the server under test.
+    ///
+    /// # Panics
+    /// When it does not come up.
+    pub fn of_program(program: &Path, options: &[(&str, &str)]) -> TestServer {
+        TestServer::launch(ServerKind::Ours, program, free_port(), options)
+    }
+
     fn launch(kind: ServerKind, program: &Path, port: u16, options: &[(&str, &str)]) -> TestServer {
         let folder = TestDir::empty();
         let mut node = TestNode::new(program, (Ipv4Addr::LOCALHOST, port), folder.0.clone());

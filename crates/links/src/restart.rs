@@ -36,6 +36,8 @@ pub struct Origin {
     file: Vec<u8>,
     /// The position after which the data differ from the deployment's: by a failed command, a gap, or a single server's writes.
     intact_until: Option<ShardPosition>,
+    /// True once the append-only file shows that its writer has tracked the stream: by a base of its own, or by a place.
+    is_tracked: bool,
 }
 
 impl Origin {
@@ -46,6 +48,7 @@ impl Origin {
             b"repl-id" => self.id = ReplId::parse(value),
             b"repl-offset" => self.offset = number(),
             b"redoubt-epoch" => self.epoch = number().unwrap_or(0),
+            b"aof-base" => self.is_tracked = value == b"1",
             b"redoubt-intact" => self.intact_until = read_position(value),
             b"redoubt-shard" => self.shard = read_shard(value),
             b"redoubt-source" => self.outside = OutsideStream::parse(value).unwrap_or_default(),
@@ -67,8 +70,12 @@ impl Origin {
 
     /// Goes on at a place that the append-only file names. Returns false if commands are missing before it.
     pub fn enter(&mut self, shared: &Replicated, place: &Place) -> bool {
+        self.is_tracked = true;
         if place.stream == NO_STREAM {
-            self.note_failure();
+            // After a rewrite by that single server, the files have no position that could end here.
+            if self.offset.is_some() {
+                self.note_failure();
+            }
             return true;
         }
         // The keys that a node has brought into its deployment have no position.
@@ -80,6 +87,19 @@ impl Origin {
         }
         self.go_on(&place.stream, place.offset);
         is_whole
+    }
+
+    /// Drops the position of a base file that a plain replica has received from its primary. Such a server names no places, so
+    /// the commands that follow are not known to be the stream.
+    pub fn forget_untracked(&mut self) {
+        if !self.is_tracked {
+            (self.id, self.offset, self.epoch, self.intact_until) = (None, None, 0, None);
+        }
+    }
+
+    /// True if a deployment has written the data.
+    pub fn has_epoch(&self) -> bool {
+        self.epoch != 0
     }
 
     /// Sets the epoch to the one that a later record named; `None` leaves it unchanged.

@@ -157,12 +157,12 @@ missed! {
     rule_9_hold_on_handover: HoldOnHandover in 0..500;
     rule_10_hung_data_plane: Stall in 0..1_000;
     rule_2_a_leader_by_transfer_waits: TransferWait in 0..1_000;
-    rule_2_decisions_need_a_mandate: Mandate in 10..40;
+    rule_2_decisions_need_a_mandate: Mandate in 70..100;
     rule_4_an_offer_counts: OfferCounts in 0..500;
     rule_4_alone_it_holds_replies_too: HoldAlone in 1_970..2_000;
     rule_3_replies_leave_only_when_released: OnlyReleased in 570..620;
     rule_6_discard_under_a_new_incarnation: DiscardByEntry in 0..200;
-    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in 890..920;
+    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in 1_020..1_050;
     slots_that_change_hands_are_held: MoveHolds in 0..20;
     what_may_still_count_is_kept: OpenMoves in 0..100;
 }

@@ -117,6 +117,8 @@ fn an_emptied_base_file_is_refused() {
     let mut server = crashed("PING");
     edit(&aof_file(&server, ".base.rdb"), Vec::clear);
     assert_refuses(&mut server, "2.base.rdb is empty");
+    let mut tool = std::process::Command::new(&server.program[0]);
+    assert!(!tool.arg("--check-aof").arg(aof_file(&server, ".manifest")).output().unwrap().status.success());
 }
 
 #[test]

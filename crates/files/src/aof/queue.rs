@@ -80,6 +80,10 @@ impl Consumer for AofQueue {
     fn append(&self, offset: u64, frames: &[u8]) {
         let mut inner = self.inner.lock();
         if NOT_DATA.contains(&frames) {
+            if inner.expected.is_none() {
+                // A SELECT of `begin` at the end of the file would count as a part of the stream.
+                inner.annotate_position(offset, 0);
+            }
             inner.current.end = offset + frames.len() as u64;
             inner.current.passed = true;
             self.filled.notify_one();

@@ -168,6 +168,9 @@ impl AofFileCheck<'_> {
         let opened = cannot_open(self.path);
         let file = File::open(self.path).map_err(&opened)?;
         let size = file.metadata().map_err(&opened)?.len();
+        if size == 0 && self.shown.ends_with(".base.rdb") {
+            return Err(format!("{} is empty: it has lost its data", self.shown));
+        }
         if size == 0 {
             return Ok(true);
         }

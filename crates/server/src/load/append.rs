@@ -14,6 +14,7 @@ use std::time::Instant;
 
 /// Bytes that tell an RDB file.
 const MAGIC_BYTES: u64 = 6;
+const SELECT: &[u8] = b"*2\r\n$6\r\nSELECT\r\n";
 
 /// Loads all files in the append-only directory. A single file of Redis before version 7 is moved into it first. Returns the
 /// replication id and offset of the data, as far as the files record them.
@@ -113,6 +114,9 @@ impl AofFileLoader<'_> {
         loaded.aux.iter().for_each(|(name, value)| traced.note(name, value));
         // Records that follow may say something else.
         self.shared.replication.note_outside(*traced.outside());
+        if !traced.has_epoch() {
+            traced.forget_untracked();
+        }
         super::remember_scripts(self.shared, &loaded);
         let Loaded { bytes, .. } = loaded;
         let rest = loaded.rest.clone();
@@ -181,6 +185,8 @@ impl AofFileLoader<'_> {
                 Err(error) => return Err(LoadError::Format { file: self.name(), error }),
             };
             let offset = chunk.offset;
+            // A node names a place before its first command, except for a SELECT.
+            let is_data = chunk.commands > usize::from(chunk.bytes.starts_with(SELECT));
             if let Some(place) = chunk.place
                 && !traced.enter(self.shared, &place)
             {
@@ -203,6 +209,9 @@ impl AofFileLoader<'_> {
             traced.said(self.shared.replication.take_said());
             traced.pass((applier.position() - before) as i64);
             traced.select(applier.db());
+            if is_data && self.entry.kind == FileKind::Incremental {
+                traced.forget_untracked();
+            }
             self.shared.loading.advance(self.before + reader.position());
             if *self.shared.stop.borrow() {
                 return Err(LoadError::Stopped);

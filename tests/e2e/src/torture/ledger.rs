@@ -82,7 +82,8 @@ pub(super) fn on_disk(node: &TestNode) -> Result<Vec<u64>> {
         Command::new("cp").arg("-a").arg(node.dir.join(".")).arg(&copy.0).status()?.success(),
         "the folder was not copied"
     );
-    let server = TestServer::ours(&[("dir", copy.path())]);
+    let server =
+        TestServer::of_program(node.program.last().context("a program")?.as_ref(), &[("dir", copy.path())]);
     numbers(&server.client().call(&["LRANGE", KEY, "0", "-1"])).context("the list in a folder")
 }
 
