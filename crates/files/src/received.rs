@@ -130,7 +130,7 @@ impl Write for ReceivedSnapshot {
 
 impl Drop for ReceivedSnapshot {
     fn drop(&mut self) {
-        // It has another name by now, or is left to `remove_abandoned`.
+        // The file has another name by now, or is left to `remove_abandoned`.
         let _ = self.folder.remove(&self.name);
     }
 }

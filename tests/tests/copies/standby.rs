@@ -97,7 +97,7 @@ fn the_snapshot_of_an_interrupted_import_is_removed_after_a_later_import() {
 fn a_source_that_has_lost_its_data_is_copied_only_on_command() {
     let mut source = TestServer::ours(EVERYSEC);
     let (mut standby, _) = standby_of(&source, EVERYSEC);
-    // It restarts with its data and a new replication id, which is no reason to stop.
+    // The source restarts with its data and a new replication id, which is no reason to stop.
     source.kill();
     source.start();
     assert_eq!(keys(&source), 1000);

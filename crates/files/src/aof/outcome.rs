@@ -33,7 +33,7 @@ pub(super) fn ended(shared: &Storage, first: bool, outcome: Result<(), String>) 
                 if let Some(appender) = &running.appender {
                     shared.log.switch(&appender.hold, shared.aof.policy().holds(shared));
                 }
-                // What is synced is safe from now on. Whoever waits for that takes `running` under its own lock.
+                // Synced writes are safe from now on. The threads that wait for them take `running` under their own lock.
                 drop(state);
                 shared.lineage.synced();
             }

@@ -63,7 +63,7 @@ impl Controller {
         let candidate = chosen.ok_or(FailoverBlocker::ForCandidate)?.process;
         match self.topology.current_in_sync(shard).next() {
             None => Ok(ShardChange::Recover { candidate }),
-            // It has every acknowledged write, so it is in sync, and an ordinary failover follows.
+            // The candidate has every acknowledged write, so it is in sync, and an ordinary failover follows.
             Some(_) if complete.is_some() => {
                 Ok(ShardChange::Grow { version: shard.version, member: candidate })
             }

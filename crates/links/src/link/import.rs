@@ -276,7 +276,7 @@ impl<'a> SnapshotImporter<'a> {
     fn append(&mut self, frames: &[u8], db: usize) -> u64 {
         self.appended += frames.len();
         let log = &self.shared.log;
-        // Nobody else appends meanwhile.
+        // No other thread appends meanwhile.
         if self.db.replace(db) != Some(db) {
             let mut select = Vec::new();
             frame(&mut select, &[b"SELECT", itoa::Buffer::new().format(db).as_bytes()]);
