@@ -118,6 +118,12 @@ impl Simulation {
     /// Proposes to move this machine's node to another shard, as CLUSTER REPLICATE does.
     fn resettle(&mut self, machine: usize, shard: ShardId) {
         let Some(process) = self.machines[machine].process() else { return };
+        // Without the replacement of a lost disk, its shard could be left with no node at all.
+        let is_lost = |node| !self.machines.iter().any(|machine| machine.id() == Some(node));
+        let own = self.oracle.topology.shard_of(process.node);
+        if own.is_some_and(|(_, own)| own.replicas.iter().copied().any(is_lost)) {
+            return;
+        }
         let entry = TopologyEntry::Resettle { process, shard };
         let leader = self.raft_leader();
         self.step(leader, |machine, now, rng, step| machine.propose(now, entry, rng, step));

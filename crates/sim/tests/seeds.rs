@@ -10,7 +10,7 @@ const SEEDS: u64 = 3_000;
 /// Seeds beyond those that once failed.
 const REGRESSIONS: &[u64] = &[12_852, 47_962, 118_932, 502_211, 645_881, 1_083_402];
 /// The same, with several shards.
-const SHARDED_REGRESSIONS: &[u64] = &[1131, 2541, 3991, 10_493];
+const SHARDED_REGRESSIONS: &[u64] = &[1131, 2541, 3991, 10_493, 11_714];
 /// The same, while slots move.
 const MOVING_REGRESSIONS: &[u64] = &[10_222];
 

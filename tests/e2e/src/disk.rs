@@ -79,10 +79,10 @@ impl SmallDisk {
         self.fail()?;
         run(Command::new("umount").arg(&self.dir))?;
         // The mount namespace of another test may keep the failed file system alive, and the same image would lead to it again.
-let (image, copy) = (self.dir.with_extension("disk"), self.dir.with_extension("copy"));
-run(Command::new("cp").arg("--sparse=always").arg(&image).arg(&copy))?;
-fs::rename(copy, &image)?;
-run(Command::new("mount").args(["-o", "loop"]).arg(image).arg(&self.dir))
+        let (image, copy) = (self.dir.with_extension("disk"), self.dir.with_extension("copy"));
+        run(Command::new("cp").arg("--sparse=always").arg(&image).arg(&copy))?;
+        fs::rename(copy, &image)?;
+        run(Command::new("mount").args(["-o", "loop"]).arg(image).arg(&self.dir))
     }
 
     /// Goes on with what waited; nothing, if it is not frozen.
