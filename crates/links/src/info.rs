@@ -14,6 +14,10 @@ pub fn print(shared: &Replicated, values: &Values, role: &ReportedRole, page: &m
         link.print(shared, values, page);
     } else if let ReportedRole::Lonely { host, port } = role {
         print_without_link(host, *port, shared, values, page);
+    } else if *role == ReportedRole::Replica {
+        // The role changes a moment before the link starts.
+        let (host, port) = values.replication.replicaof.split_once(' ').unwrap_or(("?", "0"));
+        print_without_link(host, port.parse().unwrap_or(0), shared, values, page);
     }
     replication.print_replicas(values, page);
     page.field("master_failover_state", replication.failover.state());
