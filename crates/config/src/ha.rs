@@ -3,6 +3,7 @@
 use super::Config;
 use super::cluster::ClusterValues;
 use redoubt_ha::{TimeSpan, Timing};
+use std::time::Duration;
 
 /// Handling of a client's command on a node that is not the primary (`ha-route`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +37,12 @@ pub struct HaValues {
     pub sentinel_port: u16,
     /// The Sentinel port asks for the server's password.
     pub sentinel_auth: bool,
+    /// 0: no service port.
+    pub service_port: u16,
+    /// Time in which balancers notice that a stopping node is unready.
+    pub drain_delay: Duration,
+    /// Time after which a draining connection runs no more requests.
+    pub drain_timeout: Duration,
     /// Everything that follows from `ha-node-timeout` and the other timeouts.
     pub timing: Timing,
     /// True if this node votes and holds no data.
@@ -65,6 +72,9 @@ impl Config {
             // Sentinel clients know one primary.
             sentinel_port: if self.flag("cluster-enabled") { 0 } else { self.number("ha-sentinel-port") },
             sentinel_auth: self.flag("ha-sentinel-auth"),
+            service_port: self.number("ha-service-port"),
+            drain_delay: self.drain_delay(),
+            drain_timeout: Duration::from_millis(self.number("ha-drain-timeout")),
             timing: self.timing(),
             is_witness: self.flag("ha-witness"),
             route: match self.choice("ha-route") {
@@ -97,6 +107,12 @@ impl Config {
             true => cluster.founders().max(expect),
             false => expect,
         }
+    }
+
+    fn drain_delay(&self) -> Duration {
+        // Without an HTTP port no balancer can ask `/readyz`.
+        let automatic = if self.number::<u16>("http-port") == 0 { 0 } else { 3000 };
+        Duration::from_millis(u64::try_from(self.number::<i64>("ha-drain-delay")).unwrap_or(automatic))
     }
 
     fn bus_port(&self) -> u16 {

@@ -39,6 +39,12 @@ pub struct ForwardingState {
     pub flushes_before: usize,
 }
 
+/// Returns what this node does with the client's calls for other nodes. On the service port it claims to be the primary, so it
+/// always forwards them.
+pub(crate) fn routing_of(client: &Client, values: &Values) -> Routing {
+    if client.has(flag::SERVICE) { Routing::Forward } else { values.ha.route }
+}
+
 impl ForwardingState {
     /// Handles RESET. A connection on which another node forwards clients stays one.
     pub fn reset(&mut self) {
@@ -47,8 +53,8 @@ impl ForwardingState {
     }
 
     /// True if this client's calls for other nodes are forwarded instead of redirected.
-    pub fn forwards(&self, values: &Values) -> bool {
-        values.ha.route == Routing::Forward && !self.is_forwarded
+    pub fn forwards(&self, client: &Client, values: &Values) -> bool {
+        routing_of(client, values) == Routing::Forward && !self.is_forwarded
     }
 
     /// True if the client may send the commands that exist for nodes. Nodes of earlier versions may log in with

@@ -21,7 +21,7 @@ pub mod users;
 pub mod witness;
 
 pub use info::print;
-pub use role::reported_role;
+pub use role::{reported_role, shows_sole_primary};
 pub use route_call::{down, route_call};
 pub use secrets::SecretFiles;
 pub use secrets::follow as follow_secrets;

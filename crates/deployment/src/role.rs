@@ -2,6 +2,7 @@
 
 use super::Shared;
 use super::ha::{Role, View};
+use redoubt_engine::client::{Client, flag};
 use redoubt_ha::TimeSpan;
 use redoubt_links::ReportedRole;
 
@@ -14,6 +15,12 @@ pub fn reported_role(shared: &Shared) -> ReportedRole {
         // A lease may be over before anybody has drawn the consequences.
         Some(ha) => in_deployment(&ha.view(), ha.gate.lease_left() > TimeSpan(0), linked()),
     }
+}
+
+/// True if this client is shown a primary without replicas. A deployment that follows another server takes no writes, so it
+/// shows its real roles on the service port too.
+pub fn shows_sole_primary(shared: &Shared, client: &Client) -> bool {
+    client.has(flag::SERVICE) && shared.replication.shown_outside().is_none()
 }
 
 fn in_deployment(view: &View, is_live: bool, linked: bool) -> ReportedRole {

@@ -1,6 +1,6 @@
 //! Collects the facts for `routing`, and carries out its decision for a call that the session admits.
 
-use super::forwarding_state::ForwardingState;
+use super::forwarding_state::{ForwardingState, routing_of};
 use super::ha::{Route, View};
 use super::routing::{CallTraits, ClientTraits, LATE, Placement, place, place_in_cluster};
 use super::{Shared, cluster};
@@ -55,18 +55,19 @@ impl<'p> CallRouter<'p> {
             return Ok(Placement::SendBack { may_serve: false });
         }
         let (call, client) = (traits_of_call(session, command, slot), self.traits_of_client(session));
+        let routing = routing_of(session.client(), values);
         let Some(slot) = slot else {
             // A primary that got a published message from its replica would send it to all nodes again.
             if session.subscriber().is_restricted() || state.tells_messages {
                 return Ok(Placement::Here);
             }
-            return Ok(place(call, client, self.route.get_or_init(|| view.route()), values.ha.route));
+            return Ok(place(call, client, self.route.get_or_init(|| view.route()), routing));
         };
         if let Some(placement) = cluster::place_while_moving(shared, state, session, slot)? {
             return Ok(placement);
         }
         let route = cluster::slot_route(shared, state, session, (command, call), (view, slot), values)?;
-        Ok(place_in_cluster(call, client, route, values.ha.route))
+        Ok(place_in_cluster(call, client, route, routing))
     }
 
     fn traits_of_client(&self, session: &Session) -> ClientTraits {

@@ -20,6 +20,19 @@ pub fn print(shared: &Replicated, values: &Values, role: &ReportedRole, page: &m
         print_without_link(host, port.parse().unwrap_or(0), shared, values, page);
     }
     replication.print_replicas(values, page);
+    print_history(shared, values, page);
+}
+
+/// Prints the section of a primary that has no replicas, whatever this server is.
+pub fn print_as_sole_primary(shared: &Replicated, values: &Values, page: &mut InfoPage) {
+    page.field("role", "master");
+    page.field("connected_slaves", 0);
+    print_history(shared, values, page);
+}
+
+/// Prints the fields about the stream and the backlog.
+fn print_history(shared: &Replicated, values: &Values, page: &mut InfoPage) {
+    let replication = &shared.replication;
     page.field("master_failover_state", replication.failover.state());
     let history = *replication.history.lock();
     page.field("master_replid", history.id());

@@ -60,7 +60,7 @@ pub(crate) use feed::Feed;
 pub use feed::Refill;
 pub use history_tag::HISTORY_BITS;
 pub use import_file::ImportFileKeeper;
-pub use info::print;
+pub use info::{print, print_as_sole_primary};
 pub use link::ReplicaofOutcome;
 pub use node_login::{NodeCredentials, NodeLogin};
 pub use restart::Origin;

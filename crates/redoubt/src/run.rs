@@ -5,7 +5,7 @@ use redoubt_server::config::{Config, Values};
 use redoubt_server::ha::{Founders, WorkloadFollower};
 use redoubt_server::load::LoadError;
 use redoubt_server::shared::Shared;
-use redoubt_server::snapshot::{Shutdown, shut_down};
+use redoubt_server::snapshot::{Shutdown, release_clients, shut_down};
 use redoubt_server::{Handle, Server, StartError, logging, process, supervisor};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
@@ -156,7 +156,9 @@ fn handle_signals(
         let (shared, again, follower) = (Arc::clone(shared), Arc::clone(&ending), follower.cloned());
         let end = move || {
             if let Some(follower) = &follower {
-                follower.prepare_stop(|| how.now || shared.snapshots.ending.hurried.load(Relaxed));
+                let is_hurried = || how.now || shared.snapshots.ending.hurried.load(Relaxed);
+                release_clients(&shared, is_hurried);
+                follower.prepare_stop(is_hurried);
             }
             if shut_down(&shared, how).is_err() {
                 follower.iter().for_each(|follower| follower.cancel_stop());

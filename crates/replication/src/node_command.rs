@@ -50,10 +50,12 @@ pub enum NodeCommand {
     InEffect,
     /// `<deployment> lru|lfu <report>`: the idle times or frequencies of keys on the primary.
     KeyUse,
+    /// `<deployment>`: answered with `<node> <port>`, the port at which clients reach the receiver as a Sentinel.
+    SentinelPort,
 }
 
 /// Each verb with its option in version 0. The last one is only received.
-const VERBS: [(NodeCommand, &str); 16] = [
+const VERBS: [(NodeCommand, &str); 17] = [
     (NodeCommand::Member, "redoubt-member"),
     (NodeCommand::Forward, "redoubt-relay"),
     (NodeCommand::User, "redoubt-user"),
@@ -69,6 +71,7 @@ const VERBS: [(NodeCommand, &str); 16] = [
     (NodeCommand::Client, "redoubt-client"),
     (NodeCommand::InEffect, "redoubt-in-effect"),
     (NodeCommand::KeyUse, "redoubt-key-use"),
+    (NodeCommand::SentinelPort, "redoubt-sentinel-port"),
     (NodeCommand::SlotStream, "redoubt-slots"),
 ];
 

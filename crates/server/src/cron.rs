@@ -1,6 +1,7 @@
 //! Periodic work: active expiry, memory figures, `maxmemory-clients`. On a thread of its own, since it waits for
 //! partitions that a slow command may hold for long; it holds none for long itself.
 
+use crate::drain::ShownRoles;
 use redoubt_config::Values;
 use redoubt_deployment::Shared;
 use redoubt_deployment::cluster::{
@@ -72,7 +73,7 @@ fn run(shared: &Arc<Shared>) {
     let (mut indexer, mut reconciler) = (IndexBuilder::default(), IndexReconciler::default());
     let (mut defragmenter, mut key_use) = (Defragmenter::default(), KeyUseSender::default());
     let (mut quiet, mut libraries) = (IdleDetector::default(), LibraryFetcher::default());
-    let mut import_file = ImportFileKeeper::default();
+    let (mut import_file, mut roles) = (ImportFileKeeper::default(), ShownRoles::default());
     // Whether the last look found anything that will expire.
     let mut may_expire = true;
     let mut totals = shared.totals();
@@ -89,6 +90,7 @@ fn run(shared: &Arc<Shared>) {
         redoubt_system::process::grown_to(shared.memory.used());
         // Roles change. What the system refuses has been logged.
         let _ = redoubt_system::process::keep_oom_score(&values, shared.follows());
+        roles.close_stale_clients(shared);
         redoubt_files::aof::rewrite::look(shared);
         shared.aof.bound(shared);
         indexer.look(shared);

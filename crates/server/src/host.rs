@@ -71,7 +71,7 @@ impl Host for ClientState {
 
     fn spreads(&self, session: &Session, (command, args): (&Command, &Args<'_>), values: &Values) -> bool {
         let is_free = session.multi().is_none() && !session.client().has(flag::TRACKING);
-        self.forwarding.forwards(values) && is_free && may_split(command, args)
+        self.forwarding.forwards(session.client(), values) && is_free && may_split(command, args)
     }
 
     fn published(&mut self, channel: &[u8], message: &[u8]) {

@@ -51,6 +51,7 @@
 //! for Redoubt's own tools; they stay where they are, but nobody else should need them.
 
 mod cron;
+mod drain;
 mod embed;
 mod host;
 mod http;
@@ -104,6 +105,7 @@ pub mod shared {
 /// Snapshots of the data, and the end of the server.
 #[doc(hidden)]
 pub mod snapshot {
+    pub use crate::drain::release_clients;
     pub use crate::shutdown::{Shutdown, shut_down};
     pub use redoubt_files::snapshot::*;
 }

@@ -13,7 +13,7 @@ use redoubt_deployment::{SecretFiles, Shared, follow_secrets};
 use redoubt_engine::client::flag;
 use redoubt_persistence::disk::Folder;
 use redoubt_store::Garbage;
-use redoubt_system::listen::{self, BoundListeners, ListenAddresses, Listeners, RebindRequest};
+use redoubt_system::listen::{self, ClientListeners, ClientPort, ListenAddresses, Listeners, RebindRequest};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -96,8 +96,8 @@ impl Builder {
         let users = self.config.users().map_err(|why| StartError::Listen(std::io::Error::other(why)))?;
         let mut listeners = listen::open(&values).map_err(StartError::Listen)?;
         let http = std::mem::take(&mut listeners.http);
-        let addresses: Vec<SocketAddr> = listeners.tcp.iter().filter_map(|l| l.local_addr().ok()).collect();
-        let port = announced_port([&listeners.tcp, &listeners.tls]);
+        let addresses = addresses_of(&listeners.clients, ClientPort::Plain).collect();
+        let port = announced_port(&listeners.clients);
         let (garbage, to_drop) = std::sync::mpsc::channel();
         let shared = Arc::new(Shared::new(self.config, garbage, values.io_threads));
         let refused = |why| StartError::Listen(std::io::Error::other(why));
@@ -423,7 +423,7 @@ async fn control(
     let mut tasks = JoinSet::new();
     let mut tcp = JoinSet::new();
     let backlog = shared.values().tcp_backlog;
-    let mut addresses = ListenAddresses::of([&listeners.tcp, &listeners.sentinel, &listeners.tls], backlog);
+    let mut addresses = ListenAddresses::of(&listeners.clients, backlog);
     if ha.is_some() {
         tasks.spawn(redoubt_deployment::forward::watch(Arc::clone(&shared)));
         tasks.spawn(redoubt_deployment::witness::tap_primary(Arc::clone(&shared)));
@@ -431,9 +431,7 @@ async fn control(
     let ha = ha.map(|ha| tokio::spawn(ha.run()));
     tasks.spawn(redoubt_deployment::sentinel::watch(Arc::clone(&shared)));
     redoubt_deployment::ha::know_oneself(&shared).await;
-    accept_on(&mut tcp, listeners.tcp, 0, &workers);
-    accept_on(&mut tcp, listeners.sentinel, flag::SENTINEL, &workers);
-    accept_on(&mut tcp, listeners.tls, flag::TLS, &workers);
+    accept_on(&mut tcp, listeners.clients, &workers);
     if let Some(socket) = listeners.unix {
         let path = shared.values().unixsocket.clone().unwrap_or_default().display().to_string();
         match tokio::net::UnixListener::from_std(socket) {
@@ -475,23 +473,35 @@ async fn control(
 }
 
 /// The port that others are told: the TLS port if there is no other, as in Redis.
-fn announced_port(sockets: [&[std::net::TcpListener]; 2]) -> usize {
-    let port = |socket: &std::net::TcpListener| socket.local_addr().ok().map(|address| address.port());
-    sockets.into_iter().flatten().find_map(port).map_or(0, usize::from)
+fn announced_port(sockets: &ClientListeners) -> usize {
+    let mut addresses =
+        addresses_of(sockets, ClientPort::Plain).chain(addresses_of(sockets, ClientPort::Tls));
+    addresses.next().map_or(0, |address| usize::from(address.port()))
+}
+
+fn addresses_of(sockets: &ClientListeners, wanted: ClientPort) -> impl Iterator<Item = SocketAddr> {
+    sockets.iter().filter(move |(kind, _)| *kind == wanted).filter_map(|(_, socket)| socket.local_addr().ok())
 }
 
 /// Opens listeners on these TCP addresses and starts accepting. If one cannot be opened, none is used.
 fn listen_on(tasks: &mut JoinSet<()>, addresses: &ListenAddresses, workers: &Workers) -> std::io::Result<()> {
-    let BoundListeners { clients, sentinel, tls } = addresses.open()?;
-    workers.shared().port.store(announced_port([&clients, &tls]), Relaxed);
-    accept_on(tasks, clients, 0, workers);
-    accept_on(tasks, sentinel, flag::SENTINEL, workers);
-    accept_on(tasks, tls, flag::TLS, workers);
+    let (sockets, shared) = (addresses.open()?, workers.shared());
+    // A server that closes its ports in order to stop keeps its address.
+    if !shared.snapshots.ending.is_final.load(Relaxed) {
+        shared.port.store(announced_port(&sockets), Relaxed);
+    }
+    accept_on(tasks, sockets, workers);
     Ok(())
 }
 
-fn accept_on(tasks: &mut JoinSet<()>, sockets: Vec<std::net::TcpListener>, flags: u32, workers: &Workers) {
-    for socket in sockets {
+fn accept_on(tasks: &mut JoinSet<()>, sockets: ClientListeners, workers: &Workers) {
+    for (kind, socket) in sockets {
+        let flags = match kind {
+            ClientPort::Plain => 0,
+            ClientPort::Tls => flag::TLS,
+            ClientPort::Sentinel => flag::SENTINEL,
+            ClientPort::Service => flag::SERVICE,
+        };
         match tokio::net::TcpListener::from_std(socket) {
             Ok(listener) => {
                 tasks.spawn(accept::accept_tcp(listener, flags, workers.clone()));

@@ -1,12 +1,15 @@
-//! The end of the server: writes wait, replicas take what they lack, the data is saved where it is to be, then
-//! everything stops.
+//! The end of the server: writes wait, replicas take what they lack, the data is saved where it is to be, the
+//! connections close, then everything stops.
 //! <https://redis.io/docs/latest/commands/shutdown/>
 
+use crate::drain::{await_balancers, close_connections, is_application};
 use redoubt_clock::steady_ms;
 use redoubt_deployment::Shared;
 use redoubt_deployment::forward::linger;
+use redoubt_engine::client::{Client, flag};
 use redoubt_engine::commit::drain::WriteHold;
 use redoubt_files::snapshot;
+use redoubt_system::listen::stop_listening;
 use redoubt_system::supervisor;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -58,6 +61,7 @@ pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     if let Some(ha) = &shared.ha {
         loop {
             let is_copied = await_copies(shared, how);
+            await_balancers(shared, || how.now || state.is_aborted() || state.hurried.load(Relaxed));
             ha.leave();
             // A node that has just restarted may still have counted as a copy.
             if !is_copied || !ha.view().holds_last_copy() {
@@ -67,7 +71,7 @@ pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
         linger(shared);
     }
     let hold = WriteHold::new(shared);
-    let outcome = prepare(shared, how);
+    let outcome = prepare(shared, how).map(|have_calls_ended| close_clients(shared, how, have_calls_ended));
     state.running.store(false, Relaxed);
     state.hurried.store(false, Relaxed);
     if outcome.is_ok() {
@@ -80,10 +84,26 @@ pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     outcome
 }
 
+/// Stops accepting, and closes each connection after its replies. This is the last step, because all others can be aborted.
+fn close_clients(shared: &Shared, how: Shutdown, have_calls_ended: bool) {
+    let (state, values) = (&shared.snapshots.ending, shared.values());
+    state.is_final.store(true, Relaxed);
+    if let Some(Err(error)) = shared.control.get().map(|control| stop_listening(&control, GRACE)) {
+        tracing::debug!("The ports stay open until the end: {error}");
+    }
+    let is_hurried = || how.now || state.hurried.load(Relaxed) || !have_calls_ended;
+    // Writes no longer run here, so only a node that forwards them has a reason to take more requests.
+    let forwards = shared.ha.is_some() && !shared.serves() && !is_hurried();
+    let timeout = if forwards { values.ha.drain_timeout } else { Duration::ZERO };
+    let is_chosen = |client: &Client| is_application(client) || client.has(flag::FORWARDED);
+    let grace = || if is_hurried() { GRACE } else { values.shutdown_timeout.max(GRACE) };
+    close_connections(shared, is_chosen, timeout, grace);
+}
+
 /// Cancels a shutdown. False if none is under way.
 pub(crate) fn abort(shared: &Shared) -> bool {
     let state = &shared.snapshots.ending;
-    let running = state.running.load(Relaxed);
+    let running = state.running.load(Relaxed) && !state.is_final.load(Relaxed);
     if running {
         state.aborted.store(true, Relaxed);
         shared.snapshots.cancel();
@@ -190,7 +210,8 @@ fn await_base(shared: &Shared) {
     }
 }
 
-fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
+/// Makes the data safe. Returns true if all calls that ran here have ended.
+fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<bool, ()> {
     let state = &shared.snapshots.ending;
     let aborted = || state.is_aborted();
     state.save_failed.store(false, Relaxed);
@@ -236,5 +257,5 @@ fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
         tracing::info!("The shutdown was taken back");
         return Err(());
     }
-    Ok(())
+    Ok(is_drained)
 }

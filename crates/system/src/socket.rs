@@ -99,6 +99,41 @@ impl Socket {
         read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
+    /// Returns the TCP socket below; none before a TLS handshake has ended.
+    fn tcp(&self) -> Option<SockRef<'_>> {
+        match self {
+            Socket::Tcp(stream) => Some(stream.into()),
+            Socket::Tls(socket) => socket.socket().map(SockRef::from),
+            Socket::Unix(_) | Socket::Unknown(_) | Socket::Memory(_) => None,
+        }
+    }
+
+    /// True if bytes have arrived over TCP that were not read yet.
+    pub fn has_unread(&self) -> bool {
+        self.tcp().is_some_and(|socket| matches!(socket.peek(&mut [MaybeUninit::uninit()]), Ok(1)))
+    }
+
+    /// Makes Linux keep the end of what is written next until the shutdown, so that both leave in one packet.
+    pub fn cork(&self) {
+        #[cfg(target_os = "linux")]
+        if let Some(Err(error)) = self.tcp().map(|socket| socket.set_tcp_cork(true)) {
+            tracing::debug!("A connection ends in a packet of its own: {error}");
+        }
+    }
+
+    /// Returns the number of written bytes that the peer has not acknowledged; 0 where that is unknown.
+    pub fn unacknowledged(&self) -> usize {
+        let mut bytes: libc::c_int = 0;
+        if let Some(socket) = self.tcp() {
+            // SAFETY: the descriptor is open, and this request writes one `c_int`, or nothing if it fails.
+            #[allow(unsafe_code)]
+            unsafe {
+                libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes);
+            }
+        }
+        usize::try_from(bytes).unwrap_or(0)
+    }
+
     /// Returns the file descriptor; -1 if there is none.
     pub fn fd(&self) -> i32 {
         match self {

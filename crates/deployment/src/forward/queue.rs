@@ -46,6 +46,9 @@ const ANSWERED_BYTES_KEPT: usize = 64 * 1024;
 pub struct RequestTraits {
     /// Replies that come before the one that answers it, and go to nobody.
     pub skips: usize,
+    /// True for a transaction whose MULTI and queued commands are unanswered too. The client gets their usual replies just before
+    /// that of EXEC, so until then the whole can be sent again.
+    pub confirms_skipped: bool,
     /// The client wants no reply.
     pub muted: bool,
     /// True if the request is read-only, and so safe to retry.
@@ -62,6 +65,26 @@ struct ForwardedRequest {
     traits: RequestTraits,
     /// Error that answers the request when its turn comes. Its bytes are already dropped.
     error: Option<&'static str>,
+}
+
+impl ForwardedRequest {
+    /// Writes the replies that the client gets before the one that answers this request.
+    #[inline]
+    fn confirm_skipped(&self, out: &mut Output) {
+        if self.traits.confirms_skipped {
+            let mut reply = Reply::new(&mut out.buffer, false);
+            reply.ok();
+            (1..self.traits.skips).for_each(|_| reply.simple("QUEUED"));
+        }
+    }
+
+    /// Answers the request with its own error, or else with this one.
+    fn fail(&self, text: &str, out: &mut Output) {
+        if !self.traits.muted {
+            self.confirm_skipped(out);
+            Reply::new(&mut out.buffer, false).error(self.error.unwrap_or(text));
+        }
+    }
 }
 
 /// Result of processing bytes from the primary.
@@ -347,7 +370,7 @@ impl ForwardQueue {
                 Ok(None) => break ReceiveStatus::Fine,
                 Err(BrokenReply) => break ReceiveStatus::Broken,
             };
-            match self.answer(&buf[self.frame..end]) {
+            match self.answer(&buf[self.frame..end], out) {
                 ReplyDisposition::Pass => {}
                 ReplyDisposition::Swallow => {
                     out.buffer.extend_from_slice(&buf[from..self.frame]);
@@ -376,6 +399,9 @@ impl ForwardQueue {
     /// buffer.
     fn pass(&mut self, buf: &mut Vec<u8>, from: usize, out: &mut Output) {
         let large = buf.len() - self.frame >= WHOLE_BYTES_MAX && self.may_pass(buf[self.frame]);
+        if large && !self.passing {
+            self.entries[0].confirm_skipped(out);
+        }
         self.passing |= large;
         let upto = if self.passing { self.scanner.at() } else { self.frame };
         if from == 0 && upto == buf.len() {
@@ -401,7 +427,7 @@ impl ForwardQueue {
 
     /// Decides whether a complete reply is passed on, dropped, or ends the exchange.
     #[inline]
-    fn answer(&mut self, frame: &[u8]) -> ReplyDisposition {
+    fn answer(&mut self, frame: &[u8], out: &mut Output) -> ReplyDisposition {
         if !self.passing && frame[0] == b'>' {
             return ReplyDisposition::Pass;
         }
@@ -423,6 +449,10 @@ impl ForwardQueue {
         if self.skipped < first.traits.skips {
             self.skipped += 1;
             return ReplyDisposition::Swallow;
+        }
+        if !self.passing {
+            // Earlier replies are in `out`, because skipped ones came after them.
+            first.confirm_skipped(out);
         }
         let muted = first.traits.muted;
         self.listed = self.passing || (frame[0] == b'*' && !frame.starts_with(b"*-1"));
@@ -530,18 +560,14 @@ impl ForwardQueue {
     /// Answers the requests at the front of the queue that are marked with an error.
     fn answer_failed(&mut self, out: &mut Output) {
         while let Some(entry) = self.entries.pop_front_if(|entry| entry.error.is_some()) {
-            if let Some(text) = entry.error.filter(|_| !entry.traits.muted) {
-                Reply::new(&mut out.buffer, false).error(text);
-            }
+            entry.fail(UNKNOWN, out);
         }
     }
 
     /// Answers all queued requests with an error and empties the queue. There must be no connection.
     #[inline]
     pub(crate) fn fail(&mut self, text: &str, out: &mut Output) {
-        for entry in self.entries.drain(..).filter(|entry| !entry.traits.muted) {
-            Reply::new(&mut out.buffer, false).error(entry.error.unwrap_or(text));
-        }
+        self.entries.drain(..).for_each(|entry| entry.fail(text, out));
         output::empty(&mut self.queue);
         self.rewind(0);
     }
@@ -553,10 +579,7 @@ impl ForwardQueue {
         let failed = self.entries.iter().rposition(|entry| entry.error.is_some()).map_or(0, |last| last + 1);
         for entry in self.entries.drain(..failed) {
             self.front += entry.len;
-            if !entry.traits.muted {
-                let text = if entry.traits.reads { OVERTAKEN } else { UNKNOWN };
-                Reply::new(&mut out.buffer, false).error(entry.error.unwrap_or(text));
-            }
+            entry.fail(if entry.traits.reads { OVERTAKEN } else { UNKNOWN }, out);
         }
         self.entries.clear();
         let mut requests = std::mem::take(&mut self.queue);

@@ -1,5 +1,5 @@
-//! The two ways in which a forwarder takes requests. Runs of ordinary calls go as the bytes that they came in. Any other call
-//! passes the session first, when nothing is under way, and is answered before the next.
+//! The two ways in which a forwarder takes requests. Runs of ordinary calls and of whole transactions go as the bytes that
+//! they came in. Any other call passes the session first, when nothing is under way, and is answered before the next.
 //!
 //! In a cluster, requests for one shard go together, and those for the next when these are answered. So replies keep their order.
 
@@ -7,7 +7,7 @@ use super::forwarder::{ClientSide, ExclusiveRequest, Forwarder};
 use super::queue::RequestTraits;
 use super::split::SplitCall;
 use super::state::SetupCommands;
-use super::traits::{bound_in, is_same_everywhere, may_share, traits_of};
+use super::traits::{bound_in, is_accepted, is_plainly_queued, is_same_everywhere, may_share, traits_of};
 use crate::forwarding_state::ForwardingState;
 use crate::route_call::CallRouter;
 use crate::routing::Placement;
@@ -42,7 +42,7 @@ impl Forwarder {
     pub fn plan_run<'w, W: Iterator<Item = &'w [u8]>>(
         &self,
         (session, state, values): (&Session, &ForwardingState, &Values),
-        calls: impl Iterator<Item = (usize, &'static Command, W)>,
+        mut calls: impl Iterator<Item = (usize, &'static Command, W)>,
     ) -> RequestRun {
         let (mut run, view) = (RequestRun::default(), self.upstreams.view());
         if session.sees_every_call() {
@@ -51,8 +51,16 @@ impl Forwarder {
         let placer = CallRouter::new(&self.shared, &view, state, values);
         let shard_of = |slot: Option<u16>| slot.map(|slot| view.topology.owner_of(slot));
         let mut shard = (!self.is_idle()).then(|| shard_of(self.upstreams.slot()));
-        for (len, command, words) in calls {
-            let traits = if is_same_everywhere(command) && shard.is_some() {
+        while let Some((mut len, mut command, words)) = calls.next() {
+            let traits = if matches!(command.spec.run, Run::Engine(EngineOp::Multi)) {
+                let all = std::iter::once((len, command, words)).chain(&mut calls);
+                let Some((whole, exec, traits)) = self.plan_transaction(session, &placer, all) else { break };
+                if *shard.get_or_insert(shard_of(traits.slot)) != shard_of(traits.slot) {
+                    break;
+                }
+                (len, command, run.needs_own_connection) = (whole, exec, true);
+                traits
+            } else if is_same_everywhere(command) && shard.is_some() {
                 // Otherwise it would wait until everything before it is answered.
                 RequestTraits { reads: true, ..RequestTraits::default() }
             } else {
@@ -68,6 +76,47 @@ impl Forwarder {
             run.last = Some(command);
         }
         run
+    }
+
+    /// Takes the calls from MULTI to EXEC, and returns their length in bytes, EXEC, and the traits with which they go as one
+    /// request. `None` if the session has to see them: EXEC has not arrived, keys are watched, or a call would not simply be queued.
+    fn plan_transaction<'w, W: Iterator<Item = &'w [u8]>>(
+        &self,
+        session: &Session,
+        placer: &CallRouter<'_>,
+        calls: impl Iterator<Item = (usize, &'static Command, W)>,
+    ) -> Option<(usize, &'static Command, RequestTraits)> {
+        let watches = session.transaction();
+        if watches.has_watches() || watches.has_remote_watches() || watches.has_lost_watches() {
+            return None;
+        }
+        let (mut bytes, mut common_slot, mut is_forwarded) = (0, None, false);
+        for (before, (len, command, words)) in calls.enumerate() {
+            let words: SmallVec<[&[u8]; 8]> = words.collect();
+            let args = Args::new(&words);
+            bytes += len;
+            match command.spec.run {
+                Run::Engine(EngineOp::Multi) if before == 0 && is_accepted(session, command, &args) => {}
+                Run::Engine(EngineOp::Exec) if is_forwarded && is_accepted(session, command, &args) => {
+                    let traits = RequestTraits {
+                        skips: before,
+                        confirms_skipped: true,
+                        slot: common_slot?,
+                        ..RequestTraits::default()
+                    };
+                    return Some((bytes, command, traits));
+                }
+                _ if is_plainly_queued(session, command, &args) => {
+                    let slot = self.slot_if_unchanged(session, command, words.iter().copied())?;
+                    if *common_slot.get_or_insert(slot) != slot {
+                        return None;
+                    }
+                    is_forwarded |= placer.place(session, command, slot).ok()? == Placement::Forward;
+                }
+                _ => return None,
+            }
+        }
+        None
     }
 
     /// Returns the slot of a call, which it has only in a cluster; `None` if `send_call` has more to do for it than to send it.
@@ -90,7 +139,7 @@ impl Forwarder {
         session.script_by_hash(command, &args).is_none().then_some(Some(slot))
     }
 
-    /// Takes a run off the front of the input. Returns the number of its requests.
+    /// Takes a run off the front of the input. Returns the number of its calls.
     pub fn send_run(&mut self, run: &RequestRun, input: &mut Vec<u8>, session: &Session) -> usize {
         let (Some((_, first)), Some(last)) = (run.requests.first(), run.last) else { return 0 };
         if self.is_idle() {
@@ -100,8 +149,9 @@ impl Forwarder {
             self.upstreams.keep_apart();
         }
         self.upstreams.queue.push_run(input, &run.requests);
-        self.count(run.requests.len(), Some(last), session);
-        run.requests.len()
+        let calls = run.requests.iter().map(|(_, traits)| 1 + traits.skips).sum();
+        self.count(calls, Some(last), session);
+        calls
     }
 
     /// Takes a call that the session has admitted for another node. No request may be under way.

@@ -16,12 +16,16 @@ use std::io;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
 
 /// Bytes asked for in one read.
 const READ_BYTES: usize = 64 * 1024;
 /// Reads before others get their turn.
 const READS_PER_TURN: usize = 8;
+
+/// Time without a reply after which further clients take another connection, instead of waiting behind a slow call.
+const STALL: Duration = Duration::from_millis(250);
 
 /// A worker's connections to primaries, each shared by several forwarded clients.
 #[derive(Default)]
@@ -48,6 +52,8 @@ struct SharedConnection {
     /// The other node has refused this node's login.
     refused: Cell<bool>,
     sharing: RefCell<SharedQueue>,
+    /// Time of the last reply, or of the first request after it.
+    waits_since: Cell<Instant>,
     clients: RefCell<Vec<Rc<ClientReplies>>>,
     /// Waker of the task that reads and writes.
     waker: RefCell<Option<Waker>>,
@@ -99,6 +105,7 @@ impl SharedConnection {
             retired: Cell::new(false),
             refused: Cell::new(false),
             sharing: RefCell::default(),
+            waits_since: Cell::new(Instant::now()),
             clients: RefCell::default(),
             waker: RefCell::default(),
         });
@@ -160,6 +167,7 @@ impl SharedConnection {
                 Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
                 Poll::Ready(_) => sharing.received(buf).map_err(|_| io::ErrorKind::InvalidData)?,
             }
+            self.waits_since.set(Instant::now());
         }
         cx.waker().wake_by_ref();
         Poll::Pending
@@ -210,6 +218,9 @@ impl SharedConnHandle {
     pub(super) fn push(&self, requests: &[u8], replies: usize) {
         let mut sharing = self.connection.sharing.borrow_mut();
         let wakes = sharing.unsent().is_empty();
+        if sharing.is_idle() {
+            self.connection.waits_since.set(Instant::now());
+        }
         sharing.push(&self.client, requests, replies);
         if wakes {
             self.connection.wake();
@@ -224,6 +235,11 @@ impl SharedConnHandle {
     /// True if requests can be sent on the connection.
     pub(super) fn is_open(&self) -> bool {
         self.connection.phase.get() == SharedPhase::Ready && !self.connection.retired.get()
+    }
+
+    /// True if a request has been holding up the connection for long.
+    pub(super) fn is_stalled(&self) -> bool {
+        !self.connection.sharing.borrow().is_idle() && self.connection.waits_since.get().elapsed() >= STALL
     }
 
     /// True if the connection has ended.

@@ -100,6 +100,11 @@ impl SharedQueue {
         }
     }
 
+    /// True if all requests are answered.
+    pub(super) fn is_idle(&self) -> bool {
+        self.loads.is_empty()
+    }
+
     /// Returns the bytes to write next.
     pub(super) fn unsent(&self) -> &[u8] {
         &self.out[self.written..]

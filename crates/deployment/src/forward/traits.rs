@@ -1,11 +1,12 @@
 //! The properties of commands that matter for forwarding them.
 
 use super::queue::RequestTraits;
+use redoubt_commands::Args;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::{ConnectionOp, EngineOp, PubsubOp, ReplicationOp, ServerOp};
 use redoubt_commands::spec::{Categories, Flags, Run};
 use redoubt_commands::table::Command;
-use redoubt_engine::session::{Multi, QueuedCommand};
+use redoubt_engine::session::{Multi, QueuedCommand, Session};
 
 /// Returns whether a command only reads, and whether it may block.
 pub fn traits_of(command: &Command) -> RequestTraits {
@@ -17,9 +18,11 @@ pub fn traits_of(command: &Command) -> RequestTraits {
 }
 
 /// True if a command may use a connection that several clients share: it does not block, does not depend on the
-/// connection, and is not administrative.
+/// connection, and is neither administrative nor a script, which may run for any time.
 pub(super) fn may_share(command: &Command) -> bool {
-    !command.spec.flags.has(Flags::BLOCKING) && !command.categories.has(Categories::DANGEROUS)
+    !command.spec.flags.has(Flags::BLOCKING)
+        && !command.categories.has(Categories::DANGEROUS)
+        && !command.categories.has(Categories::SCRIPTING)
 }
 
 /// True if every node gives the same reply to a command, whatever its state is.
@@ -31,6 +34,20 @@ pub(super) fn is_same_everywhere(command: &Command) -> bool {
 pub(super) fn bound_in(multi: &Multi) -> Option<&'static str> {
     let mut bound = multi.queue().iter().map(QueuedCommand::command).filter(|command| !may_travel(command));
     bound.next().map(|command| command.full_name)
+}
+
+/// True if MULTI would queue this call for another node, and it leaves the state of the connection as it is.
+pub(super) fn is_plainly_queued(session: &Session, command: &Command, args: &Args<'_>) -> bool {
+    may_travel(command)
+        && !matches!(command.spec.run, Run::Engine(EngineOp::Select))
+        && !command.spec.flags.has(Flags::NO_MULTI)
+        && is_accepted(session, command, args)
+}
+
+/// True if a call has the right number of arguments, and the client's user may run it.
+pub(super) fn is_accepted(session: &Session, command: &Command, args: &Args<'_>) -> bool {
+    command.check_arity(args.len()).is_ok()
+        && session.user().is_none_or(|user| user.check(command, args, session.db()).is_ok())
 }
 
 /// True if a command may run on another node as part of a forwarded transaction.

@@ -572,6 +572,11 @@ impl Upstreams {
         if bytes.is_empty() || handle.is_lost() {
             return Poll::Pending;
         }
+        if !self.queue.is_in_flight() && handle.is_stalled() {
+            handle.retire();
+            self.moves = true;
+            return Poll::Ready(UpstreamEvent::Wrote);
+        }
         handle.push(bytes, self.queue.unsent_replies());
         self.queue.wrote(bytes.len());
         Poll::Ready(UpstreamEvent::Wrote)

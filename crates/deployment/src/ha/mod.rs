@@ -192,6 +192,8 @@ pub struct Ha {
     has_served: AtomicU64,
     /// True while this node has itself removed before it stops: it must not join again as a new one.
     leaves_for_good: AtomicBool,
+    /// True from the announcement of a stop until it is cancelled.
+    is_stopping: AtomicBool,
     /// Peer connections of the running node; replaced when the node starts over.
     connections: Mutex<Arc<Connections>>,
     /// Taken by the driver when it starts.
@@ -216,6 +218,7 @@ impl Ha {
             measures: Mutex::default(),
             has_served: AtomicU64::new(0),
             leaves_for_good: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
             connections: Mutex::default(),
             pending: Mutex::new(Some(pending)),
         }
@@ -468,6 +471,7 @@ impl Ha {
 
     /// Tells the driver that this node is not stopping after all, which undoes `leave`.
     pub fn stay(&self) {
+        self.is_stopping.store(false, Relaxed);
         // Without a driver there is nothing to come back to.
         let _ = self.request_blocking(|done| Request::Leave { stops: false, done });
     }

@@ -26,6 +26,9 @@ impl Ha {
     /// # Errors
     /// Returns what it lacks.
     pub fn readiness(&self) -> Result<(), &'static str> {
+        if self.is_stopping.load(Relaxed) {
+            return Err("this node is stopping");
+        }
         let view = self.view();
         is_in_sync(&view)?;
         match self.has_served.load(Relaxed) == view.me.node.0 {
@@ -33,6 +36,11 @@ impl Ha {
             false if !view.has_all_votes() => Err("the votes are being given out"),
             false => Err("writes wait for a primary or for more copies"),
         }
+    }
+
+    /// Makes this node unready until `stay`. Returns false if that was done before.
+    pub fn announce_stop(&self) -> bool {
+        !self.is_stopping.swap(true, Relaxed)
     }
 
     /// Notes the first view in which this node is able to serve.

@@ -193,7 +193,13 @@ impl SentinelView<'_> {
     /// Returns the fields of each other node, for SENTINEL SENTINELS. Nodes are named by their client port, where they
     /// answer SENTINEL as well as at any other.
     pub fn others(&self) -> Vec<SentinelFields> {
-        self.other_nodes().map(|endpoint| self.other(&endpoint)).collect()
+        self.others_at(|_| None)
+    }
+
+    /// As `others`, with the port that `port_of` returns for a node.
+    pub fn others_at(&self, port_of: impl Fn(NodeId) -> Option<u16>) -> Vec<SentinelFields> {
+        let at_port = |at: Endpoint| Endpoint { port: port_of(at.node).unwrap_or(at.port), ..at };
+        self.other_nodes().map(|endpoint| self.other(&at_port(endpoint))).collect()
     }
 
     fn other(&self, endpoint: &Endpoint) -> SentinelFields {

@@ -7,10 +7,12 @@
 mod describe;
 mod events;
 mod parameters;
+mod ports;
 mod sample;
 
 pub use describe::{ReportTime, SentinelFields, SentinelView, run_id};
 pub use parameters::{config, durations};
+pub use ports::{SentinelPorts, port_report};
 #[doc(hidden)]
 pub use sample::sample;
 
@@ -32,11 +34,17 @@ pub struct Sentinel {
     /// Channels of the Sentinel port, which are not those of the server.
     pub hub: Arc<Hub>,
     reset: Notify,
+    ports: SentinelPorts,
     /// The epoch that a failover asked for here is to end, and when it is given up.
     failover: Mutex<Option<(Epoch, Time)>>,
 }
 
 impl Sentinel {
+    /// Returns the Sentinel ports of the other nodes.
+    pub fn ports(&self) -> &SentinelPorts {
+        &self.ports
+    }
+
     /// Makes this node publish all Sentinel events anew.
     pub fn reset(&self) {
         self.reset.notify_one();

@@ -35,6 +35,8 @@ pub enum Mail {
     Unconfirmed,
     /// Give back the memory of empty buffers: nothing has come for a while.
     Shrink,
+    /// Close the connection when nothing is pending on it, and run no request after this deadline.
+    Drain(std::time::Instant),
 }
 
 /// A blocking call that waits for keys, as INFO counts it.
@@ -187,6 +189,12 @@ pub mod flag {
         SURPLUS,
         /// Another node forwards the calls of its clients on it.
         FORWARDED,
+        /// Came through the service port.
+        SERVICE,
+        /// Waits for its SHUTDOWN, whose only reply is the end of the server.
+        SHUTS_DOWN,
+        /// Was told to close as soon as nothing is pending (`Mail::Drain`).
+        DRAINING,
     }
 }
 

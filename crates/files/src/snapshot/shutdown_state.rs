@@ -12,6 +12,8 @@ pub struct ShutdownState {
     pub turn: Mutex<()>,
     pub running: AtomicBool,
     pub aborted: AtomicBool,
+    /// The data are safe and the connections are closing: the shutdown can no longer be aborted.
+    pub is_final: AtomicBool,
     /// Replicas are not waited for any longer.
     pub hurried: AtomicBool,
     /// The last attempt ended because the data could not be saved.

@@ -14,6 +14,7 @@ pub use redoubt_engine::monitoring::rates::{PerSecond, Rates, Totals};
 
 use redoubt_config::Values;
 use redoubt_deployment::Shared;
+use redoubt_engine::client::{Client, flag};
 use redoubt_system::page::InfoPage;
 
 /// Numbers of keys in one database, for INFO keyspace.
@@ -36,6 +37,8 @@ pub(crate) struct InfoContext<'a> {
     pub(crate) keys: Vec<KeyCount>,
     /// For the time commands took.
     pub(crate) clock: &'a quanta::Clock,
+    /// The client that asks.
+    pub(crate) client: &'a Client,
     /// Asked of a Sentinel.
     pub(crate) sentinel: bool,
 }
@@ -69,7 +72,7 @@ enum SectionScope {
     Servers,
     /// Servers and Sentinels.
     All,
-    /// Sentinels, and servers that have failover built in.
+    /// Sentinels, and the ordinary port of a node if a group of sections is requested.
     Sentinels,
 }
 
@@ -99,15 +102,18 @@ const SECTIONS: &[Section] = &[
 
 /// True if `words` (the arguments of INFO) request this section.
 fn is_wanted(section: &Section, words: &[&[u8]]) -> bool {
+    is_in_group(section, words)
+        || words.iter().any(|word| word.eq_ignore_ascii_case(section.title.as_bytes()))
+}
+
+/// True if `words` request a group that has this section: the default one, ALL or EVERYTHING.
+fn is_in_group(section: &Section, words: &[&[u8]]) -> bool {
     if words.is_empty() {
         return section.by_default;
     }
     words.iter().any(|word| {
         let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-        is("everything")
-            || (is("all") && section.in_all)
-            || (is("default") && section.by_default)
-            || is(section.title)
+        is("everything") || (is("all") && section.in_all) || (is("default") && section.by_default)
     })
 }
 
@@ -122,7 +128,11 @@ pub(crate) fn report(context: &InfoContext<'_>, words: &[&[u8]]) -> String {
     let has = |section: &&Section| match section.whose {
         SectionScope::Servers => !context.sentinel,
         SectionScope::All => true,
-        SectionScope::Sentinels => context.shared.ha.is_some(),
+        SectionScope::Sentinels if context.sentinel => true,
+        // Clients take a server that answers `INFO sentinel` for a Sentinel.
+        SectionScope::Sentinels => {
+            context.shared.ha.is_some() && !context.client.has(flag::SERVICE) && is_in_group(section, words)
+        }
     };
     for section in SECTIONS.iter().filter(has).filter(|section| is_wanted(section, words)) {
         page.heading(section.title);

@@ -99,10 +99,12 @@ fn listeners(context: &InfoContext<'_>, page: &mut InfoPage) {
         page.field(&format!("listener{number}"), format_args!("name=unix,bind={}", path.display()));
         number += 1;
     }
-    let port = context.values.ha.sentinel_port;
-    if context.values.ha.enabled && port != 0 {
+    let ha = &context.values.ha;
+    let ports = [("sentinel", ha.sentinel_port), ("service", ha.service_port)];
+    for (name, port) in ports.into_iter().filter(|(_, port)| ha.enabled && *port != 0) {
         let binds: String = context.values.bind.iter().map(|bind| format!("bind={bind},")).collect();
-        page.field(&format!("listener{number}"), format_args!("name=sentinel,{binds}port={port}"));
+        page.field(&format!("listener{number}"), format_args!("name={name},{binds}port={port}"));
+        number += 1;
     }
 }
 
@@ -205,6 +207,9 @@ fn loading(context: &InfoContext<'_>, page: &mut InfoPage) {
 }
 
 pub(super) fn replication(context: &InfoContext<'_>, page: &mut InfoPage) {
+    if redoubt_deployment::shows_sole_primary(context.shared, context.client) {
+        return redoubt_links::print_as_sole_primary(context.shared, context.values, page);
+    }
     let role = redoubt_deployment::reported_role(context.shared);
     redoubt_links::print(context.shared, context.values, &role, page);
 }

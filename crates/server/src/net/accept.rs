@@ -68,7 +68,10 @@ fn admit_tcp(
         let keepalive = TcpKeepalive::new().with_time(interval).with_interval(probe).with_retries(3);
         socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
     }
-    let asks_for_certificate = flags & flag::TLS != 0 && values.tls.auth_clients == AuthClients::Yes;
+    // Without a port for plain text the service port and the Sentinel port take none either.
+    let requires_tls = values.port == 0;
+    let is_tls = flags & flag::TLS != 0 || (requires_tls && values.tls.port != 0);
+    let asks_for_certificate = is_tls && values.tls.auth_clients == AuthClients::Yes;
     if !asks_for_certificate && is_protected(&values, entrance.shared().acl.is_open(), peer.ip()) {
         entrance.shared().stats.rejected_connection();
         return (&stream).write_all(PROTECTED.as_bytes());
@@ -80,11 +83,7 @@ fn admit_tcp(
         None if flags & flag::TLS != 0 => return Ok(()),
         // Clients and nodes are told one address of each node, and come to it with or without TLS.
         Some(config) if entrance.shared().ha.is_some() => {
-            // Without a port for plain text the Sentinel API takes none either.
-            UnregisteredSocket::Unknown(
-                stream,
-                ListenerTls { config: Some(config), requires_tls: values.port == 0 },
-            )
+            UnregisteredSocket::Unknown(stream, ListenerTls { config: Some(config), requires_tls })
         }
         _ => UnregisteredSocket::Tcp(stream),
     };

@@ -3,6 +3,7 @@
 pub(crate) mod accept;
 mod ahead;
 mod connection;
+mod drain_plan;
 mod turn;
 pub(crate) mod worker;
 mod worker_state;

@@ -66,7 +66,8 @@ impl Workers {
         let (count, most) = (shared.connected.fetch_add(1, Relaxed), shared.values().maxclients);
         let is_full = count >= most || !has_room;
         // Other nodes get in all the same, and nobody knows yet who this is.
-        let may_be_node = shared.ha.is_some() && flags & (flag::EMBEDDING | flag::SENTINEL) == 0;
+        let may_be_node =
+            shared.ha.is_some() && flags & (flag::EMBEDDING | flag::SENTINEL | flag::SERVICE) == 0;
         if is_full && !(may_be_node && count < most + SURPLUS_MAX) {
             shared.connected.fetch_sub(1, Relaxed);
             shared.stats.rejected_connection();

@@ -6,6 +6,7 @@ use redoubt_clock::steady_ms;
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::ClientOp;
 use redoubt_engine::client::flag;
+use redoubt_engine::client::line::describe;
 use redoubt_engine::commit::drain::WriteHold;
 use redoubt_engine::core::Core;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
@@ -35,7 +36,8 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
         }
         ClientOp::Info => {
             call.session.show_call(Some(args));
-            let line = clients::lines(call, &[Arc::clone(call.client())]);
+            // Without `node`: go-redis rejects a field that it does not know.
+            let line = format!("{}\n", describe(call.client(), call.batch.ctx.now_ms()));
             call.session.show_call(None);
             call.reply().verbatim("txt", line.as_bytes());
         }

@@ -165,7 +165,7 @@ pub(super) fn run_for_node(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult
 }
 
 /// Returns the lines of CLIENT LIST for clients of this node. In a deployment each ends with the node's address.
-pub(super) fn lines(call: &ServerCall<'_, '_>, clients: &[Arc<Client>]) -> String {
+fn lines(call: &ServerCall<'_, '_>, clients: &[Arc<Client>]) -> String {
     let node = call.shared.ha.as_ref().filter(|_| !call.session.is_sentinel()).map(|ha| {
         let view = ha.view();
         let own = view.endpoint(view.me.node).map(|own| join_host_port(&own.host, own.port));

@@ -6,7 +6,7 @@ use redoubt_acl::DenialContext;
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::ConnectionOp;
 use redoubt_deployment::ha::PORT_QUESTION;
-use redoubt_deployment::reported_role;
+use redoubt_deployment::{reported_role, shows_sole_primary};
 use redoubt_engine::admission::errors::TOO_MANY;
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus};
@@ -173,7 +173,9 @@ fn greet(call: &mut ServerCall<'_, '_>) {
     let shared = call.shared;
     let id = call.client().id as i64;
     let (resp3, sentinel) = (call.session.resp3(), call.session.is_sentinel());
-    let role = if reported_role(shared) == ReportedRole::Primary { "master" } else { "replica" };
+    let is_primary =
+        shows_sole_primary(shared, call.client()) || reported_role(shared) == ReportedRole::Primary;
+    let role = if is_primary { "master" } else { "replica" };
     let (mode, version) = (mode(call.batch.values, sentinel), announced(call.batch.values).to_owned());
     let zone = Some(call.batch.values.ha.availability_zone.clone()).filter(|zone| !zone.is_empty());
     let mut reply = call.reply();

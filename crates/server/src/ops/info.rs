@@ -23,6 +23,7 @@ pub(super) fn text(call: &mut ServerCall<'_, '_>, sections: &[&[u8]], sentinel: 
         values: call.batch.values,
         keys,
         clock: call.batch.clock,
+        client: call.session.client(),
         sentinel,
     };
     report(&context, sections)

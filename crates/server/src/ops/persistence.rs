@@ -4,6 +4,7 @@ use super::ServerCall;
 use crate::shutdown::{self, Shutdown, shut_down};
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::PersistenceOp;
+use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_files::aof::rewrite::{self, RewriteStartError};
 use redoubt_files::snapshot::{self, Busy, Purpose};
@@ -138,8 +139,13 @@ fn shutdown(call: &mut ServerCall<'_, '_>) -> OpResult {
     }
     tracing::warn!("User requested shutdown...");
     let how = Shutdown { save: (save || nosave).then_some(save), force, now };
-    let shared = Arc::clone(call.shared);
-    Ok(call.session.wait_for("shutdown", move || shut_down(&shared, how).map_err(|()| NO_SHUTDOWN)))
+    let (shared, caller) = (Arc::clone(call.shared), Arc::clone(call.client()));
+    caller.set(flag::SHUTS_DOWN, true);
+    Ok(call.session.wait_for("shutdown", move || {
+        shut_down(&shared, how)
+            .inspect_err(|()| caller.set(flag::SHUTS_DOWN, false))
+            .map_err(|()| NO_SHUTDOWN)
+    }))
 }
 
 /// True if this node is the primary of slots: they have none after it stops, until a replica takes over.

@@ -9,8 +9,10 @@ use redoubt_config::Source;
 use redoubt_deployment::agreed_settings::agree;
 use redoubt_deployment::cluster;
 use redoubt_deployment::ha::{FOLLOW, Ha};
-use redoubt_deployment::{Shared, reported_role};
+use redoubt_deployment::sentinel::port_report;
+use redoubt_deployment::{Shared, reported_role, shows_sole_primary};
 use redoubt_engine::admission::errors::LOADING;
+use redoubt_engine::client::flag;
 use redoubt_engine::client::job::BackgroundJob;
 use redoubt_engine::commit::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
@@ -71,6 +73,11 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
         }
         return Ok(RunStatus::Done);
     }
+    if args.len() == 3 && args.is(1, "SERVICE-VIEW") && args.is(2, "NO") {
+        call.client().set(flag::SERVICE, false);
+        call.reply().ok();
+        return Ok(RunStatus::Done);
+    }
     let command = NodeCommand::parse(args.rest(1)).map_err(|error| CommandError::owned(error.to_string()))?;
     if let Some(outcome) = command.and_then(|(command, first)| from_node(call, command, 1 + first)) {
         return outcome;
@@ -118,7 +125,7 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
     if !is_allowed && let Err(refusal) = call.require_node() {
         return Some(Err(refusal));
     }
-    let is_filling = call.forwarding.filled.is_some();
+    let (is_filling, values) = (call.forwarding.filled.is_some(), call.shared.values());
     let done = |()| RunStatus::Done;
     Some(match (command, args.rest(first)) {
         (NodeCommand::Forward, [deployment]) => begin_forwarded(call, deployment).map(done),
@@ -158,6 +165,9 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         }
         (NodeCommand::InEffect, [deployment]) => check_deployment(call, deployment)
             .map(|()| call.reply().bulk(ha.in_effect().to_string().as_bytes()))
+            .map(done),
+        (NodeCommand::SentinelPort, [deployment]) => check_deployment(call, deployment)
+            .map(|()| call.reply().bulk(port_report(&ha.view(), &values).as_bytes()))
             .map(done),
         (NodeCommand::KeyUse, [deployment, measure, report]) => check_deployment(call, deployment)
             .and_then(|()| redoubt_deployment::key_use::store_report(call.shared, measure, report))
@@ -430,7 +440,7 @@ fn replicaof(shared: &Shared, primary: Option<(String, u16)>, by: &str) -> Resul
 
 fn role(call: &mut ServerCall<'_, '_>) {
     let (shared, is_sentinel) = (call.shared, call.session.is_sentinel());
-    let end = shared.log.end() as i64;
+    let (end, is_sole) = (shared.log.end() as i64, shows_sole_primary(shared, call.client()));
     let mut reply = call.reply();
     if let Some(ha) = shared.ha.as_ref().filter(|_| is_sentinel) {
         reply.array(2);
@@ -438,6 +448,12 @@ fn role(call: &mut ServerCall<'_, '_>) {
         reply.array(1);
         reply.bulk(ha.view().name.as_bytes());
         return;
+    }
+    if is_sole {
+        reply.array(3);
+        reply.bulk(b"master");
+        reply.int(end);
+        return reply.array(0);
     }
     let told = shared.replication.link_role(|(host, port, state)| {
         reply.array(5);

@@ -1,6 +1,7 @@
 //! SENTINEL. <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinel-commands>
 
 use super::{ServerCall, info};
+use crate::drain::is_stack_exchange;
 use redoubt_commands::operation::{SentinelOp, SentinelQuery};
 use redoubt_commands::table::unknown_command;
 use redoubt_commands::{Args, CommandError};
@@ -44,14 +45,35 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: SentinelOp) -> OpResult {
             shared.sentinel.iter().filter(|_| fits).for_each(sentinel::Sentinel::reset);
             call.reply().int(i64::from(fits));
         }
+        SentinelOp::Ask(SentinelQuery::Sentinels) if call.session.is_sentinel() => {
+            return list_sentinel_ports(call, sentinels);
+        }
         SentinelOp::Ask(query) => answer(sentinels, call.batch.values, query, args, &mut call.reply())?,
     }
     Ok(RunStatus::Done)
 }
 
-/// True for RedisInsight: it asks every server for its masters, and takes a server with an answer for a Sentinel.
+/// SENTINEL SENTINELS on the Sentinel port. Clients log in to the others as they did here, so it names their Sentinel ports.
+fn list_sentinel_ports(call: &mut ServerCall<'_, '_>, sentinels: &SentinelView<'_>) -> OpResult {
+    let (has_asked, shared) = (call.session.job_done().is_some(), Arc::clone(call.shared));
+    check_name(sentinels.view, call.args)?;
+    let ports = call.shared.sentinel.as_ref().map(sentinel::Sentinel::ports);
+    if has_asked || ports.is_none_or(|ports| ports.are_current(sentinels.view)) {
+        write_all(&sentinels.others_at(|node| ports?.of(node)), &mut call.reply());
+        return Ok(RunStatus::Done);
+    }
+    Ok(call.session.wait_for("sentinels", move || {
+        if let (Some(ha), Some(sentinel)) = (&shared.ha, &shared.sentinel) {
+            sentinel.ports().refresh(&shared, &ha.view());
+        }
+        Ok(())
+    }))
+}
+
+/// True for RedisInsight and StackExchange.Redis: they ask every server for its masters, and take a server with an answer for a Sentinel.
 fn takes_answer_for_sentinel(call: &ServerCall<'_, '_>) -> bool {
-    !call.session.is_sentinel() && call.client().name.lock().starts_with(b"redisinsight")
+    let is_insight = call.client().name.lock().starts_with(b"redisinsight");
+    !call.session.is_sentinel() && (is_insight || is_stack_exchange(call.client()))
 }
 
 /// Replies to the SENTINEL subcommands that need only the current view of the deployment.

@@ -2,7 +2,7 @@
 
 mod reopen;
 
-pub use reopen::{BoundListeners, ListenAddresses, RebindRequest, RebindSender, listen_again};
+pub use reopen::{ListenAddresses, RebindRequest, RebindSender, listen_again, stop_listening};
 
 use redoubt_config::Values;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -11,31 +11,56 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// The listening sockets opened at the start, not yet accepting: TCP, TLS, Unix, Sentinel API and HTTP.
+/// The kind of a TCP port for clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientPort {
+    /// `port`.
+    Plain,
+    /// `tls-port`.
+    Tls,
+    /// `ha-sentinel-port`.
+    Sentinel,
+    /// `ha-service-port`.
+    Service,
+}
+
+impl ClientPort {
+    /// Returns the ports that the settings name.
+    fn configured(values: &Values) -> impl Iterator<Item = (ClientPort, u16)> {
+        let of_node = |port| if values.ha.enabled { port } else { 0 };
+        let ports = [
+            (ClientPort::Plain, values.port),
+            (ClientPort::Tls, values.tls.port),
+            (ClientPort::Sentinel, of_node(values.ha.sentinel_port)),
+            (ClientPort::Service, of_node(values.ha.service_port)),
+        ];
+        ports.into_iter().filter(|(_, port)| *port != 0)
+    }
+}
+
+/// The listening TCP sockets for clients, in the order of their kinds.
+pub type ClientListeners = Vec<(ClientPort, std::net::TcpListener)>;
+
+/// The listening sockets opened at the start, not yet accepting: TCP, Unix and HTTP.
 #[derive(Default)]
 pub struct Listeners {
-    /// Listeners for clients without TLS.
-    pub tcp: Vec<std::net::TcpListener>,
-    /// Sockets of the Sentinel API.
-    pub sentinel: Vec<std::net::TcpListener>,
-    /// Sockets for TLS.
-    pub tls: Vec<std::net::TcpListener>,
+    /// TCP sockets for clients.
+    pub clients: ClientListeners,
     /// Listener on `unixsocket`, if that is set.
     pub unix: Option<std::os::unix::net::UnixListener>,
     /// Sockets of the HTTP port.
     pub http: Vec<std::net::TcpListener>,
 }
 
-/// Binds and returns all listeners that the settings name: TCP, Sentinel, TLS, HTTP and unix socket. Port 0 means no
+/// Binds and returns all listeners that the settings name: client ports, HTTP and unix socket. Port 0 means no
 /// plain TCP if there is a unix socket or a TLS port, and any free port otherwise.
 pub fn open(values: &Values) -> io::Result<Listeners> {
     let mut listeners = Listeners::default();
-    if values.port != 0 || (values.unixsocket.is_none() && values.tls.port == 0) {
-        listeners.tcp = open_tcp(values, values.port)?;
-    }
-    listeners.sentinel = open_sentinel(values)?;
-    if values.tls.port != 0 {
-        listeners.tls = open_tcp(values, values.tls.port)?;
+    let takes_any = values.port == 0 && values.unixsocket.is_none() && values.tls.port == 0;
+    for (kind, port) in
+        takes_any.then_some((ClientPort::Plain, 0)).into_iter().chain(ClientPort::configured(values))
+    {
+        listeners.clients.extend(open_tcp(values, port)?.into_iter().map(|socket| (kind, socket)));
     }
     if values.http.port != 0 {
         let addresses = look_up_names(&values.http.bind, values.http.port)?;
@@ -45,14 +70,6 @@ pub fn open(values: &Values) -> io::Result<Listeners> {
         listeners.unix = Some(listen_unix(path, values.unixsocketperm)?);
     }
     Ok(listeners)
-}
-
-/// Binds the Sentinel API's port, if there is to be one.
-pub(crate) fn open_sentinel(values: &Values) -> io::Result<Vec<std::net::TcpListener>> {
-    match values.ha.sentinel_port {
-        port if values.ha.enabled && port != 0 => open_tcp(values, port),
-        _ => Ok(Vec::new()),
-    }
 }
 
 /// Binds a port at the TCP addresses; port 0 is any free one.

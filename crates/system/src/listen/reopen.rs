@@ -1,63 +1,45 @@
 //! Listening on other addresses while the server runs (CONFIG SET bind, port): one thread asks, the control thread does it.
 
-use super::{BindAddress, listen_on, look_up};
+use super::{BindAddress, ClientListeners, ClientPort, listen_on, look_up};
 use redoubt_config::Values;
 use redoubt_locks::Mutex;
 use std::io;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The resolved addresses to listen on for clients, TLS clients and the Sentinel API, with the TCP backlog.
+/// The resolved addresses of all client ports, with the TCP backlog.
 pub struct ListenAddresses {
-    clients: Vec<BindAddress>,
-    /// Addresses of the Sentinel API.
-    sentinel: Vec<BindAddress>,
-    /// Addresses for TLS.
-    tls: Vec<BindAddress>,
+    addresses: Vec<(ClientPort, BindAddress)>,
     backlog: i32,
-}
-
-/// The listening sockets for a set of addresses.
-pub struct BoundListeners {
-    /// Listeners for clients without TLS.
-    pub clients: Vec<TcpListener>,
-    /// Listeners of the Sentinel API.
-    pub sentinel: Vec<TcpListener>,
-    /// Listeners for clients with TLS.
-    pub tls: Vec<TcpListener>,
 }
 
 impl ListenAddresses {
     /// Resolves the addresses in the settings; port 0 means none. Resolving may be slow, so do not call it on the
     /// control thread.
     fn look_up(values: &Values) -> io::Result<ListenAddresses> {
-        let at = |port| if port == 0 { Ok(Vec::new()) } else { look_up(values, port) };
-        let sentinel = if values.ha.enabled { values.ha.sentinel_port } else { 0 };
-        let (clients, sentinel, tls) = (at(values.port)?, at(sentinel)?, at(values.tls.port)?);
-        Ok(ListenAddresses { clients, sentinel, tls, backlog: values.tcp_backlog })
+        let mut addresses = Vec::new();
+        for (kind, port) in ClientPort::configured(values) {
+            addresses.extend(look_up(values, port)?.into_iter().map(|address| (kind, address)));
+        }
+        Ok(ListenAddresses { addresses, backlog: values.tcp_backlog })
     }
 
     /// Returns the addresses of open sockets.
-    pub fn of([clients, sentinel, tls]: [&[TcpListener]; 3], backlog: i32) -> ListenAddresses {
-        let addresses = |sockets: &[TcpListener]| sockets.iter().filter_map(BindAddress::of).collect();
-        ListenAddresses {
-            clients: addresses(clients),
-            sentinel: addresses(sentinel),
-            tls: addresses(tls),
-            backlog,
-        }
+    pub fn of(sockets: &ClientListeners, backlog: i32) -> ListenAddresses {
+        let addresses = sockets.iter().filter_map(|(kind, socket)| Some((*kind, BindAddress::of(socket)?)));
+        ListenAddresses { addresses: addresses.collect(), backlog }
     }
 
     /// Binds listeners on all the addresses and returns them. On an error none stays open.
-    pub fn open(&self) -> io::Result<BoundListeners> {
-        Ok(BoundListeners {
-            clients: listen_on(&self.clients, self.backlog)?,
-            sentinel: listen_on(&self.sentinel, self.backlog)?,
-            tls: listen_on(&self.tls, self.backlog)?,
-        })
+    pub fn open(&self) -> io::Result<ClientListeners> {
+        let mut sockets = Vec::new();
+        for (kind, address) in &self.addresses {
+            let opened = listen_on(std::slice::from_ref(address), self.backlog)?;
+            sockets.extend(opened.into_iter().map(|socket| (*kind, socket)));
+        }
+        Ok(sockets)
     }
 }
 
@@ -146,6 +128,22 @@ pub fn listen_again(
     std::thread::Builder::new().name("look-up".into()).spawn(look_up)?;
     let addresses =
         addresses.recv_timeout(timeout).map_err(|_| late("looking up a name of 'bind'", timeout))??;
+    rebind(control, addresses, timeout)
+}
+
+/// Makes the control thread close all TCP ports for clients.
+///
+/// # Errors
+/// When it does not begin within `timeout`.
+pub fn stop_listening(control: &UnboundedSender<RebindRequest>, timeout: Duration) -> io::Result<()> {
+    rebind(control, ListenAddresses { addresses: Vec::new(), backlog: 0 }, timeout)
+}
+
+fn rebind(
+    control: &UnboundedSender<RebindRequest>,
+    addresses: ListenAddresses,
+    timeout: Duration,
+) -> io::Result<()> {
     let (request, asked) = RebindRequest::new(addresses);
     control.send(request).map_err(|_| io::Error::other("the server ends"))?;
     asked.wait(timeout)
@@ -155,6 +153,7 @@ pub fn listen_again(
 mod tests {
     use super::*;
     use redoubt_config::Config;
+    use std::net::TcpListener;
 
     const SOON: Duration = Duration::from_millis(20);
 
@@ -193,9 +192,9 @@ mod tests {
         assert!(wanted.open().is_err());
         drop(taken);
         let opened = wanted.open().unwrap();
-        let again = ListenAddresses::of([&opened.clients, &opened.sentinel, &opened.tls], 5);
+        let again = ListenAddresses::of(&opened, 5);
         assert!(again.open().is_err());
         drop(opened);
-        assert_eq!(again.open().unwrap().clients.len(), 1);
+        assert_eq!(again.open().unwrap().len(), 1);
     }
 }

@@ -7,6 +7,8 @@ use super::ClientConnection;
 use super::reading::ParsedRequest;
 use crate::net::worker_state::{ConnectionGuard, WorkerState};
 use redoubt_clock::unix_ms;
+use redoubt_commands::operation::EngineOp;
+use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
 use redoubt_deployment::Shared;
 use redoubt_deployment::forward::{
@@ -15,7 +17,8 @@ use redoubt_deployment::forward::{
 use redoubt_deployment::ha::Route;
 use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_engine::session::Flow;
-use redoubt_resp::Reply;
+use redoubt_engine::session::local::BATCH;
+use redoubt_resp::{ProtocolError, Reply};
 use redoubt_system::socket::Socket;
 use smallvec::SmallVec;
 use std::future::poll_fn;
@@ -25,6 +28,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use tokio::io::DuplexStream;
+
+/// Calls of the longest transaction that is forwarded without waiting for the replies before it.
+const TRANSACTION_CALLS_MAX: usize = 1024;
 
 impl ClientConnection {
     /// Gives the client a forwarder, unless it has one. Returns false if forwarding is not available.
@@ -43,7 +49,7 @@ impl ClientConnection {
     /// True if a call for another node is forwarded, by this node or by the one that it came from, instead of redirected.
     pub(super) fn is_forwarding(&self) -> bool {
         let state = &self.state.forwarding;
-        state.is_forwarded || state.forwards(&self.worker.local.borrow().values)
+        state.is_forwarded || state.forwards(&self.client, &self.worker.local.borrow().values)
     }
 
     /// Has the forwarder follow the deployment. False if the connection must end.
@@ -86,11 +92,12 @@ impl ClientConnection {
     pub(super) fn forward_batch(&mut self) -> bool {
         let Some(forwarder) = &self.forwarder else { return true };
         let idle = forwarder.is_idle();
+        self.requests.encode_inline(&self.limits());
         if !forwarder.takes_more() || (!idle && self.requests.is_quoted_line()) {
             return false;
         }
         let as_it_came = self.requests.copy_of_quoted();
-        let failed = self.requests.parse(&self.limits()).err();
+        let failed = self.parse_for_forwarding().err();
         if self.forward_run() {
             return true;
         }
@@ -114,11 +121,30 @@ impl ClientConnection {
         self.run_first(as_it_came)
     }
 
+    /// Parses a batch. If it begins with MULTI, it grows until it has the EXEC.
+    fn parse_for_forwarding(&mut self) -> Result<(), ProtocolError> {
+        let (limits, mut most) = (self.limits(), BATCH);
+        self.requests.parse(&limits)?;
+        while self.requests.batch.len() == most && most < TRANSACTION_CALLS_MAX && self.lacks_exec() {
+            most *= 2;
+            self.requests.parse_up_to(most, &limits)?;
+        }
+        Ok(())
+    }
+
+    /// True if the batch begins with MULTI and has no EXEC.
+    fn lacks_exec(&self) -> bool {
+        let mut runs =
+            self.requests.batch.iter().filter_map(|request| Some(&self.command_of(*request)?.spec.run));
+        matches!(runs.next(), Some(Run::Engine(EngineOp::Multi)))
+            && !runs.any(|run| matches!(run, Run::Engine(EngineOp::Exec)))
+    }
+
     /// Forwards the requests at the front of the batch that go as they are. False if there is none.
     fn forward_run(&mut self) -> bool {
         let (Some(forwarder), mut at) = (&self.forwarder, 0) else { return false };
         let calls = self.requests.batch.iter().map_while(|request| {
-            // Inline requests go as the words they are made of.
+            // An inline request is encoded when it is at the front.
             let start = Some(std::mem::replace(&mut at, request.end))
                 .filter(|at| self.requests.input[*at] == b'*')?;
             Some((request.end - start, self.command_of(*request)?, self.requests.words_of(*request)))
@@ -233,7 +259,7 @@ impl ClientConnection {
         }
         let Some(words) = self.session.take_parked() else { return };
         let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
-        if !self.state.forwarding.forwards(&self.worker.local.borrow().values) {
+        if !self.state.forwarding.forwards(&self.client, &self.worker.local.borrow().values) {
             let error = self.state.forwarding.demoted(&mut self.session).to_string();
             Reply::new(&mut self.replies.output.buffer, false).error(&error);
         } else if self.begin_forwarding()

@@ -146,7 +146,7 @@ impl ClientConnection {
                 // Writes that have arrived still run, as in Redis.
                 self.ended = true;
                 cancelled.store(true, Relaxed);
-            } else if (self.ended || self.draining) && is_last && self.requests.ahead() == 0 {
+            } else if (self.ended || self.half_closed) && is_last && self.requests.ahead() == 0 {
                 let _ = last_read.as_mut().poll(cx);
             }
             Poll::Pending
@@ -159,7 +159,7 @@ impl ClientConnection {
         if self.replies.output.pending() > 0 {
             let _ = self.poll_flush(cx)?;
         }
-        while !self.ended && !self.draining && self.requests.ahead() < AHEAD_BYTES_MAX {
+        while !self.ended && !self.half_closed && self.requests.ahead() < AHEAD_BYTES_MAX {
             match self.requests.poll_read_ahead(cx, &mut self.socket)? {
                 Poll::Pending => break,
                 Poll::Ready(0) => self.ended = true,

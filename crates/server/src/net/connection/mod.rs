@@ -1,9 +1,11 @@
 //! One connection's task: read what is there, run it, write what came of it.
 
 mod certified;
+mod draining;
 mod feeding;
 mod forwarding;
 mod long_call;
+mod mail;
 mod moving;
 mod reading;
 mod writing;
@@ -19,12 +21,11 @@ use redoubt_commands::table::Audience;
 use redoubt_deployment::Shared;
 use redoubt_deployment::forward::{Forwarder, UpstreamEvent};
 use redoubt_deployment::subscribers::await_reported;
-use redoubt_engine::admission::errors::{DEMOTED, TOO_MANY, UNBLOCKED, UNCONFIRMED};
-use redoubt_engine::client::output::{self, FLUSH_BYTES, Output};
-use redoubt_engine::client::{Client, Mail, flag};
+use redoubt_engine::admission::errors::TOO_MANY;
+use redoubt_engine::client::output::{self, FLUSH_BYTES};
+use redoubt_engine::client::{Client, flag};
 use redoubt_engine::session::local::{BATCH, recycled};
-use redoubt_engine::session::{Flow, Rights, Session, SessionStart, StatsSlot};
-use redoubt_links::WaitOutcome;
+use redoubt_engine::session::{Flow, Rights, Session, SessionStart};
 use redoubt_resp::{Reply, RequestLimits};
 use redoubt_system::socket::Socket;
 use smallvec::SmallVec;
@@ -84,7 +85,9 @@ pub(crate) struct ClientConnection {
     /// The client has sent its last byte, and not everything has run yet.
     ended: bool,
     /// The client sends nothing more, and is still to be answered.
-    draining: bool,
+    half_closed: bool,
+    /// Set once the connection is to close: the time after which it runs no request.
+    drain_deadline: Option<Instant>,
     /// Another worker serves the connection now.
     has_moved: bool,
 }
@@ -123,7 +126,8 @@ impl ClientConnection {
             closing: false,
             forwarder: None,
             ended: false,
-            draining: false,
+            half_closed: false,
+            drain_deadline: None,
             has_moved: false,
         };
         connection.publish();
@@ -134,16 +138,11 @@ impl ClientConnection {
     pub(crate) async fn run(mut self: Box<Self>) -> Option<(usize, Box<MovingConnection>)> {
         loop {
             let event = poll_fn(|cx| self.poll_event(cx)).await;
-            let goes_on = match event {
-                Ok(ConnectionEvent::Read) | Ok(ConnectionEvent::Written) => self.work().await,
-                Ok(ConnectionEvent::Upstream(happened)) => self.on_upstream(happened) && self.work().await,
-                Ok(ConnectionEvent::Mail) => self.read_mail() && self.work().await,
-                Ok(ConnectionEvent::Timer) => self.on_timer() && self.work().await,
-                Ok(ConnectionEvent::Closed) => self.drains(),
-                Err(_) => false,
-            };
-            let is_sent = self.closing && self.replies.output.pending() == 0;
-            if !goes_on || is_sent || (self.draining && !self.drains()) {
+            if !self.handle(event).await {
+                return None;
+            }
+            if let Some(deadline) = self.drain_deadline {
+                Box::pin(self.drain(deadline)).await;
                 return None;
             }
             if let Some(worker) = self.better_worker() {
@@ -154,6 +153,24 @@ impl ClientConnection {
                 return None;
             }
         }
+    }
+
+    /// Handles an event, and runs the requests that can run then. False if the connection ends.
+    #[inline]
+    async fn handle(&mut self, event: io::Result<ConnectionEvent>) -> bool {
+        let goes_on = match event {
+            Ok(ConnectionEvent::Read | ConnectionEvent::Written) => true,
+            Ok(ConnectionEvent::Upstream(happened)) => self.on_upstream(happened),
+            Ok(ConnectionEvent::Mail) => self.read_mail(),
+            Ok(ConnectionEvent::Timer) => self.on_timer(),
+            Ok(ConnectionEvent::Closed) => return self.note_half_closed(),
+            Err(_) => false,
+        };
+        if !goes_on || !self.work().await {
+            return false;
+        }
+        let is_sent = self.closing && self.replies.output.pending() == 0;
+        !is_sent && (!self.half_closed || self.note_half_closed())
     }
 
     /// Waits for whatever comes first. Polls the socket last: on the busy path mail and timer are looked at cheaply.
@@ -184,7 +201,7 @@ impl ClientConnection {
             return Poll::Ready(Ok(ConnectionEvent::Upstream(happened)));
         }
         // The end is told once: whoever is told it again and again would let nobody else run.
-        if self.draining {
+        if self.half_closed {
             return Poll::Pending;
         }
         if self.ended {
@@ -204,8 +221,8 @@ impl ClientConnection {
 
     /// Notes that the client has closed its side. Returns true if requests are still to run, or replies to be sent. A
     /// blocking command is not waited for, since the element it got would be lost.
-    fn drains(&mut self) -> bool {
-        self.draining = true;
+    fn note_half_closed(&mut self) -> bool {
+        self.half_closed = true;
         let forwarder = self.forwarder.as_ref().filter(|forwarder| !forwarder.is_idle());
         let has_replies = self.replies.output.pending() > 0 && !self.session.subscriber().is_restricted();
         let is_blocked =
@@ -221,7 +238,7 @@ impl ClientConnection {
     /// True if requests are paused until the client reads some replies. Requests sent before it closed its side always
     /// run.
     fn is_held_up(&self) -> bool {
-        let has_ended = self.ended || self.draining;
+        let has_ended = self.ended || self.half_closed;
         self.replies.output.pending() >= OUTPUT_PAUSE_BYTES
             && self.requests.ahead() < AHEAD_BYTES_MAX
             && !has_ended
@@ -233,7 +250,7 @@ impl ClientConnection {
     }
 
     fn may_read(&self) -> bool {
-        self.requests.ahead() < AHEAD_BYTES_MAX || !self.is_behind()
+        (self.requests.ahead() < AHEAD_BYTES_MAX || !self.is_behind()) && !self.is_past_deadline()
     }
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
@@ -275,7 +292,8 @@ impl ClientConnection {
     }
 
     #[inline]
-    fn count_read(&self, bytes: usize) {
+    fn count_read(&mut self, bytes: usize) {
+        self.replies.end_at_last_read = self.replies.output.end();
         self.worker.activity.has_read();
         self.client.net_in.store(self.client.net_in.load(Relaxed) + bytes as u64, Relaxed);
     }
@@ -294,7 +312,7 @@ impl ClientConnection {
         let mut held_up = false;
         let mut requests = 0;
         for turn in 0.. {
-            if self.closing {
+            if self.closing || self.is_past_deadline() {
                 break;
             }
             if self.session.is_waiting() {
@@ -508,132 +526,6 @@ impl ClientConnection {
         let is_full = self.requests.batch.len() == BATCH;
         let goes_on = all && is_full && self.forwarder.is_none() && !self.session.is_waiting();
         self.requests.discard(end, all, goes_on);
-    }
-
-    /// Handles the messages in the mailbox. False if the connection must end at once.
-    fn read_mail(&mut self) -> bool {
-        for mail in self.client.mailbox.take() {
-            match mail {
-                Mail::Kill => return false,
-                Mail::Unblock { with_error } => {
-                    if let Some(forwarder) = &mut self.forwarder {
-                        forwarder.unblock(with_error);
-                    }
-                    self.unblock(with_error);
-                }
-                Mail::Demoted if self.session.is_parked() => {
-                    self.session.demoted(&mut self.worker.local.borrow_mut(), &mut self.replies.output);
-                    self.closing = true;
-                }
-                Mail::Demoted if self.session.waits_for_word() => {
-                    self.look_at_wait(true, Some(&DEMOTED.to_string()));
-                    self.closing = true;
-                }
-                Mail::Demoted => {}
-                Mail::Shrink => self.shrink(),
-                Mail::Unconfirmed => self.give_up_replies(),
-                Mail::Rights if !self.session.may_go_on_listening() => return false,
-                Mail::Rights => {}
-                Mail::SlotsMoved if !self.state.shared.serves() => self.follow_slot(),
-                // The keys of a parked call may have left and come back changed.
-                Mail::SlotsMoved | Mail::Recheck => {
-                    self.follow_slot();
-                    let mut local = self.worker.local.borrow_mut();
-                    if !self.session.recheck(&mut local, &mut self.replies.output) {
-                        return false;
-                    }
-                }
-            }
-        }
-        self.look_at_wait(false, None);
-        self.session.look_again();
-        self.move_parked();
-        self.read_inbox()
-    }
-
-    /// Slots have gone to others: a parked call goes where its keys are, and channels are left.
-    fn follow_slot(&mut self) {
-        if self.session.subscriber().is_subscribed() {
-            // What was published before comes first.
-            self.read_inbox();
-            let foreign = self.state.shared.keyspace.hidden();
-            self.session.leave_slots(|slot| foreign.has(slot), &mut self.replies.output);
-        }
-        let Some(slot) = self.session.lost_slot() else { return };
-        if self.is_forwarding() {
-            // `move_parked` follows.
-            return;
-        }
-        if let Some(error) = redoubt_deployment::cluster::moved(&self.state.shared, slot) {
-            let mut local = self.worker.local.borrow_mut();
-            self.session.redirect(&mut local, &error, &mut self.replies.output);
-        }
-    }
-
-    /// Ends this client's blocked command or WAIT after CLIENT UNBLOCK: with the UNBLOCKED error if `with_error` is set, and
-    /// as on a timeout otherwise.
-    pub(super) fn unblock(&mut self, with_error: bool) {
-        self.session.unblock(&mut self.worker.local.borrow_mut(), with_error, &mut self.replies.output);
-        self.look_at_wait(true, with_error.then_some(UNBLOCKED));
-    }
-
-    /// Answers a pending WAIT or WAITAOF if its condition is met, its time is over, or `give_up` is set.
-    fn look_at_wait(&mut self, give_up: bool, error: Option<&str>) {
-        let ClientState { shared, replica, forwarding } = &mut self.state;
-        let outcome =
-            replica.look_at_wait(shared, &mut self.session, &mut self.replies.output, give_up, error);
-        if outcome == WaitOutcome::Demoted {
-            let error = forwarding.demoted(&mut self.session).to_string();
-            Reply::new(&mut self.replies.output.buffer, self.session.resp3()).error(&error);
-            self.closing |= shared.ha.is_none();
-        }
-    }
-
-    /// Marks the connection for closing if its next reply is still held for the replicas' confirmation. If no earlier reply
-    /// is left to send, replaces the held replies with an error.
-    fn give_up_replies(&mut self) {
-        let released = self.state.shared.log.released();
-        if self.replies.output.waits_for().is_none_or(|held| released.frees(held)) {
-            return;
-        }
-        if self.replies.output.sendable(released).is_empty() {
-            self.replies.output.discard();
-            let mut reply = Reply::new(&mut self.replies.output.buffer, self.session.resp3());
-            reply.error(&UNCONFIRMED.to_string());
-        }
-        self.closing = true;
-    }
-
-    /// Gives back what empty buffers take: a connection that was busy once would keep it for ever.
-    fn shrink(&mut self) {
-        self.requests.shrink();
-        if self.replies.output.give_back() {
-            self.worker.activity.gave_buffer_back();
-            self.replies.gave_back = true;
-        }
-    }
-
-    /// Moves the inbox to the output. False if the output limit was exceeded.
-    fn read_inbox(&mut self) -> bool {
-        let is_within_reply = self.forwarder.as_ref().is_some_and(|forwarder| forwarder.is_within_reply());
-        if !self.client.inbox.is_filled() || is_within_reply {
-            return true;
-        }
-        if self.closing {
-            // The last reply has been written: what comes now would only put the end off.
-            self.client.inbox.take(&mut Output::default());
-            return true;
-        }
-        let taken = self.client.inbox.take(&mut self.replies.output);
-        if taken.served {
-            let local = self.worker.local.borrow();
-            let stats_slot = StatsSlot { worker: local.index, values: &local.values, clock: &local.clock };
-            self.session.served(stats_slot);
-        }
-        if taken.overflown {
-            self.state.shared.stats.output_buffer_limit(&self.client);
-        }
-        !taken.overflown
     }
 
     /// Handles an expired timer. False if the client was idle for too long.

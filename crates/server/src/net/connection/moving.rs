@@ -40,7 +40,7 @@ impl ClientConnection {
         // A channel within another connection stays with that one.
         let is_channel = matches!(self.socket, Socket::Memory(_));
         let may_move =
-            self.forwarder.is_none() && !(is_channel || self.closing || self.ended || self.draining);
+            self.forwarder.is_none() && !(is_channel || self.closing || self.ended || self.half_closed);
         (may_move && worker != self.worker.local.borrow().index).then_some(worker)
     }
 

@@ -4,7 +4,7 @@ use super::super::ahead::ReadAhead;
 use bytes::Bytes;
 use redoubt_engine::client::output;
 use redoubt_engine::session::local::BATCH;
-use redoubt_resp::{ParseStatus, ProtocolError, RequestLimits, RequestParser, WordSpan};
+use redoubt_resp::{ParseStatus, ProtocolError, RequestLimits, RequestParser, WordSpan, write_request};
 use redoubt_system::socket::{Socket, poll_fill};
 use std::cell::Cell;
 use std::io;
@@ -160,15 +160,20 @@ impl RequestBuffer {
     }
 
     /// Finds the next requests, up to `BATCH`.
+    #[inline]
     pub(super) fn parse(&mut self, limits: &RequestLimits) -> Result<(), ProtocolError> {
         self.spans.clear();
         self.batch.clear();
         // What a client may send changes with AUTH: until then, look again after each request.
-        let most = if limits.authenticated { BATCH } else { 1 };
+        self.parse_up_to(if limits.authenticated { BATCH } else { 1 }, limits)
+    }
+
+    /// Adds requests to the batch until it has `most`.
+    pub(super) fn parse_up_to(&mut self, most: usize, limits: &RequestLimits) -> Result<(), ProtocolError> {
         let start = self.parser.consumed();
         while self.batch.len() < most {
             let quoted = self.is_quoted_line();
-            if quoted && self.parser.consumed() > start {
+            if quoted && (self.parser.consumed() > start || !self.batch.is_empty()) {
                 break;
             }
             let first = self.spans.len();
@@ -196,6 +201,31 @@ impl RequestBuffer {
         }
         // Such lines are short: setting up a search would take longer than the search.
         rest.iter().find(|byte| matches!(byte, b'"' | b'\'' | b'\n')).is_some_and(|byte| *byte != b'\n')
+    }
+
+    /// Rewrites the inline requests at the front of the input as arrays, which can be forwarded as they are. Nothing may have
+    /// been parsed.
+    pub(super) fn encode_inline(&mut self, limits: &RequestLimits) {
+        let (mut end, mut encoded) = (0, Vec::new());
+        while limits.authenticated
+            && end < READ_BYTES
+            && self.input.get(end).is_some_and(|byte| *byte != b'*')
+        {
+            let Some(len) = self.input[end..].iter().position(|byte| *byte == b'\n') else { break };
+            let (mut line, mut spans) = (self.input[end..=end + len].to_vec(), Vec::new());
+            let Ok(ParseStatus::Complete { .. }) = RequestParser::new().parse(&mut line, &mut spans, limits)
+            else {
+                break;
+            };
+            if !spans.is_empty() {
+                write_request(&mut encoded, &Vec::from_iter(spans.iter().map(|span| span.of(&line))));
+            }
+            end += line.len();
+        }
+        if end > 0 {
+            self.input.splice(..end, encoded);
+            self.rewind();
+        }
     }
 
     /// Returns a copy of the input if an inline request with quotes comes next. Parsing modifies such a request, and it must

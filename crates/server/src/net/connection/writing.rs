@@ -29,6 +29,10 @@ pub(super) struct ReplyBuffer {
     waits_for: Option<ReplyWait>,
     /// The buffer went back while the connection was quiet.
     pub(super) gave_back: bool,
+    /// True while a draining connection keeps its output for the last packet.
+    pub(super) is_held_back: bool,
+    /// The end of the output at the time when the client last sent something.
+    pub(super) end_at_last_read: u64,
 }
 
 impl ReplyBuffer {
@@ -40,6 +44,9 @@ impl ReplyBuffer {
         client: &Arc<Client>,
         state: &ClientState,
     ) -> Poll<io::Result<bool>> {
+        if self.is_held_back {
+            return Poll::Ready(Ok(false));
+        }
         let mut wrote = false;
         loop {
             let released = state.shared.log.released();

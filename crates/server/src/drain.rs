@@ -1,0 +1,110 @@
+//! Sends clients to other nodes: when this server stops, and when it has another role than they have read.
+//! `net/drain_plan.rs` chooses the moment at which each connection closes.
+
+use redoubt_deployment::{Shared, reported_role};
+use redoubt_engine::client::{Client, Mail, flag};
+use redoubt_links::ReportedRole;
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The name of StackExchange.Redis, which reads a server's role when it connects and then only once a minute.
+const ROLE_READER: &[u8] = b"SE.Redis";
+
+/// Makes this node unready, and waits `ha-drain-delay` for balancers to notice. A primary hands over first, for those that
+/// check the role. The node remains a full member meanwhile.
+pub(crate) fn await_balancers(shared: &Shared, is_hurried: impl Fn() -> bool) {
+    let Some(ha) = shared.ha.as_ref().filter(|ha| ha.announce_stop()) else { return };
+    let delay = shared.values().ha.drain_delay;
+    if delay.is_zero() || is_hurried() {
+        return;
+    }
+    if shared.serves()
+        && let Err(why) = ha.fail_over_blocking(None)
+    {
+        tracing::info!("This node stays the primary until it leaves: {why}");
+    }
+    tracing::info!("This node is unready, and serves for {delay:?} more while balancers notice");
+    let began = Instant::now();
+    while began.elapsed() < delay && !is_hurried() && !*shared.stop.borrow() {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// True for the connection of an application, as opposed to the links that the server needs until its end.
+pub(crate) fn is_application(client: &Client) -> bool {
+    let links = [flag::NODE, flag::REPLICA, flag::PRIMARY, flag::INTERNAL, flag::SHUTS_DOWN];
+    !links.into_iter().any(|kind| client.has(kind))
+}
+
+/// Tells a connection to close, unless it has been told.
+fn begin(client: &Client, deadline: Instant) {
+    if !client.has(flag::DRAINING) {
+        client.set(flag::DRAINING, true);
+        client.mailbox.post(Mail::Drain(deadline));
+    }
+}
+
+/// Closes the chosen connections, and waits until they have closed. They run requests for up to `timeout`, and then have
+/// `grace` for answering those that have begun.
+pub(crate) fn close_connections(
+    shared: &Shared,
+    is_chosen: impl Fn(&Client) -> bool,
+    timeout: Duration,
+    grace: impl Fn() -> Duration,
+) {
+    let deadline = Instant::now() + timeout;
+    while !*shared.stop.borrow() {
+        let chosen = shared.clients.iter().filter(|client| is_chosen(client));
+        let open = chosen.inspect(|client| begin(client, deadline)).count();
+        if open == 0 {
+            return;
+        }
+        if deadline.elapsed() > grace() {
+            return tracing::warn!("{open} connections have not closed in time, and may lose replies");
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Moves the present clients to other nodes, but keeps the ports open. For a node that may be removed from its deployment before
+/// it stops, after which it cannot forward.
+pub fn release_clients(shared: &Shared, is_hurried: impl Fn() -> bool) {
+    await_balancers(shared, &is_hurried);
+    if !is_hurried() {
+        let (values, now_ms) = (shared.values(), redoubt_clock::unix_ms());
+        let is_chosen = |client: &Client| is_application(client) && client.created_ms <= now_ms;
+        close_connections(shared, is_chosen, values.ha.drain_timeout, || values.shutdown_timeout);
+    }
+}
+
+/// The roles that a node last showed on its ordinary port and on its service port: true for a primary.
+#[derive(Default)]
+pub(crate) struct ShownRoles(Option<[bool; 2]>);
+
+impl ShownRoles {
+    /// Closes the connections of libraries that rely on the role of their port, if that has changed.
+    pub(crate) fn close_stale_clients(&mut self, shared: &Shared) {
+        if shared.ha.is_none() {
+            return;
+        }
+        let now =
+            [reported_role(shared) == ReportedRole::Primary, shared.replication.shown_outside().is_none()];
+        let Some(before) = self.0.replace(now).filter(|before| *before != now) else { return };
+        let deadline = Instant::now() + shared.values().ha.drain_timeout;
+        for client in
+            shared.clients.iter().filter(|client| is_application(client) && is_stack_exchange(client))
+        {
+            let port = usize::from(client.has(flag::SERVICE));
+            if before[port] != now[port] && !client.has(flag::SENTINEL) {
+                begin(&client, deadline);
+            }
+        }
+    }
+}
+
+/// True for StackExchange.Redis. Before version 2.7 it names itself only in the default name of its connections.
+pub(crate) fn is_stack_exchange(client: &Client) -> bool {
+    let names = [&client.lib_name, &client.name];
+    names.iter().any(|name| name.lock().windows(ROLE_READER.len()).any(|part| part == ROLE_READER))
+}

@@ -1,0 +1,160 @@
+//! A connection that closes without losing a reply, at the moment that `drain_plan` chooses.
+
+use super::ClientConnection;
+use crate::net::drain_plan::{DrainInputs, DrainStep, IDLE, RequestProgress, SILENCE, STALL, next_step};
+use redoubt_clock::unix_ms;
+use redoubt_engine::client::flag;
+use std::future::poll_fn;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// Time between two decisions while nothing happens.
+const TICK: Duration = Duration::from_millis(20);
+
+/// The last value of a counter, and the time at which it changed to that.
+struct LastChange {
+    value: u64,
+    at: Instant,
+}
+
+impl LastChange {
+    fn new(value: u64) -> LastChange {
+        LastChange { value, at: Instant::now() }
+    }
+
+    /// Notes the present value, and returns the time of the last change.
+    fn note(&mut self, value: u64) -> Instant {
+        if value != self.value {
+            *self = LastChange::new(value);
+        }
+        self.at
+    }
+}
+
+impl ClientConnection {
+    /// Serves the connection until it can close, and closes it. No request begins after `deadline`.
+    pub(super) async fn drain(&mut self, deadline: Instant) {
+        let mut traffic = LastChange::new(self.traffic());
+        let linger = if deadline > Instant::now() { IDLE } else { SILENCE };
+        if self.await_closing(deadline, &mut traffic).await && self.send_last_replies(deadline).await {
+            let quiet_since = traffic.note(self.traffic());
+            self.linger(quiet_since + linger, deadline).await;
+        }
+    }
+
+    /// True if the connection drains and its deadline has passed. A call whose job has run still comes for its reply.
+    #[inline]
+    pub(super) fn is_past_deadline(&self) -> bool {
+        self.drain_deadline.is_some_and(|deadline| Instant::now() >= deadline && !self.session.awaits_job())
+    }
+
+    /// Serves requests until the moment to close has come. False if the connection has ended before.
+    async fn await_closing(&mut self, deadline: Instant, traffic: &mut LastChange) -> bool {
+        let (mut held_since, mut unblocked_at) = (None, None);
+        while !self.closing {
+            held_since = (self.replies.output.pending() > 0).then(|| held_since.unwrap_or_else(Instant::now));
+            let transaction = self.session.transaction();
+            let step = next_step(&DrainInputs {
+                in_transaction: self.session.multi().is_some()
+                    || transaction.has_watches()
+                    || transaction.has_remote_watches(),
+                requests: self.request_progress(),
+                is_subscriber: self.client.has(flag::PUBSUB),
+                held: held_since.map(|since| since.elapsed()),
+                is_output_full: self.is_held_up(),
+                quiet: traffic.note(self.traffic()).elapsed(),
+                age: Duration::from_millis(unix_ms().abs_diff(self.client.created_ms)),
+                is_late: Instant::now() >= deadline,
+            });
+            let end = self.replies.output.end();
+            match step {
+                DrainStep::Close => break,
+                DrainStep::Unblock if unblocked_at != Some(end) => {
+                    unblocked_at = Some(end);
+                    self.unblock(false);
+                    self.client.mailbox.wake();
+                }
+                _ => {}
+            }
+            self.replies.is_held_back = step != DrainStep::Send;
+            let event = timeout(TICK, poll_fn(|cx| self.poll_event(cx))).await;
+            // Any new reply may be the last.
+            self.replies.is_held_back = true;
+            match event {
+                Ok(event) => {
+                    if !self.handle(event).await {
+                        return false;
+                    }
+                }
+                // The call may have moved to another primary, which has not been told.
+                Err(_) if step == DrainStep::Unblock => self.unblock(false),
+                Err(_) => {}
+            }
+        }
+        if unblocked_at == Some(self.replies.end_at_last_read) {
+            self.revoke_timeout_reply();
+        }
+        true
+    }
+
+    fn request_progress(&mut self) -> RequestProgress {
+        let forwarder = self.forwarder.as_ref().filter(|forwarder| !forwarder.is_idle());
+        let is_blocked = forwarder.is_some_and(|forwarder| forwarder.is_blocked());
+        if is_blocked || self.session.is_parked() || self.session.waits_for_word() {
+            RequestProgress::Blocked
+        } else if forwarder.is_some() || self.session.awaits_job() {
+            RequestProgress::Running
+        } else if !self.requests.is_empty() || self.socket.has_unread() {
+            RequestProgress::Waiting
+        } else {
+            RequestProgress::Answered
+        }
+    }
+
+    /// Drops the reply of an unblocked call if it is the only one since the client last sent something. The call has done nothing
+    /// and has not timed out, so the client should send it again. In a pipeline the reply stays, or all of it would be sent again.
+    fn revoke_timeout_reply(&mut self) {
+        let (output, start) = (&mut self.replies.output, self.replies.end_at_last_read);
+        let null: &[u8] = if self.session.resp3() { b"_\r\n" } else { b"*-1\r\n" };
+        if output.end() == start + null.len() as u64 && output.buffer.ends_with(null) {
+            output.revoke(start);
+        }
+    }
+
+    /// Sends the pending output, and the end of the stream in the same packet as its last bytes. False if that fails.
+    async fn send_last_replies(&mut self, deadline: Instant) -> bool {
+        (self.closing, self.replies.is_held_back) = (true, false);
+        self.socket.cork();
+        let mut sent = LastChange::new(self.traffic());
+        while self.replies.output.pending() > 0 {
+            let patience = match self.replies.output.waits_for() {
+                Some(_) => self.state.shared.values().shutdown_timeout.max(STALL),
+                None => STALL,
+            };
+            let limit = sent.note(self.traffic()).max(deadline) + patience;
+            let Ok(event) = timeout_at(limit, poll_fn(|cx| self.poll_event(cx))).await else { return false };
+            if !self.handle(event).await && self.replies.output.pending() > 0 {
+                return false;
+            }
+        }
+        timeout(STALL, self.socket.shutdown()).await.is_ok_and(|outcome| outcome.is_ok())
+    }
+
+    /// Discards input until the client closes, or until `earliest` if it has received everything. Input on a closed socket
+    /// causes a reset, which destroys the replies that the client has not read.
+    async fn linger(&mut self, mut earliest: Instant, deadline: Instant) {
+        let (mut discarded, mut unacknowledged) = (vec![0; 4096], LastChange::new(0));
+        loop {
+            match timeout(TICK, self.socket.read(&mut discarded)).await {
+                Ok(Ok(0) | Err(_)) => return,
+                Ok(Ok(_)) => earliest = Instant::now() + IDLE,
+                Err(_) => {}
+            }
+            let (bytes, now) = (self.socket.unacknowledged() as u64, Instant::now());
+            if (bytes == 0 && now >= earliest) || now >= unacknowledged.note(bytes).max(deadline) + STALL {
+                return;
+            }
+        }
+    }
+}
