@@ -1,7 +1,7 @@
 //! Decides when this node stands for election, and whom it votes for. openraft only counts the votes: its own timer has one
 //! fixed timeout for noticing a dead leader and for saving a vote. See docs/decisions/0034-slow-machines.md.
 
-use super::network::{RaftRequest, RaftResponse, RaftTransport};
+use super::network::{Candidacy, RaftRequest, RaftResponse, RaftTransport};
 use super::promise::VotePromise;
 use super::storage::{LogStore, StateMachine};
 use super::types::{Types, Vote};
@@ -147,7 +147,8 @@ impl Elections {
             (self.net.me().node, self.raft.metrics().borrow_watched().membership_config.clone());
         let term = self.own_vote().leader_id().term.max(self.highest_term.load(Relaxed)) + 1;
         let ask = |voter| async move {
-            let request = VoteRequest::new(Vote::new(term, me), self.log.last_id());
+            let request =
+                Candidacy { vote: Vote::new(term, me), last_log_id: self.log.last_id(), by_transfer: false };
             (voter, self.net.call(voter, RaftRequest::PreVote(request), limit).await)
         };
         let mut answers: FuturesUnordered<_> =
@@ -168,25 +169,25 @@ impl Elections {
     }
 
     /// Answers a pre-vote from memory. A candidate whose term is too low learns that in its election.
-    pub(super) fn pre_vote(&self, request: &VoteRequest<Types>) -> VoteResponse<Types> {
+    pub(super) fn pre_vote(&self, request: &Candidacy) -> VoteResponse<Types> {
         let is_free = self.wait_left().is_zero() && !self.net.file_age.is_outdated();
         VoteResponse::new(self.own_vote(), None, is_free && request.last_log_id >= self.log.last_id())
     }
 
     /// Answers a request for a vote, once the vote is on the disk.
-    pub(super) async fn vote(
-        &self,
-        request: VoteRequest<Types>,
-    ) -> Result<VoteResponse<Types>, RaftError<Types>> {
-        let (term, by_transfer) = (request.vote.leader_id().term, request.leadership_transfer);
+    pub(super) async fn vote(&self, request: Candidacy) -> Result<VoteResponse<Types>, RaftError<Types>> {
+        let Candidacy { vote, last_log_id, by_transfer } = request;
+        let term = vote.leader_id().term;
         let may =
             || !self.net.file_age.is_outdated() && self.promise.may_vote(term, by_transfer, Instant::now());
         // Also before the lock, so that a futile request holds up no leader.
         if may() {
             let _voting = self.voting.write().await;
             if may() {
-                // The flag passes openraft's own lease, which is as long as its limit for saving a vote.
-                return self.raft.vote(VoteRequest { leadership_transfer: true, ..request }).await;
+                // A transfer by the present leader passes openraft's own lease, which is as long as its limit for saving a vote.
+                let leadership_transfer_from =
+                    Some(self.raft.with_raft_state(|state| *state.vote_ref()).await?);
+                return self.raft.vote(VoteRequest { vote, last_log_id, leadership_transfer_from }).await;
             }
         }
         Ok(VoteResponse::new(self.own_vote(), None, false))

@@ -64,8 +64,10 @@ fn config(timing: &Timing) -> Config {
     let (pause, durable) = (ms(timing.heartbeat.into()), ms(times(timing).durable));
     Config {
         cluster_name: "redoubt".into(),
-        // Without openraft's timer these three only limit its requests: heartbeats, and votes.
         enable_tick: false,
+        // An election that openraft began by itself would not keep this node's promise.
+        enable_elect: false,
+        // Without openraft's timers these three only limit its requests: heartbeats, and votes.
         heartbeat_interval: ms(timing.lease.into()),
         election_timeout_min: durable,
         election_timeout_max: durable + 1,
@@ -74,7 +76,7 @@ fn config(timing: &Timing) -> Config {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
         max_in_snapshot_log_to_keep: KEEP,
         replication_lag_threshold: 2 * SNAPSHOT_EVERY,
-        backoff: format!("{pause}ms {pause}ms {pause}ms"),
+        backoff: Some(format!("{pause}ms {pause}ms {pause}ms")),
         enable_leader_restore: Some(false),
         // `restore` makes this safe.
         allow_log_reversion: Some(true),

@@ -1,13 +1,13 @@
 //! Handles requests from other nodes.
 
 use super::elections::Elections;
-use super::network::{Peer, RaftRequest, RaftResponse, RaftTransport, RpcHandler};
+use super::network::{AppendAnswer, Peer, RaftRequest, RaftResponse, RaftTransport, RpcHandler};
 use super::promise::VotePromise;
 use super::propose::{ProposeError, propose};
 use super::storage::{IdentityStore, StateMachine};
 use super::types::{EncodedOutcome, Proposal, RaftSnapshot, SnapshotMeta, Types, Vote};
 use openraft::Raft;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft::type_config::async_runtime::WatchReceiver;
 use std::fmt::Display;
 use std::future::Future;
@@ -107,10 +107,7 @@ impl RaftService {
         }
     }
 
-    async fn append(
-        &self,
-        request: AppendEntriesRequest<Types>,
-    ) -> Result<AppendEntriesResponse<Types>, String> {
+    async fn append(&self, request: AppendEntriesRequest<Types>) -> Result<AppendAnswer, String> {
         let vote = request.vote;
         let permit = Arc::clone(&self.early).try_acquire_owned().ok().filter(|_| request.entries.is_empty());
         let Some(permit) = permit else { return self.append_now(request).await };
@@ -123,7 +120,7 @@ impl RaftService {
         });
         match tokio::time::timeout(self.answer_timeout, &mut answer).await {
             Ok(answered) => answered.map_err(text)?,
-            Err(_) if self.accepts(vote) => Ok(AppendEntriesResponse::Success),
+            Err(_) if self.accepts(vote) => Ok(AppendAnswer::Success),
             Err(_) => answer.await.map_err(text)?,
         }
     }
@@ -135,16 +132,15 @@ impl RaftService {
         is_followed && self.promise.give_to(vote.leader_id().term, Instant::now())
     }
 
-    async fn append_now(
-        &self,
-        request: AppendEntriesRequest<Types>,
-    ) -> Result<AppendEntriesResponse<Types>, String> {
+    async fn append_now(&self, request: AppendEntriesRequest<Types>) -> Result<AppendAnswer, String> {
         let _no_votes = self.elections.hold_votes().await;
-        let response = self.raft.append_entries(request).await.map_err(text)?;
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            self.promise.give(Instant::now());
-        }
-        Ok(response)
+        let answer = match self.raft.append_entries(request).await.map_err(text)? {
+            Ok(_) => AppendAnswer::Success,
+            Err(AppendError::Conflict { .. }) => AppendAnswer::Conflict,
+            Err(AppendError::HigherVote(vote)) => return Ok(AppendAnswer::HigherVote(vote)),
+        };
+        self.promise.give(Instant::now());
+        Ok(answer)
     }
 
     async fn snapshot(&self, vote: Vote, meta: SnapshotMeta, facts: Vec<u8>) -> Result<RaftResponse, String> {

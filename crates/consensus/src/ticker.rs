@@ -1,5 +1,5 @@
-//! The heartbeats of the group's leader. openraft's own timer would tick five times as often, and each tick costs more than
-//! a heartbeat.
+//! The heartbeats of the group's leader. openraft's own timer can neither slow down while the deployment is idle, nor align
+//! the nodes.
 
 use super::storage::StateMachine;
 use super::types::Types;

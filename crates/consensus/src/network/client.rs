@@ -1,12 +1,12 @@
 //! openraft's calls to other nodes.
 
 use super::super::types::{MemberAddress, RaftSnapshot, SnapshotBytes, Types, Vote};
-use super::wire::{RaftRequest, RaftResponse};
+use super::wire::{AppendAnswer, Candidacy, RaftRequest, RaftResponse};
 use super::{RaftCallError, RaftTransport};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -71,11 +71,18 @@ impl RaftNetworkV2<Types> for RaftClient {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RpcError> {
+    ) -> Result<AppendResult<Types>, RpcError> {
         // openraft's limit is that of a heartbeat. Entries are on the other's disk before it answers.
         let limit = if request.entries.is_empty() { option.soft_ttl() } else { self.net.times.durable };
+        let before = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(before);
         match self.call(RaftRequest::Append(request), limit, RPCTypes::AppendEntries).await? {
-            RaftResponse::Append(response) => Ok(response),
+            RaftResponse::Append(AppendAnswer::Success) => Ok(Ok(last)),
+            RaftResponse::Append(AppendAnswer::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(vote))),
+            conflict @ RaftResponse::Append(AppendAnswer::Conflict) => {
+                let log_id = before.ok_or_else(|| unexpected(&conflict))?;
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
             other => Err(unexpected(&other)),
         }
     }
@@ -85,6 +92,8 @@ impl RaftNetworkV2<Types> for RaftClient {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
+        let VoteRequest { vote, last_log_id, leadership_transfer_from } = request;
+        let request = Candidacy { vote, last_log_id, by_transfer: leadership_transfer_from.is_some() };
         match self.call(RaftRequest::Vote(request), option.soft_ttl(), RPCTypes::Vote).await? {
             RaftResponse::Vote(response) => Ok(response),
             other => Err(unexpected(&other)),

@@ -30,7 +30,7 @@ pub use link::PeerAnswer;
 pub(super) use link::RaftCallError;
 pub use lookup::{NameAnswer, NameCache};
 pub use secret::Secret;
-pub(super) use wire::{RaftRequest, RaftResponse};
+pub(super) use wire::{AppendAnswer, Candidacy, RaftRequest, RaftResponse};
 
 use super::storage::DiskMeter;
 use dial::LinkTarget;

@@ -4,7 +4,6 @@ use super::handshake::{HandshakeError, HandshakeRefusal};
 use super::wire::{Frame, WireError};
 use super::*;
 use crate::codec::{self, HEADER, RecordKind};
-use openraft::raft::VoteRequest;
 use redoubt_locks::Mutex as SyncMutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -116,7 +115,11 @@ async fn called(net: Arc<RaftTransport>) -> TestListener {
 }
 
 fn vote(term: u64) -> RaftRequest {
-    RaftRequest::Vote(VoteRequest::new(openraft::Vote::new(term, 1), None))
+    RaftRequest::Vote(super::Candidacy {
+        vote: openraft::Vote::new(term, 1),
+        last_log_id: None,
+        by_transfer: false,
+    })
 }
 
 async fn assert_answers(called: &TestListener, caller: &Arc<RaftTransport>) {

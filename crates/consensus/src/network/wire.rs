@@ -1,12 +1,11 @@
 //! The frames between two nodes, and reading them from an untrusted peer.
 
 use super::super::codec::{self, CodecError, HEADER, RecordKind};
-use super::super::types::{EncodedOutcome, Proposal, SnapshotMeta, Types, Vote};
+use super::super::types::{EncodedOutcome, LogId, Proposal, SnapshotMeta, Types, Vote};
 use super::file_age::WriteCount;
 use super::keyring::MemberKeys;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -17,12 +16,33 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// Bytes reserved for a frame before they have come.
 const RESERVED_MAX: usize = 1024;
 
+/// A request for a vote or a pre-vote.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Candidacy {
+    pub(crate) vote: Vote,
+    pub(crate) last_log_id: Option<LogId>,
+    /// True if the leader has asked for this election.
+    pub(crate) by_transfer: bool,
+}
+
+/// A follower's answer to entries or to a heartbeat.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum AppendAnswer {
+    /// The follower has all entries of the request.
+    Success,
+    /// The follower has the entries up to this one. No version sends this, but the position of a variant is its number on the wire.
+    PartialSuccess(Option<LogId>),
+    /// The follower lacks the entry before those of the request.
+    Conflict,
+    HigherVote(Vote),
+}
+
 /// A request to another Raft node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RaftRequest {
     Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<Types>),
-    PreVote(VoteRequest<Types>),
+    Vote(Candidacy),
+    PreVote(Candidacy),
     /// A snapshot, whole: facts are small.
     Snapshot {
         vote: Vote,
@@ -37,7 +57,7 @@ pub(crate) enum RaftRequest {
 /// The response to a request from another Raft node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RaftResponse {
-    Append(AppendEntriesResponse<Types>),
+    Append(AppendAnswer),
     Vote(VoteResponse<Types>),
     Snapshot(SnapshotResponse<Types>),
     Transfer(TransferLeaderResponse<Types>),
@@ -152,4 +172,26 @@ where
     let bytes =
         tokio::time::timeout(timeouts.frame, rest).await.map_err(|_| WireError::Slow(timeouts.frame))??;
     Ok(codec::decode(kind, &bytes)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Released nodes read these bytes, whatever layout openraft gives its types.
+    #[test]
+    fn votes_and_answers_to_entries_keep_their_bytes() {
+        fn body(message: &impl Serialize) -> Vec<u8> {
+            codec::encode(RecordKind::Frame, message).unwrap().split_off(HEADER)
+        }
+        let vote = Vote::new(7, 9);
+        let last_log_id = Some(LogId::new(*vote.leader_id(), 5));
+        assert_eq!(
+            body(&RaftRequest::Vote(Candidacy { vote, last_log_id, by_transfer: true })),
+            [1, 7, 9, 0, 1, 7, 9, 5, 1]
+        );
+        assert_eq!(body(&RaftResponse::Vote(VoteResponse::new(vote, None, true))), [1, 7, 9, 0, 1, 0]);
+        assert_eq!(body(&RaftResponse::Append(AppendAnswer::Conflict)), [0, 2]);
+        assert_eq!(body(&RaftResponse::Append(AppendAnswer::HigherVote(vote))), [0, 3, 7, 9, 0]);
+    }
 }
