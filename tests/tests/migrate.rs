@@ -150,6 +150,19 @@ fn a_service_without_psync_is_copied() {
     ]);
 }
 
+#[test]
+fn a_value_of_20_megabytes_is_copied() {
+    let [old, new] = [(); 2].map(|()| TestServer::ours(&[("save", "")]));
+    // Random, so that DUMP does not compress it.
+    let mut value = vec![0; 20 << 20];
+    fastrand::Rng::with_seed(1).fill(&mut value);
+    old.client().call(&[&b"SET"[..], b"large", &value]);
+    let done = migrate(&["--copy", "--from", &url(&old), "--to", &url(&new), "--cutover", "auto"]);
+    assert!(done.status.success(), "{}", printed(&done));
+    assert!(new.client().line("GET large") == redoubt_tests::TestReply::Bulk(value));
+    assert_eq!(old.client().line("CONFIG GET notify-keyspace-events").list()[1].text(), "");
+}
+
 fn copy_service(settings: &[(&str, &str)]) {
     let Some(old) = TestServer::start(ServerKind::Redis7, settings) else { return };
     fill(&mut old.client(), 1000);

@@ -331,7 +331,13 @@ fn unknown_command(line: &[u8]) -> bool {
 }
 
 fn shown(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(&bytes[..bytes.len().min(256)]).into_owned()
+    error_text(&bytes[..bytes.len().min(256)])
+}
+
+/// Returns the text of another server's error without the arguments that it quotes, which may be a password.
+pub fn error_text(error: &[u8]) -> String {
+    let text = String::from_utf8_lossy(error);
+    text.split(", with args beginning with").next().unwrap_or_default().trim_end().to_owned()
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ mod window;
 
 pub use acks::{ReplicaAck, good_replicas, reached};
 pub use bulk::{Header, Payload, PayloadScan, header};
-pub use handshake::{AUTH, Handshake, ReplicaIdentity, ResumePoint, SyncError, SyncOutcome};
+pub use handshake::{AUTH, Handshake, ReplicaIdentity, ResumePoint, SyncError, SyncOutcome, error_text};
 pub use history::{PsyncDecision, ReplId, ReplIdHistory};
 pub use member::{MemberIdentity, MemberMismatch, RESYNC};
 pub use node_command::{NodeCommand, UnknownNodeCommand};

@@ -6,6 +6,7 @@ use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::OwnedFrame;
 pub use redis_protocol::resp2::types::OwnedFrame as Frame;
 use redoubt_config::Source;
+use redoubt_replication::error_text;
 pub use redoubt_replication::{Header, Payload, header};
 pub use redoubt_store::slot_of;
 use std::collections::BTreeMap;
@@ -16,13 +17,14 @@ use std::time::Duration;
 
 /// Timeout for each Sentinel.
 const SENTINEL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest reply that is read, bytes.
+/// Longest reply that a server reads from another, bytes. Tools read values, which can have any size.
 const REPLY_BYTES_MAX: usize = 16 << 20;
 
 /// A blocking client connection to a Redis-compatible server.
 pub struct Client {
     stream: PeerSocket,
     input: Vec<u8>,
+    reply_bytes_max: usize,
 }
 
 impl Client {
@@ -59,7 +61,11 @@ impl Client {
                     stream.set_read_timeout(Some(timeout))?;
                     stream.set_write_timeout(Some(timeout))?;
                     stream.set_nodelay(true)?;
-                    return Ok(Client { stream: PeerSocket::new(stream, tls)?, input: Vec::new() });
+                    return Ok(Client {
+                        stream: PeerSocket::new(stream, tls)?,
+                        input: Vec::new(),
+                        reply_bytes_max: REPLY_BYTES_MAX,
+                    });
                 }
                 Err(error) => last = error,
             }
@@ -80,7 +86,9 @@ impl Client {
     pub fn log_in(&mut self, user: Option<&str>, password: &str) -> io::Result<()> {
         let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password]).collect();
         match self.call(&words)? {
-            OwnedFrame::Error(error) => Err(io::Error::new(io::ErrorKind::PermissionDenied, error)),
+            OwnedFrame::Error(error) => {
+                Err(io::Error::new(io::ErrorKind::PermissionDenied, error_text(error.as_bytes())))
+            }
             _ => Ok(()),
         }
     }
@@ -135,7 +143,7 @@ impl Client {
                 Ok(None) => {}
                 Err(error) => return Err(broken(&format!("this is no Redis: {error}"))),
             }
-            if self.input.len() > REPLY_BYTES_MAX {
+            if self.input.len() > self.reply_bytes_max {
                 return Err(broken("the reply is too long"));
             }
             buffer.resize(64 * 1024, 0);
@@ -155,6 +163,7 @@ impl Client {
 pub struct Remote {
     source: Source,
     tls: Option<Arc<ClientConfig>>,
+    reply_bytes_max: usize,
 }
 
 impl Remote {
@@ -164,7 +173,7 @@ impl Remote {
     /// When the files cannot be used.
     pub fn new(source: &Source, with: &Encryption) -> io::Result<Remote> {
         let tls = source.tls.then(|| with.load().map_err(io::Error::other)).transpose()?;
-        Ok(Remote { source: source.clone(), tls })
+        Ok(Remote { source: source.clone(), tls, reply_bytes_max: usize::MAX })
     }
 
     /// Like `new`, using this server's certificates.
@@ -172,7 +181,7 @@ impl Remote {
         let missing =
             || io::Error::other("TLS to another server needs tls-cert-file and tls-ca-cert-file here");
         let tls = if source.tls { Some(tls.to_others().ok_or_else(missing)?) } else { tls.to_primary() };
-        Ok(Remote { source: source.clone(), tls })
+        Ok(Remote { source: source.clone(), tls, reply_bytes_max: REPLY_BYTES_MAX })
     }
 
     /// TLS settings of connections, if they are encrypted.
@@ -206,6 +215,7 @@ impl Remote {
     /// Fails if the connection cannot be made or the server refuses the password.
     pub fn connect(&self, host: &str, port: u16, timeout: Duration) -> io::Result<Client> {
         let mut client = Client::connect_over(self.tls.clone(), host, port, timeout)?;
+        client.reply_bytes_max = self.reply_bytes_max;
         if let Some(password) = &self.source.password {
             client.log_in(self.source.user.as_deref(), password)?;
         }
