@@ -74,6 +74,7 @@ mod rare_requests;
 mod rdb_exchange;
 mod redis_py;
 mod reload;
+mod renamed_commands;
 mod replay;
 mod replication;
 mod replication_peers;

@@ -3,10 +3,11 @@
 use crate::Shared;
 use crate::ha::Endpoint;
 use crate::node_link::is_about_login;
+use redoubt_engine::admission::renames::Renames;
 use redoubt_engine::log::frame;
 use redoubt_links::NodeCredentials;
 use redoubt_locks::Mutex;
-use redoubt_replication::NodeCommand;
+use redoubt_replication::{NodeCommand, error_text};
 use redoubt_resp::{Reply, ReplyScanner};
 use redoubt_system::tls::PeerSocket;
 use std::collections::VecDeque;
@@ -48,6 +49,7 @@ pub(crate) struct BlockingLink {
     protocol: u8,
     /// True if the other node compares digests, once it has been asked.
     compares: Option<bool>,
+    renames: Option<Renames>,
 }
 
 impl BlockingLink {
@@ -78,23 +80,40 @@ impl BlockingLink {
         let stream = PeerSocket::new(stream, shared.tls.to_nodes())?;
         let (out, input, scanner, pings) = (Vec::new(), Vec::new(), ReplyScanner::default(), VecDeque::new());
         let protocol = shared.replication.node_protocol();
-        let mut link =
-            BlockingLink { stream, out, db: 0, input, scanner, pings, unpinged: 0, protocol, compares: None };
+        let mut link = BlockingLink {
+            stream,
+            out,
+            db: 0,
+            input,
+            scanner,
+            pings,
+            unpinged: 0,
+            protocol,
+            compares: None,
+            renames: shared.renamed.clone(),
+        };
         if let Some(NodeCredentials { user, password }) = login {
             link.call(&[b"AUTH", user.as_bytes(), password.as_bytes()])?;
         }
         Ok(link)
     }
 
+    /// Adds a command under the name that `rename-command` gives it on all nodes.
+    fn push(&mut self, words: &[&[u8]]) {
+        let start = self.out.len();
+        frame(&mut self.out, words);
+        self.renames.iter().for_each(|renames| renames.apply(&mut self.out, start));
+    }
+
     /// Adds a command for this database to what is sent next. Its answer only matters if it is an error.
     pub(crate) fn add(&mut self, db: usize, words: &[&[u8]]) {
         self.select(db);
-        frame(&mut self.out, words);
+        self.push(words);
     }
 
     /// Adds a command between nodes to what is sent next.
     pub(crate) fn add_node_command(&mut self, command: NodeCommand, arguments: &[&[u8]]) {
-        frame(&mut self.out, &command.request(self.protocol, arguments));
+        self.push(&command.request(self.protocol, arguments));
     }
 
     /// Runs a command between nodes, after everything before.
@@ -152,7 +171,7 @@ impl BlockingLink {
     /// The buffer of what is sent next, for commands on this database.
     pub(crate) fn select(&mut self, db: usize) -> &mut Vec<u8> {
         if std::mem::replace(&mut self.db, db) != db {
-            frame(&mut self.out, &[b"SELECT", db.to_string().as_bytes()]);
+            self.push(&[b"SELECT", db.to_string().as_bytes()]);
         }
         &mut self.out
     }
@@ -190,7 +209,7 @@ impl BlockingLink {
 
     /// Runs a command, after everything before.
     pub(crate) fn call(&mut self, words: &[&[u8]]) -> io::Result<()> {
-        frame(&mut self.out, words);
+        self.push(words);
         self.settle()
     }
 
@@ -211,7 +230,7 @@ impl BlockingLink {
     }
 
     fn ping(&mut self) -> io::Result<()> {
-        frame(&mut self.out, &[b"PING"]);
+        self.push(&[b"PING"]);
         self.send()?;
         self.pings.push_back(std::mem::take(&mut self.unpinged));
         Ok(())
@@ -228,7 +247,7 @@ impl BlockingLink {
             if let Some(end) = next {
                 let answer = &self.input[std::mem::replace(&mut from, end)..end];
                 if let Some(error) = answer.strip_prefix(b"-") {
-                    break Err(io::Error::other(String::from_utf8_lossy(error).trim_end().to_owned()));
+                    break Err(io::Error::other(error_text(error)));
                 }
                 if answer == b"+PONG\r\n" {
                     self.pings.pop_front();

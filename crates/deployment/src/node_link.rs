@@ -4,7 +4,7 @@ use crate::Shared;
 use crate::ha::Endpoint;
 use redoubt_engine::admission::errors::TOO_MANY;
 use redoubt_links::NodeCredentials;
-use redoubt_replication::NodeCommand;
+use redoubt_replication::{NodeCommand, error_text};
 use redoubt_resp::{ReplyScanner, write_request};
 use redoubt_system::socket::Socket;
 use std::io;
@@ -69,9 +69,7 @@ pub(crate) async fn read_replies(socket: &mut Socket, mut count: usize) -> io::R
     while count > 0 {
         match scanner.next(&buffer).map_err(|_| io::ErrorKind::InvalidData)? {
             Some(end) if buffer[from] == b'-' => {
-                return Err(io::Error::other(
-                    String::from_utf8_lossy(&buffer[from + 1..end]).trim_end().to_owned(),
-                ));
+                return Err(io::Error::other(error_text(&buffer[from + 1..end])));
             }
             Some(end) => (from, count) = (end, count - 1),
             None if socket.read_buf(&mut buffer).await? == 0 => {

@@ -17,6 +17,7 @@ mod tests;
 
 use redoubt_engine::admission::errors::refusal_padding;
 use redoubt_engine::client::output::{self, Output};
+use redoubt_replication::error_text;
 use redoubt_resp::Reply;
 use redoubt_resp::{BrokenReply, ReplyScanner};
 use std::collections::VecDeque;
@@ -433,7 +434,7 @@ impl ForwardQueue {
         }
         if let UpstreamPhase::Setup(left) = self.phase {
             if frame[0] == b'-' {
-                return ReplyDisposition::Stop(ReceiveStatus::Refused(line(frame)));
+                return ReplyDisposition::Stop(ReceiveStatus::Refused(error_text(&frame[1..])));
             }
             self.phase = if left > 1 { UpstreamPhase::Setup(left - 1) } else { UpstreamPhase::Ready };
             return ReplyDisposition::Swallow;
@@ -587,9 +588,4 @@ impl ForwardQueue {
         self.rewind(0);
         requests
     }
-}
-
-/// Returns the text of an error reply, without its type byte and line end.
-fn line(frame: &[u8]) -> String {
-    String::from_utf8_lossy(&frame[1..]).trim_end().to_owned()
 }

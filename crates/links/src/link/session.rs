@@ -181,7 +181,7 @@ impl PrimarySocket {
             }
         }
         loop {
-            self.stream.write_all(&out)?;
+            self.send(shared, &mut out, member.is_some())?;
             out.clear();
             self.fill(state, ACK)?;
             let (read, outcome) = handshake.feed(&self.input, &mut out).inspect_err(|failure| {
@@ -194,7 +194,7 @@ impl PrimarySocket {
             })?;
             self.input.drain(..read);
             if let Some(outcome) = outcome {
-                self.stream.write_all(&out)?;
+                self.send(shared, &mut out, member.is_some())?;
                 let (host, port) = state.address();
                 match outcome {
                     SyncOutcome::Partial { .. } => tracing::info!("Partial resync from {host}:{port}"),
@@ -374,7 +374,13 @@ impl PrimarySocket {
             }
             None => frame(&mut out, &[b"REPLCONF", b"ACK", applied]),
         }
-        self.stream.write_all(&out)
+        self.send(shared, &mut out, is_member)
+    }
+
+    /// Sends requests. The primary of a member has renamed the same commands as this node.
+    fn send(&self, shared: &Replicated, requests: &mut Vec<u8>, is_member: bool) -> std::io::Result<()> {
+        shared.renamed.iter().filter(|_| is_member).for_each(|renames| renames.apply(requests, 0));
+        self.stream.write_all(requests)
     }
 }
 
