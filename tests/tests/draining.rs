@@ -116,12 +116,17 @@ fn a_single_server_answers_the_writes_that_it_has_stored() {
     let mut server = TestServer::ours(&[("appendonly", "yes"), ("appendfsync", "always")]);
     let mut blocked = server.client();
     blocked.send(&["BLPOP", "none", "0"]).unwrap();
-    let answered = flood_and_stop(&server);
+    let mut writer = server.client();
+    writer.run("SETRANGE large 20000000 x");
+    writer.send_raw(&encode_lines(&["MULTI", "GET large", "INCR n", "EXEC"])).unwrap();
+    until("the write has run", || counter(&server, "n") == 1);
+    begin_stop(&server);
+    assert!(writer.drain(MINUTE).unwrap().0.ends_with(b"x\r\n:1\r\n"));
     blocked.expect_close();
     assert_eq!(server.wait_exit(MINUTE).unwrap(), Some(0));
     server.start();
     until("it has loaded", || server.field("persistence", "loading") == "0");
-    assert_eq!(counter(&server, "n"), answered);
+    assert_eq!(counter(&server, "n"), 1);
 }
 
 #[test]
@@ -225,4 +230,22 @@ fn a_change_of_role_closes_only_the_clients_that_have_read_it() {
     old.client().run(&format!("FAILOVER TO {} {}", new.ip, new.port));
     closing.iter_mut().for_each(TestClient::expect_close);
     staying.iter_mut().for_each(|client| client.run_all(&["PING", "PING"]));
+}
+
+#[test]
+fn a_stopping_primary_takes_writes_while_a_new_controller_would_not_complete_its_handover() {
+    let mut all = TestDeployment::start(5, &[("ha-node-timeout", "15000")]);
+    let leads = |node: &TestNode| field(node, "ha", "ha_raft_role") == "leader";
+    let leader = all.nodes.iter().position(leads).unwrap();
+    all.nodes.remove(leader).stop();
+    let primary = &all.nodes[all.wait_ready()];
+    if leads(primary) {
+        primary.client().run("FAILOVER");
+    }
+    let primary = &all.nodes[all.wait_ready()];
+    let mut client = primary.client();
+    primary.signal("TERM");
+    until("it is unready", || field(primary, "ha", "ha_ready") == "0");
+    client.run_all(&["INCR n"; 50]);
+    assert_eq!(field(primary, "ha", "ha_serving"), "1");
 }

@@ -15,6 +15,14 @@ const ROLE_READER: &[u8] = b"SE.Redis";
 /// check the role. The node remains a full member meanwhile.
 pub(crate) fn await_balancers(shared: &Shared, is_hurried: impl Fn() -> bool) {
     let Some(ha) = shared.ha.as_ref().filter(|ha| ha.announce_stop()) else { return };
+    let serve_for = |time: Duration| {
+        let began = Instant::now();
+        while began.elapsed() < time && !is_hurried() && !*shared.stop.borrow() {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    };
+    // In a quick rolling restart the Raft leader has just stopped. Clients with short timeouts would repeat the held writes.
+    serve_for(ha.handover_wait());
     let delay = shared.values().ha.drain_delay;
     if delay.is_zero() || is_hurried() {
         return;
@@ -25,10 +33,7 @@ pub(crate) fn await_balancers(shared: &Shared, is_hurried: impl Fn() -> bool) {
         tracing::info!("This node stays the primary until it leaves: {why}");
     }
     tracing::info!("This node is unready, and serves for {delay:?} more while balancers notice");
-    let began = Instant::now();
-    while began.elapsed() < delay && !is_hurried() && !*shared.stop.borrow() {
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    serve_for(delay);
 }
 
 /// True for the connection of an application, as opposed to the links that the server needs until its end.

@@ -194,6 +194,8 @@ pub struct Ha {
     leaves_for_good: AtomicBool,
     /// True from the announcement of a stop until it is cancelled.
     is_stopping: AtomicBool,
+    /// The time at which this node learned of the present Raft leader.
+    leader_since: Mutex<Instant>,
     /// Peer connections of the running node; replaced when the node starts over.
     connections: Mutex<Arc<Connections>>,
     /// Taken by the driver when it starts.
@@ -219,6 +221,7 @@ impl Ha {
             has_served: AtomicU64::new(0),
             leaves_for_good: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
+            leader_since: Mutex::new(Instant::now()),
             connections: Mutex::default(),
             pending: Mutex::new(Some(pending)),
         }
@@ -528,7 +531,20 @@ impl Ha {
         }
     }
 
+    /// Returns the time for which a handover of this primary would hold writes up, because a new controller on another node may
+    /// be waiting for the leases of its predecessor.
+    pub fn handover_wait(&self) -> Duration {
+        let view = self.view();
+        match self.gate.is_serving() && !view.standing.leads {
+            true => Duration::from(view.timing.lease).saturating_sub(self.leader_since.lock().elapsed()),
+            false => Duration::ZERO,
+        }
+    }
+
     fn show(&self, view: View) {
+        if view.standing.leader != self.view().standing.leader {
+            *self.leader_since.lock() = Instant::now();
+        }
         self.gate.set_follows(matches!(view.role, Role::Replica { .. }));
         self.view.send_replace(Arc::new(view));
     }

@@ -92,7 +92,7 @@ impl Controller {
             let cause =
                 if seen.heartbeat.writable { FailoverCause::Planned } else { FailoverCause::Unwritable };
             // The primary may have withdrawn this request, and got a new lease from the previous controller.
-            let may_be_withdrawn = self.former_leases_may_run(now) && primary != self.me;
+            let may_be_withdrawn = self.former_leases_may_run(now) && primary.node != self.me.node;
             let mut planned = PrimaryFailure::new(cause, may_be_withdrawn);
             planned.surrender = Some(surrender);
             return Some(planned);
