@@ -100,7 +100,7 @@ spec:
   ports:
   - name: redis
     port: 6379
-    targetPort: redis
+    targetPort: 6379
   - name: nodes
     port: 16379
     targetPort: nodes
@@ -179,6 +179,8 @@ spec:
         - $(POD_NAME).redoubt-nodes.$(POD_NAMESPACE).svc:6379
         - --ha-announce-peers
         - $(POD_NAME).redoubt-nodes.$(POD_NAMESPACE).svc:16379
+        - --ha-service-port
+        - '6380'
         env:
         - name: POD_NAME
           valueFrom:
@@ -192,6 +194,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
+        - name: REDOUBT_DRAIN_DELAY
+          value: '0'
         - name: REDOUBT_STATEFULSET
           value: redoubt
         - name: REDOUBT_SERVICE_ACCOUNT
@@ -214,6 +218,8 @@ spec:
         name: redoubt
         ports:
         - containerPort: 6379
+          name: direct
+        - containerPort: 6380
           name: redis
         - containerPort: 16379
           name: nodes

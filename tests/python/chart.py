@@ -161,16 +161,35 @@ def check(name, objects):
     print(" ".join(pod["containers"][0]["args"]), settings["data"]["redis.conf"].replace("\n", "\\n"), sep="\t")
 
 
+def try_change(values, config):
+    """Renders the chart with other values against the installed objects."""
+    command = [HELM, "install", "demo", CHART, "--namespace=data", "--kubeconfig", config, "--dry-run=server", "--take-ownership"]
+    command += ["--disable-openapi-validation", f"--set={values}"]
+    return subprocess.run(command, capture_output=True, text=True, env={"HOME": str(pathlib.Path(config).parent)})
+
+
 def check_modes(config):
     """Only a standalone server with a volume can change its mode, and only to ha."""
     for was, mode, persistence in [*itertools.product(MODES, MODES, [True]), ("standalone", "ha", False)]:
         install("demo", {"mode": was, "persistence": {"enabled": persistence}}, config)
-        command = [HELM, "install", "demo", CHART, "--namespace=data", "--kubeconfig", config, "--dry-run=server", "--take-ownership"]
-        command += ["--disable-openapi-validation", f"--set=mode={mode},persistence.enabled={persistence}"]
-        done = subprocess.run(command, capture_output=True, text=True, env={"HOME": str(pathlib.Path(config).parent)})
+        done = try_change(f"mode={mode},persistence.enabled={persistence}", config)
         is_safe = was == mode or (was, mode, persistence) == ("standalone", "ha", True)
         assert done.returncode == 0 if is_safe else "would lose data" in done.stderr, (was, mode, persistence, done.stderr)
         assert not is_safe or ("clients for Redis Cluster" in done.stdout) == (mode == "cluster"), done.stdout
+
+
+def check_pinned_image(config):
+    """A pinned image that runs without the service port may not know it."""
+    for before, change, has_port in [
+        ({"service": {"asPrimary": False}}, "image.tag=old", False),
+        ({"service": {"asPrimary": False}}, "image.tag=new", True),
+        ({"service": {"asPrimary": False}}, "image.tag=old,service.asPrimary=true", True),
+        ({"mode": "standalone"}, "image.tag=old", True),
+        ({}, "image.tag=old", True),
+    ]:
+        install("demo", {"image": {"tag": "old"}} | before, config)
+        done = try_change(change, config)
+        assert done.returncode == 0 and ("--ha-service-port" in done.stdout) == has_port, (before, change, done.stderr)
 
 
 def main():
@@ -188,6 +207,7 @@ def main():
         made = [password(install("demo", {}, str(config), again)) for again in [False, True, False]]
         assert made[0] == made[1] != made[2], "what was made once stays"
         check_modes(str(config))
+        check_pinned_image(str(config))
         for values in REFUSED:
             try:
                 install("demo", values, str(config))

@@ -1,6 +1,7 @@
 """Renders the Helm chart as `helm template` and Argo CD do, alone and inside another chart, and looks at what its values do."""
 
 import base64
+import itertools
 import json
 import pathlib
 import re
@@ -153,6 +154,54 @@ def platforms():
     assert "lifecycle" not in pod(render(PASSWORD, "--kube-version", "1.29"))["containers"][0]
 
 
+def draining():
+    """Either Kubernetes or the server waits for drainSeconds, never both."""
+    for version, seconds, sleeps, delay in [("1.30", 7, True, "0"), ("1.29", 7, False, "7000"), ("1.30", 0, False, "0")]:
+        [container] = pod(render(PASSWORD | {"drainSeconds": seconds}, "--kube-version", version))["containers"]
+        assert ("lifecycle" in container) == sleeps and {"name": "REDOUBT_DRAIN_DELAY", "value": delay} in container["env"]
+
+
+def resolve(port, stateful_set):
+    """The number that a port's name or number means for the pods of a StatefulSet, if they have it."""
+    ports = stateful_set["spec"]["template"]["spec"]["containers"][0]["ports"]
+    return next((own["containerPort"] for own in ports if port in (own["name"], own["containerPort"])), None)
+
+
+def service_port():
+    for values, expected in [
+        ({}, 6380),
+        ({"service": {"asPrimary": None}}, 6380),
+        ({"tls": {"enabled": True, "secret": "tls"}}, 6380),
+        ({"config": "# ha-route off\nha-route forward"}, 6380),
+        ({"config": "ha-route off", "service": {"asPrimary": True}}, 6380),
+        ({"config": "ha-route off"}, 6379),
+        ({"container": {"args": ["--ha-route", "redirect"]}}, 6379),
+        ({"config": "tls-port 6380"}, 6379),
+        ({"pod": {"containers": [{"name": "tunnel", "ports": [{"containerPort": 6380}]}]}}, 6379),
+        ({"service": {"asPrimary": False}}, 6379),
+        ({"mode": "standalone", "service": {"asPrimary": True}}, 6379),
+        ({"mode": "cluster"}, 6379),
+    ]:
+        objects = render(PASSWORD | values)
+        target = objects["Service demo-redoubt"]["spec"]["ports"][0]["targetPort"]
+        assert resolve(target, objects["StatefulSet demo-redoubt"]) == expected, values
+        assert ("--ha-service-port" in pod(objects)["containers"][0]["args"]) == (expected == 6380), values
+        assert not re.search("ha-service-port|ha-drain", settings(objects)), "older pods read the ConfigMap too"
+
+
+def mixed_pods():
+    """Services and the policy fit pods with and without the service port, which a rollout has side by side."""
+    values = PASSWORD | {"mode": "witness", "external": {"enabled": True, "domain": "x"}, "networkPolicy": {"enabled": True}}
+    both = {port: render(values | {"service": {"read": True, "asPrimary": port == 6380}}) for port in [6379, 6380]}
+    for objects, (port, other) in itertools.product(both.values(), both.items()):
+        servers, witness = other["StatefulSet demo-redoubt"], other["StatefulSet demo-redoubt-witness"]
+        targets = [objects[f"Service demo-redoubt{end}"]["spec"]["ports"][0]["targetPort"] for end in ["", "-read", "-nodes", "-0"]]
+        assert [resolve(target, servers) for target in targets] == [port, port, 6379, 6379]
+        assert [resolve(target, witness) for target in [*targets[:2], 6380]] == [None] * 3
+        for rule in objects["NetworkPolicy demo-redoubt"]["spec"]["ingress"][1:]:
+            assert {resolve(allowed["port"], servers) for allowed in rule["ports"]} >= {6379, port}
+
+
 def manifests():
     """Those without Helm are what the chart makes."""
     values = {"fullnameOverride": "redoubt", "auth": {"existingSecret": "redoubt-password"}}
@@ -188,5 +237,5 @@ def inside_another():
         assert render({"cache": {"enabled": False}}, chart=parent) == {}
 
 
-for test in [passwords, sizes, rights, backups, merged, platforms, manifests, inside_another]:
+for test in [passwords, sizes, rights, backups, merged, platforms, draining, service_port, mixed_pods, manifests, inside_another]:
     test()

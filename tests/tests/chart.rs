@@ -2,6 +2,7 @@
 
 use redoubt_tests::certificates::TestCertificates;
 use redoubt_tests::data::TestDir;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::manual::{blocks, pages, root};
 use redoubt_tests::needs;
 use redoubt_tests::process::printed;
@@ -51,6 +52,18 @@ fn the_chart_makes_what_kubernetes_and_the_server_understand() {
         count += 1;
     }
     assert_eq!(count, expected);
+}
+
+#[test]
+fn the_drain_delay_of_the_environment_replaces_only_the_default() {
+    for (settings, expected) in [(&[][..], "7000"), (&[("ha-drain-delay", "20")], "20")] {
+        let mut deployment = TestDeployment::new(1, settings);
+        deployment.nodes[0].environment.push(("REDOUBT_DRAIN_DELAY", "7000".into()));
+        deployment.nodes[0].start();
+        deployment.settle();
+        let reply = deployment.nodes[0].client().run("CONFIG GET ha-drain-delay");
+        assert_eq!(reply.list()[1].text(), expected);
+    }
 }
 
 #[test]

@@ -88,7 +88,18 @@ fn load(sources: &ConfigSources) -> Result<Config, String> {
         std::io::stdin().read_to_end(&mut text)?;
         Ok(decode_text(&text))
     })?;
-    password::add(add_zone(config)?, |name| std::env::var(name).ok())
+    password::add(add_drain_delay(add_zone(config)?)?, |name| std::env::var(name).ok())
+}
+
+/// Returns the configuration with the `ha-drain-delay` of the environment, unless it has one.
+fn add_drain_delay(config: Config) -> Result<Config, String> {
+    const SETTING: &str = "ha-drain-delay";
+    match std::env::var("REDOUBT_DRAIN_DELAY") {
+        Ok(delay) if !delay.is_empty() && config.get(&[SETTING]) == Config::new().get(&[SETTING]) => {
+            config.with(SETTING, &delay).map_err(|error| format!("REDOUBT_DRAIN_DELAY: {error}"))
+        }
+        _ => Ok(config),
+    }
 }
 
 /// Returns the configuration with the zone of the environment, unless it has one.

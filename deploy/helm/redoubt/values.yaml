@@ -122,6 +122,9 @@ tls:
 service:
   # Leads to every node that is ready; each takes every command to the primary.
   type: ClusterIP
+  # In modes ha and witness: whether it leads to port 6380 of the pods, where every node shows itself as the primary. auto: yes,
+  # with the exceptions in README.md.
+  asPrimary: auto
   annotations: {}
   labels: {}
   # Fixed ports of the machines, with type NodePort or LoadBalancer: redis, sentinel, http.
@@ -143,7 +146,8 @@ external:
 # Seconds that a pod has for handing over, and for saving its data. Empty: 120, and 1800 in a cluster, where a pod that is scaled
 # away gives its slots to the others.
 terminationGracePeriodSeconds: null
-# Seconds between the moment from which Services send no more clients to a pod and its SIGTERM (Kubernetes 1.30 and later).
+# Seconds for which a pod that stops serves on, while Services stop sending it clients. From Kubernetes 1.30 on they pass before
+# SIGTERM; with older versions they are the nodes' ha-drain-delay, and a standalone server does not wait.
 drainSeconds: 5
 
 # Merged into the pod's spec: volumes, containers, initContainers, serviceAccountName, hostAliases and so on.

@@ -30,8 +30,10 @@ spec:
             matchLabels: {redoubt/job-of: {{ $name | quote }}}
       ports:
         - {port: redis}
+        - {port: 6379}
     - ports:
         - {port: redis}
+        - {port: 6379}
         - {port: sentinel}
         - {port: http}
       {{- with .Values.networkPolicy.allowFrom }}

@@ -29,7 +29,7 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "redoubt.selector" . | nindent 4 }}
   ports:
-    - {name: redis, port: 6379, targetPort: redis}
+    - {name: redis, port: 6379, targetPort: 6379}
     - {name: nodes, port: 16379, targetPort: nodes}
 {{- if ne .Values.mode "standalone" }}
 ---
@@ -98,5 +98,5 @@ selector:
   {{- include "redoubt.selector" (index . 0) | nindent 2 }}
   statefulset.kubernetes.io/pod-name: {{ index . 1 }}
 ports:
-  - {name: redis, port: 6379, targetPort: redis}
+  - {name: redis, port: 6379, targetPort: 6379}
 {{- end }}

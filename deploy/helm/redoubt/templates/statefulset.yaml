@@ -1,6 +1,8 @@
 {{- $name := include "redoubt.name" . }}
 {{- define "redoubt.container" }}
 {{- $peers := printf "%s-nodes.$(POD_NAMESPACE).svc" (include "redoubt.name" .) }}
+{{- $asPrimary := include "redoubt.asPrimary" . }}
+{{- $canSleep := semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version }}
 name: redoubt
 image: {{ include "redoubt.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -16,6 +18,11 @@ args:
   - --ha-announce-peers
   - $(POD_NAME).{{ $peers }}:16379
   {{- end }}
+  {{- if $asPrimary }}
+  # Not in the ConfigMap, which older pods read too when their container restarts.
+  - --ha-service-port
+  - "6380"
+  {{- end }}
 env:
   - name: POD_NAME
     valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -24,6 +31,8 @@ env:
   # Kubernetes copies this label from the pod's machine where it is set to.
   - name: REDOUBT_ZONE
     valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+  # The server waits where Kubernetes cannot. Older images ignore a variable, and would refuse an argument.
+  - {name: REDOUBT_DRAIN_DELAY, value: {{ $canSleep | ternary 0 (mul .Values.drainSeconds 1000) | quote }}}
   {{- with .Values.zone }}
   - {name: REDOUBT_DEFAULT_ZONE, value: {{ quote . }}}
   {{- end }}
@@ -38,7 +47,13 @@ env:
   - {name: REDOUBT_USERS_FILE, value: /users/users.conf}
   {{- end }}
 ports:
+  {{- if $asPrimary }}
+  # The Service finds the name redis in each pod, so it leads to pods with and without the service port during a rollout.
+  - {name: direct, containerPort: 6379}
+  - {name: redis, containerPort: 6380}
+  {{- else }}
   - {name: redis, containerPort: 6379}
+  {{- end }}
   - {name: nodes, containerPort: 16379}
   - {name: sentinel, containerPort: 26379}
   - {name: http, containerPort: 9121}
@@ -57,7 +72,7 @@ readinessProbe:
   periodSeconds: 1
   timeoutSeconds: 2
   failureThreshold: 5
-{{- if and .Values.drainSeconds (semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version) }}
+{{- if and .Values.drainSeconds $canSleep }}
 # Services stop sending clients here before the node hands over and ends.
 lifecycle:
   preStop:

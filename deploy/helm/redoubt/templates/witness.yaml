@@ -2,7 +2,9 @@
 {{- if eq .Values.mode "witness" }}
 {{- $name := include "redoubt.name" . }}
 {{- $own := .Values.witness | default dict }}
-{{- $set := include "redoubt.with" (list . (include "redoubt.set" .) .Values.statefulSet) | fromYaml }}
+{{- /* omit copies the context, which the other templates share. */}}
+{{- $context := set (omit .) "isWitness" true }}
+{{- $set := include "redoubt.with" (list . (include "redoubt.set" $context) .Values.statefulSet) | fromYaml }}
 {{- $_ := set $set "replicas" 1 }}
 {{- $_ := set $set.selector.matchLabels "redoubt/role" "witness" }}
 {{- $_ := set $set.template.metadata.labels "redoubt/role" "witness" }}
