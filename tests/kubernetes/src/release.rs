@@ -8,7 +8,7 @@ use redoubt_tests::process::ChildGuard;
 use redoubt_tests::wait::field_in;
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -246,6 +246,30 @@ impl<'c> HelmRelease<'c> {
         if *acknowledged == 0 || *lost > 0 || *doubled > 0 {
             bail!("{title}: {report:?}");
         }
+        Ok(())
+    }
+
+    /// Runs an operation, and fails if a port of a Service has no ready endpoint at any moment of it.
+    pub(crate) fn keeping_endpoints(&self, operate: impl FnOnce() -> Result<()>) -> Result<()> {
+        // Endpoints have all pods of a Service in one object. EndpointSlices split them by their ports' numbers.
+        let format = r#"--output=jsonpath={.metadata.name} {.subsets[?(@.addresses)].ports[*].name}{"\n"}"#;
+        let mut command = self.command("kubectl");
+        command.args(["get", "endpoints", "--watch", format]).stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut watch = ChildGuard(command.spawn()?);
+        let mut lines = BufReader::new(watch.0.stdout.take().expect("it is piped")).lines();
+        let first = lines.next().context("the watch of endpoints does not start")?;
+        operate()?;
+        ensure!(watch.0.try_wait()?.is_none(), "the watch of endpoints has ended early");
+        drop(watch);
+        let mut served = BTreeMap::<String, BTreeSet<String>>::new();
+        for line in std::iter::once(first).chain(lines) {
+            let line = line?;
+            let (service, ports) = line.split_once(' ').context("a line without a Service")?;
+            let ports: BTreeSet<String> = ports.split_whitespace().map(str::to_owned).collect();
+            let before = served.insert(service.to_owned(), ports.clone()).unwrap_or_default();
+            ensure!(ports.is_superset(&before), "{service} had endpoints for {before:?}, then for {ports:?}");
+        }
+        ensure!(served.get(NAME).is_some_and(|ports| ports.contains("redis")), "no endpoints: {served:?}");
         Ok(())
     }
 

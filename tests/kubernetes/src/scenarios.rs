@@ -7,6 +7,7 @@ use redoubt_tests::manual::root;
 use redoubt_tests::needs;
 use redoubt_tests::wait::field_in;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// Operations on one release.
 pub(crate) struct KubeScenario {
@@ -90,6 +91,7 @@ fn short(release: &HelmRelease<'_>) -> Result<()> {
         field_in(&release.info(0, "server")?, "availability_zone") == Some("north"),
         "the zone is not named"
     );
+    check_service_port(release)?;
     release.under_writer("Rollout without persistence, and 3 to 1 replicas", || {
         roll(release, 3)?;
         resize(release, (1, 1), || scale_with_kubectl(release, 1))
@@ -135,10 +137,30 @@ fn upgrade(release: &HelmRelease<'_>) -> Result<()> {
     let wait = || release.wait_ready(3).and_then(|()| release.wait_members(3, 3));
     wait()?;
     eventually(|| release.run_client(NAME, "call SET first 1"))?;
-    release
-        .under_writer("Upgrade from 0a1f7cc8", || release.upgrade("image.tag=test").and_then(|()| wait()))?;
-    release.under_writer("Rollback to 0a1f7cc8", || {
-        release.helm(&format!("rollback {NAME}")).and_then(|_| wait())
+    release.under_writer("Upgrade from the released version", || {
+        release.keeping_endpoints(|| release.upgrade("image.tag=test").and_then(|()| wait()))
+    })?;
+    check_service_port(release)?;
+    release.under_writer("Rollback to the released version", || {
+        release.keeping_endpoints(|| release.helm(&format!("rollback {NAME}")).and_then(|_| wait()))
+    })
+}
+
+/// Checks that each of three pods shows itself as the primary through the Service, and only one at its own address.
+fn check_service_port(release: &HelmRelease<'_>) -> Result<()> {
+    let is_master = |info: &&String| field_in(info, "role") == Some("master");
+    let mut answers = BTreeMap::new();
+    eventually(|| {
+        let info = release.run_client(NAME, "call INFO replication ha")?;
+        answers.insert(field_in(&info, "ha_node_id").context("INFO names no node")?.to_owned(), info);
+        ensure!(answers.len() == 3, "the Service leads to {} pods", answers.len());
+        Ok(())
+    })?;
+    ensure!(answers.values().filter(is_master).count() == 3, "the Service shows a replica: {answers:?}");
+    eventually(|| {
+        let own = (0..3).map(|pod| release.info(pod, "replication")).collect::<Result<Vec<_>>>()?;
+        ensure!(own.iter().filter(is_master).count() == 1, "port 6379 hides the roles: {own:?}");
+        Ok(())
     })
 }
 
