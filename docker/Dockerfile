@@ -33,7 +33,7 @@ COPY --from=build /image/ /
 COPY --chmod=755 docker/entrypoint.sh /usr/local/bin/docker-entrypoint.sh
 WORKDIR /data
 VOLUME /data
-EXPOSE 6379 9121 16379 26379
+EXPOSE 6379 6380 9121 16379 26379
 USER 999:999
 ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["redis-server", "--bind", "*", "--maxmemory", "75%", "--http-port", "9121", "--http-bind", "*"]
@@ -43,7 +43,7 @@ COPY --from=build /image/ /
 ENV PATH=/usr/local/bin
 WORKDIR /data
 VOLUME /data
-EXPOSE 6379 9121 16379 26379
+EXPOSE 6379 6380 9121 16379 26379
 USER 999:999
 HEALTHCHECK --interval=10s --timeout=3s CMD ["redoubt-server", "ping"]
 ENTRYPOINT ["redoubt-server"]

@@ -2,6 +2,7 @@
 #   docker compose -f docker/compose.yaml up --build --detach
 #   docker compose -f docker/compose.yaml run --rm client redis-cli -h node-1 INFO ha
 # Only this machine reaches the ports. The password is "secret", unless REDOUBT_PASSWORD says another.
+# Applications in other containers connect to port 6380 of any node, where each shows itself as the primary.
 x-node: &node
   image: redoubt
   read_only: true
@@ -14,6 +15,8 @@ x-node: &node
     - "yes"
     - --ha-peers
     - node-1:6379,node-2:6379,node-3:6379
+    - --ha-service-port
+    - "6380"
     - --appendonly
     - "yes"
     - --http-port
@@ -29,7 +32,7 @@ services:
       context: ..
       dockerfile: docker/Dockerfile
       target: server
-    ports: ["127.0.0.1:6379:6379", "127.0.0.1:9121:9121"]
+    ports: ["127.0.0.1:6379:6380", "127.0.0.1:9121:9121"]
     volumes: ["node-1:/data"]
   node-2:
     <<: *node

@@ -150,7 +150,8 @@ fn compose_builds_once_and_publishes_on_loopback_with_a_password() {
     assert_eq!(text.matches("target: server").count(), 1, "{text}");
     assert_eq!(text.matches("REDOUBT_PASSWORD: secret").count(), 3, "{text}");
     let ports: Vec<&str> = text.lines().filter(|line| line.ends_with("/tcp")).map(str::trim).collect();
-    assert_eq!(ports, ["- 127.0.0.1:6379:6379/tcp", "- 127.0.0.1:9121:9121/tcp"]);
+    assert_eq!(ports, ["- 127.0.0.1:6379:6380/tcp", "- 127.0.0.1:9121:9121/tcp"]);
+    assert_eq!(text.matches("--ha-service-port").count(), 3, "{text}");
 }
 
 /// The root of the image: a finished one, or one that is built with the server under test.
