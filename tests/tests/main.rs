@@ -88,6 +88,7 @@ mod sentinel_api;
 mod sentinel_clients;
 mod sentinel_libraries;
 mod service_port;
+mod service_port_tools;
 mod settings;
 mod sketches;
 mod snapshot;

@@ -73,6 +73,11 @@ impl Client {
         Err(last)
     }
 
+    /// Changes the time that each reply may take.
+    pub fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
+        self.stream.socket().set_read_timeout(Some(timeout))
+    }
+
     /// Runs a command. Errors of the server are replies too.
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<OwnedFrame> {
         self.send(words)?;

@@ -1,14 +1,15 @@
 //! From a server to a file, or from each shard of a cluster to one: it sends what it sends to a new replica.
 
 use super::shard_files::{self, ShardLabel, of_shard, part_of};
-use super::{ProgressLine, connect, mebibytes};
+use super::{ProgressLine, TIMEOUT, connect, mebibytes};
 use crate::files::sync_name;
+use crate::migrate::info::lacks_current_copy;
 use crate::migrate::nodes::{refuse_moving_slots, shards};
 use crate::migrate::server::RemoteServer;
 use crc_fast::{CrcAlgorithm, Digest};
 use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::{Reader, Record};
-use redoubt_server::remote::{Client, Header, Payload, header};
+use redoubt_server::remote::{Client, Header, Payload, fields, header};
 use redoubt_server::store::EncodingLimits;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Seek, Write};
@@ -25,14 +26,17 @@ const END: u8 = 0xFF;
 pub(super) fn run(server: &Source, file: Option<&str>) -> Result<Vec<String>, String> {
     // Whoever is not there is not waited for.
     connect(server)?;
-    let mut start = RemoteServer::new(server);
+    let mut start = RemoteServer::primary_of(server);
     if start.is_cluster()? {
         let path =
             file.ok_or("a cluster has a file for each of its shards: name the files instead of '-'")?;
         return save_cluster(&mut start, path);
     }
-    // A replica spares the primary the work.
-    let mut client = connect(&start.member("role=replica,in_sync=1")?.unwrap_or(start).address)?;
+    // A replica spares the primary the work. Only the primary knows for sure which ones are in sync.
+    let mut client = start.member("role=replica,in_sync=1")?.unwrap_or(start).open_with(TIMEOUT)?;
+    if lacks_current_copy(&fields(&client.call(&["INFO", "ha"]).map_err(|error| error.to_string())?)) {
+        eprintln!("The node that sends this backup is not ready, so the backup may lack the latest writes.");
+    }
     match file {
         Some(path) => publish(vec![CheckedPart::receive(&mut client, path, &[])?]),
         None => copy_snapshot(&mut client, &[], &mut io::stdout().lock()).map(|_| Vec::new()),

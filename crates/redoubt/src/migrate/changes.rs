@@ -1,6 +1,7 @@
 //! Follows the changes at one source of a copy by keyspace events, and notices those that no event has reported.
 
-use super::server::{InfoFields, RemoteServer};
+use super::info::InfoFields;
+use super::server::RemoteServer;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::commands::{spec::Flags, table};
 use redoubt_server::remote::{Client, text};
@@ -39,7 +40,7 @@ pub(super) struct ChangeListener {
 impl ChangeListener {
     /// Turns on keyspace events, and starts a thread that records the changed keys.
     pub(super) fn start(source: &RemoteServer) -> Result<ChangeListener, String> {
-        let mut source = RemoteServer::new(&source.address);
+        let mut source = source.reopened();
         let calls = source.info("commandstats")?;
         // Where CONFIG is forbidden the service has a setting of its own.
         let before = source.setting(EVENTS_SETTING).ok();
@@ -83,7 +84,7 @@ impl ChangeListener {
     /// Fails if the server has run commands whose changes no event has reported.
     pub(super) fn finish(&mut self) -> Result<(), String> {
         // The first connection may have timed out.
-        self.source = RemoteServer::new(&self.source.address);
+        self.source = self.source.reopened();
         let (now, shown) = (self.source.info("commandstats")?, self.source.address.shown());
         let count = |info: &InfoFields, name: &str| {
             let calls =

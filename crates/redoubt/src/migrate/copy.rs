@@ -3,11 +3,12 @@
 
 use super::changes::{ChangeListener, LISTEN, SourceKey};
 use super::indexes;
+use super::info::databases;
 use super::libraries::{self, NamedLibraries};
 use super::nodes::{ClusterWriter, TRIES_MAX, primaries, refuse_moving_slots, select};
 use super::plan::{BATCH, CheckedMigration, receive_value, request_values, scan, with_hint};
 use super::requirements::{UNKNOWN, without_evictions};
-use super::server::{RemoteServer, databases};
+use super::server::RemoteServer;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::persistence::rdb::{RestoreCall, RestoreExpiry};
 use redoubt_server::remote::Client;

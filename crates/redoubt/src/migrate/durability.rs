@@ -1,6 +1,7 @@
 //! Makes the new server write its data to disk, before the old one becomes its replica and would copy their loss.
 
-use super::server::{InfoFields, RemoteServer, has, number};
+use super::info::{InfoFields, has, number};
+use super::server::RemoteServer;
 use redoubt_server::remote::{Frame, fields, text};
 use std::time::{Duration, Instant};
 

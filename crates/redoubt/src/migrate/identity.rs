@@ -1,7 +1,8 @@
 //! Finds out whether a change at the target of a migration would also change its source.
 
+use super::info::{InfoFields, has, members};
 use super::nodes::{primaries, probe_key, shards};
-use super::server::{InfoFields, RemoteServer, has, members};
+use super::server::RemoteServer;
 use redoubt_server::remote::Frame;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};

@@ -1,6 +1,7 @@
 //! The function libraries of a server.
 
-use super::server::{RemoteServer, number};
+use super::info::number;
+use super::server::RemoteServer;
 use redoubt_server::persistence::rdb::restore_functions;
 use redoubt_server::remote::{Frame, text};
 use std::collections::BTreeMap;

@@ -6,9 +6,11 @@ mod copy;
 mod durability;
 mod identity;
 pub(crate) mod indexes;
+pub(crate) mod info;
 pub(crate) mod libraries;
 pub(crate) mod nodes;
 mod plan;
+mod primary;
 mod profile;
 mod report;
 pub(crate) mod requirements;
@@ -18,6 +20,7 @@ mod steps;
 
 use crate::check::SKIP_UNKNOWN;
 use crate::encryption;
+use info::members;
 use plan::CheckedMigration;
 use redoubt_server::config::Source;
 use redoubt_server::remote::Encryption;
@@ -104,16 +107,7 @@ pub(crate) fn parse(args: &[String]) -> Result<MigrateOptions, String> {
 /// Checks the old server, and migrates its data if a new one is named. The error says what failed, and how to go on.
 pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
     encryption::use_files(&options.files);
-    let from = match options.from.sentinel {
-        Some(_) => options.from.clone(),
-        None => {
-            let from = RemoteServer::new(&options.from);
-            // Whoever is not there is not waited for.
-            from.open()?;
-            from.leading()?.address
-        }
-    };
-    let options = &MigrateOptions { from, ..options.clone() };
+    let options = &MigrateOptions { from: source_address(options)?, ..options.clone() };
     let profile = profile::inspect(&options.from)?;
     if let Some(to) = &options.to
         && steps::has_moved(&options.from, to, &profile)?
@@ -162,6 +156,28 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
             "{error}\nThe old server serves on, unless it says READONLY or NOREPLICAS. The same command goes on from here."
         )
     })
+}
+
+/// Returns the address that the new server is to follow. In a deployment that is the one which an earlier run has chosen, although
+/// roles may have changed and a balancer may lead elsewhere now; or else one that leads to the primary.
+fn source_address(options: &MigrateOptions) -> Result<Source, String> {
+    if options.from.sentinel.is_some() {
+        return Ok(options.from.clone());
+    }
+    let mut from = RemoteServer::new(&options.from);
+    // This comes first because it does not wait for a server that is not there.
+    let leading = from.leading_address()?;
+    let nodes: Vec<_> = members(&from.info("ha")?, ",down=0").map(|node| from.at(node)).collect();
+    if let Some(mut to) = options.to.as_ref().filter(|_| !nodes.is_empty()).map(RemoteServer::new) {
+        to.open()?;
+        let deployment = from.info("ha")?.remove("ha_cluster_id");
+        for mut node in [from].into_iter().chain(nodes) {
+            if to.follows(&node)? && node.belongs_to(deployment.as_ref()) {
+                return Ok(node.address);
+            }
+        }
+    }
+    Ok(leading)
 }
 
 fn move_to(plan: &CheckedMigration<'_>, to: &Source) -> Result<(), String> {

@@ -21,7 +21,7 @@ pub(super) type RemoteShard = (RemoteServer, Vec<(u16, u16)>);
 /// Returns the shards of a cluster with their ranges of slots.
 pub(crate) fn shards(server: &mut RemoteServer) -> Result<Vec<RemoteShard>, String> {
     if !server.is_cluster()? {
-        return Ok(vec![(RemoteServer::new(&server.address), vec![(0, u16::MAX)])]);
+        return Ok(vec![(server.reopened(), vec![(0, u16::MAX)])]);
     }
     let (host, _) = server.host_and_port()?;
     let nodes = text(&server.call(&["CLUSTER", "NODES"])?);

@@ -1,8 +1,9 @@
 //! The checks before a migration. The steps that change a server take a `CheckedMigration`, which only these checks make.
 
+use super::info::{databases, has};
 use super::nodes::primaries;
 use super::requirements::{CheckExemptions, TargetRequirements, UNKNOWN, ValueTransfer, check_databases};
-use super::server::{RemoteServer, databases, has};
+use super::server::RemoteServer;
 use super::{MigrateOptions, identity, indexes, libraries};
 use redoubt_server::config::Source;
 use redoubt_server::remote::{Client, Frame, text};
@@ -43,7 +44,7 @@ impl<'o> CheckedMigration<'o> {
 
     /// Returns the source and the target.
     pub(super) fn servers(&self) -> (RemoteServer, RemoteServer) {
-        (RemoteServer::new(&self.options.from), RemoteServer::new(self.to))
+        (RemoteServer::primary_of(&self.options.from), RemoteServer::new(self.to))
     }
 
     /// Fails if a full sync would cost the target keys or libraries, unless `--replace` allows that.

@@ -1,7 +1,6 @@
 //! Asks a running server about itself. Only commands that read, and none that takes long there.
 
 use super::server::RemoteServer;
-use crate::encryption::remote;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::{Config, Source};
 use redoubt_server::persistence::{Error, ErrorKind, rdb};
@@ -24,8 +23,6 @@ pub(super) const CARRIED: [&str; 9] = [
     "save",
 ];
 
-/// Timeout for a reply.
-const TIMEOUT: Duration = Duration::from_secs(10);
 /// Keys whose types are looked at, in calls of so many, and for how long at most.
 const KEYS_MAX: usize = 20_000;
 const KEYS_PER_CALL: usize = 500;
@@ -78,9 +75,7 @@ pub(super) fn defaults() -> BTreeMap<String, String> {
 /// Inspects a server. The error is for the operator.
 pub(super) fn inspect(from: &Source) -> Result<ServerProfile, String> {
     let failed = |error: io::Error| format!("{} could not be looked at: {error}", from.shown());
-    let remote = remote(from).map_err(failed)?;
-    let (host, port) = remote.find(TIMEOUT).map_err(failed)?;
-    let mut client = remote.connect(&host, port, TIMEOUT).map_err(failed)?;
+    let mut client = RemoteServer::primary_of(from).connect().map_err(failed)?;
     let info = client.call(&["INFO", "everything"]).map_err(failed)?;
     if let OwnedFrame::Error(error) = &info {
         return Err(format!("{} does not tell about itself: {error}", from.shown()));

@@ -1,8 +1,8 @@
 //! Turns the inspection of a server into findings about migrating it. No I/O.
 
 use super::MigrateOptions;
+use super::info::{can_follow, databases, keys, major};
 use super::profile::{CARRIED, ServerProfile};
-use super::server::{can_follow, databases, keys, major};
 use redoubt_server::commands::specs::module::BUILT_IN;
 use redoubt_server::commands::table;
 use redoubt_server::config::Source;

@@ -1,7 +1,8 @@
 //! Collects what the data of a restore or a copy need from their target, and checks the target without changing it.
 
+use super::info::number;
 use super::nodes::{RemoteShard, probe_key, refuse_moving_slots, shards};
-use super::server::{RemoteServer, number};
+use super::server::RemoteServer;
 use redoubt_server::remote::{Frame, slot_of};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -168,7 +169,7 @@ pub(crate) fn without_evictions(
     write: impl FnOnce() -> Result<(), String>,
 ) -> Result<(), String> {
     let evicted = || -> Result<u64, String> {
-        let count = |(shard, _): RemoteShard| Ok(number(&shard.data_node()?.info("stats")?, "evicted_keys"));
+        let count = |(shard, _): RemoteShard| Ok(number(&shard.data_node().info("stats")?, "evicted_keys"));
         shards(&mut RemoteServer::new(&target.address))?.into_iter().map(count).sum()
     };
     let before = evicted()?;

@@ -1,8 +1,10 @@
 //! One of the two servers, over as many connections as it takes: nodes may change roles meanwhile.
 
+use super::info::{has, is_other_node, keys, lacks_current_copy, major, members};
+use super::primary;
 use crate::encryption::remote;
 use redis_protocol::resp2::types::OwnedFrame;
-use redoubt_server::config::{Source, host_and_port};
+use redoubt_server::config::Source;
 use redoubt_server::remote::{Client, fields, text};
 use std::collections::BTreeMap;
 use std::io;
@@ -18,20 +20,29 @@ const RETRY: Duration = Duration::from_millis(100);
 /// The setting by which a replica encrypts the connection to its primary.
 pub(super) const ENCRYPTS: &str = "tls-replication";
 
-/// The fields of a reply to INFO.
-pub(crate) type InfoFields = BTreeMap<String, String>;
-
 /// The address of the old or the new server of a migration, and a connection to it that is reopened as needed.
 pub(crate) struct RemoteServer {
     pub(crate) address: Source,
     client: Option<Client>,
     /// Fixed host and port, once they are no longer looked up.
     pinned: Option<(String, u16)>,
+    /// True if each connection looks for the primary of the deployment at the address.
+    seeks_primary: bool,
 }
 
 impl RemoteServer {
     pub(crate) fn new(address: &Source) -> RemoteServer {
-        RemoteServer { address: address.clone(), client: None, pinned: None }
+        RemoteServer { address: address.clone(), client: None, pinned: None, seeks_primary: false }
+    }
+
+    /// Like `new`, but in a deployment each connection goes to the primary, if that answers.
+    pub(crate) fn primary_of(address: &Source) -> RemoteServer {
+        RemoteServer { seeks_primary: true, ..RemoteServer::new(address) }
+    }
+
+    /// Returns the same server with a connection of its own.
+    pub(super) fn reopened(&self) -> RemoteServer {
+        RemoteServer { seeks_primary: self.seeks_primary, ..RemoteServer::new(&self.address) }
     }
 
     /// Returns a `RemoteServer` for another host and port, with the same login.
@@ -65,13 +76,22 @@ impl RemoteServer {
     }
 
     /// Like `open`, with this timeout for replies.
-    pub(super) fn open_with(&self, timeout: Duration) -> Result<Client, String> {
-        self.connect(timeout).map_err(|error| self.failed(&error))
+    pub(crate) fn open_with(&self, timeout: Duration) -> Result<Client, String> {
+        let client = self.connect().and_then(|client| client.set_timeout(timeout).map(|()| client));
+        client.map_err(|error| self.failed(&error))
     }
 
-    fn connect(&self, timeout: Duration) -> io::Result<Client> {
+    /// Like `open`, with the error of the connection.
+    pub(super) fn connect(&self) -> io::Result<Client> {
+        if self.seeks_primary {
+            return Ok(self.find_primary()?.0);
+        }
         let (host, port) = self.find()?;
-        remote(&self.address)?.connect(&host, port, timeout)
+        remote(&self.address)?.connect(&host, port, TIMEOUT)
+    }
+
+    fn find_primary(&self) -> io::Result<(Client, (String, u16))> {
+        primary::connect(&remote(&self.address)?, self.find()?, TIMEOUT)
     }
 
     /// Sends a command once, without retrying, and returns the reply. If this fails, the command may or may not have run.
@@ -83,7 +103,7 @@ impl RemoteServer {
     fn try_call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<OwnedFrame> {
         let mut client = match self.client.take() {
             Some(client) => client,
-            None => self.connect(TIMEOUT)?,
+            None => self.connect()?,
         };
         let reply = client.call(words)?;
         self.client = Some(client);
@@ -134,13 +154,38 @@ impl RemoteServer {
         Ok(self.info("ha")?.get("ha_enabled").is_some_and(|on| on == "1"))
     }
 
-    /// Returns this server, or its primary if it is a replica in a deployment.
-    pub(super) fn leading(mut self) -> Result<RemoteServer, String> {
-        let ha = self.info("ha")?;
-        if ha.get("ha_role").is_none_or(|role| role == "primary") || self.is_cluster()? {
-            return Ok(self);
+    /// Returns the address of this server, or of its primary if it is another node of a deployment.
+    pub(super) fn leading_address(&self) -> Result<Source, String> {
+        let (_, address) = self.find_primary().map_err(|error| self.failed(&error))?;
+        Ok(self.at(address).address)
+    }
+
+    /// Connects again if the node on this connection is not the primary of its deployment. Returns the id of the primary, or
+    /// `None` for a single server.
+    pub(super) fn require_primary(&mut self) -> Result<Option<String>, String> {
+        if is_other_node(&self.info("ha")?) {
+            self.client = None;
         }
-        Ok(self.member(",role=primary,")?.unwrap_or(self))
+        self.primary_id()
+    }
+
+    /// Like `require_primary`, but fails instead of connecting again.
+    pub(super) fn primary_id(&mut self) -> Result<Option<String>, String> {
+        let mut ha = self.info("ha")?;
+        if is_other_node(&ha) {
+            return Err(format!("{} has not led to the primary of its deployment", self.address.shown()));
+        }
+        Ok(ha.remove("ha_node_id"))
+    }
+
+    /// True if this server or its deployment is set to follow `other`.
+    pub(super) fn follows(&mut self, other: &RemoteServer) -> Result<bool, String> {
+        let (host, port) = other.host_and_port()?;
+        if self.is_deployment()? {
+            return Ok(self.setting("ha-follow")? == other.address.to_string());
+        }
+        let info = self.info("replication")?;
+        Ok(has(&info, "master_host", &host) && has(&info, "master_port", &port.to_string()))
     }
 
     /// Returns a node of this deployment that answers, and whose line in INFO ha has `pattern`. Seen from here, as through a
@@ -149,25 +194,26 @@ impl RemoteServer {
         let ha = self.info("ha")?;
         Ok(members(&ha, pattern).find_map(|address| {
             let mut node = self.at(address);
-            let own = fields(&node.call(&["INFO", "ha"]).ok()?);
-            (own.get("ha_cluster_id") == ha.get("ha_cluster_id")).then_some(node)
+            node.belongs_to(ha.get("ha_cluster_id")).then_some(node)
         }))
     }
 
+    /// True if this server answers, and has this `ha_cluster_id`.
+    pub(super) fn belongs_to(&mut self, deployment: Option<&String>) -> bool {
+        self.call(&["INFO", "ha"]).is_ok_and(|own| fields(&own).get("ha_cluster_id") == deployment)
+    }
+
     /// Returns the node whose INFO describes the data at this address.
-    pub(super) fn data_node(&self) -> Result<RemoteServer, String> {
-        RemoteServer::new(&self.address).leading()
+    pub(super) fn data_node(&self) -> RemoteServer {
+        RemoteServer::primary_of(&self.address)
     }
 
     /// Returns the number of keys at this address. Fails where INFO would show too few: while they are loaded, and on a
     /// node of a deployment that has no copy.
     pub(crate) fn stored_keys(&self) -> Result<u64, String> {
-        let mut node = self.data_node()?;
+        let mut node = self.data_node();
         node.refuse_loading()?;
-        let ha = node.info("ha")?;
-        let has_copy =
-            has(&ha, "ha_role", "primary") || (has(&ha, "ha_role", "replica") && has(&ha, "ha_ready", "1"));
-        if has(&ha, "ha_enabled", "1") && !has_copy {
+        if lacks_current_copy(&node.info("ha")?) {
             return Err(format!(
                 "{} has no current copy of the data, and its primary does not answer",
                 self.address.shown()
@@ -205,7 +251,7 @@ impl RemoteServer {
     /// Returns the reason why the server's link to its primary last ended; empty if it has not, or no reason is
     /// reported.
     pub(super) fn link_trouble(&mut self) -> Result<String, String> {
-        Ok(self.data_node()?.info("replication")?.remove("master_link_down_reason").unwrap_or_default())
+        Ok(self.data_node().info("replication")?.remove("master_link_down_reason").unwrap_or_default())
     }
 
     /// Returns the server's major version, which tells what it can do. An unknown version is taken to be current.
@@ -231,48 +277,4 @@ impl RemoteServer {
             reply => Err(format!("{} does not tell its {name}: {}", self.address.shown(), text(&reply))),
         }
     }
-}
-
-/// True if INFO has a field with this value.
-pub(super) fn has(info: &InfoFields, name: &str, value: &str) -> bool {
-    info.get(name).is_some_and(|found| found == value)
-}
-
-/// Returns a number of INFO; 0 if the server does not report it.
-pub(super) fn number(info: &InfoFields, name: &str) -> u64 {
-    info.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
-}
-
-/// Returns the addresses of the nodes whose lines in INFO ha have `pattern`.
-pub(super) fn members(ha: &InfoFields, pattern: &str) -> impl Iterator<Item = (String, u16)> {
-    let lines = ha.iter().filter(move |(name, line)| name.starts_with("ha_node") && line.contains(pattern));
-    lines.filter_map(|(_, line)| {
-        host_and_port(line.split(',').find_map(|part| part.strip_prefix("address="))?)
-    })
-}
-
-/// First number of a server's version, by INFO.
-pub(super) fn major(info: &BTreeMap<String, String>) -> u32 {
-    let version = info.get("redis_version").and_then(|version| version.split('.').next()?.parse().ok());
-    version.unwrap_or(u32::MAX)
-}
-
-/// True if a server can replicate another, by their major versions. Before 7, a server neither reads later snapshots
-/// nor knows `SET` with an absolute expiry, which it would silently reject.
-pub(super) fn can_follow(replica: u32, primary: u32) -> bool {
-    replica >= 7 || replica >= primary
-}
-
-/// Returns the total number of keys in all databases, from the fields of INFO.
-pub(super) fn keys(info: &BTreeMap<String, String>) -> u64 {
-    databases(info).map(|(_, keys)| keys).sum()
-}
-
-/// Databases that have keys, and how many.
-pub(super) fn databases(info: &BTreeMap<String, String>) -> impl Iterator<Item = (u32, u64)> {
-    info.iter().filter_map(|(name, value)| {
-        let number = name.strip_prefix("db")?.parse().ok()?;
-        let keys = value.split(',').find_map(|part| part.strip_prefix("keys="))?;
-        Some((number, keys.parse().ok()?))
-    })
 }

@@ -1,9 +1,10 @@
 //! Moving: the new server follows the old one, takes over when told, and the old one follows it then.
 
+use super::info::{can_follow, keys};
 use super::plan::CheckedMigration;
 use super::profile::ServerProfile;
 use super::sentinels;
-use super::server::{ENCRYPTS, RemoteServer, can_follow, keys};
+use super::server::{ENCRYPTS, RemoteServer};
 use super::{Cutover, durability};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::Source;
@@ -58,7 +59,7 @@ pub(super) fn has_moved(from: &Source, to: &Source, facts: &ServerProfile) -> Re
     let (host, port) = RemoteServer::new(to).host_and_port()?;
     let is = |name: &str, value: &str| facts.info.get(name).is_some_and(|found| found == value);
     let follows = is("role", "slave") && is("master_host", &host) && is("master_port", &port.to_string());
-    let mut from = RemoteServer::new(from);
+    let mut from = RemoteServer::primary_of(from);
     if follows && is_fence(&from.setting(MIN_REPLICAS)?) {
         lift_fence(&mut from, None)?;
         from.keep_settings()?;
@@ -136,11 +137,11 @@ impl ServerMigration {
                 all.from.address.shown()
             ));
         }
-        let follows = all.follows_already()?;
+        let follows = all.to.follows(&all.from)?;
         if is_fenced && !follows {
             all.refuse_restarted()?;
             println!("{} has taken over already.", all.to.address.shown());
-            if all.to.data_node()?.keys()? == 0 && all.from.keys()? > 0 {
+            if all.to.data_node().keys()? == 0 && all.from.keys()? > 0 {
                 return Err(format!(
                     "{} has lost its data since: {} still has them, and takes writes again after CONFIG SET {MIN_REPLICAS} 0",
                     all.to.address.shown(),
@@ -161,7 +162,7 @@ impl ServerMigration {
             }
             plan.allow_full_sync()?;
         }
-        if durability::method(&mut all.to.data_node()?)?.is_none() {
+        if durability::method(&mut all.to.data_node())?.is_none() {
             println!(
                 "{} has no persistence (appendonly, save): after a restart it is empty, and so is each server that follows it.",
                 all.to.address.shown()
@@ -192,17 +193,6 @@ impl ServerMigration {
             "{to} has restarted during the takeover, and may lack writes. {from} has all from before the takeover. To begin \
              again from these, run CONFIG SET {MIN_REPLICAS} 0 there and add --replace"
         ))
-    }
-
-    /// True if the new server already follows the old one, after an interrupted earlier run.
-    fn follows_already(&mut self) -> Result<bool, String> {
-        let (host, port) = self.from.host_and_port()?;
-        if self.is_deployment {
-            return Ok(self.to.setting("ha-follow")? == self.from.address.to_string());
-        }
-        let info = self.to.info("replication")?;
-        let is = |name: &str, value: &str| info.get(name).is_some_and(|found| found == value);
-        Ok(is("master_host", &host) && is("master_port", &port.to_string()))
     }
 
     /// Repeats REPLICAOF NO ONE on the new server, unless it follows another, and so waits until it takes writes. An
@@ -331,6 +321,8 @@ impl ServerMigration {
     /// Performs the cutover: stops writes on the old server, waits until the new one has them all, promotes the new
     /// one, and makes the old one its replica.
     pub(super) fn switch(&mut self) -> Result<(), String> {
+        // A pause and an offset count only at the primary, which may have changed since the copy began.
+        let primary = self.from.require_primary()?;
         let began = Instant::now();
         let is_fenced = self.stage == CutoverStage::LastStep;
         // Versions before 6.2 cannot hold writes up: they refuse them from the beginning.
@@ -341,6 +333,7 @@ impl ServerMigration {
             before = self.fence()?;
             // The pause may have run out if a node was away meanwhile. The fence does not.
             arrived = self.wait_for_running_writes().and_then(|()| self.arrived());
+            arrived = arrived.and_then(|arrived| Ok(arrived && self.from.primary_id()? == primary));
         }
         if is_fenced && !matches!(arrived, Ok(true)) {
             arrived?;
@@ -376,7 +369,7 @@ impl ServerMigration {
 
     /// Has the new server store its data. Returns the reason why the old server must not follow it, if there is one.
     fn secure(&mut self) -> Result<Option<&'static str>, String> {
-        let mut node = self.to.data_node()?;
+        let mut node = self.to.data_node();
         let method = durability::method(&mut node)?;
         if let Some(method) = &method {
             println!("Waiting until {} has its data on disk.", node.address.shown());
