@@ -49,10 +49,11 @@ pub(super) fn unpack(apt: &Apt, packages: &[&str], folder: &Path) -> Result<()> 
     Ok(())
 }
 
-/// True for a package of shared libraries. Those with programs, data or JavaScript have a name of the same beginning.
+/// True for a package of shared libraries, or of Go's toolchain, whose name changes with its version. Some packages with programs, data
+/// or JavaScript have names that begin like those of libraries.
 fn is_library(package: &str) -> bool {
     let is_other = ["libjs-", "libpam", "-bin", "-common", "-perl"].iter().any(|part| package.contains(part));
-    ["lib", "zlib", "lua-"].iter().any(|prefix| package.starts_with(prefix)) && !is_other
+    ["lib", "zlib", "lua-", "golang-1."].iter().any(|prefix| package.starts_with(prefix)) && !is_other
 }
 
 /// True for `ld-linux-x86-64.so.2`, and for `ld-2.31.so` of older releases.

@@ -2,6 +2,7 @@
 
 mod conda;
 mod debian;
+mod languages;
 mod modules;
 mod npm;
 pub(crate) mod python;
@@ -115,6 +116,7 @@ pub(crate) fn installed_variables() -> Vec<(&'static str, OsString)> {
     {
         let path = need.path();
         let values = match need.source {
+            NeedSource::Language(..) => vec![languages::launcher(&path)],
             NeedSource::Python(_) => vec![path.join("bin/python")],
             NeedSource::PythonWithSource(_) => vec![path.join("bin/python"), path.join(python::SOURCE)],
             NeedSource::Npm(_) => {
@@ -158,6 +160,10 @@ impl Need {
         fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))?;
         match self.source {
             NeedSource::Debian(suite, packages) => debian::unpack(releases.get(suite)?, packages, &path)?,
+            NeedSource::Language(language, suite, packages) => {
+                debian::unpack(releases.get(suite)?, packages, &path)?;
+                language.prepare(&path)?;
+            }
             NeedSource::Conda(packages) => conda::create(&path, packages)?,
             NeedSource::Python(packages) => python::create(&path, packages)?,
             NeedSource::PythonWithSource(packages) => python::create_with_source(&path, packages)?,
@@ -175,7 +181,7 @@ impl NeedSource {
         let lacks = |is_there: bool, what: &str| (!is_there).then(|| format!("there is no {what}"));
         let python = || lacks(gets_python || python::is_usable(), "python3 with venv");
         match self {
-            NeedSource::Debian(..) => debian(),
+            NeedSource::Debian(..) | NeedSource::Language(..) => debian(),
             NeedSource::Conda(_) => lacks(conda::installer().is_some(), "micromamba, mamba or conda"),
             NeedSource::Python(_) | NeedSource::PythonWithSource(_) => python(),
             NeedSource::Npm(_) => lacks(npm::is_usable(), "npm with Node.js 20 or later"),
@@ -189,7 +195,7 @@ impl NeedSource {
 impl std::fmt::Display for NeedSource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            NeedSource::Debian(suite, packages) => {
+            NeedSource::Debian(suite, packages) | NeedSource::Language(_, suite, packages) => {
                 write!(f, "{} (Debian {suite}, unpacked)", packages.join(" "))
             }
             NeedSource::Conda(packages) => write!(f, "{} (conda-forge)", packages.join(" ")),

@@ -1,5 +1,7 @@
 //! Everything that the tests need beside Rust, and where it comes from.
 
+use super::languages::ClientLanguage;
+
 /// A folder below `target/` with programs or libraries that tests need.
 pub(super) struct Need {
     pub(super) folder: &'static str,
@@ -12,6 +14,8 @@ pub(super) struct Need {
 pub(super) enum NeedSource {
     /// Packages of this release of Debian, unpacked with their libraries.
     Debian(&'static str, &'static [&'static str]),
+    /// The same for a language and its client libraries.
+    Language(ClientLanguage, &'static str, &'static [&'static str]),
     /// An environment of conda-forge's packages.
     Conda(&'static [&'static str]),
     /// A virtual environment with packages of PyPI.
@@ -75,6 +79,8 @@ pub(super) const LIBRARIES: &[Need] = &[
         folder: "tools/python",
         source: NeedSource::Python(&[
             "redis==8.1.0",
+            "valkey==6.2.0",
+            "valkey-glide==2.6.2",
             "rq==3.1.0",
             "celery[redis]==5.7.0",
             "pytest==9.2.0",
@@ -136,6 +142,39 @@ pub(super) const TOOLS: &[Need] = &[
             &["haproxy", "prometheus", "prometheus-redis-exporter", "shellcheck"],
         ),
         provides: &["haproxy", "prometheus", "promtool", "prometheus-redis-exporter", "shellcheck"],
+    },
+    // Only sid has go-redis 9. Most of what its package depends on is for its extras, so the list names what the client imports.
+    Need {
+        folder: "tools/go",
+        source: NeedSource::Language(
+            ClientLanguage::Go,
+            "sid",
+            &[
+                "golang-go",
+                "golang-github-redis-go-redis-dev",
+                "golang-github-cespare-xxhash-v2-dev",
+                "golang-github-dgryski-go-rendezvous-dev",
+            ],
+        ),
+        provides: &["REDOUBT_GO"],
+    },
+    Need {
+        folder: "tools/php",
+        source: NeedSource::Language(
+            ClientLanguage::Php,
+            "trixie",
+            &["php8.4-cli", "php8.4-redis", "php8.4-igbinary", "php-predis"],
+        ),
+        provides: &["REDOUBT_PHP"],
+    },
+    Need {
+        folder: "tools/ruby",
+        source: NeedSource::Language(
+            ClientLanguage::Ruby,
+            "trixie",
+            &["ruby3.3", "ruby-redis", "ruby-redis-client", "ruby-connection-pool"],
+        ),
+        provides: &["REDOUBT_RUBY"],
     },
     Need {
         folder: "tools/conda",
