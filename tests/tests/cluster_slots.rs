@@ -4,7 +4,7 @@ use redoubt_tests::client::encode;
 use redoubt_tests::cluster::{CountingClients, cluster_cli, redis_cli};
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::filling::SpreadKeys;
-use redoubt_tests::needs::{self, TestNeed};
+use redoubt_tests::needs;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::random::{state, template::CallWords};
 use redoubt_tests::replication::random_calls;
@@ -505,9 +505,7 @@ fn blocked_consumers_get_each_job_once_while_their_slot_moves() {
 /// `REDOUBT_RELEASED` names the server of an earlier version, which compares no digests.
 #[test]
 fn slots_move_to_and_from_a_released_node() {
-    let released = std::env::var_os("REDOUBT_RELEASED").map(std::path::PathBuf::from);
-    let need = TestNeed::Other("the server of an earlier version in REDOUBT_RELEASED");
-    let Some(released) = needs::require(released, need) else { return };
+    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
     let options = [("cluster-enabled", "yes"), ("cluster-shards", "2"), ("cluster-replicas-per-shard", "0")];
     let mut cluster = TestDeployment::new(2, &[&options[..], &[("cluster-auto-rebalance", "no")]].concat());
     cluster.nodes[0].start_program(&released);

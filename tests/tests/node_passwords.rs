@@ -3,7 +3,7 @@
 use redoubt_tests::TestClient;
 use redoubt_tests::data::copy_folder;
 use redoubt_tests::deployment::TestDeployment;
-use redoubt_tests::needs::{TestNeed, require};
+use redoubt_tests::needs;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{field_in, until, until_some};
@@ -214,8 +214,7 @@ fn a_stolen_disk_admits_no_node_after_forget() {
 /// `REDOUBT_RELEASED` names the server of an earlier version.
 #[test]
 fn released_nodes_get_through_an_upgrade_and_back_and_the_shared_key_ends() {
-    let need = TestNeed::Other("the server of an earlier version in REDOUBT_RELEASED");
-    let Some(released) = require(std::env::var_os("REDOUBT_RELEASED"), need) else { return };
+    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
     let mut all = prepare("old");
     all.nodes[..3].iter_mut().for_each(|node| node.start_program(Path::new(&released)));
     add_admin(&all, "old");

@@ -1,7 +1,7 @@
 //! Clients of different nodes see one server: the same events, counts and clients.
 
 use redoubt_tests::deployment::TestDeployment;
-use redoubt_tests::needs::{TestNeed, require};
+use redoubt_tests::needs;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::scripts::node;
@@ -218,8 +218,7 @@ fn replicas_keep_as_few_evaluated_scripts_as_the_primary() {
 
 #[test]
 fn a_released_replica_knows_the_scripts_that_a_newer_primary_has_evaluated() {
-    let need = TestNeed::Other("the server of an earlier version in REDOUBT_RELEASED");
-    let Some(released) = require(std::env::var_os("REDOUBT_RELEASED"), need) else { return };
+    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
     let mut all = TestDeployment::new(3, &[]);
     all.nodes.iter_mut().for_each(|node| node.start_program(released.as_ref()));
     let old = all.wait_ready();

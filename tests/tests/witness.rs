@@ -2,7 +2,7 @@
 
 use redoubt_tests::TestClient;
 use redoubt_tests::deployment::TestDeployment;
-use redoubt_tests::needs::{self, TestNeed};
+use redoubt_tests::needs;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::{field, until};
 use std::time::Duration;
@@ -53,9 +53,7 @@ fn a_witness_passes_a_failover_on_and_never_goes_on_alone() {
 
 #[test]
 fn a_witness_waits_until_the_servers_are_upgraded() {
-    let released = std::env::var_os("REDOUBT_RELEASED").map(std::path::PathBuf::from);
-    let need = TestNeed::Other("the server of an earlier version in REDOUBT_RELEASED");
-    let Some(released) = needs::require(released, need) else { return };
+    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
     let mut deployment = TestDeployment::new(3, &[("ha-bootstrap-expect", "2")]);
     deployment.nodes[..WITNESS].iter_mut().for_each(|node| node.start_program(&released));
     deployment.wait_ready();

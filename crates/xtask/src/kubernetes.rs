@@ -2,16 +2,11 @@
 
 use crate::e2e;
 use crate::needs::SetUp;
-use crate::process::{build_own, cargo, output, root, run as run_program, target_dir};
+use crate::process::{build_own, run as run_program};
 use anyhow::Result;
 use clap::Args;
-use std::fs;
 use std::num::NonZero;
 use std::path::PathBuf;
-use std::process::Command;
-
-/// The commit of the released version.
-const RELEASED: &str = "0a1f7cc8";
 
 /// Options of `cargo xtask test-kubernetes`.
 #[derive(Args)]
@@ -49,34 +44,7 @@ pub(crate) fn run(options: ScenarioOptions) -> Result<()> {
         command.arg("--load").arg(load);
     }
     if options.scenarios.is_empty() || options.scenarios.iter().any(|name| name == "upgrade") {
-        command.arg("--released").arg(released()?);
+        command.arg("--released").arg(crate::needs::released_folder());
     }
     run_program(command.args(options.scenarios))
-}
-
-/// Returns a folder with the sources and the server of the released version. `REDOUBT_RELEASED` saves building that.
-fn released() -> Result<PathBuf> {
-    let (folder, archive) = (target_dir().join(RELEASED), target_dir().join("released.tar"));
-    let server = folder.join("redoubt-server");
-    if server.exists() {
-        return Ok(folder);
-    }
-    fs::create_dir_all(&folder)?;
-    output(Command::new("git").current_dir(root()).args(["archive", RELEASED, "--output"]).arg(&archive))?;
-    output(Command::new("tar").arg("-xf").arg(&archive).current_dir(&folder))?;
-    fs::remove_file(archive)?;
-    if let Some(given) = std::env::var_os("REDOUBT_RELEASED") {
-        fs::copy(given, server)?;
-    } else {
-        run_program(cargo().current_dir(&folder).args([
-            "build",
-            "--release",
-            "--locked",
-            "--target-dir",
-            "target",
-        ]))?;
-        fs::rename(folder.join("target/release/redoubt-server"), server)?;
-        fs::remove_dir_all(folder.join("target"))?;
-    }
-    Ok(folder)
 }

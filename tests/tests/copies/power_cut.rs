@@ -3,7 +3,7 @@
 use super::*;
 use redoubt_tests::client::encode_lines;
 use redoubt_tests::data::TestDir;
-use redoubt_tests::needs::{TestNeed, require};
+use redoubt_tests::needs;
 
 fn goes_on_without_any_node(copies: usize) {
     let (mut deployment, mut order) = deploy(copies, ALWAYS);
@@ -193,8 +193,7 @@ fn an_emptied_increment_before_the_last_proves_nothing() {
 
 #[test]
 fn released_and_new_nodes_recover_together_from_each_others_folders() {
-    let need = TestNeed::Other("the server of an earlier version in REDOUBT_RELEASED");
-    let Some(released) = require(std::env::var_os("REDOUBT_RELEASED"), need) else { return };
+    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
     let mut deployment = TestDeployment::new(3, ALWAYS);
     for (round, old) in (0..).zip([0..3, 1..3, 2..3, 0..0, 0..2, 0..3]) {
         deployment.nodes[old].iter_mut().for_each(|node| node.start_program(released.as_ref()));

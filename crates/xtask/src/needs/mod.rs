@@ -6,6 +6,7 @@ mod languages;
 mod modules;
 mod npm;
 pub(crate) mod python;
+mod released;
 mod system;
 mod table;
 
@@ -16,7 +17,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use table::{KUBERNETES, LIBRARIES, Need, NeedSource, PEERS, TOOLS};
+use table::{KUBERNETES, LIBRARIES, Need, NeedSource, PEERS, RELEASED, TOOLS};
 
 /// The file that marks a finished installation, and says what was installed.
 const STAMP: &str = "installed.txt";
@@ -105,6 +106,11 @@ pub(crate) fn peers(folder: Option<PathBuf>) -> Result<()> {
     }
 }
 
+/// Returns the folder with the sources and the server of the released version.
+pub(crate) fn released_folder() -> PathBuf {
+    RELEASED.path()
+}
+
 /// Returns the variables that tell the tests where the things are that are installed already.
 pub(crate) fn installed_variables() -> Vec<(&'static str, OsString)> {
     let mut variables = vec![
@@ -117,6 +123,7 @@ pub(crate) fn installed_variables() -> Vec<(&'static str, OsString)> {
         let path = need.path();
         let values = match need.source {
             NeedSource::Language(..) => vec![languages::launcher(&path)],
+            NeedSource::Commit(_) => vec![path.join(released::SERVER)],
             NeedSource::Python(_) => vec![path.join("bin/python")],
             NeedSource::PythonWithSource(_) => vec![path.join("bin/python"), path.join(python::SOURCE)],
             NeedSource::Npm(_) => {
@@ -168,6 +175,7 @@ impl Need {
             NeedSource::Python(packages) => python::create(&path, packages)?,
             NeedSource::PythonWithSource(packages) => python::create_with_source(&path, packages)?,
             NeedSource::Npm(packages) => npm::install(&path, packages)?,
+            NeedSource::Commit(commit) => released::build(&path, commit)?,
             NeedSource::Modules => modules::install(&path, releases)?,
         }
         Ok(fs::write(path.join(STAMP), self.stamp())?)
@@ -185,6 +193,7 @@ impl NeedSource {
             NeedSource::Conda(_) => lacks(conda::installer().is_some(), "micromamba, mamba or conda"),
             NeedSource::Python(_) | NeedSource::PythonWithSource(_) => python(),
             NeedSource::Npm(_) => lacks(npm::is_usable(), "npm with Node.js 20 or later"),
+            NeedSource::Commit(commit) => lacks(released::is_in_history(commit), "such commit in this copy"),
             NeedSource::Modules => lacks(cfg!(target_arch = "x86_64"), "build for this processor")
                 .or_else(debian)
                 .or_else(python),
@@ -203,6 +212,7 @@ impl std::fmt::Display for NeedSource {
                 write!(f, "{} (PyPI)", packages.join(" "))
             }
             NeedSource::Npm(packages) => write!(f, "{} (npm)", packages.join(" ")),
+            NeedSource::Commit(commit) => write!(f, "Redoubt {commit} (built from the history)"),
             NeedSource::Modules => f.write_str(&modules::description()),
         }
     }

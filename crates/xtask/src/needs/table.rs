@@ -26,6 +26,8 @@ pub(super) enum NeedSource {
     Npm(&'static [&'static str]),
     /// Redis with its modules.
     Modules,
+    /// The server of this commit of Redoubt.
+    Commit(&'static str),
 }
 
 /// Programs that do not work from a folder of their own, each with its Debian package. Only root installs them.
@@ -133,6 +135,13 @@ pub(super) const KUBERNETES: &[Need] = &[
     },
 ];
 
+/// The released version, which must form one deployment with this one.
+pub(super) const RELEASED: Need = Need {
+    folder: "tools/released",
+    source: NeedSource::Commit("ac13d391"),
+    provides: &["REDOUBT_RELEASED"],
+};
+
 /// All other needs.
 pub(super) const TOOLS: &[Need] = &[
     Need {
@@ -218,4 +227,5 @@ pub(super) const TOOLS: &[Need] = &[
         ]),
         provides: &["REDOUBT_RETRIEVAL_PYTHON"],
     },
+    RELEASED,
 ];
