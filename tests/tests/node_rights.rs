@@ -18,7 +18,9 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
     for verb in NodeCommand::options().map(|option| option.trim_start_matches("redoubt-")) {
         let arguments = match verb {
             "member" => format!("{deployment} 0 1 2 1"),
-            "relay" | "messages" | "channels" | "subscribers" | "in-effect" => deployment.into(),
+            "relay" | "messages" | "channels" | "subscribers" | "in-effect" | "sentinel-port" => {
+                deployment.into()
+            }
             "client" => format!("{deployment} LIST"),
             "key-use" => format!("{deployment} lru -"),
             "user" => "default".into(),
