@@ -13,6 +13,7 @@ mod cache;
 mod certificates;
 mod chart;
 mod check_tools;
+mod client_handshakes;
 mod client_node;
 mod client_python;
 mod client_rust;
