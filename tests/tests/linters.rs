@@ -39,6 +39,28 @@ fn javascript_passes_eslint() {
 }
 
 #[test]
+fn go_is_formatted_and_passes_vet() {
+    let Some(go) = needs::variable("REDOUBT_GO") else { return };
+    let toolchain = printed(&Command::new(&go).args(["env", "GOROOT"]).output().unwrap());
+    let mut format = Command::new(format!("{toolchain}/bin/gofmt"));
+    assert_eq!(printed(&format.args(["-d", "tests"]).current_dir(root()).output().unwrap()), "");
+    check(Command::new(go).args(["vet", "tests/counters/counter.go"]));
+}
+
+#[test]
+fn php_has_valid_syntax() {
+    let Some(php) = needs::variable("REDOUBT_PHP") else { return };
+    check(Command::new(php).args(["-l", "tests/counters/counter.php"]));
+}
+
+#[test]
+fn ruby_has_valid_syntax_and_no_warnings() {
+    let Some(ruby) = needs::variable("REDOUBT_RUBY") else { return };
+    let output = Command::new(ruby).args(["-wc", "tests/counters/counter.rb"]).current_dir(root()).output();
+    assert_eq!(printed(&output.unwrap()), "Syntax OK");
+}
+
+#[test]
 fn shell_scripts_pass_shellcheck() {
     let Some(shellcheck) = needs::program("shellcheck") else { return };
     let mut find = Command::new("grep");

@@ -16,6 +16,7 @@ mod check_tools;
 mod client_handshakes;
 mod client_node;
 mod client_python;
+mod client_restarts;
 mod client_rust;
 mod clients;
 mod cluster;

@@ -56,7 +56,7 @@ impl TestGroup {
     pub(crate) fn of(name: &str) -> TestGroup {
         if ALONE.contains(&name) {
             TestGroup::Alone
-        } else if name.starts_with("e2e/deployments ") {
+        } else if name.starts_with("e2e/deployments ") || name.contains(" client_restarts::rolling") {
             TestGroup::Faults
         } else if name.split_once('/').is_some_and(|(package, _)| WITH_SERVERS.contains(&package)) {
             TestGroup::Servers
