@@ -45,7 +45,9 @@ fn repeat(mut client: TestClient, pipelines: &[Vec<&str>]) -> (i64, bool) {
             let is_sent = client.send_raw(&encode_lines(lines)).is_ok();
             for _ in lines {
                 match client.read() {
-                    Ok(reply) if is_sent => assert!(!reply.is_error(), "{reply}"),
+                    Ok(reply) if is_sent => {
+                        assert!(!reply.is_error() || reply.to_string().contains("UNBLOCKED"), "{reply}")
+                    }
                     _ => return (rounds, false),
                 }
             }
@@ -248,4 +250,53 @@ fn a_stopping_primary_takes_writes_while_a_new_controller_would_not_complete_its
     until("it is unready", || field(primary, "ha", "ha_ready") == "0");
     client.run_all(&["INCR n"; 50]);
     assert_eq!(field(primary, "ha", "ha_serving"), "1");
+}
+
+#[test]
+fn writes_that_cannot_commit_without_the_stopping_node_get_an_error() {
+    let mut all = TestDeployment::start(3, &[PATIENT[0], ("shutdown-timeout", "300")]);
+    let primary = all.primary();
+    all.nodes[(primary + 1) % 3].stop();
+    all.wait_ready();
+    let (mut writer, mut operator) = (all.nodes[(primary + 2) % 3].client(), all.nodes[primary].client());
+    operator.run("CLIENT PAUSE 300000 WRITE");
+    writer.send(&["INCR", "n"]).unwrap();
+    until("it waits", || operator.line("INFO clients").text().contains("blocked_clients:1"));
+    all.nodes[(primary + 2) % 3].stop();
+    assert!(writer.read().unwrap().is_error());
+}
+
+#[test]
+fn a_second_signal_and_shutdown_now_end_the_waits() {
+    let mut all = TestDeployment::start(3, PATIENT);
+    let stopped = replica_of(&all);
+    let mut queuing = all.nodes[stopped].client();
+    queuing.run("MULTI");
+    begin_stop(&all.nodes[stopped]);
+    all.nodes[stopped].stop();
+    queuing.expect_close();
+    all.nodes[stopped].set("ha-drain-delay", "300000");
+    all.nodes[stopped].start();
+    all.wait_ready();
+    let node = &mut all.nodes[stopped];
+    node.signal("TERM");
+    until("it waits for balancers", || node.log().contains("while balancers notice"));
+    let mut operator = node.client();
+    operator.send(&["SHUTDOWN", "NOW"]).unwrap();
+    assert_eq!(node.wait_exit(MINUTE).unwrap(), Some(0));
+}
+
+#[test]
+fn a_client_that_reads_slowly_gets_its_whole_reply() {
+    let server = TestServer::ours(&[("shutdown-timeout", "300")]);
+    let mut client = server.client();
+    client.run("SETRANGE large 6000000 x");
+    client.send(&["GETDEL", "large"]).unwrap();
+    until("the write has run", || server.client().line("EXISTS large").int() == 0);
+    server.signal("TERM");
+    let mut reply = Vec::new();
+    while client.stream().take(40_000).read_to_end(&mut reply).unwrap() > 0 {
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert!(reply.ends_with(b"x\r\n"), "{} bytes", reply.len());
 }

@@ -165,3 +165,11 @@ fn a_replica_publishes_an_event_before_the_write_is_committed_and_a_read_waits_f
     replicas[1].signal("CONT");
     assert_eq!((writer.read().unwrap(), reader.read().unwrap().text().as_str()), (ok(), "v"));
 }
+
+#[test]
+fn a_quoted_line_behind_an_empty_request_arrives_unchanged() {
+    let all = TestDeployment::start(3, &[]);
+    let mut client = all.other().client();
+    client.send_raw(&[&encode_lines(&["INCR n"])[..], b"*0\r\nSET k \"a b\"\r\nGET k\r\n"].concat()).unwrap();
+    assert_eq!(replies(&mut client, 3)[2].text(), "a b");
+}

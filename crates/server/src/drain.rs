@@ -2,11 +2,17 @@
 //! `net/drain_plan.rs` chooses the moment at which each connection closes.
 
 use redoubt_deployment::{Shared, reported_role};
-use redoubt_engine::client::{Client, Mail, flag};
+use redoubt_engine::client::{Client, DrainLimits, Mail, flag};
 use redoubt_links::ReportedRole;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Least time that requests which have begun get for their replies.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// Time for sending the errors of the requests that were given up.
+const LAST_ERRORS: Duration = Duration::from_millis(500);
 
 /// The name of StackExchange.Redis, which reads a server's role when it connects and then only once a minute.
 const ROLE_READER: &[u8] = b"SE.Redis";
@@ -42,32 +48,45 @@ pub(crate) fn is_application(client: &Client) -> bool {
     !links.into_iter().any(|kind| client.has(kind))
 }
 
-/// Tells a connection to close, unless it has been told.
-fn begin(client: &Client, deadline: Instant) {
-    if !client.has(flag::DRAINING) {
-        client.set(flag::DRAINING, true);
-        client.mailbox.post(Mail::Drain(deadline));
-    }
+/// Returns the limits of connections that run requests for `timeout`, and then have `grace` for the replies.
+fn limits_in(timeout: Duration, grace: Duration) -> DrainLimits {
+    let deadline = Instant::now() + timeout;
+    DrainLimits { deadline, give_up: deadline + grace.max(GRACE) }
+}
+
+fn begin(client: &Client, limits: DrainLimits) {
+    client.set(flag::DRAINING, true);
+    client.mailbox.post(Mail::Drain(limits));
 }
 
 /// Closes the chosen connections, and waits until they have closed. They run requests for up to `timeout`, and then have
-/// `grace` for answering those that have begun.
+/// `shutdown-timeout` for answering those that have begun. `is_hurried` cuts both short.
 pub(crate) fn close_connections(
     shared: &Shared,
     is_chosen: impl Fn(&Client) -> bool,
     timeout: Duration,
-    grace: impl Fn() -> Duration,
+    is_hurried: impl Fn() -> bool,
 ) {
-    let deadline = Instant::now() + timeout;
+    let (mut limits, mut are_new) = (limits_in(timeout, shared.values().shutdown_timeout), true);
     while !*shared.stop.borrow() {
-        let chosen = shared.clients.iter().filter(|client| is_chosen(client));
-        let open = chosen.inspect(|client| begin(client, deadline)).count();
+        let shortest = limits_in(Duration::ZERO, GRACE);
+        if shortest.give_up < limits.give_up && is_hurried() {
+            (limits, are_new) = (shortest, true);
+        }
+        let mut open = 0;
+        for client in shared.clients.iter().filter(|client| is_chosen(client)) {
+            open += 1;
+            if are_new || !client.has(flag::DRAINING) {
+                begin(&client, limits);
+            }
+        }
         if open == 0 {
             return;
         }
-        if deadline.elapsed() > grace() {
+        if limits.give_up.elapsed() > LAST_ERRORS {
             return tracing::warn!("{open} connections have not closed in time, and may lose replies");
         }
+        are_new = false;
         std::thread::sleep(POLL_INTERVAL);
     }
 }
@@ -79,7 +98,7 @@ pub fn release_clients(shared: &Shared, is_hurried: impl Fn() -> bool) {
     if !is_hurried() {
         let (values, now_ms) = (shared.values(), redoubt_clock::unix_ms());
         let is_chosen = |client: &Client| is_application(client) && client.created_ms <= now_ms;
-        close_connections(shared, is_chosen, values.ha.drain_timeout, || values.shutdown_timeout);
+        close_connections(shared, is_chosen, values.ha.drain_timeout, is_hurried);
     }
 }
 
@@ -96,13 +115,13 @@ impl ShownRoles {
         let now =
             [reported_role(shared) == ReportedRole::Primary, shared.replication.shown_outside().is_none()];
         let Some(before) = self.0.replace(now).filter(|before| *before != now) else { return };
-        let deadline = Instant::now() + shared.values().ha.drain_timeout;
+        let limits = limits_in(shared.values().ha.drain_timeout, shared.values().shutdown_timeout);
         for client in
             shared.clients.iter().filter(|client| is_application(client) && is_stack_exchange(client))
         {
             let port = usize::from(client.has(flag::SERVICE));
-            if before[port] != now[port] && !client.has(flag::SENTINEL) {
-                begin(&client, deadline);
+            if before[port] != now[port] && !client.has(flag::SENTINEL) && !client.has(flag::DRAINING) {
+                begin(&client, limits);
             }
         }
     }

@@ -52,6 +52,9 @@ impl Shutdown {
 #[allow(clippy::result_unit_err, reason = "the reason is in the log, as Redis's answer says")]
 pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     let state = &shared.snapshots.ending;
+    if how.now && state.running.load(Relaxed) {
+        shared.snapshots.hurry_shutdown();
+    }
     let _turn = state.turn.lock();
     state.aborted.store(false, Relaxed);
     state.running.store(true, Relaxed);
@@ -91,13 +94,20 @@ fn close_clients(shared: &Shared, how: Shutdown, have_calls_ended: bool) {
     if let Some(Err(error)) = shared.control.get().map(|control| stop_listening(&control, GRACE)) {
         tracing::debug!("The ports stay open until the end: {error}");
     }
-    let is_hurried = || how.now || state.hurried.load(Relaxed) || !have_calls_ended;
+    let is_hurried = || how.now || state.hurried.load(Relaxed) || !have_calls_ended || lacks_copies(shared);
     // Writes no longer run here, so only a node that forwards them has a reason to take more requests.
-    let forwards = shared.ha.is_some() && !shared.serves() && !is_hurried();
+    let forwards = shared.ha.is_some() && !shared.serves();
     let timeout = if forwards { values.ha.drain_timeout } else { Duration::ZERO };
     let is_chosen = |client: &Client| is_application(client) || client.has(flag::FORWARDED);
-    let grace = || if is_hurried() { GRACE } else { values.shutdown_timeout.max(GRACE) };
-    close_connections(shared, is_chosen, timeout, grace);
+    close_connections(shared, is_chosen, timeout, is_hurried);
+}
+
+/// True if this node's shard cannot commit writes, because too many of its copies have stopped.
+fn lacks_copies(shared: &Shared) -> bool {
+    let Some(view) = shared.ha.as_ref().map(|ha| ha.view()) else { return false };
+    view.shard().is_some_and(|shard| {
+        view.topology.current_in_sync(shard).count() <= view.topology.min_replicas(shard)
+    })
 }
 
 /// Cancels a shutdown. False if none is under way.

@@ -9,6 +9,7 @@ use super::upstream::{Upstreams, WorkerLinks};
 use super::upstream_event::UpstreamEvent;
 use crate::forwarding_state::ForwardingState;
 use crate::node_link::is_about_login;
+use crate::routing::LATE;
 use crate::{Shared, down};
 use redoubt_engine::client::output::Output;
 use redoubt_engine::session::{Multi, ReplyMode, Session};
@@ -241,6 +242,15 @@ impl Forwarder {
             ReceiveStatus::Broken => return self.leave(client),
         }
         true
+    }
+
+    /// Answers all requests with errors, as if the other node were lost. False if the client must be disconnected.
+    pub fn give_up(&mut self, client: &mut ClientSide<'_>) -> bool {
+        let goes_on = self.leave(client);
+        if goes_on && !self.is_idle() {
+            self.fail(LATE, client);
+        }
+        goes_on
     }
 
     /// Answers all that waits with an error.

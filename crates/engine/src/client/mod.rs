@@ -13,6 +13,7 @@ use redoubt_locks::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Release};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 /// A control message to a connection's task, such as an order to close or to unblock. It is not output for the client.
 pub enum Mail {
@@ -35,8 +36,17 @@ pub enum Mail {
     Unconfirmed,
     /// Give back the memory of empty buffers: nothing has come for a while.
     Shrink,
-    /// Close the connection when nothing is pending on it, and run no request after this deadline.
-    Drain(std::time::Instant),
+    /// Close the connection when nothing is pending on it.
+    Drain(DrainLimits),
+}
+
+/// The time limits of a connection that is to close.
+#[derive(Clone, Copy, Debug)]
+pub struct DrainLimits {
+    /// No request begins after this.
+    pub deadline: Instant,
+    /// Forwarded requests that are unanswered at this time get an error.
+    pub give_up: Instant,
 }
 
 /// A blocking call that waits for keys, as INFO counts it.

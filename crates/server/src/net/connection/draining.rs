@@ -3,11 +3,11 @@
 use super::ClientConnection;
 use crate::net::drain_plan::{DrainInputs, DrainStep, IDLE, RequestProgress, SILENCE, STALL, next_step};
 use redoubt_clock::unix_ms;
-use redoubt_engine::client::flag;
+use redoubt_engine::client::{DrainLimits, flag};
 use std::future::poll_fn;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 /// Time between two decisions while nothing happens.
 const TICK: Duration = Duration::from_millis(20);
@@ -33,26 +33,49 @@ impl LastChange {
 }
 
 impl ClientConnection {
-    /// Serves the connection until it can close, and closes it. No request begins after `deadline`.
-    pub(super) async fn drain(&mut self, deadline: Instant) {
-        let mut traffic = LastChange::new(self.traffic());
-        let linger = if deadline > Instant::now() { IDLE } else { SILENCE };
-        if self.await_closing(deadline, &mut traffic).await && self.send_last_replies(deadline).await {
-            let quiet_since = traffic.note(self.traffic());
-            self.linger(quiet_since + linger, deadline).await;
+    /// Serves the connection until it can close, and closes it.
+    pub(super) async fn drain(&mut self) {
+        let mut traffic = LastChange::new(self.delivered());
+        let linger = if self.is_past_deadline() { SILENCE } else { IDLE };
+        if !self.await_closing(&mut traffic).await {
+            return;
         }
+        let had_output = self.replies.output.pending() > 0;
+        if self.send_last_replies().await {
+            self.linger(if had_output { Instant::now() } else { traffic.at } + linger).await;
+        }
+    }
+
+    /// Returns the present limits, which a second signal can shorten.
+    fn time_limits(&self) -> DrainLimits {
+        *self.drain_limits.as_deref().expect("the connection drains")
+    }
+
+    /// Returns a number that changes with each byte that is read, written or acknowledged. Behind a large send buffer, only the
+    /// acknowledgements show that a slow client reads.
+    fn delivered(&self) -> u64 {
+        (2 * self.traffic()).wrapping_sub(self.socket.unacknowledged() as u64)
     }
 
     /// True if the connection drains and its deadline has passed. A call whose job has run still comes for its reply.
     #[inline]
     pub(super) fn is_past_deadline(&self) -> bool {
-        self.drain_deadline.is_some_and(|deadline| Instant::now() >= deadline && !self.session.awaits_job())
+        self.drain_limits
+            .as_ref()
+            .is_some_and(|limits| Instant::now() >= limits.deadline && !self.session.awaits_job())
     }
 
     /// Serves requests until the moment to close has come. False if the connection has ended before.
-    async fn await_closing(&mut self, deadline: Instant, traffic: &mut LastChange) -> bool {
+    async fn await_closing(&mut self, traffic: &mut LastChange) -> bool {
         let (mut held_since, mut unblocked_at) = (None, None);
         while !self.closing {
+            let DrainLimits { deadline, give_up } = self.time_limits();
+            // Clients repeat a request whose connection closes, but not one that gets an error.
+            if Instant::now() >= give_up
+                && self.forwarding().is_some_and(|(forwarder, mut client)| !forwarder.give_up(&mut client))
+            {
+                return false;
+            }
             held_since = (self.replies.output.pending() > 0).then(|| held_since.unwrap_or_else(Instant::now));
             let transaction = self.session.transaction();
             let step = next_step(&DrainInputs {
@@ -60,10 +83,10 @@ impl ClientConnection {
                     || transaction.has_watches()
                     || transaction.has_remote_watches(),
                 requests: self.request_progress(),
-                is_subscriber: self.client.has(flag::PUBSUB),
+                is_subscriber: self.client.has(flag::PUBSUB) || self.client.has(flag::TRACKING),
                 held: held_since.map(|since| since.elapsed()),
                 is_output_full: self.is_held_up(),
-                quiet: traffic.note(self.traffic()).elapsed(),
+                quiet: traffic.note(self.delivered()).elapsed(),
                 age: Duration::from_millis(unix_ms().abs_diff(self.client.created_ms)),
                 is_late: Instant::now() >= deadline,
             });
@@ -123,17 +146,17 @@ impl ClientConnection {
     }
 
     /// Sends the pending output, and the end of the stream in the same packet as its last bytes. False if that fails.
-    async fn send_last_replies(&mut self, deadline: Instant) -> bool {
+    async fn send_last_replies(&mut self) -> bool {
         (self.closing, self.replies.is_held_back) = (true, false);
         self.socket.cork();
-        let mut sent = LastChange::new(self.traffic());
+        let mut sent = LastChange::new(self.delivered());
         while self.replies.output.pending() > 0 {
-            let patience = match self.replies.output.waits_for() {
-                Some(_) => self.state.shared.values().shutdown_timeout.max(STALL),
-                None => STALL,
-            };
-            let limit = sent.note(self.traffic()).max(deadline) + patience;
-            let Ok(event) = timeout_at(limit, poll_fn(|cx| self.poll_event(cx))).await else { return false };
+            let DrainLimits { deadline, give_up } = self.time_limits();
+            let earliest = if self.replies.output.waits_for().is_some() { give_up } else { deadline };
+            if sent.note(self.delivered()).max(earliest).elapsed() >= STALL {
+                return false;
+            }
+            let Ok(event) = timeout(TICK, poll_fn(|cx| self.poll_event(cx))).await else { continue };
             if !self.handle(event).await && self.replies.output.pending() > 0 {
                 return false;
             }
@@ -143,7 +166,8 @@ impl ClientConnection {
 
     /// Discards input until the client closes, or until `earliest` if it has received everything. Input on a closed socket
     /// causes a reset, which destroys the replies that the client has not read.
-    async fn linger(&mut self, mut earliest: Instant, deadline: Instant) {
+    async fn linger(&mut self, mut earliest: Instant) {
+        let deadline = self.time_limits().deadline;
         let (mut discarded, mut unacknowledged) = (vec![0; 4096], LastChange::new(0));
         loop {
             match timeout(TICK, self.socket.read(&mut discarded)).await {

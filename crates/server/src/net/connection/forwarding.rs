@@ -41,7 +41,7 @@ impl ClientConnection {
         self.forwarder.is_some()
     }
 
-    fn forwarding(&mut self) -> Option<(&mut Forwarder, ClientSide<'_>)> {
+    pub(super) fn forwarding(&mut self) -> Option<(&mut Forwarder, ClientSide<'_>)> {
         let (state, output) = (&mut self.state.forwarding, &mut self.replies.output);
         Some((self.forwarder.as_deref_mut()?, ClientSide { session: &mut self.session, state, output }))
     }
@@ -154,7 +154,9 @@ impl ClientConnection {
         let Some(forwarder) = &mut self.forwarder else { return false };
         let count = forwarder.send_run(&run, &mut self.requests.input, &self.session);
         if count > 0 {
-            self.requests.taken(self.requests.batch[count - 1].end, count == self.requests.batch.len());
+            // Empty requests behind the run stay in the input, so they are parsed again too.
+            let end = self.requests.batch[count - 1].end;
+            self.requests.taken(end, end == self.requests.parsed());
         }
         count > 0
     }

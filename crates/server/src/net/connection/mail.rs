@@ -16,7 +16,7 @@ impl ClientConnection {
             match mail {
                 Mail::Kill => return false,
                 Mail::Unblock { with_error } => self.unblock(with_error),
-                Mail::Drain(deadline) => self.drain_deadline = Some(deadline.into()),
+                Mail::Drain(limits) => self.drain_limits = Some(Box::new(limits)),
                 Mail::Demoted if self.session.is_parked() => {
                     self.session.demoted(&mut self.worker.local.borrow_mut(), &mut self.replies.output);
                     self.closing = true;

@@ -23,7 +23,7 @@ use redoubt_deployment::forward::{Forwarder, UpstreamEvent};
 use redoubt_deployment::subscribers::await_reported;
 use redoubt_engine::admission::errors::TOO_MANY;
 use redoubt_engine::client::output::{self, FLUSH_BYTES};
-use redoubt_engine::client::{Client, flag};
+use redoubt_engine::client::{Client, DrainLimits, flag};
 use redoubt_engine::session::local::{BATCH, recycled};
 use redoubt_engine::session::{Flow, Rights, Session, SessionStart};
 use redoubt_resp::{Reply, RequestLimits};
@@ -86,8 +86,8 @@ pub(crate) struct ClientConnection {
     ended: bool,
     /// The client sends nothing more, and is still to be answered.
     half_closed: bool,
-    /// Set once the connection is to close: the time after which it runs no request.
-    drain_deadline: Option<Instant>,
+    /// Set once the connection is to close.
+    drain_limits: Option<Box<DrainLimits>>,
     /// Another worker serves the connection now.
     has_moved: bool,
 }
@@ -127,7 +127,7 @@ impl ClientConnection {
             forwarder: None,
             ended: false,
             half_closed: false,
-            drain_deadline: None,
+            drain_limits: None,
             has_moved: false,
         };
         connection.publish();
@@ -141,8 +141,8 @@ impl ClientConnection {
             if !self.handle(event).await {
                 return None;
             }
-            if let Some(deadline) = self.drain_deadline {
-                Box::pin(self.drain(deadline)).await;
+            if self.drain_limits.is_some() {
+                Box::pin(self.drain()).await;
                 return None;
             }
             if let Some(worker) = self.better_worker() {
