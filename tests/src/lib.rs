@@ -33,3 +33,12 @@ pub mod words;
 pub use client::TestClient;
 pub use reply::TestReply;
 pub use server::{ServerKind, TestServer};
+
+/// Returns the folders of the crates below `crates/`, most of which are in groups.
+pub fn crate_folders() -> Vec<std::path::PathBuf> {
+    let children = |folder: &std::path::Path| {
+        std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+    };
+    let all = children(&manual::root().join("crates")).flat_map(|folder| children(&folder).chain([folder]));
+    all.filter(|folder| folder.join("Cargo.toml").exists()).collect()
+}

@@ -97,8 +97,8 @@ fn lines_of_the_log_that_ask_for_action_exist() {
     let page = fs::read_to_string(root().join("docs/operations.md")).unwrap();
     let (_, table) = page.split_once("\n## What the log asks for\n").unwrap();
     let mut code = String::new();
-    for entry in fs::read_dir(root().join("crates")).unwrap() {
-        source(&entry.unwrap().path().join("src"), &mut code);
+    for folder in redoubt_tests::crate_folders() {
+        source(&folder.join("src"), &mut code);
     }
     let cells = table.lines().filter_map(|line| line.strip_prefix("| `")?.split(" | ").next());
     let lines: Vec<&str> = cells.flat_map(|cell| cell.split('`').step_by(2)).collect();

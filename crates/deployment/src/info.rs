@@ -5,7 +5,7 @@ use super::ha::{NodeMeasures, Role, View};
 use redoubt_clock::unix_ms;
 use redoubt_ha::NodeId;
 use redoubt_ha::draining::DrainPlan;
-use redoubt_system::page::InfoPage;
+use redoubt_os::page::InfoPage;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Prints the section; nothing where failover is switched off.

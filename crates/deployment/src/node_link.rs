@@ -3,10 +3,10 @@
 use crate::Shared;
 use crate::ha::Endpoint;
 use redoubt_engine::admission::errors::TOO_MANY;
-use redoubt_links::NodeCredentials;
+use redoubt_os::socket::Socket;
 use redoubt_replication::{NodeCommand, error_text};
+use redoubt_replicator::NodeCredentials;
 use redoubt_resp::{ReplyScanner, write_request};
-use redoubt_system::socket::Socket;
 use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

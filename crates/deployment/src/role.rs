@@ -4,7 +4,7 @@ use super::Shared;
 use super::ha::{Role, View};
 use redoubt_engine::client::{Client, flag};
 use redoubt_ha::TimeSpan;
-use redoubt_links::ReportedRole;
+use redoubt_replicator::ReportedRole;
 
 /// Returns the role that this server currently reports.
 pub fn reported_role(shared: &Shared) -> ReportedRole {

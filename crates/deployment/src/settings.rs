@@ -1,12 +1,12 @@
 //! Applies settings that change at runtime and need more than being read again.
 
 use redoubt_config::{Changed, Config, ConfigError, Values, os_reason};
-use redoubt_files::Storage;
-use redoubt_files::aof::{self, rewrite};
-use redoubt_files::disk::DiskFolder;
+use redoubt_durability::Storage;
+use redoubt_durability::aof::{self, rewrite};
+use redoubt_durability::disk::DiskFolder;
+use redoubt_os::listen::{self, RebindSender};
+use redoubt_os::{logging, process};
 use redoubt_persistence::aof::Directory;
-use redoubt_system::listen::{self, RebindSender};
-use redoubt_system::{logging, process};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -146,8 +146,8 @@ fn fit_open_files(values: &Values) -> Result<(), ConfigError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use redoubt_durability::ReplicationMetadata;
     use redoubt_engine::core::Core;
-    use redoubt_files::ReplicationMetadata;
     use redoubt_replication::ReplId;
     use std::io;
     use std::sync::mpsc::channel;

@@ -13,7 +13,7 @@ use redoubt_engine::background::eviction::{evict_clients, make_room_idle};
 use redoubt_engine::background::expiry::{expire_own_key, expire_slice, sample_ttls};
 use redoubt_engine::background::indexes::IndexBuilder;
 use redoubt_engine::core::vital::VitalThread;
-use redoubt_links::ImportFileKeeper;
+use redoubt_replicator::ImportFileKeeper;
 use redoubt_store::Txn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -87,11 +87,11 @@ fn run(shared: &Arc<Shared>) {
         if redoubt_store::free_replaced_arrays() {
             redoubt_engine::data::memory::flush_thread_cache();
         }
-        redoubt_system::process::grown_to(shared.memory.used());
+        redoubt_os::process::grown_to(shared.memory.used());
         // Roles change. What the system refuses has been logged.
-        let _ = redoubt_system::process::keep_oom_score(&values, shared.follows());
+        let _ = redoubt_os::process::keep_oom_score(&values, shared.follows());
         roles.close_stale_clients(shared);
-        redoubt_files::aof::rewrite::look(shared);
+        redoubt_durability::aof::rewrite::look(shared);
         shared.aof.bound(shared);
         indexer.look(shared);
         reconciler.look(shared);
@@ -99,7 +99,7 @@ fn run(shared: &Arc<Shared>) {
         complete_import(shared, &mut import_file);
         shared.keyspace.indexes().cursors().expire(redoubt_clock::unix_ms());
         if defragmenter.look(shared) {
-            redoubt_system::process::end_huge_pages();
+            redoubt_os::process::end_huge_pages();
         }
         key_use.look(shared);
         // No command may come for a while.

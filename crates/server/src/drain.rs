@@ -3,7 +3,7 @@
 
 use redoubt_deployment::{Shared, reported_role};
 use redoubt_engine::client::{Client, DrainLimits, Mail, flag};
-use redoubt_links::ReportedRole;
+use redoubt_replicator::ReportedRole;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -12,7 +12,7 @@ use redoubt_deployment::{Shared, route_call};
 use redoubt_engine::client::flag;
 use redoubt_engine::commit::permit::Permit;
 use redoubt_engine::session::{Admission, Batch, Host, OpResult, Session};
-use redoubt_links::ReplicaState;
+use redoubt_replicator::ReplicaState;
 use std::sync::Arc;
 
 /// One client's state in the server's subsystems: replication and forwarding.
@@ -85,7 +85,7 @@ impl Host for ClientState {
     }
 
     fn emptied(&self) {
-        redoubt_files::snapshot::emptied(&self.shared);
+        redoubt_durability::snapshot::emptied(&self.shared);
     }
 
     fn has_node_rights(&self, session: &Session) -> bool {

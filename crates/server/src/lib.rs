@@ -74,23 +74,23 @@ pub use redoubt_deployment::{SecretFiles, ha};
 #[doc(hidden)]
 pub use redoubt_deployment::{forward, sentinel};
 #[doc(hidden)]
+pub use redoubt_durability::{aof, disk};
+#[doc(hidden)]
 pub use redoubt_engine::monitoring::{histogram, latency, slowlog, stats};
 #[doc(hidden)]
 pub use redoubt_engine::{
     admission::refusal, client, data::memory, log, pubsub, scripting::scripts, version,
 };
+pub use redoubt_os::logging;
+pub use redoubt_os::tls::check as check_certificates;
 #[doc(hidden)]
-pub use redoubt_files::{aof, disk};
-#[doc(hidden)]
-pub use redoubt_links::{self as replication, apply, digest};
+pub use redoubt_os::{process, remote, supervisor};
 #[doc(hidden)]
 pub use redoubt_persistence as persistence;
 #[doc(hidden)]
-pub use redoubt_store as store;
-pub use redoubt_system::logging;
-pub use redoubt_system::tls::check as check_certificates;
+pub use redoubt_replicator::{self as replication, apply, digest};
 #[doc(hidden)]
-pub use redoubt_system::{process, remote, supervisor};
+pub use redoubt_store as store;
 pub use server::{Builder, Handle, Server, StartError};
 
 /// State shared by all threads of a server.
@@ -107,5 +107,5 @@ pub mod shared {
 pub mod snapshot {
     pub use crate::drain::release_clients;
     pub use crate::shutdown::{Shutdown, shut_down};
-    pub use redoubt_files::snapshot::*;
+    pub use redoubt_durability::snapshot::*;
 }

@@ -11,9 +11,9 @@ use redoubt_deployment::ha;
 use redoubt_deployment::settings;
 use redoubt_deployment::{SecretFiles, Shared, follow_secrets};
 use redoubt_engine::client::flag;
+use redoubt_os::listen::{self, ClientListeners, ClientPort, ListenAddresses, Listeners, RebindRequest};
 use redoubt_persistence::disk::Folder;
 use redoubt_store::Garbage;
-use redoubt_system::listen::{self, ClientListeners, ClientPort, ListenAddresses, Listeners, RebindRequest};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -391,7 +391,7 @@ fn start_control(
     let (reopen, requests) = unbounded_channel();
     shared.control.begin(reopen);
     let cron = cron::start(Arc::clone(&shared)).map_err(StartError::Thread)?;
-    let replication = redoubt_links::start_cron(Arc::clone(&shared)).map_err(StartError::Thread)?;
+    let replication = redoubt_replicator::start_cron(Arc::clone(&shared)).map_err(StartError::Thread)?;
     // The data are loaded from here on.
     shared.memory.recalibrate();
     shared.memory.mark_startup();

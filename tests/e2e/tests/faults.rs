@@ -334,7 +334,7 @@ fn plain_clients_do_not_notice_a_handover() {
 /// some left for each other.
 #[test]
 fn waiting_clients_leave_the_nodes_their_files() {
-    let dir = std::env::temp_dir().join(format!("redoubt-files-{}", std::process::id()));
+    let dir = std::env::temp_dir().join(format!("redoubt-durability-{}", std::process::id()));
     std::fs::create_dir_all(&dir).expect("a folder");
     let program = dir.join("server");
     let real = our_program();

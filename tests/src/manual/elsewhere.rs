@@ -101,9 +101,7 @@ fn cargo(words: &[&str]) -> Result<(), String> {
             fs::read_to_string(root().join(folder).join("Cargo.toml"))
                 .is_ok_and(|text| text.contains(&format!("\nname = \"{package}\"\n")))
         };
-        let crates = fs::read_dir(root().join("crates")).map_err(|error| error.to_string())?;
-        let mut crates =
-            crates.flatten().map(|entry| format!("crates/{}", entry.file_name().to_string_lossy()));
+        let mut crates = crate::crate_folders().into_iter().map(|folder| folder.display().to_string());
         let others = ["tests", "tests/e2e", "tests/programs", "benches", "fuzz"];
         if !crates.any(|folder| named(&folder)) && !others.iter().any(|folder| named(folder)) {
             return Err(format!("there is no package {package}"));
@@ -126,12 +124,12 @@ fn xtask(words: &[&str]) -> Result<(), String> {
     let (command, rest) = words.split_first().ok_or("which command?")?;
     let sources: &[&str] = match *command {
         "bench" => &["benches/servers/src/options.rs"],
-        "dist" => &["crates/xtask/src/dist/mod.rs"],
-        "sim" => &["crates/sim/src/main.rs"],
-        "test" => &["crates/xtask/src/test.rs"],
-        "test-kubernetes" => &["crates/xtask/src/kubernetes.rs"],
+        "dist" => &["crates/dev/xtask/src/dist/mod.rs"],
+        "sim" => &["crates/dev/sim/src/main.rs"],
+        "test" => &["crates/dev/xtask/src/test.rs"],
+        "test-kubernetes" => &["crates/dev/xtask/src/kubernetes.rs"],
         "torture" => &["tests/e2e/src/main.rs", "tests/e2e/src/torture/mod.rs"],
-        _ => &["crates/xtask/src/main.rs"],
+        _ => &["crates/dev/xtask/src/main.rs"],
     };
     let read = |file: &&str| fs::read_to_string(root().join(file)).unwrap_or_default().to_lowercase();
     let options: String = sources.iter().map(read).collect();
@@ -140,7 +138,7 @@ fn xtask(words: &[&str]) -> Result<(), String> {
         flag == "--help" || words.any(|word| word == flag || word == &flag[2..])
     };
     let variant = format!("xtaskcommand::{}", command.replace('-', ""));
-    let main = read(&"crates/xtask/src/main.rs");
+    let main = read(&"crates/dev/xtask/src/main.rs");
     if *command != "help" && !main.split([' ', '(']).any(|word| word == variant) {
         return Err(format!("cargo xtask has no {command}"));
     }

@@ -118,9 +118,12 @@ impl PageRunner {
             // The test of the chart has its values.
             "yaml" | "text" => Ok(()),
             "rust" => {
-                let included = fs::read_to_string(root().join("crates/docs/src/lib.rs")).unwrap_or_default();
+                let included =
+                    fs::read_to_string(root().join("crates/dev/docs/src/lib.rs")).unwrap_or_default();
                 let is_there = included.contains(&format!("/{}\"", block.page));
-                is_there.then_some(()).ok_or_else(|| "crates/docs/src/lib.rs has to name this page".into())
+                is_there
+                    .then_some(())
+                    .ok_or_else(|| "crates/dev/docs/src/lib.rs has to name this page".into())
             }
             "" => Err("no language stands behind the fence: sh, conf, yaml, rust or text".into()),
             other => Err(format!("nothing is known of blocks in {other}")),

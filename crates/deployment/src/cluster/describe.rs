@@ -6,9 +6,9 @@ use crate::sentinel::run_id;
 use redoubt_config::{EndpointType, host_and_port};
 use redoubt_ha::topology::{Shard, SlotAssignment, TopologyMember};
 use redoubt_ha::{NodeId, ShardId, Time};
+use redoubt_os::page::InfoPage;
 use redoubt_resp::Reply;
 use redoubt_store::SLOTS;
-use redoubt_system::page::InfoPage;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 

@@ -7,8 +7,8 @@
 use crate::Shared;
 use crate::ha::Endpoint;
 use crate::node_link;
+use redoubt_os::socket::Socket;
 use redoubt_replication::NodeCommand;
-use redoubt_system::socket::Socket;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::io;

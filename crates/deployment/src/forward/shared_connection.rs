@@ -10,7 +10,7 @@ use crate::Shared;
 use crate::ha::Endpoint;
 use crate::node_link::is_about_login;
 use crate::node_link::read_replies;
-use redoubt_system::socket::{Socket, poll_fill};
+use redoubt_os::socket::{Socket, poll_fill};
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::{Rc, Weak};

@@ -1,7 +1,7 @@
 //! This node's address, derived from the settings.
 
 use redoubt_config::{Values, host_and_port};
-use redoubt_system::listen::look_up;
+use redoubt_os::listen::look_up;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 
 /// True if this address is this node's own.

@@ -1,8 +1,8 @@
 //! Connections between the ports on which the nodes of a deployment talk to each other.
 
 use redoubt_consensus::{Encryption, Stream};
-use redoubt_system::socket::Socket;
-use redoubt_system::tls::{MaybeTlsSocket, Tls, TlsSocket};
+use redoubt_os::socket::Socket;
+use redoubt_os::tls::{MaybeTlsSocket, Tls, TlsSocket};
 use std::fmt;
 use std::io;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use super::peers::RAFT_PORT_OFFSET;
 use crate::Shared;
 use redoubt_consensus::PeerAnswer;
-use redoubt_system::socket::Socket;
+use redoubt_os::socket::Socket;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;

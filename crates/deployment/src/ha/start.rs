@@ -12,7 +12,7 @@ use redoubt_config::Values;
 use redoubt_consensus::{self, Inbox, Secret, Settings};
 use redoubt_engine::core::vital::VitalThread;
 use redoubt_ha::topology::Topology;
-use redoubt_system::listen::open_tcp;
+use redoubt_os::listen::open_tcp;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::mpsc;

@@ -6,8 +6,8 @@ use crate::net::workers::{ConnectionOrigin, Workers};
 use redis_protocol::resp2::decode::decode;
 use redoubt_engine::admission::errors::TOO_MANY;
 use redoubt_engine::client::flag;
+use redoubt_os::socket::UnregisteredSocket;
 use redoubt_resp::{Reply, ReplyScanner};
-use redoubt_system::socket::UnregisteredSocket;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 /// Bytes that may be on their way in each direction.

@@ -3,7 +3,7 @@
 use super::wait::{block_on, within};
 use redoubt_deployment::ha::View;
 use redoubt_deployment::{Shared, reported_role};
-use redoubt_links::ReportedRole;
+use redoubt_replicator::ReportedRole;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

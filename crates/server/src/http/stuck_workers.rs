@@ -4,7 +4,7 @@
 //! waiting for computes. A restart helps against that, but would only interrupt a slow command or a load.
 
 use redoubt_deployment::Shared;
-use redoubt_system::process::{ThreadUse, threads};
+use redoubt_os::process::{ThreadUse, threads};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::oneshot::{Receiver, error::TryRecvError};

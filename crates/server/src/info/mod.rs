@@ -15,7 +15,7 @@ pub use redoubt_engine::monitoring::rates::{PerSecond, Rates, Totals};
 use redoubt_config::Values;
 use redoubt_deployment::Shared;
 use redoubt_engine::client::{Client, flag};
-use redoubt_system::page::InfoPage;
+use redoubt_os::page::InfoPage;
 
 /// Numbers of keys in one database, for INFO keyspace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,10 +5,10 @@
 use super::{InfoContext, InfoPage};
 use redoubt_commands::specs::module::BUILT_IN;
 use redoubt_config::Values;
+use redoubt_durability::snapshot::Purpose;
 use redoubt_engine::version::{REDOUBT_VERSION, announced};
-use redoubt_files::snapshot::Purpose;
-use redoubt_system::page::escape_part;
-use redoubt_system::process::{Whose, cpu_seconds};
+use redoubt_os::page::escape_part;
+use redoubt_os::process::{Whose, cpu_seconds};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -208,10 +208,10 @@ fn loading(context: &InfoContext<'_>, page: &mut InfoPage) {
 
 pub(super) fn replication(context: &InfoContext<'_>, page: &mut InfoPage) {
     if redoubt_deployment::shows_sole_primary(context.shared, context.client) {
-        return redoubt_links::print_as_sole_primary(context.shared, context.values, page);
+        return redoubt_replicator::print_as_sole_primary(context.shared, context.values, page);
     }
     let role = redoubt_deployment::reported_role(context.shared);
-    redoubt_links::print(context.shared, context.values, &role, page);
+    redoubt_replicator::print(context.shared, context.values, &role, page);
 }
 
 pub(super) fn ha(context: &InfoContext<'_>, page: &mut InfoPage) {

@@ -2,12 +2,12 @@
 
 use super::{LoadError, Options};
 use redoubt_engine::data::loading::Loaded;
-use redoubt_links::Origin;
-use redoubt_links::Replicated;
-use redoubt_links::apply::{self, Applier};
 use redoubt_persistence::aof::{CommandReader, Directory, Entry, FileKind};
 use redoubt_persistence::disk::{Source, set_aside};
 use redoubt_persistence::{Error, ErrorKind};
+use redoubt_replicator::Origin;
+use redoubt_replicator::Replicated;
+use redoubt_replicator::apply::{self, Applier};
 use std::io::{self, Cursor, Read, Seek};
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,6 +1,6 @@
 //! Getting the data back when the server starts. Sockets are open meanwhile: commands on data are answered -LOADING.
 //!
-//! `redoubt_links::loader` loads a snapshot or the base of an append-only file, whose commands then run through
+//! `redoubt_replicator::loader` loads a snapshot or the base of an append-only file, whose commands then run through
 //! `redoubt_engine::apply`. Bytes that cannot be used stop the start, or are set aside.
 
 mod append;
@@ -8,15 +8,15 @@ mod newest;
 mod reload;
 
 pub use redoubt_engine::data::loading::{Loaded, Loading, Progress};
-pub use redoubt_links::loader::{LoadError, Options, load};
+pub use redoubt_replicator::loader::{LoadError, Options, load};
 pub(crate) use reload::{ReloadOptions, load_append_only, reload};
 
 use newest::LoadSource;
-use redoubt_files::RecoveryState;
-use redoubt_files::received::remove_abandoned;
-use redoubt_links::Replicated;
+use redoubt_durability::RecoveryState;
+use redoubt_durability::received::remove_abandoned;
 use redoubt_persistence::aof::Directory;
 use redoubt_persistence::disk::{Folder, set_aside};
+use redoubt_replicator::Replicated;
 use std::io;
 use std::sync::Arc;
 use std::time::Instant;
@@ -38,7 +38,7 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
     if !shared.replication.is_watched() {
         RecoveryState::remove(&shared.place());
     }
-    let (mut log, mut origin) = (None, redoubt_links::Origin::default());
+    let (mut log, mut origin) = (None, redoubt_replicator::Origin::default());
     match newest::find(shared)? {
         LoadSource::Nothing => {
             let directory = Directory::open(shared.folder(), file_name, folder_name);
@@ -64,8 +64,8 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
     }
     if values.appendonly {
         let begun = match log {
-            Some(directory) => redoubt_files::aof::start(shared, directory),
-            None => redoubt_files::aof::start_anew(shared),
+            Some(directory) => redoubt_durability::aof::start(shared, directory),
+            None => redoubt_durability::aof::start_anew(shared),
         };
         begun.map_err(|error| LoadError::Append(error.to_string()))?;
         shared.replication.leave_history(shared, &origin);
@@ -113,9 +113,9 @@ fn remember_scripts(shared: &Replicated, loaded: &Loaded) {
 }
 
 /// Restores what a loaded snapshot holds besides keys, such as scripts and the replication position. Returns that position.
-fn adopt(shared: &Arc<Replicated>, loaded: Loaded) -> redoubt_links::Origin {
+fn adopt(shared: &Arc<Replicated>, loaded: Loaded) -> redoubt_replicator::Origin {
     let replica = !shared.values().replication.replicaof.is_empty();
-    let mut origin = redoubt_links::Origin::default();
+    let mut origin = redoubt_replicator::Origin::default();
     loaded.aux.iter().for_each(|(name, value)| origin.note(name, value));
     remember_scripts(shared, &loaded);
     shared.replication.restore(shared, &origin, replica);

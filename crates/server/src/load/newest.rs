@@ -5,11 +5,11 @@
 //! got when it was made. Where it does not, because another server made it, the times of the files decide.
 
 use super::LoadError;
-use redoubt_files::{AppendPosition, BASE_FIELD, BESIDE_FIELD};
-use redoubt_links::Replicated;
+use redoubt_durability::{AppendPosition, BASE_FIELD, BESIDE_FIELD};
 use redoubt_persistence::aof::{Directory, Mark, find_others};
 use redoubt_persistence::disk::{Folder, set_aside};
 use redoubt_persistence::rdb::{Part, Reader, Record};
+use redoubt_replicator::Replicated;
 use redoubt_store::EncodingLimits;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};

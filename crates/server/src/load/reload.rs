@@ -4,11 +4,11 @@
 use super::{LoadError, Options, append, snapshot};
 use redoubt_clock::unix_ms;
 use redoubt_commands::CommandError;
+use redoubt_durability::snapshot::Busy;
 use redoubt_engine::admission::errors::IMPORT_OPEN;
 use redoubt_engine::admission::situation::Situation;
-use redoubt_files::snapshot::Busy;
-use redoubt_links::Replicated;
 use redoubt_persistence::aof::Directory;
+use redoubt_replicator::Replicated;
 use redoubt_store::{Garbage, Signal, Txn};
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +124,7 @@ pub(crate) fn load_append_only(shared: &Arc<Replicated>) -> Result<(), CommandEr
 
 fn save(shared: &Arc<Replicated>) -> Result<(), CommandError> {
     loop {
-        match redoubt_files::snapshot::save(shared) {
+        match redoubt_durability::snapshot::save(shared) {
             Ok(()) => return Ok(()),
             Err(Some(Busy(_))) => shared.snapshots.wait_for_running(),
             Err(None) => return Err(NOT_SAVED),

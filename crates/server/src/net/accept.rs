@@ -3,8 +3,8 @@
 use super::workers::{ConnectionOrigin, Workers};
 use redoubt_config::{AuthClients, Values};
 use redoubt_engine::client::flag;
-use redoubt_system::socket::UnregisteredSocket;
-use redoubt_system::tls::ListenerTls;
+use redoubt_os::socket::UnregisteredSocket;
+use redoubt_os::tls::ListenerTls;
 use socket2::TcpKeepalive;
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};

@@ -4,7 +4,7 @@ use super::connection::{ClientConnection, MovingConnection};
 use super::worker_state::{ConnectionGuard, WorkerState};
 use super::workers::{WorkerArrival, WorkerHandle, Workers};
 use redoubt_deployment::Shared;
-use redoubt_system::worker_activity::WorkerActivity;
+use redoubt_os::worker_activity::WorkerActivity;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -5,7 +5,7 @@ use redoubt_deployment::forward::WorkerLinks;
 use redoubt_engine::client::wakeups::WakeQueue;
 use redoubt_engine::core::Core;
 use redoubt_engine::session::local::WorkerLocal;
-use redoubt_system::worker_activity::WorkerActivity;
+use redoubt_os::worker_activity::WorkerActivity;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use super::worker_state::ConnectionGuard;
 use redoubt_clock::unix_ms;
 use redoubt_deployment::Shared;
 use redoubt_engine::client::{Client, flag};
-use redoubt_system::socket::UnregisteredSocket;
+use redoubt_os::socket::UnregisteredSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::mpsc::UnboundedSender;
@@ -62,7 +62,7 @@ impl Workers {
         origin: ConnectionOrigin,
     ) -> Result<(), UnregisteredSocket> {
         let (shared, ConnectionOrigin { addr, laddr, fd, flags }) = (&self.shared, origin);
-        let has_room = shared.ha.is_none() || redoubt_system::process::is_for_clients(fd);
+        let has_room = shared.ha.is_none() || redoubt_os::process::is_for_clients(fd);
         let (count, most) = (shared.connected.fetch_add(1, Relaxed), shared.values().maxclients);
         let is_full = count >= most || !has_room;
         // Other nodes get in all the same, and nobody knows yet who this is.

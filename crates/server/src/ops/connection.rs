@@ -11,7 +11,7 @@ use redoubt_engine::admission::errors::TOO_MANY;
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_engine::version::announced;
-use redoubt_links::ReportedRole;
+use redoubt_replicator::ReportedRole;
 use redoubt_resp::Reply;
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -9,7 +9,7 @@ use redoubt_commands::{Args, CommandError};
 use redoubt_config::Allow;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_engine::version::REDIS_VERSION;
-use redoubt_links::digest::Digest;
+use redoubt_replicator::digest::Digest;
 use redoubt_resp::Reply;
 use redoubt_store::{Expiry, Str, ValueRef};
 use std::sync::Arc;

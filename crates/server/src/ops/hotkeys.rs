@@ -4,9 +4,9 @@ use super::ServerCall;
 use redoubt_commands::operation::HotkeysOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::monitoring::hotkeys::{HotKeysOptions, HotKeysReport};
+use redoubt_os::process::{Whose, cpu_seconds};
 use redoubt_resp::Reply;
 use redoubt_store::SLOTS;
-use redoubt_system::process::{Whose, cpu_seconds};
 
 /// Keys answered unless told otherwise, and at most.
 const COUNT: usize = 10;

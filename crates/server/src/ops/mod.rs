@@ -33,7 +33,7 @@ use redoubt_deployment::forward::ForwardingState;
 use redoubt_engine::client::Client;
 use redoubt_engine::commit::permit::Permit;
 use redoubt_engine::session::{Batch, OpResult, RunStatus, Session};
-use redoubt_links::ReplicaState;
+use redoubt_replicator::ReplicaState;
 use redoubt_resp::Reply;
 use std::sync::Arc;
 

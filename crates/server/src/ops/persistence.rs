@@ -4,10 +4,10 @@ use super::ServerCall;
 use crate::shutdown::{self, Shutdown, shut_down};
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::PersistenceOp;
+use redoubt_durability::aof::rewrite::{self, RewriteStartError};
+use redoubt_durability::snapshot::{self, Busy, Purpose};
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus};
-use redoubt_files::aof::rewrite::{self, RewriteStartError};
-use redoubt_files::snapshot::{self, Busy, Purpose};
 use std::sync::Arc;
 
 const IN_PROGRESS: CommandError = CommandError::text("ERR Background save already in progress");

@@ -17,12 +17,12 @@ use redoubt_engine::client::job::BackgroundJob;
 use redoubt_engine::commit::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
 use redoubt_ha::NodeId;
-use redoubt_links::{
+use redoubt_replication::NodeCommand;
+use redoubt_replication::ReplconfAction;
+use redoubt_replicator::{
     FailoverRequest, NO_APPEND_ONLY_FILE, NOT_A_REPLICA, PendingWait, ReplicaofOutcome, ReportedRole,
     WaitCondition, WaitOutcome, shared_settings,
 };
-use redoubt_replication::NodeCommand;
-use redoubt_replication::ReplconfAction;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;

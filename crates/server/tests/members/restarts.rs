@@ -2,7 +2,7 @@
 
 use super::common::{MemberNode, join, pair};
 use crate::common::eventually;
-use redoubt_files::RecoveryState;
+use redoubt_durability::RecoveryState;
 use redoubt_ha::{Epoch, ShardPosition};
 use redoubt_tests::data::TestDir;
 

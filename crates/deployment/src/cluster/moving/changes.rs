@@ -8,7 +8,7 @@ use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{DatabaseUse, Flags, KeyFlags, Run, internal};
 use redoubt_commands::table::{Audience, Command, table};
 use redoubt_commands::{Args, CommandError};
-use redoubt_links::LogCursor;
+use redoubt_replicator::LogCursor;
 use redoubt_resp::{ParseStatus, RequestLimits, RequestParser, WordSpan};
 
 /// Bytes of the log that are parsed at once.

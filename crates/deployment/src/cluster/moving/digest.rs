@@ -1,7 +1,7 @@
 //! The digest of migrating keys, which source and target compute at the same point of the stream of changes.
 
 use redoubt_engine::admission::slots::SlotBounds;
-use redoubt_links::digest::visit_terms;
+use redoubt_replicator::digest::visit_terms;
 use redoubt_store::types::stream::Producers;
 use redoubt_store::{Keyspace, Txn, ValueRef, slot_of};
 use xxhash_rust::xxh3::xxh3_64_with_seed;

@@ -3,7 +3,7 @@
 use super::ClientConnection;
 use redoubt_acl::DenialContext;
 use redoubt_config::CertificateName;
-use redoubt_system::tls;
+use redoubt_os::tls;
 
 impl ClientConnection {
     /// Logs the client in as the user that its certificate names, if there is one who may log in (`tls-auth-clients-user`).

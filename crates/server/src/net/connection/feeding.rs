@@ -1,7 +1,7 @@
 //! A connection whose client is a replica: it is sent the stream as long as its socket takes it.
 
 use super::ClientConnection;
-use redoubt_links::Refill;
+use redoubt_replicator::Refill;
 
 /// Bytes a replica is sent before others get their turn: of a snapshot there are always more at hand.
 const FEED_BYTES: usize = 256 * 1024;

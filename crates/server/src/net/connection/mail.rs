@@ -6,7 +6,7 @@ use redoubt_engine::admission::errors::{DEMOTED, UNBLOCKED, UNCONFIRMED};
 use redoubt_engine::client::Mail;
 use redoubt_engine::client::output::Output;
 use redoubt_engine::session::StatsSlot;
-use redoubt_links::WaitOutcome;
+use redoubt_replicator::WaitOutcome;
 use redoubt_resp::Reply;
 
 impl ClientConnection {

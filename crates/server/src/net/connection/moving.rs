@@ -6,7 +6,7 @@ use super::{ClientConnection, beginning};
 use crate::host::ClientState;
 use crate::net::worker_state::WorkerState;
 use redoubt_engine::session::Session;
-use redoubt_system::socket::Socket;
+use redoubt_os::socket::Socket;
 use std::rc::Rc;
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use redoubt_config::OutputLimit;
 use redoubt_engine::client::Client;
 use redoubt_engine::client::output::Output;
 use redoubt_engine::log::ReplyWait;
-use redoubt_system::socket::Socket;
+use redoubt_os::socket::Socket;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -8,7 +8,7 @@ use redoubt_deployment::ha::{Ha, Request, View, new_name};
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::quorum_loss::{LossExtent, ShardLoss, Survivors};
 use redoubt_ha::topology::Shard;
-use redoubt_links::HISTORY_BITS;
+use redoubt_replicator::HISTORY_BITS;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ use redoubt_ha::claims::{claims, ranges};
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::{Shard, Topology};
 use redoubt_ha::{NodeId, ShardId};
-use redoubt_system::remote::{self, Client};
+use redoubt_os::remote::{self, Client};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;

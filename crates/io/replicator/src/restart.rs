@@ -1,0 +1,336 @@
+//! Replication state that survives a restart: auxiliary fields of the snapshot, which let a server resume without a
+//! full sync where possible.
+
+use super::external_stream::OutsideStream;
+use super::{Replication, new_id};
+use crate::Replicated;
+use crate::digest::Digest;
+use redoubt_clock::unix_ms;
+use redoubt_durability::ReplicationMetadata;
+use redoubt_durability::snapshot::Aux;
+use redoubt_engine::admission::situation::Situation;
+use redoubt_engine::core::Core;
+use redoubt_ha::{Epoch, ShardId, ShardPosition};
+use redoubt_persistence::aof::Place;
+use redoubt_replication::ReplId;
+use redoubt_store::Txn;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The stream of the commands that a single server has appended to a node's files.
+const NO_STREAM: [u8; 40] = [b'0'; 40];
+
+/// The replication position of loaded data, collected from its files so that the server can resume without a full sync:
+/// replication id, offset, database, epoch and shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Origin {
+    id: Option<ReplId>,
+    offset: Option<u64>,
+    db: usize,
+    /// Epoch of the last record; 0: none.
+    epoch: u64,
+    /// The cluster and the shard whose data these are.
+    shard: Option<(u128, ShardId)>,
+    /// State of the external stream, if the deployment followed a primary outside of it.
+    outside: OutsideStream,
+    /// Fields that tell one file from another: when it was written, and how much memory was in use.
+    file: Vec<u8>,
+    /// The position after which the data differ from the deployment's: by a failed command, a gap, or a single server's writes.
+    intact_until: Option<ShardPosition>,
+    /// True once the append-only file shows that its writer has tracked the stream: by a base of its own, or by a place.
+    is_tracked: bool,
+}
+
+impl Origin {
+    /// Takes note of a field of a snapshot, if it is one of these.
+    pub fn note(&mut self, name: &[u8], value: &[u8]) {
+        let number = || std::str::from_utf8(value).ok()?.parse().ok();
+        match name {
+            b"repl-id" => self.id = ReplId::parse(value),
+            b"repl-offset" => self.offset = number(),
+            b"redoubt-epoch" => self.epoch = number().unwrap_or(0),
+            b"aof-base" => self.is_tracked = value == b"1",
+            b"redoubt-intact" => self.intact_until = read_position(value),
+            b"redoubt-shard" => self.shard = read_shard(value),
+            b"redoubt-source" => self.outside = OutsideStream::parse(value).unwrap_or_default(),
+            b"repl-stream-db" => self.db = number().map_or(0, |db| db as usize),
+            b"ctime" | b"used-mem" => {
+                self.file.extend_from_slice(value);
+                self.file.push(b' ');
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Origin {
+    /// Sets the replication id and offset of the commands that follow.
+    pub fn go_on(&mut self, stream: &[u8], offset: u64) {
+        (self.id, self.offset) = (ReplId::parse(stream), Some(offset));
+    }
+
+    /// Goes on at a place that the append-only file names. Returns false if commands are missing before it.
+    pub fn enter(&mut self, shared: &Replicated, place: &Place) -> bool {
+        self.is_tracked = true;
+        if place.stream == NO_STREAM {
+            // After a rewrite by that single server, the files have no position that could end here.
+            if self.offset.is_some() {
+                self.note_failure();
+            }
+            return true;
+        }
+        // The keys that a node has brought into its deployment have no position.
+        let is_whole = self
+            .offset
+            .map_or_else(|| place.follows == 0 || shared.count_keys() > 0, |offset| offset >= place.follows);
+        if !is_whole {
+            self.note_failure();
+        }
+        self.go_on(&place.stream, place.offset);
+        is_whole
+    }
+
+    /// Drops the position of a base file that a plain replica has received from its primary. Such a server names no places, so
+    /// the commands that follow are not known to be the stream.
+    pub fn forget_untracked(&mut self) {
+        if !self.is_tracked {
+            (self.id, self.offset, self.epoch, self.intact_until) = (None, None, 0, None);
+        }
+    }
+
+    /// True if a deployment has written the data.
+    pub fn has_epoch(&self) -> bool {
+        self.epoch != 0
+    }
+
+    /// Sets the epoch to the one that a later record named; `None` leaves it unchanged.
+    pub fn said(&mut self, epoch: Option<u64>) {
+        self.epoch = epoch.unwrap_or(self.epoch);
+    }
+
+    /// Returns the state of the external stream, for a deployment that follows a primary outside of it.
+    pub fn outside(&mut self) -> &mut OutsideStream {
+        &mut self.outside
+    }
+
+    /// Notes that the data differ from the deployment's after the present position.
+    pub fn note_failure(&mut self) {
+        self.intact_until = self.intact_until.or(Some(self.position()));
+    }
+
+    pub(crate) fn position(&self) -> ShardPosition {
+        ShardPosition { epoch: Epoch(self.epoch), offset: self.offset.unwrap_or(0) }
+    }
+
+    pub(crate) fn stream(&self) -> Option<(ReplId, u64)> {
+        self.id.zip(self.offset)
+    }
+
+    pub(crate) fn db(&self) -> usize {
+        self.db
+    }
+
+    /// Records the database that the stream has selected.
+    pub fn select(&mut self, db: usize) {
+        self.db = db;
+    }
+
+    /// Advances the position in the stream by `bytes`, which may be negative.
+    pub fn pass(&mut self, bytes: i64) {
+        self.offset = self.offset.map(|offset| offset.saturating_add_signed(bytes));
+    }
+}
+
+/// Parses `epoch/offset`, as `describe` writes it.
+fn read_position(value: &[u8]) -> Option<ShardPosition> {
+    let (epoch, offset) = std::str::from_utf8(value).ok()?.split_once('/')?;
+    Some(ShardPosition { epoch: Epoch(epoch.parse().ok()?), offset: offset.parse().ok()? })
+}
+
+/// Parses `cluster/shard`, as `describe` writes it.
+fn read_shard(value: &[u8]) -> Option<(u128, ShardId)> {
+    let (cluster, shard) = std::str::from_utf8(value).ok()?.split_once('/')?;
+    Some((u128::from_str_radix(cluster, 16).ok()?, ShardId(shard.parse().ok()?)))
+}
+
+impl Replication {
+    /// Returns the auxiliary fields that give the replication position of a snapshot at this offset. All partitions are
+    /// locked.
+    pub(crate) fn describe(&self, core: &Core, offset: u64) -> Aux {
+        // A primary says the database again after a snapshot; a replica's stream is as it is.
+        let db = core.log.place().1.filter(|_| self.follows()).unwrap_or(0);
+        let id = *self.history.lock().id();
+        // A single server has left its former deployment's history only once its log has moved.
+        let intact = self
+            .copy
+            .caveats
+            .lock()
+            .intact_until
+            .filter(|intact| self.is_watched() || offset > intact.offset);
+        // The record of an epoch may have come after the cut.
+        let epoch = core.log.epoch_at(offset);
+        let mut aux = vec![
+            ("repl-stream-db".into(), db.to_string()),
+            ("repl-id".into(), id.to_string()),
+            ("repl-offset".into(), offset.to_string()),
+        ];
+        aux.extend(
+            intact.map(|intact| ("redoubt-intact".into(), format!("{}/{}", intact.epoch.0, intact.offset))),
+        );
+        if epoch != 0 {
+            aux.push(("redoubt-epoch".into(), epoch.to_string()));
+        }
+        if let Some((cluster, shard)) = self.deployment.held().filter(|_| core.slots.is_some()) {
+            aux.push(("redoubt-shard".into(), format!("{cluster:032x}/{shard}")));
+        }
+        let outside = self.outside.stream();
+        if outside != OutsideStream::None {
+            aux.push(("redoubt-source".into(), outside.text()));
+        }
+        // Whoever leads next must know the scripts that clients call by their hashes. Redis passes over this field.
+        if core.gate.is_some() {
+            let bodies = core.scripts.bodies().into_iter();
+            aux.extend(bodies.filter_map(|script| {
+                Some((core.scripts.field_of(&script).into(), str::from_utf8(&script.body).ok()?.into()))
+            }));
+        }
+        aux
+    }
+
+    /// Restores the replication position from an append-only file. Only in a deployment does the file record all of it.
+    pub fn restore_applied(&self, shared: &Replicated, origin: &Origin) {
+        if self.is_watched() {
+            self.restore(shared, origin, true);
+        }
+    }
+
+    /// On a single server with a node's append-only file, marks the commands from now on as not the deployment's.
+    pub fn leave_history(&self, shared: &Replicated, origin: &Origin) {
+        if let Some(none) = ReplId::parse(&NO_STREAM).filter(|_| !self.is_watched() && origin.epoch != 0) {
+            shared.aof.set_stream(none);
+        }
+    }
+
+    /// Gives a replication position to loaded data that no deployment wrote, such as that of a former standalone server.
+    /// When the deployment chooses its first primary, such data ranks above none, and more of it above less. Copies of one
+    /// file count as the same data on each node, and data that differs from the primary's is not discarded.
+    pub fn claim_data(&self, shared: &Replicated, origin: &Origin) {
+        if !self.is_watched() || origin.epoch != 0 || self.copy.caveats.lock().has_other_writes {
+            return;
+        }
+        let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
+        txn.acquire(shared.keyspace.all_partitions());
+        let databases = shared.keyspace.databases();
+        let keys: usize = (0..databases).map(|db| txn.len(db)).sum();
+        if keys == 0 {
+            return;
+        }
+        if shared.slots.is_some() && !shared.values().ha.cluster.is_by_hand() {
+            // Each shard has a part of the keys: nobody could say whose these are.
+            return shared.fail(&format!(
+                "the files in {} have {keys} keys that no cluster has written: start a server by itself on them, and move \
+                 the keys into the cluster with redis-cli --cluster import",
+                shared.values().dir.display()
+            ));
+        }
+        if shared.log.end() == 0 {
+            let mut name = Digest::of(&[&origin.file, &shared.loading.progress().total.to_le_bytes()]);
+            if origin.file.is_empty() {
+                for db in 0..databases {
+                    txn.set_db(db);
+                    txn.for_each(|key, value, expire| name.add_key(db, key, value, expire.is_some()));
+                }
+            }
+            txn.release();
+            let id = ReplId::parse(name.hex().as_bytes()).unwrap_or_else(new_id);
+            self.restore(
+                shared,
+                &Origin { id: Some(id), offset: Some(keys as u64), ..Origin::default() },
+                true,
+            );
+        }
+        self.deployment.own_keys.store(keys as u64, Relaxed);
+    }
+
+    /// Restores the replication id and offset from a snapshot that was just loaded, with no writes since. A replica resumes
+    /// from there; the replicas of a primary may too, if they have not got further.
+    pub fn restore(&self, shared: &Replicated, origin: &Origin, will_follow: bool) {
+        let Some((id, offset)) = origin.stream() else { return };
+        shared.log.restart(offset, origin.epoch);
+        self.deployment.hold(origin.shard);
+        let will_follow = will_follow || self.is_watched();
+        self.open_backlog(shared, &shared.values());
+        self.backlog.restart(offset);
+        let mut history = self.history.lock();
+        history.restart(id);
+        if !will_follow {
+            history.branch(new_id(), offset);
+            *self.no_replica_since.lock() = Some(std::time::Instant::now());
+        }
+        self.restored_db.store(origin.db, Relaxed);
+        drop(history);
+        match origin.intact_until {
+            Some(intact) if self.is_watched() => {
+                self.diverge(intact);
+                self.copy.caveats.lock().has_other_writes = true;
+            }
+            intact if !will_follow && origin.epoch != 0 => {
+                self.copy.caveats.lock().intact_until = intact.or(Some(origin.position()))
+            }
+            _ => {}
+        }
+        if origin.outside != OutsideStream::None {
+            self.note_outside(origin.outside);
+        }
+    }
+}
+
+impl ReplicationMetadata for Replication {
+    /// True if the data is complete: not being loaded or synchronized, and not left over from a failed attempt.
+    fn is_whole(&self, core: &Core) -> bool {
+        !(core.is_loading() || core.situation.any(Situation::PARTIAL))
+    }
+
+    /// Like `describe`, for a saved file. Empty without a backlog, since replication could not resume from it.
+    fn describe_saved(&self, core: &Core, offset: u64) -> Aux {
+        if self.is_active() { self.describe(core, offset) } else { Aux::new() }
+    }
+
+    /// Like `describe_saved`, for the base of an append-only file. Only a deployment resumes from it, even if it fell
+    /// behind.
+    fn describe_base(&self, core: &Core, offset: u64) -> Aux {
+        if self.is_watched() { self.describe_saved(core, offset) } else { Aux::new() }
+    }
+
+    /// Returns the replication id if files should record their positions in the stream, which they do only in a deployment.
+    fn stream_for_files(&self) -> Option<ReplId> {
+        self.is_watched().then(|| *self.history.lock().id())
+    }
+
+    /// Wakes all clients and threads that wait for the append-only file, after more of the log was synced to disk.
+    fn synced(&self) {
+        self.wake_waiting();
+        drop(self.syncs.lock());
+        self.synced.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Origin, ShardId};
+
+    #[test]
+    fn fields_are_read_as_redis_writes_them() {
+        let mut origin = Origin::default();
+        for (name, value) in
+            [("repl-stream-db", "3"), ("repl-id", &"a".repeat(40)), ("repl-offset", "77"), ("ctime", "1")]
+        {
+            origin.note(name.as_bytes(), value.as_bytes());
+        }
+        assert_eq!((origin.db, origin.offset), (3, Some(77)));
+        assert_eq!(origin.id.map(|id| id.to_string()), Some("a".repeat(40)));
+        origin.note(b"redoubt-shard", b"0000000000000000000000000000002a/7");
+        assert_eq!(origin.shard, Some((42, ShardId(7))));
+        origin.note(b"repl-offset", b"-1");
+        assert_eq!(origin.offset, None);
+    }
+}
