@@ -1,9 +1,8 @@
 //! Changes of the settings that all nodes of a deployment have in common. They block the thread of their caller.
 
-use crate::ha::{FOLLOW, FOLLOW_REPEATED, Request, await_applied};
+use crate::ha::{FOLLOW, FOLLOW_REPEATED, Request};
 use crate::{Shared, other_nodes};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 /// Commits these settings through Raft. Returns when they hold on all nodes that answer.
 ///
@@ -27,16 +26,13 @@ pub fn agree(shared: &Arc<Shared>, settings: Vec<(String, String)>) -> Result<()
         let (name, value) = (name.clone(), Some(value.clone()));
         ha.request_blocking(|done| Request::Set { name, value, done })?;
     }
-    let end = Instant::now() + ha.apply_timeout();
     let is_applied = || settings.iter().all(|(name, value)| shared.config.read().holds(name, value));
-    await_applied(is_applied, end)?;
+    ha.await_applied(is_applied)?;
     if let Some(source) = source {
         await_primary(shared, || shared.follows() != source.is_empty());
         // The primary says so in the log once the other nodes have everything.
         let is_left = || shared.replication.outside_stream().is_none();
-        while source.is_empty() && !is_left() && Instant::now() < end {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        ha.wait_for(ha.apply_timeout(), || !source.is_empty() || is_left());
     }
     other_nodes::await_decisions(shared);
     Ok(())
@@ -52,9 +48,5 @@ fn await_copies(shared: &Shared) {
 /// Blocks until `done` is true, for a limited time and only while this node is the serving primary.
 fn await_primary(shared: &Shared, done: impl Fn() -> bool) {
     let Some(ha) = &shared.ha else { return };
-    let is_primary = || shared.gate.as_ref().is_some_and(|gate| gate.is_serving());
-    let end = Instant::now() + ha.apply_timeout();
-    while is_primary() && !done() && Instant::now() < end {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    ha.wait_for(ha.apply_timeout(), || !ha.gate.is_serving() || done());
 }

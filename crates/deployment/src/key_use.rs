@@ -11,7 +11,6 @@ use redoubt_config::Values;
 use redoubt_replication::NodeCommand;
 use redoubt_store::{KeyWalk, Txn};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The pause after each report.
@@ -38,16 +37,15 @@ fn new_txn<'k>(shared: &'k Shared, values: &Values) -> Txn<'k> {
 /// Starts a walk when keys were read since the last one began.
 #[derive(Default)]
 pub struct KeyUseSender {
-    thread: Option<JoinHandle<()>>,
     /// The start of the last walk, and `keyspace_hits` then.
     last: Option<(Instant, u64)>,
 }
 
 impl KeyUseSender {
     /// Starts a walk if this primary has replicas and keys were read since the last walk.
-    pub fn look(&mut self, shared: &Arc<Shared>) {
+    pub fn start_if_due(&mut self, shared: &Arc<Shared>) {
         let has_replicas = shared.ha.as_ref().is_some_and(|ha| ha.view().replicas().next().is_some());
-        let is_running = self.thread.as_ref().is_some_and(|thread| !thread.is_finished());
+        let is_running = shared.background.is_busy("key-use");
         if is_running || !has_replicas || !shared.serves() || measure(&shared.values()).is_none() {
             return;
         }
@@ -57,8 +55,7 @@ impl KeyUseSender {
         }
         let (shared, now) = (Arc::clone(shared), Instant::now());
         let before = self.last.replace((now, hits)).map(|(at, _)| at);
-        let started = std::thread::Builder::new().name("key-use".into()).spawn(move || walk(&shared, before));
-        self.thread = started.inspect_err(|error| tracing::error!("could not start a thread: {error}")).ok();
+        shared.core().in_background("key-use", move || walk(&shared, before));
     }
 }
 

@@ -97,7 +97,7 @@ pub(crate) fn spawn<F: Future<Output = ()>>(
         }),
         Err(error) => tracing::error!("{lost}: {error}"),
     };
-    if let Err(error) = std::thread::Builder::new().name(name.into()).spawn(work) {
+    if let Err(error) = redoubt_threads::spawn(name, work) {
         tracing::error!("{lost}: {error}");
     }
 }

@@ -72,7 +72,7 @@ fn send_until(
         let (shared, to, request, sender) =
             (Arc::clone(shared), to.clone(), request.to_vec(), sender.clone());
         let work = move || drop(sender.send((to.node, ask_one(&shared, &to, &request, end))));
-        std::thread::Builder::new().name("ask-node".into()).spawn(work).is_ok()
+        redoubt_threads::spawn("ask-node", work).is_ok()
     };
     let asked: Vec<Endpoint> = ha
         .view()

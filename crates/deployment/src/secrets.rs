@@ -60,7 +60,7 @@ pub fn follow(shared: &Arc<Shared>, files: SecretFiles) -> std::io::Result<()> {
     drop(config);
     let mut follower = SecretsWatcher { files, password, users: None, settings, former: None };
     let shared = Arc::clone(shared);
-    std::thread::Builder::new().name("secrets".into()).spawn(move || {
+    redoubt_threads::spawn("secrets", move || {
         while !*shared.stop.borrow() {
             follower.poll_password(&shared);
             follower.poll_users(&shared);

@@ -1,7 +1,6 @@
 //! Changes of users. In a deployment all nodes agree on them; what it has agreed on of a user counts more than the files of its nodes.
 
 use super::Shared;
-use crate::ha::await_applied;
 use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_commands::CommandError;
 use redoubt_ha::entry::TopologyEntry;
@@ -61,7 +60,7 @@ pub(crate) fn commit(shared: &Shared, entries: Vec<TopologyEntry>) -> Result<(),
         last = ha.agreed_blocking(entry)?;
     }
     // Whoever asks this node next is to find it done.
-    await_applied(|| ha.applied() >= last, Instant::now() + ha.apply_timeout())
+    ha.await_applied(|| ha.applied() >= last)
 }
 
 /// Commits this default user, if the deployment has agreed on one before. Those rules count more than `requirepass`, so a

@@ -121,9 +121,7 @@ fn end_by_signal(
     follower: Option<Arc<WorkloadFollower>>,
 ) -> Result<(), String> {
     let shared = Arc::clone(server.shared());
-    std::thread::Builder::new()
-        .name("signals".into())
-        .spawn(move || handle_signals(&signals, &shared, follower.as_ref()))
+    redoubt_threads::spawn("signals", move || handle_signals(&signals, &shared, follower.as_ref()))
         .map(drop)
         .map_err(|error| format!("could not start a thread: {error}"))
 }
@@ -174,7 +172,7 @@ fn handle_signals(
                 );
             }
         };
-        if let Err(error) = std::thread::Builder::new().name("shutdown".into()).spawn(end) {
+        if let Err(error) = redoubt_threads::spawn("shutdown", end) {
             tracing::error!("could not start a thread: {error}");
             ending.store(false, Relaxed);
         }

@@ -5,13 +5,13 @@ use crate::drain::ShownRoles;
 use redoubt_config::Values;
 use redoubt_deployment::Shared;
 use redoubt_deployment::cluster::{
-    IndexReconciler, LibraryFetcher, announce_name, clean, rebalance, use_spares,
+    LibraryFetcher, announce_name, clean, rebalance, reconcile_indexes, use_spares,
 };
 use redoubt_deployment::key_use::KeyUseSender;
 use redoubt_engine::background::defrag::Defragmenter;
 use redoubt_engine::background::eviction::{evict_clients, make_room_idle};
 use redoubt_engine::background::expiry::{expire_own_key, expire_slice, sample_ttls};
-use redoubt_engine::background::indexes::IndexBuilder;
+use redoubt_engine::background::indexes::build_if_due;
 use redoubt_engine::core::vital::VitalThread;
 use redoubt_replicator::ImportFileKeeper;
 use redoubt_store::Txn;
@@ -32,7 +32,7 @@ const SHRINK_EVERY: Duration = Duration::from_secs(1);
 /// Starts the cron thread. It ends when the server stops, at once if it is unparked then.
 pub(crate) fn start(shared: Arc<Shared>) -> std::io::Result<JoinHandle<()>> {
     let vital = VitalThread::new(&shared, "the thread of periodic work");
-    std::thread::Builder::new().name("cron".into()).spawn(move || {
+    redoubt_threads::spawn("cron", move || {
         let _vital = vital;
         run(&shared);
     })
@@ -50,7 +50,7 @@ struct IdleDetector {
 
 impl IdleDetector {
     /// True if the server has been idle for some rounds. Returns false once per second regardless.
-    fn look(&mut self, shared: &Shared, hertz: u32) -> bool {
+    fn is_idle(&mut self, shared: &Shared, hertz: u32) -> bool {
         let now = (shared.stats.commands_processed(), shared.log.end());
         self.rounds = if now == self.seen { self.rounds.wrapping_add(1) } else { 0 };
         self.seen = now;
@@ -61,7 +61,7 @@ impl IdleDetector {
 /// Asks for a handover to this replica if it has the snapshot of an import that has stopped.
 fn complete_import(shared: &Shared, import_file: &mut ImportFileKeeper) {
     if let Some(ha) = &shared.ha
-        && import_file.look(shared)
+        && import_file.should_lead(shared)
         && ha.fail_over(Some(ha.view().me.node)).is_ok()
     {
         tracing::warn!("This node asks to lead, to complete an interrupted import from its stored snapshot");
@@ -70,7 +70,6 @@ fn complete_import(shared: &Shared, import_file: &mut ImportFileKeeper) {
 
 fn run(shared: &Arc<Shared>) {
     let mut shrunk = Instant::now();
-    let (mut indexer, mut reconciler) = (IndexBuilder::default(), IndexReconciler::default());
     let (mut defragmenter, mut key_use) = (Defragmenter::default(), KeyUseSender::default());
     let (mut quiet, mut libraries) = (IdleDetector::default(), LibraryFetcher::default());
     let (mut import_file, mut roles) = (ImportFileKeeper::default(), ShownRoles::default());
@@ -80,7 +79,7 @@ fn run(shared: &Arc<Shared>) {
     while !*shared.stop.borrow() {
         let values = shared.values();
         let period = Duration::from_millis(1000 / u64::from(values.hz.max(1)));
-        let is_quiet = quiet.look(shared, values.hz);
+        let is_quiet = quiet.is_idle(shared, values.hz);
         if !is_quiet {
             shared.memory.calibrate();
         }
@@ -93,15 +92,15 @@ fn run(shared: &Arc<Shared>) {
         roles.close_stale_clients(shared);
         redoubt_durability::aof::rewrite::look(shared);
         shared.aof.bound(shared);
-        indexer.look(shared);
-        reconciler.look(shared);
-        libraries.look(shared);
+        build_if_due(shared);
+        reconcile_indexes(shared);
+        libraries.fetch_if_due(shared);
         complete_import(shared, &mut import_file);
         shared.keyspace.indexes().cursors().expire(redoubt_clock::unix_ms());
-        if defragmenter.look(shared) {
+        if defragmenter.start_if_due(shared) {
             redoubt_os::process::end_huge_pages();
         }
-        key_use.look(shared);
+        key_use.start_if_due(shared);
         // No command may come for a while.
         let is_behind = evict(shared, period);
         if !shared.memory.is_over() {

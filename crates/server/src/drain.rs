@@ -21,12 +21,7 @@ const ROLE_READER: &[u8] = b"SE.Redis";
 /// check the role. The node remains a full member meanwhile.
 pub(crate) fn await_balancers(shared: &Shared, is_hurried: impl Fn() -> bool) {
     let Some(ha) = shared.ha.as_ref().filter(|ha| ha.announce_stop()) else { return };
-    let serve_for = |time: Duration| {
-        let began = Instant::now();
-        while began.elapsed() < time && !is_hurried() && !*shared.stop.borrow() {
-            std::thread::sleep(POLL_INTERVAL);
-        }
-    };
+    let serve_for = |time| ha.wait_for(time, || is_hurried() || *shared.stop.borrow());
     // In a quick rolling restart the Raft leader has just stopped. Clients with short timeouts would repeat the held writes.
     serve_for(ha.handover_wait());
     let delay = shared.values().ha.drain_delay;

@@ -124,10 +124,9 @@ impl Builder {
             }
             _ => lazy_freed.free(garbage),
         };
-        let lazy_free = std::thread::Builder::new()
-            .name("lazy-free".into())
-            .spawn(move || to_drop.into_iter().for_each(free_lazily))
-            .map_err(|error| abandon(&shared, error))?;
+        let lazy_free =
+            redoubt_threads::spawn("lazy-free", move || to_drop.into_iter().for_each(free_lazily))
+                .map_err(|error| abandon(&shared, error))?;
         drop(lazy_free);
         let control =
             start_control(workers.clone(), threads, listeners).inspect_err(|_| shared.request_stop())?;
@@ -381,12 +380,16 @@ fn start_control(
     listeners: Listeners,
 ) -> Result<JoinHandle<()>, StartError> {
     let shared = Arc::clone(workers.shared());
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = redoubt_os::runtime::builder().build();
     let runtime = runtime.map_err(StartError::Thread)?;
     // On a thread of its own: the caller may be an async program, whose threads must not enter another runtime.
     let started = std::thread::scope(|scope| {
-        scope.spawn(|| runtime.block_on(redoubt_deployment::ha::start(&shared))).join()
-    });
+        redoubt_threads::spawn_scoped("start", scope, || {
+            runtime.block_on(redoubt_deployment::ha::start(&shared))
+        })
+        .map(|thread| thread.join())
+    })
+    .map_err(StartError::Thread)?;
     let ha = started.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(StartError::Ha)?;
     let (reopen, requests) = unbounded_channel();
     shared.control.begin(reopen);
@@ -396,7 +399,7 @@ fn start_control(
     shared.memory.recalibrate();
     shared.memory.mark_startup();
     let files = Arc::clone(&shared);
-    let thread = std::thread::Builder::new().name("control".into()).spawn(move || {
+    let thread = redoubt_threads::spawn("control", move || {
         runtime.block_on(control(workers, listeners, requests, ha));
         for worker in threads {
             let _ = worker.join();

@@ -6,6 +6,7 @@ use crate::drain::{await_balancers, close_connections, is_application};
 use redoubt_clock::steady_ms;
 use redoubt_deployment::Shared;
 use redoubt_deployment::forward::linger;
+use redoubt_deployment::ha::Ha;
 use redoubt_durability::snapshot;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::commit::drain::WriteHold;
@@ -28,7 +29,7 @@ pub struct Shutdown {
 
 /// Intervals for asking the replicas for their offsets, and for checking their answers.
 const ASK_EVERY: Duration = Duration::from_millis(100);
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Time that running calls get before scripts are killed, or before a server that saves nothing ends without them.
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -63,7 +64,7 @@ pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     shared.hurry_scripts(if how.save == Some(false) { Duration::ZERO } else { GRACE });
     if let Some(ha) = &shared.ha {
         loop {
-            let is_copied = await_copies(shared, how);
+            let is_copied = await_copies(shared, ha, how);
             await_balancers(shared, || how.now || state.is_aborted() || state.hurried.load(Relaxed));
             ha.leave();
             // A node that has just restarted may still have counted as a copy.
@@ -158,7 +159,7 @@ fn await_replicas(shared: &Shared, how: Shutdown) {
             replication.ask_acks(shared);
             asked = Some(Instant::now());
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
     state.waits_until_ms.store(0, Relaxed);
     let (lagging, all) = replication.lagging(end);
@@ -172,16 +173,16 @@ fn await_replicas(shared: &Shared, how: Shutdown) {
 /// If this node has the only complete copy and others are about to copy it, waits until one has: as long as they make
 /// progress, and otherwise for `shutdown-timeout`. Clients are served meanwhile. Returns false if the wait timed out or
 /// was called off.
-fn await_copies(shared: &Shared, how: Shutdown) -> bool {
+fn await_copies(shared: &Shared, ha: &Ha, how: Shutdown) -> bool {
     let (state, timeout) = (&shared.snapshots.ending, shared.values().shutdown_timeout);
-    let is_last = || shared.ha.as_ref().is_some_and(|ha| ha.view().holds_last_copy());
+    let is_last = || ha.view().holds_last_copy();
     let is_called_off = || how.now || state.is_aborted() || state.hurried.load(Relaxed);
     if is_called_off() || !is_last() {
         return !is_called_off();
     }
     tracing::info!("No other node has all data yet: this one stops when another has copied them");
     let mut moved = Instant::now();
-    while is_last() && !is_called_off() {
+    while !ha.wait_for(ASK_EVERY, || !is_last() || is_called_off()) {
         if shared.replication.is_copied() {
             moved = Instant::now();
         }
@@ -189,7 +190,6 @@ fn await_copies(shared: &Shared, how: Shutdown) -> bool {
             tracing::warn!("This node stops, and no other has all data");
             return false;
         }
-        std::thread::sleep(LOOK_EVERY);
     }
     !is_called_off()
 }
@@ -204,7 +204,7 @@ fn await_calls(shared: &Shared, saves: bool) -> bool {
         if !saves || is_late || state.is_aborted() || *shared.stop.borrow() {
             return false;
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
     true
 }
@@ -216,7 +216,7 @@ fn await_base(shared: &Shared) {
     let is_due =
         || shared.snapshots.running().is_some() || began.elapsed() < shared.values().shutdown_timeout;
     while shared.ha.is_some() && shared.aof.awaits_base() && is_due() && !state.is_aborted() {
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

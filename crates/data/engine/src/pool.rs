@@ -112,7 +112,7 @@ impl CallPool {
 
     fn spawn(self: &Arc<Self>, state: &mut PoolState) -> std::io::Result<()> {
         let pool = Arc::clone(self);
-        std::thread::Builder::new().name("long-call".into()).spawn(move || pool.serve())?;
+        redoubt_threads::spawn("long-call", move || pool.serve())?;
         state.threads += 1;
         Ok(())
     }

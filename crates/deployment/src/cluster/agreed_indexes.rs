@@ -1,14 +1,13 @@
 //! Commits the definitions of a cluster's search indexes through Raft.
 
 use crate::Shared;
-use crate::ha::{Request, await_applied};
+use crate::ha::Request;
 use base64ct::{Base64, Encoding};
 use redoubt_commands::CommandError;
 use redoubt_ha::entry::{TopologyEntry, VoidReason};
 use redoubt_ha::topology::SEARCH_INDEXES;
 use redoubt_store::search::AgreedDefinitions;
 use redoubt_store::search::codec::encode;
-use std::time::Instant;
 
 fn failed(why: impl std::fmt::Display) -> CommandError {
     CommandError::owned(format!("CLUSTERDOWN The nodes did not agree on the search indexes: {why}"))
@@ -29,6 +28,6 @@ pub(super) fn agree(shared: &Shared, definitions: &AgreedDefinitions) -> Result<
 
 /// Blocks until this node has this version of the definitions, or a later one.
 pub(super) fn await_version(shared: &Shared, version: u64) -> Result<(), CommandError> {
-    let end = Instant::now() + shared.ha.as_ref().ok_or(CommandError::NO_CLUSTER)?.apply_timeout();
-    await_applied(|| shared.keyspace.indexes().agreed().version >= version, end).map_err(failed)
+    let ha = shared.ha.as_ref().ok_or(CommandError::NO_CLUSTER)?;
+    ha.await_applied(|| shared.keyspace.indexes().agreed().version >= version).map_err(failed)
 }

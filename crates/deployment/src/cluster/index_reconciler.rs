@@ -6,47 +6,39 @@ use crate::Shared;
 use redoubt_commands::families::search::agreement::change_agreed;
 use redoubt_store::search::{AgreedDefinitions, CatalogStanding, OwnedCall};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// Pause after an attempt that has failed, or has met a shard of an earlier version.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Keeps this node's shard at the agreed definitions, and has the others agree to a flush. Its thread runs only while they differ.
-#[derive(Default)]
-pub struct IndexReconciler(Option<JoinHandle<()>>);
-
-impl IndexReconciler {
-    /// Compares the catalog with the agreed definitions, and starts the thread if this primary has to act.
-    pub fn look(&mut self, shared: &Arc<Shared>) {
-        if shared.slots.is_none() || self.0.as_ref().is_some_and(|thread| !thread.is_finished()) {
-            return;
-        }
-        let (indexes, is_sharded) = (shared.keyspace.indexes(), !shared.keyspace.hidden().is_empty());
-        let agreed = indexes.agreed();
-        let is_needed = match &agreed.calls {
-            None => is_sharded && !indexes.catalog().is_empty(),
-            Some(calls) => !is_at(shared, agreed.version, calls) || !is_sharded,
-        };
-        if !is_needed || !leads_slots(shared) {
-            return;
-        }
-        let shared = Arc::clone(shared);
-        let started = std::thread::Builder::new().name("search-indexes".into()).spawn(move || {
-            let outcome = match is_sharded {
-                true => change_agreed(shared.keyspace.indexes(), &AllShards(Arc::clone(&shared)), |_| Ok(())),
-                // A shard with all slots changes its indexes by itself.
-                false => agree(&shared, &AgreedDefinitions { version: agreed.version + 1, calls: None }),
-            };
-            if !outcome
-                .inspect_err(|error| tracing::debug!("Search indexes: {error}"))
-                .is_ok_and(|is_done| is_done)
-            {
-                std::thread::sleep(RETRY_PAUSE);
-            }
-        });
-        self.0 = started.inspect_err(|error| tracing::error!("could not start a thread: {error}")).ok();
+/// Keeps this node's shard at the agreed definitions, and has the others agree to a flush. A job runs only while they differ.
+pub fn reconcile_indexes(shared: &Arc<Shared>) {
+    if shared.slots.is_none() || shared.background.is_busy("search-indexes") {
+        return;
     }
+    let (indexes, is_sharded) = (shared.keyspace.indexes(), !shared.keyspace.hidden().is_empty());
+    let agreed = indexes.agreed();
+    let is_needed = match &agreed.calls {
+        None => is_sharded && !indexes.catalog().is_empty(),
+        Some(calls) => !is_at(shared, agreed.version, calls) || !is_sharded,
+    };
+    if !is_needed || !leads_slots(shared) {
+        return;
+    }
+    let shared = Arc::clone(shared);
+    shared.core().in_background("search-indexes", move || {
+        let outcome = match is_sharded {
+            true => change_agreed(shared.keyspace.indexes(), &AllShards(Arc::clone(&shared)), |_| Ok(())),
+            // A shard with all slots changes its indexes by itself.
+            false => agree(&shared, &AgreedDefinitions { version: agreed.version + 1, calls: None }),
+        };
+        if !outcome
+            .inspect_err(|error| tracing::debug!("Search indexes: {error}"))
+            .is_ok_and(|is_done| is_done)
+        {
+            std::thread::sleep(RETRY_PAUSE);
+        }
+    });
 }
 
 /// True if this node is the serving primary of a shard that has slots.

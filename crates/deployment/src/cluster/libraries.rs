@@ -48,11 +48,11 @@ pub fn fetch_libraries(shared: &Arc<Shared>) {
     }
 }
 
-/// Like `fetch_libraries`, on a thread of its own.
+/// Like `fetch_libraries`, in the background.
 pub fn fetch_libraries_later(shared: &Arc<Shared>) {
     let warn = |error| tracing::warn!("This shard may lack the function libraries of the others: {error}");
     let shared = Arc::clone(shared);
-    let work = move || {
+    shared.core().in_background("libraries", move || {
         for left in (0..ATTEMPTS).rev().take_while(|_| !*shared.stop.borrow()) {
             match try_fetch(&shared) {
                 Ok(()) => return,
@@ -60,10 +60,7 @@ pub fn fetch_libraries_later(shared: &Arc<Shared>) {
                 Err(_) => std::thread::sleep(RETRY_PAUSE),
             }
         }
-    };
-    if let Err(error) = std::thread::Builder::new().name("libraries".into()).spawn(work) {
-        warn(error);
-    }
+    });
 }
 
 /// Fetches the libraries for a shard that has lost its data: when this node first serves slots, and has no library.
@@ -75,7 +72,7 @@ pub struct LibraryFetcher {
 
 impl LibraryFetcher {
     /// Starts the fetch if it is due.
-    pub fn look(&mut self, shared: &Arc<Shared>) {
+    pub fn fetch_if_due(&mut self, shared: &Arc<Shared>) {
         if self.has_served || shared.slots.is_none() || !leads_slots(shared) {
             return;
         }

@@ -23,7 +23,7 @@ mod slot_route;
 
 pub(crate) use broadcast::Broadcast;
 pub use describe::{ClusterDescription, shard_id};
-pub use index_reconciler::IndexReconciler;
+pub use index_reconciler::reconcile_indexes;
 pub use libraries::{LibraryFetcher, fetch_libraries, fetch_libraries_later};
 pub use moving::{
     ComparedKeys, MigrationPlan, VOID, clean, compare_import, empty, new_name, rebalance, seal_import,

@@ -89,14 +89,20 @@ impl Forwarder {
 
     /// True if so many bytes are unanswered that the connection reads no more.
     #[inline]
-    pub fn is_choked(&self) -> bool {
+    pub fn is_backlogged(&self) -> bool {
         self.upstreams.queue.unanswered() >= UNDER_WAY_BYTES_MAX
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "it is called `is_backlogged` now")]
+    pub fn is_choked(&self) -> bool {
+        self.is_backlogged()
     }
 
     /// True if the client's next request may be looked at.
     #[inline]
     pub fn takes_more(&self) -> bool {
-        self.exclusive.is_none() && !self.is_choked() && (self.is_idle() || !self.is_home())
+        self.exclusive.is_none() && !self.is_backlogged() && (self.is_idle() || !self.is_home())
     }
 
     /// True if an unanswered request may wait for a key.

@@ -38,16 +38,12 @@ use crate::ha::{Route, View};
 use redoubt_ha::Process;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
 
 /// Before a node that no longer leads stops, waits briefly until no other node forwards clients to it, so that they learn that
 /// their last requests were not executed.
 pub fn linger(shared: &Shared) {
     let Some(ha) = shared.ha.as_ref().filter(|ha| !ha.gate.is_serving()) else { return };
-    let end = Instant::now() + Duration::from_micros(ha.view().timing.reachable.0);
-    while shared.forward.serves.load(Relaxed) > 0 && Instant::now() < end {
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    ha.wait_for(ha.view().timing.reachable.into(), || shared.forward.serves.load(Relaxed) == 0);
 }
 
 /// Wakes connections when commands on data go another way. Until the server stops.

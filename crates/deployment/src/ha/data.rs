@@ -64,7 +64,7 @@ impl DataPlaneEvents {
             (replication.held_shard(shared, group.cluster()), replication.data_writer(group.cluster()));
         if (group.was_outdated() || writer == DataWriter::Other) && self.stored.lock().take().is_some() {
             let shared = Arc::clone(shared);
-            tokio::task::spawn_blocking(move || shared.recovery.forget_earlier());
+            shared.core().in_background("recovery-state", move || shared.recovery.forget_earlier());
         }
         let stored = self.stored.lock().clone();
         let receiving = std::mem::take(&mut *self.receiving.lock()).into_iter().collect();
@@ -166,7 +166,7 @@ impl OrderQueue {
                 data_events.arrived.notify_one();
             }
         };
-        std::thread::Builder::new().name("ha-data".into()).spawn(carry_out).map(drop)
+        redoubt_threads::spawn("ha-data", carry_out).map(drop)
     }
 }
 

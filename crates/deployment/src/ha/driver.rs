@@ -77,7 +77,7 @@ pub(crate) struct HaDriver {
     /// This tick is between two heartbeats: what can wait is left for the next.
     is_between: bool,
     /// Time at which replicas last made progress on writes that clients wait for.
-    gets_on: redoubt_ha::Time,
+    last_progress: redoubt_ha::Time,
 }
 
 /// Inputs for creating the failover driver, besides its state on disk: the server, its Raft node and its announced
@@ -180,7 +180,7 @@ impl HaDriver {
             foreign_slots: Vec::new(),
             is_up: false,
             is_between: true,
-            gets_on: redoubt_consensus::now(),
+            last_progress: redoubt_consensus::now(),
             group,
             shared,
         }
@@ -236,6 +236,7 @@ impl HaDriver {
             if self.data_events.last_done() >= self.settings_order {
                 self.ha().in_effect.store(index, Release);
             }
+            self.ha().changed.notify();
         }
         if self.ha().gate.leads() {
             // Once: what was released before a fence may still be on its way to clients, and a second one stops it.
@@ -243,6 +244,7 @@ impl HaDriver {
         }
         self.give_up_leadership(&mut inbox).await;
         self.group.stop().await;
+        self.ha().changed.notify();
         self.departure.map(|departure| {
             let asked = self.node.asked() + 1;
             self.orders.give_own(asked - 1, DataOrder::OnlyCopy(false));
@@ -290,8 +292,8 @@ impl HaDriver {
         let timeout = self.timing.replica_timeout.0 + self.timing.handover.0;
         let now = redoubt_consensus::now();
         if self.shared.replication.is_confirming() || self.node.awaits_work(now) {
-            self.gets_on = now;
-        } else if now.since(self.gets_on) > self.timing.replica_timeout {
+            self.last_progress = now;
+        } else if now.since(self.last_progress) > self.timing.replica_timeout {
             self.shared.log.give_up_after((timeout / 1000) as i64);
         }
         let waits_for_disk = TimeSpan(self.shared.aof.hung_for().as_micros() as u64);
@@ -299,7 +301,11 @@ impl HaDriver {
         let heard = self.group.leader_heard();
         let watch_every = if self.is_idle() { self.timing.node_timeout } else { self.timing.heartbeat };
         let status = LocalStatus {
-            stalled_for: self.watchdog.look(&self.shared, watch_every).max(waits_for_disk).max(applies_for),
+            stalled_for: self
+                .watchdog
+                .stalled_for(&self.shared, watch_every)
+                .max(waits_for_disk)
+                .max(applies_for),
             writable: !self.shared.refusal.is_on() && !lacks_space && self.data_events.is_loaded(),
             lacks_space,
             priority: self.shared.values().replication.replica_priority,
@@ -721,7 +727,7 @@ impl HaDriver {
     fn drain(&self, number: u64) {
         let (shared, data_events) = (Arc::clone(&self.shared), Arc::clone(&self.data_events));
         let limit = std::time::Duration::from_micros(self.timing.handover.0);
-        tokio::task::spawn_blocking(move || {
+        self.shared.in_background("handover", move || {
             match shared.drain(shared.keyspace.all_partitions(), Some(limit)) {
                 Ok(()) => data_events.drained(number),
                 Err(error) => tracing::warn!("This node does not hand over: {error}"),

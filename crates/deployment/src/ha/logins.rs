@@ -22,9 +22,9 @@ pub(super) struct NodeLogins {
 }
 
 /// Derives secrets beside the control thread, because each takes some milliseconds on purpose.
-async fn derive(passwords: Vec<String>) -> Vec<Secret> {
+async fn derive(shared: &Shared, passwords: Vec<String>) -> Vec<Secret> {
     let work = move || passwords.iter().map(|password| Secret::derive(password.as_bytes())).collect();
-    tokio::task::spawn_blocking(work).await.unwrap_or_default()
+    shared.in_background("passwords", work.clone()).await.unwrap_or_else(|_| work())
 }
 
 impl NodeLogins {
@@ -58,7 +58,7 @@ impl NodeLogins {
         self.shared = key.cloned();
         nodes.set_shared_key(self.shared.as_deref());
         shared.scripts.has_earlier_nodes.store(key.is_some(), std::sync::atomic::Ordering::Relaxed);
-        match derive(self.shared.iter().cloned().collect()).await.pop() {
+        match derive(shared, self.shared.iter().cloned().collect()).await.pop() {
             Some(secret) => group.set_agreed_secret(secret),
             None => group.drop_agreed_secret(),
         }
@@ -79,7 +79,7 @@ impl NodeLogins {
         let is_protected = values.protected_mode && present.iter().any(String::is_empty);
         if present != self.passwords {
             self.passwords.clone_from(&present);
-            group.set_secrets(derive(present).await);
+            group.set_secrets(derive(shared, present).await);
         }
         group.protect(is_protected);
     }

@@ -67,6 +67,7 @@ use redoubt_ha::NodeId;
 use redoubt_ha::claims::ranges;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_locks::Mutex;
+use redoubt_threads::ChangeSignal;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -75,6 +76,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 /// Timeout for this node to apply a committed entry, where disks and links are fast.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+const NOT_APPLIED: &str = "the change is committed, but this node has not applied it yet";
 
 /// An operator's request to the failover driver. The answer gives its result, or the reason for refusing it.
 #[derive(Debug)]
@@ -170,6 +173,8 @@ pub struct Ha {
     /// The lease, as the worker threads check it.
     pub gate: Arc<Gate>,
     view: watch::Sender<Arc<View>>,
+    /// Notified after each step of the driver.
+    changed: ChangeSignal,
     requests: mpsc::UnboundedSender<Request>,
     /// Events for the driver, which hears through them that the data is loaded.
     data_events: OnceLock<Arc<data::DataPlaneEvents>>,
@@ -210,6 +215,7 @@ impl Ha {
             view: watch::Sender::new(Arc::new(View::new(values))),
             requests,
             data_events: OnceLock::new(),
+            changed: ChangeSignal::default(),
             missing: Mutex::default(),
             applied: AtomicU64::new(0),
             received: AtomicU64::new(0),
@@ -283,15 +289,11 @@ impl Ha {
     pub fn fail_over_blocking(&self, to: Option<NodeId>) -> Result<(), String> {
         let epoch = || self.view().shard().map(|shard| shard.epoch);
         let (before, limit) = (epoch(), Duration::from_micros(self.view().timing.handover.0) * 2);
-        let end = Instant::now() + limit;
         self.request_blocking(|done| Request::Failover { to, leaving: false, done })?;
-        while epoch() == before {
-            if Instant::now() > end {
-                return Err(format!(
-                    "the primary has not handed over in {limit:?}: a command still runs there, or the replica lacks too much"
-                ));
-            }
-            std::thread::sleep(Duration::from_millis(2));
+        if !self.wait_for(limit, || epoch() != before) {
+            return Err(format!(
+                "the primary has not handed over in {limit:?}: a command still runs there, or the replica lacks too much"
+            ));
         }
         Ok(())
     }
@@ -381,7 +383,22 @@ impl Ha {
     /// # Errors
     /// When it does not in time.
     pub fn await_view(&self, done: impl Fn(&View) -> bool, limit: Duration) -> Result<(), String> {
-        await_applied(|| done(&self.view()), Instant::now() + limit)
+        self.wait_for(limit, || done(&self.view())).then_some(()).ok_or_else(|| NOT_APPLIED.into())
+    }
+
+    /// Blocks until this node has applied something that is committed, as `is_applied` tells.
+    ///
+    /// # Errors
+    /// After `apply_timeout`.
+    #[doc(hidden)]
+    pub fn await_applied(&self, is_applied: impl Fn() -> bool) -> Result<(), String> {
+        self.await_view(|_| is_applied(), self.apply_timeout())
+    }
+
+    /// Blocks until a condition holds, which is tested after each step of the driver, ticks included. False if `limit` passes first.
+    #[doc(hidden)]
+    pub fn wait_for(&self, limit: Duration, holds: impl FnMut() -> bool) -> bool {
+        self.changed.wait_until(Instant::now() + limit, holds)
     }
 
     /// Waits until a node that may have been stopped a moment ago is silent for so long that it counts as gone.
@@ -391,14 +408,10 @@ impl Ha {
     fn await_silence(&self, node: NodeId) -> Result<(), String> {
         let asked = redoubt_consensus::now();
         let in_flight = self.view().timing.heartbeat.times(2);
-        while !self.view().is_down(node, redoubt_consensus::now()) {
-            let heard = self.view().heard.get(&node).map(|heard| heard.at);
-            if heard > Some(asked.plus(in_flight)) {
-                return Err("This node is alive: stop it before it is forgotten".into());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        Ok(())
+        let is_down = || self.view().is_down(node, redoubt_consensus::now());
+        let is_heard = || self.view().heard.get(&node).is_some_and(|heard| heard.at > asked.plus(in_flight));
+        self.wait_for(self.view().timing.lease.times(2).into(), || is_down() || is_heard());
+        is_down().then_some(()).ok_or_else(|| "This node is alive: stop it before it is forgotten".into())
     }
 
     /// Removes a node for good. Returns when it is no member any more. `may_live`: nobody misses it, whether it runs or not.
@@ -413,15 +426,13 @@ impl Ha {
         loop {
             // The request may get lost on its way to the leader.
             let asked = self.request_blocking(|done| Request::Forget { node, done });
-            for _ in 0..20 {
-                if !self.view().topology.members.contains_key(&node) {
-                    // Its key admits it for as long as it votes. The others remove it by themselves if this takes longer.
-                    let _ =
-                        self.await_view(|view| !view.standing.voters.contains(&node), Duration::from_secs(1));
-                    return Ok(());
-                }
-                std::thread::sleep(Duration::from_millis(10));
+            if self.wait_for(Duration::from_millis(200), || !self.view().topology.members.contains_key(&node))
+            {
+                // Its key admits it for as long as it votes. The others remove it by themselves if this takes longer.
+                let _ = self.await_view(|view| !view.standing.voters.contains(&node), Duration::from_secs(1));
+                return Ok(());
             }
+
             // Tools tell every node: by now the node would be gone if another had been told before.
             asked?;
             if Instant::now() > end {
@@ -459,16 +470,12 @@ impl Ha {
                 && has_copies
                 && !now.awaits_successor(was_primary)
         };
-        while is_missed(&self.view()) && !has_handed_over(&self.view()) && Instant::now() < end {
-            std::thread::sleep(Duration::from_millis(2));
-        }
+        self.changed.wait_until(end, || !is_missed(&self.view()) || has_handed_over(&self.view()));
         if has_handed_over(&self.view()) {
             // As a replica it would enter the in-sync set again, and writes would wait for it after its end.
             self.leave();
             // An offer to the set may be under way. It is void once the new incarnation is known.
-            while self.view().topology.is_current(view.me) && Instant::now() < end {
-                std::thread::sleep(Duration::from_millis(2));
-            }
+            self.changed.wait_until(end, || !self.view().topology.is_current(view.me));
         }
     }
 
@@ -548,15 +555,4 @@ impl Ha {
         self.gate.set_follows(matches!(view.role, Role::Replica { .. }));
         self.view.send_replace(Arc::new(view));
     }
-}
-
-/// Blocks until this node has applied something that is committed, as `is_applied` tells, or fails at `end`.
-pub(crate) fn await_applied(is_applied: impl Fn() -> bool, end: Instant) -> Result<(), String> {
-    while !is_applied() {
-        if Instant::now() > end {
-            return Err("the change is committed, but this node has not applied it yet".into());
-        }
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    Ok(())
 }

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 const ASK_LEADING: Duration = Duration::from_secs(2);
 const ASK_URGENTLY: Duration = Duration::from_millis(500);
 /// Time between two looks at the view, of a node that runs and of one that stops.
-const LOOK_RUNNING: Duration = Duration::from_millis(250);
-const LOOK_STOPPING: Duration = Duration::from_millis(5);
+const POLL_RUNNING: Duration = Duration::from_millis(250);
+const POLL_STOPPING: Duration = Duration::from_millis(5);
 /// Time for which a stop waits for an answer, before it goes by the last one. Well below the shortest usual grace period.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 /// Time after which a node that still cannot stop says why.
@@ -102,10 +102,10 @@ impl WorkloadFollower {
         let state = Mutex::new(WorkloadState { orchestrator, workload: None, asked: None, error: None });
         let follower = Arc::new(WorkloadFollower { shared: Arc::clone(shared), state });
         let own = Arc::clone(&follower);
-        std::thread::Builder::new().name("workload".into()).spawn(move || {
+        redoubt_threads::spawn("workload", move || {
             while !*own.shared.stop.borrow() {
-                own.look();
-                std::thread::sleep(LOOK_RUNNING);
+                own.reconcile();
+                std::thread::sleep(POLL_RUNNING);
             }
         })?;
         Ok(follower)
@@ -115,7 +115,7 @@ impl WorkloadFollower {
         self.shared.ha.as_ref().expect("only a node follows a workload")
     }
 
-    fn look(&self) {
+    fn reconcile(&self) {
         let (mut state, view) = (self.state.lock(), self.ha().view());
         if view.topology.shards.is_empty() {
             self.ask(&mut state, ASK_URGENTLY);
@@ -210,7 +210,7 @@ impl WorkloadFollower {
                 complained = Instant::now();
                 tracing::warn!("This node does not stop yet: {why}");
             }
-            std::thread::sleep(LOOK_STOPPING);
+            std::thread::sleep(POLL_STOPPING);
         }
     }
 

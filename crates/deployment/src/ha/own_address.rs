@@ -45,7 +45,9 @@ impl OwnAddress {
         if port != 0 && seen(&settings, port) != seen(&self.settings, self.port) {
             let (settings, found) = (Arc::clone(&settings), Arc::clone(&self.found));
             // It may have to look names up. Where nodes reach each other stays as it is.
-            tokio::task::spawn_blocking(move || *found.lock() = announcement(&settings, port, 0).clients);
+            shared.in_background("own-address", move || {
+                *found.lock() = announcement(&settings, port, 0).clients
+            });
         }
         (self.settings, self.port) = (settings, port);
         self.found.lock().clone()
@@ -95,11 +97,14 @@ fn own_host(values: &Values) -> String {
 
 /// Returns the addresses of `ha-peers`, which are looked up side by side.
 fn look_up_peers(values: &Values) -> Vec<SocketAddr> {
-    std::thread::scope(|scope| {
-        let start = |peer| scope.spawn(move || addresses(peer).collect::<Vec<_>>());
-        let lookups: Vec<_> = values.ha.peers.iter().map(start).collect();
-        lookups.into_iter().flat_map(|lookup| lookup.join().unwrap_or_default()).collect()
-    })
+    let pool = redoubt_threads::JobPool::<16>::default();
+    let start = |peer: &(String, u16)| {
+        let ((found, answer), peer) = (std::sync::mpsc::channel(), peer.clone());
+        let look_up = move || drop(found.send(addresses(&peer)));
+        pool.run("lookup", look_up.clone()).unwrap_or_else(|_| look_up());
+        answer
+    };
+    Vec::from_iter(values.ha.peers.iter().map(start)).into_iter().flatten().flatten().collect()
 }
 
 /// Returns the local IP address that this machine would send from to reach `to`. Nothing is sent.

@@ -101,7 +101,8 @@ async fn begin_anew(
     if is_by_hand && begins_empty {
         former.settled().await;
         let shared = Arc::clone(shared);
-        let emptied = tokio::task::spawn_blocking(move || shared.replication.begin_empty(&shared)).await;
+        let emptied =
+            shared.core().in_background("begin-empty", move || shared.replication.begin_empty(&shared)).await;
         emptied.map_err(|error| error.to_string())?;
     }
     let mut attempts = 0;

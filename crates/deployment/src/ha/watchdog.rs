@@ -15,7 +15,7 @@ pub(super) struct Watchdog {
 impl Watchdog {
     /// Returns how long the slowest worker has left a probe unanswered. Once all have answered, probes them again every
     /// `period`.
-    pub(super) fn look(&mut self, shared: &Shared, period: TimeSpan) -> TimeSpan {
+    pub(super) fn stalled_for(&mut self, shared: &Shared, period: TimeSpan) -> TimeSpan {
         let now = redoubt_consensus::now();
         self.asked.retain_mut(|(_, answer)| answer.try_recv() == Err(oneshot::error::TryRecvError::Empty));
         if self.asked.is_empty() {

@@ -6,6 +6,7 @@ pub mod logging;
 pub mod page;
 pub mod process;
 pub mod remote;
+pub mod runtime;
 pub mod socket;
 pub mod supervisor;
 pub mod tls;

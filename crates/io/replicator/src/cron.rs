@@ -22,17 +22,10 @@ const GATHER: Duration = Duration::from_millis(100);
 
 /// Starts the thread. It ends with the server.
 pub fn start(shared: Arc<Replicated>) -> std::io::Result<JoinHandle<()>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let vital = VitalThread::new(&shared, "the thread of replication");
-    std::thread::Builder::new().name("replication".into()).spawn(move || {
+    redoubt_os::runtime::start("replication", &Arc::clone(&shared), || async move {
         let _vital = vital;
-        runtime.block_on(async {
-            let mut stop = shared.stop.subscribe();
-            tokio::select! {
-                () = run(Arc::clone(&shared)) => {}
-                _ = stop.wait_for(|stop| *stop) => {}
-            }
-        });
+        run(shared).await;
     })
 }
 

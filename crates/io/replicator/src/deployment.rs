@@ -74,7 +74,7 @@ pub(super) struct ManagedReplication {
     /// True if a full sync from the present primary may replace the data.
     allows_full_sync: AtomicBool,
     /// The epoch that the record being applied begins; 0: none.
-    said: AtomicU64,
+    record_epoch: AtomicU64,
     /// Reason why the current primary's stream cannot be applied here. This node has nothing of it from that point on.
     refusal: Mutex<Option<String>>,
     /// True if `refusal` is set.
@@ -153,7 +153,7 @@ impl Default for ManagedReplication {
             defers_acks: AtomicBool::new(false),
             protocol: AtomicU8::new(0),
             allows_full_sync: AtomicBool::new(false),
-            said: AtomicU64::new(0),
+            record_epoch: AtomicU64::new(0),
         }
     }
 }
@@ -227,14 +227,14 @@ impl ManagedReplication {
         *self.held.lock()
     }
 
-    /// Stores the epoch named by the record that is being applied and is not in the log yet, for `take_said`.
+    /// Stores the epoch named by the record that is being applied and is not in the log yet, for `take_record_epoch`.
     pub(super) fn say(&self, epoch: u64) {
-        self.said.store(epoch, Relaxed);
+        self.record_epoch.store(epoch, Relaxed);
     }
 
     /// Returns and clears the epoch stored by `say`; `None` if none was stored since the last call.
-    pub(super) fn take_said(&self) -> Option<u64> {
-        Some(self.said.swap(0, Relaxed)).filter(|epoch| *epoch != 0)
+    pub(super) fn take_record_epoch(&self) -> Option<u64> {
+        Some(self.record_epoch.swap(0, Relaxed)).filter(|epoch| *epoch != 0)
     }
 }
 
@@ -546,14 +546,20 @@ impl Replication {
         self.deployment.allows_full_sync() && !shared.is_loading()
     }
 
-    /// Stores the epoch that a record in the stream names for what follows it, for `take_said`.
+    /// Stores the epoch that a record in the stream names for what follows it, for `take_record_epoch`.
     pub(crate) fn note_epoch(&self, epoch: u64) {
         self.deployment.say(epoch);
     }
 
     /// The epoch that a record has said since this was last asked.
+    pub fn take_record_epoch(&self) -> Option<u64> {
+        self.deployment.take_record_epoch()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "it is called `take_record_epoch` now")]
     pub fn take_said(&self) -> Option<u64> {
-        self.deployment.take_said()
+        self.take_record_epoch()
     }
 
     /// Tells the watcher that `position` may have changed.

@@ -246,10 +246,10 @@ impl Replication {
         let running = self.failover.running.lock().take();
         if let Some(running) = running {
             tracing::info!("Failover {}", if up { "completed" } else { "was refused, aborting" });
-            let shared = Arc::clone(shared);
+            let own = Arc::clone(shared);
             // It waits for partitions, which this thread never does.
-            let ended =
-                tokio::task::spawn_blocking(move || shared.replication.end_failover(&shared, running, !up));
+            let ended = shared
+                .in_background("failover-end", move || own.replication.end_failover(&own, running, !up));
             // A panic in it has been logged.
             let _ = ended.await;
         }

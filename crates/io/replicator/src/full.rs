@@ -175,7 +175,7 @@ fn nameless_file(folder: &Path) -> io::Result<File> {
 /// Sends the file to the replicas, on a thread of its own: whoever made it need not wait for them.
 fn send_later(spool: File, feeds: Vec<Arc<Feed>>) {
     let sent = feeds.clone();
-    let started = std::thread::Builder::new().name("full-sync".into()).spawn(move || {
+    let started = redoubt_threads::spawn("full-sync", move || {
         let outcome = send(spool, &feeds);
         feeds.iter().for_each(|feed| feed.finish(outcome.is_ok()));
     });

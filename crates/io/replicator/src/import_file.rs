@@ -20,7 +20,7 @@ pub struct ImportFileKeeper {
 impl ImportFileKeeper {
     /// Removes or sets aside a file that no import needs. Returns true if this replica should lead, because the import of its
     /// primary makes no progress.
-    pub fn look(&mut self, shared: &Replicated) -> bool {
+    pub fn should_lead(&mut self, shared: &Replicated) -> bool {
         let replication = &shared.replication;
         let is_replica = replication.is_in_sync();
         let is_current = is_replica || replication.deployment.role().leads();

@@ -243,7 +243,7 @@ impl PrimaryLink {
         let state = Arc::new(PrimaryLinkState::new(address, db, shared.log.end()));
         let vital = VitalThread::new(shared, "the thread that follows the primary");
         let (shared, own) = (Arc::downgrade(shared), Arc::clone(&state));
-        std::thread::Builder::new().name("replica-link".into()).spawn(move || {
+        redoubt_threads::spawn("replica-link", move || {
             let _vital = vital;
             let (mut retry, mut refused) = (RETRY_FIRST, REFUSED_FIRST);
             if let Some(shared) = shared.upgrade() {

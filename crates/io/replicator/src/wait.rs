@@ -92,7 +92,7 @@ impl ReplicaState {
             waiting.wanted.answer(reached, &mut Reply::new(&mut output.buffer, session.resp3()));
             return WaitOutcome::Answered;
         }
-        session.wait_for_word(waiting.deadline_ms);
+        session.await_notification(waiting.deadline_ms);
         self.waiting = Some(waiting);
         shared.replication.enter(session.client());
         shared.replication.ask_acks(shared);

@@ -174,10 +174,7 @@ fn end_by_signal(signals: Signals) -> Result<Arc<AtomicBool>, String> {
         signals.wait();
         std::process::exit(1);
     };
-    std::thread::Builder::new()
-        .name("signals".into())
-        .spawn(wait)
-        .map_err(|error| format!("could not start a thread: {error}"))?;
+    redoubt_threads::spawn("signals", wait).map_err(|error| format!("could not start a thread: {error}"))?;
     Ok(ended)
 }
 

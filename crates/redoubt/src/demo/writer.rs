@@ -52,7 +52,7 @@ impl DemoWriter {
         let (tell, interruptions) = mpsc::channel();
         let (count, ends) = (Arc::clone(&acknowledged), Arc::clone(&stops));
         let write = move || IncrementLoop { ports, count, tell, last: 0, at: None }.run(&ends);
-        let thread = std::thread::Builder::new().name("writer".into()).spawn(write);
+        let thread = redoubt_threads::spawn("writer", write);
         let thread = thread.map_err(|error| format!("could not start a thread: {error}"))?;
         Ok(DemoWriter { acknowledged, stops, interruptions, thread: Some(thread) })
     }

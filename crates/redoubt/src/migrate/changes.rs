@@ -58,7 +58,8 @@ impl ChangeListener {
             own.has_events = Some(false);
         } else {
             let ((ask, requests), (answer, answers)) = (mpsc::channel(), mpsc::channel());
-            std::thread::spawn(move || listen(client, &requests, &answer));
+            redoubt_threads::spawn("events", move || listen(client, &requests, &answer))
+                .map_err(|error| error.to_string())?;
             own.thread = Some((ask, answers));
         }
         if own.has_events == Some(false) {

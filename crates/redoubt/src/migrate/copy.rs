@@ -222,7 +222,7 @@ fn copy_all(sources: &mut [RemoteServer], copiers: &mut [Copier<'_>]) -> Result<
 /// Keeps copying changed keys until `wait` has returned and no more changes arrive.
 fn follow(copiers: &mut [Copier<'_>], wait: impl FnOnce() + Send + 'static) -> Result<(), String> {
     // The thread is not joined: a failure must not wait for the operator.
-    let waiting = std::thread::spawn(wait);
+    let waiting = redoubt_threads::spawn("prompt", wait).map_err(|error| error.to_string())?;
     loop {
         let is_last = waiting.is_finished();
         std::thread::sleep(LISTEN);

@@ -67,21 +67,12 @@ pub(crate) fn start(workers: &Workers, listeners: Vec<TcpListener>) -> std::io::
         stuck: StuckWorkers::default(),
         history: StatusHistory::default(),
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    std::thread::Builder::new().name("http".into()).spawn(move || {
+    redoubt_os::runtime::start("http", workers.shared(), || async move {
         let state = Arc::new(state);
-        runtime.block_on(async {
-            let mut stop = state.shared.stop.subscribe();
-            for listener in listeners {
-                tokio::spawn(accept(Arc::clone(&state), listener));
-            }
-            tokio::select! {
-                () = state.stuck.watch(&state.shared) => {}
-                () = state.history.watch(&state.shared) => {}
-                _ = stop.wait_for(|stop| *stop) => {}
-            }
-        });
-        // Connections end with the runtime.
+        for listener in listeners {
+            tokio::spawn(accept(Arc::clone(&state), listener));
+        }
+        tokio::join!(state.stuck.watch(&state.shared), state.history.watch(&state.shared));
     })
 }
 

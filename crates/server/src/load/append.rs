@@ -206,7 +206,7 @@ impl AofFileLoader<'_> {
             if applier.faults() > 0 {
                 traced.note_failure();
             }
-            traced.said(self.shared.replication.take_said());
+            traced.said(self.shared.replication.take_record_epoch());
             traced.pass((applier.position() - before) as i64);
             traced.select(applier.db());
             if is_data && self.entry.kind == FileKind::Incremental {

@@ -9,7 +9,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
-use tokio::runtime::{LocalOptions, LocalRuntime};
 use tokio::sync::{mpsc, oneshot};
 
 /// Starts `count` workers. Returns the handle for giving them connections, and their threads.
@@ -30,30 +29,12 @@ fn start_one(
 ) -> std::io::Result<JoinHandle<()>> {
     let (barrier, barriers) = mpsc::unbounded_channel();
     shared.add_worker(barrier);
-    // The runtime belongs to its thread, so only there it can be built.
-    let (built, is_built) = std::sync::mpsc::channel();
-    let thread = std::thread::Builder::new().name(format!("worker-{index}")).spawn(move || {
-        let runtime = match runtime() {
-            Ok(runtime) => runtime,
-            Err(error) => return drop(built.send(Err(error))),
-        };
-        let activity = Arc::new(WorkerActivity::new(runtime.metrics()));
+    redoubt_os::runtime::start(&format!("worker-{index}"), &shared.core(), move || {
+        let activity = Arc::new(WorkerActivity::new(tokio::runtime::Handle::current().metrics()));
         shared.activities.add(Arc::clone(&activity));
-        drop(built.send(Ok(())));
         let worker = Rc::new(WorkerState::new(index, &shared, activity));
-        runtime.block_on(serve(worker, shared, incoming, barriers, handles));
-    })?;
-    is_built.recv().map_err(std::io::Error::other)??;
-    Ok(thread)
-}
-
-/// Builds a worker's runtime, whose tasks never leave the thread.
-fn runtime() -> std::io::Result<LocalRuntime> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        // Two for each of some dozens of connections: they run their batches, then they write.
-        .event_interval(128)
-        .build_local(LocalOptions::default())
+        serve(worker, shared, incoming, barriers, handles)
+    })
 }
 
 /// Takes connections until the server stops.
@@ -65,7 +46,6 @@ async fn serve(
     handles: Arc<[WorkerHandle]>,
 ) {
     tokio::task::spawn_local(Arc::clone(&worker.wake_queue).serve(worker.local.borrow().index));
-    let mut stop = shared.stop.subscribe();
     loop {
         tokio::select! {
             Some(arrival) = incoming.recv() => adopt(arrival, &shared, &worker, &handles),
@@ -73,7 +53,7 @@ async fn serve(
                 // Whoever asked may have given up waiting.
                 let _ = done.send(());
             }
-            _ = stop.wait_for(|stop| *stop) => return,
+            else => return,
         }
     }
 }
@@ -136,7 +116,7 @@ mod tests {
         let load = Arc::new(AtomicUsize::new(1));
         let served = ConnectionGuard { core: Arc::clone(&core), id: 1, load: Arc::clone(&load) };
         let (mut stream, mut theirs) = tokio::io::duplex(64);
-        runtime().unwrap().block_on(async {
+        redoubt_os::runtime::builder().build_local(Default::default()).unwrap().block_on(async {
             let task = begin(served, Arc::default(), move || async move {
                 theirs.read_exact(&mut [0; 6]).await.unwrap();
                 panic!("on purpose");

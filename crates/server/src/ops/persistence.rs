@@ -141,7 +141,9 @@ fn shutdown(call: &mut ServerCall<'_, '_>) -> OpResult {
     let how = Shutdown { save: (save || nosave).then_some(save), force, now };
     let (shared, caller) = (Arc::clone(call.shared), Arc::clone(call.client()));
     caller.set(flag::SHUTS_DOWN, true);
-    Ok(call.session.wait_for("shutdown", move || {
+    // SHUTDOWN NOW hurries those before it, so it must not queue behind them.
+    let kind = if how.now { "shutdown-now" } else { "shutdown" };
+    Ok(call.session.wait_for(kind, move || {
         shut_down(&shared, how)
             .inspect_err(|()| caller.set(flag::SHUTS_DOWN, false))
             .map_err(|()| NO_SHUTDOWN)

@@ -13,7 +13,6 @@ use redoubt_deployment::sentinel::port_report;
 use redoubt_deployment::{Shared, reported_role, shows_sole_primary};
 use redoubt_engine::admission::errors::LOADING;
 use redoubt_engine::client::flag;
-use redoubt_engine::client::job::BackgroundJob;
 use redoubt_engine::commit::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
 use redoubt_ha::NodeId;
@@ -294,7 +293,7 @@ fn failover(call: &mut ServerCall<'_, '_>) -> OpResult {
             return Ok(call.session.wait_for("failover", drain));
         }
         // A transaction cannot wait.
-        BackgroundJob::start(call.client(), "failover", drain);
+        shared.in_background("failover", drain);
     }
     call.reply().ok();
     Ok(RunStatus::Done)

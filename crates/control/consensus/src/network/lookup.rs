@@ -69,6 +69,7 @@ pub struct NameCache {
     names: Mutex<HashMap<String, NameAnswer>>,
     /// Notified at the end of each lookup.
     pub(super) answered: Notify,
+    threads: redoubt_threads::JobPool<16>,
 }
 
 impl NameCache {
@@ -93,7 +94,7 @@ impl NameCache {
         drop(names);
         let (cache, name) = (Arc::clone(self), host.to_owned());
         // Not in the runtime's pool, whose end would wait for the lookup.
-        let started = std::thread::Builder::new().name("lookup".into()).spawn(move || {
+        let started = self.threads.run("lookup", move || {
             let found = (name.as_str(), 0).to_socket_addrs();
             cache.end(&name, found.map(|all| all.map(|address| address.ip()).collect()));
         });

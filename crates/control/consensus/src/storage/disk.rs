@@ -11,7 +11,6 @@ use redoubt_locks::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SendError, Sender, channel};
-use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -91,10 +90,12 @@ impl DiskWriter {
     ) -> io::Result<(DiskWriter, DiskThread)> {
         let (jobs, queue) = channel();
         space.wait(true);
-        let thread = std::thread::Builder::new()
-            .name("raft-disk".into())
-            .spawn(move || run(&database, &queue, &meter))?;
-        let end = DiskThread { jobs: jobs.clone(), thread: Mutex::new(Some(thread)), space };
+        let (closes, closed) = oneshot::channel();
+        redoubt_threads::spawn("raft-disk", move || {
+            run(&database, &queue, &meter);
+            drop((database, closes));
+        })?;
+        let end = DiskThread { jobs: jobs.clone(), closed: Mutex::new(Some(closed)), space };
         Ok((DiskWriter { jobs }, end))
     }
 
@@ -121,7 +122,8 @@ fn ended() -> io::Error {
 #[derive(Debug)]
 pub(crate) struct DiskThread {
     pub(super) jobs: Sender<DiskJob>,
-    pub(super) thread: Mutex<Option<JoinHandle<()>>>,
+    /// Its sender is dropped after the file.
+    closed: Mutex<Option<oneshot::Receiver<()>>>,
     space: Arc<DiskSpace>,
 }
 
@@ -141,10 +143,9 @@ impl DiskThread {
         self.give_up();
         // It may have ended.
         let _ = self.jobs.send(DiskJob::Stop);
-        let thread = self.thread.lock().take();
-        if let Some(thread) = thread {
-            // A panic of the thread was logged.
-            let _ = tokio::task::spawn_blocking(|| thread.join()).await;
+        let closed = self.closed.lock().take();
+        if let Some(closed) = closed {
+            let _ = closed.await;
         }
     }
 }

@@ -7,7 +7,6 @@ use redoubt_store::Txn;
 use redoubt_store::search::codec::{DEFINITIONS_FIELD, IMAGE_FIELD, UNREADABLE_FIELD, decode};
 use redoubt_store::search::{CatalogChange, OwnedCall, SearchError, SearchIndex, shown_call};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
 /// Returns all indexes.
 pub fn all(core: &Core) -> Vec<Arc<SearchIndex>> {
@@ -57,19 +56,11 @@ pub fn finish_loading(core: &Core) {
     }
 }
 
-/// Handle of the thread that adds existing keys to new search indexes. The thread runs only while there are such indexes.
-#[derive(Default)]
-pub struct IndexBuilder(Option<JoinHandle<()>>);
-
-impl IndexBuilder {
-    /// Starts the thread if an index needs it.
-    pub fn look(&mut self, core: &Arc<Core>) {
-        if self.0.as_ref().is_some_and(|thread| !thread.is_finished()) || unfinished(core).is_none() {
-            return;
-        }
-        let core = Arc::clone(core);
-        let started = std::thread::Builder::new().name("indexer".into()).spawn(move || build(&core));
-        self.0 = started.inspect_err(|error| tracing::error!("could not start a thread: {error}")).ok();
+/// Starts the job that adds existing keys to new search indexes, if one needs it.
+pub fn build_if_due(core: &Arc<Core>) {
+    if !core.background.is_busy("indexer") && unfinished(core).is_some() {
+        let own = Arc::clone(core);
+        core.in_background("indexer", move || build(&own));
     }
 }
 

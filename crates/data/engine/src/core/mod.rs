@@ -31,6 +31,7 @@ use redoubt_clock::unix_ms;
 use redoubt_config::{Config, Values};
 use redoubt_locks::{Mutex, RwLock};
 use redoubt_store::{CallKind, EvictionPolicy, EvictionPool, Garbage, Keyspace, PartitionSet, Txn};
+use redoubt_threads::JobPool;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::{Instant, SystemTime};
@@ -103,6 +104,8 @@ pub struct Core {
     pub(crate) flush_holds: Mutex<isize>,
     /// The calls that have left their workers.
     pub pool: Arc<CallPool>,
+    /// Background work that may block.
+    pub background: JobPool<8>,
     /// Memory figures.
     pub memory: Memory,
     /// Figures of active defragmentation.
@@ -195,6 +198,7 @@ impl Core {
             write_holds: Mutex::new(0),
             flush_holds: Mutex::new(0),
             pool: CallPool::new(workers),
+            background: JobPool::default(),
             memory: Memory::default(),
             defrag: DefragStats::default(),
             scripts: Scripts::default(),
@@ -410,6 +414,19 @@ impl Core {
             let ticket = self.pool.enter(CallKind::Cleanup, partitions);
             self.pool.submit(ticket.id(), Box::new(move || (is_left(), &ticket).0));
         }
+    }
+
+    /// Runs a job in the pool, and logs if no thread can be started for it. The receiver gets its result, and may be dropped.
+    pub fn in_background<T: Send + 'static>(
+        &self,
+        kind: &'static str,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (done, result) = oneshot::channel();
+        if let Err(error) = self.background.run(kind, move || drop(done.send(job()))) {
+            tracing::error!("could not start a thread ({kind}): {error}");
+        }
+        result
     }
 
     /// Registers a worker, so that `drain` waits for it.

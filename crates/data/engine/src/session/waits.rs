@@ -6,6 +6,7 @@ use crate::client::flag;
 use crate::client::job::BackgroundJob;
 use redoubt_clock::steady_ms;
 use redoubt_commands::CommandError;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -90,7 +91,7 @@ impl Session {
     /// the connection, as in Redis. `Some(false)` if it waits only for the server, and `None` if it does not wait.
     pub fn is_blocked(&mut self) -> Option<bool> {
         self.is_waiting()
-            .then(|| self.is_parked() || self.waits_for_word() || self.waits.paused_until.is_some())
+            .then(|| self.is_parked() || self.awaits_notification() || self.waits.paused_until.is_some())
     }
 
     /// Returns the time by `steady_ms` at which a paused client is admitted anew; `None` without a pause.
@@ -126,18 +127,18 @@ impl Session {
 
     /// Makes the client wait for an event that the server will report, until `deadline_ms` if it is given. The client
     /// counts as blocked.
-    pub fn wait_for_word(&mut self, deadline_ms: Option<i64>) {
+    pub fn await_notification(&mut self, deadline_ms: Option<i64>) {
         self.waits.told = Some(deadline_ms);
         self.client.set(flag::BLOCKED, true);
         self.core.stats.parked(1);
     }
 
-    /// True during a wait begun by `wait_for_word`.
-    pub fn waits_for_word(&self) -> bool {
+    /// True during a wait begun by `await_notification`.
+    pub fn awaits_notification(&self) -> bool {
         self.waits.told.is_some()
     }
 
-    /// Ends a wait begun by `wait_for_word`. False if the client was not waiting.
+    /// Ends a wait begun by `await_notification`. False if the client was not waiting.
     pub fn end_word(&mut self) -> bool {
         let waited = self.waits.told.take().is_some();
         if waited {
@@ -163,13 +164,22 @@ impl Session {
         }
     }
 
-    /// Has the client wait for work of another thread: its command runs again when that is done.
+    /// Has the client wait for a job of the pool: its command runs again when that is done.
     pub fn wait_for(
         &mut self,
-        name: &str,
+        kind: &'static str,
         work: impl FnOnce() -> Result<(), CommandError> + Send + 'static,
     ) -> RunStatus {
-        self.wait_for_job(BackgroundJob::start(&self.client, name, work))
+        let job = BackgroundJob::new(&self.client);
+        let theirs = Arc::clone(&job);
+        let work = move || {
+            theirs.finish(catch_unwind(AssertUnwindSafe(work)).unwrap_or(Err(CommandError::PANICKED)))
+        };
+        if let Err(error) = self.core.background.run(kind, work) {
+            tracing::error!("could not start a thread: {error}");
+            job.finish(Err(CommandError::text("ERR the server cannot start a thread for this command")));
+        }
+        self.wait_for_job(job)
     }
 
     /// Has the client wait until somebody finishes the job: its command runs again then.

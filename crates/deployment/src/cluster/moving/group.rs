@@ -22,8 +22,6 @@ use std::time::{Duration, Instant};
 
 /// Between two tries to have the nodes agree.
 const AGAIN: Duration = Duration::from_millis(100);
-/// Between two looks at what they have agreed on.
-const LOOK: Duration = Duration::from_micros(100);
 
 /// Source and target shard of a slot migration, with their epochs at the time of the decision.
 #[derive(Clone, Copy, Debug)]
@@ -220,15 +218,12 @@ impl GroupMigration<'_> {
         loop {
             let outcome = self.ha.request_blocking(|done| Request::Decide { entry: plan.entry(), done });
             reach(CallStage::Committed, "handover");
-            let end = Instant::now() + AGAIN;
-            // What was agreed on shows here within a moment.
-            while Instant::now() < end {
-                match plan.verdict(&self.ha.view().topology) {
-                    MoveOutcome::Moved => return Ok(()),
-                    MoveOutcome::Void(why) => return Err(why.into()),
-                    MoveOutcome::Open => {}
-                }
-                std::thread::sleep(LOOK);
+            let verdict = || plan.verdict(&self.ha.view().topology);
+            self.ha.wait_for(AGAIN, || verdict() != MoveOutcome::Open);
+            match verdict() {
+                MoveOutcome::Moved => return Ok(()),
+                MoveOutcome::Void(why) => return Err(why.into()),
+                MoveOutcome::Open => {}
             }
             if *self.shared.stop.borrow() {
                 return Err(outcome.err().unwrap_or_else(|| "the server stops".into()));

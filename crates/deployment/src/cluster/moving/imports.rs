@@ -13,7 +13,6 @@ use redoubt_ha::topology::Topology;
 use redoubt_locks::Mutex;
 use redoubt_replication::NodeCommand;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::AcqRel, Ordering::Release};
 use std::time::{Duration, Instant};
 
 /// The last word of `slots-end` if the slots have not moved, and never will by what was sent.
@@ -26,13 +25,10 @@ const GIVEN_UP: &str =
 /// Time to wait for a pending change of owner after the source has disconnected.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// The slot migrations into this node that are running or whose outcome is open, and whether leftover keys are being
-/// removed.
+/// The slot migrations into this node that are running or whose outcome is open.
 #[derive(Default)]
 pub struct SlotImports {
     all: Mutex<Vec<SlotImport>>,
-    /// True while a thread removes keys left over from migrations.
-    cleans: AtomicBool,
 }
 
 /// The target's record of one incoming slot migration: the source primary's connection, the planned move, and when the
@@ -181,31 +177,26 @@ fn knows_all(shared: &Shared) -> bool {
     let Some(ha) = &shared.ha else { return false };
     let nothing = TopologyEntry::MoveSlots { ranges: Vec::new(), from: None, to: None, epochs: Vec::new() };
     let Ok(index) = ha.agreed_blocking(nothing) else { return false };
-    let end = Instant::now() + GRACE;
-    while ha.applied() < index && Instant::now() < end {
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    ha.applied() >= index
+    ha.wait_for(GRACE, || ha.applied() >= index)
 }
 
-/// Removes keys in slots that another shard has, on a thread of its own if there are any.
+/// Removes keys in slots that another shard has, in the background if there are any.
 pub fn clean(shared: &Arc<Shared>) {
     let Some(ha) = &shared.ha else { return };
     let imports = shared.jobs.imports();
     let is_needed = || imports.are_due(&ha.view().topology) || !foreign_slots(shared).is_empty();
-    if !ha.gate.is_serving() || shared.slots.is_none() || !is_needed() || imports.cleans.swap(true, AcqRel) {
+    if !ha.gate.is_serving()
+        || shared.slots.is_none()
+        || !is_needed()
+        || shared.background.is_busy("slots-clean")
+    {
         return;
     }
     let own = Arc::clone(shared);
-    let work = move || {
+    shared.in_background("slots-clean", move || {
         own.jobs.imports().settle(&own);
         foreign_slots(&own).into_iter().for_each(|slot| clean_slot(&own, slot));
-        own.jobs.imports().cleans.store(false, Release);
-    };
-    if let Err(error) = std::thread::Builder::new().name("slots".into()).spawn(work) {
-        tracing::warn!("keys of slots that have moved stay for now: {error}");
-        imports.cleans.store(false, Release);
-    }
+    });
 }
 
 fn foreign_slots(shared: &Shared) -> Vec<u16> {

@@ -67,9 +67,9 @@ impl Migrations {
             self.remember(MigrationTask::new(name, MigrationDirection::Export, plan, source))
         };
         let moves: Vec<Arc<MigrationTask>> = plans.into_iter().map(begin).collect();
-        let shared = Arc::clone(shared);
-        let work = move || moves.iter().for_each(|task| drop(run(&shared, task, is_gentle)));
-        std::thread::Builder::new().name("slots".into()).spawn(work).map(drop)
+        let own = Arc::clone(shared);
+        let work = move || moves.iter().for_each(|task| drop(run(&own, task, is_gentle)));
+        shared.background.run("slots-export", work)
     }
 
     /// Moves slots, and returns when they have moved.
@@ -95,13 +95,13 @@ impl Migrations {
         let Some(ha) = &shared.ha else { return Ok(String::new()) };
         let plan = (slots, ha.view().me.node);
         let task = self.remember(MigrationTask::new(new_name(), MigrationDirection::Import, plan, source));
-        let (shared, name) = (Arc::clone(shared), task.name().to_owned());
+        let (own, name) = (Arc::clone(shared), task.name().to_owned());
         let work = move || {
-            if let Err(why) = ask(&shared, &task) {
+            if let Err(why) = ask(&own, &task) {
                 task.fail(MigrationState::Failed, &why);
             }
         };
-        std::thread::Builder::new().name("slots".into()).spawn(work).map(|_| name)
+        shared.background.run("slots-fetch", work).map(|()| name)
     }
 
     /// Returns the import task of this name and marks it as moving. Creates it unless it was requested on this node.

@@ -46,6 +46,13 @@ pub enum SlotOwnership {
     Others,
 }
 
+impl SlotOwnership {
+    /// Returns the kind of the jobs that wait for such slots. Those for other shards' slots depend on their owners' jobs.
+    pub fn job_kind(self) -> &'static str {
+        if self == SlotOwnership::Own { "slots-give" } else { "slots-take" }
+    }
+}
+
 /// Queue of the slot migrations that cluster tools have requested at this node.
 #[derive(Default)]
 pub struct SlotMoveQueue {
@@ -136,9 +143,8 @@ impl SlotMoveQueue {
         let mut state = lane.state.lock();
         state.outcome()?;
         if !state.is_running {
-            let shared = Arc::clone(shared);
-            let thread =
-                std::thread::Builder::new().name("slots".into()).spawn(move || run(&shared, ownership));
+            let own = Arc::clone(shared);
+            let thread = shared.background.run("slots-queue", move || run(&own, ownership));
             thread.map_err(|error| format!("could not start a thread: {error}"))?;
             (state.is_running, state.pace) = (true, AHEAD);
         }

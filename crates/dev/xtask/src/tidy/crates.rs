@@ -10,6 +10,7 @@ use serde_json::Value;
 const ALLOWED: &[(&str, &[&str])] = &[
     ("redoubt-resp", &[]),
     ("redoubt-locks", &[]),
+    ("redoubt-threads", &[]),
     ("redoubt-budget", &[]),
     ("redoubt-datatype", &[]),
     ("redoubt-json", &["redoubt-budget", "redoubt-datatype"]),
@@ -104,8 +105,8 @@ fn may_use_with_types(name: &str, dependency: &str, ours: &[&str], types: &[&str
 }
 
 fn may_use(name: &str, dependency: &str, ours: &[&str]) -> bool {
-    // Decision 0043.
-    if dependency == "redoubt-locks" {
+    // Decisions 0043 and 0044.
+    if ["redoubt-locks", "redoubt-threads"].contains(&dependency) {
         return true;
     }
     if PURE.contains(&name) && IMPURE_PACKAGES.contains(&dependency) {

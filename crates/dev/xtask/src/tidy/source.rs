@@ -1,4 +1,4 @@
-//! Rules about one Rust file: its first line, its length, the length of its functions, `unsafe`, locks, unfinished code.
+//! Rules about one Rust file: its first line, its length, the length of its functions, `unsafe`, locks, threads, unfinished code.
 
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
@@ -54,6 +54,9 @@ const UNSAFE_ALLOWED: &[&str] = &[
 /// Sources below `crates/` that may use locks whose order is not checked: the check itself, and tools.
 const UNCHECKED_LOCKS_ALLOWED: &[&str] =
     &["crates/base/locks/", "crates/redoubt/src/migrate/", "crates/dev/xtask/"];
+
+/// The only file that starts threads.
+const THREADS: &str = "crates/base/threads/src/lib.rs";
 
 /// Folders with shared state, where a struct's fields must be all visible to other modules or all private.
 const GUARDED: &[&str] = &[
@@ -155,12 +158,29 @@ impl SourceChecker<'_> {
         }
     }
 
+    /// Refuses a path that starts a thread, in code that ships.
+    fn thread_start(&mut self, path: &[&syn::Ident]) {
+        let starts = match path {
+            [.., last] if *last == "spawn_blocking" || *last == "new_multi_thread" => true,
+            [.., of, last] if *last == "spawn" => *of == "thread" || *of == "scope",
+            _ => path.windows(2).any(|pair| pair[0] == "thread" && pair[1] == "Builder"),
+        };
+        let ships = self.name.starts_with("crates/")
+            && self.name.contains("/src/")
+            && !self.name.starts_with("crates/dev/")
+            && !self.name.contains("test");
+        if starts && ships && self.name != THREADS {
+            self.add(path[0].span().start().line, "start threads through `redoubt_threads`");
+        }
+    }
+
     fn import(&mut self, prefix: &[&syn::Ident], tree: &UseTree) {
         match tree {
             UseTree::Path(path) => self.import(&[prefix, &[&path.ident]].concat(), &path.tree),
             UseTree::Group(group) => group.items.iter().for_each(|item| self.import(prefix, item)),
             UseTree::Name(syn::UseName { ident }) | UseTree::Rename(syn::UseRename { ident, .. }) => {
                 self.lock(&[prefix, &[ident]].concat());
+                self.thread_start(&[prefix, &[ident]].concat());
             }
             UseTree::Glob(_) => {}
         }
@@ -240,8 +260,17 @@ impl<'ast> Visit<'ast> for SourceChecker<'_> {
     }
 
     fn visit_path(&mut self, path: &'ast syn::Path) {
-        self.lock(&Vec::from_iter(path.segments.iter().map(|segment| &segment.ident)));
+        let idents = Vec::from_iter(path.segments.iter().map(|segment| &segment.ident));
+        self.lock(&idents);
+        self.thread_start(&idents);
         visit::visit_path(self, path);
+    }
+
+    fn visit_expr_method_call(&mut self, call: &'ast syn::ExprMethodCall) {
+        let receiver =
+            if let Expr::Path(receiver) = &*call.receiver { receiver.path.get_ident() } else { None };
+        self.thread_start(&Vec::from_iter(receiver.into_iter().chain([&call.method])));
+        visit::visit_expr_method_call(self, call);
     }
 
     fn visit_macro(&mut self, item: &'ast Macro) {
@@ -316,6 +345,21 @@ mod tests {
             assert_eq!(check(name, &text("Some")).len(), offences, "{fields}");
             assert!(check(name, &text("Core")).is_empty());
             assert!(check("crates/control/ha/src/a.rs", &text("Some")).is_empty());
+        }
+    }
+
+    #[test]
+    fn threads_are_started_in_one_module() {
+        for start in [
+            "std::thread::spawn(g)",
+            "thread::Builder::new()",
+            "scope.spawn(g)",
+            "runtime.spawn_blocking(g)",
+            "use std::thread::{spawn}",
+        ] {
+            let text = format!("//! P.\nfn f() {{ {start}; }}");
+            assert_eq!(check("crates/server/src/a.rs", &text).len(), 1, "{start}");
+            assert!(check(THREADS, &text).is_empty());
         }
     }
 }

@@ -86,7 +86,7 @@ impl AofWriter {
         size: u64,
     ) -> io::Result<AofWriter> {
         let (syncs, jobs) = channel::<FsyncJob>();
-        std::thread::Builder::new().name("aof-sync".into()).spawn(move || {
+        redoubt_threads::spawn("aof-sync", move || {
             for job in jobs {
                 // The writer may have gone.
                 let _ = job.done.send(job.file.sync());
@@ -124,7 +124,7 @@ impl AofWriter {
         let vital = VitalThread::new(&self.shared, "the thread that writes the append-only file");
         let writer = Arc::new(Mutex::new(self));
         let shared = Arc::clone(&writer);
-        let thread = std::thread::Builder::new().name("aof".into()).spawn(move || {
+        let thread = redoubt_threads::spawn("aof", move || {
             let _vital = vital;
             while !turn(&shared, &queue) {}
             shared.lock().end();

@@ -173,7 +173,7 @@ impl Snapshots {
         };
         let job = Arc::new(Mutex::new(Some(SnapshotJob { format, aux: Box::new(aux), targets })));
         let (theirs, of_thread) = (Arc::clone(shared), Arc::clone(&job));
-        let spawned = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
+        let spawned = redoubt_threads::spawn("snapshot", move || {
             let _over = SnapshotGuard(&theirs.snapshots);
             if let Some(job) = of_thread.lock().take() {
                 run::run(&theirs, job);

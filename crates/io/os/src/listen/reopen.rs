@@ -125,7 +125,7 @@ pub fn listen_again(
         // Nobody may wait any more.
         let _ = found.send(ListenAddresses::look_up(&values));
     };
-    std::thread::Builder::new().name("look-up".into()).spawn(look_up)?;
+    redoubt_threads::spawn("look-up", look_up)?;
     let addresses =
         addresses.recv_timeout(timeout).map_err(|_| late("looking up a name of 'bind'", timeout))??;
     rebind(control, addresses, timeout)

@@ -397,7 +397,7 @@ impl Relay for LogRelay {
         if self.state.outside().is_some() && replication.outside.has_records.swap(false, Relaxed) {
             return log.append_frames(&without_records(bytes), Some(db));
         }
-        match replication.deployment.take_said() {
+        match replication.deployment.take_record_epoch() {
             Some(epoch) => {
                 replication.history.lock().begin_epoch(log.end());
                 log.append_epoch(bytes, Some(db), epoch)

@@ -180,9 +180,9 @@ impl<'p> DecodePool<'p> {
         let worker = |number: usize| {
             let (jobs, inbox) = sync_channel(BLOCKS_WAITING);
             let failed = Arc::clone(&failed);
-            let thread = std::thread::Builder::new()
-                .name(format!("load-{number}"))
-                .spawn_scoped(scope, move || work(insert, &inbox, &failed))?;
+            let thread = redoubt_threads::spawn_scoped(&format!("load-{number}"), scope, move || {
+                work(insert, &inbox, &failed)
+            })?;
             Ok(DecodeWorker { jobs, keys: Vec::new(), thread })
         };
         let workers = (0..threads).map(worker).collect::<Result<_, _>>().map_err(LoadError::Thread)?;

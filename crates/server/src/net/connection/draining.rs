@@ -124,7 +124,7 @@ impl ClientConnection {
     fn request_progress(&mut self) -> RequestProgress {
         let forwarder = self.forwarder.as_ref().filter(|forwarder| !forwarder.is_idle());
         let is_blocked = forwarder.is_some_and(|forwarder| forwarder.is_blocked());
-        if is_blocked || self.session.is_parked() || self.session.waits_for_word() {
+        if is_blocked || self.session.is_parked() || self.session.awaits_notification() {
             RequestProgress::Blocked
         } else if forwarder.is_some() || self.session.awaits_job() {
             RequestProgress::Running

@@ -220,7 +220,8 @@ impl ClientConnection {
     /// Updates the client's `BLOCKED` flag: set while its command is blocked on the primary or on this node.
     pub(super) fn show_blocked(&self) {
         let Some(forwarder) = &self.forwarder else { return };
-        let blocked = self.session.is_parked() || self.session.waits_for_word() || forwarder.is_blocked();
+        let blocked =
+            self.session.is_parked() || self.session.awaits_notification() || forwarder.is_blocked();
         if self.client.has(flag::BLOCKED) != blocked {
             self.client.set(flag::BLOCKED, blocked);
         }

@@ -21,7 +21,7 @@ impl ClientConnection {
                     self.session.demoted(&mut self.worker.local.borrow_mut(), &mut self.replies.output);
                     self.closing = true;
                 }
-                Mail::Demoted if self.session.waits_for_word() => {
+                Mail::Demoted if self.session.awaits_notification() => {
                     self.look_at_wait(true, Some(&DEMOTED.to_string()));
                     self.closing = true;
                 }

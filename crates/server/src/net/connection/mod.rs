@@ -231,8 +231,8 @@ impl ClientConnection {
     }
 
     /// True if so many bytes are unanswered that forwarding pauses.
-    fn is_choked(&self) -> bool {
-        self.forwarder.as_deref().is_some_and(Forwarder::is_choked)
+    fn is_backlogged(&self) -> bool {
+        self.forwarder.as_deref().is_some_and(Forwarder::is_backlogged)
     }
 
     /// True if requests are paused until the client reads some replies. Requests sent before it closed its side always
@@ -246,7 +246,7 @@ impl ClientConnection {
 
     /// True if new requests can be neither run nor forwarded at once.
     fn is_behind(&self) -> bool {
-        self.replies.output.pending() >= OUTPUT_PAUSE_BYTES || self.is_choked()
+        self.replies.output.pending() >= OUTPUT_PAUSE_BYTES || self.is_backlogged()
     }
 
     fn may_read(&self) -> bool {
@@ -391,7 +391,7 @@ impl ClientConnection {
     /// Moves the next read-ahead piece into the request buffer, to complete a partial request. Returns false if there is
     /// none or forwarding is paused.
     fn read_on(&mut self) -> bool {
-        !self.is_choked() && self.requests.read_on()
+        !self.is_backlogged() && self.requests.read_on()
     }
 
     /// Yields, so that the worker's other connections run their requests before this one writes its replies.
@@ -539,7 +539,7 @@ impl ClientConnection {
         if self.session.is_parked() {
             return self.session.timed_out(&mut self.worker.local.borrow_mut(), &mut self.replies.output);
         }
-        if self.session.waits_for_word() {
+        if self.session.awaits_notification() {
             self.look_at_wait(false, None);
             return true;
         }

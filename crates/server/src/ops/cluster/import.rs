@@ -12,7 +12,7 @@ use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::slot_move::SlotMove;
 use redoubt_ha::{Epoch, ShardId};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Timeout for this node to apply a committed entry.
 const TAKE_OVER: Duration = Duration::from_secs(3);
@@ -53,7 +53,7 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
         return Ok(RunStatus::Done);
     }
     Ok(call.session.wait_for("slots", move || {
-        if !within_take_over(|| !is_handing_over(&shared, slots)) {
+        if !shared.ha.as_ref().is_some_and(|ha| ha.wait_for(TAKE_OVER, || !is_handing_over(&shared, slots))) {
             return Err(CommandError::text("ERR this node has not finished giving some of the slots away"));
         }
         if replaces {
@@ -69,18 +69,6 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
 /// back before, they would move again without their keys.
 fn is_handing_over(shared: &Shared, (first, last): SlotBounds) -> bool {
     shared.slots.as_ref().is_some_and(|slots| (first..=last).any(|slot| slots.is_held(slot)))
-}
-
-/// Waits for a condition, and returns false if it does not hold within `TAKE_OVER`.
-fn within_take_over(holds: impl Fn() -> bool) -> bool {
-    let end = Instant::now() + TAKE_OVER;
-    while !holds() {
-        if Instant::now() > end {
-            return false;
-        }
-        std::thread::sleep(Duration::from_micros(200));
-    }
-    true
 }
 
 /// Parses the name of a migration and all its slot ranges. Earlier versions send neither: then returns a new name and
@@ -158,7 +146,7 @@ pub(in crate::ops) fn end(call: &mut ServerCall<'_, '_>, at: usize, is_void: boo
             let own_shard = view.topology.shard_of(view.me.node).map(|(id, _)| id);
             own_shard.is_some() && view.topology.owner_of(first) == own_shard
         };
-        within_take_over(|| is_ours(&ha.view()))
+        ha.wait_for(TAKE_OVER, || is_ours(&ha.view()))
             .then_some(())
             .ok_or(CommandError::text("ERR this node does not own the slots"))
     }))

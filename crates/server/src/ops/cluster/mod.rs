@@ -59,7 +59,7 @@ fn describe(call: &mut ServerCall<'_, '_>, view: &View, op: ClusterOp) -> OpResu
     // Tools look at the nodes when they have changed who has which slots, and are to find that done.
     let is_due = op == ClusterOp::Nodes && call.session.job_done().is_none() && call.batch.ctx.may_block;
     if is_due && are_slots_moving(&shared) {
-        return Ok(call.session.wait_for("cluster", move || {
+        return Ok(call.session.wait_for("slots-settle", move || {
             shared.jobs.queue().settle();
             let settled = |_: &View| !shared.ha.as_ref().is_some_and(Ha::is_claiming);
             // What is not known by then is told as it is.

@@ -76,7 +76,7 @@ pub(in crate::ops) fn hand_over(call: &mut ServerCall<'_, '_>, slot: u16, to: No
         call.reply().ok();
         return Ok(RunStatus::Done);
     };
-    Ok(call
-        .session
-        .wait_for("cluster", move || shared.jobs.queue().wait_for(ownership, slot).map_err(failed)))
+    Ok(call.session.wait_for(ownership.job_kind(), move || {
+        shared.jobs.queue().wait_for(ownership, slot).map_err(failed)
+    }))
 }

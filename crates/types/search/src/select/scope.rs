@@ -87,7 +87,7 @@ impl SearchRun<'_> {
         };
         std::thread::scope(|scope| {
             // If the system has no thread to give, the others do its share.
-            let spawn = |_| std::thread::Builder::new().name("search".into()).spawn_scoped(scope, work).ok();
+            let spawn = |_| redoubt_threads::spawn_scoped("search", scope, work).ok();
             let helpers: Vec<_> =
                 (1..self.scope.threads.min((total_ns / THREAD_NS) as usize)).filter_map(spawn).collect();
             let others = helpers

@@ -13,8 +13,8 @@ use crate::data::memory::{self, purge, switch_thread_cache};
 use effort::PageUse;
 use redoubt_store::{DefragPass, Txn};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
 
 /// Time after a pass that has found little to move, unless the waste grows by a quarter.
 const REST: Duration = Duration::from_secs(60);
@@ -23,20 +23,20 @@ const REST: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub struct Defragmenter {
     /// Returns the bytes that it has moved, if it has looked at all values.
-    thread: Option<JoinHandle<Option<u64>>>,
+    pass: Option<oneshot::Receiver<Option<u64>>>,
     /// The end of the last pass and the waste that it left, if it found little to move.
     in_vain: Option<(Instant, u64)>,
 }
 
 impl Defragmenter {
-    /// Starts the thread if the allocator's last figures ask for it. Returns true if it has, so that pages are about to be given back.
-    pub fn look(&mut self, core: &Arc<Core>) -> bool {
+    /// Starts a pass if the allocator's last figures ask for it. Returns true if it has, so that pages are about to be given back.
+    pub fn start_if_due(&mut self, core: &Arc<Core>) -> bool {
         let values = core.values();
-        let is_running = self.thread.as_ref().is_some_and(|thread| !thread.is_finished());
+        let is_running = core.background.is_busy("defrag");
         if is_running || !values.defrag.is_on || !memory::is_measured() || core.loading.is_on() {
             return false;
         }
-        if let Some(moved) = self.thread.take().and_then(|thread| thread.join().ok()?) {
+        if let Some(moved) = self.pass.take().and_then(|mut pass| pass.try_recv().ok()?) {
             core.memory.measured();
             let waste = page_use().waste();
             self.in_vain = (moved < waste / 4).then(|| (Instant::now(), waste));
@@ -47,15 +47,14 @@ impl Defragmenter {
         if effort.is_none() && !pages.needs_purge(&values.defrag, values.maxmemory) {
             return false;
         }
-        let core = Arc::clone(core);
+        let own = Arc::clone(core);
         let work = move || {
-            let _vital = VitalThread::new(&core, "the thread that defragments memory");
-            let moved = effort.and_then(|effort| run_pass(&core, effort));
+            let _vital = VitalThread::new(&own, "the thread that defragments memory");
+            let moved = effort.and_then(|effort| run_pass(&own, effort));
             purge();
             moved
         };
-        let started = std::thread::Builder::new().name("defrag".into()).spawn(work);
-        self.thread = started.inspect_err(|error| tracing::error!("could not start a thread: {error}")).ok();
+        self.pass = Some(core.in_background("defrag", work));
         true
     }
 }
