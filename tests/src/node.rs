@@ -99,6 +99,13 @@ impl TestNode {
         self.spawn(command);
     }
 
+    /// Starts the node so that its deployment can go back to the released version.
+    pub fn start_with_format_1(&mut self) {
+        self.set("ha-control-format", "1");
+        self.start();
+        self.unset("ha-control-format");
+    }
+
     /// Starts another program this once, such as an earlier version.
     ///
     /// # Panics

@@ -218,7 +218,8 @@ fn only_the_last_connection_fills_a_slot() {
     };
     let begin = |client: &mut TestClient| {
         client.run("DEBUG MARK-INTERNAL-CLIENT");
-        let ask = |shard: u8| format!("REPLCONF redoubt-slots {id} {shard} 1 3300 3300 {} 1", 1 - shard);
+        let ask =
+            |shard: u8| format!("REPLCONF redoubt-slot-stream {id} {shard} 1 3300 3300 {} 1", 1 - shard);
         (0..2).any(|shard| client.line(&ask(shard)) == ok())
     };
     let restore = |client: &mut TestClient| client.call(&[&b"RESTORE"[..], b"b", b"0", &value, b"REPLACE"]);
@@ -502,7 +503,7 @@ fn blocked_consumers_get_each_job_once_while_their_slot_moves() {
     assert!(jobs.iter().copied().eq(0..300), "{jobs:?}");
 }
 
-/// `REDOUBT_RELEASED` names the server of an earlier version, which compares no digests.
+/// `REDOUBT_RELEASED` names the server of an earlier version.
 #[test]
 fn slots_move_to_and_from_a_released_node() {
     let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };

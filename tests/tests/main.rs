@@ -29,6 +29,7 @@ mod cluster_slots;
 mod cluster_tools;
 mod command_table;
 mod concurrency;
+mod control_format;
 mod copies;
 mod coverage;
 mod current_redis;

@@ -213,21 +213,20 @@ fn a_stolen_disk_admits_no_node_after_forget() {
 
 /// `REDOUBT_RELEASED` names the server of an earlier version.
 #[test]
-fn released_nodes_get_through_an_upgrade_and_back_and_the_shared_key_ends() {
+fn released_nodes_get_through_an_upgrade_and_back() {
     let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
     let mut all = prepare("old");
     all.nodes[..3].iter_mut().for_each(|node| node.start_program(Path::new(&released)));
     add_admin(&all, "old");
     run(&all.nodes[0], &["ACL", "SETUSER", "app", "on", ">pw", "~*", "+@read", "+@write"]);
     run(&all.nodes[0], &["CONFIG", "SET", "requirepass", "new"]);
-    let released_has_keys = field(&all.nodes[0], "ha_shared_key").is_some();
-    let mut replace = |number: usize, is_new: bool, has_shared_key: &str| {
+    let mut replace = |number: usize, is_new: bool| {
         let node = &mut all.nodes[number];
         node.signal("TERM");
         until("the node has ended", || node.has_ended());
         set_password(node, "new");
         if is_new {
-            node.start()
+            node.start_with_format_1()
         } else {
             node.start_program(Path::new(&released))
         }
@@ -239,14 +238,9 @@ fn released_nodes_get_through_an_upgrade_and_back_and_the_shared_key_ends() {
             }
             run(&all.nodes[0], &["FAILOVER"]);
         }
-        let mut upgraded = all.nodes[..3].iter().filter(|node| field(node, "ha_shared_key").is_some());
-        let agrees = |node| field(node, "ha_shared_key").as_deref() == Some(has_shared_key);
-        assert!(upgraded.all(agrees), "after node {number} was replaced");
     };
-    for (number, is_new, has_shared_key) in
-        [(0, true, "1"), (1, true, "1"), (2, true, "0"), (1, false, "1"), (1, true, "0")]
-    {
-        replace(number, is_new, if released_has_keys { "0" } else { has_shared_key });
+    for (number, is_new) in [(0, true), (1, true), (2, true), (1, false), (1, true)] {
+        replace(number, is_new);
     }
     assert_eq!(admin(&all.nodes[0]).unwrap().line("GET count").text(), "45");
     assert_refused(&mut all, 3, &[0, 1, 2]);

@@ -52,20 +52,14 @@ fn a_witness_passes_a_failover_on_and_never_goes_on_alone() {
 }
 
 #[test]
-fn a_witness_waits_until_the_servers_are_upgraded() {
+fn a_witness_joins_released_servers_and_stays_through_their_upgrade() {
     let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
     let mut deployment = TestDeployment::new(3, &[("ha-bootstrap-expect", "2")]);
     deployment.nodes[..WITNESS].iter_mut().for_each(|node| node.start_program(&released));
     deployment.wait_ready();
     deployment.nodes[WITNESS].set("ha-witness", "yes");
     deployment.nodes[WITNESS].start();
-    if deployment.nodes[0].client().line("CONFIG GET ha-witness").list().is_empty() {
-        until("it says why it waits", || deployment.nodes[WITNESS].log().contains("Upgrade it first"));
-        assert_eq!(field(&deployment.nodes[0], "ha", "ha_members"), "2");
-    } else {
-        // That version has witnesses already.
-        settle(&deployment);
-    }
+    settle(&deployment);
     deployment.nodes[..WITNESS].iter_mut().for_each(TestNode::kill);
     deployment.nodes[..WITNESS].iter_mut().for_each(TestNode::start);
     settle(&deployment);

@@ -1,7 +1,9 @@
 //! Changes of the settings that all nodes of a deployment have in common. They block the thread of their caller.
 
-use crate::ha::{FOLLOW, FOLLOW_REPEATED, Request};
+use crate::ha::{FOLLOW, Request};
 use crate::{Shared, other_nodes};
+use redoubt_ha::Fact;
+use redoubt_ha::entry::TopologyEntry;
 use std::sync::Arc;
 
 /// Commits these settings through Raft. Returns when they hold on all nodes that answer.
@@ -19,8 +21,7 @@ pub fn agree(shared: &Arc<Shared>, settings: Vec<(String, String)>) -> Result<()
     if source.as_ref().is_some_and(String::is_empty) {
         await_copies(shared);
     } else if source.is_some() && source.as_ref() == ha.view().topology.settings.get(FOLLOW) {
-        let (name, value) = (FOLLOW_REPEATED.to_owned(), Some(redoubt_clock::unix_ms().to_string()));
-        ha.request_blocking(|done| Request::Set { name, value, done })?;
+        ha.decide(&TopologyEntry::Fact(Fact::FollowRepeated(redoubt_clock::unix_ms())))?;
     }
     for (name, value) in &settings {
         let (name, value) = (name.clone(), Some(value.clone()));

@@ -29,9 +29,6 @@ const UNANSWERED_MAX: usize = 4 * 1024 * 1024;
 /// Most connections that are kept for later calls.
 const IDLE_MAX: usize = 64;
 
-/// Parts of the answers of a node that does not know a command between nodes.
-pub(crate) const UNKNOWN: [&str; 2] = ["Unrecognized REPLCONF option", "unknown version or verb"];
-
 /// A blocking, pipelined connection to another node, with its buffers. Carries migrating slots, and questions to other nodes.
 pub(crate) struct BlockingLink {
     stream: PeerSocket,
@@ -45,10 +42,6 @@ pub(crate) struct BlockingLink {
     pings: VecDeque<usize>,
     /// Bytes since the last PING.
     unpinged: usize,
-    /// Version of the commands between nodes.
-    protocol: u8,
-    /// True if the other node compares digests, once it has been asked.
-    compares: Option<bool>,
     renames: Option<Renames>,
 }
 
@@ -79,7 +72,6 @@ impl BlockingLink {
         stream.set_write_timeout(Some(TIMEOUT))?;
         let stream = PeerSocket::new(stream, shared.tls.to_nodes())?;
         let (out, input, scanner, pings) = (Vec::new(), Vec::new(), ReplyScanner::default(), VecDeque::new());
-        let protocol = shared.replication.node_protocol();
         let mut link = BlockingLink {
             stream,
             out,
@@ -88,8 +80,6 @@ impl BlockingLink {
             scanner,
             pings,
             unpinged: 0,
-            protocol,
-            compares: None,
             renames: shared.renamed.clone(),
         };
         if let Some(NodeCredentials { user, password }) = login {
@@ -113,23 +103,12 @@ impl BlockingLink {
 
     /// Adds a command between nodes to what is sent next.
     pub(crate) fn add_node_command(&mut self, command: NodeCommand, arguments: &[&[u8]]) {
-        self.push(&command.request(self.protocol, arguments));
+        self.push(&command.request(arguments));
     }
 
     /// Runs a command between nodes, after everything before.
     pub(crate) fn call_node(&mut self, command: NodeCommand, arguments: &[&[u8]]) -> io::Result<()> {
-        self.call(&command.request(self.protocol, arguments))
-    }
-
-    /// Returns whether the other node, which is being filled, is of a version that compares digests.
-    pub(crate) fn compares(&mut self) -> io::Result<bool> {
-        if self.compares.is_none() {
-            let answer = self.call_node(NodeCommand::SlotsDigest, &[b"0", b"0", b"0"]);
-            let is_unknown = |error: &io::Error| UNKNOWN.iter().any(|text| error.to_string().contains(text));
-            self.compares = Some(answer.is_ok());
-            answer.or_else(|error| if is_unknown(&error) { self.settle() } else { Err(error) })?;
-        }
-        Ok(self.compares == Some(true))
+        self.call(&command.request(arguments))
     }
 
     /// Gives the other node as much more time for its answers as this many bytes would take.

@@ -57,13 +57,6 @@ impl ForwardingState {
         routing_of(client, values) == Routing::Forward && !self.is_forwarded
     }
 
-    /// True if the client may send the commands that exist for nodes. Nodes of earlier versions may log in with
-    /// `masterauth`, so while the deployment has any, a user who may do everything counts too.
-    pub fn has_node_rights(&self, shared: &Shared, session: &Session) -> bool {
-        let may_do_all = || session.user().is_none_or(|user| user.may_do_all());
-        self.is_node || (shared.replication.nodes().has_shared_key() && may_do_all())
-    }
-
     /// Marks this connection as one on which another node forwards a client, and counts it.
     pub fn begin_forwarded(&mut self, client: &Client, shared: &Shared) {
         client.set(flag::FORWARDED, true);

@@ -33,8 +33,9 @@ pub fn print(shared: &Shared, page: &mut InfoPage) {
             page.field("ha_follows_offset", offset);
         }
     }
-    page.field("ha_node_protocol", shared.replication.node_protocol());
-    page.field("ha_shared_key", u8::from(shared.replication.nodes().has_shared_key()));
+    page.field("ha_node_protocol", redoubt_replication::NodeCommand::VERSION);
+    page.field("ha_control_format", view.topology.format.0);
+    page.field("ha_shared_key", u8::from(view.topology.shared_key.is_some()));
     page.field("ha_majority", u8::from(!view.is_cut_off));
     page.field("ha_ready", u8::from(ha.readiness().is_ok()));
     let measures = ha.measures.lock().clone();

@@ -58,7 +58,7 @@ pub(crate) fn renamed<'s>(shared: &'s Shared, name: &'static [u8]) -> &'s [u8] {
 /// Adds a command between nodes whose first argument is the id of the deployment.
 pub(crate) fn add_request(out: &mut Vec<u8>, shared: &Shared, command: NodeCommand, more: &[&[u8]]) {
     let id = format!("{:032x}", shared.ha.as_ref().and_then(|ha| ha.view().cluster).unwrap_or_default());
-    let mut words = command.request(shared.replication.node_protocol(), &[&[id.as_bytes()], more].concat());
+    let mut words = command.request(&[&[id.as_bytes()], more].concat());
     words[0] = renamed(shared, b"REPLCONF");
     write_request(out, &words);
 }

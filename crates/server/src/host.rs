@@ -88,8 +88,8 @@ impl Host for ClientState {
         redoubt_durability::snapshot::emptied(&self.shared);
     }
 
-    fn has_node_rights(&self, session: &Session) -> bool {
-        self.forwarding.has_node_rights(&self.shared, session)
+    fn has_node_rights(&self, _: &Session) -> bool {
+        self.forwarding.is_node
     }
 
     fn shards(&self) -> Option<Arc<dyn ShardCaller>> {

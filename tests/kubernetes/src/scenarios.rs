@@ -138,7 +138,9 @@ fn upgrade(release: &HelmRelease<'_>) -> Result<()> {
     wait()?;
     eventually(|| release.run_client(NAME, "call SET first 1"))?;
     release.under_writer("Upgrade from the released version", || {
-        release.keeping_endpoints(|| release.upgrade("image.tag=test").and_then(|()| wait()))
+        release.keeping_endpoints(|| {
+            release.upgrade("image.tag=test,config=ha-control-format 1").and_then(|()| wait())
+        })
     })?;
     check_service_port(release)?;
     release.under_writer("Rollback to the released version", || {

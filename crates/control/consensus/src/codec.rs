@@ -16,8 +16,10 @@ use serde::{Serialize, de::DeserializeOwned};
 /// Bytes in front of a body.
 pub const HEADER: usize = 12;
 
-/// The encoding this module writes, and the only one it reads.
+/// The version of all records but those of the control plane, whose version the deployment chooses.
 pub const VERSION: u8 = 1;
+/// The version of the control plane's records from format 2 on: they have numbered fields.
+pub(crate) const NUMBERED: u8 = 2;
 
 const MAGIC: u8 = 0xa7;
 
@@ -156,6 +158,14 @@ fn crc(header: &[u8], body: &[u8]) -> u32 {
 /// # Errors
 /// When it is longer than its kind may be.
 pub fn encode<T: Serialize + ?Sized>(kind: RecordKind, value: &T) -> Result<Vec<u8>, CodecError> {
+    encode_as(VERSION, kind, value)
+}
+
+pub(crate) fn encode_as<T: Serialize + ?Sized>(
+    version: u8,
+    kind: RecordKind,
+    value: &T,
+) -> Result<Vec<u8>, CodecError> {
     let mut bytes = vec![0; HEADER];
     if let Err(error) = options(kind).serialize_into(&mut bytes, value) {
         return Err(match *error {
@@ -166,7 +176,7 @@ pub fn encode<T: Serialize + ?Sized>(kind: RecordKind, value: &T) -> Result<Vec<
             other => CodecError::Malformed(other.to_string()),
         });
     }
-    fill_header(kind, &mut bytes);
+    fill_header(version, kind, &mut bytes);
     Ok(bytes)
 }
 
@@ -180,14 +190,14 @@ pub fn seal(kind: RecordKind, body: &[u8]) -> Result<Vec<u8>, CodecError> {
     }
     let mut bytes = vec![0; HEADER];
     bytes.extend_from_slice(body);
-    fill_header(kind, &mut bytes);
+    fill_header(VERSION, kind, &mut bytes);
     Ok(bytes)
 }
 
-fn fill_header(kind: RecordKind, bytes: &mut [u8]) {
+fn fill_header(version: u8, kind: RecordKind, bytes: &mut [u8]) {
     let (header, body) = bytes.split_at_mut(HEADER);
     let length = u32::try_from(body.len()).expect("limits are below 4 GiB");
-    (header[0], header[1]) = (MAGIC, VERSION);
+    (header[0], header[1]) = (MAGIC, version);
     header[2..4].copy_from_slice(&(kind as u16).to_le_bytes());
     header[4..8].copy_from_slice(&length.to_le_bytes());
     let crc = crc(header, body);
@@ -200,10 +210,14 @@ fn fill_header(kind: RecordKind, bytes: &mut [u8]) {
 /// # Errors
 /// When it is no envelope of this version and kind, or announces more than the limit.
 pub fn body_length(kind: RecordKind, header: &[u8; HEADER]) -> Result<usize, CodecError> {
+    body_length_as(VERSION, kind, header)
+}
+
+fn body_length_as(version: u8, kind: RecordKind, header: &[u8; HEADER]) -> Result<usize, CodecError> {
     if header[0] != MAGIC {
         return Err(CodecError::Magic(header[0]));
     }
-    if header[1] != VERSION {
+    if header[1] != version {
         return Err(CodecError::Version(header[1]));
     }
     let found = u16::from_le_bytes([header[2], header[3]]);
@@ -222,10 +236,18 @@ pub fn body_length(kind: RecordKind, header: &[u8; HEADER]) -> Result<usize, Cod
 /// # Errors
 /// When the envelope is cut, damaged, of another version or kind, or its body is not such a value.
 pub fn decode<T: DeserializeOwned>(kind: RecordKind, bytes: &[u8]) -> Result<T, CodecError> {
+    decode_as(VERSION, kind, bytes)
+}
+
+pub(crate) fn decode_as<T: DeserializeOwned>(
+    version: u8,
+    kind: RecordKind,
+    bytes: &[u8],
+) -> Result<T, CodecError> {
     let Some((header, body)) = bytes.split_first_chunk::<HEADER>() else {
         return Err(CodecError::Short { expected: HEADER, found: bytes.len() });
     };
-    let length = body_length(kind, header)?;
+    let length = body_length_as(version, kind, header)?;
     if body.len() < length {
         return Err(CodecError::Short { expected: HEADER + length, found: bytes.len() });
     }

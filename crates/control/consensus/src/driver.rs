@@ -9,6 +9,7 @@ use super::settings::{Settings, StartError};
 use super::standing::Standing;
 use super::storage::{Applied, RaftStore};
 use super::types::{EncodedOutcome, Facts, Proposal};
+use redoubt_ha::ControlFormat;
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -92,7 +93,8 @@ impl<F: Facts> Driver<F> {
         settings: Settings,
         encryption: Arc<dyn Encryption>,
     ) -> Result<(Driver<F>, Inbox<F>), StartError> {
-        let nothing = F::nothing().and_then(|entry| Proposal::new(&entry).ok());
+        let nothing =
+            F::nothing().and_then(|entry| F::encode_entry(&entry, ControlFormat::V1).ok()).map(Proposal);
         let (node, control, standing) = Node::start(store.parts, settings, encryption, nothing).await?;
         let driver = Driver { node: Arc::new(node), facts: PhantomData };
         Ok((driver, Inbox { applied: store.applied, control, standing }))
@@ -103,7 +105,7 @@ impl<F: Facts> Driver<F> {
     /// # Errors
     /// Returns why there is no outcome.
     pub async fn propose(&self, entry: &F::Entry) -> Result<(u64, F::Outcome), ProposeError> {
-        let proposal = Proposal::new(entry).map_err(failed)?;
+        let proposal = Proposal(F::encode_entry(entry, self.net.format()).map_err(failed)?);
         outcome::<F>(self.propose_here(proposal).await?)
     }
 
@@ -112,7 +114,7 @@ impl<F: Facts> Driver<F> {
     /// # Errors
     /// Returns why there is no outcome.
     pub async fn propose_anywhere(&self, entry: &F::Entry) -> Result<(u64, F::Outcome), ProposeError> {
-        let proposal = Proposal::new(entry).map_err(failed)?;
+        let proposal = Proposal(F::encode_entry(entry, self.net.format()).map_err(failed)?);
         let proposed = match self.propose_here(proposal.clone()).await {
             Err(ProposeError::NotLeader(Some(leader))) if leader != self.me().node => {
                 self.propose_to(leader, proposal).await

@@ -2,6 +2,7 @@
 //! or bincode.
 //!
 //! - [`codec`]: how everything here becomes bytes, on the disk and between nodes.
+//! - `format`: the versions of the topology, its entries and the control messages.
 //! - `storage`: vote, log, snapshots and the identity of the node in one file. The log is also in memory, and a thread of its own does
 //!   all the writing.
 //! - `network`: connections on a port of their own. Both ends prove a key of their own or a password. Requests of Raft and
@@ -17,9 +18,9 @@ mod clock;
 pub mod codec;
 mod driver;
 mod elections;
-mod facts;
 #[cfg(test)]
 mod fixtures;
+mod format;
 mod group;
 mod members;
 mod network;
@@ -37,6 +38,8 @@ mod ticker;
 mod types;
 
 pub use driver::{Driver, Inbox};
+#[doc(hidden)]
+pub use format::{decode_message, encode_message};
 pub use group::GroupError;
 pub use network::{
     Connection, Connections, Encryption, MemberKeys, NameAnswer, NameCache, Peer, PeerAddresses, PeerAnswer,

@@ -23,6 +23,7 @@ use super::ticker::RaftTicker;
 use super::types::{EncodedOutcome, MemberAddress, Proposal, Types};
 use futures_util::future::BoxFuture;
 use openraft::{Config, Raft, SnapshotPolicy};
+use redoubt_ha::ControlFormat;
 use redoubt_ha::{Incarnation, Latency, NodeId, Process, Timing};
 use redoubt_locks::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -185,12 +186,17 @@ impl Node {
         })
     }
 
+    /// Sets the format that the group has agreed on. Entries are proposed in it, and programs that cannot read it are refused.
+    pub fn set_format(&self, format: ControlFormat) {
+        self.net.format.store(format.0, Relaxed);
+    }
+
     /// Switches between the heartbeats of an idle deployment and the normal ones.
     pub fn set_idle(&self, on: bool) {
         self.is_idle.store(on, Relaxed);
     }
 
-    /// Lets the other voters stand for election before this one does, and refuses released nodes, which would count it as a copy.
+    /// Lets the other voters stand for election before this one does.
     pub fn be_witness(&self) {
         self.net.is_witness.store(true, Relaxed);
     }

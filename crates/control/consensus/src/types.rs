@@ -2,6 +2,7 @@
 //! interprets them.
 
 use super::codec::{self, CodecError, RecordKind};
+use redoubt_ha::ControlFormat;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::fmt;
 
@@ -20,6 +21,26 @@ pub trait Facts: Clone + Default + fmt::Debug + Serialize + DeserializeOwned + S
     fn nothing() -> Option<Self::Entry> {
         None
     }
+
+    /// Encodes the facts for a snapshot.
+    fn to_snapshot(&self) -> Result<Vec<u8>, CodecError> {
+        codec::encode(RecordKind::Facts, self)
+    }
+
+    /// Decodes a snapshot of any format.
+    fn from_snapshot(bytes: &[u8]) -> Result<Self, CodecError> {
+        codec::decode(RecordKind::Facts, bytes)
+    }
+
+    /// Encodes an entry for a group that writes this format.
+    fn encode_entry(entry: &Self::Entry, _format: ControlFormat) -> Result<Vec<u8>, CodecError> {
+        codec::encode(RecordKind::Proposal, entry)
+    }
+
+    /// Decodes an entry of any format.
+    fn decode_entry(bytes: &[u8]) -> Result<Self::Entry, CodecError> {
+        codec::decode(RecordKind::Proposal, bytes)
+    }
 }
 
 /// The address that a Raft member had when it joined. It may have moved since; the handshake establishes identity.
@@ -31,15 +52,12 @@ pub(super) struct MemberAddress {
 
 /// The encoded payload of a Raft entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Proposal(Vec<u8>);
+pub(super) struct Proposal(pub(super) Vec<u8>);
 
+#[cfg(test)]
 impl Proposal {
     pub(super) fn new<E: Serialize>(entry: &E) -> Result<Proposal, CodecError> {
         codec::encode(RecordKind::Proposal, entry).map(Proposal)
-    }
-
-    pub(super) fn entry<E: DeserializeOwned>(&self) -> Result<E, CodecError> {
-        codec::decode(RecordKind::Proposal, &self.0)
     }
 }
 

@@ -83,8 +83,13 @@ mod tests {
             slots: slots.map(|(first, last, id)| SlotAssignment { first, last, shard: ShardId(id) }).into(),
             ..Topology::default()
         };
-        let announcement =
-            Announcement { clients: "a:1".into(), peers: "a:2".into(), zone: String::new(), priority: 1 };
+        let announcement = Announcement {
+            clients: "a:1".into(),
+            peers: "a:2".into(),
+            zone: String::new(),
+            priority: 1,
+            witness: false,
+        };
         let member = TopologyMember { incarnation: Incarnation(1), announcement };
         topology.members = [1, 2, 3].map(|node| (NodeId(node), member.clone())).into();
         assert_eq!(

@@ -4,21 +4,11 @@
 use crate::draining::{DRAIN, DrainPlan, named};
 use crate::entry::{ShardChange, TopologyEntry};
 use crate::event::LeaveReason;
+use crate::fact::Fact;
 use crate::ids::{NodeId, Process, ShardId};
+pub use crate::topology::Departure;
 use crate::topology::{Shard, Topology};
 use std::collections::BTreeSet;
-
-/// Prefix of the entries of `Topology::settings` that mark a node as leaving. The node id follows.
-pub const LEAVING: &str = "leaving ";
-
-/// The reason why a node leaves for good.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Departure {
-    /// There are to be fewer nodes. Its slots move away if too few are left for its shard.
-    Removed,
-    /// The node is about to lose its disk, and an empty node will take its place.
-    Replaced,
-}
 
 /// The next step of a node that leaves.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,37 +21,22 @@ pub enum DepartureStep {
     Propose(TopologyEntry),
 }
 
-impl Departure {
-    fn word(self) -> &'static str {
-        match self {
-            Departure::Removed => "removed",
-            Departure::Replaced => "replaced",
-        }
-    }
-}
-
 /// Returns the entry that marks a node as leaving, or with `None` as staying.
 #[must_use]
 pub fn mark(node: NodeId, departure: Option<Departure>) -> TopologyEntry {
-    let name = format!("{LEAVING}{:016x}", node.0);
-    TopologyEntry::Set { name, value: departure.map(|departure| departure.word().to_owned()) }
+    TopologyEntry::Fact(Fact::Departure(node, departure))
 }
 
 impl Topology {
     /// Returns the nodes that are marked as leaving, members or not.
     pub fn departures(&self) -> impl Iterator<Item = (NodeId, Departure)> {
-        let marks = self.settings.range(LEAVING.to_owned()..);
-        marks.map_while(|(name, value)| {
-            let node = u64::from_str_radix(name.strip_prefix(LEAVING)?, 16).ok()?;
-            let is_removed = value == Departure::Removed.word();
-            Some((NodeId(node), if is_removed { Departure::Removed } else { Departure::Replaced }))
-        })
+        self.departures.iter().map(|(node, departure)| (*node, *departure))
     }
 
     /// Returns the reason why a node leaves, if it is marked.
     #[must_use]
     pub fn departure_of(&self, node: NodeId) -> Option<Departure> {
-        self.departures().find_map(|(marked, departure)| (marked == node).then_some(departure))
+        self.departures.get(&node).copied()
     }
 
     /// Returns the members that the deployment is to do without: those that `cluster-drain` names, and those marked as removed.
@@ -187,7 +162,7 @@ mod tests {
         let mut topology = Topology::default();
         for node in 1..=nodes {
             let (clients, peers, zone) = (String::new(), node.to_string(), String::new());
-            let announcement = Announcement { clients, peers, zone, priority: 100 };
+            let announcement = Announcement { clients, peers, zone, priority: 100, witness: false };
             apply(&mut topology, &TopologyEntry::Announce { process: process(node), announcement });
         }
         let (replicas, slots) = ((1..=nodes).map(NodeId).collect(), vec![(0, 16383)]);

@@ -104,7 +104,7 @@ mod tests {
         let mut apply = |entry: TopologyEntry| topology.apply(&entry, SafetyRules::default()).unwrap();
         for node in 1..=2 * shards {
             let (clients, peers, zone) = (String::new(), format!("p{node}"), String::new());
-            let announcement = Announcement { clients, peers, zone, priority: 100 };
+            let announcement = Announcement { clients, peers, zone, priority: 100, witness: false };
             apply(TopologyEntry::Announce { process: process(node), announcement });
         }
         for number in 0..shards {

@@ -2,12 +2,10 @@
 //! proposed: it says under which mandate, epoch and version it was decided, and is void if they have moved.
 
 use crate::event::{FailoverCause, LeaveReason};
+use crate::fact::Fact;
 use crate::ids::{Epoch, Mandate, NodeId, Process, SetVersion, ShardId};
 use crate::rules::{SafetyRule, SafetyRules};
-use crate::topology::{
-    Announcement, MandateHolder, SEARCH_INDEXES, SHARDS, Shard, SlotAssignment, Topology, TopologyMember,
-    split_version,
-};
+use crate::topology::{Announcement, MandateHolder, SHARDS, Shard, SlotAssignment, Topology, TopologyMember};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -91,6 +89,8 @@ pub enum TopologyEntry {
         /// The shard whose copy it is to hold; the next number that is free: it leads a new one, without slots.
         shard: ShardId,
     },
+    /// One further fact changes.
+    Fact(Fact),
 }
 
 /// A change to one shard that a Raft entry carries, such as a new primary or a change of its in-sync set.
@@ -152,7 +152,7 @@ pub enum TopologyChange {
     Shard(ShardId),
     /// A member is gone.
     Forgotten,
-    /// A setting or a user.
+    /// A setting, a user or a `Fact`.
     Settings,
     /// Owners of slots.
     Slots,
@@ -256,18 +256,13 @@ impl Topology {
             TopologyEntry::Set { name, .. } if name == SHARDS && !self.shards.is_empty() => {
                 Err(VoidReason::NoChange)
             }
-            TopologyEntry::Set { name, value }
-                if name == SEARCH_INDEXES
-                    && split_version(value.as_ref()).0 <= split_version(self.settings.get(name)).0 =>
-            {
-                Err(VoidReason::OldVersion)
-            }
+            TopologyEntry::Fact(fact) => self.set_fact(fact).map(|()| TopologyChange::Settings),
             TopologyEntry::Set { name, value } => {
-                set_or_remove(&mut self.settings, name, value.as_deref());
+                set_or_remove(&mut self.settings, name.clone(), value.clone());
                 Ok(TopologyChange::Settings)
             }
             TopologyEntry::User { name, rules } => {
-                set_or_remove(&mut self.users, name, rules.as_deref());
+                set_or_remove(&mut self.users, name.clone(), rules.clone());
                 Ok(TopologyChange::Settings)
             }
             TopologyEntry::MoveSlots { ranges, from, to, epochs } => {
@@ -276,6 +271,25 @@ impl Topology {
             }
             TopologyEntry::Resettle { process, shard } => self.resettle(*process, *shard),
         }
+    }
+
+    fn set_fact(&mut self, fact: &Fact) -> Result<(), VoidReason> {
+        match fact.clone() {
+            Fact::Nothing => {}
+            Fact::Format(format) if format <= self.format => return Err(VoidReason::NoChange),
+            Fact::Format(format) => self.format = format,
+            Fact::AddKey(node, key) => _ = self.keys.insert((node, key)),
+            Fact::RemoveKey(node, key) => _ = self.keys.remove(&(node, key)),
+            Fact::SharedKey(key) => self.shared_key = key,
+            Fact::Hostname(node, name) => set_or_remove(&mut self.hostnames, node, name),
+            Fact::Departure(node, why) => set_or_remove(&mut self.departures, node, why),
+            Fact::SearchIndexes(new) if new.version <= self.search_indexes.version => {
+                return Err(VoidReason::OldVersion);
+            }
+            Fact::SearchIndexes(new) => self.search_indexes = new,
+            Fact::FollowRepeated(at) => self.follow_repeated = Some(at),
+        }
+        Ok(())
     }
 
     fn check_mandate(&self, mandate: Mandate, rules: SafetyRules) -> Result<(), VoidReason> {
@@ -636,10 +650,10 @@ impl Topology {
     }
 }
 
-fn set_or_remove(map: &mut std::collections::BTreeMap<String, String>, name: &str, value: Option<&str>) {
+fn set_or_remove<K: Ord, V>(map: &mut std::collections::BTreeMap<K, V>, key: K, value: Option<V>) {
     match value {
-        Some(value) => map.insert(name.into(), value.into()),
-        None => map.remove(name),
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
     };
 }
 

@@ -59,8 +59,13 @@ mod tests {
     /// Returns a topology with one node and one shard, after `change`.
     fn changed(change: fn(&mut Shard)) -> Topology {
         let process = Process { node: NodeId(1), incarnation: Incarnation(1) };
-        let announcement =
-            Announcement { clients: "a:1".into(), peers: "a:2".into(), zone: String::new(), priority: 1 };
+        let announcement = Announcement {
+            clients: "a:1".into(),
+            peers: "a:2".into(),
+            zone: String::new(),
+            priority: 1,
+            witness: false,
+        };
         let (mandate, slots) = (Mandate(0), vec![(0, 9)]);
         let create = TopologyEntry::CreateShard {
             mandate,

@@ -3,20 +3,20 @@
 
 use crate::bootstrap::Hello;
 use crate::ids::{Epoch, NodeId, Process, SetVersion, ShardId, ShardPosition};
+use crate::record::record;
 use crate::stored_copy::StoredCopy;
 use crate::time::{Time, TimeSpan};
-use crate::topology::Announcement;
+use crate::topology::{Announcement, ControlFormat};
 use serde::{Deserialize, Serialize};
 
 /// A node's periodic report of its liveness, addresses, replication position and health. Sent by every agent to every node,
 /// or in a large cluster to the voters and its own shard, every [`heartbeat`](crate::Timing::heartbeat). All controllers
 /// that may take office listen, so that a new one knows at once who has been silent; only the one in office answers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The sender.
     pub from: Process,
-    /// Counts the heartbeats of this process; older ones than the last seen are ignored. The highest byte is
-    /// [`Heartbeat::protocol`].
+    /// Counts the heartbeats of this process; older ones than the last seen are ignored.
     pub seq: u64,
     /// Send time on the sender's clock. The answer repeats it.
     pub sent: Time,
@@ -30,22 +30,14 @@ pub struct Heartbeat {
     pub writable: bool,
     /// The sender's report, if it is a primary.
     pub leading: Option<PrimaryReport>,
+    /// The latest format to which the sender lets the deployment switch.
+    pub max_format: ControlFormat,
 }
 
-impl Heartbeat {
-    /// Highest version of the commands between nodes (`REPLCONF redoubt`) that this program understands.
-    pub const PROTOCOL: u8 = 1;
-    /// Start of `seq`. The version travels there because released nodes refuse a heartbeat with another field.
-    pub(crate) const FIRST_SEQ: u64 = (Heartbeat::PROTOCOL as u64) << 56 | Heartbeat::USES_KEYS;
-    /// Bit of `seq` that is set by programs whose nodes log in with keys of their own.
-    pub(crate) const USES_KEYS: u64 = 1 << 55;
-
-    /// Returns the highest version of the commands between nodes that the sender understands.
-    #[must_use]
-    pub fn protocol(&self) -> u8 {
-        self.seq.to_be_bytes()[0]
-    }
-}
+record!(Heartbeat {
+    required: 1 from, 2 seq, 3 sent, 4 announcement, 5 position, 6 stalled_for, 7 writable, 8 leading;
+    optional: 9 max_format
+});
 
 /// The part of a heartbeat that only a primary sends: its shard and epoch, replicas that have caught up or lag, and its
 /// request to promote a successor.
@@ -102,7 +94,7 @@ pub struct HandoverRequest {
     pub to: Option<NodeId>,
 }
 
-/// A control plane message between nodes, outside of Raft.
+/// A control plane message between nodes, outside of Raft. The position of a variant is its number, so new ones go last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ControlMessage {
     /// To every member: the sender's liveness and position.

@@ -272,6 +272,7 @@ mod tests {
                 peers: format!("p{node}"),
                 zone: (*zone).into(),
                 priority: 100,
+                witness: false,
             };
             topology
                 .apply(

@@ -103,6 +103,7 @@ mod tests {
                 peers: format!("n{node}:2"),
                 zone: String::new(),
                 priority: 100,
+                witness: false,
             },
         }));
         entries.extend((0..3).map(|shard| TopologyEntry::CreateShard {

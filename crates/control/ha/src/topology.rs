@@ -3,6 +3,7 @@
 
 use crate::event::FailoverCause;
 use crate::ids::{Epoch, Incarnation, Mandate, NodeId, Process, SetVersion, ShardId};
+use crate::record::record;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,19 +20,43 @@ pub const ACKS: &str = "ha-acks";
 /// changed after that.
 pub const SHARDS: &str = "cluster-shards";
 
-/// Entry among the settings with the definitions of a cluster's search indexes. Its value begins with a version and a
-/// space, and an entry that does not raise the version is void.
-pub const SEARCH_INDEXES: &str = "search indexes";
+/// A version of the control messages and of the replicated state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ControlFormat(pub u8);
 
-/// Splits a value of [`SEARCH_INDEXES`] into its version and the rest.
-#[must_use]
-pub fn split_version(value: Option<&String>) -> (u64, &str) {
-    let (version, rest) = value.and_then(|value| value.split_once(' ')).unwrap_or_default();
-    (version.parse().unwrap_or(0), rest)
+impl ControlFormat {
+    /// The version in which every deployment begins.
+    pub const V1: ControlFormat = ControlFormat(1);
+    /// The latest version that this program reads.
+    pub const NEWEST: ControlFormat = ControlFormat(2);
+}
+
+impl Default for ControlFormat {
+    fn default() -> ControlFormat {
+        ControlFormat::V1
+    }
+}
+
+/// The reason why a node leaves for good.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Departure {
+    /// There are to be fewer nodes. Its slots move away if too few are left for its shard.
+    Removed,
+    /// The node is about to lose its disk, and an empty node will take its place.
+    Replaced,
+}
+
+/// The definitions of a cluster's search indexes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SearchDefinitions {
+    /// Counts their changes.
+    pub version: u64,
+    /// The calls that create them, as the search crate encodes them. Empty while each shard decides by itself.
+    pub calls: Vec<u8>,
 }
 
 /// A node's addresses, zone and priority. They may change with every start.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Announcement {
     /// `host:port` for clients.
     pub clients: String,
@@ -39,18 +64,19 @@ pub struct Announcement {
     pub peers: String,
     /// Failure zone; voters are spread over them. Empty: unknown.
     pub zone: String,
-    /// `replica-priority`: lower is promoted first, 0 never. [`Announcement::WITNESS`] for a witness.
+    /// `replica-priority`: lower is promoted first, 0 never.
     pub priority: u32,
+    /// True if the node votes and holds no data.
+    pub witness: bool,
 }
 
-impl Announcement {
-    /// The priority that marks a witness. No setting has it, and released nodes refuse an announcement with another field.
-    pub const WITNESS: u32 = u32::MAX;
+record!(Announcement { required: 1 clients, 2 peers, 3 zone, 4 priority; optional: 5 witness });
 
+impl Announcement {
     /// True if the node votes and holds no data.
     #[must_use]
     pub fn is_witness(&self) -> bool {
-        self.priority == Announcement::WITNESS
+        self.witness
     }
 }
 
@@ -112,7 +138,7 @@ pub struct SlotAssignment {
 }
 
 /// The state that all nodes agree on through Raft: members, shards, slots, settings and users.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Topology {
     /// The newest mandate: decisions of older ones are void.
     pub mandate: Mandate,
@@ -130,7 +156,26 @@ pub struct Topology {
     pub settings: BTreeMap<String, String>,
     /// ACL users, as `ACL SETUSER` rules.
     pub users: BTreeMap<String, String>,
+    /// The format that all members write.
+    pub format: ControlFormat,
+    /// The public keys with which nodes log in.
+    pub keys: BTreeSet<(NodeId, [u8; 32])>,
+    /// The key that all members share, in a folder from before they had their own. It is removed once each has one.
+    pub shared_key: Option<String>,
+    /// `cluster-announce-hostname` of each node that has one.
+    pub hostnames: BTreeMap<NodeId, String>,
+    /// The nodes that are marked as leaving, members or not.
+    pub departures: BTreeMap<NodeId, Departure>,
+    /// The search indexes of a cluster.
+    pub search_indexes: SearchDefinitions,
+    /// The last time at which an operator named the same external primary again, Unix ms.
+    pub follow_repeated: Option<i64>,
 }
+
+record!(Topology {
+    required: 1 mandate, 2 controller, 3 members, 4 forgotten, 5 shards, 6 slots, 7 settings, 8 users, 9 format;
+    optional: 10 keys, 11 shared_key, 12 hostnames, 13 departures, 14 search_indexes, 15 follow_repeated
+});
 
 /// Up to so many nodes, each hears every other.
 const ALL_HEAR_MAX: usize = 7;

@@ -36,16 +36,9 @@ pub trait ShardCaller: Send + Sync {
     /// Sends `command <slots> <arguments>` to each, where `<slots>` are the ranges that it is known to have, such as `0-99,200-299`.
     /// Returns their bulk replies. It begins again while one of them answers TRYAGAIN or fails over.
     ///
-    /// With `in_turn` the shards are called in a fixed order up to the first error, and the replies of all attempts are returned.
-    ///
     /// # Errors
     /// The error of a shard, or the reason why one does not answer.
-    fn call_all(
-        &self,
-        command: &str,
-        arguments: &[&[u8]],
-        in_turn: bool,
-    ) -> Result<Vec<Vec<u8>>, CommandError>;
+    fn call_all(&self, command: &str, arguments: &[&[u8]]) -> Result<Vec<Vec<u8>>, CommandError>;
 
     /// Commits a version of the definitions of indexes through Raft, and waits until this node has that version or a later
     /// one. Returns false if another node has taken the version first.

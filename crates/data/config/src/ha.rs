@@ -41,6 +41,8 @@ pub struct HaValues {
     pub service_port: u16,
     /// Time in which balancers notice that a stopping node is unready.
     pub drain_delay: Duration,
+    /// `ha-control-format`.
+    pub control_format: u8,
     /// Time after which a draining connection runs no more requests.
     pub drain_timeout: Duration,
     /// Everything that follows from `ha-node-timeout` and the other timeouts.
@@ -74,6 +76,7 @@ impl Config {
             sentinel_auth: self.flag("ha-sentinel-auth"),
             service_port: self.number("ha-service-port"),
             drain_delay: self.drain_delay(),
+            control_format: self.number("ha-control-format"),
             drain_timeout: Duration::from_millis(self.number("ha-drain-timeout")),
             timing: self.timing(),
             is_witness: self.flag("ha-witness"),

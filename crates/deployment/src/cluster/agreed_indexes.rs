@@ -2,10 +2,10 @@
 
 use crate::Shared;
 use crate::ha::Request;
-use base64ct::{Base64, Encoding};
 use redoubt_commands::CommandError;
+use redoubt_ha::Fact;
 use redoubt_ha::entry::{TopologyEntry, VoidReason};
-use redoubt_ha::topology::SEARCH_INDEXES;
+use redoubt_ha::topology::SearchDefinitions;
 use redoubt_store::search::AgreedDefinitions;
 use redoubt_store::search::codec::encode;
 
@@ -16,9 +16,9 @@ fn failed(why: impl std::fmt::Display) -> CommandError {
 /// Does the work of `ShardCaller::agree`.
 pub(super) fn agree(shared: &Shared, definitions: &AgreedDefinitions) -> Result<bool, CommandError> {
     let ha = shared.ha.as_ref().ok_or(CommandError::NO_CLUSTER)?;
-    let text = definitions.calls.as_ref().map(|calls| Base64::encode_string(&encode(&calls.to_vec())));
-    let value = Some(format!("{} {}", definitions.version, text.unwrap_or_default()));
-    let entry = TopologyEntry::Set { name: SEARCH_INDEXES.into(), value };
+    let calls = definitions.calls.as_ref().map(|calls| encode(&calls.to_vec())).unwrap_or_default();
+    let entry =
+        TopologyEntry::Fact(Fact::SearchIndexes(SearchDefinitions { version: definitions.version, calls }));
     let is_agreed = match ha.request_blocking(|done| Request::Decide { entry, done }) {
         Err(why) if why != VoidReason::OldVersion.to_string() => return Err(failed(why)),
         outcome => outcome.is_ok(),

@@ -8,7 +8,7 @@ use redoubt_store::search::{AgreedDefinitions, CatalogStanding, OwnedCall};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pause after an attempt that has failed, or has met a shard of an earlier version.
+/// Pause after an attempt that has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Keeps this node's shard at the agreed definitions, and has the others agree to a flush. A job runs only while they differ.
@@ -30,12 +30,12 @@ pub fn reconcile_indexes(shared: &Arc<Shared>) {
         let outcome = match is_sharded {
             true => change_agreed(shared.keyspace.indexes(), &AllShards(Arc::clone(&shared)), |_| Ok(())),
             // A shard with all slots changes its indexes by itself.
-            false => agree(&shared, &AgreedDefinitions { version: agreed.version + 1, calls: None }),
+            false => {
+                agree(&shared, &AgreedDefinitions { version: agreed.version + 1, calls: None }).map(drop)
+            }
         };
-        if !outcome
-            .inspect_err(|error| tracing::debug!("Search indexes: {error}"))
-            .is_ok_and(|is_done| is_done)
-        {
+        if let Err(error) = outcome {
+            tracing::debug!("Search indexes: {error}");
             std::thread::sleep(RETRY_PAUSE);
         }
     });

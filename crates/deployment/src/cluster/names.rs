@@ -2,17 +2,15 @@
 //! others'.
 
 use crate::Shared;
-use crate::ha::{HOST_NAME, Request, is_key};
+use crate::ha::Request;
+use redoubt_ha::Fact;
 use redoubt_ha::NodeId;
+use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::Topology;
-
-fn key(node: NodeId) -> String {
-    format!("{HOST_NAME}{:016x}", node.0)
-}
 
 /// Returns the announced hostname of a node.
 pub(super) fn name_of(topology: &Topology, node: NodeId) -> Option<&str> {
-    topology.settings.get(&key(node)).map(String::as_str)
+    topology.hostnames.get(&node).map(String::as_str)
 }
 
 /// Proposes this node's hostname to the cluster, and removes the hostnames of former members.
@@ -23,15 +21,12 @@ pub fn announce_name(shared: &Shared) {
     let name = Some(&*values.ha.cluster.announce_hostname).filter(|name| !name.is_empty());
     let is_member = topology.members.contains_key(&view.me.node);
     let change = if is_member && name_of(topology, view.me.node) != name {
-        (key(view.me.node), name.map(str::to_owned))
+        Fact::Hostname(view.me.node, name.map(str::to_owned))
     } else {
-        let known: Vec<String> = topology.members.keys().map(|node| key(*node)).collect();
-        let is_name = |fact: &str| fact.starts_with(HOST_NAME) && !is_key(fact);
-        let is_stale = |name: &&String| view.standing.leads && is_name(name) && !known.contains(name);
-        let Some(stale) = topology.settings.keys().find(is_stale) else { return };
-        (stale.clone(), None)
+        let is_stale = |node: &&NodeId| view.standing.leads && !topology.members.contains_key(node);
+        let Some(stale) = topology.hostnames.keys().find(is_stale) else { return };
+        Fact::Hostname(*stale, None)
     };
-    let (name, value) = change;
-    // Whoever is not heard asks again.
-    let _ = ha.ask(|done| Request::Set { name, value, done });
+    // A proposal that is lost is made again.
+    let _ = ha.ask(|done| Request::Decide { entry: TopologyEntry::Fact(change), done });
 }

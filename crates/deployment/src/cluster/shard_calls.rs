@@ -69,7 +69,7 @@ impl AllShards {
         &self,
         view: &View,
         (command, arguments): (&str, &[&[u8]]),
-        in_turn: bool,
+
         replies: &mut Vec<Vec<u8>>,
     ) -> Result<(), ShardFailure> {
         let (mut ranges, mut shards) =
@@ -89,11 +89,7 @@ impl AllShards {
             let to = primary_of(view, shard).ok_or_else(|| io::Error::other("it has no primary"))?;
             let link =
                 self.send(&to, &[&[command.as_bytes(), slots.join(",").as_bytes()], arguments].concat())?;
-            if in_turn {
-                replies.push(self.receive((shard, to, link))?)
-            } else {
-                waiting.push((shard, to, link))
-            }
+            waiting.push((shard, to, link));
         }
         replies.extend(waiting.into_iter().map(|call| self.receive(call)).collect::<Result<Vec<_>, _>>()?);
         Ok(())
@@ -109,16 +105,11 @@ impl ShardCaller for AllShards {
         agreed_indexes::await_version(&self.0, version)
     }
 
-    fn call_all(
-        &self,
-        command: &str,
-        arguments: &[&[u8]],
-        in_turn: bool,
-    ) -> Result<Vec<Vec<u8>>, CommandError> {
+    fn call_all(&self, command: &str, arguments: &[&[u8]]) -> Result<Vec<Vec<u8>>, CommandError> {
         let (ha, mut replies, mut first_failure) =
             (self.0.ha.as_ref().ok_or(CommandError::NO_CLUSTER)?, Vec::new(), None);
         loop {
-            let why = match self.attempt(&ha.view(), (command, arguments), in_turn, &mut replies) {
+            let why = match self.attempt(&ha.view(), (command, arguments), &mut replies) {
                 Ok(()) => return Ok(replies),
                 Err(ShardFailure::Final(text)) => return Err(CommandError::owned(text)),
                 Err(ShardFailure::Transient(why)) => why,

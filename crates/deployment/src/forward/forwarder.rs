@@ -143,8 +143,7 @@ impl Forwarder {
 
     /// Passes CLIENT UNBLOCK on to the node where the client's call waits.
     pub fn unblock(&mut self, with_error: bool) {
-        let (renames, protocol) = (self.shared.renamed.as_ref(), self.shared.replication.node_protocol());
-        self.upstreams.queue.interrupt(unblock_request(with_error, renames, protocol));
+        self.upstreams.queue.interrupt(unblock_request(with_error, self.shared.renamed.as_ref(), 1));
     }
 
     /// Waits for the other node. Reads only if there is `room` for replies.

@@ -70,11 +70,12 @@ impl<'n> SetupCommands<'n> {
 }
 
 /// Builds the request with which a forwarding node unblocks its client's blocked command. It gets no reply.
-pub fn unblock_request(with_error: bool, renames: Option<&Renames>, protocol: u8) -> Vec<u8> {
+pub fn unblock_request(with_error: bool, renames: Option<&Renames>, version: u8) -> Vec<u8> {
+    let spell = if version == 0 { NodeCommand::request_v0 } else { NodeCommand::request };
     let mut request = SetupCommands::new(renames);
     request.add(
         b"REPLCONF",
-        &NodeCommand::Unblock.words(protocol, &[if with_error { b"error" } else { b"timeout" }]),
+        &spell(NodeCommand::Unblock, &[if with_error { b"error" } else { b"timeout" }])[1..],
     );
     request.bytes
 }
@@ -115,9 +116,9 @@ impl UpstreamState {
     pub(super) fn greeting<'s>(&self, shared: &'s Shared, to: NodeId) -> SetupCommands<'s> {
         let cluster = shared.ha.as_ref().and_then(|ha| ha.view().cluster);
         let cluster = cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
-        self.as_node(shared, to, |commands, protocol| {
+        self.as_node(shared, to, |commands| {
             UpstreamState::default().add_changes(self, commands);
-            commands.add(b"REPLCONF", &NodeCommand::Forward.words(protocol, &[cluster.as_bytes()]));
+            commands.add(b"REPLCONF", &NodeCommand::Forward.request(&[cluster.as_bytes()])[1..]);
         })
     }
 
@@ -133,7 +134,7 @@ impl UpstreamState {
         if needed.count == 0 && self.user == wanted.user {
             return needed;
         }
-        wanted.as_node(shared, to, |commands, _| self.add_changes(wanted, commands))
+        wanted.as_node(shared, to, |commands| self.add_changes(wanted, commands))
     }
 
     /// Puts commands between this node's own login and the switch to the client's user. So the state is set with the
@@ -142,17 +143,16 @@ impl UpstreamState {
         &self,
         shared: &'s Shared,
         to: NodeId,
-        add: impl FnOnce(&mut SetupCommands<'s>, u8),
+        add: impl FnOnce(&mut SetupCommands<'s>),
     ) -> SetupCommands<'s> {
-        let (mut commands, protocol) =
-            (SetupCommands::new(shared.renamed.as_ref()), shared.replication.node_protocol());
+        let mut commands = SetupCommands::new(shared.renamed.as_ref());
         if let Some(login) = shared.replication.nodes().after(self.refused, to, &shared.values().replication)
         {
             commands.add(b"AUTH", &[login.user.as_bytes(), login.password.as_bytes()]);
         }
-        add(&mut commands, protocol);
+        add(&mut commands);
         if let Some(user) = &self.user {
-            commands.add(b"REPLCONF", &NodeCommand::User.words(protocol, &[user]));
+            commands.add(b"REPLCONF", &NodeCommand::User.request(&[user])[1..]);
         }
         commands
     }

@@ -198,6 +198,6 @@ fn carry_out(shared: &Arc<Shared>, task: OrderTask) {
         DataOrder::BoundAbsent(nodes) => replication.bound_absent(shared, nodes),
         DataOrder::Discard => replication.discard(),
         DataOrder::Empty => replication.begin_empty(shared),
-        DataOrder::Settings(settings) => super::settings::take_over(shared, &settings),
+        DataOrder::Settings(topology) => super::settings::take_over(shared, &topology),
     }
 }

@@ -11,7 +11,7 @@ use super::published::LastPublished;
 use super::seeking::PeerSearch;
 use super::view::is_covered;
 use super::watchdog::Watchdog;
-use super::{Done, Ha, Request, key, message, peers, settings};
+use super::{Done, Ha, Request, key, peers, settings};
 use crate::Shared;
 use redoubt_config::host_and_port;
 use redoubt_consensus::{self, GroupError, Inbox, Peer, Standing};
@@ -25,6 +25,7 @@ use redoubt_ha::node::{
 };
 use redoubt_ha::quorum_loss::Survivors;
 use redoubt_ha::topology::{Announcement, SlotAssignment, Topology};
+use redoubt_ha::{ControlFormat, Fact};
 use redoubt_ha::{Incarnation, NodeId, Process, SafetyRules, TimeSpan, Timing};
 use std::sync::Arc;
 use std::sync::atomic::{Ordering::Acquire, Ordering::Release};
@@ -65,8 +66,8 @@ pub(crate) struct HaDriver {
     /// Time at which this node began to listen to the others.
     pub(super) began: redoubt_ha::Time,
     logins: NodeLogins,
-    /// The last proposal of a change of keys.
-    key_proposal: Option<JoinHandle<()>>,
+    /// The last proposal of a change of keys or of the format.
+    fact_proposal: Option<JoinHandle<()>>,
     own_address: OwnAddress,
     /// The slots of this node's shard, in a cluster, as the data threads know them.
     slots: Vec<SlotAssignment>,
@@ -174,7 +175,7 @@ impl HaDriver {
             claimed: None,
             began: redoubt_consensus::now(),
             logins: NodeLogins::default(),
-            key_proposal: None,
+            fact_proposal: None,
             own_address: OwnAddress::new(&shared),
             slots: Vec::new(),
             foreign_slots: Vec::new(),
@@ -322,6 +323,7 @@ impl HaDriver {
     async fn housekeeping(&mut self) {
         self.shown.may_differ();
         self.follow_measures();
+        self.node.set_max_format(ControlFormat(self.shared.values().ha.control_format));
         let is_seeking = self.node.is_alone() || self.node.is_lonely();
         self.search.follow(&self.shared, is_seeking.then_some(|address: &str| self.group.answer_at(address)));
         let met = self.invitation.peers.iter().chain(&self.named_addresses).cloned();
@@ -341,23 +343,24 @@ impl HaDriver {
         }
     }
 
-    /// Tells the connections to other nodes their protocol version, and whether any reply waits for acknowledgements.
+    /// Tells the connections to other nodes whether any reply waits for acknowledgements.
     fn tune_links(&self) {
         let (replication, topology) = (&self.shared.replication, self.node.topology());
-        replication.set_node_protocol(self.node.common_protocol(redoubt_consensus::now()));
         let shard = topology.shard_of(self.node.me().node);
         let is_complete = shard.is_some_and(|(_, shard)| shard.in_sync.len() == shard.replicas.len());
         replication.defer_acks(is_complete && topology.acks_local());
     }
 
-    /// Tells the ports which nodes to admit, and proposes the next change of keys.
+    /// Tells the ports which nodes to admit, and proposes the next change of keys or of the format.
     async fn follow_logins(&mut self) {
         self.logins.follow(&self.shared, &self.group, &self.node).await;
-        if self.key_proposal.as_ref().is_none_or(JoinHandle::is_finished) {
+        if self.fact_proposal.as_ref().is_none_or(JoinHandle::is_finished) {
             let own = (self.node.me().node, self.group.public_key());
-            let all_use_keys = self.node.all_use_keys(redoubt_consensus::now());
-            let entry = key::next_entry(self.node.topology(), self.node.standing(), own, all_use_keys);
-            self.key_proposal = entry.map(|entry| self.propose_anywhere(entry));
+            let standing = self.node.standing();
+            let format =
+                || standing.leads.then(|| self.node.next_format(redoubt_consensus::now()))?.map(Fact::Format);
+            let fact = key::next_fact(self.node.topology(), standing, own).or_else(format);
+            self.fact_proposal = fact.map(|fact| self.propose_anywhere(TopologyEntry::Fact(fact)));
         }
     }
 
@@ -368,6 +371,10 @@ impl HaDriver {
             return;
         }
         self.shown.note_change(self.node.me(), self.node.topology(), &applied.facts);
+        if applied.facts.format != self.node.topology().format {
+            tracing::info!("The deployment uses control format {}", applied.facts.format.0);
+            self.group.set_format(applied.facts.format);
+        }
         if applied.facts.slots != self.node.topology().slots {
             // Something has come of what was proposed.
             self.claimed = None;
@@ -456,7 +463,7 @@ impl HaDriver {
     async fn on_message(&mut self, from: Peer, bytes: &[u8]) {
         let sender =
             MessageSender { node: NodeId(from.node), address: from.address, deployment: from.cluster };
-        match message::decode(bytes) {
+        match redoubt_consensus::decode_message(bytes) {
             Ok(message) => self.step(NodeInput::Message(sender, message)).await,
             Err(error) => {
                 let why = "sent a message that this version does not understand";
@@ -649,14 +656,14 @@ impl HaDriver {
     }
 
     fn send(&self, nodes: &[NodeId], message: &ControlMessage) {
-        match message::encode(message) {
+        match redoubt_consensus::encode_message(message, self.node.topology().format) {
             Ok(bytes) => nodes.iter().for_each(|node| self.group.control(*node, bytes.clone())),
             Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
         }
     }
 
     fn send_to(&self, address: &str, message: &ControlMessage) {
-        match message::encode(message) {
+        match redoubt_consensus::encode_message(message, self.node.topology().format) {
             Ok(bytes) => self.group.control_to(address, bytes),
             Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
         }

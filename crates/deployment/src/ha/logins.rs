@@ -1,6 +1,6 @@
 //! Tells both ports which passwords and keys admit a node.
 
-use super::key::{shared_key, valid_keys};
+use super::key::valid_keys;
 use super::password::passwords;
 use super::peers::HaRaftGroup;
 use crate::Shared;
@@ -31,7 +31,7 @@ impl NodeLogins {
     /// Follows changes of settings, users and members.
     pub(super) async fn follow(&mut self, shared: &Shared, group: &HaRaftGroup, node: &HaNode) {
         self.follow_member_keys(shared, group, node);
-        self.follow_shared_key(shared, group, shared_key(node.topology())).await;
+        self.follow_shared_key(shared, group, node.topology().shared_key.as_ref()).await;
         self.follow_passwords(shared, group).await;
     }
 
@@ -57,7 +57,6 @@ impl NodeLogins {
         }
         self.shared = key.cloned();
         nodes.set_shared_key(self.shared.as_deref());
-        shared.scripts.has_earlier_nodes.store(key.is_some(), std::sync::atomic::Ordering::Relaxed);
         match derive(shared, self.shared.iter().cloned().collect()).await.pop() {
             Some(secret) => group.set_agreed_secret(secret),
             None => group.drop_agreed_secret(),

@@ -2,7 +2,6 @@
 //! changed.
 
 use super::driver::HaDriver;
-use super::settings::HOST_NAME;
 use super::view;
 use redoubt_config::{host_and_port, join_host_port};
 use redoubt_ha::NodeId;
@@ -60,13 +59,10 @@ impl HaDriver {
 
 /// Returns the members' peer addresses, using their announced hostnames (`cluster-announce-hostname`).
 fn named_addresses(topology: &Topology) -> Vec<String> {
-    let names = topology.settings.range(HOST_NAME.to_owned()..);
-    let names = names.take_while(|(key, _)| key.starts_with(HOST_NAME));
-    let address_of = |(key, name): (&String, &String)| {
-        let node = u64::from_str_radix(key.strip_prefix(HOST_NAME)?, 16).ok()?;
-        let member = topology.members.get(&NodeId(node))?;
+    let address_of = |(node, name): (&NodeId, &String)| {
+        let member = topology.members.get(node)?;
         let (_, port) = host_and_port(&member.announcement.peers)?;
         Some(join_host_port(name, port))
     };
-    names.filter_map(address_of).collect()
+    topology.hostnames.iter().filter_map(address_of).collect()
 }

@@ -25,7 +25,6 @@ mod key;
 mod logins;
 mod manual_cluster;
 mod measures;
-mod message;
 mod node_ports;
 mod orchestration;
 mod outage;
@@ -43,7 +42,7 @@ mod watchdog;
 
 #[doc(hidden)]
 pub use default_persistence::choose_persistence;
-pub(crate) use key::{hex, is_key};
+pub(crate) use key::hex;
 pub(crate) use measures::NodeMeasures;
 #[doc(hidden)]
 pub use node_ports::PORT_QUESTION;
@@ -54,8 +53,6 @@ pub use peers::new_name;
 pub use redoubt_engine::admission::gate::{Gate, Tenure};
 #[doc(hidden)]
 pub use settings::FOLLOW;
-pub(crate) use settings::FOLLOW_REPEATED;
-pub(crate) use settings::HOST_NAME;
 #[doc(hidden)]
 pub use start::{ReadyNode, know_oneself, start};
 pub use view::{Endpoint, Failover, Heard, Role, Route, View};

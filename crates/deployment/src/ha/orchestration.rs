@@ -223,8 +223,7 @@ impl WorkloadFollower {
     fn obstacle(&self, workload: &NodeWorkload) -> Option<&'static str> {
         let (view, now) = (self.ha().view(), redoubt_consensus::now());
         let (me, topology) = (view.me.node, &view.topology);
-        // A released node takes no vote from a marked one.
-        if !topology.members.contains_key(&me) || self.shared.replication.nodes().has_shared_key() {
+        if !topology.members.contains_key(&me) {
             return None;
         }
         let is_surplus =

@@ -78,7 +78,8 @@ pub(super) fn announcement(values: &Values, client_port: u16, port: u16) -> Anno
             text => text.to_owned(),
         },
         zone: values.ha.zone.clone(),
-        priority: if values.ha.is_witness { Announcement::WITNESS } else { replication.replica_priority },
+        priority: if values.ha.is_witness { 0 } else { replication.replica_priority },
+        witness: values.ha.is_witness,
     }
 }
 

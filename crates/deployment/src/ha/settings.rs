@@ -3,38 +3,31 @@
 use super::peers::HaRaftGroup;
 use crate::Shared;
 use crate::settings::change;
-use base64ct::{Base64, Encoding};
 use redoubt_config::Config;
-use redoubt_ha::departure::LEAVING;
 use redoubt_ha::entry::TopologyEntry;
-use redoubt_ha::topology::{ACKS, MIN_REPLICAS, SEARCH_INDEXES, SHARDS, split_version};
+use redoubt_ha::topology::Topology;
+use redoubt_ha::topology::{ACKS, MIN_REPLICAS, SHARDS};
 use redoubt_store::search::codec::decode;
 use redoubt_store::search::{AgreedDefinitions, OwnedCall};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The primary outside of the deployment that it follows.
 pub const FOLLOW: &str = "ha-follow";
-/// Entry that changes whenever an operator names the same source again.
-pub(crate) const FOLLOW_REPEATED: &str = "ha-follow repeated";
 /// Setting for the number of replicas per shard. Primaries that used different numbers would move slots back and forth.
 const COPIES: &str = "cluster-replicas-per-shard";
-/// Prefix of the entries that hold a node's hostname instead of a setting. The node id follows.
-pub(crate) const HOST_NAME: &str = "hostname of ";
 /// Time for which a new deployment may be without a leader.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Between two tries while a new deployment has no leader.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Applies the committed settings. Call it on a thread that may block.
-pub(super) fn take_over(shared: &Arc<Shared>, settings: &BTreeMap<String, String>) {
-    take_over_indexes(shared, settings);
-    for (name, value) in
-        settings.iter().filter(|(name, _)| *name != SEARCH_INDEXES && *name != FOLLOW_REPEATED)
-    {
-        if name.starts_with(HOST_NAME) || name.starts_with(LEAVING) || shared.config.read().holds(name, value)
-        {
+/// Applies the committed settings and search indexes. Call it on a thread that may block.
+pub(super) fn take_over(shared: &Arc<Shared>, topology: &Topology) {
+    let Topology { settings, search_indexes, .. } = topology;
+    let calls = decode::<Vec<OwnedCall>>(&search_indexes.calls).ok().map(Into::into);
+    shared.keyspace.indexes().set_agreed(AgreedDefinitions { version: search_indexes.version, calls });
+    for (name, value) in settings {
+        if shared.config.read().holds(name, value) {
             continue;
         }
         if name == SHARDS {
@@ -50,14 +43,7 @@ pub(super) fn take_over(shared: &Arc<Shared>, settings: &BTreeMap<String, String
     // Not what this node's own file says: nodes may have different ones.
     let source = settings.get(FOLLOW).filter(|source| !source.is_empty());
     shared.replication.follow_outside(shared, source.and_then(|source| source.parse().ok()));
-    shared.replication.repeat_follow(settings.get(FOLLOW_REPEATED).cloned());
-}
-
-/// Passes the definitions of search indexes among the agreed settings to the keyspace.
-fn take_over_indexes(shared: &Shared, settings: &BTreeMap<String, String>) {
-    let (version, text) = split_version(settings.get(SEARCH_INDEXES));
-    let calls = Base64::decode_vec(text).ok().and_then(|bytes| decode::<Vec<OwnedCall>>(&bytes).ok());
-    shared.keyspace.indexes().set_agreed(AgreedDefinitions { version, calls: calls.map(Into::into) });
+    shared.replication.repeat_follow(topology.follow_repeated);
 }
 
 /// Commits the first settings of a new deployment, once it has a leader.

@@ -58,6 +58,7 @@ pub(crate) fn member(node: u64, incarnation: Incarnation) -> TopologyMember {
         peers: join_host_port(&format!("10.0.0.{node}"), 16379),
         zone: String::new(),
         priority: 100,
+        witness: false,
     };
     TopologyMember { incarnation, announcement }
 }

@@ -93,6 +93,7 @@ impl SimMachine {
             peers: self.setup.address(self.index),
             zone: String::new(),
             priority: self.setup.priority(self.index),
+            witness: self.index >= self.setup.servers(),
         };
         let raft = match self.disk.raft.take() {
             Some(raft) => raft.reboot(local, rng),

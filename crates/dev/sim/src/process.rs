@@ -98,7 +98,7 @@ impl SimSetup {
     /// `replica-priority`.
     pub(crate) fn priority(&self, machine: usize) -> u32 {
         match machine {
-            _ if machine >= self.servers() => redoubt_ha::topology::Announcement::WITNESS,
+            _ if machine >= self.servers() => 0,
             _ if machine < self.readers => 0,
             _ => 100,
         }

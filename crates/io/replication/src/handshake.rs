@@ -127,7 +127,6 @@ pub struct Handshake {
     resume: ResumePoint,
     takes_over: bool,
     capabilities: Vec<String>,
-    protocol: u8,
     step: AwaitedReply,
 }
 
@@ -141,14 +140,7 @@ impl Handshake {
         out: &mut Vec<u8>,
     ) -> Handshake {
         write_request(out, &[b"PING"]);
-        Handshake {
-            identity,
-            resume,
-            takes_over,
-            capabilities: Vec::new(),
-            protocol: 0,
-            step: AwaitedReply::Ping,
-        }
+        Handshake { identity, resume, takes_over, capabilities: Vec::new(), step: AwaitedReply::Ping }
     }
 
     /// Names a further capability. Primaries ignore those they do not know.
@@ -156,12 +148,6 @@ impl Handshake {
     pub fn with_capability(mut self, name: String) -> Handshake {
         self.capabilities.push(name);
         self
-    }
-
-    /// Sets the version of [`NodeCommand`] in which a member introduces itself. The default is 0.
-    #[must_use]
-    pub fn with_protocol(self, protocol: u8) -> Handshake {
-        Handshake { protocol, ..self }
     }
 
     /// Returns the name of the current step, for messages.
@@ -250,7 +236,7 @@ impl Handshake {
         if let Some(member) = &identity.member {
             let member = member.to_string();
             let arguments: Vec<&[u8]> = member.split(' ').map(str::as_bytes).collect();
-            write_request(out, &NodeCommand::Member.request(self.protocol, &arguments));
+            write_request(out, &NodeCommand::Member.request(&arguments));
         } else {
             write_request(out, &[b"REPLCONF", b"version", READS_VALKEY]);
         }

@@ -4,8 +4,8 @@
 //! REPLCONF redoubt <version> <verb> <argument>...
 //! ```
 //!
-//! Version 0 is written `REPLCONF redoubt-<verb> <argument>...`, with the same arguments. Each node understands all versions
-//! up to its own, and sends the highest that all members are known to understand.
+//! Version 0 is written `REPLCONF redoubt-<verb> <argument>...`, with the same arguments. Nodes of ac13d391 send that while a
+//! member is silent.
 
 /// The word after REPLCONF.
 const OPTION: &str = "redoubt";
@@ -54,8 +54,8 @@ pub enum NodeCommand {
     SentinelPort,
 }
 
-/// Each verb with its option in version 0. The last one is only received.
-const VERBS: [(NodeCommand, &str); 17] = [
+/// Each verb with its option in version 0.
+const VERBS: [(NodeCommand, &str); 16] = [
     (NodeCommand::Member, "redoubt-member"),
     (NodeCommand::Forward, "redoubt-relay"),
     (NodeCommand::User, "redoubt-user"),
@@ -72,7 +72,6 @@ const VERBS: [(NodeCommand, &str); 17] = [
     (NodeCommand::InEffect, "redoubt-in-effect"),
     (NodeCommand::KeyUse, "redoubt-key-use"),
     (NodeCommand::SentinelPort, "redoubt-sentinel-port"),
-    (NodeCommand::SlotStream, "redoubt-slots"),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.
@@ -85,23 +84,23 @@ fn verb_of(option: &str) -> &[u8] {
 }
 
 impl NodeCommand {
+    /// The version that this program sends.
+    pub const VERSION: &str = VERSION;
+
     /// Returns the name of every verb in version 0, from which the other versions' names follow.
     pub fn options() -> impl Iterator<Item = &'static str> {
         VERBS.iter().map(|(_, option)| *option)
     }
 
-    /// Returns the words that follow REPLCONF in this version.
-    pub fn words<'a>(self, version: u8, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
-        let (_, option) = VERBS[self as usize];
-        match version {
-            0 => [&[option.as_bytes()], arguments].concat(),
-            _ => [&[OPTION.as_bytes(), VERSION.as_bytes(), verb_of(option)], arguments].concat(),
-        }
+    /// Returns the whole request.
+    pub fn request<'a>(self, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
+        [&[b"REPLCONF", OPTION.as_bytes(), VERSION.as_bytes(), verb_of(VERBS[self as usize].1)], arguments]
+            .concat()
     }
 
-    /// Returns the whole request in this version.
-    pub fn request<'a>(self, version: u8, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
-        [vec![&b"REPLCONF"[..]], self.words(version, arguments)].concat()
+    /// Returns the whole request in version 0, for a receiver that compares bytes.
+    pub fn request_v0<'a>(self, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
+        [&[b"REPLCONF", VERBS[self as usize].1.as_bytes()], arguments].concat()
     }
 
     /// Reads the words that follow REPLCONF. Returns the verb and the index of its first argument, or nothing for an
@@ -125,10 +124,9 @@ mod tests {
 
     #[test]
     fn both_versions_are_read_as_they_are_written() {
-        assert_eq!(NodeCommand::User.words(0, &[b"app"]).join(&b' '), b"redoubt-user app");
-        assert_eq!(NodeCommand::User.words(1, &[b"app"]).join(&b' '), b"redoubt 1 user app");
-        for (verb, _) in VERBS {
-            for words in [0, 1].map(|version| verb.words(version, &[b"x"])) {
+        assert_eq!(NodeCommand::User.request(&[b"app"]).join(&b' '), b"REPLCONF redoubt 1 user app");
+        for (verb, option) in VERBS {
+            for words in [vec![option.as_bytes(), b"x"], verb.request(&[b"x"]).split_off(1)] {
                 assert_eq!(NodeCommand::parse(&words), Ok(Some((verb, words.len() - 1))));
             }
         }

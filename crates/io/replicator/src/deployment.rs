@@ -17,7 +17,7 @@ use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, Time, TimeSpan};
 use redoubt_locks::{Mutex, MutexGuard};
 use redoubt_replication::{MemberIdentity, MemberMismatch};
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::atomic::{Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -69,8 +69,6 @@ pub(super) struct ManagedReplication {
     role: Mutex<StreamRole>,
     /// True while no reply of the primary waits for acknowledgements (`ha-acks local`).
     defers_acks: AtomicBool,
-    /// Version of the commands that are sent to other nodes.
-    protocol: AtomicU8,
     /// True if a full sync from the present primary may replace the data.
     allows_full_sync: AtomicBool,
     /// The epoch that the record being applied begins; 0: none.
@@ -151,7 +149,6 @@ impl Default for ManagedReplication {
             primary: Mutex::default(),
             addresses: Mutex::default(),
             defers_acks: AtomicBool::new(false),
-            protocol: AtomicU8::new(0),
             allows_full_sync: AtomicBool::new(false),
             record_epoch: AtomicU64::new(0),
         }
@@ -299,16 +296,6 @@ impl Replication {
 
     pub(crate) fn defers_acks(&self) -> bool {
         self.deployment.defers_acks.load(Relaxed)
-    }
-
-    /// Sets the version of the commands that are sent to other nodes.
-    pub fn set_node_protocol(&self, version: u8) {
-        self.deployment.protocol.store(version, Relaxed);
-    }
-
-    /// Returns the version of the commands that are sent to other nodes.
-    pub fn node_protocol(&self) -> u8 {
-        self.deployment.protocol.load(Relaxed)
     }
 
     /// Makes the backlog keep the stream from this offset on, for nodes that may ask for it under any primary; `None`

@@ -38,7 +38,7 @@ pub(super) struct ExternalPrimary {
     /// True from the operator's command until the link is up: the source may replace all data.
     pub(super) is_confirmed: AtomicBool,
     /// The mark of the last command that named the same source again.
-    repeated: Mutex<Option<String>>,
+    repeated: Mutex<Option<i64>>,
 }
 
 impl ExternalPrimary {
@@ -112,8 +112,8 @@ impl Replication {
     }
 
     /// Follows a source again that seemed to be rebuilt, if `mark` is that of a new command to follow it.
-    pub fn repeat_follow(&self, mark: Option<String>) {
-        if std::mem::replace(&mut *self.outside.repeated.lock(), mark.clone()) != mark
+    pub fn repeat_follow(&self, mark: Option<i64>) {
+        if std::mem::replace(&mut *self.outside.repeated.lock(), mark) != mark
             && self.follow_stopped().is_some()
         {
             self.outside.is_confirmed.store(true, Relaxed);

@@ -52,10 +52,7 @@ pub(crate) struct ServerCall<'r, 'b> {
 impl ServerCall<'_, '_> {
     /// Fails unless the client may send the commands and options that exist for nodes.
     fn require_node(&self) -> Result<(), CommandError> {
-        self.forwarding
-            .has_node_rights(self.shared, self.session)
-            .then_some(())
-            .ok_or(CommandError::ONLY_NODES)
+        self.forwarding.is_node.then_some(()).ok_or(CommandError::ONLY_NODES)
     }
 
     /// Returns the RESP writer for this call's reply.

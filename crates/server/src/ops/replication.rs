@@ -115,12 +115,7 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
 fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) -> Option<OpResult> {
     let ha = call.shared.ha.as_ref()?;
     let (args, in_cluster) = (call.args, call.batch.values.ha.cluster.enabled);
-    let is_allowed = match command {
-        NodeCommand::Unblock => call.forwarding.is_forwarded,
-        // Nodes of earlier versions log in as the client that they forward.
-        NodeCommand::Forward => call.shared.replication.nodes().has_shared_key(),
-        _ => false,
-    };
+    let is_allowed = command == NodeCommand::Unblock && call.forwarding.is_forwarded;
     if !is_allowed && let Err(refusal) = call.require_node() {
         return Some(Err(refusal));
     }

@@ -125,7 +125,7 @@ impl PeerAddresses {
 impl RaftTransport {
     /// Tells a peer this node's IP address, and from then on each address at which this node reaches another. Never returns.
     pub(super) async fn tell_addresses<T>(&self, other: &TrustedPeer, out: &Outbox) -> T {
-        let Some(ip) = other.tells_own_ip else { return std::future::pending().await };
+        let ip = other.own_ip;
         let mut own = Some(ip).filter(|_| is_name(&self.me().address));
         let (mut changes, mut told) = (self.ips.0.subscribe(), BTreeSet::new());
         loop {

@@ -152,7 +152,7 @@ impl RaftTransport {
             let mut stream = self.encryption.call(stream).map_err(broken)?;
             match party.call(&mut stream, node).await {
                 Err(HandshakeError::NextCredential) => party.refused += 1,
-                outcome => return Ok((stream, self.trust(outcome?, true, own_ip)?)),
+                outcome => return Ok((stream, self.trust(outcome?, true, own_ip))),
             }
         }
     }

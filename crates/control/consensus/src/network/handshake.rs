@@ -18,20 +18,17 @@ use super::super::codec::{self, CodecError, RecordKind};
 use super::keyring::{Credential, Keyring};
 use super::secret::Secret;
 use super::wire::{self, ReadTimeouts, WireError};
+use crate::format::v1::NONCE_MARK;
 use hmac::Mac;
+use redoubt_ha::ControlFormat;
 use serde::{Deserialize, Serialize};
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
-/// Version of the protocol between nodes.
-pub(super) const PROTOCOL: u16 = 1;
-
-/// The end of the nonce of a program that reads all kinds of `Frame`. Released nodes refuse an introduction with another field.
-const READS_ADDRESSES: &[u8] = b"address1";
-
 /// A node's identity and nonce, sent in the handshake.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Introduction {
+    /// The control format that the node writes.
     pub(super) protocol: u16,
     pub(super) cluster: Option<u128>,
     pub(super) node: u64,
@@ -42,8 +39,13 @@ pub(super) struct Introduction {
 }
 
 impl Introduction {
-    pub(super) fn reads_addresses(&self) -> bool {
-        self.nonce.ends_with(READS_ADDRESSES)
+    /// Returns the reason, if any, why this program cannot work with the node's.
+    fn version_refusal(&self) -> Option<HandshakeRefusal> {
+        match self.protocol {
+            1 if !self.nonce.ends_with(NONCE_MARK) => Some(HandshakeRefusal::Protocol(0)),
+            format => (format == 0 || format > ControlFormat::NEWEST.0.into())
+                .then_some(HandshakeRefusal::Protocol(format)),
+        }
     }
 }
 
@@ -60,7 +62,8 @@ pub(super) enum HandshakeStep {
 /// The reason for refusing a peer, sent to it and logged on both sides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 pub(super) enum HandshakeRefusal {
-    #[error("their versions do not fit together (protocols {0} and {PROTOCOL}): upgrade the older one")]
+    /// The format of the refused node; 0 for a program from before ac13d391.
+    #[error("their versions do not fit together: {}", version_advice(*.0))]
     Protocol(u16),
     #[error("the nodes have different passwords. Set the same masterauth on all")]
     Secret,
@@ -68,6 +71,13 @@ pub(super) enum HandshakeRefusal {
     Deployment,
     #[error("another node has this address now")]
     AnotherNode(u64),
+}
+
+fn version_advice(format: u16) -> String {
+    match format {
+0 => "it is older than commit ac13d391. Upgrade all nodes to that commit first, or stop all and start them with this version".into(),
+_ => format!("the deployment uses control format {format}. Upgrade the node that cannot read it"),
+}
 }
 
 /// The reason why a handshake failed.
@@ -121,11 +131,12 @@ pub(super) struct Authenticator {
 }
 
 /// Returns an unpredictable nonce.
-pub(super) fn nonce() -> std::io::Result<[u8; 32]> {
+pub(super) fn nonce(format: ControlFormat) -> std::io::Result<[u8; 32]> {
     let mut nonce = [0; 32];
-    let (random, mark) = nonce.split_at_mut(32 - READS_ADDRESSES.len());
-    getrandom::fill(random).map_err(std::io::Error::other)?;
-    mark.copy_from_slice(READS_ADDRESSES);
+    getrandom::fill(&mut nonce).map_err(std::io::Error::other)?;
+    if format == ControlFormat::V1 {
+        nonce[32 - NONCE_MARK.len()..].copy_from_slice(NONCE_MARK);
+    }
     Ok(nonce)
 }
 
@@ -183,8 +194,8 @@ impl Authenticator {
         let HandshakeStep::Challenge(other) = self.next(stream).await? else {
             return Err(HandshakeError::Unexpected);
         };
-        if other.protocol != PROTOCOL {
-            return Err(HandshakeError::Refusing(HandshakeRefusal::Protocol(other.protocol)));
+        if let Some(refusal) = other.version_refusal() {
+            return Err(HandshakeError::Refusing(refusal));
         }
         let challenge = codec::encode(RecordKind::Handshake, &other)?;
         let mut untried = self.credentials_of(&other).skip(self.refused);
@@ -223,8 +234,8 @@ impl Authenticator {
         let HandshakeStep::Hello { me: other, target } = &step else {
             return Err(HandshakeError::Unexpected);
         };
-        if other.protocol != PROTOCOL {
-            return Err(self.refuse(stream, HandshakeRefusal::Protocol(other.protocol)).await);
+        if let Some(refusal) = other.version_refusal() {
+            return Err(self.refuse(stream, refusal).await);
         }
         let hello = codec::encode(RecordKind::Handshake, &step)?;
         let challenge = codec::encode(RecordKind::Handshake, &self.me)?;

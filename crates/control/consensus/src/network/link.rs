@@ -329,7 +329,7 @@ async fn run(
         never = net.tell_addresses(other, &live.out) => never,
         () = net.outdated(at, other) => WireError::Closed,
         why = write(net, other, writer, queue) => why,
-        why = ping(net, &live), if other.reads_all_frames() => why,
+        why = ping(net, &live) => why,
         () = live.close.notified() => WireError::Silent(net.times.silence),
     };
     // Dropping the questions tells those who wait.
@@ -403,7 +403,7 @@ pub(super) async fn write(
         let own =
             (WriteCount { writes: net.disk.writes(), ..net.file_age.opened }, net.file_age.is_outdated());
         let length = frame.len();
-        if other.reads_all_frames() && told.replace(own) != Some(own) {
+        if told.replace(own) != Some(own) {
             match codec::encode(RecordKind::Frame, &Frame::Writes { own, yours: yours.take() }) {
                 Ok(count) => frame = [count, frame].concat(),
                 Err(error) => return error.into(),

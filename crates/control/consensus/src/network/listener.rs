@@ -104,7 +104,7 @@ impl RaftTransport {
             let mut stream = self.encryption.answer(stream).map_err(WireError::from)?;
             let party = self.party(ReadTimeouts { silence: limit, frame: limit }).map_err(WireError::from)?;
             let other = Authenticator { is_local, ..party }.answer(&mut stream).await?;
-            Ok::<_, HandshakeError>((stream, self.trust(other, is_local, own_ip)?))
+            Ok::<_, HandshakeError>((stream, self.trust(other, is_local, own_ip)))
         };
         match tokio::time::timeout(limit, outcome).await {
             Ok(Ok(admitted)) => return Some(admitted),

@@ -34,9 +34,10 @@ pub(super) use wire::{AppendAnswer, Candidacy, RaftRequest, RaftResponse};
 
 use super::storage::DiskMeter;
 use dial::LinkTarget;
-use handshake::{Authenticator, Introduction, PROTOCOL};
+use handshake::{Authenticator, Introduction};
 use link::{RaftLink, TrafficClass};
 use pings::PeerTimes;
+use redoubt_ha::ControlFormat;
 use redoubt_locks::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -46,6 +47,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use wire::ReadTimeouts;
@@ -126,6 +128,7 @@ pub(super) struct RaftTransport {
     pub(super) disk: Arc<DiskMeter>,
     pub(super) file_age: FileAge,
     pub(super) is_witness: AtomicBool,
+    pub(super) format: AtomicU8,
     /// The origin of the times in pings.
     began: Instant,
     peer_times: Mutex<HashMap<u64, PeerTimes>>,
@@ -160,6 +163,7 @@ impl RaftTransport {
             disk,
             file_age,
             is_witness: AtomicBool::new(false),
+            format: AtomicU8::new(ControlFormat::V1.0),
             began: Instant::now(),
             peer_times: Mutex::default(),
             addresses: Mutex::default(),
@@ -174,6 +178,10 @@ impl RaftTransport {
 
     pub(super) fn me(&self) -> Peer {
         self.me.lock().clone()
+    }
+
+    pub(super) fn format(&self) -> ControlFormat {
+        ControlFormat(self.format.load(Relaxed))
     }
 
     pub(super) fn set_cluster(&self, cluster: u128) {
@@ -212,8 +220,9 @@ impl RaftTransport {
 
     fn party(&self, timeouts: ReadTimeouts) -> io::Result<Authenticator> {
         let Peer { node, incarnation, address, cluster } = self.me();
-        let nonce = handshake::nonce()?;
-        let me = Introduction { protocol: PROTOCOL, cluster, node, incarnation, address, nonce };
+        let format = self.format();
+        let nonce = handshake::nonce(format)?;
+        let me = Introduction { protocol: format.0.into(), cluster, node, incarnation, address, nonce };
         Ok(Authenticator { me, keyring: self.keyring.borrow().clone(), is_local: true, refused: 0, timeouts })
     }
 

@@ -182,15 +182,16 @@ async fn those_that_do_not_are_refused_and_both_know_why() {
 }
 
 #[tokio::test]
-async fn another_protocol_is_refused_by_its_number() {
-    let (caller, answerer) = (net(1, None, "secret"), net(2, None, "secret"));
-    let (mut near, mut far) = tokio::io::duplex(1 << 16);
-    let mut calls = caller.party(PATIENCE).unwrap();
-    calls.me.protocol = PROTOCOL + 1;
-    let answers = answerer.party(PATIENCE).unwrap();
-    let (call, answer) = tokio::join!(calls.call(&mut near, None), answers.answer(&mut far));
-    assert!(matches!(call, Err(HandshakeError::Refused(HandshakeRefusal::Protocol(_)))), "{call:?}");
-    assert!(matches!(answer, Err(HandshakeError::Refusing(HandshakeRefusal::Protocol(_)))), "{answer:?}");
+async fn a_node_of_a_version_that_is_too_old_or_too_new_is_told_the_way() {
+    for (protocol, advice) in [(1, "older than commit ac13d391"), (200, "control format 200")] {
+        let (caller, answerer) = (net(1, None, "secret"), net(2, None, "secret"));
+        let (mut near, mut far) = tokio::io::duplex(1 << 16);
+        let (mut calls, answers) = (caller.party(PATIENCE).unwrap(), answerer.party(PATIENCE).unwrap());
+        (calls.me.protocol, calls.me.nonce) = (protocol, [7; 32]);
+        let (call, answer) = tokio::join!(calls.call(&mut near, None), answers.answer(&mut far));
+        assert!(matches!(call, Err(HandshakeError::Refused(HandshakeRefusal::Protocol(_)))), "{call:?}");
+        assert!(answer.unwrap_err().to_string().contains(advice));
+    }
 }
 
 /// An acceptor without the secret cannot authenticate by echoing the caller.

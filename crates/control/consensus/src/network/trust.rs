@@ -5,13 +5,12 @@ use super::super::codec::{self, RecordKind};
 use super::connections::Outbox;
 use super::handshake::Introduction;
 use super::keyring::{Credential, Keyring, MemberKeys};
-use super::wire::{Frame, WireError};
+use super::wire::Frame;
 use super::{Peer, RaftTransport};
 use redoubt_locks::Mutex;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::OnceLock;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Time in which the caller finishes its requests on a connection whose credential has ended.
@@ -29,18 +28,13 @@ pub(super) struct TrustedPeer {
     is_local: bool,
     /// The last `password_check` that the peer has sent.
     password: Mutex<Option<[u8; 32]>>,
-    /// The IP address that this node tells the peer as its own; `None` if the peer's version reads no addresses.
-    pub(super) tells_own_ip: Option<IpAddr>,
+    /// The IP address that this node tells the peer as its own.
+    pub(super) own_ip: IpAddr,
     /// The IP address that the peer has told as its own.
     pub(super) ip: OnceLock<IpAddr>,
 }
 
 impl TrustedPeer {
-    /// True if the peer reads `Frame::Addresses` and the frames after it.
-    pub(super) fn reads_all_frames(&self) -> bool {
-        self.tells_own_ip.is_some()
-    }
-
     /// Returns a value that is equal on both ends of a connection if they have the same password, and tells others nothing.
     fn password_check(&self, keyring: &Keyring) -> Option<[u8; 32]> {
         Some(keyring.secret_of(&self.credential)?.sign(&keyring.passwords.first()?.0))
@@ -54,23 +48,10 @@ impl RaftTransport {
         (other, credential): (Introduction, Credential),
         is_local: bool,
         own_ip: IpAddr,
-    ) -> Result<TrustedPeer, WireError> {
-        if self.is_witness.load(Relaxed) && !other.reads_addresses() {
-            let why = "its version knows no witnesses. Upgrade it first";
-            self.complain(&other.address, &why);
-            return Err(std::io::Error::other(why).into());
-        }
-        let tells_own_ip = other.reads_addresses().then_some(own_ip);
+    ) -> TrustedPeer {
         let peer = Peer::from(other);
         self.learn(peer.node, &peer.address, peer.incarnation);
-        Ok(TrustedPeer {
-            peer,
-            credential,
-            is_local,
-            password: Mutex::default(),
-            tells_own_ip,
-            ip: OnceLock::new(),
-        })
+        TrustedPeer { peer, credential, is_local, password: Mutex::default(), own_ip, ip: OnceLock::new() }
     }
 
     /// Returns when the peer's credential is no longer accepted. Until then it sends a member the keys whenever they

@@ -92,15 +92,13 @@ pub(super) enum Frame {
     },
     /// A message of the control plane. It may get lost.
     Control(Vec<u8>),
-    /// The keys of the members that the sender knows. Sent only to a node that has proved a key of its own, because
-    /// earlier versions cannot read it.
+    /// The keys of the members that the sender knows. Sent only to a node that has proved a key of its own.
     Keys {
         members: MemberKeys,
         /// Lets the receiver see whether both nodes have the same password.
         password: Option<[u8; 32]>,
     },
-    /// The sender's IP address, and those at which it has reached other nodes. This frame and those below are sent
-    /// only to a node that reads them.
+    /// The sender's IP address, and those at which it has reached other nodes.
     Addresses {
         own: Option<IpAddr>,
         others: Vec<AddressReport>,

@@ -177,13 +177,13 @@ pub fn refound<F: Facts>(directory: &Path, cluster: u128, change: impl FnOnce(&m
     drop(database);
     identity.notes.remove(OUTDATED);
     let (mut facts, mut last): (F, Option<LogId>) = match snapshot {
-        Some(snapshot) => (codec::decode(RecordKind::Facts, &snapshot.snapshot)?, snapshot.meta.last_log_id),
+        Some(snapshot) => (F::from_snapshot(&snapshot.snapshot)?, snapshot.meta.last_log_id),
         None => (F::default(), None),
     };
     let covered = last;
     for entry in log.entries.into_values().filter(|entry| Some(entry.log_id()) > covered) {
         if let EntryPayload::Normal(proposal) = &entry.payload {
-            facts.apply(&proposal.entry()?);
+            facts.apply(&F::decode_entry(&proposal.0)?);
         }
         last = Some(entry.log_id());
     }
@@ -197,7 +197,7 @@ pub fn refound<F: Facts>(directory: &Path, cluster: u128, change: impl FnOnce(&m
     let mut records = vec![
         (disk::PURGED, codec::encode(RecordKind::LogId, &last)?),
         (disk::SNAPSHOT_META, codec::encode(RecordKind::SnapshotMeta, &meta)?),
-        (disk::SNAPSHOT, codec::encode(RecordKind::Facts, &facts)?),
+        (disk::SNAPSHOT, facts.to_snapshot()?),
     ];
     if let Some(vote) = log.vote {
         records.push((disk::VOTE, codec::encode(RecordKind::Vote, &vote)?));

@@ -1,7 +1,7 @@
 //! Type-erased access to the replicated state. Only [`PublishedState`] knows the type, so openraft is compiled once, in
 //! this crate, and not in every crate that defines a state.
 
-use super::super::codec::{self, CodecError, RecordKind};
+use super::super::codec::CodecError;
 use super::super::types::{EncodedOutcome, Facts, Proposal};
 use std::fmt::Debug;
 use std::io;
@@ -38,7 +38,7 @@ pub(super) trait Encode: Debug + Send + Sync {
 
 impl<F: Facts> Encode for F {
     fn encode(&self) -> Result<Vec<u8>, CodecError> {
-        codec::encode(RecordKind::Facts, self)
+        self.to_snapshot()
     }
 }
 
@@ -64,14 +64,14 @@ impl<F: Facts> PublishedState<F> {
 
 impl<F: Facts> ErasedState for PublishedState<F> {
     fn load(&mut self, snapshot: &[u8], index: u64) -> io::Result<()> {
-        self.facts = Arc::new(codec::decode(RecordKind::Facts, snapshot)?);
+        self.facts = Arc::new(F::from_snapshot(snapshot)?);
         self.tell(index, None);
         Ok(())
     }
 
     fn apply(&mut self, proposal: &Proposal, index: u64) -> io::Result<EncodedOutcome> {
         // An entry this version cannot read would be applied by others and not here: better to stop.
-        let entry: F::Entry = proposal.entry().inspect_err(|error| {
+        let entry: F::Entry = F::decode_entry(&proposal.0).inspect_err(|error| {
             tracing::error!(
                 "The nodes have agreed on something that this version cannot read. Start the version that the others have: {error}"
             );

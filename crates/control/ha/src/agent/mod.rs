@@ -169,7 +169,7 @@ impl Agent {
             stalled_for: TimeSpan(0),
             writable: true,
             resync: false,
-            seq: Heartbeat::FIRST_SEQ,
+            seq: 0,
             last_rule: 0,
             last_heartbeat: None,
             defers_heartbeats: false,
@@ -360,6 +360,7 @@ impl Agent {
             // A recovery passes over a writable node without a position.
             writable: self.writable && (self.position.is_some() || is_in_sync),
             leading,
+            max_format: crate::ControlFormat::V1,
         })));
     }
 

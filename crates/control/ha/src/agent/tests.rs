@@ -12,7 +12,13 @@ fn process(node: u64, incarnation: u64) -> Process {
 }
 
 fn announcement() -> Announcement {
-    Announcement { clients: "c".into(), peers: "p".into(), zone: String::new(), priority: 100 }
+    Announcement {
+        clients: "c".into(),
+        peers: "p".into(),
+        zone: String::new(),
+        priority: 100,
+        witness: false,
+    }
 }
 
 /// Node 1's agent in a deployment of three, the topology, and the data threads' commit offset.

@@ -15,6 +15,7 @@ use crate::message::{HandoverRequest, Heartbeat, Lease};
 use crate::rules::{SafetyRule, SafetyRules};
 use crate::stored_copy::StoredCopy;
 use crate::time::{Time, TimeSpan, Timing};
+use crate::topology::ControlFormat;
 use crate::topology::{MandateHolder, Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -212,19 +213,9 @@ impl Controller {
         now.since(self.seen.get(&node).map_or(self.began, |seen| seen.at))
     }
 
-    /// Returns the highest protocol version that all members are known to understand. A silent member may come back
-    /// with an older program, so it counts as version 0.
-    pub(crate) fn common_protocol(&self, now: Time) -> u8 {
-        let protocols = self.recent_heartbeats(now).map(|heartbeat| heartbeat.map_or(0, Heartbeat::protocol));
-        protocols.min().unwrap_or(0).min(Heartbeat::PROTOCOL)
-    }
-
-    /// Returns whether all members run a program with keys for each node; `None` if that depends on a silent member.
-    pub(crate) fn all_use_keys(&self, now: Time) -> Option<bool> {
-        if self.recent_heartbeats(now).flatten().any(|heartbeat| heartbeat.seq & Heartbeat::USES_KEYS == 0) {
-            return Some(false);
-        }
-        self.recent_heartbeats(now).all(|heartbeat| heartbeat.is_some()).then_some(true)
+    /// Returns the latest format that all members accept. A silent one may come back with an older program.
+    pub(crate) fn common_format(&self, now: Time) -> Option<ControlFormat> {
+        self.recent_heartbeats(now).map(|heartbeat| Some(heartbeat?.max_format)).min()?
     }
 
     /// Returns the last heartbeat of each member, or `None` for one that is silent.

@@ -13,7 +13,7 @@ fn process(node: u64, incarnation: u64) -> Process {
 
 fn announcement(node: u64) -> Announcement {
     let (clients, peers) = (format!("c{node}"), format!("p{node}"));
-    Announcement { clients, peers, zone: String::new(), priority: 100 }
+    Announcement { clients, peers, zone: String::new(), priority: 100, witness: false }
 }
 
 /// Node 1's controller. Everything it proposes is applied at once.

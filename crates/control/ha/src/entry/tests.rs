@@ -5,7 +5,13 @@ use crate::ids::Incarnation;
 use crate::topology::{MIN_REPLICAS, ONLY_SHARD};
 
 fn announcement() -> Announcement {
-    Announcement { clients: "c".into(), peers: "p".into(), zone: String::new(), priority: 100 }
+    Announcement {
+        clients: "c".into(),
+        peers: "p".into(),
+        zone: String::new(),
+        priority: 100,
+        witness: false,
+    }
 }
 
 fn process(node: u64, incarnation: u64) -> Process {

@@ -5,6 +5,7 @@ use crate::controller;
 use crate::ids::{NodeId, Process};
 use crate::message::{ControlMessage, Heartbeat};
 use crate::time::{Time, TimeSpan};
+use crate::topology::ControlFormat;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -55,16 +56,19 @@ impl HaNode {
         }
     }
 
-    /// Returns the highest version of the commands between nodes that all members are known to understand.
-    #[must_use]
-    pub fn common_protocol(&self, now: Time) -> u8 {
-        self.controller.common_protocol(now)
+    /// Sets the latest format to which this node lets the deployment switch (`ha-control-format`).
+    pub fn set_max_format(&mut self, format: ControlFormat) {
+        self.max_format = format.min(ControlFormat::NEWEST);
     }
 
-    /// Returns whether all members run a program with keys for each node; `None` if that depends on a silent member.
+    /// Returns a later format than the present one, if every node that gets the Raft log accepts it.
     #[must_use]
-    pub fn all_use_keys(&self, now: Time) -> Option<bool> {
-        self.controller.all_use_keys(now)
+    pub fn next_format(&self, now: Time) -> Option<ControlFormat> {
+        let mut group = self.standing.voters.iter().chain(&self.standing.learners);
+        // The founders of a new deployment are all there once it has a shard.
+        let knows_all =
+            !self.topology.shards.is_empty() && group.all(|node| self.topology.members.contains_key(node));
+        self.controller.common_format(now).filter(|format| knows_all && *format > self.topology.format)
     }
 
     /// True if the Raft leader has just reported that it hears no majority, and this node has heard none for `limit`.
@@ -93,9 +97,10 @@ impl HaNode {
     pub(super) fn send_heartbeat(
         &mut self,
         now: Time,
-        heartbeat: Box<Heartbeat>,
+        mut heartbeat: Box<Heartbeat>,
         effects: &mut Vec<NodeEffect>,
     ) {
+        heartbeat.max_format = self.max_format;
         let (direct, mut told) = self.listeners();
         let lacks_majority = self.standing.leads && self.is_lonely();
         if lacks_majority {

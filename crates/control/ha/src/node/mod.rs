@@ -27,6 +27,7 @@ use crate::quorum_loss::Survivors;
 use crate::rules::SafetyRules;
 use crate::stored_copy::{DataWriter, StoredCopy};
 use crate::time::{Latency, Time, TimeSpan, Timing};
+use crate::topology::ControlFormat;
 use crate::topology::{Announcement, Topology};
 use backlog::BacklogNeeds;
 use copies::MissingCopies;
@@ -147,8 +148,8 @@ pub enum DataOrder {
     Discard,
     /// The data are given up, and there are none instead.
     Empty,
-    /// These settings of the deployment hold.
-    Settings(BTreeMap<String, String>),
+    /// The settings and search indexes of this topology hold.
+    Settings(Arc<Topology>),
 }
 
 /// An action that `HaNode` asks its driver for, such as to send a message or to propose a Raft entry. Actions must be
@@ -289,6 +290,7 @@ pub struct HaNode {
     /// all nodes hear all others, however many they are.
     leaderless_since: Option<Time>,
     is_headless: bool,
+    max_format: ControlFormat,
     /// Time of the Raft leader's last report that it hears no majority of the voters.
     minority_reported: Option<Time>,
     /// Time at which this node last transferred Raft leadership because it cannot write or is about to stop.
@@ -335,6 +337,7 @@ impl HaNode {
             quorum_recovery: None,
             leaderless_since: None,
             is_headless: false,
+            max_format: ControlFormat::V1,
             minority_reported: None,
             writer: DataWriter::Own,
             stored: None,
@@ -499,8 +502,11 @@ impl HaNode {
         self.accept_data_position(effects);
         self.agent_input(agent::AgentInput::Topology(Arc::clone(&topology)));
         self.controller_input(controller::ControllerInput::Topology(topology));
-        if self.topology.settings != before.settings {
-            self.order(DataOrder::Settings(self.topology.settings.clone()), effects);
+        if self.topology.settings != before.settings
+            || self.topology.search_indexes.version != before.search_indexes.version
+            || self.topology.follow_repeated != before.follow_repeated
+        {
+            self.order(DataOrder::Settings(Arc::clone(&self.topology)), effects);
         }
     }
 

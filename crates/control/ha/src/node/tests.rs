@@ -18,6 +18,7 @@ fn announcement(node: u64) -> Announcement {
         peers: format!("p{node}:1"),
         zone: String::new(),
         priority: 100,
+        witness: false,
     }
 }
 
@@ -272,6 +273,7 @@ fn says(fixture: &mut NodeFixture, node: u64, incarnation: u64, offset: u64) {
         stalled_for: TimeSpan(0),
         writable: true,
         leading: None,
+        max_format: crate::ControlFormat::V1,
     };
     fixture.tell(NodeInput::Message(sender(node, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
 }
@@ -378,6 +380,7 @@ fn who_is_left_goes_on_under_another_name() {
             stalled_for: TimeSpan(0),
             writable: true,
             leading: None,
+            max_format: crate::ControlFormat::V1,
         };
         let message = ControlMessage::Heartbeat(Box::new(heartbeat));
         fixture.tell(NodeInput::Message(sender(node, Some(9)), message));
@@ -479,19 +482,20 @@ fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
 
 impl NodeFixture {
     /// Lets 100 ms pass, in which these nodes send a heartbeat, each in its protocol version.
-    fn hear(&mut self, nodes: &[(u64, u64)]) -> Vec<NodeEffect> {
+    fn hear(&mut self, nodes: &[(u64, u8)]) -> Vec<NodeEffect> {
         self.now = self.now.plus(TimeSpan::millis(100));
         let mut effects = self.lease();
-        for &(node, protocol) in nodes {
+        for &(node, format) in nodes {
             let heartbeat = Heartbeat {
                 from: process(node, 1),
-                seq: protocol << 56 | self.now.0,
+                seq: self.now.0,
                 sent: self.now,
                 announcement: announcement(node),
                 position: Some(ShardPosition { epoch: Epoch(1), offset: 10 }),
                 stalled_for: TimeSpan(0),
                 writable: true,
                 leading: None,
+                max_format: crate::ControlFormat(format),
             };
             effects.extend(self.tell(NodeInput::Message(
                 sender(node, Some(9)),
@@ -523,11 +527,17 @@ fn a_write_or_a_silent_member_ends_idleness() {
 }
 
 #[test]
-fn nodes_speak_the_version_of_the_oldest_member() {
+fn the_format_changes_only_when_every_member_accepts_it() {
     let mut fixture = NodeFixture::serving();
-    for (nodes, version) in [(&[(2, 1), (3, 0)][..], 0), (&[(2, 1), (3, 2)], 1), (&[(2, 1)], 0)] {
+    for (own, nodes, next) in [
+        (2, &[(2, 2), (3, 1)][..], None),
+        (2, &[(2, 2), (3, 3)], Some(2)),
+        (1, &[(2, 2), (3, 2)], None),
+        (2, &[(2, 2)], None),
+    ] {
+        fixture.node.set_max_format(ControlFormat(own));
         (0..3).for_each(|_| drop(fixture.hear(nodes)));
-        assert_eq!(fixture.node.common_protocol(fixture.now), version, "{nodes:?}");
+        assert_eq!(fixture.node.next_format(fixture.now), next.map(ControlFormat), "{nodes:?}");
     }
 }
 

@@ -28,8 +28,8 @@ const ROWS: &[Setting] = &[
         .about("where nodes talk to each other; 0: the client port + 10000"),
     Setting::new("ha-service-port", int(0, 65535), "0")
 .at_start()
-.about("a [port](forwarding.md#the-service-port) on which every node presents itself as the primary; 0: none"),
-Setting::new("ha-sentinel-port", int(0, 65535), "26379")
+        .about("a [port](forwarding.md#the-service-port) on which every node presents itself as the primary; 0: none"),
+    Setting::new("ha-sentinel-port", int(0, 65535), "26379")
         .at_start()
         .about("the port for Sentinel clients; 0: none"),
     Setting::new("ha-sentinel-auth", ValueKind::Bool, "yes")
@@ -52,11 +52,13 @@ Setting::new("ha-sentinel-port", int(0, 65535), "26379")
     Setting::new("ha-forget-timeout", int(0, i64::MAX), "0")
         .at_start()
         .about("milliseconds after which a silent node is forgotten; 0: never"),
+    Setting::new("ha-control-format", int(1, 2), "2")
+        .about("the latest format that this node lets its deployment switch to; 1 keeps a [rollback](operations.md#rolling-back) possible"),
     Setting::new("ha-drain-delay", int(-1, 3_600_000), "-1")
-.about("milliseconds that a [stopping node](operations.md#stopping-a-node) serves while unready; -1: 3000 with an `http-port`, else 0"),
-Setting::new("ha-drain-timeout", int(0, 3_600_000), "3000")
-.about("milliseconds that a connection which is to close may go on running requests"),
-Setting::new("ha-route", ValueKind::Choice(&["auto", "forward", "redirect", "off"]), "auto")
+        .about("milliseconds that a [stopping node](operations.md#stopping-a-node) serves while unready; -1: 3000 with an `http-port`, else 0"),
+    Setting::new("ha-drain-timeout", int(0, 3_600_000), "3000")
+        .about("milliseconds that a connection which is to close may go on running requests"),
+    Setting::new("ha-route", ValueKind::Choice(&["auto", "forward", "redirect", "off"]), "auto")
         .about("what a replica does with commands for the primary: [forwarding](forwarding.md)"),
     Setting::new("ha-announce-clients", ValueKind::Text, "")
         .at_start()

@@ -94,8 +94,6 @@ pub struct Scripts {
     evicted: AtomicU64,
     /// Grows when all are forgotten.
     generation: AtomicU64,
-    /// True while the deployment may have nodes of earlier versions, which get a script only as SCRIPT LOAD.
-    pub has_earlier_nodes: AtomicBool,
     /// Memory of the interpreters.
     pub memory: VmMemory,
     /// Interpreters that long scripts have left.
@@ -119,7 +117,7 @@ impl Script {
 impl Scripts {
     /// Returns the name of the field of a snapshot that has this script.
     pub fn field_of(&self, script: &Script) -> &'static str {
-        SCRIPT_FIELDS[usize::from(!script.loaded.load(Relaxed) && !self.has_earlier_nodes.load(Relaxed))]
+        SCRIPT_FIELDS[usize::from(!script.loaded.load(Relaxed))]
     }
 
     /// Returns a counter that grows with each flush of the script cache. Interpreters drop their compiled scripts when

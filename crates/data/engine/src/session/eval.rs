@@ -187,10 +187,7 @@ impl Session {
         if loaded {
             self.tell_of_scripts(permit, ctx, &[b"SCRIPT", b"LOAD", body]);
         } else if self.core.gate.is_some() && !permit.situation().intersects(Situation::STANDS_STILL) {
-            match self.core.scripts.has_earlier_nodes.load(std::sync::atomic::Ordering::Relaxed) {
-                true => self.tell_of_scripts(permit, ctx, &[b"SCRIPT", b"LOAD", body]),
-                false => self.tell_of_scripts(permit, ctx, &[b"PING", &[EVAL_RECORD, body].concat()]),
-            }
+            self.tell_of_scripts(permit, ctx, &[b"PING", &[EVAL_RECORD, body].concat()]);
         }
         Ok(self.core.scripts.add(sha, script))
     }

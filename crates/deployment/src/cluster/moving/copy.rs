@@ -34,8 +34,7 @@ pub(super) struct SlotCopy<'m> {
     slots: SlotBounds,
     coverage: CopyCoverage,
     changes: SlotChanges<'m>,
-    /// `None` if the target is of a version that compares nothing.
-    comparison: Option<SlotComparison>,
+    comparison: SlotComparison,
     is_complete: bool,
 }
 
@@ -48,11 +47,10 @@ impl<'m> SlotCopy<'m> {
         shared: &'m Shared,
         task: &'m MigrationTask,
         slots: SlotBounds,
-        compares: bool,
     ) -> Result<SlotCopy<'m>, String> {
         let databases = shared.keyspace.databases();
         let (coverage, changes) = (CopyCoverage::new(slots, databases), SlotChanges::new(shared)?);
-        let comparison = compares.then(|| SlotComparison::new(slots, databases));
+        let comparison = SlotComparison::new(slots, databases);
         Ok(SlotCopy { shared, task, slots, coverage, changes, comparison, is_complete: false })
     }
 
@@ -63,7 +61,7 @@ impl<'m> SlotCopy<'m> {
 
     /// Ends a complete copy of slots that nobody changes any more.
     pub(super) fn seal(&self, link: &mut BlockingLink) {
-        self.comparison.iter().for_each(|comparison| comparison.seal(link));
+        self.comparison.seal(link);
     }
 
     /// True if the data was flushed meanwhile, so that the copy must start over.
@@ -100,9 +98,9 @@ impl<'m> SlotCopy<'m> {
         let lacking = self.coverage.take_lacking().into_iter();
         let copied: Vec<CopiedKey> = lacking.map(|name| copy(&mut txn, name)).collect();
         self.is_complete = self.coverage.is_complete() && copied.is_empty();
-        if let Some(comparison) = self.comparison.as_mut().filter(|_| self.is_complete) {
-            comparison.step(&mut txn, self.coverage.take_changed(), slice, link);
-            self.is_complete = comparison.is_complete();
+        if self.is_complete {
+            self.comparison.step(&mut txn, self.coverage.take_changed(), slice, link);
+            self.is_complete = self.comparison.is_complete();
         }
         drop(txn);
         link.flow().map_err(|error| error.to_string())?;

@@ -5,7 +5,7 @@ use super::copy::SlotCopy;
 use super::imports::VOID;
 use super::task::MigrationTask;
 use crate::Shared;
-use crate::blocking_link::{BlockingLink, UNKNOWN};
+use crate::blocking_link::BlockingLink;
 use crate::cluster::offered_code::OfferedCode;
 use crate::ha::{Ha, Request};
 use redoubt_engine::admission::slots::SlotBounds;
@@ -62,8 +62,7 @@ impl GroupMigration<'_> {
     /// Copies the group and hands it over. False if all data were removed meanwhile.
     fn attempt(&self, link: &mut BlockingLink) -> Result<bool, String> {
         self.begin(link)?;
-        let compares = link.compares().map_err(|error| error.to_string())?;
-        let mut copy = SlotCopy::new(self.shared, self.task, self.slots, compares)?;
+        let mut copy = SlotCopy::new(self.shared, self.task, self.slots)?;
         self.add_indexes(link);
         let mut catch_up = CatchUp::default();
         loop {
@@ -130,12 +129,7 @@ impl GroupMigration<'_> {
         let mut words: Vec<&[u8]> = vec![cluster.as_bytes()];
         words.extend(numbers.iter().map(String::as_bytes));
         words.extend([self.task.name().as_bytes(), ranges.as_bytes()]);
-        link.call_node(NodeCommand::SlotStream, &words).map_err(|error| match error.to_string() {
-            text if text.contains(UNKNOWN[0]) => {
-                "the other node is of an earlier version, which takes no slots from this one: upgrade it first".into()
-            }
-            text => text,
-        })
+        link.call_node(NodeCommand::SlotStream, &words).map_err(|error| error.to_string())
     }
 
     /// Fails if the migration was cancelled or this node is no longer the primary.

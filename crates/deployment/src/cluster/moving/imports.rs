@@ -7,6 +7,7 @@ use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::background::foreign_keys::{filled_slots, remove_slice};
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::commit::drain::FlushHold;
+use redoubt_ha::Fact;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
 use redoubt_ha::topology::Topology;
@@ -175,8 +176,7 @@ fn source_keeps(shared: &Arc<Shared>, plan: &SlotMove) -> bool {
 /// Commits a no-op entry and waits until it is applied here, so that this node knows all earlier decisions.
 fn knows_all(shared: &Shared) -> bool {
     let Some(ha) = &shared.ha else { return false };
-    let nothing = TopologyEntry::MoveSlots { ranges: Vec::new(), from: None, to: None, epochs: Vec::new() };
-    let Ok(index) = ha.agreed_blocking(nothing) else { return false };
+    let Ok(index) = ha.agreed_blocking(TopologyEntry::Fact(Fact::Nothing)) else { return false };
     ha.wait_for(GRACE, || ha.applied() >= index)
 }
 

@@ -173,8 +173,7 @@ impl PrimarySocket {
         let resume = shared.replication.resume(shared, state);
         let takes_over = shared.replication.failover.takes_over();
         let mut handshake =
-            Handshake::new(identity(shared, state, values, member), resume, takes_over, &mut out)
-                .with_protocol(shared.replication.node_protocol());
+            Handshake::new(identity(shared, state, values, member), resume, takes_over, &mut out);
         if member.is_some() {
             for capability in shared_settings::capabilities(shared) {
                 handshake = handshake.with_capability(capability);

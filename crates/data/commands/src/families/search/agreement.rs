@@ -21,7 +21,7 @@ pub(super) fn describe_catalog(indexes: &Indexes) -> Vec<u8> {
 }
 
 /// Applies `change` to the agreed definitions, commits the result, and has all shards follow it. `change` runs again if
-/// another change comes first. Returns false, and does nothing, if a shard runs a version that knows no agreed definitions.
+/// another change comes first.
 ///
 /// # Errors
 /// The error of `change`, or the reason why a shard or the Raft group does not answer.
@@ -29,15 +29,12 @@ pub fn change_agreed(
     indexes: &Indexes,
     shards: &dyn ShardCaller,
     mut change: impl FnMut(&mut Catalog) -> Result<(), CommandError>,
-) -> Result<bool, CommandError> {
+) -> Result<(), CommandError> {
     for _ in 0..ATTEMPTS {
         let agreed = indexes.agreed();
-        let answers = match shards.call_all(SHARD_READ, &[b"CATALOG"], false) {
-            Err(error) if error.to_string() == CommandError::Syntax.to_string() => return Ok(false),
-            answers => {
-                answers?.iter().map(|answer| decode(answer)).collect::<Result<Vec<ShardCatalog>, _>>()?
-            }
-        };
+        let answers = shards.call_all(SHARD_READ, &[b"CATALOG"])?;
+        let answers =
+            answers.iter().map(|answer| decode(answer)).collect::<Result<Vec<ShardCatalog>, _>>()?;
         if let Some((version, ..)) = answers.iter().find(|(version, ..)| *version > agreed.version) {
             shards.await_version(*version)?;
             continue;
@@ -53,9 +50,7 @@ pub fn change_agreed(
                 continue;
             }
         }
-        return shards
-            .call_all(SHARD_WRITE, &[b"AGREED", next.version.to_string().as_bytes()], false)
-            .map(|_| true);
+        return shards.call_all(SHARD_WRITE, &[b"AGREED", next.version.to_string().as_bytes()]).map(drop);
     }
     Err(CommandError::text("TRYAGAIN Other clients keep changing the search indexes"))
 }

@@ -2,7 +2,6 @@
 
 use super::access::{BEHIND, check_agreed, permit, shards};
 use super::agreement::{SHARD_WRITE, change_agreed};
-use super::read::ask_shards;
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -11,9 +10,7 @@ use crate::search_call::ShardCaller;
 use crate::shard_access::AskedSlots;
 use redoubt_resp::Reply;
 use redoubt_store::number::parse_i64;
-use redoubt_store::search::{
-    Catalog, CatalogChange, CatalogStanding, ChangeKind, Schema, SearchError, SearchIndex,
-};
+use redoubt_store::search::{Catalog, CatalogChange, CatalogStanding, ChangeKind, SearchError, SearchIndex};
 use redoubt_store::{Class, ValueRef};
 
 /// The option with which Redis logs FT.DROPINDEX: the removals of documents are in the log by themselves.
@@ -77,42 +74,16 @@ fn change_everywhere(
     is_repeatable: bool,
 ) -> Result<(), CommandError> {
     let deletes = deletes_documents(change)?;
-    let is_agreed = change_agreed(ctx.txn.keyspace().indexes(), shards, |catalog| {
+    change_agreed(ctx.txn.keyspace().indexes(), shards, |catalog| {
         match catalog.apply(change, &permit(ctx, deletes)) {
             // First, because the shards need their index to find the documents.
-            Ok(Some(index)) if deletes => shards
-                .call_all(SHARD_WRITE, &[b"DOCUMENTS", index.schema().name().as_bytes()], false)
-                .map(drop),
+            Ok(Some(index)) if deletes => {
+                shards.call_all(SHARD_WRITE, &[b"DOCUMENTS", index.schema().name().as_bytes()]).map(drop)
+            }
             Err(SearchError::Redundant(_) | SearchError::Taken(_)) if is_repeatable => Ok(()),
             outcome => Ok(outcome.map(drop)?),
         }
-    })?;
-    if is_agreed { Ok(()) } else { change_shard_by_shard(ctx, shards, change, is_repeatable) }
-}
-
-/// Carries out a change on every shard that lacks it, while some run an earlier version. Repeating a call completes one that
-/// has failed halfway.
-fn change_shard_by_shard(
-    ctx: &Context<'_>,
-    shards: &dyn ShardCaller,
-    change: CatalogChange<'_>,
-    is_repeatable: bool,
-) -> Result<(), CommandError> {
-    let names = match change.kind {
-        ChangeKind::Create => permit(ctx, false)(&Schema::parse(change.arguments)?).map(|()| 0)?,
-        ChangeKind::AliasAdd | ChangeKind::AliasUpdate => 2,
-        _ => 1,
-    };
-    // The shards see this node as their client, so the rights of the real one are checked here.
-    for name in change.arguments.iter().take(names) {
-        ask_shards(ctx, shards, &[b"INFO", name], deletes_documents(change)?)?;
-    }
-    match shards.call_all(SHARD_WRITE, &change.to_call(), true)?.iter().min() {
-        Some(redundant) if !redundant.is_empty() && !is_repeatable => {
-            Err(CommandError::owned(String::from_utf8_lossy(redundant).into_owned()))
-        }
-        _ => Ok(()),
-    }
+    })
 }
 
 /// Runs FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.ALIASADD, FT.ALIASUPDATE, FT.ALIASDEL or FT.SYNUPDATE, on every shard if there are
@@ -143,15 +114,12 @@ pub fn change_dictionary(
     let len = |catalog: &Catalog| catalog.dictionary(args.get(1)).map_or(0, |words| words.len());
     let mut count = 0;
     if let Some(shards) = shards(ctx)? {
-        let is_agreed = change_agreed(indexes, &*shards, |catalog| {
+        change_agreed(indexes, &*shards, |catalog| {
             let before = len(catalog);
             catalog.apply(change, &|_| Ok(()))?;
             count = len(catalog).abs_diff(before);
             Ok(())
         })?;
-        if !is_agreed {
-            return Err(CommandError::text("ERR A shard runs a version without dictionaries"));
-        }
     } else {
         let before = len(&indexes.catalog());
         change_here(ctx, change)?;
@@ -203,7 +171,7 @@ fn follow_agreement(ctx: &mut Context<'_>, version: &[u8]) -> Result<(), Command
 }
 
 /// FT._SHARDWRITE slots AGREED version | DOCUMENTS index | call: this shard's part of a cluster-wide change. It follows the
-/// agreed definitions, deletes the documents of an index, or runs a call of `change_shard_by_shard`. The reply is empty, or
+/// agreed definitions, deletes the documents of an index, or runs a call on this shard alone. The reply is empty, or
 /// for such a call that has changed nothing, the error text to use if no shard changes.
 pub fn shard_write(
     ctx: &mut Context<'_>,

@@ -164,7 +164,7 @@ pub(super) fn ask_shards(
     arguments: &[&[u8]],
     writes: bool,
 ) -> Result<Option<ClusterAnswer>, CommandError> {
-    let answers = shards.call_all(SHARD_READ, arguments, false)?;
+    let answers = shards.call_all(SHARD_READ, arguments)?;
     let (mut schemas, mut all_hits, mut sum) = (Vec::new(), Vec::new(), IndexStatistics::default());
     for answer in &answers {
         let Some((definition, hits, statistics)) = decode::<ShardAnswer>(answer)? else { continue };
@@ -281,7 +281,7 @@ fn names(ctx: &mut Context<'_>) -> Vec<String> {
 pub fn list(ctx: &mut Context<'_>, _: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let mut lists: Vec<Vec<String>> = match shards(ctx)? {
         Some(shards) => shards
-            .call_all(SHARD_READ, &[b"LIST"], false)?
+            .call_all(SHARD_READ, &[b"LIST"])?
             .iter()
             .map(|list| decode(list))
             .collect::<Result<_, _>>()?,

@@ -17,7 +17,7 @@ const NO_INDEX: CommandError = CommandError::text("Unknown Index name");
 fn look_up(ctx: &mut Context<'_>, name: &[u8], query: &TermQuery) -> Result<TermCounts, CommandError> {
     let Some(shards) = shards(ctx)? else { return look_up_here(ctx, name, query) };
     let mut sum = TermCounts::new();
-    for answer in shards.call_all(SHARD_READ, &[b"TERMS", name, &encode(query)], false)? {
+    for answer in shards.call_all(SHARD_READ, &[b"TERMS", name, &encode(query)])? {
         decode::<TermCounts>(&answer)?
             .into_iter()
             .for_each(|(term, count)| *sum.entry(term).or_default() += count);

@@ -98,7 +98,7 @@ fn run(kind: LabelQueryKind, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut
     if let Some(shards) = all_shards(ctx, IN_TRANSACTION)? {
         let db = ctx.txn.db().to_string();
         let call = [&[db.as_bytes(), kind.command().as_bytes()], args.rest(1)].concat();
-        for answer in shards.call_all("TS._SHARDREAD", &call, false)? {
+        for answer in shards.call_all("TS._SHARDREAD", &call)? {
             budget.take(2 * answer.len())?;
             found.extend(decode::<Vec<FoundSeries>>(&answer)?);
         }

@@ -1,0 +1,100 @@
+//! The same records in each format. `v1.hex` comes from the code that had only format 1.
+
+use super::*;
+use redoubt_ha::message::Heartbeat;
+use redoubt_ha::topology::{Announcement, Departure, SearchDefinitions};
+use redoubt_ha::{Incarnation, NodeId, Process, ShardId, Time, TimeSpan};
+
+const PROCESS: Process = Process { node: NodeId(1), incarnation: Incarnation(2) };
+
+fn witness() -> Announcement {
+    Announcement { clients: "a:1".into(), peers: "a:2".into(), zone: "z".into(), priority: 0, witness: true }
+}
+
+fn entries() -> impl Iterator<Item = TopologyEntry> {
+    let (mandate, replicas) = Default::default();
+    let others = [
+        TopologyEntry::Announce { process: PROCESS, announcement: witness() },
+        TopologyEntry::Set { name: "cluster-shards".into(), value: Some("3".into()) },
+        TopologyEntry::CreateShard {
+            mandate,
+            shard: ShardId(0),
+            primary: PROCESS,
+            replicas,
+            slots: vec![(0, 300)],
+        },
+        TopologyEntry::User { name: "app".into(), rules: Some("on".into()) },
+    ];
+    let facts = [
+        Fact::Nothing,
+        Fact::AddKey(NodeId(1), [7; 32]),
+        Fact::RemoveKey(NodeId(1), [8; 32]),
+        Fact::SharedKey(Some("k".into())),
+        Fact::Hostname(NodeId(1), Some("h".into())),
+        Fact::Departure(NodeId(1), Some(Departure::Replaced)),
+        Fact::SearchIndexes(SearchDefinitions { version: 4, calls: vec![1, 2] }),
+        Fact::FollowRepeated(9),
+    ];
+    others.into_iter().chain(facts.map(TopologyEntry::Fact))
+}
+
+fn heartbeat(max_format: ControlFormat) -> ControlMessage {
+    ControlMessage::Heartbeat(Box::new(Heartbeat {
+        from: PROCESS,
+        seq: 5,
+        sent: Time(6),
+        announcement: witness(),
+        position: None,
+        stalled_for: TimeSpan(0),
+        writable: true,
+        leading: None,
+        max_format,
+    }))
+}
+
+fn check<T: V1Record + Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(
+    value: &T,
+    format: ControlFormat,
+    line: Option<&str>,
+) {
+    let written = encode(value, format).unwrap();
+    if line.is_none() {
+        return println!("HEX {}", written.iter().map(|b| format!("{b:02x}")).collect::<String>());
+    }
+    let line = line.unwrap();
+    let stored = Vec::from_iter(
+        (0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()),
+    );
+    assert_eq!(&decode::<T>(&stored).unwrap(), value);
+    assert_eq!(&decode::<T>(&written).unwrap(), value);
+    // Only later formats may gain fields.
+    assert!(format > ControlFormat::V1 || written == stored, "{value:?}");
+}
+
+#[test]
+fn stored_records_of_each_format_are_read_and_format_1_is_written_as_before() {
+    for (format, file) in [(1, include_str!("v1.hex")), (2, include_str!("v2.hex"))] {
+        let (format, mut lines) = (ControlFormat(format), file.lines());
+        let mut topology = Topology { format, ..Topology::default() };
+        for entry in entries() {
+            check(&entry, format, lines.next());
+            Facts::apply(&mut topology, &entry).unwrap();
+        }
+        assert_eq!((topology.settings.len(), topology.users.len()), (1, 1));
+        check(&topology, format, lines.next());
+        check(&heartbeat(format), format, lines.next());
+        check(&ControlMessage::Forgotten(NodeId(7), 8), format, lines.next());
+    }
+}
+
+#[test]
+fn format_1_offers_the_switch_and_a_later_format_is_refused() {
+    let offer = heartbeat(ControlFormat(2));
+    assert_eq!(decode(&encode(&offer, ControlFormat::V1).unwrap()), Ok(offer));
+    for (format, is_read) in [(ControlFormat::NEWEST, true), (ControlFormat(200), false)] {
+        let switch = encode(&TopologyEntry::Fact(Fact::Format(format)), ControlFormat::V1).unwrap();
+        assert_eq!(Topology::decode_entry(&switch).is_ok(), is_read);
+        let snapshot = Topology { format, ..Topology::default() }.to_snapshot().unwrap();
+        assert_eq!(Topology::from_snapshot(&snapshot).is_ok(), is_read);
+    }
+}

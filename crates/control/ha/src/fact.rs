@@ -1,0 +1,28 @@
+//! The changes of the topology that set one fact beside members, shards, settings and users.
+
+use crate::ids::NodeId;
+use crate::topology::{ControlFormat, Departure, SearchDefinitions};
+use serde::{Deserialize, Serialize};
+
+/// A new value for one field of the topology. The position of a variant is its number in files, so new ones go last.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fact {
+    /// Changes nothing. Its commit shows that a majority answers.
+    Nothing,
+    /// All members write this format from now on. Void unless it is a later one.
+    Format(ControlFormat),
+    /// Registers a node's public key.
+    AddKey(NodeId, [u8; 32]),
+    /// Revokes a node's public key.
+    RemoveKey(NodeId, [u8; 32]),
+    /// Sets or removes the key that all members share.
+    SharedKey(Option<String>),
+    /// Sets or removes a node's hostname.
+    Hostname(NodeId, Option<String>),
+    /// Marks a node as leaving, or with `None` as staying.
+    Departure(NodeId, Option<Departure>),
+    /// Replaces the definitions of search indexes. Void unless it raises their version.
+    SearchIndexes(SearchDefinitions),
+    /// An operator has named the same external primary again, at this Unix time in milliseconds.
+    FollowRepeated(i64),
+}

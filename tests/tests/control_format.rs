@@ -1,0 +1,80 @@
+//! The switch from control format 1 to 2, with nodes of the released version.
+
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::needs;
+use redoubt_tests::wait::until;
+
+fn formats(all: &TestDeployment) -> Vec<String> {
+    all.nodes.iter().map(|node| node.field("ha", "ha_control_format")).collect()
+}
+
+/// Commits so many entries that a node without a folder gets a snapshot.
+fn compact_log(all: &TestDeployment) {
+    let mut client = all.nodes[all.wait_ready()].client();
+    (0..1300).for_each(|number| drop(client.run(&format!("ACL SETUSER app reset ~{number}"))));
+}
+
+fn assert_whole(all: &TestDeployment) {
+    all.settle();
+    for node in &all.nodes {
+        assert_eq!(node.client().line("GET k").text(), "v");
+        assert!(node.client().line("ACL GETUSER app").to_string().contains("~1299"));
+    }
+}
+
+#[test]
+fn an_upgrade_can_be_rolled_back_until_every_node_accepts_format_2() {
+    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
+    let mut all = TestDeployment::new(3, &[]);
+    all.nodes.iter_mut().for_each(|node| node.start_program(&released));
+    all.nodes[all.wait_ready()].client().run("SET k v");
+    compact_log(&all);
+    for number in 0..3 {
+        all.nodes[number].stop();
+        if number == 0 {
+            all.nodes[number].start_with_format_1()
+        } else {
+            all.nodes[number].start()
+        }
+        assert_whole(&all);
+    }
+    compact_log(&all);
+    assert_eq!(formats(&all), ["1"; 3]);
+    all.nodes[1].stop();
+    all.nodes[1].start_program(&released);
+    assert_whole(&all);
+
+    all.nodes[0].client().run("CONFIG SET ha-control-format 2");
+    all.nodes[1].stop();
+    assert_eq!(formats(&all)[0], "1");
+    all.nodes[1].start();
+    until("all have switched", || formats(&all) == ["2"; 3]);
+    assert_whole(&all);
+
+    all.nodes[1].stop();
+    all.nodes[1].start_program(&released);
+    until("the released program gives up", || all.nodes[1].has_ended());
+    assert!(all.nodes[1].log().contains("Start the version that the others have"));
+    all.nodes[1].start();
+    assert_whole(&all);
+}
+
+#[test]
+fn a_new_deployment_switches_refuses_a_released_node_and_restarts_from_its_snapshots() {
+    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
+    let mut all = TestDeployment::start(3, &[("appendonly", "yes")]);
+    until("all have switched", || formats(&all) == ["2"; 3]);
+    all.nodes[0].client().run("SET k v");
+    compact_log(&all);
+    all.nodes[2].stop();
+    all.nodes[2].empty();
+    all.nodes[2].start_program(&released);
+    until("it is refused", || all.nodes[2].log().contains("upgrade the older one"));
+    all.nodes[2].kill();
+    all.nodes[2].start();
+    until("it has joined", || all.nodes[2].field("ha", "ha_ready") == "1");
+    all.nodes.iter_mut().for_each(|node| node.kill());
+    all.nodes.iter_mut().for_each(|node| node.start());
+    assert_whole(&all);
+    assert_eq!(formats(&all), ["2"; 3]);
+}
