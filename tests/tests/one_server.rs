@@ -342,3 +342,17 @@ fn a_node_that_has_just_started_holds_calls_until_it_hears_the_others() {
         assert_eq!(until_some("the node answers", answer), ok(), "in a cluster: {is_cluster}");
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn clients_that_wait_for_a_frozen_node_get_no_thread_each() {
+    let all = TestDeployment::start(3, &[("ha-node-timeout", "3000")]);
+    let node = &all.nodes[all.primary()];
+    let threads = || std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap().count();
+    let (mut clients, before) = (Vec::from_iter((0..200).map(|_| node.client())), threads());
+    all.other().signal("STOP");
+    clients.iter_mut().for_each(|client| client.send(&["CLIENT", "LIST", "TYPE", "pubsub"]));
+    until("all wait", || number(node, "clients", "blocked_clients") == 200);
+    assert!(threads() < before + 20, "{} threads after {before}", threads());
+    clients.iter_mut().for_each(|client| assert_eq!(client.read().text(), ""));
+}

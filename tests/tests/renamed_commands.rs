@@ -31,3 +31,21 @@ fn a_login_that_the_other_server_does_not_know_shows_no_password() {
     assert!(!field(&replica, "replication", "master_link_down_reason").contains("sesame"));
     assert!(!replica.log().contains("sesame"));
 }
+
+#[test]
+fn nodes_meet_and_pass_messages_on() {
+    let renames = ["CLUSTER a1", "PUBLISH a2", "CLIENT a3", "INFO a4"].map(|pair| ("rename-command", pair));
+    let mut all = TestDeployment::new(2, &[&renames[..], &[("cluster-enabled", "yes")]].concat());
+    for node in &mut all.nodes {
+        ["ha-peers", "ha-bootstrap-expect"].into_iter().for_each(|name| node.unset(name));
+        node.start();
+        until("it answers", || node.ask("PING").is_some_and(|reply| reply.text() == "PONG"));
+    }
+    let (mut publisher, mut subscriber) = (all.nodes[0].client(), all.nodes[1].client());
+    publisher.run(&format!("a1 MEET {} 6379", all.nodes[1].ip));
+    // Answered once the other node has applied everything before, the keys of the nodes included.
+    publisher.run("ACL SETUSER app");
+    subscriber.run("SUBSCRIBE news");
+    publisher.run("a2 news hello");
+    assert!(subscriber.read().to_string().contains("hello"));
+}

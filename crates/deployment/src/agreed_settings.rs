@@ -1,7 +1,7 @@
 //! Changes of the settings that all nodes of a deployment have in common. They block the thread of their caller.
 
+use crate::Shared;
 use crate::ha::{FOLLOW, Request};
-use crate::{Shared, other_nodes};
 use redoubt_ha::Fact;
 use redoubt_ha::entry::TopologyEntry;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub fn agree(shared: &Arc<Shared>, settings: Vec<(String, String)>) -> Result<()
         let is_left = || shared.replication.outside_stream().is_none();
         ha.wait_for(ha.apply_timeout(), || !source.is_empty() || is_left());
     }
-    other_nodes::await_decisions(shared);
+    ha.await_decisions();
     Ok(())
 }
 

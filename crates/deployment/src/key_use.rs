@@ -4,7 +4,6 @@
 //! is no data, so it goes beside the replication stream, and nothing is sent again (docs/decisions/0036-caches.md).
 
 use crate::Shared;
-use crate::other_nodes;
 use redoubt_clock::unix_ms;
 use redoubt_commands::CommandError;
 use redoubt_config::Values;
@@ -74,7 +73,8 @@ fn walk(shared: &Arc<Shared>, since: Option<Instant>) {
         }
         if !report.is_empty() {
             let replicas: Vec<_> = ha.view().replicas().map(|(node, _)| node).collect();
-            other_nodes::tell(shared, &replicas, NodeCommand::KeyUse, &[measure.as_bytes(), &report]);
+            let request = ha.node_request(NodeCommand::KeyUse, &[measure.as_bytes(), &report]);
+            ha.ask_some(|node| replicas.contains(&node), &request);
         }
         std::thread::sleep(PAUSE);
     }

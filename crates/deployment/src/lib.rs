@@ -1,15 +1,13 @@
 //! A server as one of a deployment: failover, the Sentinel API that tells of it, clients forwarded to the primary.
 
 pub mod agreed_settings;
-mod blocking_link;
 pub mod cluster;
 pub mod forward;
 mod forwarding_state;
 pub mod ha;
 mod info;
 pub mod key_use;
-mod node_link;
-pub mod other_nodes;
+mod other_nodes;
 mod role;
 mod route_call;
 mod routing;
@@ -26,7 +24,6 @@ pub use route_call::{down, route_call};
 pub use secrets::SecretFiles;
 pub use secrets::follow as follow_secrets;
 
-use blocking_link::IdleLinks;
 use cluster::{Broadcast, Migrations, ReplicaMigration};
 use forward::Figures;
 use ha::Ha;
@@ -65,8 +62,6 @@ pub struct Shared {
     pub jobs: Migrations,
     /// Copies of shards that can be spared.
     pub(crate) spares: ReplicaMigration,
-    /// Idle connections for calls to other nodes.
-    pub(crate) idle_links: IdleLinks,
     /// Users that the deployment has agreed on.
     pub(crate) users: AgreedUsers,
     /// Activity statistics of the workers.
@@ -91,15 +86,14 @@ impl Shared {
     /// State of a server that has not opened its sockets.
     pub fn new(config: Config, garbage: std::sync::mpsc::Sender<Garbage>, workers: usize) -> Shared {
         let values = config.values().ha;
-        let ha = values.enabled.then(|| Ha::new(&values));
-        let gate = ha.as_ref().map(|ha| Arc::clone(&ha.gate));
-        let core = Arc::new(Core::new(config, garbage, workers, gate));
-        let sentinel = ha.is_some().then(Sentinel::default);
+        let gate: Option<Arc<ha::Gate>> = values.enabled.then(Arc::default);
+        let core = Arc::new(Core::new(config, garbage, workers, gate.clone()));
+        let sentinel = values.enabled.then(Sentinel::default);
         if let Some(sentinel) = &sentinel {
             let hub = Arc::clone(&sentinel.hub);
             core.on_settings(move |values| hub.configure(values));
         }
-        if ha.is_some() {
+        if values.enabled {
             let own = Arc::downgrade(&core);
             let follow = move |values: &Values| {
                 own.upgrade().into_iter().for_each(|core| core.hub.others().switch(is_one_server(values)));
@@ -109,8 +103,10 @@ impl Shared {
         }
         let replication = Arc::new(Replication::new(&core));
         let storage = Storage::new(core, Arc::clone(&replication) as _);
+        let replicated = Replicated::new(storage, replication);
+        let ha = gate.map(|gate| Ha::new(&values, gate, Arc::clone(&replicated.peers)));
         Shared {
-            replicated: Replicated::new(storage, replication),
+            replicated,
             control: RebindSender::default(),
             forward: Figures::default(),
             ha,
@@ -119,7 +115,6 @@ impl Shared {
             reports: SubscriberReports::default(),
             jobs: Migrations::default(),
             spares: ReplicaMigration::default(),
-            idle_links: IdleLinks::default(),
             users: AgreedUsers::default(),
             activities: Activities::default(),
         }

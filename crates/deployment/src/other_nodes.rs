@@ -1,105 +1,82 @@
-//! Questions to all other nodes of the deployment. They block the thread of their caller.
+//! Requests to the other nodes of the deployment.
 
-use crate::Shared;
-use crate::blocking_link::BlockingLink;
-use crate::ha::Endpoint;
-use crate::node_link;
+use crate::ha::Ha;
+use redoubt_client::{Endpoint, PeerError};
 use redoubt_ha::NodeId;
 use redoubt_replication::NodeCommand;
-use std::collections::BTreeMap;
-use std::sync::{Arc, mpsc};
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
 
-/// The pause between two looks at the nodes that are still awaited.
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
+/// Time between two checks that a silent node is still awaited.
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// The pause before nodes that lag are asked again.
+const ASK_AGAIN: Duration = Duration::from_millis(1);
 
-/// Returns the time at which a node that is asked now is left out, although it is up.
-fn deadline(shared: &Shared) -> Instant {
-    Instant::now() + shared.ha.as_ref().map_or(Duration::ZERO, |ha| ha.view().answer_time())
-}
-
-/// Sends a command between nodes to every other node that is up, and returns the texts of those that answer with one.
-pub fn ask(shared: &Arc<Shared>, command: NodeCommand, arguments: &[&[u8]]) -> Vec<Vec<u8>> {
-    ask_until(shared, |_| true, (command, arguments), deadline(shared))
-}
-
-/// Sends a command between nodes to those of these nodes that are up, and waits for their answers.
-pub(crate) fn tell(shared: &Arc<Shared>, nodes: &[NodeId], command: NodeCommand, arguments: &[&[u8]]) {
-    ask_until(shared, |node| nodes.contains(&node), (command, arguments), deadline(shared));
-}
-
-/// Waits until the other nodes have put into effect every decision that this node knows, so that a client who is told of one
-/// finds it on every node. A node that is down, of an earlier version, or too slow is left out.
-pub(crate) fn await_decisions(shared: &Arc<Shared>) {
-    let Some(ha) = &shared.ha else { return };
-    let (wanted, end) = (ha.received(), deadline(shared));
-    let lags = |text: &Vec<u8>| String::from_utf8_lossy(text).parse().is_ok_and(|index: u64| index < wanted);
-    while Instant::now() < end
-        && ask_until(shared, |_| true, (NodeCommand::InEffect, &[]), end).iter().any(lags)
-    {
-        std::thread::sleep(LOOK_AGAIN);
+#[doc(hidden)]
+impl Ha {
+    /// Encodes a command between nodes whose first argument is the id of the deployment.
+    pub fn node_request(&self, command: NodeCommand, more: &[&[u8]]) -> Vec<u8> {
+        let id = format!("{:032x}", self.view().cluster.unwrap_or_default());
+        self.peers.request(&command.request(&[&[id.as_bytes()], more].concat()))
     }
-}
 
-fn ask_until(
-    shared: &Arc<Shared>,
-    is_asked: impl Fn(NodeId) -> bool,
-    (command, arguments): (NodeCommand, &[&[u8]]),
-    end: Instant,
-) -> Vec<Vec<u8>> {
-    let mut request = Vec::new();
-    node_link::add_request(&mut request, shared, command, arguments);
-    send_until(shared, is_asked, &request, end)
-}
-
-/// Sends a client's command to those of these nodes that are up, and returns the texts of those that answer with one.
-pub(crate) fn call(shared: &Arc<Shared>, nodes: &[NodeId], words: &[&[u8]]) -> Vec<Vec<u8>> {
-    let mut request = Vec::new();
-    redoubt_resp::write_request(&mut request, words);
-    send_until(shared, |node| nodes.contains(&node), &request, deadline(shared))
-}
-
-fn send_until(
-    shared: &Arc<Shared>,
-    is_asked: impl Fn(NodeId) -> bool,
-    request: &[u8],
-    end: Instant,
-) -> Vec<Vec<u8>> {
-    let Some(ha) = &shared.ha else { return Vec::new() };
-    let (sender, arrivals) = mpsc::channel();
-    // A connection to a frozen node blocks for longer than the caller waits, so each node gets a thread.
-    let start = |to: &Endpoint| {
-        let (shared, to, request, sender) =
-            (Arc::clone(shared), to.clone(), request.to_vec(), sender.clone());
-        let work = move || drop(sender.send((to.node, ask_one(&shared, &to, &request, end))));
-        redoubt_threads::spawn("ask-node", work).is_ok()
-    };
-    let asked: Vec<Endpoint> = ha
-        .view()
-        .others()
-        .filter(|to| is_asked(to.node) && is_awaited(shared, to, end) && start(to))
-        .collect();
-    let mut answers = BTreeMap::new();
-    while asked.iter().any(|to| !answers.contains_key(&to.node) && is_awaited(shared, to, end)) {
-        answers.extend(arrivals.recv_timeout(LOOK_AGAIN));
+    /// Sends each node its request, all at once, as `PeerClient::ask` does. The iterator blocks for each answer for as long as its
+    /// node `is_awaited`.
+    pub fn ask_each(
+        &self,
+        requests: impl IntoIterator<Item = (Endpoint, Vec<u8>)>,
+        is_awaited: impl Fn(NodeId) -> bool,
+    ) -> impl Iterator<Item = Result<Vec<u8>, PeerError>> {
+        let send = |(to, request): (Endpoint, Vec<u8>)| {
+            let ((sender, answer), (cancel, cancelled)) = (mpsc::channel(), oneshot::channel::<()>());
+            let (peers, node) = (Arc::clone(&self.peers), to.node);
+            self.tasks.spawn(|| async move {
+                tokio::select! {
+                    answer = peers.ask(&to, &request) => drop(sender.send(answer)),
+                    _ = cancelled => {}
+                }
+            });
+            (node, answer, cancel)
+        };
+        Vec::from_iter(requests.into_iter().map(send)).into_iter().map(move |(node, answer, _cancel)| {
+            loop {
+                match answer.recv_timeout(CHECK_INTERVAL) {
+                    Ok(answer) => return answer,
+                    Err(RecvTimeoutError::Timeout) if is_awaited(node) => {}
+                    Err(RecvTimeoutError::Timeout) => return Err(PeerError::TimedOut),
+                    Err(RecvTimeoutError::Disconnected) => {
+                        return Err(io::Error::other("the server stops").into());
+                    }
+                }
+            }
+        })
     }
-    answers.into_values().flatten().collect()
-}
 
-fn is_awaited(shared: &Shared, to: &Endpoint, end: Instant) -> bool {
-    let is_up = shared.ha.as_ref().is_some_and(|ha| !ha.view().is_down(to.node, redoubt_consensus::now()));
-    is_up && Instant::now() < end && !*shared.stop.borrow()
-}
+    /// Sends a request to the chosen nodes that are up, and blocks for the answers that come within `View::answer_time`.
+    pub fn ask_some(&self, is_chosen: impl Fn(NodeId) -> bool, request: &[u8]) -> Vec<Vec<u8>> {
+        let view = self.view();
+        let end = Instant::now() + view.answer_time();
+        let is_awaited = |node| !self.view().is_down(node, redoubt_consensus::now()) && Instant::now() < end;
+        let chosen = view.others().filter(|to| is_chosen(to.node) && is_awaited(to.node));
+        self.ask_each(chosen.map(|to| (to, request.to_vec())), is_awaited).flatten().collect()
+    }
 
-fn ask_one(shared: &Arc<Shared>, to: &Endpoint, request: &[u8], end: Instant) -> Option<Vec<u8>> {
-    let goes_on = || is_awaited(shared, to, end);
-    let exchange = |mut link: BlockingLink| {
-        link.add_frames(0, request);
-        let reply = link.send().and_then(|()| link.receive(goes_on)).ok()?;
-        let answer = shared.idle_links.conclude(to.clone(), link, &reply);
-        Some(answer).filter(|answer| !answer.as_ref().is_err_and(|error| node_link::is_about_login(error)))
-    };
-    // An idle connection may have ended, or lost its rights.
-    let answer = shared.idle_links.take(to).and_then(exchange);
-    answer.or_else(|| exchange(goes_on().then(|| BlockingLink::connect(shared, to))?.ok()?))?.ok()
+    /// Like `ask_some`, with a command between nodes for all others.
+    pub fn ask_others(&self, command: NodeCommand, arguments: &[&[u8]]) -> Vec<Vec<u8>> {
+        self.ask_some(|_| true, &self.node_request(command, arguments))
+    }
+
+    /// Blocks until the other nodes have put into effect every decision that this node knows, so that a client who is told of one
+    /// finds it on every node. A node that is down or too slow is left out.
+    pub fn await_decisions(&self) {
+        let (wanted, end) = (self.received(), Instant::now() + self.view().answer_time());
+        let lags =
+            |text: &Vec<u8>| String::from_utf8_lossy(text).parse().is_ok_and(|index: u64| index < wanted);
+        while Instant::now() < end && self.ask_others(NodeCommand::InEffect, &[]).iter().any(lags) {
+            std::thread::sleep(ASK_AGAIN);
+        }
+    }
 }

@@ -1,11 +1,10 @@
 //! Reports the numbers of this node's subscribers to the other nodes, so that PUBLISH and PUBSUB count those of all.
 //!
-//! A thread that starts with the first subscription keeps a connection to each node. It sends all counts, and then those that
+//! A task that starts with the first subscription keeps a connection to each node. It sends all counts, and then those that
 //! change. A report holds for as long as its connection.
 
 use crate::Shared;
 use crate::ha::Endpoint;
-use crate::node_link;
 use redoubt_commands::CommandError;
 use redoubt_engine::pubsub::{ChangedName, ChannelKind};
 use redoubt_ha::NodeId;
@@ -26,12 +25,10 @@ use tokio::time::timeout;
 const KINDS: [ChannelKind; 3] = [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard];
 /// Names in one report.
 const NAMES_MAX: usize = 1000;
-/// Time for connecting and for an answer, besides the time for which clients wait.
-const PATIENCE: Duration = Duration::from_secs(5);
 /// The pause after a connection has failed, at first and at most.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 
-/// The start of the reporting thread, and the number of the last change that all nodes it reaches have confirmed.
+/// The start of the reporting task, and the number of the last change that all nodes it reaches have confirmed.
 #[derive(Default)]
 pub(crate) struct SubscriberReports {
     start: OnceLock<()>,
@@ -85,7 +82,7 @@ pub fn follow_members(shared: &Arc<Shared>) {
 /// When it is malformed.
 pub fn store_report(shared: &Shared, client: u64, words: &[&[u8]]) -> Result<(), CommandError> {
     let number = |word: &[u8]| std::str::from_utf8(word).ok()?.parse::<u64>().ok();
-    // The first command of a connection only asks whether this version takes reports.
+    // Nodes of ac13d391 begin with an empty report.
     let [node, rest @ ..] = words else { return Ok(()) };
     let counts = rest.chunks(3).map(|chunk| {
         let [kind, name, count] = chunk else { return None };
@@ -97,8 +94,9 @@ pub fn store_report(shared: &Shared, client: u64, words: &[&[u8]]) -> Result<(),
 }
 
 fn start(shared: &Arc<Shared>) {
-    let thread = ("subscribers", "other nodes do not count the subscribers of this one");
-    shared.reports.start.get_or_init(|| node_link::spawn(shared, thread, distribute));
+    let Some(ha) = &shared.ha else { return };
+    let own = Arc::clone(shared);
+    shared.reports.start.get_or_init(|| ha.tasks.spawn(|| distribute(own)));
 }
 
 /// Gives the changes to a link for each node that is up, and publishes how far all have confirmed them.
@@ -155,8 +153,9 @@ async fn keep_reporting(shared: Arc<Shared>, to: Endpoint, link: Rc<ReportLink>)
 
 /// Reports on one connection until it fails.
 async fn report(shared: &Shared, to: &Endpoint, link: &ReportLink) -> io::Result<std::convert::Infallible> {
-    let limit = PATIENCE + shared.ha.as_ref().map_or(Duration::ZERO, |ha| ha.view().answer_time());
-    let (mut socket, _) = timeout(limit, node_link::connect(shared, to, NodeCommand::Subscribers)).await??;
+    let ha = shared.ha.as_ref().ok_or(io::ErrorKind::NotFound)?;
+    let limit = redoubt_client::TIMEOUT + ha.view().answer_time();
+    let (mut socket, _) = ha.peers.connect(to, None).await?;
     let all = KINDS
         .into_iter()
         .flat_map(|kind| shared.hub.channels(kind, None).into_iter().map(move |name| (kind, name)));
@@ -179,7 +178,8 @@ async fn report(shared: &Shared, to: &Endpoint, link: &ReportLink) -> io::Result
 
 /// Sends the present counts of these names, and waits for the answer.
 async fn send(shared: &Shared, socket: &mut Socket, names: &[ChangedName]) -> io::Result<()> {
-    let own = shared.ha.as_ref().map_or(0, |ha| ha.view().me.node.0).to_string();
+    let Some(ha) = &shared.ha else { return Ok(()) };
+    let own = ha.view().me.node.0.to_string();
     let numbers = |(kind, name): &ChangedName| {
         [*kind as usize, shared.hub.subscribers(*kind, name)].map(|number| number.to_string())
     };
@@ -188,8 +188,7 @@ async fn send(shared: &Shared, socket: &mut Socket, names: &[ChangedName]) -> io
         .iter()
         .zip(&numbers)
         .flat_map(|((_, name), [kind, count])| [kind.as_bytes(), name, count.as_bytes()]);
-    let (words, mut request) = (Vec::from_iter(std::iter::once(own.as_bytes()).chain(entries)), Vec::new());
-    node_link::add_request(&mut request, shared, NodeCommand::Subscribers, &words);
-    socket.write_all(&request).await?;
-    node_link::read_replies(socket, 1).await.map(drop)
+    let words = Vec::from_iter(std::iter::once(own.as_bytes()).chain(entries));
+    socket.write_all(&ha.node_request(NodeCommand::Subscribers, &words)).await?;
+    Ok(redoubt_client::read_replies(socket, 1).await.map(drop)?)
 }

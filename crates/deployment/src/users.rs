@@ -49,7 +49,7 @@ impl UserChange {
 /// # Errors
 /// Returns why they do not hold here.
 pub fn agree(shared: &Arc<Shared>, entries: Vec<TopologyEntry>) -> Result<(), String> {
-    commit(shared, entries).map(|()| crate::other_nodes::await_decisions(shared))
+    commit(shared, entries).map(|()| shared.ha.iter().for_each(crate::ha::Ha::await_decisions))
 }
 
 /// Commits changes of users through Raft. Returns when they hold here.

@@ -2,7 +2,6 @@
 
 use crate::Shared;
 use crate::ha::{Endpoint, View};
-use crate::node_link;
 use redoubt_engine::pubsub::Delivery;
 use redoubt_ha::release::ReplyWait;
 use redoubt_replication::NodeCommand;
@@ -12,8 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 
-/// Time for connecting, and the pause after a connection has failed.
-const CONNECT: Duration = Duration::from_secs(2);
+/// The pause after a connection has failed.
 const PAUSE: Duration = Duration::from_millis(50);
 /// A buffer that a large message has grown beyond this is not kept.
 const KEPT_BYTES: usize = 64 * 1024;
@@ -43,9 +41,9 @@ async fn tap_repeatedly(shared: &Shared, primary: Option<&Endpoint>) {
 }
 
 async fn tap(shared: &Shared, primary: &Endpoint) -> io::Result<()> {
-    let connecting =
-        tokio::time::timeout(CONNECT, node_link::connect(shared, primary, NodeCommand::Messages));
-    let (mut socket, mut input) = connecting.await??;
+    let Some(ha) = &shared.ha else { return Ok(()) };
+    let (mut socket, mut input) =
+        ha.peers.connect(primary, Some(ha.node_request(NodeCommand::Messages, &[]))).await?;
     let (mut parser, mut words, mut delivery) = (RequestParser::new(), Vec::new(), Delivery::default());
     let limits = RequestLimits { bulk_len_max: isize::MAX as usize / 2, ..RequestLimits::default() };
     loop {

@@ -36,7 +36,7 @@ impl ClientState {
         self.replica.leave(&self.shared);
         self.forwarding.leave(&self.shared);
         if self.shared.ha.is_some() {
-            self.shared.replication.nodes().leave(session.client().id);
+            self.shared.peers.logins().leave(session.client().id);
             self.shared.hub.remove_tap(session.client().id);
             self.shared.hub.others().forget(session.client().id);
         }

@@ -66,6 +66,8 @@ mod shutdown;
 
 pub use embed::{CallError, LocalClient, Message, NodeRole, RoleChanges, Subscription, Value};
 #[doc(hidden)]
+pub use redoubt_client::remote;
+#[doc(hidden)]
 pub use redoubt_commands as commands;
 pub use redoubt_config as config;
 #[doc(hidden)]
@@ -84,7 +86,7 @@ pub use redoubt_engine::{
 pub use redoubt_os::logging;
 pub use redoubt_os::tls::check as check_certificates;
 #[doc(hidden)]
-pub use redoubt_os::{process, remote, supervisor};
+pub use redoubt_os::{process, supervisor};
 #[doc(hidden)]
 pub use redoubt_persistence as persistence;
 #[doc(hidden)]

@@ -112,6 +112,9 @@ impl Builder {
         shared.pool.start().map_err(|error| abandon(&shared, error))?;
         let (workers, mut threads) =
             worker::start(values.io_threads, &shared).map_err(|error| abandon(&shared, error))?;
+        if let Some(ha) = &shared.ha {
+            threads.push(ha.tasks.start("peers", &shared).map_err(|error| abandon(&shared, error))?);
+        }
         if !http.is_empty() {
             threads.push(http::start(&workers, http).map_err(|error| abandon(&shared, error))?);
         }

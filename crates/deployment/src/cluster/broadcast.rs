@@ -1,31 +1,26 @@
 //! PUBLISH in a cluster: subscribers of a channel may be on any node, so each node is told of what was published on another.
 //!
-//! A thread of its own does that, with one connection to each node. Like all messages, these are for who is there: what cannot be
+//! A task does that, with one connection to each node. Like all messages, these are for who is there: what cannot be
 //! sent now is not sent later.
 
 use crate::Shared;
 use crate::ha::Endpoint;
-use crate::node_link;
 use bytes::Bytes;
 use redoubt_ha::NodeId;
 use redoubt_os::socket::Socket;
 use redoubt_replication::NodeCommand;
-use redoubt_resp::write_request;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// Bytes that may wait for a node. It gets nothing more until there are fewer.
 const UNSENT_MAX: usize = 32 * 1024 * 1024;
-/// Timeout for connecting to a node.
-const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Queue to the thread that broadcasts PUBLISH messages. The thread starts with the first message.
+/// Queue to the task that broadcasts PUBLISH messages. The task starts with the first message.
 #[derive(Default)]
 pub struct Broadcast(OnceLock<UnboundedSender<Bytes>>);
 
@@ -33,18 +28,18 @@ impl Broadcast {
     /// Sends a published message to the other nodes.
     pub fn send(&self, shared: &Arc<Shared>, channel: &[u8], message: &[u8]) {
         let queue = self.0.get_or_init(|| begin(shared));
-        let mut request = Vec::new();
-        write_request(&mut request, &[b"PUBLISH", channel, message]);
-        // The thread ends with the server.
+        let request = shared.peers.request(&[b"PUBLISH", channel, message]);
+        // The task ends with the server.
         let _ = queue.send(request.into());
     }
 }
 
 fn begin(shared: &Arc<Shared>) -> UnboundedSender<Bytes> {
     let (queue, messages) = unbounded_channel();
-    node_link::spawn(shared, ("messages", "messages of PUBLISH stay on this node"), |shared| {
-        spread(shared, messages)
-    });
+    let own = Arc::clone(shared);
+    if let Some(ha) = &shared.ha {
+        ha.tasks.spawn(|| spread(own, messages));
+    }
     queue
 }
 
@@ -97,12 +92,11 @@ async fn deliver(
 ) {
     while let Some(first) = messages.recv().await {
         unsent.set(unsent.get() - first.len());
-        let connected =
-            tokio::time::timeout(TIMEOUT, node_link::connect(&shared, &to, NodeCommand::Messages)).await;
-        let outcome = match connected {
-            Ok(Ok((stream, _))) => pass_on(stream, first, &mut messages, &unsent).await,
-            Ok(Err(error)) => Err(error),
-            Err(_) => Err(io::ErrorKind::TimedOut.into()),
+        let Some(ha) = &shared.ha else { return };
+        let first = [&ha.peers.request(&[b"CLIENT", b"REPLY", b"OFF"])[..], &first].concat();
+        let outcome = match ha.peers.connect(&to, Some(ha.node_request(NodeCommand::Messages, &[]))).await {
+            Ok((stream, _)) => pass_on(stream, &first, &mut messages, &unsent).await,
+            Err(error) => Err(error.into()),
         };
         if let Err(error) = outcome {
             tracing::debug!("messages did not get to {}:{}: {error}", to.host, to.port);
@@ -117,11 +111,11 @@ async fn deliver(
 /// Writes queued messages until the connection is lost.
 async fn pass_on(
     mut stream: Socket,
-    first: Bytes,
+    first: &[u8],
     messages: &mut UnboundedReceiver<Bytes>,
     unsent: &Cell<usize>,
 ) -> io::Result<()> {
-    stream.write_all(&[b"CLIENT REPLY OFF\r\n", &first[..]].concat()).await?;
+    stream.write_all(first).await?;
     let (mut reader, mut writer) = tokio::io::split(stream);
     let mut unasked = [0; 64];
     loop {

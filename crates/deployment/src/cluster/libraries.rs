@@ -3,9 +3,8 @@
 use super::index_reconciler::leads_slots;
 use super::offered_code::load_library;
 use super::shard_calls::primary_of;
-use crate::blocking_link::BlockingLink;
-use crate::node_link::renamed;
-use crate::{Shared, other_nodes};
+use crate::Shared;
+use crate::cluster::slot_stream::SlotStream;
 use redoubt_ha::{Epoch, ShardId};
 use redoubt_persistence::rdb;
 use std::collections::BTreeSet;
@@ -19,13 +18,13 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Gives this node's shard the libraries of the other shards that it lacks.
 fn try_fetch(shared: &Arc<Shared>) -> io::Result<()> {
-    let Some(view) = shared.ha.as_ref().map(|ha| ha.view()) else { return Ok(()) };
+    let Some(ha) = &shared.ha else { return Ok(()) };
+    let view = ha.view();
     let Some((own, _)) = view.topology.shard_of(view.me.node) else { return Ok(()) };
     let others: BTreeSet<ShardId> =
         view.topology.slots.iter().map(|range| range.shard).filter(|shard| *shard != own).collect();
-    let command = renamed(shared, b"FUNCTION");
     let primaries = Vec::from_iter(others.iter().filter_map(|shard| Some(primary_of(&view, *shard)?.node)));
-    let dumps = other_nodes::call(shared, &primaries, &[command, b"DUMP"]);
+    let dumps = ha.ask_some(|node| primaries.contains(&node), &ha.peers.request(&[b"FUNCTION", b"DUMP"]));
     if dumps.is_empty() && !others.is_empty() {
         return Err(io::Error::other("no other shard answers FUNCTION DUMP"));
     }
@@ -37,8 +36,8 @@ fn try_fetch(shared: &Arc<Shared>) -> io::Result<()> {
         return Ok(());
     }
     let primary = primary_of(&view, own).ok_or_else(|| io::Error::other("this shard has no primary"))?;
-    let mut link = BlockingLink::connect(shared, &primary)?;
-    codes.iter().try_for_each(|code| load_library(&mut link, command, code, false))
+    let mut link = SlotStream::connect(&shared.peers, &primary)?;
+    codes.iter().try_for_each(|code| load_library(&mut link, code, false))
 }
 
 /// Fetches the libraries of the other shards, for a shard that gets slots without a move. Blocks for the first attempt.

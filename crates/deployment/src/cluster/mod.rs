@@ -20,6 +20,7 @@ mod names;
 mod offered_code;
 mod shard_calls;
 mod slot_route;
+mod slot_stream;
 
 pub(crate) use broadcast::Broadcast;
 pub use describe::{ClusterDescription, shard_id};

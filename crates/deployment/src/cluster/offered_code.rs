@@ -2,7 +2,7 @@
 //! load them, so any version takes them, and the shard's replicas and files get them as usual.
 
 use crate::Shared;
-use crate::blocking_link::BlockingLink;
+use crate::cluster::slot_stream::SlotStream;
 use redoubt_engine::scripting::functions::library_name;
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -24,7 +24,7 @@ impl OfferedCode {
     pub(super) fn offer_libraries(
         &mut self,
         shared: &Shared,
-        link: &mut BlockingLink,
+        link: &mut SlotStream,
         has_slots: bool,
     ) -> io::Result<()> {
         let functions = shared.loading.functions();
@@ -37,7 +37,7 @@ impl OfferedCode {
         for code in functions.all() {
             let offered = self.libraries.get(library_name(&code));
             if offered != Some(&code) {
-                load_library(link, b"FUNCTION", &code, !has_slots || offered.is_some())?;
+                load_library(link, &code, !has_slots || offered.is_some())?;
                 self.libraries.insert(library_name(&code).to_vec(), code);
             }
         }
@@ -46,7 +46,7 @@ impl OfferedCode {
     }
 
     /// Sends the scripts that SCRIPT LOAD has brought since the last offer.
-    pub(super) fn offer_scripts(&mut self, shared: &Shared, link: &mut BlockingLink) -> io::Result<()> {
+    pub(super) fn offer_scripts(&mut self, shared: &Shared, link: &mut SlotStream) -> io::Result<()> {
         for (sha, script) in shared.scripts.loaded(|sha| !self.scripts.contains(sha)) {
             link.add(0, &[b"SCRIPT", b"LOAD", &script.body]);
             link.flow()?;
@@ -57,14 +57,9 @@ impl OfferedCode {
 }
 
 /// Loads a library on the node at the end of `link`, unless its name or that of one of its functions is taken there.
-pub(super) fn load_library(
-    link: &mut BlockingLink,
-    command: &[u8],
-    code: &[u8],
-    replaces: bool,
-) -> io::Result<()> {
+pub(super) fn load_library(link: &mut SlotStream, code: &[u8], replaces: bool) -> io::Result<()> {
     let words: &[&[u8]] =
-        if replaces { &[command, b"LOAD", b"REPLACE", code] } else { &[command, b"LOAD", code] };
+        if replaces { &[b"FUNCTION", b"LOAD", b"REPLACE", code] } else { &[b"FUNCTION", b"LOAD", code] };
     match link.call(words) {
         Err(error) if error.to_string().contains("already exists") => link.settle(),
         outcome => outcome,

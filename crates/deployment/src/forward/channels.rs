@@ -6,7 +6,6 @@
 
 use crate::Shared;
 use crate::ha::Endpoint;
-use crate::node_link;
 use redoubt_os::socket::Socket;
 use redoubt_replication::NodeCommand;
 use std::cell::{Cell, RefCell};
@@ -200,7 +199,7 @@ type KnownMultiplexer = (Endpoint, Weak<Multiplexer>, watch::Receiver<bool>);
 pub(super) struct Multiplexers(RefCell<Vec<KnownMultiplexer>>);
 
 impl Multiplexers {
-    /// Opens a channel to a node. The future gives `None` if the node cannot be reached or has no channels.
+    /// Opens a channel to a node. The future gives `None` if the node cannot be reached .
     pub(super) fn open(
         &self,
         shared: &Arc<Shared>,
@@ -228,9 +227,11 @@ impl Multiplexers {
 
 /// Connects a multiplexer, and serves it until its last channel is closed.
 async fn connect(shared: Arc<Shared>, to: Endpoint, served: ServedChannels, up: watch::Sender<bool>) {
+    let Some(ha) = &shared.ha else { return };
     let work = async {
         // The other node sends nothing before a channel is open.
-        let (mut socket, _) = node_link::connect(&shared, &to, NodeCommand::Channels).await?;
+        let (mut socket, _) =
+            ha.peers.connect(&to, Some(ha.node_request(NodeCommand::Channels, &[]))).await?;
         up.send_replace(true);
         served.0.run(&mut socket, drop).await
     };

@@ -8,9 +8,9 @@ use super::state::{exec_request, unblock_request};
 use super::upstream::{Upstreams, WorkerLinks};
 use super::upstream_event::UpstreamEvent;
 use crate::forwarding_state::ForwardingState;
-use crate::node_link::is_about_login;
 use crate::routing::LATE;
 use crate::{Shared, down};
+use redoubt_client::PeerError;
 use redoubt_engine::client::output::Output;
 use redoubt_engine::session::{Multi, ReplyMode, Session};
 use redoubt_resp::Reply;
@@ -240,7 +240,7 @@ impl Forwarder {
             }
             ReceiveStatus::Refused(why) => {
                 tracing::debug!("the primary takes no forwarded calls: {why}");
-                let is_login = is_about_login(&why);
+                let is_login = matches!(PeerError::from_reply(why.as_bytes()), PeerError::Login(_));
                 return self
                     .handle(if is_login { UpstreamEvent::Refused } else { UpstreamEvent::Lost }, client);
             }

@@ -8,8 +8,7 @@ use super::state::{SetupCommands, UpstreamState};
 use super::upstream_event::UpstreamEvent;
 use crate::Shared;
 use crate::ha::Endpoint;
-use crate::node_link::is_about_login;
-use crate::node_link::read_replies;
+use redoubt_client::PeerError;
 use redoubt_os::socket::{Socket, poll_fill};
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -17,7 +16,6 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
-use tokio::io::AsyncWriteExt;
 
 /// Bytes asked for in one read.
 const READ_BYTES: usize = 64 * 1024;
@@ -69,7 +67,7 @@ pub(super) struct SharedConnHandle {
 
 impl SharedConnections {
     /// Returns a handle on a shared connection to this node with this state.
-    pub(super) fn board(
+    pub(super) fn join(
         &mut self,
         shared: &Arc<Shared>,
         endpoint: &Endpoint,
@@ -129,20 +127,13 @@ impl SharedConnection {
 
     /// Connects, then exchanges requests and replies until the connection is lost.
     async fn serve(&self) -> io::Result<()> {
-        let Endpoint { host, port, .. } = &self.endpoint;
-        let mut stream = self.shared.dial_node(host, *port).await?;
-        let mut buf = self.greet(&mut stream).await?;
+        let SetupCommands { bytes, count, .. } = self.state.greeting(&self.shared, self.endpoint.node);
+        let greeted = self.shared.peers.greet(&self.endpoint, &bytes, count).await;
+        self.refused.set(matches!(greeted, Err(PeerError::Login(_))));
+        let (mut stream, mut buf) = greeted?;
         self.phase.set(SharedPhase::Ready);
         self.wake_all();
         std::future::poll_fn(|cx| self.poll(cx, &mut stream, &mut buf)).await
-    }
-
-    /// Performs the handshake. Returns the bytes received after its replies.
-    async fn greet(&self, stream: &mut Socket) -> io::Result<Vec<u8>> {
-        let SetupCommands { bytes, count, .. } = self.state.greeting(&self.shared, self.endpoint.node);
-        stream.write_all(&bytes).await?;
-        let replies = read_replies(stream, count).await;
-        replies.inspect_err(|error| self.refused.set(is_about_login(&error.to_string())))
     }
 
     /// Ready when no client uses the connection any more.

@@ -8,19 +8,15 @@ use redoubt_engine::client::flag;
 use redoubt_engine::session::Session;
 use redoubt_ha::NodeId;
 use redoubt_replication::NodeCommand;
-use redoubt_resp::write_request;
-use smallvec::SmallVec;
 
 /// The session state that a forwarding connection mirrors from its client, because replies or the primary's CLIENT LIST
 /// depend on it: database, protocol, user, names, flags, fieldsets and whether keys are watched.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct UpstreamState {
     pub(super) db: usize,
     pub(super) resp3: bool,
     /// The client's user, whose rights its calls have there too; `None` for a client that may do everything.
     user: Option<Vec<u8>>,
-    /// Number of this node's logins that were refused. It chooses the next one.
-    refused: usize,
     name: Vec<u8>,
     library: [Vec<u8>; 2],
     /// CLIENT NO-EVICT and NO-TOUCH.
@@ -29,23 +25,6 @@ pub(super) struct UpstreamState {
     fieldsets: Fieldsets,
     /// Keys are watched.
     pub(super) watches: bool,
-}
-
-/// A new connection's state.
-impl Default for UpstreamState {
-    fn default() -> UpstreamState {
-        UpstreamState {
-            db: 0,
-            resp3: false,
-            user: None,
-            refused: 0,
-            name: Vec::new(),
-            library: Default::default(),
-            flags: [false; 2],
-            fieldsets: Fieldsets::default(),
-            watches: false,
-        }
-    }
 }
 
 /// The encoded commands that set a client's session state on a forwarding connection, and their count. The target node
@@ -62,9 +41,7 @@ impl<'n> SetupCommands<'n> {
     }
 
     pub(super) fn add(&mut self, name: &'static [u8], args: &[&[u8]]) {
-        let name = self.renames.and_then(|renames| renames.name_of(name)).unwrap_or(name);
-        let words: SmallVec<[&[u8]; 4]> = std::iter::once(name).chain(args.iter().copied()).collect();
-        write_request(&mut self.bytes, &words);
+        redoubt_client::write_renamed(&mut self.bytes, self.renames, &[&[name], args].concat());
         self.count += 1;
     }
 }
@@ -88,14 +65,13 @@ pub(super) fn exec_request(renames: Option<&Renames>) -> Vec<u8> {
 }
 
 impl UpstreamState {
-    /// Returns the state of a client's connection, after this many refused logins.
-    pub(super) fn of(session: &Session, refused: usize) -> UpstreamState {
+    /// Returns the state of a client's connection.
+    pub(super) fn of(session: &Session) -> UpstreamState {
         let client = session.client();
         UpstreamState {
             db: session.db(),
             resp3: session.resp3(),
             user: session.user().map(|user| user.name().to_vec()),
-            refused,
             name: client.name.lock().clone(),
             library: [client.lib_name.lock().clone(), client.lib_version.lock().clone()],
             flags: [client.has(flag::NO_EVICT), client.has(flag::NO_TOUCH)],
@@ -146,9 +122,8 @@ impl UpstreamState {
         add: impl FnOnce(&mut SetupCommands<'s>),
     ) -> SetupCommands<'s> {
         let mut commands = SetupCommands::new(shared.renamed.as_ref());
-        if let Some(login) = shared.replication.nodes().after(self.refused, to, &shared.values().replication)
-        {
-            commands.add(b"AUTH", &[login.user.as_bytes(), login.password.as_bytes()]);
+        if let Some(login) = shared.peers.login_request(Some(to)) {
+            (commands.bytes, commands.count) = (login, 1);
         }
         add(&mut commands);
         if let Some(user) = &self.user {

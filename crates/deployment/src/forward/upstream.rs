@@ -93,7 +93,7 @@ pub(super) struct Upstreams {
     is_held_up: bool,
     /// Time since which nodes have refused requests, without a reply in between.
     refused_since: Option<Instant>,
-    refused_logins: usize,
+    was_refused: bool,
     backoff_until: Option<Instant>,
     rest: Duration,
     /// Time of the last decision. Timers that expire later wake the client's task.
@@ -125,7 +125,7 @@ impl Upstreams {
             misrouted_since: None,
             is_held_up: false,
             refused_since: None,
-            refused_logins: 0,
+            was_refused: false,
             backoff_until: None,
             rest: REST,
             decided_at: Instant::now(),
@@ -294,19 +294,17 @@ impl Upstreams {
     /// Begins to make a connection, or takes part in one.
     pub(super) fn connect(&mut self, endpoint: Endpoint, now: Instant, session: &Session) {
         self.replies.clear();
-        let common =
-            if self.shares { UpstreamState::of(session, self.refused_logins).common() } else { None };
+        let common = if self.shares { UpstreamState::of(session).common() } else { None };
         // A node that has refused a login may have no file left.
-        let has_file = common.is_none() && self.refused_logins == 0 && self.has_spare_file();
+        let has_file = common.is_none() && !self.was_refused && self.has_spare_file();
         let (shared, to) = (Arc::clone(&self.shared), endpoint.clone());
         let link = match common {
-            Some(state) => UpstreamLink::Shared(self.links.shared.borrow_mut().board(&shared, &to, state)),
+            Some(state) => UpstreamLink::Shared(self.links.shared.borrow_mut().join(&shared, &to, state)),
             None if has_file => UpstreamLink::Connecting(Box::pin(dial(shared, to))),
             None => {
                 let channel = self.links.multiplexers.open(&shared, &to);
-                // Nodes of earlier versions have no channels.
-                UpstreamLink::Connecting(Box::pin(async move {
-                    if let Some(channel) = channel.await { Ok(channel) } else { dial(shared, to).await }
+                UpstreamLink::Connecting(Box::pin(async {
+                    channel.await.ok_or_else(|| io::ErrorKind::NotConnected.into())
                 }))
             }
         };
@@ -332,7 +330,7 @@ impl Upstreams {
             self.changed = true;
             return;
         }
-        upstream.state = UpstreamState::of(session, self.refused_logins);
+        upstream.state = UpstreamState::of(session);
         let SetupCommands { bytes, count, .. } =
             upstream.state.greeting(&self.shared, upstream.endpoint.node);
         self.queue.attach(bytes, count);
@@ -350,7 +348,7 @@ impl Upstreams {
             return;
         }
         self.changed = false;
-        let wanted = UpstreamState::of(session, self.refused_logins);
+        let wanted = UpstreamState::of(session);
         if let UpstreamLink::Shared(handle) = &upstream.link {
             self.moves |= wanted.common().as_ref() != Some(handle.state());
             return;
@@ -409,10 +407,10 @@ impl Upstreams {
         self.rest = (self.rest * 2).min(REST_MAX);
     }
 
-    /// Records that this node's login was refused, so that the next connection tries another.
+    /// Records that this node's login was refused, so that the next connection is a channel.
     #[inline]
     pub(super) fn note_refused_login(&mut self) {
-        self.refused_logins += 1;
+        self.was_refused = true;
     }
 
     /// Records that the node has refused requests because it is not the primary, and retires a shared connection to it.
@@ -584,7 +582,7 @@ impl Upstreams {
 }
 
 async fn dial(shared: Arc<Shared>, to: Endpoint) -> io::Result<Socket> {
-    let stream = shared.dial_node(&to.host, to.port).await?;
+    let stream = shared.peers.dialer().dial_node(&to.host, to.port).await?;
     if !is_for_clients(stream.fd()) {
         return Err(io::Error::other("too many open files: the rest is for the nodes"));
     }

@@ -178,7 +178,7 @@ fn carry_out(shared: &Arc<Shared>, task: OrderTask) {
             replication.lead_epoch(shared, Membership { cluster: deployment, shard, epoch, me });
         }
         DataOrder::Follow { me, shard, epoch, primary } => {
-            replication.nodes().follow(primary.node);
+            shared.peers.logins().follow(primary.node);
             let Some((host, port)) = address else {
                 return tracing::error!(
                     "The primary says no address to copy from: see its replica-announce-ip"

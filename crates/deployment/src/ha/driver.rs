@@ -133,7 +133,7 @@ impl HaDriver {
         if let Some(ha) = &shared.ha {
             *ha.connections.lock() = group.connections();
         }
-        shared.use_addresses(group.addresses());
+        shared.peers.dialer().use_addresses(group.addresses());
         let PreviousNode { orders, data_events, asked } = former.unwrap_or_else(|| {
             let data_events = Arc::new(DataPlaneEvents::new(&shared));
             shared.replication.watch(Arc::clone(&data_events) as _);

@@ -42,7 +42,7 @@ impl NodeLogins {
         }
         group.set_members(members.clone(), forgotten.iter().map(|node| node.0).collect());
         let secrets = members.iter().filter_map(|(id, key)| Some((NodeId(*id), group.secret_with(key)?)));
-        for id in shared.replication.nodes().set_members(node.me().node, secrets) {
+        for id in shared.peers.logins().set_members(node.me().node, secrets) {
             let client = shared.clients.get(&id).map(|client| client.value().clone());
             client.inspect(|client| shared.kill(client));
         }
@@ -51,12 +51,11 @@ impl NodeLogins {
 
     async fn follow_shared_key(&mut self, shared: &Shared, group: &HaRaftGroup, key: Option<&String>) {
         // The client port outlives the driver of a node that begins anew.
-        let nodes = shared.replication.nodes();
-        if key.is_some() == nodes.has_shared_key() && key == self.shared.as_ref() {
+        shared.peers.logins().set_shared_key(key.map(String::as_str));
+        if key == self.shared.as_ref() {
             return;
         }
         self.shared = key.cloned();
-        nodes.set_shared_key(self.shared.as_deref());
         match derive(shared, self.shared.iter().cloned().collect()).await.pop() {
             Some(secret) => group.set_agreed_secret(secret),
             None => group.drop_agreed_secret(),

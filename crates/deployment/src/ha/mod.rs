@@ -58,12 +58,14 @@ pub use start::{ReadyNode, know_oneself, start};
 pub use view::{Endpoint, Failover, Heard, Role, Route, View};
 
 use crate::Shared;
+use redoubt_client::PeerClient;
 use redoubt_config::HaValues;
 use redoubt_consensus::{Connection, Connections, Traffic};
 use redoubt_ha::NodeId;
 use redoubt_ha::claims::ranges;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_locks::Mutex;
+use redoubt_os::runtime::TaskQueue;
 use redoubt_threads::ChangeSignal;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed};
@@ -169,6 +171,10 @@ pub type Done = oneshot::Sender<Result<(), String>>;
 pub struct Ha {
     /// The lease, as the worker threads check it.
     pub gate: Arc<Gate>,
+    /// Connections to the client ports of the other nodes.
+    pub peers: Arc<PeerClient>,
+    /// Tasks that talk to other nodes.
+    pub tasks: TaskQueue,
     view: watch::Sender<Arc<View>>,
     /// Notified after each step of the driver.
     changed: ChangeSignal,
@@ -205,10 +211,12 @@ pub struct Ha {
 }
 
 impl Ha {
-    pub(crate) fn new(values: &HaValues) -> Ha {
+    pub(crate) fn new(values: &HaValues, gate: Arc<Gate>, peers: Arc<PeerClient>) -> Ha {
         let (requests, pending) = mpsc::unbounded_channel();
         Ha {
-            gate: Arc::default(),
+            gate,
+            peers,
+            tasks: TaskQueue::default(),
             view: watch::Sender::new(Arc::new(View::new(values))),
             requests,
             data_events: OnceLock::new(),

@@ -3,7 +3,6 @@
 use super::peers::RAFT_PORT_OFFSET;
 use crate::Shared;
 use redoubt_consensus::PeerAnswer;
-use redoubt_os::socket::Socket;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -81,9 +80,8 @@ impl PeerPort {
 }
 
 async fn ask(shared: &Shared, clients: SocketAddr) -> Option<u16> {
-    let mut socket =
-        Socket::connect(&clients.ip().to_string(), clients.port(), shared.tls.to_nodes()).await.ok()?;
-    socket.write_all(format!("HELLO 2 {PORT_QUESTION}\r\n").as_bytes()).await.ok()?;
+    let mut socket = shared.peers.dialer().dial_node(&clients.ip().to_string(), clients.port()).await.ok()?;
+    socket.write_all(&shared.peers.request(&[b"HELLO", b"2", PORT_QUESTION.as_bytes()])).await.ok()?;
     let mut line = String::new();
     BufReader::new(socket.take(16)).read_line(&mut line).await.ok()?;
     line.strip_prefix(':')?.trim_end().parse().ok()

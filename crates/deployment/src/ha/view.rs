@@ -1,5 +1,6 @@
 //! A node's view of its deployment: an immutable snapshot, rebuilt on every change.
 
+pub use redoubt_client::Endpoint;
 use redoubt_config::{ClusterValues, HaValues, host_and_port};
 use redoubt_consensus::Standing;
 use redoubt_ha::entry::TopologyEntry;
@@ -32,17 +33,6 @@ pub enum Role {
         /// True if the node has a lease and has not handed over.
         serving: bool,
     },
-}
-
-/// A node's id with the host and port at which clients reach it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint {
-    /// The node.
-    pub node: NodeId,
-    /// Name or address.
-    pub host: String,
-    /// The port.
-    pub port: u16,
 }
 
 const CUT_OFF: &str = "a majority of the deployment's nodes cannot be reached";

@@ -1,13 +1,12 @@
 //! The Sentinel ports of the other nodes. The topology has only their data ports, so each process is asked once.
 
+use crate::ha::Ha;
 use crate::ha::View;
-use crate::{Shared, other_nodes};
 use redoubt_config::Values;
 use redoubt_ha::{NodeId, Process};
 use redoubt_locks::Mutex;
 use redoubt_replication::NodeCommand;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// The last port that each node has reported, and the process that it was heard as then.
 #[derive(Default)]
@@ -32,8 +31,8 @@ impl SentinelPorts {
     }
 
     /// Asks the other nodes, and blocks until they have answered or are down.
-    pub fn refresh(&self, shared: &Arc<Shared>, view: &View) {
-        let reports = other_nodes::ask(shared, NodeCommand::SentinelPort, &[]);
+    pub fn refresh(&self, ha: &Ha, view: &View) {
+        let reports = ha.ask_others(NodeCommand::SentinelPort, &[]);
         let parse = |report: &Vec<u8>| {
             let (node, port) = std::str::from_utf8(report).ok()?.split_once(' ')?;
             let node = NodeId(node.parse().ok()?);

@@ -5,7 +5,6 @@ pub mod listen;
 pub mod logging;
 pub mod page;
 pub mod process;
-pub mod remote;
 pub mod runtime;
 pub mod socket;
 pub mod supervisor;

@@ -2,8 +2,10 @@
 
 use redoubt_engine::core::Core;
 use std::io;
+use std::sync::OnceLock;
 use std::thread::JoinHandle;
 use tokio::runtime::{Builder, LocalOptions};
+use tokio::sync::mpsc;
 
 /// Returns the builder of a runtime for one thread.
 pub fn builder() -> Builder {
@@ -41,4 +43,26 @@ pub fn start<F: Future<Output = ()>>(
         runtime.shutdown_background();
     })?;
     is_built.recv().map_err(io::Error::other)?.map(|()| thread)
+}
+
+/// Gives tasks to one thread. They need not be `Send`, because that thread builds them.
+#[derive(Default)]
+pub struct TaskQueue(OnceLock<mpsc::UnboundedSender<Box<dyn FnOnce() + Send>>>);
+
+impl TaskQueue {
+    /// Starts the thread, as [`start`] does.
+    pub fn start(&self, name: &str, core: &Core) -> io::Result<JoinHandle<()>> {
+        let (queue, mut spawners) = mpsc::unbounded_channel();
+        self.0.get_or_init(|| queue);
+        start(name, core, || async move {
+            while let Some(spawn) = spawners.recv().await {
+                spawn();
+            }
+        })
+    }
+
+    /// Runs a task until it ends or the server stops. Unless the thread runs, the task is dropped.
+    pub fn spawn<F: Future<Output = ()> + 'static>(&self, task: impl FnOnce() -> F + Send + 'static) {
+        drop(self.0.get().map(|queue| queue.send(Box::new(|| drop(tokio::task::spawn_local(task()))))));
+    }
 }

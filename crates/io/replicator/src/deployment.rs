@@ -9,7 +9,6 @@ use super::link::{PrimaryAddress, PrimaryLinkState};
 use super::{Feed, Replication};
 use crate::Replicated;
 use crate::history_tag::HistoryTag;
-use redoubt_consensus::PeerAddresses;
 use redoubt_durability::{ReplicationMetadata, epoch_record, said_epoch};
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::Client;
@@ -85,8 +84,6 @@ pub(super) struct ManagedReplication {
     in_sync: Mutex<Vec<Process>>,
     /// Present address of the primary that is followed: its port may change while it leads.
     primary: Mutex<Option<EpochPrimary>>,
-    /// The IP addresses behind the names of the other nodes.
-    pub(super) addresses: Mutex<Arc<PeerAddresses>>,
 }
 
 /// Address of a primary, and the epoch in which it leads a shard: each shard counts its own epochs.
@@ -147,7 +144,6 @@ impl Default for ManagedReplication {
             held: Mutex::default(),
             in_sync: Mutex::default(),
             primary: Mutex::default(),
-            addresses: Mutex::default(),
             defers_acks: AtomicBool::new(false),
             allows_full_sync: AtomicBool::new(false),
             record_epoch: AtomicU64::new(0),

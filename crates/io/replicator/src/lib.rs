@@ -28,7 +28,6 @@ mod copy;
 mod cron;
 mod cursor;
 mod deployment;
-mod dial;
 pub mod digest;
 mod external_primary;
 mod external_stream;
@@ -43,7 +42,6 @@ mod info;
 mod link;
 #[doc(hidden)]
 pub mod loader;
-mod node_login;
 mod pace;
 mod restart;
 mod role;
@@ -62,7 +60,8 @@ pub use history_tag::HISTORY_BITS;
 pub use import_file::ImportFileKeeper;
 pub use info::{print, print_as_sole_primary};
 pub use link::ReplicaofOutcome;
-pub use node_login::{NodeCredentials, NodeLogin};
+use redoubt_client::PeerClient;
+pub use redoubt_client::{NodeCredentials, NodeLogin};
 pub use restart::Origin;
 pub use role::ReportedRole;
 pub use wait::{NO_APPEND_ONLY_FILE, WaitOutcome};
@@ -94,6 +93,8 @@ pub struct Replicated {
     storage: Arc<Storage>,
     /// Backlog, replicas, the link to a primary.
     pub replication: Arc<Replication>,
+    /// Connections to other nodes.
+    pub peers: Arc<PeerClient>,
 }
 
 impl Deref for Replicated {
@@ -120,7 +121,11 @@ impl Replicated {
         storage.log.set_reader(Arc::clone(&replication) as _);
         let follower = Arc::clone(&replication);
         storage.on_settings(move |values| follower.configure(values));
-        Arc::new(Replicated { storage, replication })
+        Arc::new(Replicated {
+            peers: Arc::new(PeerClient::new(Arc::clone(&storage), Arc::clone(&storage.tls))),
+            storage,
+            replication,
+        })
     }
 }
 
@@ -156,8 +161,6 @@ pub struct Replication {
     failover: failover::ManualFailover,
     deployment: deployment::ManagedReplication,
     copy: copy::MemberCopy,
-    /// Credentials with which the nodes of the deployment log in to each other.
-    nodes: node_login::NodeLogin,
     outside: external_primary::ExternalPrimary,
     progress: pace::ReplicaProgress,
     /// Time since which there is a backlog and no replica.
@@ -207,7 +210,6 @@ impl Replication {
             failover: failover::ManualFailover::default(),
             deployment: deployment::ManagedReplication::default(),
             copy: copy::MemberCopy::default(),
-            nodes: node_login::NodeLogin::default(),
             outside: external_primary::ExternalPrimary::default(),
             progress: pace::ReplicaProgress::default(),
             no_replica_since: Mutex::default(),
@@ -221,12 +223,6 @@ impl Replication {
             receiving: Default::default(),
             started: Instant::now(),
         }
-    }
-
-    /// Returns the credentials with which the nodes of the deployment log in to each other.
-    #[inline]
-    pub fn nodes(&self) -> &NodeLogin {
-        &self.nodes
     }
 
     /// Does something while nobody can look at the backlog.

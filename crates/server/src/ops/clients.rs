@@ -7,7 +7,6 @@ use redoubt_commands::operation::ClientOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::join_host_port;
 use redoubt_deployment::is_one_server;
-use redoubt_deployment::other_nodes;
 use redoubt_engine::client::line::describe;
 use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_engine::session::{OpResult, RunStatus};
@@ -143,8 +142,9 @@ fn ask_others(call: &mut ServerCall<'_, '_>) -> RunStatus {
     let words: Vec<Box<[u8]>> = call.args.rest(1).iter().map(|word| Box::from(*word)).collect();
     call.forwarding.answers = Some(Arc::clone(&answers));
     call.session.wait_for("clients", move || {
+        let Some(ha) = &shared.ha else { return Ok(()) };
         *answers.lock() =
-            other_nodes::ask(&shared, NodeCommand::Client, &Vec::from_iter(words.iter().map(|word| &**word)));
+            ha.ask_others(NodeCommand::Client, &Vec::from_iter(words.iter().map(|word| &**word)));
         Ok(())
     })
 }

@@ -85,7 +85,7 @@ fn auth(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
 
 fn log_in(call: &mut ServerCall<'_, '_>, name: &[u8], password: &[u8]) -> Result<(), CommandError> {
     let shared = call.shared;
-    if shared.ha.is_some() && shared.replication.nodes().log_in(call.client().id, name, password) {
+    if shared.ha.is_some() && shared.peers.logins().log_in(call.client().id, name, password) {
         become_node(call);
         return Ok(());
     }

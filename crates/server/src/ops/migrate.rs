@@ -4,6 +4,7 @@
 
 use super::{ServerCall, cluster};
 use redis_protocol::resp2::types::OwnedFrame;
+use redoubt_client::remote::Client;
 use redoubt_clock::unix_ms;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::host_and_port;
@@ -13,7 +14,6 @@ use redoubt_engine::admission::errors::READ_ONLY;
 use redoubt_engine::background::foreign_keys::remove_if;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
-use redoubt_os::remote::Client;
 use redoubt_persistence::rdb;
 use redoubt_store::{Key, Txn, WatchMark, slot_of};
 use std::sync::Arc;

@@ -64,7 +64,7 @@ fn list_sentinel_ports(call: &mut ServerCall<'_, '_>, sentinels: &SentinelView<'
     }
     Ok(call.session.wait_for("sentinels", move || {
         if let (Some(ha), Some(sentinel)) = (&shared.ha, &shared.sentinel) {
-            sentinel.ports().refresh(&shared, &ha.view());
+            sentinel.ports().refresh(ha, &ha.view());
         }
         Ok(())
     }))

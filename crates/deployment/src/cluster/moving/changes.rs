@@ -2,7 +2,7 @@
 
 use super::coverage::{AffectedKey, CopyCoverage};
 use crate::Shared;
-use crate::blocking_link::BlockingLink;
+use crate::cluster::slot_stream::SlotStream;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{DatabaseUse, Flags, KeyFlags, Run, internal};
@@ -61,7 +61,7 @@ impl<'m> SlotChanges<'m> {
         &mut self,
         most: u64,
         coverage: &mut CopyCoverage,
-        link: &mut BlockingLink,
+        link: &mut SlotStream,
     ) -> Result<(), String> {
         let mut left = usize::try_from(most.min(self.lag())).unwrap_or(usize::MAX);
         while left > 0 {
@@ -73,7 +73,7 @@ impl<'m> SlotChanges<'m> {
         Ok(())
     }
 
-    fn pass_on(&mut self, coverage: &mut CopyCoverage, link: &mut BlockingLink) -> Result<(), String> {
+    fn pass_on(&mut self, coverage: &mut CopyCoverage, link: &mut SlotStream) -> Result<(), String> {
         loop {
             let from = self.parser.consumed();
             self.spans.clear();
@@ -96,7 +96,7 @@ impl<'m> SlotChanges<'m> {
         &mut self,
         bytes: std::ops::Range<usize>,
         coverage: &mut CopyCoverage,
-        link: &mut BlockingLink,
+        link: &mut SlotStream,
     ) -> Result<(), CommandError> {
         let words: Vec<&[u8]> = self.spans.iter().map(|span| span.of(&self.input)).collect();
         if words.is_empty() {

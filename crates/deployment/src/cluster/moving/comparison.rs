@@ -3,7 +3,7 @@
 
 use super::coverage::{MigratingKey, SlotWalk};
 use super::digest::{ComparedKeys, count_keys};
-use crate::blocking_link::BlockingLink;
+use crate::cluster::slot_stream::SlotStream;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_replication::NodeCommand;
 use redoubt_store::Txn;
@@ -40,7 +40,7 @@ impl SlotComparison {
         txn: &mut Txn<'_>,
         changed: impl Iterator<Item = MigratingKey>,
         slice: usize,
-        link: &mut BlockingLink,
+        link: &mut SlotStream,
     ) {
         let (mut due, mut work) = (BTreeMap::<usize, ComparedKeys>::new(), 0);
         while let Some((db, slot, cursor)) = self.walk.next().filter(|_| work < slice) {
@@ -68,7 +68,7 @@ impl SlotComparison {
     }
 
     /// Adds the command with which the target confirms that it has no other keys, and that it keeps these.
-    pub(super) fn seal(&self, link: &mut BlockingLink) {
+    pub(super) fn seal(&self, link: &mut SlotStream) {
         link.add_node_command(NodeCommand::SlotsSeal, &[self.keys.to_string().as_bytes()]);
     }
 }

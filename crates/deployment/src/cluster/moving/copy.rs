@@ -6,7 +6,7 @@ use super::comparison::SlotComparison;
 use super::coverage::{CopyCoverage, MigratingKey};
 use super::task::MigrationTask;
 use crate::Shared;
-use crate::blocking_link::BlockingLink;
+use crate::cluster::slot_stream::SlotStream;
 use redoubt_clock::unix_ms;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_persistence::{aof, rdb};
@@ -60,7 +60,7 @@ impl<'m> SlotCopy<'m> {
     }
 
     /// Ends a complete copy of slots that nobody changes any more.
-    pub(super) fn seal(&self, link: &mut BlockingLink) {
+    pub(super) fn seal(&self, link: &mut SlotStream) {
         self.comparison.seal(link);
     }
 
@@ -74,7 +74,7 @@ impl<'m> SlotCopy<'m> {
     ///
     /// # Errors
     /// Returns why it cannot go on.
-    pub(super) fn step(&mut self, link: &mut BlockingLink) -> Result<Duration, String> {
+    pub(super) fn step(&mut self, link: &mut SlotStream) -> Result<Duration, String> {
         while self.changes.lag() > TAIL_BYTES {
             self.check()?;
             self.changes.read(PIECE_BYTES, &mut self.coverage, link)?;
@@ -109,7 +109,7 @@ impl<'m> SlotCopy<'m> {
     }
 
     /// Adds the next keys to what is sent, those of many slots if there are few.
-    fn walk(&mut self, txn: &mut Txn<'_>, slice: usize, link: &mut BlockingLink) -> Result<(), String> {
+    fn walk(&mut self, txn: &mut Txn<'_>, slice: usize, link: &mut SlotStream) -> Result<(), String> {
         let (mut bytes, mut failed) = (0, None);
         while let Some((db, slot, cursor)) = self.coverage.next().filter(|_| bytes < slice) {
             txn.set_db(db);
@@ -138,7 +138,7 @@ impl<'m> SlotCopy<'m> {
     }
 
     /// Sends a key that was cloned, a part of its dump at a time.
-    fn send(&self, ((db, name), value): CopiedKey, link: &mut BlockingLink) -> Result<(), String> {
+    fn send(&self, ((db, name), value): CopiedKey, link: &mut SlotStream) -> Result<(), String> {
         // RESTORE would keep the protection from eviction of the key that it replaces.
         link.add(db, &[b"UNLINK", &name]);
         let Some((value, lasting)) = value else { return Ok(()) };

@@ -5,8 +5,8 @@ use super::copy::SlotCopy;
 use super::imports::VOID;
 use super::task::MigrationTask;
 use crate::Shared;
-use crate::blocking_link::BlockingLink;
 use crate::cluster::offered_code::OfferedCode;
+use crate::cluster::slot_stream::SlotStream;
 use crate::ha::{Ha, Request};
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::client::Mail;
@@ -43,7 +43,7 @@ pub(super) struct GroupMigration<'m> {
 
 impl GroupMigration<'_> {
     /// Moves the group. When this fails the slots are where they were.
-    pub(super) fn run(&self, link: &mut BlockingLink) -> Result<(), String> {
+    pub(super) fn run(&self, link: &mut SlotStream) -> Result<(), String> {
         let outcome = loop {
             match self.attempt(link) {
                 Ok(true) => break Ok(()),
@@ -60,7 +60,7 @@ impl GroupMigration<'_> {
     }
 
     /// Copies the group and hands it over. False if all data were removed meanwhile.
-    fn attempt(&self, link: &mut BlockingLink) -> Result<bool, String> {
+    fn attempt(&self, link: &mut SlotStream) -> Result<bool, String> {
         self.begin(link)?;
         let mut copy = SlotCopy::new(self.shared, self.task, self.slots)?;
         self.add_indexes(link);
@@ -98,13 +98,13 @@ impl GroupMigration<'_> {
         self.ha.view().topology.slots.iter().any(|range| range.shard == self.route.to.0)
     }
 
-    fn offer_libraries(&self, link: &mut BlockingLink) -> Result<(), String> {
+    fn offer_libraries(&self, link: &mut SlotStream) -> Result<(), String> {
         let offered = self.offered.borrow_mut().offer_libraries(self.shared, link, self.target_has_slots());
         offered.map_err(|error| error.to_string())
     }
 
     /// Gives the search indexes to a shard without slots, which changes of indexes pass by. A later change begins the copy anew.
-    fn add_indexes(&self, link: &mut BlockingLink) {
+    fn add_indexes(&self, link: &mut SlotStream) {
         let catalog = self.shared.keyspace.indexes().catalog();
         if catalog.iter().len() == 0 || self.target_has_slots() {
             return;
@@ -120,7 +120,7 @@ impl GroupMigration<'_> {
         link.add(0, &[b"EXEC"]);
     }
 
-    fn begin(&self, link: &mut BlockingLink) -> Result<(), String> {
+    fn begin(&self, link: &mut SlotStream) -> Result<(), String> {
         let MigrationRoute { to, from } = self.route;
         let cluster = self.ha.view().cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
         let (first, last) = (u64::from(self.slots.0), u64::from(self.slots.1));
@@ -145,7 +145,7 @@ impl GroupMigration<'_> {
 
     /// Pauses the slots' clients, sends the last changes, and commits the new owner through Raft. The clients resume on
     /// the slots' owner. False if the data was flushed meanwhile.
-    fn hand_over(&self, copy: &mut SlotCopy<'_>, link: &mut BlockingLink) -> Result<bool, String> {
+    fn hand_over(&self, copy: &mut SlotCopy<'_>, link: &mut SlotStream) -> Result<bool, String> {
         let Some(slots) = &self.shared.slots else { return Err("this is no cluster".into()) };
         let partition = PartitionSet::of(self.shared.keyspace.partition_of(self.slots.0));
         let drain = |limit| self.shared.drain(partition, limit).map_err(|error| error.to_string());
@@ -182,7 +182,7 @@ impl GroupMigration<'_> {
     }
 
     /// Sends the last changes and digests: nobody makes more. False if all data were removed meanwhile.
-    fn finish(&self, copy: &mut SlotCopy<'_>, link: &mut BlockingLink) -> Result<bool, String> {
+    fn finish(&self, copy: &mut SlotCopy<'_>, link: &mut SlotStream) -> Result<bool, String> {
         loop {
             self.check()?;
             copy.step(link)?;
@@ -199,7 +199,7 @@ impl GroupMigration<'_> {
 
     /// Tells the target node that the migration of these slots is over. `more` is empty if the slots have moved, and
     /// holds `VOID` if the migration was given up.
-    fn end(&self, link: &mut BlockingLink, more: &[&[u8]]) -> io::Result<()> {
+    fn end(&self, link: &mut SlotStream, more: &[&[u8]]) -> io::Result<()> {
         let (first, last) = (self.slots.0.to_string(), self.slots.1.to_string());
         link.call_node(NodeCommand::SlotsEnd, &[&[first.as_bytes(), last.as_bytes()], more].concat())
     }

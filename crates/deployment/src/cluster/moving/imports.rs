@@ -2,7 +2,6 @@
 
 use super::task::{MigrationState, MigrationTask};
 use crate::Shared;
-use crate::blocking_link::BlockingLink;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::background::foreign_keys::{filled_slots, remove_slice};
 use redoubt_engine::client::{Client, flag};
@@ -168,9 +167,9 @@ fn source_keeps(shared: &Arc<Shared>, plan: &SlotMove) -> bool {
     let view = view.filter(|view| plan.verdict(&view.topology) == MoveOutcome::Open);
     let source = view.and_then(|view| view.endpoint(view.topology.shards.get(&plan.from.0)?.primary.node));
     let numbers = [plan.from.0.0, plan.from.1.0, plan.slots.0.into()].map(|number| number.to_string());
-    let link = source.and_then(|source| BlockingLink::connect(shared, &source).ok());
+    let link = source.and_then(|source| shared.peers.connect_blocking(&source).ok());
     let words = numbers.each_ref().map(String::as_bytes);
-    link.is_some_and(|mut link| link.call_node(NodeCommand::SlotsKept, &words).is_ok())
+    link.is_some_and(|mut link| link.run(&NodeCommand::SlotsKept.request(&words)).is_ok())
 }
 
 /// Commits a no-op entry and waits until it is applied here, so that this node knows all earlier decisions.

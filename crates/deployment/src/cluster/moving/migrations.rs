@@ -5,7 +5,7 @@ use super::imports::SlotImports;
 use super::queue::SlotMoveQueue;
 use super::task::{MigrationDirection, MigrationPlan, MigrationState, MigrationTask, new_name};
 use crate::Shared;
-use crate::blocking_link::BlockingLink;
+use crate::cluster::slot_stream::SlotStream;
 use crate::ha::{Ha, View};
 use crate::sentinel::run_id;
 use redoubt_engine::admission::slots::SlotBounds;
@@ -184,7 +184,7 @@ fn ask(shared: &Arc<Shared>, task: &MigrationTask) -> Result<(), String> {
     let mut words: Vec<&[u8]> = vec![b"CLUSTER", b"MIGRATESLOTS", b"SLOTSRANGE"];
     words.extend(numbers.iter().map(String::as_bytes));
     words.extend([b"NODE", target.as_bytes(), b"NAME", task.name().as_bytes()]);
-    let asked = BlockingLink::connect(shared, &endpoint).and_then(|mut link| link.call(&words));
+    let asked = ha.peers.connect_blocking(&endpoint).and_then(|mut client| client.run(&words)).map(drop);
     asked.map_err(|error| format!("{}:{}: {error}", endpoint.host, endpoint.port))
 }
 
@@ -197,7 +197,7 @@ fn run(shared: &Arc<Shared>, task: &MigrationTask, is_gentle: bool) -> Result<()
     };
     match &outcome {
         Ok(()) => {
-            crate::other_nodes::await_decisions(shared);
+            shared.ha.iter().for_each(Ha::await_decisions);
             task.enter(MigrationState::Success, String::new());
         }
         Err(_) if task.is_cancelled() => task.enter(MigrationState::Cancelled, String::new()),
@@ -223,7 +223,7 @@ fn move_all(shared: &Arc<Shared>, ha: &Ha, task: &MigrationTask, is_gentle: bool
     let view = ha.view();
     let route = route_of(&view, task)?;
     let endpoint = view.endpoint(task.target).ok_or("the other node has no address")?;
-    let mut link = BlockingLink::connect(shared, &endpoint).map_err(|error| error.to_string())?;
+    let mut link = SlotStream::connect(&shared.peers, &endpoint).map_err(|error| error.to_string())?;
     let offered = std::cell::RefCell::default();
     for &(first, last) in &task.slots {
         let mut slot = first;

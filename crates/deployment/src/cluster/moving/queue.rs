@@ -6,7 +6,7 @@
 //! A tool tells every node. Whoever has a slot waits for no other node to give slots away: two that did would wait for each other.
 
 use crate::Shared;
-use crate::blocking_link::BlockingLink;
+use crate::cluster::slot_stream::SlotStream;
 use crate::ha::{Ha, View};
 use crate::sentinel::run_id;
 use redoubt_ha::claims::{claims, ranges};
@@ -302,7 +302,7 @@ fn ask(shared: &Arc<Shared>, ha: &Ha, batch: &SlotBatch) -> Result<(), String> {
     let owner = batch.from.and_then(|from| view.topology.shards.get(&from));
     let owner = owner.ok_or("the slots have no owner")?.primary.node;
     let endpoint = view.endpoint(owner).ok_or("the slots' owner has no address")?;
-    let asked = BlockingLink::connect(shared, &endpoint).and_then(|mut link| {
+    let asked = SlotStream::connect(&shared.peers, &endpoint).and_then(|mut link| {
         for slot in batch.left(&view) {
             let (slot, to) = (slot.to_string(), run_id(batch.to));
             link.add(0, &[b"CLUSTER", b"SETSLOT", slot.as_bytes(), b"NODE", to.as_bytes()]);

@@ -47,8 +47,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// The crates above the engine, the lowest first. Each may use those before it, and the libraries in `ALLOWED`.
-const SERVER_FLOORS: &[&str] =
-    &["redoubt-os", "redoubt-durability", "redoubt-replicator", "redoubt-deployment", "redoubt-server"];
+const SERVER_FLOORS: &[&str] = &[
+    "redoubt-os",
+    "redoubt-client",
+    "redoubt-durability",
+    "redoubt-replicator",
+    "redoubt-deployment",
+    "redoubt-server",
+];
 
 /// Packages a crate must not use, because it holds no clock, no IO and no async code.
 const PURE: &[&str] = &[

@@ -12,7 +12,7 @@ const VAGUE_OPENINGS: &[&str] = &["How", "It", "What", "Whatever", "Whether", "W
 const EXPORTED_NAMES: &[(&str, &[&str])] = &[
     ("Array", &["json", "store"]),
     ("Change", &["config", "json"]),
-    ("Client", &["engine", "os"]),
+    ("Client", &["client", "engine"]),
     ("Consumer", &["engine", "store"]),
     ("Encryption", &["consensus", "os"]),
     ("Entry", &["engine", "persistence", "store"]),

@@ -138,7 +138,8 @@ impl Tls {
     }
 
     /// Returns the TLS configuration for outgoing connections to servers whose address asks for TLS (`rediss://`).
-    pub(crate) fn to_others(&self) -> Option<Arc<ClientConfig>> {
+    #[doc(hidden)]
+    pub fn to_others(&self) -> Option<Arc<ClientConfig>> {
         self.loaded.read().as_ref()?.to_others.clone()
     }
 

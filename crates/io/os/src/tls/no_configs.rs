@@ -20,7 +20,8 @@ pub fn names(_: &[u8], _: CertificateName) -> Vec<Vec<u8>> {
 }
 
 impl Encryption {
-    pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, String> {
+    #[doc(hidden)]
+    pub fn load(&self) -> Result<Arc<ClientConfig>, String> {
         Err(LEFT_OUT.into())
     }
 }
@@ -48,7 +49,8 @@ impl NoTls {
         None
     }
 
-    pub(crate) fn to_others(&self) -> Option<Arc<ClientConfig>> {
+    #[doc(hidden)]
+    pub fn to_others(&self) -> Option<Arc<ClientConfig>> {
         None
     }
 

@@ -29,7 +29,8 @@ impl Encryption {
     ///
     /// # Errors
     /// Which cannot be used, and why.
-    pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, String> {
+    #[doc(hidden)]
+    pub fn load(&self) -> Result<Arc<ClientConfig>, String> {
         self.load_checking(false)
     }
 

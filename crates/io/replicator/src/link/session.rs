@@ -7,6 +7,7 @@ use crate::apply::{Applier, Origin, Relay};
 use crate::external_stream::without_records;
 use crate::history_tag::HistoryTag;
 use crate::shared_settings;
+use redoubt_client::remote::Remote;
 use redoubt_clock::unix_ms;
 use redoubt_config::Values;
 use redoubt_durability::aof::Policy;
@@ -15,10 +16,7 @@ use redoubt_engine::client::output;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::log::frame;
 use redoubt_ha::{Epoch, ShardPosition};
-use redoubt_os::remote::Remote;
-use redoubt_replication::{
-    AUTH, Handshake, MemberIdentity, ReplicaIdentity, ResumePoint, SyncError, SyncOutcome,
-};
+use redoubt_replication::{Handshake, MemberIdentity, ReplicaIdentity, ResumePoint, SyncError, SyncOutcome};
 use std::io;
 use std::net::TcpStream;
 use std::os::fd::AsRawFd;
@@ -116,7 +114,7 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
         None => shared.tls.to_primary(),
     };
     let (source, timeout) = (&values.replication.bind_source_addr, values.replication.repl_timeout);
-    let stream = shared.dial((&host, port), source, timeout)?;
+    let stream = shared.peers.dialer().dial((&host, port), source, timeout)?;
     let mut wire = PrimarySocket::new((stream, tls), state, &values, Arc::clone(&shared.replication.read))?;
     if !state.adopt(wire.stream.socket())? {
         return Ok(());
@@ -184,11 +182,8 @@ impl PrimarySocket {
             out.clear();
             self.fill(state, ACK)?;
             let (read, outcome) = handshake.feed(&self.input, &mut out).inspect_err(|failure| {
-                if let SyncError::Refused { step, .. } = failure {
+                if let SyncError::Refused { .. } = failure {
                     shared.replication.failover.refuse();
-                    if *step == AUTH && state.outside().is_none() {
-                        shared.replication.nodes().refused();
-                    }
                 }
             })?;
             self.input.drain(..read);
@@ -413,7 +408,7 @@ fn identity(
     member: Option<MemberIdentity>,
 ) -> ReplicaIdentity {
     let some = |text: &str| Some(text.as_bytes().to_vec()).filter(|text| !text.is_empty());
-    let node = shared.replication.nodes().present(&values.replication).filter(|_| member.is_some());
+    let node = shared.peers.logins().for_primary(&values.replication).filter(|_| member.is_some());
     let (user, password) = match (state.outside(), &node) {
         (Some(source), _) => (source.user.as_deref(), source.password.as_deref()),
         (None, Some(login)) => (Some(&*login.user), Some(&*login.password)),

@@ -109,7 +109,6 @@ impl PrimarySocket {
         values: &Values,
         traffic: Arc<AtomicU64>,
     ) -> io::Result<PrimarySocket> {
-        stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(values.replication.repl_timeout))?;
         // A handshake reads before anybody asks for something.
         stream.set_read_timeout(Some(values.replication.repl_timeout))?;

@@ -4,6 +4,8 @@
 //! A node that knows nobody is a deployment of its own. By CLUSTER MEET it leaves that and joins another, with its slots and its keys.
 
 use super::{NOT_QUEUED, ServerCall, named, slot};
+use redoubt_client::TIMEOUT;
+use redoubt_client::remote::{self};
 use redoubt_commands::operation::ClusterOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::host_and_port;
@@ -16,14 +18,11 @@ use redoubt_ha::claims::{claims, ranges};
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::{Shard, Topology};
 use redoubt_ha::{NodeId, ShardId};
-use redoubt_os::remote::{self, Client};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Timeout for a reply from another node.
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after which a request is repeated.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 /// Timeout for a node to join another deployment.
@@ -355,17 +354,6 @@ fn pass_shard_on(ha: &Ha) {
     }
 }
 
-/// Logs in to another node with this node's credentials.
-pub(super) fn log_in(shared: &Shared, client: &mut Client) -> io::Result<()> {
-    let values = shared.values();
-    let replication = &values.replication;
-    let user = Some(&*replication.masteruser).filter(|user| !user.is_empty());
-    match &*replication.masterauth {
-        "" => Ok(()),
-        password => client.log_in(user, password),
-    }
-}
-
 /// Another node's description of its deployment, for CLUSTER MEET: the deployment's id, whether the node is alone, its
 /// peer address, and the assigned slots.
 struct RemoteClusterInfo {
@@ -380,12 +368,11 @@ struct RemoteClusterInfo {
 impl RemoteClusterInfo {
     fn ask(shared: &Shared, host: &str, port: u16, bus_port: Option<u16>) -> io::Result<RemoteClusterInfo> {
         let other = |why: &str| io::Error::other(why.to_owned());
-        let mut client = Client::connect_over(shared.tls.to_nodes(), host, port, TIMEOUT)?;
-        log_in(shared, &mut client)?;
+        let mut client = shared.peers.connect_at((host, port), None)?;
         // Who has just started begins its deployment within a moment.
         let end = Instant::now() + TIMEOUT;
         let cluster = loop {
-            let fields = remote::fields(&client.call(&["INFO", "ha"])?);
+            let fields = remote::fields(&client.run(&["INFO", "ha"])?);
             let id = fields.get("ha_cluster_id").filter(|id| !id.is_empty());
             match id {
                 Some(id) => break id.clone(),
@@ -396,7 +383,7 @@ impl RemoteClusterInfo {
                 None => std::thread::sleep(Duration::from_millis(20)),
             }
         };
-        let nodes = remote::text(&client.call(&["CLUSTER", "NODES"])?);
+        let nodes = remote::text(&client.run(&["CLUSTER", "NODES"])?);
         let lines: Vec<Vec<&str>> = nodes.lines().map(|line| line.split(' ').collect()).collect();
         let own = lines.iter().find(|words| words.get(2).is_some_and(|flags| flags.contains("myself")));
         let said = own.and_then(|words| words[1].rsplit_once('@')?.1.parse().ok());
@@ -479,11 +466,11 @@ fn invite(shared: &Shared, view: &View, host: &str, port: u16) -> Result<(), Str
     let (own_host, own_port) = host_and_port(&own.announcement.clients).unwrap_or_default();
     let bus_port = host_and_port(&own.announcement.peers).map_or(0, |(_, port)| port);
     let words = ["CLUSTER", "MEET", &own_host, &own_port.to_string(), &bus_port.to_string()];
-    let client = Client::connect_over(shared.tls.to_nodes(), host, port, JOINS_WITHIN + TIMEOUT);
-    let reply = client.and_then(|mut client| {
-        log_in(shared, &mut client)?;
-        client.call(&words)
-    });
+    let reply =
+        shared.peers.connect_at((host, port), None).map_err(io::Error::from).and_then(|mut client| {
+            client.set_timeout(JOINS_WITHIN + TIMEOUT)?;
+            client.call(&words)
+        });
     let reply = reply.map_err(|error| format!("{host}:{port}: {error}"))?;
     match remote::text(&reply) {
         text if text == "OK" => Ok(()),

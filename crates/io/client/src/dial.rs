@@ -1,9 +1,10 @@
 //! Connections to the client port of another server. Those to a node do not wait for DNS: its name is looked up in the
 //! background, and the IP address at which the control plane reaches it comes first.
 
-use crate::Replicated;
 use redoubt_consensus::PeerAddresses;
+use redoubt_locks::Mutex;
 use redoubt_os::socket::{Socket, connect_from};
+use redoubt_os::tls::Tls;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
@@ -13,15 +14,37 @@ use std::time::Duration;
 const KNOWN_IP_TIMEOUT: Duration = Duration::from_secs(1);
 const FIRST_IP_TIMEOUT: Duration = Duration::from_millis(250);
 
-impl Replicated {
+/// Connects to the first of these addresses that answers within `timeout`, from the address `source` unless that is empty.
+pub(crate) fn connect_to_first(
+    addresses: impl IntoIterator<Item = SocketAddr>,
+    source: &str,
+    timeout: Duration,
+) -> io::Result<TcpStream> {
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    for address in addresses {
+        match connect_from(source, address, timeout) {
+            Ok(stream) => return stream.set_nodelay(true).map(|()| stream),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
+/// A server's certificates, and the IP addresses behind the names of the other nodes.
+pub struct Dialer {
+    pub(super) tls: Arc<Tls>,
+    pub(super) addresses: Mutex<Arc<PeerAddresses>>,
+}
+
+impl Dialer {
     /// Sets the source of the other nodes' IP addresses.
     pub fn use_addresses(&self, addresses: Arc<PeerAddresses>) {
-        *self.replication.deployment.addresses.lock() = addresses;
+        *self.addresses.lock() = addresses;
     }
 
     /// Returns the known addresses of a node's host name, and has that looked up again for the next time. Empty for other hosts.
     fn known_addresses(&self, host: &str, port: u16) -> Vec<SocketAddr> {
-        let addresses = Arc::clone(&self.replication.deployment.addresses.lock());
+        let addresses = Arc::clone(&self.addresses.lock());
         let (reached, answer) = (addresses.ip_of(host), addresses.lookups().answer(host));
         if host.parse::<IpAddr>().is_ok() {
             return Vec::new();
@@ -38,18 +61,10 @@ impl Replicated {
     /// # Errors
     /// Returns the error of the last address.
     pub fn dial(&self, (host, port): (&str, u16), source: &str, timeout: Duration) -> io::Result<TcpStream> {
-        let (addresses, timeout) = match self.known_addresses(host, port) {
-            known if known.is_empty() => ((host, port).to_socket_addrs()?.collect(), timeout),
-            known => (known, KNOWN_IP_TIMEOUT),
-        };
-        let mut failed = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-        for address in addresses {
-            match connect_from(source, address, timeout) {
-                Ok(stream) => return Ok(stream),
-                Err(error) => failed = error,
-            }
+        match self.known_addresses(host, port) {
+            known if known.is_empty() => connect_to_first((host, port).to_socket_addrs()?, source, timeout),
+            known => connect_to_first(known, source, KNOWN_IP_TIMEOUT),
         }
-        Err(failed)
     }
 
     /// Connects to another node of the deployment, with TLS if the nodes use it.

@@ -1,6 +1,5 @@
 //! Authentication between the nodes of a deployment on the client port. Each pair of nodes has passwords that come from
-//! their two keys, so no change of users revokes them and no third node knows them. While the deployment has nodes of
-//! earlier versions, all use a key that they share.
+//! their two keys, so no change of users revokes them and no third node knows them.
 
 use redoubt_config::ReplicationValues;
 use redoubt_consensus::Secret;
@@ -8,7 +7,7 @@ use redoubt_ha::NodeId;
 use redoubt_locks::{Mutex, RwLock};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The user name with which a node logs in.
 const NODE: &str = "redoubt-node";
@@ -33,14 +32,12 @@ struct PairPasswords {
 #[derive(Default)]
 pub struct NodeLogin {
     pairs: RwLock<BTreeMap<NodeId, PairPasswords>>,
-    /// The password that comes from the shared key, while there is one.
+    /// The password that comes from the shared key, while there is one. Nodes of ac13d391 log in with it.
     shared: RwLock<Option<String>>,
     /// The clients that have logged in as a certain node, by client id.
     clients: Mutex<HashMap<u64, NodeId>>,
     /// The id of the primary that this node follows.
     primary: AtomicU64,
-    /// Number of logins that the primary has refused.
-    refused: AtomicUsize,
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -51,11 +48,6 @@ impl NodeLogin {
     /// Sets the key that all members share, or ends it.
     pub fn set_shared_key(&self, key: Option<&str>) {
         *self.shared.write() = key.map(|key| hex(&Sha256::digest(format!("redoubt login {key}"))));
-    }
-
-    /// True while the deployment may have nodes of earlier versions.
-    pub fn has_shared_key(&self) -> bool {
-        self.shared.read().is_some()
     }
 
     /// Sets the members, each with the secret that it shares with this node. Returns the ids of the clients that have
@@ -95,39 +87,24 @@ impl NodeLogin {
         self.clients.lock().remove(&client);
     }
 
-    /// Returns this node's credentials for another node, in the order in which to try them. `masterauth` is for versions
-    /// that have no key at all.
-    pub fn all(&self, to: NodeId, values: &ReplicationValues) -> Vec<NodeCredentials> {
-        let as_node = |password| NodeCredentials { user: NODE.into(), password };
-        let shared = self.shared.read().clone();
-        if let Some(pair) = self.pairs.read().get(&to).filter(|_| shared.is_none()) {
-            return vec![as_node(pair.outgoing.clone())];
+    /// Returns this node's credentials for another. `masterauth`, which gives no rights of a node, is for one without a known key.
+    pub fn credentials(&self, to: Option<NodeId>, values: &ReplicationValues) -> Option<NodeCredentials> {
+        if let Some(password) = to.and_then(|to| Some(self.pairs.read().get(&to)?.outgoing.clone())) {
+            return Some(NodeCredentials { user: NODE.into(), password });
         }
         let ReplicationValues { masteruser, masterauth, .. } = values;
         let user = if masteruser.is_empty() { "default" } else { masteruser };
-        let own = NodeCredentials { user: user.into(), password: masterauth.clone() };
-        shared.map(as_node).into_iter().chain(Some(own).filter(|own| !own.password.is_empty())).collect()
+        (!masterauth.is_empty()).then(|| NodeCredentials { user: user.into(), password: masterauth.clone() })
     }
 
-    /// Returns the credentials for another node after this many refusals.
-    pub fn after(&self, refused: usize, to: NodeId, values: &ReplicationValues) -> Option<NodeCredentials> {
-        let mut all = self.all(to, values);
-        (!all.is_empty()).then(|| all.swap_remove(refused % all.len()))
+    /// Returns the credentials for the primary that this node follows.
+    pub fn for_primary(&self, values: &ReplicationValues) -> Option<NodeCredentials> {
+        self.credentials(Some(NodeId(self.primary.load(Relaxed))), values)
     }
 
     /// Records the primary that this node is about to follow.
     pub fn follow(&self, primary: NodeId) {
         self.primary.store(primary.0, Relaxed);
-    }
-
-    /// Returns the credentials to try next at the primary.
-    pub(super) fn present(&self, values: &ReplicationValues) -> Option<NodeCredentials> {
-        self.after(self.refused.load(Relaxed), NodeId(self.primary.load(Relaxed)), values)
-    }
-
-    /// Notes that the primary refused the credentials, so that the next ones are tried.
-    pub(super) fn refused(&self) {
-        self.refused.fetch_add(1, Relaxed);
     }
 }
 
@@ -155,27 +132,23 @@ mod tests {
             login.set_members(NodeId(me), secrets(me, &[1, 2, 3]));
             login
         });
-        let [login] = one.all(NodeId(2), &values("secret")).try_into().unwrap();
+        let login = one.credentials(Some(NodeId(2)), &values("secret")).unwrap();
         assert!(accepts(&two, 7, &login) && !accepts(&three, 7, &login) && !accepts(&one, 7, &login));
         assert!(!two.log_in(7, b"default", login.password.as_bytes()));
-        assert!(accepts(&two, 8, &three.all(NodeId(2), &values(""))[0]));
+        assert!(accepts(&two, 8, &three.credentials(Some(NodeId(2)), &values("")).unwrap()));
         assert_eq!(two.set_members(NodeId(2), secrets(2, &[2, 3])), [7]);
         assert!(!accepts(&two, 9, &login));
     }
 
     #[test]
-    fn the_shared_key_goes_before_the_password_and_admits_no_node_once_it_has_ended() {
+    fn the_shared_key_admits_no_node_once_it_has_ended() {
         let nodes = NodeLogin::default();
-        assert_eq!(nodes.present(&values("")), None);
+        assert_eq!(nodes.for_primary(&values("")), None);
         assert!(!nodes.log_in(1, NODE.as_bytes(), b""));
         nodes.set_shared_key(Some("key"));
-        let first = nodes.present(&values("secret")).unwrap();
+        let first =
+            NodeCredentials { user: NODE.into(), password: hex(&Sha256::digest("redoubt login key")) };
         assert!(accepts(&nodes, 1, &first) && !nodes.log_in(1, NODE.as_bytes(), b"key"));
-        nodes.refused();
-        let own = NodeCredentials { user: "default".into(), password: "secret".into() };
-        assert_eq!(nodes.present(&values("secret")), Some(own));
-        nodes.refused();
-        assert_eq!(nodes.present(&values("secret")).as_ref(), Some(&first));
         nodes.set_shared_key(None);
         assert!(!accepts(&nodes, 1, &first));
     }
