@@ -351,8 +351,8 @@ fn clients_that_wait_for_a_frozen_node_get_no_thread_each() {
     let threads = || std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap().count();
     let (mut clients, before) = (Vec::from_iter((0..200).map(|_| node.client())), threads());
     all.other().signal("STOP");
-    clients.iter_mut().for_each(|client| client.send(&["CLIENT", "LIST", "TYPE", "pubsub"]));
+    clients.iter_mut().for_each(|client| client.send(&["CLIENT", "LIST", "TYPE", "pubsub"]).unwrap());
     until("all wait", || number(node, "clients", "blocked_clients") == 200);
     assert!(threads() < before + 20, "{} threads after {before}", threads());
-    clients.iter_mut().for_each(|client| assert_eq!(client.read().text(), ""));
+    clients.iter_mut().for_each(|client| assert_eq!(client.read().unwrap().text(), ""));
 }

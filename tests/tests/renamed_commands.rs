@@ -47,5 +47,5 @@ fn nodes_meet_and_pass_messages_on() {
     publisher.run("ACL SETUSER app");
     subscriber.run("SUBSCRIBE news");
     publisher.run("a2 news hello");
-    assert!(subscriber.read().to_string().contains("hello"));
+    assert!(subscriber.read().unwrap().to_string().contains("hello"));
 }

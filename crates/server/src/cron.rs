@@ -2,17 +2,15 @@
 //! partitions that a slow command may hold for long; it holds none for long itself.
 
 use crate::drain::ShownRoles;
+use crate::state::Shared;
+use redoubt_cluster::{LibraryFetcher, announce_name, clean, rebalance, reconcile_indexes, use_spares};
 use redoubt_config::Values;
-use redoubt_deployment::Shared;
-use redoubt_deployment::cluster::{
-    LibraryFetcher, announce_name, clean, rebalance, reconcile_indexes, use_spares,
-};
-use redoubt_deployment::key_use::KeyUseSender;
 use redoubt_engine::background::defrag::Defragmenter;
 use redoubt_engine::background::eviction::{evict_clients, make_room_idle};
 use redoubt_engine::background::expiry::{expire_own_key, expire_slice, sample_ttls};
 use redoubt_engine::background::indexes::build_if_due;
 use redoubt_engine::core::vital::VitalThread;
+use redoubt_failover::key_use::KeyUseSender;
 use redoubt_replicator::ImportFileKeeper;
 use redoubt_store::Txn;
 use std::sync::Arc;
@@ -93,14 +91,16 @@ fn run(shared: &Arc<Shared>) {
         redoubt_durability::aof::rewrite::look(shared);
         shared.aof.bound(shared);
         build_if_due(shared);
-        reconcile_indexes(shared);
-        libraries.fetch_if_due(shared);
+        if let Some(node) = &shared.node {
+            reconcile_indexes(&node.cluster);
+            libraries.fetch_if_due(&node.cluster);
+            key_use.start_if_due(&node.failover);
+        }
         complete_import(shared, &mut import_file);
         shared.keyspace.indexes().cursors().expire(redoubt_clock::unix_ms());
         if defragmenter.start_if_due(shared) {
             redoubt_os::process::end_huge_pages();
         }
-        key_use.start_if_due(shared);
         // No command may come for a while.
         let is_behind = evict(shared, period);
         if !shared.memory.is_over() {
@@ -144,11 +144,12 @@ fn each_second(shared: &Arc<Shared>, values: &Values) {
     shared.tls.follow_files(&values.tls);
     shared.limit_tracking(values.tracking_table_max);
     shared.snapshots.kept.look(shared, values);
-    clean(shared);
-    redoubt_deployment::subscribers::follow_members(shared);
-    rebalance(shared);
-    use_spares(shared);
-    announce_name(shared);
+    let Some(node) = &shared.node else { return };
+    clean(&node.cluster);
+    redoubt_forwarding::subscribers::follow_members(&node.forwarding);
+    rebalance(&node.cluster);
+    use_spares(&node.cluster);
+    announce_name(&node.cluster);
 }
 
 /// Takes a break if the work has gone on for a while `since` the last one. Clients may wait for the core or the partition.

@@ -1,7 +1,8 @@
 //! Sends clients to other nodes: when this server stops, and when it has another role than they have read.
 //! `net/drain_plan.rs` chooses the moment at which each connection closes.
 
-use redoubt_deployment::{Shared, reported_role};
+use crate::role::reported_role;
+use crate::state::Shared;
 use redoubt_engine::client::{Client, DrainLimits, Mail, flag};
 use redoubt_replicator::ReportedRole;
 use std::time::{Duration, Instant};

@@ -1,17 +1,17 @@
 //! The server's per-client state outside the session, and its implementation of the engine's `Host` trait.
 
 use crate::ops::{self, ServerCall};
+use crate::state::Shared;
 use redoubt_commands::operation::ServerOp;
 use redoubt_commands::search_call::ShardCaller;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
-use redoubt_deployment::cluster;
-use redoubt_deployment::forward::{ForwardingState, may_split};
-use redoubt_deployment::{Shared, route_call};
 use redoubt_engine::client::flag;
 use redoubt_engine::commit::permit::Permit;
 use redoubt_engine::session::{Admission, Batch, Host, OpResult, Session};
+use redoubt_forwarding::route_call;
+use redoubt_forwarding::{ForwardingState, may_split};
 use redoubt_replicator::ReplicaState;
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ impl ClientState {
     pub(crate) fn close(&mut self, session: &mut Session) {
         self.replica.end_wait(&self.shared, session);
         self.replica.leave(&self.shared);
-        self.forwarding.leave(&self.shared);
+        self.forwarding.leave(&self.shared.forward);
         if self.shared.ha.is_some() {
             self.shared.peers.logins().leave(session.client().id);
             self.shared.hub.remove_tap(session.client().id);
@@ -66,7 +66,8 @@ impl Host for ClientState {
         slot: Option<u16>,
         values: &Values,
     ) -> Result<Option<Admission>, CommandError> {
-        route_call(&self.shared, &self.forwarding, session, (command, slot), values)
+        let Some(node) = &self.shared.node else { return Ok(None) };
+        route_call(&node.forwarding, &self.forwarding, session, (command, slot), values)
     }
 
     fn spreads(&self, session: &Session, (command, args): (&Command, &Args<'_>), values: &Values) -> bool {
@@ -75,8 +76,10 @@ impl Host for ClientState {
     }
 
     fn published(&mut self, channel: &[u8], message: &[u8]) {
-        if !self.forwarding.tells_messages {
-            self.shared.broadcast.send(&self.shared, channel, message);
+        if !self.forwarding.tells_messages
+            && let Some(node) = &self.shared.node
+        {
+            node.cluster.broadcast(channel, message);
         }
     }
 
@@ -93,6 +96,6 @@ impl Host for ClientState {
     }
 
     fn shards(&self) -> Option<Arc<dyn ShardCaller>> {
-        Some(Arc::new(cluster::AllShards(Arc::clone(&self.shared))))
+        Some(Arc::new(redoubt_cluster::AllShards(Arc::clone(&self.shared.node.as_ref()?.cluster))))
     }
 }

@@ -61,8 +61,11 @@ pub mod info;
 pub mod load;
 mod net;
 mod ops;
+mod role;
+mod secrets;
 mod server;
 mod shutdown;
+mod state;
 
 pub use embed::{CallError, LocalClient, Message, NodeRole, RoleChanges, Subscription, Value};
 #[doc(hidden)]
@@ -72,9 +75,6 @@ pub use redoubt_commands as commands;
 pub use redoubt_config as config;
 #[doc(hidden)]
 pub use redoubt_consensus as raft;
-pub use redoubt_deployment::{SecretFiles, ha};
-#[doc(hidden)]
-pub use redoubt_deployment::{forward, sentinel};
 #[doc(hidden)]
 pub use redoubt_durability::{aof, disk};
 #[doc(hidden)]
@@ -92,14 +92,39 @@ pub use redoubt_persistence as persistence;
 #[doc(hidden)]
 pub use redoubt_replicator::{self as replication, apply, digest};
 #[doc(hidden)]
+pub use redoubt_sentinel as sentinel;
+#[doc(hidden)]
 pub use redoubt_store as store;
+pub use secrets::SecretFiles;
 pub use server::{Builder, Handle, Server, StartError};
+
+/// Built-in failover: this node's view of its deployment, and requests to it.
+pub mod ha {
+    pub use redoubt_engine::admission::gate::{Gate, Tenure};
+    #[doc(hidden)]
+    pub use redoubt_failover::{
+        FOLLOW, PORT_QUESTION, ReadyNode, choose_persistence, know_oneself, new_name, start,
+    };
+    pub use redoubt_failover::{NodeWorkload, Orchestrator, WorkloadFollower};
+    pub use redoubt_node::{
+        Done, Endpoint, Failover, Founders, Ha, Heard, Invitation, Request, Role, Route, View,
+    };
+}
+
+/// Forwarding of calls to the primary.
+#[doc(hidden)]
+pub mod forward {
+    pub use redoubt_forwarding::{
+        ClientSide, Figures, Forwarder, ForwardingState, Steering, UpstreamEvent, WorkerLinks, linger,
+        may_split, serve_channels, traits_of, unblock_request, watch,
+    };
+}
 
 /// State shared by all threads of a server.
 #[doc(hidden)]
 pub mod shared {
+    pub use crate::state::Shared;
     pub use redoubt_clock::{steady_ms, unix_ms};
-    pub use redoubt_deployment::Shared;
     pub use redoubt_engine::admission::pause::Pause;
     pub use redoubt_engine::data::garbage::LazyFreed;
 }

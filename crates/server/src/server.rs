@@ -2,15 +2,17 @@
 
 use crate::cron;
 use crate::embed::{self, CallError, LocalClient, NodeRole, RoleChanges, Subscription, Value};
+use crate::ha;
 use crate::http;
 use crate::net::workers::Workers;
 use crate::net::{accept, worker};
+use crate::secrets::SecretFiles;
+use crate::secrets::follow as follow_secrets;
 use crate::shutdown::{Shutdown, shut_down};
+use crate::state::Shared;
 use redoubt_config::{Config, ConfigError};
-use redoubt_deployment::ha;
-use redoubt_deployment::settings;
-use redoubt_deployment::{SecretFiles, Shared, follow_secrets};
 use redoubt_engine::client::flag;
+use redoubt_node::settings;
 use redoubt_os::listen::{self, ClientListeners, ClientPort, ListenAddresses, Listeners, RebindRequest};
 use redoubt_persistence::disk::Folder;
 use redoubt_store::Garbage;
@@ -309,10 +311,10 @@ impl Handle {
     pub fn configure(&self, name: &str, value: &str) -> Result<(), ConfigError> {
         let shared = &self.shared;
         let pairs = [(name, value)];
-        if shared.ha.is_some() {
+        if let Some(node) = &shared.node {
             let agreed = shared.config.read().of_deployment(&pairs, true)?;
             if !agreed.is_empty() {
-                return redoubt_deployment::agreed_settings::agree(shared, agreed)
+                return redoubt_failover::agreed_settings::agree(&node.failover, agreed)
                     .map_err(|reason| ConfigError::refused(name, reason));
             }
         }
@@ -387,10 +389,8 @@ fn start_control(
     let runtime = runtime.map_err(StartError::Thread)?;
     // On a thread of its own: the caller may be an async program, whose threads must not enter another runtime.
     let started = std::thread::scope(|scope| {
-        redoubt_threads::spawn_scoped("start", scope, || {
-            runtime.block_on(redoubt_deployment::ha::start(&shared))
-        })
-        .map(|thread| thread.join())
+        redoubt_threads::spawn_scoped("start", scope, || runtime.block_on(start_node(&shared)))
+            .map(|thread| thread.join())
     })
     .map_err(StartError::Thread)?;
     let ha = started.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(StartError::Ha)?;
@@ -419,24 +419,38 @@ fn start_control(
     thread.map_err(StartError::Thread)
 }
 
+async fn start_node(shared: &Shared) -> Result<Option<ha::ReadyNode>, String> {
+    match &shared.node {
+        Some(node) => ha::start(&node.failover).await.map(Some),
+        None if shared.values().ha.is_witness => Err("ha-witness needs 'ha-enabled yes'".into()),
+        None => Ok(None),
+    }
+}
+
+async fn publish_sentinel_events(shared: Arc<Shared>) {
+    if let (Some(sentinel), Some(ha)) = (&shared.sentinel, &shared.ha) {
+        redoubt_sentinel::watch(sentinel, ha, &shared.hub).await;
+    }
+}
+
 async fn control(
     workers: Workers,
     listeners: Listeners,
     mut reopen: UnboundedReceiver<RebindRequest>,
-    ha: Option<redoubt_deployment::ha::ReadyNode>,
+    ha: Option<ha::ReadyNode>,
 ) {
     let shared = Arc::clone(workers.shared());
     let mut tasks = JoinSet::new();
     let mut tcp = JoinSet::new();
     let backlog = shared.values().tcp_backlog;
     let mut addresses = ListenAddresses::of(&listeners.clients, backlog);
-    if ha.is_some() {
-        tasks.spawn(redoubt_deployment::forward::watch(Arc::clone(&shared)));
-        tasks.spawn(redoubt_deployment::witness::tap_primary(Arc::clone(&shared)));
-    }
     let ha = ha.map(|ha| tokio::spawn(ha.run()));
-    tasks.spawn(redoubt_deployment::sentinel::watch(Arc::clone(&shared)));
-    redoubt_deployment::ha::know_oneself(&shared).await;
+    if let Some(node) = &shared.node {
+        tasks.spawn(redoubt_forwarding::watch(Arc::clone(&node.forwarding)));
+        tasks.spawn(redoubt_forwarding::witness::tap_primary(Arc::clone(&node.forwarding)));
+        tasks.spawn(publish_sentinel_events(Arc::clone(&shared)));
+        ha::know_oneself(&node.failover).await;
+    }
     accept_on(&mut tcp, listeners.clients, &workers);
     if let Some(socket) = listeners.unix {
         let path = shared.values().unixsocket.clone().unwrap_or_default().display().to_string();

@@ -3,13 +3,13 @@
 //! <https://redis.io/docs/latest/commands/shutdown/>
 
 use crate::drain::{await_balancers, close_connections, is_application};
+use crate::ha::Ha;
+use crate::state::Shared;
 use redoubt_clock::steady_ms;
-use redoubt_deployment::Shared;
-use redoubt_deployment::forward::linger;
-use redoubt_deployment::ha::Ha;
 use redoubt_durability::snapshot;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::commit::drain::WriteHold;
+use redoubt_forwarding::linger;
 use redoubt_os::listen::stop_listening;
 use redoubt_os::supervisor;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
                 break;
             }
         }
-        linger(shared);
+        shared.node.iter().for_each(|node| linger(&node.forwarding));
     }
     let hold = WriteHold::new(shared);
     let outcome = prepare(shared, how).map(|have_calls_ended| close_clients(shared, how, have_calls_ended));

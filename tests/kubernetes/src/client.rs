@@ -2,7 +2,7 @@
 
 use crate::release::eventually;
 use anyhow::{Context, Result, bail};
-use redoubt_os::remote::{Client, Encryption, Frame, slot_of, text};
+use redoubt_client::remote::{Client, Encryption, Frame, slot_of, text};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::io::Read;

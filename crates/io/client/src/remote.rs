@@ -11,7 +11,6 @@ pub use redoubt_replication::{Header, Payload, header};
 pub use redoubt_store::slot_of;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::ToSocketAddrs;
 use std::sync::Arc;
 use std::time::Duration;
 

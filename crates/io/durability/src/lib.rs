@@ -19,6 +19,7 @@ use disk::DiskFolder;
 use redoubt_engine::core::Core;
 use redoubt_ha::{Epoch, ShardPosition};
 use redoubt_locks::Mutex;
+use redoubt_os::listen::RebindSender;
 use redoubt_os::tls::Tls;
 use redoubt_persistence::disk::Folder;
 use snapshot::Snapshots;
@@ -44,6 +45,8 @@ pub struct Storage {
     pub lineage: Arc<dyn ReplicationMetadata>,
     /// Certificates.
     pub tls: Arc<Tls>,
+    /// Asks the control thread to listen on other addresses.
+    pub control: RebindSender,
 }
 
 impl Deref for Storage {
@@ -63,6 +66,7 @@ impl Storage {
             disk: OnceLock::new(),
             home: Mutex::default(),
             tls: Arc::default(),
+            control: RebindSender::default(),
             aof: Aof::default(),
             snapshots: Snapshots::default(),
             recovery: RecoveryState::default(),

@@ -1,8 +1,9 @@
 //! The server's current role, and notifications of its changes.
 
 use super::wait::{block_on, within};
-use redoubt_deployment::ha::View;
-use redoubt_deployment::{Shared, reported_role};
+use crate::ha::View;
+use crate::role::reported_role;
+use crate::state::Shared;
 use redoubt_replicator::ReportedRole;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,12 @@
 //! Access control for metrics and the status page: HTTP basic authentication against the server's users.
 
+use crate::state::Shared;
 use base64ct::{Base64, Encoding};
 use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
 use redoubt_acl::{DEFAULT, User};
 use redoubt_commands::Args;
 use redoubt_commands::table::find;
-use redoubt_deployment::Shared;
 use std::net::IpAddr;
 
 /// Reason why an HTTP request is denied.

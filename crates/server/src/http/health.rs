@@ -1,7 +1,7 @@
 //! Liveness and readiness probes. They take no lock that a command may hold.
 
 use super::stuck_workers::StuckWorkers;
-use redoubt_deployment::Shared;
+use crate::state::Shared;
 
 /// Liveness: checks that the server has had no fatal error and that no worker is stuck, regardless of its data.
 pub(super) fn is_alive<'s>(shared: &'s Shared, stuck: &StuckWorkers) -> Result<(), &'s str> {

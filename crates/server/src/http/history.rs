@@ -1,7 +1,7 @@
 //! History for the charts of the status page: a few minutes of samples, and the last failovers.
 
-use redoubt_deployment::Shared;
-use redoubt_deployment::ha::Failover;
+use crate::ha::Failover;
+use crate::state::Shared;
 use redoubt_locks::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

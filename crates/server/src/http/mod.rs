@@ -18,6 +18,7 @@ mod status_data;
 mod stuck_workers;
 
 use crate::net::workers::Workers;
+use crate::state::Shared;
 use history::StatusHistory;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -28,7 +29,6 @@ use hyper::header::{
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use redoubt_deployment::Shared;
 use status_data::StatusData;
 use std::convert::Infallible;
 use std::net::{IpAddr, TcpListener};

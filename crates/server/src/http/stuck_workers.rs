@@ -3,7 +3,7 @@
 //! A worker is stuck if it leaves a question unanswered for `ha-stall-timeout`, while neither it nor a thread that it may be
 //! waiting for computes. A restart helps against that, but would only interrupt a slow command or a load.
 
-use redoubt_deployment::Shared;
+use crate::state::Shared;
 use redoubt_os::process::{ThreadUse, threads};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;

@@ -4,6 +4,7 @@
 //! only where there is nothing true to say; the sections' files name those.
 
 mod activity;
+mod ha;
 mod memory;
 mod node;
 mod sentinel;
@@ -12,8 +13,8 @@ pub(crate) use memory::{AllocatorStats, ratio, resident_bytes};
 pub(crate) use node::mode;
 pub use redoubt_engine::monitoring::rates::{PerSecond, Rates, Totals};
 
+use crate::state::Shared;
 use redoubt_config::Values;
-use redoubt_deployment::Shared;
 use redoubt_engine::client::{Client, flag};
 use redoubt_os::page::InfoPage;
 

@@ -207,15 +207,15 @@ fn loading(context: &InfoContext<'_>, page: &mut InfoPage) {
 }
 
 pub(super) fn replication(context: &InfoContext<'_>, page: &mut InfoPage) {
-    if redoubt_deployment::shows_sole_primary(context.shared, context.client) {
+    if crate::role::shows_sole_primary(context.shared, context.client) {
         return redoubt_replicator::print_as_sole_primary(context.shared, context.values, page);
     }
-    let role = redoubt_deployment::reported_role(context.shared);
+    let role = crate::role::reported_role(context.shared);
     redoubt_replicator::print(context.shared, context.values, &role, page);
 }
 
 pub(super) fn ha(context: &InfoContext<'_>, page: &mut InfoPage) {
-    redoubt_deployment::print(context.shared, page);
+    super::ha::print(context.shared, page);
 }
 
 pub(super) fn cpu(context: &InfoContext<'_>, page: &mut InfoPage) {

@@ -4,12 +4,15 @@
 
 use super::{InfoContext, InfoPage};
 use redoubt_config::join_host_port;
-use redoubt_deployment::sentinel::{ReportTime, SentinelView};
+use redoubt_sentinel::{ReportTime, SentinelView};
 
 pub(super) fn sentinel(context: &InfoContext<'_>, page: &mut InfoPage) {
     let Some(ha) = &context.shared.ha else { return };
     let view = ha.view();
-    let sentinels = SentinelView { view: &view, at: ReportTime::now(context.shared, &view) };
+    let sentinels = SentinelView {
+        view: &view,
+        at: ReportTime::now(context.shared, context.shared.sentinel.as_ref(), &view),
+    };
     page.field("sentinel_masters", 1);
     page.field("sentinel_tilt", 0);
     page.field("sentinel_tilt_since_seconds", -1);

@@ -3,7 +3,7 @@
 use super::connection::{ClientConnection, MovingConnection};
 use super::worker_state::{ConnectionGuard, WorkerState};
 use super::workers::{WorkerArrival, WorkerHandle, Workers};
-use redoubt_deployment::Shared;
+use crate::state::Shared;
 use redoubt_os::worker_activity::WorkerActivity;
 use std::rc::Rc;
 use std::sync::Arc;

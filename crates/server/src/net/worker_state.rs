@@ -1,10 +1,10 @@
 //! State that the connections of one worker share without locks.
 
 use super::turn::WorkerTurn;
-use redoubt_deployment::forward::WorkerLinks;
 use redoubt_engine::client::wakeups::WakeQueue;
 use redoubt_engine::core::Core;
 use redoubt_engine::session::local::WorkerLocal;
+use redoubt_forwarding::WorkerLinks;
 use redoubt_os::worker_activity::WorkerActivity;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -2,8 +2,8 @@
 
 use super::connection::MovingConnection;
 use super::worker_state::ConnectionGuard;
+use crate::state::Shared;
 use redoubt_clock::unix_ms;
-use redoubt_deployment::Shared;
 use redoubt_engine::client::{Client, flag};
 use redoubt_os::socket::UnregisteredSocket;
 use std::sync::Arc;

@@ -6,8 +6,8 @@ use redoubt_clock::unix_ms;
 use redoubt_commands::operation::AclOp;
 use redoubt_commands::spec::CATEGORY_NAMES;
 use redoubt_commands::{Args, CommandError};
-use redoubt_deployment::users::{UserChange, agree};
 use redoubt_engine::session::{OpResult, RunStatus};
+use redoubt_failover::users::{UserChange, agree};
 use redoubt_resp::Reply;
 use std::fmt::Write;
 use std::sync::Arc;
@@ -258,7 +258,11 @@ fn change(call: &mut ServerCall<'_, '_>, changes: Vec<UserChange>, count: Option
     let entries = changes.iter().map(UserChange::entry).collect::<Result<Vec<_>, _>>()?;
     call.forwarding.removed_users = count;
     Ok(call.session.wait_for("users", move || {
-        agree(&shared, entries).map_err(|why| CommandError::owned(format!("ERR {why}")))
+        shared
+            .ha
+            .as_ref()
+            .map_or(Ok(()), |ha| agree(ha, entries))
+            .map_err(|why| CommandError::owned(format!("ERR {why}")))
     }))
 }
 

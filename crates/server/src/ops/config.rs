@@ -4,11 +4,11 @@ use super::ServerCall;
 use redoubt_commands::operation::ConfigOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::{Config, ConfigError};
-use redoubt_deployment::settings::change;
-use redoubt_deployment::users::agree_on_password;
 use redoubt_engine::admission::errors::LOADING;
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus};
+use redoubt_failover::users::agree_on_password;
+use redoubt_node::settings::change;
 use redoubt_resp::Reply;
 use std::sync::Arc;
 
@@ -78,9 +78,11 @@ fn set(call: &mut ServerCall<'_, '_>, words: &[&[u8]]) -> OpResult {
     let shared = Arc::clone(call.shared);
     Ok(call.session.wait_for("config-set", move || {
         let password = agreed.iter().find(|(name, _)| name == "requirepass");
+        let failover = &shared.node()?.failover;
         password
-            .map_or(Ok(()), |(_, password)| agree_on_password(&shared, password))
-            .and_then(|()| redoubt_deployment::agreed_settings::agree(&shared, agreed))
+            .zip(shared.ha.as_ref())
+            .map_or(Ok(()), |((_, password), ha)| agree_on_password(&shared, ha, password))
+            .and_then(|()| redoubt_failover::agreed_settings::agree(failover, agreed))
             .map_err(|error| CommandError::owned(format!("ERR {error}")))
     }))
 }

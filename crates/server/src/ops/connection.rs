@@ -1,12 +1,13 @@
 //! PING, ECHO, SELECT, AUTH, HELLO, QUIT, RESET, READONLY, READWRITE, and TIME.
 
 use super::ServerCall;
+use crate::ha::PORT_QUESTION;
 use crate::info::mode;
+use crate::role::reported_role;
+use crate::role::shows_sole_primary;
 use redoubt_acl::DenialContext;
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::ConnectionOp;
-use redoubt_deployment::ha::PORT_QUESTION;
-use redoubt_deployment::{reported_role, shows_sole_primary};
 use redoubt_engine::admission::errors::TOO_MANY;
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus};

@@ -3,13 +3,13 @@
 //! Clients go on meanwhile. A key is removed here once the other server has it as it is; if it has changed since, it is sent again.
 
 use super::{ServerCall, cluster};
+use crate::ha::View;
+use crate::state::Shared;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_client::remote::Client;
 use redoubt_clock::unix_ms;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::host_and_port;
-use redoubt_deployment::Shared;
-use redoubt_deployment::ha::View;
 use redoubt_engine::admission::errors::READ_ONLY;
 use redoubt_engine::background::foreign_keys::remove_if;
 use redoubt_engine::session::{OpResult, RunStatus};

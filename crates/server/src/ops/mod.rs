@@ -26,13 +26,13 @@ mod replication;
 mod sentinel;
 mod slowlog;
 
+use crate::state::Shared;
 use redoubt_commands::operation::ServerOp;
 use redoubt_commands::{Args, CommandError};
-use redoubt_deployment::Shared;
-use redoubt_deployment::forward::ForwardingState;
 use redoubt_engine::client::Client;
 use redoubt_engine::commit::permit::Permit;
 use redoubt_engine::session::{Batch, OpResult, RunStatus, Session};
+use redoubt_forwarding::ForwardingState;
 use redoubt_replicator::ReplicaState;
 use redoubt_resp::Reply;
 use std::sync::Arc;

@@ -2,19 +2,19 @@
 
 use super::ServerCall;
 use super::failover::fail_over_to;
+use crate::ha::{FOLLOW, Ha};
+use crate::role::reported_role;
+use crate::role::shows_sole_primary;
+use crate::state::Shared;
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_commands::operation::ReplicationOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Source;
-use redoubt_deployment::agreed_settings::agree;
-use redoubt_deployment::cluster;
-use redoubt_deployment::ha::{FOLLOW, Ha};
-use redoubt_deployment::sentinel::port_report;
-use redoubt_deployment::{Shared, reported_role, shows_sole_primary};
 use redoubt_engine::admission::errors::LOADING;
 use redoubt_engine::client::flag;
 use redoubt_engine::commit::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
+use redoubt_failover::agreed_settings::agree;
 use redoubt_ha::NodeId;
 use redoubt_replication::NodeCommand;
 use redoubt_replication::ReplconfAction;
@@ -22,6 +22,7 @@ use redoubt_replicator::{
     FailoverRequest, NO_APPEND_ONLY_FILE, NOT_A_REPLICA, PendingWait, ReplicaofOutcome, ReportedRole,
     WaitCondition, WaitOutcome, shared_settings,
 };
+use redoubt_sentinel::port_report;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,7 +139,7 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
             check_deployment(call, deployment).and_then(|()| super::cluster::begin_taking(call, first))
         }
         (NodeCommand::SlotsEnd, [_, _]) if is_filling => super::cluster::end_taking(call, first, false),
-        (NodeCommand::SlotsEnd, [_, _, _]) if is_filling && args.is(first + 2, cluster::VOID) => {
+        (NodeCommand::SlotsEnd, [_, _, _]) if is_filling && args.is(first + 2, redoubt_cluster::VOID) => {
             super::cluster::end_taking(call, first, true)
         }
         (NodeCommand::SlotsDigest, [_, _, _, ..]) if is_filling => super::cluster::compare_taken(call, first),
@@ -150,7 +151,11 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         }),
         (NodeCommand::Subscribers, [deployment, report @ ..]) => check_deployment(call, deployment)
             .and_then(|()| {
-                redoubt_deployment::subscribers::store_report(call.shared, call.client().id, report)
+                redoubt_forwarding::subscribers::store_report(
+                    &call.shared.node()?.forwarding,
+                    call.client().id,
+                    report,
+                )
             })
             .map(|()| call.reply().ok())
             .map(done),
@@ -164,7 +169,9 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
             .map(|()| call.reply().bulk(port_report(&ha.view(), &values).as_bytes()))
             .map(done),
         (NodeCommand::KeyUse, [deployment, measure, report]) => check_deployment(call, deployment)
-            .and_then(|()| redoubt_deployment::key_use::store_report(call.shared, measure, report))
+            .and_then(|()| {
+                redoubt_failover::key_use::store_report(&call.shared.node()?.failover, measure, report)
+            })
             .map(|()| call.reply().ok())
             .map(done),
         (NodeCommand::SlotsKept, [_, _, _]) if in_cluster => super::cluster::confirm_kept(call, first),
@@ -195,7 +202,7 @@ fn speak_for(call: &mut ServerCall<'_, '_>, name: &[u8]) -> Result<(), CommandEr
 fn begin_forwarded(call: &mut ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), CommandError> {
     let shared = call.shared;
     check_deployment(call, cluster)?;
-    call.forwarding.begin_forwarded(call.session.client(), shared);
+    call.forwarding.begin_forwarded(call.session.client(), &shared.forward);
     shared.note_node(call.client(), true);
     // What the client wrote before went on another connection: WAIT is about that, too.
     call.session.set_written(shared.log.end());
@@ -380,7 +387,7 @@ fn follow_outside(call: &mut ServerCall<'_, '_>) -> OpResult {
                 "ERR REPLICAOF names a node of this deployment, which decides itself who follows whom: use FAILOVER",
             ));
         }
-        agree(&shared, vec![(FOLLOW.to_owned(), source)])
+        agree(&shared.node()?.failover, vec![(FOLLOW.to_owned(), source)])
             .map_err(|error| CommandError::owned(format!("ERR {error}")))
     }))
 }

@@ -2,16 +2,16 @@
 
 use super::{ServerCall, info};
 use crate::drain::is_stack_exchange;
+use crate::ha::{Request, View};
+use crate::state::Shared;
 use redoubt_commands::operation::{SentinelOp, SentinelQuery};
 use redoubt_commands::table::unknown_command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
-use redoubt_deployment::Shared;
-use redoubt_deployment::ha::{Request, View};
-use redoubt_deployment::sentinel::{self, ReportTime, SentinelFields, SentinelView, run_id};
 use redoubt_engine::client::job::BackgroundJob;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_resp::Reply;
+use redoubt_sentinel::{self as sentinel, ReportTime, SentinelFields, SentinelView, run_id};
 use redoubt_store::glob;
 use std::sync::Arc;
 
@@ -36,7 +36,8 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: SentinelOp) -> OpResult {
         return Err(unknown_command(args));
     }
     let view = ha.view();
-    let sentinels = &SentinelView { view: &view, at: ReportTime::now(shared, &view) };
+    let sentinels =
+        &SentinelView { view: &view, at: ReportTime::now(shared, shared.sentinel.as_ref(), &view) };
     match op {
         SentinelOp::Failover => return failover(call, sentinels),
         SentinelOp::InfoCache => info_cache(call, sentinels),

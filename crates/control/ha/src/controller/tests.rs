@@ -129,6 +129,7 @@ impl ControllerFixture {
         let stalled = self.stalled == Some(node);
         let position = ShardPosition { epoch: Epoch(1), offset: self.offsets[node as usize] };
         Heartbeat {
+            max_format: crate::ControlFormat::V1,
             from,
             seq: self.seq,
             sent: self.now,

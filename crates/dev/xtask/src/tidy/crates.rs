@@ -46,14 +46,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("redoubt-daemon", &["redoubt-server"]),
 ];
 
-/// The crates above the engine, the lowest first. Each may use those before it, and the libraries in `ALLOWED`.
-const SERVER_FLOORS: &[&str] = &[
-    "redoubt-os",
-    "redoubt-client",
-    "redoubt-durability",
-    "redoubt-replicator",
-    "redoubt-deployment",
-    "redoubt-server",
+/// The crates above the engine, the lowest first. Each may use those of lower floors, and the libraries in `ALLOWED`.
+const SERVER_FLOORS: &[&[&str]] = &[
+    &["redoubt-os"],
+    &["redoubt-client", "redoubt-durability"],
+    &["redoubt-replicator"],
+    &["redoubt-node"],
+    &["redoubt-cluster", "redoubt-failover", "redoubt-forwarding", "redoubt-sentinel"],
+    &["redoubt-server"],
 ];
 
 /// Packages a crate must not use, because it holds no clock, no IO and no async code.
@@ -118,10 +118,12 @@ fn may_use(name: &str, dependency: &str, ours: &[&str]) -> bool {
     if PURE.contains(&name) && IMPURE_PACKAGES.contains(&dependency) {
         return false;
     }
-    if let Some(floor) = SERVER_FLOORS.iter().position(|floor| *floor == name) {
+    if let Some(floor) = SERVER_FLOORS.iter().position(|floor| floor.contains(&name)) {
         let is_library =
             dependency != "redoubt-daemon" && ALLOWED.iter().any(|(name, _)| *name == dependency);
-        return !ours.contains(&dependency) || is_library || SERVER_FLOORS[..floor].contains(&dependency);
+        return !ours.contains(&dependency)
+            || is_library
+            || SERVER_FLOORS[..floor].concat().contains(&dependency);
     }
     match ALLOWED.iter().find(|(crate_name, _)| *crate_name == name) {
         Some((_, allowed)) => !ours.contains(&dependency) || allowed.contains(&dependency),

@@ -17,7 +17,7 @@ const EXPORTED_NAMES: &[(&str, &[&str])] = &[
     ("Encryption", &["consensus", "os"]),
     ("Entry", &["engine", "persistence", "store"]),
     ("Family", &["commands", "sketches"]),
-    ("Figures", &["deployment", "durability"]),
+    ("Figures", &["durability", "forwarding"]),
     ("Format", &["durability", "json"]),
     ("Group", &["config", "store"]),
     ("Inbox", &["consensus", "engine"]),
@@ -32,7 +32,7 @@ const EXPORTED_NAMES: &[(&str, &[&str])] = &[
     ("Place", &["config", "json", "persistence"]),
     ("Reader", &["config", "engine", "persistence"]),
     ("Refusal", &["engine", "sketches"]),
-    ("Role", &["deployment", "os"]),
+    ("Role", &["node", "os"]),
     ("Settings", &["commands", "consensus"]),
     ("Shape", &["sketches", "sketches", "vectors"]),
     ("Signal", &["os", "store"]),
@@ -40,7 +40,7 @@ const EXPORTED_NAMES: &[(&str, &[&str])] = &[
     ("StartError", &["consensus", "server"]),
     ("Stream", &["consensus", "store"]),
     ("Value", &["config", "server", "store"]),
-    ("View", &["deployment", "json"]),
+    ("View", &["json", "node"]),
 ];
 
 /// Returns one line for each doc comment of the file `name` that begins with a vague word.

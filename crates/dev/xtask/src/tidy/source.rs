@@ -64,7 +64,8 @@ const GUARDED: &[&str] = &[
     "crates/io/os/src/",
     "crates/io/durability/src/",
     "crates/io/replicator/src/",
-    "crates/deployment/src/",
+    "crates/io/client/src/",
+    "crates/deployment/",
     "crates/server/src/",
 ];
 
@@ -76,7 +77,6 @@ const OPEN_FIELDS_ALLOWED: &[&str] = &[
     "Client",
     "CommandStats",
     "Core",
-    "Ha",
     "Memory",
     "Output",
     "Forwarder",

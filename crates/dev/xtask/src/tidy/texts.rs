@@ -12,7 +12,8 @@ const FOLDERS: &[&str] = &[
     "crates/io/os/src/",
     "crates/io/durability/src/",
     "crates/io/replicator/src/",
-    "crates/deployment/src/",
+    "crates/io/client/src/",
+    "crates/deployment/",
     "crates/server/src/",
 ];
 

@@ -5,19 +5,19 @@
 
 use super::ClientConnection;
 use super::reading::ParsedRequest;
+use crate::ha::Route;
 use crate::net::worker_state::{ConnectionGuard, WorkerState};
+use crate::state::Shared;
 use redoubt_clock::unix_ms;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
-use redoubt_deployment::Shared;
-use redoubt_deployment::forward::{
-    ClientSide, Forwarder, Steering, UpstreamEvent, serve_channels, traits_of, unblock_request,
-};
-use redoubt_deployment::ha::Route;
 use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_engine::session::Flow;
 use redoubt_engine::session::local::BATCH;
+use redoubt_forwarding::{
+    ClientSide, Forwarder, Steering, UpstreamEvent, serve_channels, traits_of, unblock_request,
+};
 use redoubt_os::socket::Socket;
 use redoubt_resp::{ProtocolError, Reply};
 use smallvec::SmallVec;
@@ -36,7 +36,12 @@ impl ClientConnection {
     /// Gives the client a forwarder, unless it has one. Returns false if forwarding is not available.
     pub(super) fn begin_forwarding(&mut self) -> bool {
         if self.forwarder.is_none() {
-            self.forwarder = Forwarder::new(&self.state.shared, &self.worker.links, &mut self.session);
+            self.forwarder = self
+                .state
+                .shared
+                .node
+                .as_ref()
+                .map(|node| Forwarder::new(&node.forwarding, &self.worker.links, &mut self.session));
         }
         self.forwarder.is_some()
     }

@@ -60,7 +60,9 @@ impl ClientConnection {
             // `move_parked` follows.
             return;
         }
-        if let Some(error) = redoubt_deployment::cluster::moved(&self.state.shared, slot) {
+        if let Some(node) = &self.state.shared.node
+            && let Some(error) = redoubt_forwarding::moved(&node.forwarding, slot)
+        {
             let mut local = self.worker.local.borrow_mut();
             self.session.redirect(&mut local, &error, &mut self.replies.output);
         }

@@ -15,17 +15,17 @@ pub(super) use moving::MovingConnection;
 use super::turn::give_way;
 use super::worker_state::WorkerState;
 use crate::host::ClientState;
+use crate::state::Shared;
 use reading::{READ_BYTES, RequestBuffer};
 use redoubt_clock::steady_ms;
 use redoubt_commands::table::Audience;
-use redoubt_deployment::Shared;
-use redoubt_deployment::forward::{Forwarder, UpstreamEvent};
-use redoubt_deployment::subscribers::await_reported;
 use redoubt_engine::admission::errors::TOO_MANY;
 use redoubt_engine::client::output::{self, FLUSH_BYTES};
 use redoubt_engine::client::{Client, DrainLimits, flag};
 use redoubt_engine::session::local::{BATCH, recycled};
 use redoubt_engine::session::{Flow, Rights, Session, SessionStart};
+use redoubt_forwarding::subscribers::await_reported;
+use redoubt_forwarding::{Forwarder, UpstreamEvent};
 use redoubt_os::socket::Socket;
 use redoubt_resp::{Reply, RequestLimits};
 use smallvec::SmallVec;
@@ -339,7 +339,9 @@ impl ClientConnection {
             }
             if std::mem::take(&mut self.state.forwarding.has_unreported) {
                 // A client that has its confirmation is counted by every node.
-                Box::pin(await_reported(&self.state.shared)).await;
+                if let Some(node) = &self.state.shared.node {
+                    Box::pin(await_reported(&node.forwarding)).await;
+                }
             }
             requests += self.requests.batch.len();
             let has_more = if goes_on { !self.requests.is_empty() } else { self.read_on() };

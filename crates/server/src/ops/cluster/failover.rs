@@ -2,9 +2,9 @@
 //! TAKEOVER a whole deployment without the majority of its nodes.
 
 use super::ServerCall;
+use crate::ha::{Ha, Request, View, new_name};
+use crate::state::Shared;
 use redoubt_commands::CommandError;
-use redoubt_deployment::Shared;
-use redoubt_deployment::ha::{Ha, Request, View, new_name};
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::quorum_loss::{LossExtent, ShardLoss, Survivors};
 use redoubt_ha::topology::Shard;

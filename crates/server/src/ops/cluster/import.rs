@@ -1,10 +1,10 @@
 //! The target's side of a slot migration: the REPLCONF commands that the source primary sends.
 
 use super::{ServerCall, slot};
+use crate::ha::View;
+use crate::state::Shared;
+use redoubt_cluster::{ComparedKeys, compare_import, empty, new_name, seal_import};
 use redoubt_commands::CommandError;
-use redoubt_deployment::Shared;
-use redoubt_deployment::cluster::{ComparedKeys, compare_import, empty, new_name, seal_import};
-use redoubt_deployment::ha::View;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::background::foreign_keys::filled_slots;
 use redoubt_engine::client::flag;
@@ -60,7 +60,7 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
             // What the other connection was admitted with before has ended then.
             shared.quiesce_blocking();
         }
-        empty(&shared, slots);
+        empty(&shared.node()?.cluster, slots);
         Ok(())
     }))
 }
@@ -93,7 +93,9 @@ pub(in crate::ops) fn compare(call: &mut ServerCall<'_, '_>, at: usize) -> OpRes
     let slots = call.forwarding.filled.ok_or(CommandError::Syntax)?;
     let parsed = ComparedKeys::parse(&shared.keyspace, slots, call.args.rest(at));
     let (keys, digest) = parsed.ok_or(CommandError::Syntax)?;
-    Ok(call.session.wait_for("slots", move || compare_import(&shared, (slots, flushes), &keys, digest)))
+    Ok(call
+        .session
+        .wait_for("slots", move || compare_import(&shared.node()?.cluster, (slots, flushes), &keys, digest)))
 }
 
 /// `REPLCONF redoubt 1 slots-seal <keys>`: the source has sent everything, and proposes the change of owner if this succeeds.
@@ -104,7 +106,9 @@ pub(in crate::ops) fn seal(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult
     let (shared, flushes) = (Arc::clone(call.shared), call.forwarding.flushes_before);
     let slots = call.forwarding.filled.ok_or(CommandError::Syntax)?;
     let (client, keys) = (call.client().id, call.args.int(at)? as usize);
-    Ok(call.session.wait_for("slots", move || seal_import(&shared, (slots, flushes), client, keys)))
+    Ok(call
+        .session
+        .wait_for("slots", move || seal_import(&shared.node()?.cluster, (slots, flushes), client, keys)))
 }
 
 /// `REPLCONF redoubt 1 slots-kept <shard> <epoch> <slot>`: a target that has lost its source asks whether the move was given up.

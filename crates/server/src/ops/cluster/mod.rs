@@ -14,17 +14,17 @@ pub(super) use import::{
 pub(super) use setslot::hand_over;
 
 use super::ServerCall;
+use crate::ha::{Ha, View};
+use crate::state::Shared;
 use redoubt_clock::unix_ms;
+use redoubt_cluster::{ClusterDescription, shard_id};
 use redoubt_commands::operation::ClusterOp;
 use redoubt_commands::{Args, CommandError, introspect};
 use redoubt_consensus::Traffic;
-use redoubt_deployment::Shared;
-use redoubt_deployment::cluster::{ClusterDescription, shard_id};
-use redoubt_deployment::ha::{Ha, View};
-use redoubt_deployment::sentinel::run_id;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
 use redoubt_os::page::InfoPage;
+use redoubt_sentinel::run_id;
 use redoubt_store::{SLOTS, slot_of};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,12 +2,12 @@
 //! the one that is to get them (<https://redis.io/docs/latest/commands/cluster-migration/>).
 
 use super::{ServerCall, slot};
+use crate::ha::View;
+use redoubt_cluster::MigrationPlan;
 use redoubt_commands::{Args, CommandError};
-use redoubt_deployment::cluster::MigrationPlan;
-use redoubt_deployment::ha::View;
-use redoubt_deployment::sentinel::run_id;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_ha::NodeId;
+use redoubt_sentinel::run_id;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub(super) fn begin(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), Co
     if slots().any(|slot| shared.jobs.queue().announced(slot).is_some()) {
         return Err(CommandError::text("ERR Slots are being manually migrated"));
     }
-    shared.jobs.start(&shared, plans, name, false).map_err(no_thread)?;
+    shared.jobs.start(&shared.node()?.cluster, plans, name, false).map_err(no_thread)?;
     call.reply().ok();
     Ok(())
 }
@@ -125,7 +125,7 @@ pub(super) fn migration(call: &mut ServerCall<'_, '_>, view: &View) -> Result<()
     let (args, shared) = (call.args, Arc::clone(call.shared));
     if args.is(2, "IMPORT") {
         let (slots, source) = wanted(args, view)?;
-        let name = shared.jobs.fetch(&shared, slots, source).map_err(no_thread)?;
+        let name = shared.jobs.fetch(&shared.node()?.cluster, slots, source).map_err(no_thread)?;
         call.reply().bulk(name.as_bytes());
         return Ok(());
     }

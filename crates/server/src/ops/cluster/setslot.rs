@@ -5,8 +5,8 @@
 //! move together (`SlotMoveQueue`).
 
 use super::{NOT_QUEUED, ServerCall, named};
+use crate::ha::View;
 use redoubt_commands::CommandError;
-use redoubt_deployment::ha::View;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
 use std::sync::Arc;
@@ -24,12 +24,12 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View) -> OpResult {
     let is_ours = view.topology.owner_of(slot) == own_shard.map(|(id, _)| id);
     let queue = call.shared.jobs.queue();
     if args.len() == 4 && args.is(3, "STABLE") {
-        queue.announce(call.shared, slot, None);
+        queue.announce(&call.shared.node()?.cluster, slot, None);
     } else if args.len() == 5 && args.is(3, "MIGRATING") {
         if !is_ours {
             return Err(CommandError::owned(format!("ERR I'm not the owner of hash slot {slot}")));
         }
-        queue.announce(call.shared, slot, Some(known(view, args.get(4))?));
+        queue.announce(&call.shared.node()?.cluster, slot, Some(known(view, args.get(4))?));
     } else if args.len() == 5 && args.is(3, "IMPORTING") {
         if is_ours {
             return Err(CommandError::owned(format!("ERR I'm already the owner of hash slot {slot}")));
@@ -57,7 +57,7 @@ fn give(call: &mut ServerCall<'_, '_>, view: &View, slot: u16, to: NodeId) -> Op
     let Some((shard, _)) = shard else {
         return Err(CommandError::text("ERR Target node is not a master"));
     };
-    call.shared.jobs.queue().announce(call.shared, slot, None);
+    call.shared.jobs.queue().announce(&call.shared.node()?.cluster, slot, None);
     if view.topology.owner_of(slot) == Some(shard) {
         call.reply().ok();
         return Ok(RunStatus::Done);
@@ -72,7 +72,7 @@ fn give(call: &mut ServerCall<'_, '_>, view: &View, slot: u16, to: NodeId) -> Op
 pub(in crate::ops) fn hand_over(call: &mut ServerCall<'_, '_>, slot: u16, to: NodeId) -> OpResult {
     let failed = |why| CommandError::owned(format!("ERR {why}"));
     let shared = Arc::clone(call.shared);
-    let Some(ownership) = shared.jobs.queue().add(&shared, slot, to).map_err(failed)? else {
+    let Some(ownership) = shared.jobs.queue().add(&shared.node()?.cluster, slot, to).map_err(failed)? else {
         call.reply().ok();
         return Ok(RunStatus::Done);
     };

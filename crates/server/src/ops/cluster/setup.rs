@@ -4,14 +4,14 @@
 //! A node that knows nobody is a deployment of its own. By CLUSTER MEET it leaves that and joins another, with its slots and its keys.
 
 use super::{NOT_QUEUED, ServerCall, named, slot};
+use crate::ha::{Ha, Invitation, Request, Role, View};
+use crate::state::Shared;
 use redoubt_client::TIMEOUT;
 use redoubt_client::remote::{self};
+use redoubt_cluster::{fetch_libraries, fetch_libraries_later};
 use redoubt_commands::operation::ClusterOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::host_and_port;
-use redoubt_deployment::Shared;
-use redoubt_deployment::cluster::{fetch_libraries, fetch_libraries_later};
-use redoubt_deployment::ha::{Ha, Invitation, Request, Role, View};
 use redoubt_engine::background::foreign_keys::filled_slots;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::claims::{claims, ranges};
@@ -48,7 +48,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View, op: ClusterOp) -> 
         // In a transaction nobody waits for what all nodes have to agree on: they do right after it.
         Some(ClusterAction::Claim(slots)) => {
             if gets_first_slots {
-                fetch_libraries_later(&shared);
+                fetch_libraries_later(&shared.node()?.cluster);
             }
             let asked = shared.ha.as_ref().map_or(Ok(()), |ha| ha.claim(slots));
             asked.map_err(|why| CommandError::owned(format!("ERR {why}")))?;
@@ -64,7 +64,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View, op: ClusterOp) -> 
     Ok(call.session.wait_for("cluster", move || {
         let Some(ha) = &shared.ha else { return Ok(()) };
         if gets_first_slots {
-            fetch_libraries(&shared);
+            fetch_libraries(&shared.node()?.cluster);
         }
         carry_out(&shared, ha, work).map_err(|why| CommandError::owned(format!("ERR {why}")))
     }))
@@ -454,8 +454,10 @@ fn meet(shared: &Arc<Shared>, ha: &Ha, host: &str, port: u16, bus_port: Option<u
     // Whom it has not heard yet it would call failed.
     let has_heard_all = |view: &View| view.topology.members.keys().all(|node| view.heard.contains_key(node));
     let _ = ha.await_view(has_heard_all, HEARS_WITHIN);
-    if !slots.is_empty() {
-        fetch_libraries(shared);
+    if !slots.is_empty()
+        && let Some(node) = &shared.node
+    {
+        fetch_libraries(&node.cluster);
     }
     Ok(())
 }

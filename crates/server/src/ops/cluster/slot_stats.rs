@@ -2,8 +2,8 @@
 //! `cluster-slot-stats-enabled no`; processor time and traffic are not.
 
 use super::{ServerCall, slot};
+use crate::ha::View;
 use redoubt_commands::{Args, CommandError};
-use redoubt_deployment::ha::View;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_store::SLOTS;
 use std::cmp::Reverse;

@@ -4,7 +4,7 @@ use super::*;
 use redoubt_commands::find;
 use redoubt_commands::operation::ServerOp;
 use redoubt_commands::spec::Run;
-use redoubt_deployment::sentinel::sample;
+use redoubt_sentinel::sample;
 
 fn moment() -> ReportTime {
     ReportTime { now: redoubt_ha::Time(10_000_000), unix_ms: 0, up_ms: 0, failing_over: false }

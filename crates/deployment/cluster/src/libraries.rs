@@ -1,0 +1,88 @@
+//! Fetches the function libraries of the other shards, for a shard that has slots which no move has brought.
+
+use super::index_reconciler::leads_slots;
+use super::offered_code::load_library;
+use super::shard_calls::primary_of;
+use crate::ClusterContext;
+use crate::slot_stream::SlotStream;
+use redoubt_ha::{Epoch, ShardId};
+use redoubt_persistence::rdb;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Attempts to fetch the libraries in the background, and the pause between two.
+const ATTEMPTS: usize = 30;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Gives this node's shard the libraries of the other shards that it lacks.
+fn try_fetch(context: &Arc<ClusterContext>) -> io::Result<()> {
+    let ha = &context.ha;
+    let view = ha.view();
+    let Some((own, _)) = view.topology.shard_of(view.me.node) else { return Ok(()) };
+    let others: BTreeSet<ShardId> =
+        view.topology.slots.iter().map(|range| range.shard).filter(|shard| *shard != own).collect();
+    let primaries = Vec::from_iter(others.iter().filter_map(|shard| Some(primary_of(&view, *shard)?.node)));
+    let dumps = ha.ask_some(|node| primaries.contains(&node), &ha.peers.request(&[b"FUNCTION", b"DUMP"]));
+    if dumps.is_empty() && !others.is_empty() {
+        return Err(io::Error::other("no other shard answers FUNCTION DUMP"));
+    }
+    let mut codes = BTreeSet::new();
+    for dump in dumps {
+        codes.extend(rdb::restore_functions(&dump).map_err(io::Error::other)?);
+    }
+    if codes.is_empty() {
+        return Ok(());
+    }
+    let primary = primary_of(&view, own).ok_or_else(|| io::Error::other("this shard has no primary"))?;
+    let mut link = SlotStream::connect(&context.ha.peers, &primary)?;
+    codes.iter().try_for_each(|code| load_library(&mut link, code, false))
+}
+
+/// Fetches the libraries of the other shards, for a shard that gets slots without a move. Blocks for the first attempt.
+pub fn fetch_libraries(context: &Arc<ClusterContext>) {
+    if try_fetch(context).is_err() {
+        fetch_libraries_later(context);
+    }
+}
+
+/// Like `fetch_libraries`, in the background.
+pub fn fetch_libraries_later(context: &Arc<ClusterContext>) {
+    let warn = |error| tracing::warn!("This shard may lack the function libraries of the others: {error}");
+    let context = Arc::clone(context);
+    Arc::clone(&context.core).in_background("libraries", move || {
+        for left in (0..ATTEMPTS).rev().take_while(|_| !*context.core.stop.borrow()) {
+            match try_fetch(&context) {
+                Ok(()) => return,
+                Err(error) if left == 0 => warn(error),
+                Err(_) => std::thread::sleep(RETRY_PAUSE),
+            }
+        }
+    });
+}
+
+/// Fetches the libraries for a shard that has lost its data: when this node first serves slots, and has no library.
+#[derive(Default)]
+pub struct LibraryFetcher {
+    /// True if this node has served slots since its start.
+    has_served: bool,
+}
+
+impl LibraryFetcher {
+    /// Starts the fetch if it is due.
+    pub fn fetch_if_due(&mut self, context: &Arc<ClusterContext>) {
+        if self.has_served || context.core.slots.is_none() || !leads_slots(context) {
+            return;
+        }
+        self.has_served = true;
+        let ha = &context.ha;
+        // Not in a new cluster: a client that loads a library shard by shard would be told that it exists already.
+        let view = ha.view();
+        let may_have_lost_data =
+            view.topology.shard_of(view.me.node).is_some_and(|(_, shard)| shard.epoch > Epoch(1));
+        if may_have_lost_data && context.core.loading.functions().figures().0 == 0 {
+            fetch_libraries_later(context);
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! One group of slots on its way to another shard.
+
+use super::catch_up::{CatchUp, CatchUpStep};
+use super::copy::SlotCopy;
+use super::imports::VOID;
+use super::task::MigrationTask;
+use crate::ClusterContext;
+use crate::offered_code::OfferedCode;
+use crate::slot_stream::SlotStream;
+use redoubt_engine::admission::slots::SlotBounds;
+use redoubt_engine::client::Mail;
+use redoubt_engine::commit::stages::{CallStage, reach};
+use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
+use redoubt_ha::{Epoch, ShardId};
+use redoubt_node::{Ha, Request};
+use redoubt_replication::NodeCommand;
+use redoubt_store::PartitionSet;
+use std::cell::RefCell;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Between two tries to have the nodes agree.
+const AGAIN: Duration = Duration::from_millis(100);
+
+/// Source and target shard of a slot migration, with their epochs at the time of the decision.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MigrationRoute {
+    pub(super) from: (ShardId, Epoch),
+    pub(super) to: (ShardId, Epoch),
+}
+
+/// Moves one group of slots, all in one partition, from this node to another shard as a step of a `MigrationTask`.
+pub(super) struct GroupMigration<'m> {
+    pub(super) context: &'m Arc<ClusterContext>,
+    pub(super) ha: &'m Ha,
+    pub(super) task: &'m MigrationTask,
+    pub(super) route: MigrationRoute,
+    pub(super) slots: SlotBounds,
+    /// Shared by all groups of the task.
+    pub(super) offered: &'m RefCell<OfferedCode>,
+}
+
+impl GroupMigration<'_> {
+    /// Moves the group. When this fails the slots are where they were.
+    pub(super) fn run(&self, link: &mut SlotStream) -> Result<(), String> {
+        let outcome = loop {
+            match self.attempt(link) {
+                Ok(true) => break Ok(()),
+                // There is nothing left of what was copied.
+                Ok(false) => {}
+                Err(why) => break Err(why),
+            }
+        };
+        if outcome.is_err() && !*self.context.core.stop.borrow() {
+            // Without it the other side keeps what it has got for longer.
+            let _ = self.end(link, &[VOID.as_bytes()]);
+        }
+        outcome
+    }
+
+    /// Copies the group and hands it over. False if all data were removed meanwhile.
+    fn attempt(&self, link: &mut SlotStream) -> Result<bool, String> {
+        self.begin(link)?;
+        let mut copy = SlotCopy::new(self.context, self.task, self.slots)?;
+        self.add_indexes(link);
+        let mut catch_up = CatchUp::default();
+        loop {
+            self.check()?;
+            let began = Instant::now();
+            let waited = copy.step(link)?;
+            if copy.is_emptied() {
+                return Ok(false);
+            }
+            if !copy.is_complete() {
+                continue;
+            }
+            self.offer_libraries(link)?;
+            self.offered.borrow_mut().offer_scripts(self.context, link).map_err(|error| error.to_string())?;
+            link.settle().map_err(|error| error.to_string())?;
+            // During the handover no new call competes for the partition.
+            match catch_up.after(began.elapsed() - waited, self.pause_limit()) {
+                CatchUpStep::Again => {}
+                CatchUpStep::HandOver => return self.hand_over(&mut copy, link),
+                CatchUpStep::GiveUp => {
+                    return Err("clients change the slots faster than the other node takes it".into());
+                }
+            }
+        }
+    }
+
+    /// Returns the longest time for which a step of the handover may make clients wait.
+    fn pause_limit(&self) -> Duration {
+        Duration::from_micros(self.ha.view().timing.handover.0 / 2)
+    }
+
+    fn target_has_slots(&self) -> bool {
+        self.ha.view().topology.slots.iter().any(|range| range.shard == self.route.to.0)
+    }
+
+    fn offer_libraries(&self, link: &mut SlotStream) -> Result<(), String> {
+        let offered = self.offered.borrow_mut().offer_libraries(self.context, link, self.target_has_slots());
+        offered.map_err(|error| error.to_string())
+    }
+
+    /// Gives the search indexes to a shard without slots, which changes of indexes pass by. A later change begins the copy anew.
+    fn add_indexes(&self, link: &mut SlotStream) {
+        let catalog = self.context.core.keyspace.indexes().catalog();
+        if catalog.iter().len() == 0 || self.target_has_slots() {
+            return;
+        }
+        link.add(0, &[b"MULTI"]);
+        catalog.iter().for_each(|(name, _)| link.add(0, &[b"FT._DROPINDEXIFX", name.as_bytes()]));
+        // Synonyms and dictionaries have no command for one shard. They come with the agreed definitions.
+        catalog
+            .definitions()
+            .iter()
+            .filter(|call| call[0].starts_with(b"FT._"))
+            .for_each(|call| link.add(0, &call.iter().map(Vec::as_slice).collect::<Vec<_>>()));
+        link.add(0, &[b"EXEC"]);
+    }
+
+    fn begin(&self, link: &mut SlotStream) -> Result<(), String> {
+        let MigrationRoute { to, from } = self.route;
+        let cluster = self.ha.view().cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
+        let (first, last) = (u64::from(self.slots.0), u64::from(self.slots.1));
+        let numbers = [to.0.0, to.1.0, first, last, from.0.0, from.1.0].map(|number| number.to_string());
+        let ranges = self.task.ranges(" ");
+        let mut words: Vec<&[u8]> = vec![cluster.as_bytes()];
+        words.extend(numbers.iter().map(String::as_bytes));
+        words.extend([self.task.name().as_bytes(), ranges.as_bytes()]);
+        link.call_node(NodeCommand::SlotStream, &words).map_err(|error| error.to_string())
+    }
+
+    /// Fails if the migration was cancelled or this node is no longer the primary.
+    fn check(&self) -> Result<(), String> {
+        if self.task.is_cancelled() {
+            return Err("cancelled".into());
+        }
+        if !self.ha.gate.is_serving() {
+            return Err("this node is not the primary any more".into());
+        }
+        Ok(())
+    }
+
+    /// Pauses the slots' clients, sends the last changes, and commits the new owner through Raft. The clients resume on
+    /// the slots' owner. False if the data was flushed meanwhile.
+    fn hand_over(&self, copy: &mut SlotCopy<'_>, link: &mut SlotStream) -> Result<bool, String> {
+        let Some(slots) = &self.context.core.slots else { return Err("this is no cluster".into()) };
+        let partition = PartitionSet::of(self.context.core.keyspace.partition_of(self.slots.0));
+        let drain = |limit| self.context.core.drain(partition, limit).map_err(|error| error.to_string());
+        reach(CallStage::Admitted, "handover");
+        // Clients would wait as long as a script that holds the partition now.
+        drain(None)?;
+        let began = Instant::now();
+        slots.hold(vec![self.slots]);
+        let drained = drain(Some(self.pause_limit()));
+        reach(CallStage::Locked, "handover");
+        let outcome = drained.and_then(|()| self.finish(copy, link)).and_then(|is_whole| match is_whole {
+            true => {
+                reach(CallStage::Written, "handover");
+                self.agree().map(|()| true)
+            }
+            false => Ok(false),
+        });
+        if outcome == Ok(true) {
+            // Clients are sent there once that node knows, too. If it does not say so, they find out.
+            if let Err(error) = self.end(link, &[]) {
+                let (first, last) = self.slots;
+                tracing::warn!("slots {first} to {last} have moved, and their new owner is silent: {error}");
+            }
+        }
+        // While it stops it may not know who has them: then nobody is answered any more.
+        if !*self.context.core.stop.borrow() {
+            slots.release();
+        }
+        self.task.note_held(began.elapsed());
+        for client in &self.context.core.clients {
+            client.mailbox.post(Mail::SlotsMoved);
+        }
+        outcome
+    }
+
+    /// Sends the last changes and digests: nobody makes more. False if all data were removed meanwhile.
+    fn finish(&self, copy: &mut SlotCopy<'_>, link: &mut SlotStream) -> Result<bool, String> {
+        loop {
+            self.check()?;
+            copy.step(link)?;
+            if copy.is_emptied() {
+                return Ok(false);
+            }
+            if copy.is_complete() {
+                self.offer_libraries(link)?;
+                copy.seal(link);
+                return link.settle().map(|()| true).map_err(|error| error.to_string());
+            }
+        }
+    }
+
+    /// Tells the target node that the migration of these slots is over. `more` is empty if the slots have moved, and
+    /// holds `VOID` if the migration was given up.
+    fn end(&self, link: &mut SlotStream, more: &[&[u8]]) -> io::Result<()> {
+        let (first, last) = (self.slots.0.to_string(), self.slots.1.to_string());
+        link.call_node(NodeCommand::SlotsEnd, &[&[first.as_bytes(), last.as_bytes()], more].concat())
+    }
+
+    /// Proposes the change of owner until its outcome is certain. A lost proposal may still arrive, but retries are
+    /// identical and only one can take effect.
+    fn agree(&self) -> Result<(), String> {
+        let MigrationRoute { from, to } = self.route;
+        let plan = SlotMove { slots: self.slots, from, to };
+        loop {
+            let outcome = self.ha.request_blocking(|done| Request::Decide { entry: plan.entry(), done });
+            reach(CallStage::Committed, "handover");
+            let verdict = || plan.verdict(&self.ha.view().topology);
+            self.ha.wait_for(AGAIN, || verdict() != MoveOutcome::Open);
+            match verdict() {
+                MoveOutcome::Moved => return Ok(()),
+                MoveOutcome::Void(why) => return Err(why.into()),
+                MoveOutcome::Open => {}
+            }
+            if *self.context.core.stop.borrow() {
+                return Err(outcome.err().unwrap_or_else(|| "the server stops".into()));
+            }
+        }
+    }
+}

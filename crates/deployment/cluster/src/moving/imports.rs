@@ -1,0 +1,227 @@
+//! The target side of slot migrations, and cleanup of keys left in slots of other shards.
+
+use super::task::{MigrationState, MigrationTask};
+use crate::ClusterContext;
+use redoubt_engine::admission::slots::SlotBounds;
+use redoubt_engine::background::foreign_keys::{filled_slots, remove_slice};
+use redoubt_engine::client::{Client, flag};
+use redoubt_engine::commit::drain::FlushHold;
+use redoubt_ha::Fact;
+use redoubt_ha::entry::TopologyEntry;
+use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
+use redoubt_ha::topology::Topology;
+use redoubt_locks::Mutex;
+use redoubt_replication::NodeCommand;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The last word of `slots-end` if the slots have not moved, and never will by what was sent.
+pub const VOID: &str = "void";
+
+/// Error of an import whose source has disconnected.
+const GIVEN_UP: &str =
+    "Connection lost to source. Check CLUSTER GETSLOTMIGRATIONS on the source node for more information.";
+
+/// Time to wait for a pending change of owner after the source has disconnected.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// The slot migrations into this node that are running or whose outcome is open.
+#[derive(Default)]
+pub struct SlotImports {
+    all: Mutex<Vec<SlotImport>>,
+}
+
+/// The target's record of one incoming slot migration: the source primary's connection, the planned move, and when the
+/// source left.
+struct SlotImport {
+    client: Arc<Client>,
+    plan: SlotMove,
+    /// The move that the import belongs to.
+    task: Arc<MigrationTask>,
+    /// Time at which the source left without ending the import, or was last asked for its outcome.
+    left: Option<Instant>,
+    /// True if this node has since caught up with all earlier Raft decisions.
+    is_settled: bool,
+    /// Set once the source may propose the change of owner.
+    seal: Option<FlushHold>,
+}
+
+impl SlotImport {
+    fn has(&self, slot: u16) -> bool {
+        (self.plan.slots.0..=self.plan.slots.1).contains(&slot)
+    }
+
+    fn is_from(&self, client: u64) -> bool {
+        self.client.id == client && self.left.is_none()
+    }
+
+    fn is_due(&self) -> bool {
+        self.left.is_some_and(|left| left.elapsed() > GRACE)
+    }
+
+    /// True if the outcome of the migration is final. Until then the imported keys are kept: a partitioned source may
+    /// still commit the migration when it is back.
+    fn is_over(&self, topology: &Topology) -> bool {
+        self.is_settled && self.plan.verdict(topology) != MoveOutcome::Open
+    }
+}
+
+impl SlotImports {
+    /// Starts an import from this client. Returns true if another client was importing the same slots: its unread data
+    /// is older and must not overwrite the new.
+    pub fn begin(&self, client: &Arc<Client>, plan: SlotMove, task: Arc<MigrationTask>) -> bool {
+        self.abandon(client.id);
+        let mut imports = self.all.lock();
+        // The source knew what had become of it before it began the same again.
+        imports.retain(|import| import.left.is_none() || import.plan != plan);
+        let (first, last) = plan.slots;
+        let overlaps = |import: &SlotImport| {
+            import.left.is_none() && import.plan.slots.0 <= last && first <= import.plan.slots.1
+        };
+        let mut replaces = false;
+        for import in imports.iter_mut().filter(|import| overlaps(import)) {
+            import.client.set(flag::CUT_OFF, true);
+            import.left = Some(Instant::now());
+            replaces = true;
+        }
+        let client = Arc::clone(client);
+        imports.push(SlotImport { client, plan, task, left: None, is_settled: false, seal: None });
+        replaces
+    }
+
+    /// Keeps the hold until the outcome of this client's import is known. False if the client has none any more.
+    pub(super) fn seal(&self, client: u64, hold: FlushHold) -> bool {
+        let mut imports = self.all.lock();
+        let import =
+            imports.iter_mut().find(|import| import.is_from(client) && !import.client.has(flag::CUT_OFF));
+        import.map(|import| import.seal = Some(hold)).is_some()
+    }
+
+    /// Ends an import. `have_come`: its slots belong to this node's shard now.
+    pub fn end(&self, client: u64, have_come: bool) {
+        let mut imports = self.all.lock();
+        for import in imports.iter().filter(|import| import.is_from(client)) {
+            let (task, (first, last)) = (&import.task, import.plan.slots);
+            if have_come {
+                task.has_moved(u64::from(last - first) + 1);
+            }
+            match have_come {
+                true if task.left() == 0 => task.enter(MigrationState::Success, String::new()),
+                true => {}
+                false => task.fail(MigrationState::Failed, GIVEN_UP),
+            }
+        }
+        imports.retain(|import| !import.is_from(client));
+    }
+
+    /// Marks the client's imports as left, with unknown outcome, because it now sends other slots.
+    fn abandon(&self, client: u64) {
+        let mut imports = self.all.lock();
+        let live = imports.iter_mut().filter(|import| import.is_from(client));
+        live.for_each(|import| import.left = Some(Instant::now()));
+    }
+
+    /// Fails the imports of a client that has disconnected.
+    pub fn leave(&self, client: u64) {
+        let imports = self.all.lock();
+        let live = imports.iter().filter(|import| import.is_from(client));
+        live.for_each(|import| import.task.fail(MigrationState::Failed, GIVEN_UP));
+        drop(imports);
+        self.abandon(client);
+    }
+
+    /// Cancels this import and cuts off the clients that send its data.
+    pub(super) fn refuse(&self, task: &Arc<MigrationTask>) {
+        for import in self.all.lock().iter().filter(|import| Arc::ptr_eq(&import.task, task)) {
+            import.client.set(flag::CUT_OFF, true);
+        }
+        task.fail(MigrationState::Cancelled, "");
+    }
+
+    /// True if an interrupted import is ready to be resolved.
+    fn are_due(&self, topology: &Topology) -> bool {
+        self.all.lock().iter().any(|import| import.is_due() || import.is_over(topology))
+    }
+
+    /// Removes the imports whose source has disconnected, once their outcome is certain.
+    fn settle(&self, context: &Arc<ClusterContext>) {
+        let ha = &context.ha;
+        let name = |import: &SlotImport| (import.client.id, import.plan, import.left);
+        let due: Vec<_> = self.all.lock().iter().filter(|import| import.is_due()).map(name).collect();
+        let is_new = self.all.lock().iter().any(|import| !import.is_settled && due.contains(&name(import)));
+        let is_known = !is_new || knows_all(context);
+        let given_up: Vec<_> = due.iter().filter(|(_, plan, _)| source_keeps(context, plan)).collect();
+        let (view, mut imports) = (ha.view(), self.all.lock());
+        imports.retain(|import| !given_up.contains(&&name(import)));
+        for import in imports.iter_mut().filter(|import| is_known && due.contains(&name(import))) {
+            (import.is_settled, import.left) = (true, Some(Instant::now()));
+        }
+        imports.retain(|import| !import.is_over(&view.topology));
+    }
+}
+
+/// True if the source confirms that it serves the slots of an open move. It has given the move up then, because it holds
+/// them from the seal until the outcome is known.
+fn source_keeps(context: &Arc<ClusterContext>, plan: &SlotMove) -> bool {
+    let view = Some(context.ha.view()).filter(|view| plan.verdict(&view.topology) == MoveOutcome::Open);
+    let source = view.and_then(|view| view.endpoint(view.topology.shards.get(&plan.from.0)?.primary.node));
+    let numbers = [plan.from.0.0, plan.from.1.0, plan.slots.0.into()].map(|number| number.to_string());
+    let link = source.and_then(|source| context.ha.peers.connect_blocking(&source).ok());
+    let words = numbers.each_ref().map(String::as_bytes);
+    link.is_some_and(|mut link| link.run(&NodeCommand::SlotsKept.request(&words)).is_ok())
+}
+
+/// Commits a no-op entry and waits until it is applied here, so that this node knows all earlier decisions.
+fn knows_all(context: &ClusterContext) -> bool {
+    let ha = &context.ha;
+    let Ok(index) = ha.agreed_blocking(TopologyEntry::Fact(Fact::Nothing)) else { return false };
+    ha.wait_for(GRACE, || ha.applied() >= index)
+}
+
+/// Removes keys in slots that another shard has, in the background if there are any.
+pub fn clean(context: &Arc<ClusterContext>) {
+    let ha = &context.ha;
+    let imports = context.migrations.imports();
+    let is_needed = || imports.are_due(&ha.view().topology) || !foreign_slots(context).is_empty();
+    if !ha.gate.is_serving()
+        || context.core.slots.is_none()
+        || !is_needed()
+        || context.core.background.is_busy("slots-clean")
+    {
+        return;
+    }
+    let own = Arc::clone(context);
+    context.core.in_background("slots-clean", move || {
+        own.migrations.imports().settle(&own);
+        foreign_slots(&own).into_iter().for_each(|slot| clean_slot(&own, slot));
+    });
+}
+
+fn foreign_slots(context: &ClusterContext) -> Vec<u16> {
+    match context.core.keyspace.hidden().is_empty() {
+        true => Vec::new(),
+        false => filled_slots(&context.core, |slot| context.core.keyspace.hidden().has(slot)),
+    }
+}
+
+/// Removes the keys of a slot in batches, checking before each that the slot is not being imported again.
+fn clean_slot(context: &ClusterContext, slot: u16) {
+    let leads = || context.ha.gate.is_serving();
+    loop {
+        let imports = context.migrations.imports().all.lock();
+        let is_foreign = context.core.keyspace.hidden().has(slot) && leads();
+        if !is_foreign
+            || imports.iter().any(|import| import.has(slot))
+            || !remove_slice(&context.core, slot, false)
+        {
+            return;
+        }
+    }
+}
+
+/// Removes all keys from these slots before they are imported.
+pub fn empty(context: &ClusterContext, slots: SlotBounds) {
+    for slot in filled_slots(&context.core, |slot| (slots.0..=slots.1).contains(&slot)) {
+        while remove_slice(&context.core, slot, true) {}
+    }
+}

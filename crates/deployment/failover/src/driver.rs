@@ -1,0 +1,773 @@
+//! The driver: tells the node (`redoubt_ha::node`) what happens, and carries out what it wants. One task on the control
+//! thread; nothing in it waits for data threads.
+
+use super::address::is_own;
+use super::data::{DataPlaneEvents, OrderQueue, OrderTask};
+use super::logins::NodeLogins;
+use super::outage::LoggedOutage;
+use super::own_address::OwnAddress;
+use super::peers::HaRaftGroup;
+use super::published::LastPublished;
+use super::seeking::PeerSearch;
+use super::watchdog::Watchdog;
+use super::{key, peers, settings};
+use crate::FailoverContext;
+use redoubt_config::host_and_port;
+use redoubt_consensus::{self, GroupError, Inbox, Peer, Standing};
+use redoubt_engine::admission::situation::Situation;
+use redoubt_engine::client::Mail;
+use redoubt_ha::entry::{TopologyEntry, VoidReason};
+use redoubt_ha::group::GroupStep;
+use redoubt_ha::message::ControlMessage;
+use redoubt_ha::node::{
+    self, DataOrder, HaNode, LocalStatus, MessageSender, NodeEffect, NodeInput, NodeSetup,
+};
+use redoubt_ha::quorum_loss::Survivors;
+use redoubt_ha::topology::{Announcement, SlotAssignment, Topology};
+use redoubt_ha::{ControlFormat, Fact};
+use redoubt_ha::{Incarnation, NodeId, Process, SafetyRules, TimeSpan, Timing};
+use redoubt_node::Invitation;
+use redoubt_node::view::is_covered;
+use redoubt_node::{Done, Ha, Request};
+use std::sync::Arc;
+use std::sync::atomic::{Ordering::Acquire, Ordering::Release};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+/// The failover driver: feeds Raft's output, messages and data plane reports into this node's `HaNode` state machine,
+/// and carries out its effects. Owns the state machine and the handle to Raft.
+pub(crate) struct HaDriver {
+    pub(super) context: Arc<FailoverContext>,
+    pub(super) group: HaRaftGroup,
+    pub(super) node: HaNode,
+    pub(super) shown: LastPublished,
+    pub(super) timing: Timing,
+    orders: OrderQueue,
+    data_events: Arc<DataPlaneEvents>,
+    watchdog: Watchdog,
+    promise: peers::StoredPromise,
+    pub(super) search: PeerSearch,
+    pub(super) outage: LoggedOutage,
+    /// A step of a change of the group.
+    regrouping: Option<JoinHandle<()>>,
+    /// Another led the shard when this node was last part of one.
+    was_replica: bool,
+    /// This node has no place in its deployment any more: it begins anew.
+    departure: Option<ResetReason>,
+    /// The invitation with which this node joined the deployment.
+    pub(super) invitation: Invitation,
+    /// Addresses at which to look for other nodes, besides `ha-peers`.
+    pub(super) named_addresses: Vec<String>,
+    /// The number of the last order that changes settings.
+    settings_order: u64,
+    /// Slots that nobody serves and this node is to have, and when it last asked for them.
+    pub(super) claims: Vec<(u16, u16)>,
+    /// Number of requests for slots.
+    pub(super) asked_for_slots: u64,
+    pub(super) claimed: Option<std::time::Instant>,
+    /// Time at which this node began to listen to the others.
+    pub(super) began: redoubt_ha::Time,
+    logins: NodeLogins,
+    /// The last proposal of a change of keys or of the format.
+    fact_proposal: Option<JoinHandle<()>>,
+    own_address: OwnAddress,
+    /// The slots of this node's shard, in a cluster, as the data threads know them.
+    slots: Vec<SlotAssignment>,
+    /// The slots of the other shards, which the keyspace hides.
+    foreign_slots: Vec<SlotAssignment>,
+    /// True if the data threads serve these slots.
+    is_up: bool,
+    /// This tick is between two heartbeats: what can wait is left for the next.
+    is_between: bool,
+    /// Time at which replicas last made progress on writes that clients wait for.
+    last_progress: redoubt_ha::Time,
+}
+
+/// Inputs for creating the failover driver, besides its state on disk: the server, its Raft node and its announced
+/// addresses.
+pub(crate) struct NodeResources {
+    pub(crate) context: Arc<FailoverContext>,
+    pub(crate) group: HaRaftGroup,
+    pub(crate) announcement: Announcement,
+}
+
+/// Reason why a node leaves its deployment and starts over.
+#[derive(Clone, Debug)]
+pub(super) enum ResetReason {
+    /// The deployment has removed it: nobody will ever listen to it again.
+    Forgotten {
+        /// True if the node was a replica.
+        was_replica: bool,
+    },
+    /// The node joins another deployment.
+    Invited(Invitation),
+    /// A majority is gone for good: it begins the deployment anew, under this name, for the nodes that are left.
+    Refounds(u128, Survivors),
+}
+
+/// The channels to the data plane and the number of the last order, which a failover driver passes to its successor
+/// when the node starts over in the same process.
+pub(crate) struct PreviousNode {
+    orders: OrderQueue,
+    data_events: Arc<DataPlaneEvents>,
+    asked: u64,
+}
+
+impl PreviousNode {
+    /// Returns a future that is ready once the data threads have carried out all orders of this node.
+    pub(super) fn settled(&self) -> impl Future<Output = ()> + use<> {
+        let (data_events, asked) = (Arc::clone(&self.data_events), self.asked);
+        async move {
+            while data_events.last_done() < asked {
+                data_events.arrived.notified().await;
+            }
+        }
+    }
+}
+
+impl HaDriver {
+    /// Creates the driver of a node that has just started, or starts over.
+    pub(crate) async fn new(opened: NodeResources, former: Option<PreviousNode>) -> HaDriver {
+        let NodeResources { context, group, announcement } = opened;
+        let values = context.server.values();
+        let initialised = group.is_initialised().await.unwrap_or(false);
+        let promise = peers::StoredPromise::read(&group).await;
+        *context.ha.connections.lock() = group.connections();
+
+        context.ha.peers.dialer().use_addresses(group.addresses());
+        let PreviousNode { orders, data_events, asked } = former.unwrap_or_else(|| {
+            let data_events = Arc::new(DataPlaneEvents::new(&context.server));
+            context.server.replication.watch(Arc::clone(&data_events) as _);
+            PreviousNode { orders: OrderQueue::new(Arc::clone(&data_events)), data_events, asked: 0 }
+        });
+        orders.give_own(asked, DataOrder::SetIncarnation(group.me()));
+        let invitation = peers::read_invitation(&group).await;
+        let setup = NodeSetup {
+            me: group.me(),
+            announcement,
+            timing: values.ha.timing.clone(),
+            expect: values.ha.bootstrap_expect,
+            shards: if values.ha.cluster.enabled { values.ha.cluster.shards } else { 1 },
+            joins: peers::only_joins(&group).await
+                || values.ha.joining.iter().any(|peer| is_own(&values, peer)),
+            promised: promise.kept(),
+            initialised,
+            asked,
+            rules: SafetyRules::default(),
+        };
+        HaDriver {
+            node: HaNode::new(redoubt_consensus::now(), setup),
+            shown: LastPublished::default(),
+            timing: values.ha.timing.clone(),
+            orders,
+            data_events,
+            watchdog: Watchdog::default(),
+            promise,
+            search: PeerSearch::new(&values.ha, Arc::clone(group.addresses().lookups())),
+            outage: None,
+            regrouping: None,
+            was_replica: false,
+            departure: None,
+            invitation,
+            named_addresses: Vec::new(),
+            settings_order: 0,
+            claims: Vec::new(),
+            asked_for_slots: context.ha.claims.0.load(Acquire),
+            claimed: None,
+            began: redoubt_consensus::now(),
+            logins: NodeLogins::default(),
+            fact_proposal: None,
+            own_address: OwnAddress::new(&context),
+            slots: Vec::new(),
+            foreign_slots: Vec::new(),
+            is_up: false,
+            is_between: true,
+            last_progress: redoubt_consensus::now(),
+            group,
+            context,
+        }
+    }
+
+    pub(super) fn ha(&self) -> &Ha {
+        &self.context.ha
+    }
+
+    /// Runs until the server stops or this node leaves its deployment. In the second case, returns the state and the
+    /// reason for starting over.
+    pub(crate) async fn run(
+        mut self,
+        mut inbox: Inbox<Topology>,
+        requests: &mut mpsc::UnboundedReceiver<Request>,
+    ) -> Option<(PreviousNode, ResetReason)> {
+        let [half, idle] = [self.timing.heartbeat.part(1, 2), self.timing.idle_heartbeat()]
+            .map(|span| std::time::Duration::from_micros(span.0));
+        let mut ticks = redoubt_consensus::AlignedTimer::new(idle);
+        let mut stop = self.context.server.stop.subscribe();
+        let data_events = Arc::clone(&self.data_events);
+        let mut stopped = std::pin::pin!(stopped(&mut stop));
+        self.follow_logins().await;
+        while self.departure.is_none() {
+            let period = if self.is_idle() { idle } else { half };
+            tokio::select! {
+                () = &mut stopped => break,
+                Some(applied) = inbox.applied.recv() => {
+                    self.on_applied(applied).await;
+                    while let Ok(applied) = inbox.applied.try_recv() {
+                        self.on_applied(applied).await;
+                    }
+                    self.follow_logins().await;
+                }
+                () = data_events.arrived.notified() => self.report_data_events().await,
+                Some((from, bytes)) = inbox.control.recv() => self.on_message(from, &bytes).await,
+                Ok(()) = inbox.standing.changed() => {
+                    let standing = inbox.standing.borrow_and_update().clone();
+                    self.on_standing(standing).await;
+                }
+                Some(request) = requests.recv() => self.on_request(request).await,
+                () = ticks.tick(period) => self.tick().await,
+            }
+            self.group.set_idle(self.is_idle());
+            self.publish();
+            let index = self.ha().received();
+            self.ha().applied.store(index, Release);
+            if self.data_events.last_done() >= self.settings_order {
+                self.ha().in_effect.store(index, Release);
+            }
+            self.ha().changed.notify();
+        }
+        if self.ha().gate.leads() {
+            // Once: what was released before a fence may still be on its way to clients, and a second one stops it.
+            self.fence();
+        }
+        self.give_up_leadership(&mut inbox).await;
+        self.group.stop().await;
+        self.ha().changed.notify();
+        self.departure.map(|departure| {
+            let asked = self.node.asked() + 1;
+            self.orders.give_own(asked - 1, DataOrder::OnlyCopy(false));
+            self.orders.give_own(asked, DataOrder::Rest);
+            (PreviousNode { orders: self.orders, data_events: self.data_events, asked }, departure)
+        })
+    }
+
+    /// Transfers Raft leadership to another voter before this node stops, so that nobody has to wait for its lease to end.
+    async fn give_up_leadership(&mut self, inbox: &mut Inbox<Topology>) {
+        let Some(to) = self.node.heir(redoubt_consensus::now()) else { return };
+        if self.group.transfer_leader(to).await.is_ok() {
+            let limit = self.timing.with_slack(self.timing.election_max).into();
+            // Whoever does not take it in time is elected the slow way.
+            let _ = tokio::time::timeout(limit, inbox.standing.wait_for(|standing| !standing.leads)).await;
+        }
+    }
+
+    /// True if the node is idle and its shard's copies are at one position. No position moves while a large value is on its
+    /// way either, and then a thread that stalls must be noticed at once.
+    fn is_idle(&self) -> bool {
+        let me = self.node.me().node;
+        let position = |node: &NodeId| self.node.heard().get(node).map(|heard| heard.position);
+        let mut copies = self.node.topology().shard_of(me).into_iter().flat_map(|(_, shard)| &shard.replicas);
+        self.node.is_idle() && copies.all(|node| position(node) == position(&me))
+    }
+
+    async fn tick(&mut self) {
+        if let Err(error) = self.orders.start(&self.context) {
+            tracing::error!("could not start a thread: {error}");
+        }
+        if self.node.topology().shards.is_empty() {
+            let founders = self.founders();
+            self.node.expect_founders(founders, self.context.server.values().ha.cluster.copies());
+        }
+        self.is_between = !self.is_between && !self.is_idle();
+        if !self.is_between {
+            self.housekeeping().await;
+        }
+        // Before the position: a replica that has just finished a long command must not look idle at its old position.
+        let applies_for = self.context.server.replication.applies_for();
+        // Whoever gets nothing of the stream any more says nothing either: the end of the log is looked at all the same.
+        self.report_data_events().await;
+        // A failover could have helped meanwhile.
+        let timeout = self.timing.replica_timeout.0 + self.timing.handover.0;
+        let now = redoubt_consensus::now();
+        if self.context.server.replication.is_confirming() || self.node.awaits_work(now) {
+            self.last_progress = now;
+        } else if now.since(self.last_progress) > self.timing.replica_timeout {
+            self.context.server.log.give_up_after((timeout / 1000) as i64);
+        }
+        let waits_for_disk = TimeSpan(self.context.server.aof.hung_for().as_micros() as u64);
+        let lacks_space = self.group.lacks_space();
+        let heard = self.group.leader_heard();
+        let watch_every = if self.is_idle() { self.timing.node_timeout } else { self.timing.heartbeat };
+        let status = LocalStatus {
+            stalled_for: self
+                .watchdog
+                .stalled_for(&self.context, watch_every)
+                .max(waits_for_disk)
+                .max(applies_for),
+            writable: !self.context.server.refusal.is_on()
+                && !lacks_space
+                && self.ha().is_loaded.load(Acquire),
+            lacks_space,
+            priority: self.context.server.values().replication.replica_priority,
+            clients: self.own_address.now(&self.context),
+            initialised: !self.node.is_alone() || self.group.is_initialised().await.unwrap_or(false),
+            deployment: self.group.cluster(),
+            leader_heard: heard.map(|heard| TimeSpan(u64::try_from(heard.as_micros()).unwrap_or(u64::MAX))),
+            regrouping: self.regrouping.as_ref().is_some_and(|step| !step.is_finished()),
+        };
+        self.step(NodeInput::Tick(status)).await;
+    }
+
+    /// Does periodic housekeeping.
+    async fn housekeeping(&mut self) {
+        self.shown.may_differ();
+        self.follow_measures();
+        self.node.set_max_format(ControlFormat(self.context.server.values().ha.control_format));
+        let is_seeking = self.node.is_alone() || self.node.is_lonely();
+        self.search
+            .follow(&self.context, is_seeking.then_some(|address: &str| self.group.answer_at(address)));
+        let met = self.invitation.peers.iter().chain(&self.named_addresses).cloned();
+        if let Some(addresses) = self.search.changed_addresses(met.chain(self.group.addresses().names())) {
+            self.step(NodeInput::Addresses(addresses)).await;
+        }
+        self.follow_logins().await;
+        self.tune_links();
+        self.update_owned_slots();
+        self.claim_slots().await;
+        if self.node.topology().shard_of(self.node.me().node).is_some() {
+            self.context
+                .users
+                .unknown(&self.context.server)
+                .into_iter()
+                .for_each(|user| drop(self.propose_anywhere(user)));
+        }
+    }
+
+    /// Tells the connections to other nodes whether any reply waits for acknowledgements.
+    fn tune_links(&self) {
+        let (replication, topology) = (&self.context.server.replication, self.node.topology());
+        let shard = topology.shard_of(self.node.me().node);
+        let is_complete = shard.is_some_and(|(_, shard)| shard.in_sync.len() == shard.replicas.len());
+        replication.defer_acks(is_complete && topology.acks_local());
+    }
+
+    /// Tells the ports which nodes to admit, and proposes the next change of keys or of the format.
+    async fn follow_logins(&mut self) {
+        self.logins.follow(&self.context, &self.group, &self.node).await;
+        if self.fact_proposal.as_ref().is_none_or(JoinHandle::is_finished) {
+            let own = (self.node.me().node, self.group.public_key());
+            let standing = self.node.standing();
+            let format =
+                || standing.leads.then(|| self.node.next_format(redoubt_consensus::now()))?.map(Fact::Format);
+            let fact = key::next_fact(self.node.topology(), standing, own).or_else(format);
+            self.fact_proposal = fact.map(|fact| self.propose_anywhere(TopologyEntry::Fact(fact)));
+        }
+    }
+
+    /// Updates this node's state (users, addresses and more) after a Raft entry or snapshot was applied.
+    async fn on_applied(&mut self, applied: redoubt_consensus::Applied<Topology>) {
+        self.ha().received.store(applied.index, Release);
+        if matches!(applied.outcome, Some(Err(_))) {
+            return;
+        }
+        self.shown.note_change(self.node.me(), self.node.topology(), &applied.facts);
+        if applied.facts.format != self.node.topology().format {
+            tracing::info!("The deployment uses control format {}", applied.facts.format.0);
+            self.group.set_format(applied.facts.format);
+        }
+        if applied.facts.slots != self.node.topology().slots {
+            // Something has come of what was proposed.
+            self.claimed = None;
+        }
+        self.context.users.take_over(&self.context.server, &applied.facts.users);
+        for (&node, member) in &applied.facts.members {
+            let process = Process { node, incarnation: member.incarnation };
+            self.group.learn(process, &member.announcement.peers);
+            // Its address is to be known by the time that it is needed.
+            if self.node.topology().members.get(&node) != Some(member)
+                && let Some((host, _)) = host_and_port(&member.announcement.clients)
+            {
+                self.group.addresses().lookups().refresh(&host);
+            }
+        }
+        let me = self.node.me().node;
+        if let Some((id, shard)) = applied.facts.shard_of(me) {
+            self.was_replica = shard.primary.node != me;
+            let is_followed = self.node.agent().follows() == Some((shard.primary, shard.epoch));
+            let primary = applied.facts.members.get(&shard.primary.node).filter(|_| is_followed);
+            if let Some((host, port)) = primary.and_then(|node| host_and_port(&node.announcement.clients)) {
+                self.context.server.replication.primary_is_at((id, shard.epoch), host, port);
+            }
+        }
+        self.step(NodeInput::Applied(applied.facts)).await;
+        self.tune_links();
+        self.follow_names();
+        self.update_owned_slots();
+    }
+
+    /// Tells the data threads which slots they answer for: those of this node's shard, as long as the cluster is up.
+    fn update_owned_slots(&mut self) {
+        let Some(slots) = &self.context.server.slots else { return };
+        let topology = self.node.topology();
+        let shard = topology.shard_of(self.node.me().node).map(|(id, _)| id);
+        let cluster = &self.context.server.values().ha.cluster;
+        let (heard, now) = (self.node.heard(), redoubt_consensus::now());
+        let silent = |node: NodeId| now.since(heard.get(&node).map_or(self.began, |heard| heard.at));
+        let is_up = !cluster.require_full_coverage || is_covered(topology, silent, cluster.node_timeout);
+        // First, and whether the cluster is up or not: keys in hidden slots are removed.
+        let foreign = topology.slots.iter().filter(|range| Some(range.shard) != shard);
+        if !foreign.clone().eq(&self.foreign_slots) {
+            self.foreign_slots = foreign.clone().copied().collect();
+            self.context.server.keyspace.hidden().set(foreign.flat_map(|range| range.first..=range.last));
+        }
+        let own = topology.slots.iter().filter(|range| Some(range.shard) == shard);
+        if !own.clone().eq(&self.slots) || is_up != self.is_up {
+            (self.slots, self.is_up) = (own.copied().collect(), is_up);
+            let open = self.slots.iter().filter(|_| is_up);
+            slots.set(open.map(|range| (range.first, range.last)).collect());
+            // Some may listen to channels of slots that have gone.
+            self.context.server.clients.iter().for_each(|client| client.mailbox.post(Mail::SlotsMoved));
+        }
+    }
+
+    async fn report_data_events(&mut self) {
+        let report = self.data_events.report(&self.context, &self.group);
+        self.step(NodeInput::DataReport(report)).await;
+    }
+
+    /// Returns a node's name for log messages: its usual name, or its Raft address while it is not a member yet.
+    pub(super) fn name(&self, node: NodeId) -> String {
+        let topology = self.node.topology();
+        let other = self.group.address_of(node).filter(|_| !topology.members.contains_key(&node));
+        other.unwrap_or_else(|| super::events::name(topology, node))
+    }
+
+    async fn on_standing(&mut self, standing: Standing) {
+        self.shown.may_differ();
+        if standing.leader != self.node.standing().leader && standing.failed.is_none() {
+            match standing.leader {
+                // It says so itself, once it may.
+                Some(leader) if leader == self.node.me().node => {}
+                Some(leader) => tracing::info!("{} decides for the deployment", self.name(leader)),
+                None => tracing::info!("The nodes choose who decides for the deployment"),
+            }
+        }
+        if let Some(why) = &standing.failed {
+            self.fence();
+            self.context
+                .server
+                .fail(&format!("this node cannot take part in its deployment any more: {why}"));
+            return;
+        }
+        self.step(NodeInput::Standing(standing)).await;
+    }
+
+    async fn on_message(&mut self, from: Peer, bytes: &[u8]) {
+        let sender =
+            MessageSender { node: NodeId(from.node), address: from.address, deployment: from.cluster };
+        match redoubt_consensus::decode_message(bytes) {
+            Ok(message) => self.step(NodeInput::Message(sender, message)).await,
+            Err(error) => {
+                let why = "sent a message that this version does not understand";
+                tracing::warn!("{} {why}: {error}", self.name(NodeId(from.node)));
+            }
+        }
+    }
+
+    async fn on_request(&mut self, request: Request) {
+        let (wanted, done) = match request {
+            Request::Failover { to, leaving, done } => {
+                (node::OperatorRequest::FailOver { to, leaving }, done)
+            }
+            Request::Leave { stops: true, done } => (node::OperatorRequest::Leave, done),
+            Request::Leave { stops: false, done } => (node::OperatorRequest::Stay, done),
+            Request::Forget { node, done } => (node::OperatorRequest::Forget(node), done),
+            Request::Refound { cluster, done } => (node::OperatorRequest::Refound(cluster), done),
+            Request::Find { address, done } => return answer(done, self.find(address).await),
+            Request::Claim { slots, done } => {
+                self.claims.extend(slots);
+                self.asked_for_slots += 1;
+                return answer(done, Ok(()));
+            }
+            Request::Set { name, value, done } => {
+                return self.decide(TopologyEntry::Set { name, value }, done);
+            }
+            Request::Decide { entry, done } => return self.decide(entry, done),
+            Request::Settle { entry, done } => {
+                let group = self.group.clone();
+                tokio::spawn(async move {
+                    let outcome = group.propose_anywhere(&entry).await;
+                    // Whoever asked may have given up waiting.
+                    let _ = done.send(outcome.map(|(index, _)| index).map_err(|error| error.to_string()));
+                });
+                return;
+            }
+            Request::BeginAnew { done } => {
+                if self.node.topology().members.contains_key(&self.node.me().node) {
+                    return answer(done, Err("this node is still a member".into()));
+                }
+                self.leave();
+                return answer(done, Ok(()));
+            }
+            Request::Join { invitation, done } => {
+                self.departure = Some(ResetReason::Invited(invitation));
+                return answer(done, Ok(()));
+            }
+        };
+        let mut effects = Vec::new();
+        let outcome = self.node.request(redoubt_consensus::now(), wanted, &mut effects);
+        self.carry_out(effects).await;
+        answer(done, outcome.map_err(ToOwned::to_owned));
+    }
+
+    /// Notes that the deployment has removed this node.
+    fn leave(&mut self) {
+        self.departure = Some(ResetReason::Forgotten { was_replica: self.was_replica });
+    }
+
+    /// Commits an entry through Raft that does not come from the controller.
+    fn decide(&self, entry: TopologyEntry, done: Done) {
+        let group = self.group.clone();
+        tokio::spawn(async move {
+            let outcome = match group.propose_anywhere(&entry).await {
+                Ok((_, Ok(_))) => Ok(()),
+                // A setting is what it was.
+                Ok((_, Err(VoidReason::NoChange))) if matches!(entry, TopologyEntry::Set { .. }) => Ok(()),
+                Ok((_, Err(void))) => Err(void.to_string()),
+                Err(error) => Err(error.to_string()),
+            };
+            answer(done, outcome);
+        });
+    }
+
+    pub(super) fn propose_anywhere(&self, entry: TopologyEntry) -> JoinHandle<()> {
+        let group = self.group.clone();
+        tokio::spawn(async move {
+            // What comes of it is seen when it is applied; what is lost is proposed again.
+            if let Err(error) = group.propose_anywhere(&entry).await {
+                // The entry may have a key or the digest of a password.
+                tracing::debug!("An entry was not proposed: {error}");
+            }
+        })
+    }
+
+    async fn step(&mut self, input: NodeInput) {
+        let mut effects = Vec::new();
+        self.node.step(redoubt_consensus::now(), input, &mut effects);
+        self.carry_out(effects).await;
+    }
+
+    async fn carry_out(&mut self, effects: Vec<NodeEffect>) {
+        for effect in effects {
+            match effect {
+                NodeEffect::PersistIncarnation(incarnation) => {
+                    if !self.persist_incarnation(incarnation).await {
+                        // Nothing may leave any more: the number is not this process's.
+                        return self.group.stop().await;
+                    }
+                }
+                NodeEffect::SendHello(addresses, hello, promised) => {
+                    if self.promise.keep(&self.group, promised).await {
+                        addresses
+                            .iter()
+                            .for_each(|address| self.send_to(address, &ControlMessage::Hello(hello)));
+                    }
+                }
+                NodeEffect::InitialiseRaft(addresses) => {
+                    if peers::initialise(&self.group, addresses).await {
+                        settings::begin(&self.context.server.config.read(), &self.group);
+                    }
+                }
+                effect => self.carry_out_at_once(effect),
+            }
+        }
+    }
+
+    fn carry_out_at_once(&mut self, effect: NodeEffect) {
+        match effect {
+            NodeEffect::Send(nodes, message) => self.send(&nodes, &message),
+            NodeEffect::SendToAddress(address, message) => self.send_to(&address, &message),
+            NodeEffect::Propose(entry) => self.propose(entry),
+            NodeEffect::ChangeMembership(step) => self.change_membership(step),
+            NodeEffect::TransferLeadership(to) => self.transfer(to),
+            NodeEffect::Order(number, order) => self.order(number, order),
+            NodeEffect::HoldReplies(on) => self.data_events.commit.hold_replies(&self.context.server.log, on),
+            NodeEffect::SetCommitRule(rule) => {
+                self.data_events.commit.set_rule(&self.context.server.log, rule)
+            }
+            NodeEffect::RetainBacklog(from) => self.context.server.replication.keep_for_others(from),
+            NodeEffect::SetInSync(members) => self.context.server.replication.set_in_sync(members),
+            NodeEffect::AdmitWrites(writes) => {
+                self.ha().gate.set_writes(writes);
+                self.refresh_gate();
+            }
+            NodeEffect::Serve(until) => {
+                let served = self.ha().gate.serve(until);
+                self.context.server.log.leased(self.ha().gate.leases());
+                if !served {
+                    self.refresh_gate();
+                }
+            }
+            NodeEffect::ExpireLease => self.expire_lease(),
+            NodeEffect::Fence => self.fence(),
+            NodeEffect::Drain(number) => self.drain(number),
+            NodeEffect::LogEvent(event) => super::events::tell(&event, &self.ha().view()),
+            NodeEffect::LogBootstrap(decision) => {
+                let founders = *self.ha().founders.lock();
+                super::events::log_bootstrap(&decision, &self.context.server.values().ha, founders);
+            }
+            NodeEffect::StartOver if self.ha().leaves_for_good.load(Acquire) => {}
+            NodeEffect::StartOver => self.leave(),
+            NodeEffect::SetAddress(process, address) => self.group.learn(process, &address),
+            NodeEffect::Refound(cluster, left) => self.departure = Some(ResetReason::Refounds(cluster, left)),
+            NodeEffect::Rejoin(cluster, address) => {
+                let invitation = Invitation {
+                    peers: vec![address],
+                    cluster: Some(cluster),
+                    keeps_data: true,
+                    ..Invitation::default()
+                };
+                self.departure = Some(ResetReason::Invited(invitation));
+            }
+            NodeEffect::PersistIncarnation(_) | NodeEffect::SendHello(..) | NodeEffect::InitialiseRaft(_) => {
+                unreachable!("what waits for the disk is carried out by the caller")
+            }
+        }
+    }
+
+    /// Persists a new incarnation before it is announced. The driver does nothing else meanwhile; if that takes long,
+    /// another node may become Raft leader. Returns true if the incarnation is this process's.
+    async fn persist_incarnation(&mut self, incarnation: Incarnation) -> bool {
+        let group = self.group.clone();
+        let mut written = std::pin::pin!(group.new_life(incarnation));
+        let mut stop = self.context.server.stop.subscribe();
+        let limit = std::time::Duration::from_micros(self.timing.lease.0);
+        let outcome = loop {
+            tokio::select! {
+                outcome = &mut written => break outcome,
+                () = stopped(&mut stop) => return false,
+                () = tokio::time::sleep(limit) => {
+                    if let Some(to) = self.node.standing().heir(self.node.me().node) {
+                        self.transfer(to);
+                    }
+                }
+            }
+        };
+        if let Err(error) = &outcome {
+            self.context.server.fail(&format!("the disk does not take a new incarnation: {error}"));
+        }
+        outcome.is_ok()
+    }
+
+    fn send(&self, nodes: &[NodeId], message: &ControlMessage) {
+        match redoubt_consensus::encode_message(message, self.node.topology().format) {
+            Ok(bytes) => nodes.iter().for_each(|node| self.group.control(*node, bytes.clone())),
+            Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
+        }
+    }
+
+    fn send_to(&self, address: &str, message: &ControlMessage) {
+        match redoubt_consensus::encode_message(message, self.node.topology().format) {
+            Ok(bytes) => self.group.control_to(address, bytes),
+            Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
+        }
+    }
+
+    fn propose(&self, entry: TopologyEntry) {
+        let group = self.group.clone();
+        tokio::spawn(async move {
+            // What comes of it is seen when it is applied; what is lost is proposed again.
+            if let Err(error) = group.propose(&entry).await {
+                tracing::debug!("{entry:?} was not proposed: {error}");
+            }
+        });
+    }
+
+    fn transfer(&self, to: NodeId) {
+        let group = self.group.clone();
+        // Whether it was taken is told by the standing.
+        tokio::spawn(async move { drop(group.transfer_leader(to).await) });
+    }
+
+    fn change_membership(&mut self, step: GroupStep) {
+        if let GroupStep::Learn(process, address) = &step {
+            self.group.learn(*process, address);
+        }
+        let done = super::events::regrouped(&step, |node| self.name(node));
+        self.regrouping = Some(tokio::spawn(change_membership(self.group.clone(), step, done)));
+    }
+
+    fn order(&mut self, number: u64, order: DataOrder) {
+        if matches!(order, DataOrder::Settings(_)) {
+            self.settings_order = number;
+        }
+        let address = match &order {
+            DataOrder::Follow { primary, .. } => self.node.topology().members.get(&primary.node),
+            _ => None,
+        };
+        let address = address.and_then(|member| host_and_port(&member.announcement.clients));
+        let deployment = self.group.cluster().unwrap_or_default();
+        self.orders.give(OrderTask { number, order, deployment, address });
+    }
+
+    /// Closes the gate after the lease has expired, so that commands on data and their replies wait for the next lease.
+    fn expire_lease(&self) {
+        // First, as in `fence`.
+        self.context.server.situation.set(Situation::GATED, true);
+        self.ha().gate.lapse();
+        self.refresh_gate();
+    }
+
+    /// Stops serving commands on data, and voids all replies that have not been released.
+    fn fence(&self) {
+        // First: a batch that begins after the fence is to see that it has to look more closely.
+        self.context.server.situation.set(Situation::GATED, true);
+        self.ha().gate.fence();
+        self.context.server.log.void();
+        self.refresh_gate();
+    }
+
+    /// Sets `GATED` unless the gate is fully open, and wakes all clients so that waiting ones check again.
+    fn refresh_gate(&self) {
+        self.context.server.situation.set(Situation::GATED, !self.ha().gate.is_open());
+        self.context.server.wake_clients();
+    }
+
+    /// Starts drain `number` on another thread, which reports to `DataPlaneEvents` if it succeeds. Otherwise the node gives
+    /// the handover up when its time is over.
+    fn drain(&self, number: u64) {
+        let (context, data_events) = (Arc::clone(&self.context), Arc::clone(&self.data_events));
+        let limit = std::time::Duration::from_micros(self.timing.handover.0);
+        self.context.server.in_background("handover", move || {
+            match context.server.drain(context.server.keyspace.all_partitions(), Some(limit)) {
+                Ok(()) => data_events.drained(number),
+                Err(error) => tracing::warn!("This node does not hand over: {error}"),
+            }
+        });
+    }
+}
+
+/// Performs one step of a Raft membership change. `done` describes the change for the log.
+async fn change_membership(group: HaRaftGroup, step: GroupStep, done: String) {
+    let outcome = match &step {
+        GroupStep::End => group.end_change().await,
+        GroupStep::Learn(process, address) => group.add_learner(process.node, address).await,
+        GroupStep::Vote(voters) => group.change_voters(voters.clone()).await,
+        GroupStep::Remove(node) => group.remove(*node).await,
+    };
+    match outcome {
+        Ok(()) => tracing::info!("{done}"),
+        // The controller wants it again if it is still needed.
+        Err(GroupError::Busy | GroupError::NotLeader(_)) => {}
+        Err(error) => tracing::warn!("Not yet, and tried again: {done} ({error})"),
+    }
+}
+
+fn answer(done: Done, outcome: Result<(), String>) {
+    // Whoever asked may have given up waiting.
+    let _ = done.send(outcome);
+}
+
+async fn stopped(stop: &mut tokio::sync::watch::Receiver<bool>) {
+    // The sender lives as long as the server.
+    let _ = stop.wait_for(|stop| *stop).await;
+}

@@ -1,0 +1,151 @@
+//! Log messages for the events of a deployment.
+
+use redoubt_config::HaValues;
+use redoubt_ha::NodeId;
+use redoubt_ha::bootstrap::BootstrapDecision;
+use redoubt_ha::event::{FailoverBlocker, FailoverCause, FenceReason, HaEvent};
+use redoubt_ha::group::GroupStep;
+use redoubt_ha::topology::Topology;
+use redoubt_node::{Founders, View};
+
+/// Logs an event. `view` is the deployment just before it.
+pub(super) fn tell(event: &HaEvent, view: &View) {
+    let name = |node| name(&view.topology, node);
+    match event {
+        HaEvent::TookOffice => tracing::info!("This node decides for the deployment"),
+        HaEvent::FailingOver { to, cause, .. } => {
+            let to = name(to.node);
+            match reason(*cause) {
+                None if *cause == FailoverCause::Planned => tracing::info!("Planned handover to {to}"),
+                None => tracing::info!("{to} is the first primary"),
+                Some(why) => tracing::warn!("Failover to {to}: the primary {why}"),
+            }
+        }
+        HaEvent::NoCandidate { why: FailoverBlocker::ForMember(node), .. } => {
+            tracing::warn!(
+                "No primary: waiting for {}, which may have acknowledged writes that the others lack",
+                name(*node)
+            );
+        }
+        HaEvent::NoCandidate { why: FailoverBlocker::ForCandidate, .. } => {
+            tracing::warn!("No primary: the nodes in sync have replica-priority 0, hang, or load their data");
+        }
+        HaEvent::NoCandidate { why: FailoverBlocker::ForFounders, .. } => {
+            tracing::info!("No primary yet: waiting for all nodes of the deployment to be ready");
+        }
+        HaEvent::PossibleLoss { from, .. } => tracing::error!(
+            "All nodes with the newest data have restarted: going on from {from}, the best copy there is. Acknowledged \
+             writes after it that were on no disk are lost"
+        ),
+        HaEvent::Leading { epoch } => tracing::info!("This node is the primary of epoch {epoch}"),
+        HaEvent::Following { primary, epoch } => {
+            tracing::info!("This node follows {} in epoch {epoch}", name(primary.node));
+        }
+        HaEvent::Fenced(FenceReason::LeaseLost) => {
+            tracing::warn!("Refusing writes: {}", unreachable(view));
+        }
+        HaEvent::Fenced(FenceReason::Deposed) => {
+            tracing::warn!("Refusing writes: another node is the primary now")
+        }
+        HaEvent::Fenced(FenceReason::HandedOver) => {
+            tracing::info!("This node has handed over and takes no more writes")
+        }
+        HaEvent::HandoverFailed => tracing::warn!("The handover was given up: this node goes on as primary"),
+    }
+}
+
+/// Logs that a majority cannot be reached any more, or can be again.
+pub(super) fn log_majority(before: &View, is_lost: bool) {
+    match is_lost {
+        true => tracing::warn!(
+            "No majority: {}. Nothing can be agreed on until they are back",
+            unreachable(before)
+        ),
+        false => tracing::info!("A majority of the nodes can be reached again"),
+    }
+}
+
+/// Describes a completed membership change.
+pub(super) fn regrouped(step: &GroupStep, name: impl Fn(NodeId) -> String) -> String {
+    match step {
+        GroupStep::End => "The last change of who votes is complete".into(),
+        GroupStep::Learn(process, _) => {
+            format!("{} is in the deployment, without a vote yet", name(process.node))
+        }
+        GroupStep::Vote(voters) => {
+            let names: Vec<String> = voters.iter().map(|node| name(*node)).collect();
+            format!("These nodes vote: {}", names.join(", "))
+        }
+        GroupStep::Remove(node) => format!("{} is not in the deployment any more", name(*node)),
+    }
+}
+
+/// A node as people know it: by its address.
+pub(super) fn name(topology: &Topology, node: NodeId) -> String {
+    let member = topology.members.get(&node);
+    member.map_or_else(|| format!("node {:016x}", node.0), |member| member.announcement.clients.clone())
+}
+
+fn unreachable(view: &View) -> String {
+    let (now, all) = (redoubt_consensus::now(), view.topology.members.len());
+    match view.topology.members.keys().filter(|node| view.is_down(**node, now)).count() {
+        0 => "too few of the other nodes answer in time".into(),
+        count => format!("{count} of {all} nodes unreachable"),
+    }
+}
+
+/// Describes the fault of the old primary that caused a failover; `None` if there was no fault.
+fn reason(cause: FailoverCause) -> Option<String> {
+    Some(match cause {
+        FailoverCause::First | FailoverCause::Planned => return None,
+        FailoverCause::Silent(span) => format!("was silent for {span}"),
+        FailoverCause::Restarted => "has restarted".into(),
+        FailoverCause::Forgotten => "is no longer a member".into(),
+        FailoverCause::Stalled(span) => format!("has not served its clients for {span}"),
+        FailoverCause::Blocked(span) => format!("has reached no replica for {span}"),
+        FailoverCause::AllRestarted => "and all nodes in sync have restarted".into(),
+        FailoverCause::Unwritable => "cannot write to its disk".into(),
+    })
+}
+
+/// Logs the progress of bootstrapping a deployment.
+pub(super) fn log_bootstrap(decision: &BootstrapDecision, values: &HaValues, founders: Founders) {
+    match decision {
+        BootstrapDecision::Wait(heard) if let Founders::Counted(count) = founders => {
+            tracing::info!("Waiting for the nodes of the deployment: {heard} of {count} are here");
+        }
+        BootstrapDecision::Wait(heard) => tracing::info!("{}", waiting(*heard, values)),
+        BootstrapDecision::Join(_) => tracing::info!("Joining the deployment that is there already"),
+        BootstrapDecision::Initialise(_) => {}
+    }
+}
+
+fn waiting(heard: usize, values: &HaValues) -> String {
+    let named = values.peers.iter().filter(|peer| !values.joining.contains(peer)).count();
+    let expect = values.bootstrap_expect;
+    let text = format!("Waiting for the nodes of the deployment: {heard} of {expect} are here");
+    // One name may stand for many nodes, several hardly do.
+    if named > 1 && heard >= named && heard < expect {
+        return format!("{text}. If there are no more, set 'ha-bootstrap-expect {heard}' on all of them");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use redoubt_config::Config;
+
+    #[test]
+    fn two_nodes_that_wait_for_a_third_are_told_what_to_set() {
+        let text = |peers: &str, heard| {
+            let config = Config::new().with("ha-peers", peers).expect("a good setting");
+            super::waiting(heard, &config.values().ha)
+        };
+        assert!(
+            text("a:1,b:1", 2).ends_with("If there are no more, set 'ha-bootstrap-expect 2' on all of them")
+        );
+        for (peers, heard) in [("a:1,b:1", 1), ("a:1,b:1,c:1", 2), ("redoubt-nodes:1", 2)] {
+            assert!(text(peers, heard).ends_with("of 3 are here"), "{peers}");
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Built-in failover. `redoubt_ha` decides, and this crate adds the clocks, sockets, files and threads.
+//!
+//! - `driver`: one task on the control thread that tells the node (`redoubt_ha::node`) of Raft's entries, messages, acknowledgements
+//!   and time, and carries out what the node decides.
+//! - `commit`: the commit offset, which the threads that read acknowledgements advance.
+//! - `data`: a thread that becomes primary or replica when the driver says so, because that may block.
+//! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
+//! - `seeking` finds the other nodes, `settings` applies the settings that they have agreed on.
+//! - `measures` follows the times of disks and links, and `outage` names the cause of a time without a primary.
+//! - `orchestration`: a node whose orchestrator says how many nodes there are to be.
+//! - `agreed_settings` and `users` commit changes for clients, and `key_use` keeps the replicas ready to evict.
+
+mod address;
+pub mod agreed_settings;
+mod commit;
+mod data;
+mod default_persistence;
+mod driver;
+mod encryption;
+mod events;
+mod founding;
+mod key;
+pub mod key_use;
+mod logins;
+mod manual_cluster;
+mod measures;
+mod node_ports;
+mod orchestration;
+mod outage;
+mod own_address;
+mod password;
+mod peers;
+mod publish_view;
+mod published;
+mod seeking;
+mod settings;
+mod start;
+pub mod users;
+mod watchdog;
+
+pub use default_persistence::choose_persistence;
+pub use key::hex;
+pub use node_ports::PORT_QUESTION;
+pub use orchestration::{FailoverHost, NodeWorkload, Orchestrator, WorkloadFollower};
+pub use peers::new_name;
+pub use settings::FOLLOW;
+pub use start::{ReadyNode, know_oneself, start};
+
+use redoubt_node::Ha;
+use redoubt_replicator::Replicated;
+use std::sync::Arc;
+
+/// The parts of a node that failover works with.
+pub struct FailoverContext {
+    /// The data with their files and replication.
+    server: Arc<Replicated>,
+    ha: Ha,
+    users: users::AgreedUsers,
+}
+
+impl FailoverContext {
+    /// Creates the context of a node that has not started.
+    pub fn new(server: Arc<Replicated>, ha: Ha) -> Arc<FailoverContext> {
+        Arc::new(FailoverContext { server, ha, users: users::AgreedUsers::default() })
+    }
+}

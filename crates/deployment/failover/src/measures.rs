@@ -1,0 +1,94 @@
+//! Follows the measured times of disks, links and lookups: gives decisions the time that they need, and explains a long
+//! time without a primary.
+
+use super::driver::HaDriver;
+use super::outage::{OutageCause, OutageFacts};
+use redoubt_ha::topology::Shard;
+use redoubt_ha::{Time, TimeSpan};
+use redoubt_node::NodeMeasures;
+use redoubt_node::{Founders, Route, View};
+use std::mem::discriminant;
+
+/// Time without a primary after which the node names the cause.
+const EXPLAIN_AFTER: TimeSpan = TimeSpan::millis(5000);
+
+fn has_primary(view: &View, now: Time) -> bool {
+    match view.route() {
+        _ if view.shard().is_none() => !view.is_cut_off && !view.topology.shards.is_empty(),
+        Route::Local => true,
+        Route::To(primary) => !view.is_down(primary.node, now),
+        Route::Wait | Route::Down(_) => false,
+    }
+}
+
+impl HaDriver {
+    pub(super) fn follow_measures(&mut self) {
+        self.node.set_latency(self.group.latency());
+        self.timing.clone_from(self.node.timing());
+        let lookup = self.group.addresses().lookups().slowest();
+        let mut measures = NodeMeasures {
+            sync: self.group.sync_time(),
+            lookup: lookup.as_ref().map(|(_, took)| *took).unwrap_or_default(),
+            round_trips: self.group.round_trips(),
+            outage: None,
+            awaited: None,
+        };
+        let (view, now) = (self.ha().view(), redoubt_consensus::now());
+        // A shard without any running node gets the plain error of Redis.
+        let recovers =
+            |shard: &&Shard| !view.is_cut_off && shard.replicas.iter().any(|node| !view.is_down(*node, now));
+        let awaited = self.missing_members(view.topology.shards.values().filter(recovers), now);
+        measures.awaited = (!awaited.is_empty())
+            .then(|| OutageCause::Awaited(awaited).to_string().replace(char::is_control, " "));
+        let outage = self.outage.take().unwrap_or((now, Vec::new()));
+        if !has_primary(&view, now) {
+            let (since, mut logged) = outage;
+            if now.since(since) >= EXPLAIN_AFTER {
+                let cause = OutageFacts { lookup, ..self.outage_facts(&view, &measures, now) }.cause();
+                let text = cause.to_string().replace(char::is_control, " ");
+                if !logged.contains(&discriminant(&cause)) {
+                    logged.push(discriminant(&cause));
+                    tracing::warn!("No primary for {} s: {text}", now.since(since).0 / 1_000_000);
+                }
+                measures.outage = Some(text);
+            }
+            self.outage = Some((since, logged));
+        }
+        *self.ha().measures.lock() = measures;
+    }
+
+    fn missing_members<'s>(&self, shards: impl IntoIterator<Item = &'s Shard>, now: Time) -> Vec<String> {
+        shards
+            .into_iter()
+            .flat_map(|shard| self.node.missing_members(now, shard))
+            .map(|node| self.name(node))
+            .collect()
+    }
+
+    fn outage_facts(&self, view: &View, measures: &NodeMeasures, now: Time) -> OutageFacts {
+        let voters = &view.standing.voters;
+        let founders = match *self.ha().founders.lock() {
+            Founders::Counted(count) => count,
+            Founders::Configured | Founders::Unknown => self.context.server.values().ha.bootstrap_expect,
+        };
+        let hears_enough = match voters.len() {
+            0 => measures.round_trips.len() + 1 >= founders && self.group.failed_links().is_empty(),
+            count => voters.iter().filter(|node| !view.is_down(**node, now)).count() > count / 2,
+        };
+        let farthest = measures.round_trips.iter().max_by_key(|(_, trip)| **trip);
+        let outdated =
+            self.group.outdated_peers().into_iter().chain(self.group.is_outdated().then_some(view.me.node));
+        OutageFacts {
+            node_timeout: self.timing.node_timeout.into(),
+            outdated: outdated.filter(|_| view.is_cut_off).map(|node| self.name(node)).collect(),
+            lacks_space: self.group.lacks_space(),
+            hears_enough,
+            is_new: view.topology.shards.is_empty(),
+            round_trip: farthest.map(|(node, trip)| (self.name(*node), *trip)),
+            sync: self.group.latency().sync.into(),
+            lookup: None,
+            failures: self.group.failed_links().into_iter().chain(self.search.failed_lookups()).collect(),
+            awaited: self.missing_members(view.shard(), now),
+        }
+    }
+}

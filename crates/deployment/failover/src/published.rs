@@ -1,0 +1,97 @@
+//! The last published state of a node, and the changes since.
+
+use super::events::name;
+use redoubt_clock::unix_ms;
+use redoubt_ha::event::FailoverCause;
+use redoubt_ha::topology::Topology;
+use redoubt_ha::{NodeId, Process, Time};
+use redoubt_node::view::{Failover, Role};
+
+/// The role that the failover driver last published in its `View`, and when, with facts that the node's state machine
+/// does not keep, such as past failovers.
+#[derive(Debug)]
+pub(super) struct LastPublished {
+    pub(super) role: Role,
+    /// Time of the last publication.
+    pub(super) at: Option<Time>,
+    /// True if something other than the role may need to be published again.
+    pub(super) may_differ: bool,
+    pub(super) failover: Option<Failover>,
+    pub(super) failovers: u64,
+    /// Number of failovers that no command had asked for.
+    pub(super) unplanned: u64,
+    /// The log says that a majority is lost, and not yet that it is back.
+    pub(super) lost_majority: bool,
+    /// The log has been read up to where this process came to the deployment: what is before is history.
+    pub(super) is_there: bool,
+}
+
+impl Default for LastPublished {
+    fn default() -> LastPublished {
+        LastPublished {
+            role: Role::Nobody,
+            at: None,
+            may_differ: true,
+            failover: None,
+            failovers: 0,
+            unplanned: 0,
+            lost_majority: false,
+            is_there: false,
+        }
+    }
+}
+
+impl LastPublished {
+    pub(super) fn may_differ(&mut self) {
+        self.may_differ = true;
+    }
+
+    /// Notes a change of primary that this process saw, for INFO and the log.
+    pub(super) fn note_change(&mut self, me: Process, before: &Topology, after: &Topology) {
+        self.may_differ = true;
+        self.is_there |= after.is_current(me);
+        if !self.is_there {
+            return;
+        }
+        for (id, shard) in &after.shards {
+            let old = before.shards.get(id);
+            if old.is_some_and(|old| old.epoch == shard.epoch) {
+                continue;
+            }
+            let (from, to) = (old.map(|old| old.primary.node), shard.primary.node);
+            tracing::info!("{} is the primary of epoch {}: {}", name(after, to), shard.epoch, shard.cause);
+            if old.is_some() {
+                self.failovers += 1;
+                self.unplanned += u64::from(shard.cause != FailoverCause::Planned);
+                self.failover =
+                    Some(Failover { at_ms: unix_ms(), from, to, cause: shard.cause, took_ms: None });
+            }
+        }
+    }
+
+    /// Records and logs the duration of the failover that promoted this node, once it serves.
+    pub(super) fn note_recovery(&mut self, me: NodeId, role: Role) {
+        let Some(failover) = &mut self.failover else { return };
+        if failover.took_ms.is_none()
+            && failover.to == me
+            && matches!(role, Role::Primary { serving: true, .. })
+        {
+            let took = u64::try_from(unix_ms() - failover.at_ms).unwrap_or(0) + silence_ms(failover.cause);
+            failover.took_ms = Some(took);
+            tracing::info!(
+                "Failover complete: this node serves, {took} ms after the last sign of the old primary"
+            );
+        }
+    }
+}
+
+/// Returns how long the old primary was silent before the failover was decided, milliseconds.
+fn silence_ms(cause: FailoverCause) -> u64 {
+    match cause {
+        FailoverCause::Silent(span) | FailoverCause::Stalled(span) | FailoverCause::Blocked(span) => {
+            span.0 / 1000
+        }
+        FailoverCause::First | FailoverCause::Restarted | FailoverCause::Forgotten => 0,
+        FailoverCause::Planned | FailoverCause::AllRestarted | FailoverCause::Unwritable => 0,
+    }
+}

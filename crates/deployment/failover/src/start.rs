@@ -1,0 +1,287 @@
+//! Starting a node: its file, its sockets, where it says it is.
+
+use super::address::is_own;
+use super::driver::{HaDriver, NodeResources, PreviousNode, ResetReason};
+use super::encryption::NodeEncryption;
+use super::own_address::announcement;
+use super::password::passwords;
+use super::peers::RAFT_PORT_OFFSET;
+use crate::FailoverContext;
+use redoubt_config::Values;
+use redoubt_consensus::{self, Inbox, Secret, Settings};
+use redoubt_engine::core::vital::VitalThread;
+use redoubt_ha::topology::Topology;
+use redoubt_node::{Request, Route, View};
+use redoubt_os::listen::open_tcp;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tokio::sync::mpsc;
+
+/// Attempts to listen again, and the time between them: sockets take a moment to close.
+const ATTEMPTS: usize = 100;
+const ATTEMPT: std::time::Duration = std::time::Duration::from_millis(50);
+
+/// The failover driver and its channels, set up but not yet running.
+pub struct ReadyNode {
+    context: Arc<FailoverContext>,
+    driver: HaDriver,
+    inbox: Inbox<Topology>,
+    requests: mpsc::UnboundedReceiver<Request>,
+}
+
+impl ReadyNode {
+    /// Runs the failover driver until the server stops. Starts it again with a reset Raft state when the node is forgotten,
+    /// joins another deployment, or goes on without a majority. Fails the server if that is not possible.
+    pub async fn run(self) {
+        let ReadyNode { context, mut driver, mut inbox, mut requests } = self;
+        let _vital = VitalThread::new(&context.server, "the node of the deployment");
+        while let Some((former, departure)) = driver.run(inbox, &mut requests).await {
+            match begin_anew(&context, former, &departure).await {
+                Ok(begun) => (driver, inbox) = begun,
+                Err(error) => {
+                    return context.server.fail(&format!("the node cannot begin anew: {error}"));
+                }
+            }
+        }
+    }
+}
+
+/// Longest time for which clients of a node wait until it knows itself: who looks for what is wrong must get an answer.
+const UNKNOWN_MAX: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Waits, for a limited time, until this node appears in its own view. A node without peers also waits until it has a
+/// primary, because `redis-cli --cluster create` inspects nodes as soon as they answer a PING.
+pub async fn know_oneself(context: &FailoverContext) {
+    let ha = &context.ha;
+    let values = context.server.values();
+    let is_alone = values.ha.peers.is_empty();
+    let is_led = |view: &View| matches!(view.route(), Route::Local | Route::To(_));
+    let knows = |view: &Arc<View>| view.own.is_some() && (!is_alone || is_led(view));
+    let (mut views, mut stop) = (ha.watch(), context.server.stop.subscribe());
+    tokio::select! {
+        _ = views.wait_for(knows) => {}
+        _ = stop.wait_for(|stop| *stop) => {}
+        () = tokio::time::sleep(UNKNOWN_MAX) => {}
+    }
+}
+
+async fn begin_anew(
+    context: &Arc<FailoverContext>,
+    former: PreviousNode,
+    departure: &ResetReason,
+) -> Result<(HaDriver, Inbox<Topology>), String> {
+    let dir = context.server.values().dir.clone();
+    // Where people make the cluster, who is forgotten is by itself again, without what it had copied, and whoever joins brings nothing.
+    let is_by_hand = context.server.values().ha.cluster.is_by_hand();
+    match departure {
+        ResetReason::Forgotten { .. } => {
+            let next = if is_by_hand { "it begins anew, by itself" } else { "it joins again, as another" };
+            tracing::warn!("The deployment has forgotten this node: {next}");
+            redoubt_consensus::discard(&dir).map_err(|error| error.to_string())?;
+        }
+        ResetReason::Invited(invitation) => {
+            tracing::info!("This node joins the deployment of {}", invitation.peers.join(", "));
+            let left = super::peers::invitation_notes(invitation)
+                .and_then(|notes| redoubt_consensus::leave_for(&dir, invitation.cluster, notes));
+            left.map_err(|error| error.to_string())?;
+        }
+        ResetReason::Refounds(cluster, left) => {
+            tracing::warn!("A majority is given up. Nodes that go on as a new deployment: {}", left.len());
+            let begun =
+                redoubt_consensus::refound(&dir, *cluster, |facts: &mut Topology| facts.keep_only(left));
+            begun.map_err(|error| error.to_string())?;
+        }
+    }
+    let begins_empty = match departure {
+        ResetReason::Forgotten { was_replica } => *was_replica,
+        ResetReason::Invited(invitation) => !invitation.keeps_data,
+        ResetReason::Refounds(..) => false,
+    };
+    if is_by_hand && begins_empty {
+        former.settled().await;
+        let context = Arc::clone(context);
+        let emptied = Arc::clone(&context.server)
+            .in_background("begin-empty", move || context.server.replication.begin_empty(&context.server))
+            .await;
+        emptied.map_err(|error| error.to_string())?;
+    }
+    let mut attempts = 0;
+    let (opened, inbox) = loop {
+        match open(context).await {
+            Ok(open) => break open,
+            Err(error) if attempts == ATTEMPTS => return Err(error),
+            Err(_) => attempts += 1,
+        }
+        tokio::time::sleep(ATTEMPT).await;
+    };
+    if !is_by_hand && !matches!(departure, ResetReason::Refounds(..)) {
+        super::peers::only_join(&opened.group).await.map_err(|error| error.to_string())?;
+    }
+    Ok((HaDriver::new(opened, Some(former)).await, inbox))
+}
+
+/// Opens what a node needs. Its tasks run on the current runtime.
+///
+/// # Errors
+/// A text for the operator.
+pub async fn start(context: &Arc<FailoverContext>) -> Result<ReadyNode, String> {
+    let ha = &context.ha;
+    check(&context.server.values())?;
+    let followed =
+        context.server.config.read().get(&["replicaof"]).into_iter().next().map(|(_, value)| value);
+    if let Some(primary) = followed.filter(|primary| !primary.is_empty()) {
+        tracing::warn!(
+            "replicaof {primary} is ignored: with ha-enabled the deployment decides who follows whom"
+        );
+    }
+    ha.had_record.store(redoubt_consensus::has_record(&context.server.values().dir), Relaxed);
+    let (opened, inbox) = open(context).await?;
+    if let Err(why) = check_founders(&context.server.values())
+        && !opened.group.is_initialised().await.unwrap_or(true)
+    {
+        opened.group.stop().await;
+        return Err(why);
+    }
+    let driver = HaDriver::new(opened, None).await;
+    let requests = ha.pending.lock().take().expect("a server starts once");
+    Ok(ReadyNode { context: Arc::clone(context), driver, inbox, requests })
+}
+
+/// Opens the node's Raft file and sockets.
+async fn open(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<Topology>), String> {
+    let values = context.server.values();
+    let client_port = context.server.port.load(Relaxed) as u16;
+    let port = match values.ha.port {
+        0 => client_port
+            .checked_add(RAFT_PORT_OFFSET)
+            .ok_or("ha-port: the client port is too high to add 10000 to it")?,
+        port => port,
+    };
+    let listeners = open_tcp(&values, port).map_err(|error| error.to_string())?;
+    let announcement = announcement(&values, client_port, port);
+    let password = passwords(&values, context.server.acl.users().default_user(), true).swap_remove(0);
+    if password.is_empty() {
+        tracing::warn!(
+            "Without requirepass or masterauth anybody who reaches port {port} can join the deployment"
+        );
+    }
+    let settings = Settings {
+        directory: values.dir.clone(),
+        listeners,
+        address: announcement.peers.clone(),
+        secret: Secret::derive(password.as_bytes()),
+        timing: values.ha.timing.clone(),
+    };
+    let encryption = Arc::new(NodeEncryption(Arc::clone(&context.server.tls)));
+    let started = redoubt_consensus::Driver::start_encrypted(settings, encryption).await;
+    let (group, inbox) = started.map_err(|error| error.to_string())?;
+    if values.ha.is_witness {
+        group.be_witness();
+    }
+    let me = group.me();
+    tracing::info!(
+        "Clients reach this node at {}, other nodes at {}. Its id is {:016x}",
+        announcement.clients,
+        announcement.peers,
+        me.node.0
+    );
+    Ok((NodeResources { context: Arc::clone(context), group, announcement }, inbox))
+}
+
+fn check(values: &Values) -> Result<(), String> {
+    if values.client_port() == 0 {
+        return Err("ha-enabled needs a TCP port: 'port' and 'tls-port' are 0".into());
+    }
+    if values.port == 0 && !values.tls.nodes {
+        return Err("with 'port 0' nodes reach each other at 'tls-port': set 'tls-cluster yes'".into());
+    }
+    if values.ha.is_witness && (values.ha.cluster.enabled || values.ha.peers.is_empty()) {
+        return Err("ha-witness needs ha-peers, and is not for a cluster".into());
+    }
+    let (peers, expect) = (&values.ha.peers, values.ha.bootstrap_expect);
+    if peers.is_empty() && expect > 1 {
+        return Err(format!("ha-peers is empty, and ha-bootstrap-expect is {expect}: name the other nodes"));
+    }
+    Ok(())
+}
+
+/// Checks before bootstrap whether so few founders suffice that the other nodes could form a second deployment.
+fn check_founders(values: &Values) -> Result<(), String> {
+    let (peers, expect) = (&values.ha.peers, values.ha.bootstrap_expect);
+    let founders: Vec<_> = peers.iter().filter(|peer| !values.ha.joining.contains(peer)).collect();
+    // One name may stand for all nodes. A lookup is spared where its answer would change nothing.
+    let is_listed = founders.len() < 2
+        || expect * 2 > founders.len() + 1
+        || founders.iter().any(|peer| is_own(values, peer));
+    let count = founders.len() + usize::from(!is_listed);
+    if expect * 2 <= count {
+        return Err(format!(
+            "ha-bootstrap-expect is {expect}, and ha-peers names {count} nodes: fewer than a majority could begin several \
+             deployments. Expect {} at least, or name in ha-joining the nodes that are to join later",
+            count / 2 + 1
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_config::Config;
+
+    fn values(settings: &[(&str, &str)]) -> Values {
+        let mut config = Config::new();
+        for (name, value) in settings {
+            config = config.with(name, value).unwrap();
+        }
+        config.values()
+    }
+
+    #[test]
+    fn a_node_says_where_it_is() {
+        let plain = values(&[("ha-enabled", "yes"), ("bind", "127.0.0.1"), ("ha-peers", "127.0.0.1:7001")]);
+        let said = announcement(&plain, 7001, 17001);
+        assert_eq!((said.clients.as_str(), said.peers.as_str()), ("127.0.0.1:7001", "127.0.0.1:17001"));
+        let announced = values(&[
+            ("ha-peers", "127.0.0.1:7001"),
+            ("replica-announce-ip", "redis-0.example"),
+            ("ha-announce-peers", "10.0.0.1:9000"),
+            ("ha-zone", "a"),
+        ]);
+        let said = announcement(&announced, 7001, 17001);
+        assert_eq!((said.clients.as_str(), said.peers.as_str()), ("redis-0.example:7001", "10.0.0.1:9000"));
+        assert_eq!((said.zone.as_str(), said.priority), ("a", 100));
+        let of_cluster = values(&[
+            ("cluster-enabled", "yes"),
+            ("bind", "127.0.0.1"),
+            ("cluster-announce-ip", "10.0.0.1"),
+            ("cluster-announce-bus-port", "9001"),
+        ]);
+        let said = announcement(&of_cluster, 7001, 17001);
+        assert_eq!((said.clients.as_str(), said.peers.as_str()), ("10.0.0.1:7001", "10.0.0.1:9001"));
+    }
+
+    #[test]
+    fn what_makes_no_sense_does_not_start() {
+        for settings in [&[("port", "0"), ("ha-peers", "b:1")][..], &[("ha-bootstrap-expect", "3")]] {
+            assert!(check(&values(settings)).is_err(), "{settings:?}");
+        }
+        assert!(check(&values(&[("ha-bootstrap-expect", "1")])).is_ok());
+        assert!(check(&values(&[("ha-peers", "a:1,b:2")])).is_ok());
+    }
+
+    #[test]
+    fn one_of_several_nodes_begins_no_deployment_by_itself() {
+        let three = ("ha-peers", "127.0.0.1:6379,127.0.0.1:2,127.0.0.1:3");
+        let others = ("ha-peers", "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3");
+        let joining = ("ha-joining", "127.0.0.1:2 127.0.0.1:3");
+        let may = |settings: &[_], expect| {
+            let expect = ("ha-bootstrap-expect", expect);
+            check_founders(&values(&[settings, &[expect]].concat())).is_ok()
+        };
+        assert!(!may(&[three], "1") && may(&[three], "2"));
+        assert!(!may(&[others], "2") && may(&[others], "3"), "this one is the fourth");
+        assert!(may(&[three, joining], "1"), "the others never begin one");
+        assert!(may(&[("ha-peers", "redoubt.default.svc")], "1"), "nobody knows how many that are");
+    }
+}

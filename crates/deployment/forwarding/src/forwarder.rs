@@ -1,0 +1,339 @@
+//! Forwards one client's requests and brings the replies back. This file has what happens to requests that are under way,
+//! and `sending` how they get there.
+
+use super::action::ForwardAction;
+use super::queue::{ForwardQueue, ReceiveStatus};
+use super::split::SplitCall;
+use super::state::{exec_request, unblock_request};
+use super::upstream::{Upstreams, WorkerLinks};
+use super::upstream_event::UpstreamEvent;
+use crate::forwarding_state::ForwardingState;
+use crate::routing::LATE;
+use crate::{ForwardingContext, down};
+use redoubt_client::PeerError;
+use redoubt_engine::client::output::Output;
+use redoubt_engine::session::{Multi, ReplyMode, Session};
+use redoubt_resp::Reply;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
+use tokio::time::Instant;
+
+/// Bytes of requests under way beyond which no more are taken.
+const UNDER_WAY_BYTES_MAX: usize = 1024 * 1024;
+
+/// The parts of a client's connection that its forwarder works with.
+pub struct ClientSide<'c> {
+    /// The client's session, which owns the state that the other node mirrors.
+    pub session: &'c mut Session,
+    /// The client's state for placing calls.
+    pub state: &'c mut ForwardingState,
+    /// The client's replies.
+    pub output: &'c mut Output,
+}
+
+/// The next step of a connection after its forwarder has followed the deployment.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Steering {
+    /// Go on forwarding.
+    Stay,
+    /// Drop the forwarder, and run these unanswered requests on this node.
+    Home(Vec<u8>),
+    /// Close the connection, because the client has a part of a reply whose rest will not come.
+    Close,
+}
+
+/// A request that must be answered before the next one is taken.
+pub(super) enum ExclusiveRequest {
+    /// A call that the session has seen, or that was parked here.
+    Call,
+    Watch,
+    /// EXEC, which was sent together with its queue.
+    Transaction(Multi),
+    /// A call that runs shard by shard.
+    Split(Box<SplitCall>),
+}
+
+/// Forwards one client's requests to the nodes that run them, and the replies back.
+pub struct Forwarder {
+    pub(super) context: Arc<ForwardingContext>,
+    pub(super) upstreams: Upstreams,
+    pub(super) exclusive: Option<ExclusiveRequest>,
+    /// The client wants no reply to the exclusive request.
+    pub(super) is_muted: bool,
+}
+
+impl Forwarder {
+    /// Begins to forward for a client.
+    pub fn new(
+        context: &Arc<ForwardingContext>,
+        links: &Rc<WorkerLinks>,
+        session: &mut Session,
+    ) -> Box<Forwarder> {
+        let upstreams = Upstreams::new(context, links);
+        // In a cluster, other keys may still be served here.
+        if session.transaction().has_watches() && context.core.slots.is_none() {
+            session.lose_watches();
+        }
+        context.figures.clients.fetch_add(1, Relaxed);
+        context.figures.total.fetch_add(1, Relaxed);
+        Box::new(Forwarder { context: Arc::clone(context), upstreams, exclusive: None, is_muted: false })
+    }
+
+    /// True if all requests are answered.
+    #[inline]
+    pub fn is_idle(&self) -> bool {
+        self.upstreams.queue.is_idle()
+    }
+
+    /// True if so many bytes are unanswered that the connection reads no more.
+    #[inline]
+    pub fn is_backlogged(&self) -> bool {
+        self.upstreams.queue.unanswered() >= UNDER_WAY_BYTES_MAX
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "it is called `is_backlogged` now")]
+    pub fn is_choked(&self) -> bool {
+        self.is_backlogged()
+    }
+
+    /// True if the client's next request may be looked at.
+    #[inline]
+    pub fn takes_more(&self) -> bool {
+        self.exclusive.is_none() && !self.is_backlogged() && (self.is_idle() || !self.is_home())
+    }
+
+    /// True if an unanswered request may wait for a key.
+    #[inline]
+    pub fn may_block(&self) -> bool {
+        self.upstreams.queue.may_block()
+    }
+
+    /// True if the oldest request was sent and may wait for a key.
+    #[inline]
+    pub fn is_blocked(&self) -> bool {
+        self.upstreams.queue.is_blocked()
+    }
+
+    /// True if the client has got part of a reply, so that no other output may be inserted.
+    #[inline]
+    pub fn is_within_reply(&self) -> bool {
+        self.upstreams.queue.is_within_reply()
+    }
+
+    /// Returns the memory of its buffers, bytes.
+    #[inline]
+    pub fn memory(&self) -> usize {
+        self.upstreams.queue.memory() + self.upstreams.replies.capacity() + size_of::<Forwarder>()
+    }
+
+    /// Returns the time at which `steer` is due, unless something else happens.
+    #[inline]
+    pub fn wakes_at(&self) -> Option<Instant> {
+        if self.upstreams.is_settled(false) { None } else { self.upstreams.wakes_at(Instant::now()) }
+    }
+
+    /// Notes that a call has run here, so that the session's state may differ from that on the other node.
+    #[inline]
+    pub fn note_local_call(&mut self) {
+        self.upstreams.changed = true;
+    }
+
+    /// Passes CLIENT UNBLOCK on to the node where the client's call waits.
+    pub fn unblock(&mut self, with_error: bool) {
+        self.upstreams.queue.interrupt(unblock_request(with_error, self.context.core.renamed.as_ref(), 1));
+    }
+
+    /// Waits for the other node. Reads only if there is `room` for replies.
+    #[inline]
+    pub fn poll(&mut self, cx: &mut Context<'_>, room: bool) -> Poll<UpstreamEvent> {
+        self.upstreams.poll(cx, room)
+    }
+
+    /// Writes what the other node takes at once. Returns true if `steer` is due; `None` if the client must be disconnected.
+    pub fn flush(&mut self, cx: &mut Context<'_>, client: &mut ClientSide<'_>) -> Option<bool> {
+        match self.upstreams.poll_write(cx) {
+            Poll::Ready(UpstreamEvent::Lost) => self.handle(UpstreamEvent::Lost, client).then_some(true),
+            _ => Some(self.upstreams.is_moving()),
+        }
+    }
+
+    fn is_split(&self) -> bool {
+        matches!(self.exclusive, Some(ExclusiveRequest::Split(_)))
+    }
+
+    /// True if this node itself serves the pending requests.
+    fn is_home(&self) -> bool {
+        self.context.ha.gate.is_serving() && self.upstreams.is_home() && !self.is_split()
+    }
+
+    /// Connects, disconnects or fails requests as the deployment requires. `is_held_up`: the client reads no replies.
+    pub fn steer(&mut self, client: &mut ClientSide<'_>, is_held_up: bool) -> Steering {
+        loop {
+            self.upstreams.note_held_up(is_held_up);
+            if self.upstreams.is_settled(self.is_home()) {
+                return Steering::Stay;
+            }
+            let now = Instant::now();
+            match self.upstreams.next_action(self.context.ha.gate.is_serving(), self.is_split(), now) {
+                ForwardAction::Keep => {
+                    self.upstreams.adjust(client.session);
+                    if !self.upstreams.is_moving() {
+                        return Steering::Stay;
+                    }
+                }
+                ForwardAction::Disconnect if self.leave(client) => {}
+                ForwardAction::Disconnect => return Steering::Close,
+                ForwardAction::Connect(endpoint) => self.upstreams.connect(endpoint, now, client.session),
+                ForwardAction::Fail(why) => self.fail(why, client),
+                ForwardAction::ExecuteLocally => return Steering::Home(self.take_back(client)),
+            }
+        }
+    }
+
+    /// Handles an event of `poll`. False if the client must be disconnected.
+    pub fn handle(&mut self, event: UpstreamEvent, client: &mut ClientSide<'_>) -> bool {
+        match event {
+            UpstreamEvent::Wrote => {}
+            UpstreamEvent::Connected => self.upstreams.greet(client.session),
+            UpstreamEvent::Read => return self.take_replies(client),
+            UpstreamEvent::Lost | UpstreamEvent::Refused => {
+                self.upstreams.rest(Instant::now());
+                if matches!(event, UpstreamEvent::Refused) {
+                    self.upstreams.note_refused_login();
+                }
+                return self.leave(client);
+            }
+        }
+        true
+    }
+
+    /// Returns the queue and the output for its replies: the client's, or the buffer of the split call in progress.
+    fn answering<'r>(&'r mut self, client: &'r mut Output) -> (&'r mut ForwardQueue, &'r mut Output) {
+        match &mut self.exclusive {
+            Some(ExclusiveRequest::Split(split)) => (&mut self.upstreams.queue, &mut split.replies),
+            _ => (&mut self.upstreams.queue, client),
+        }
+    }
+
+    fn take_replies(&mut self, client: &mut ClientSide<'_>) -> bool {
+        let mut replies = std::mem::take(&mut self.upstreams.replies);
+        let (queue, output) = self.answering(client.output);
+        let before = output.pending();
+        let received = queue.received(&mut replies, output);
+        if output.pending() != before {
+            self.upstreams.note_progress();
+        }
+        self.upstreams.replies = replies;
+        match received {
+            ReceiveStatus::Fine if self.is_idle() => {
+                self.end_exclusive(self.upstreams.queue.has_succeeded(), client)
+            }
+            ReceiveStatus::Fine => {}
+            ReceiveStatus::NotPrimary => {
+                self.upstreams.note_refusal(Instant::now());
+                self.upstreams.rest(Instant::now());
+                self.upstreams.queue.refused();
+                self.hang_up(client);
+            }
+            ReceiveStatus::Refused(why) => {
+                tracing::debug!("the primary takes no forwarded calls: {why}");
+                let is_login = matches!(PeerError::from_reply(why.as_bytes()), PeerError::Login(_));
+                return self
+                    .handle(if is_login { UpstreamEvent::Refused } else { UpstreamEvent::Lost }, client);
+            }
+            ReceiveStatus::Broken => return self.leave(client),
+        }
+        true
+    }
+
+    /// Answers all requests with errors, as if the other node were lost. False if the client must be disconnected.
+    pub fn give_up(&mut self, client: &mut ClientSide<'_>) -> bool {
+        let goes_on = self.leave(client);
+        if goes_on && !self.is_idle() {
+            self.fail(LATE, client);
+        }
+        goes_on
+    }
+
+    /// Answers all that waits with an error.
+    fn fail(&mut self, why: &str, client: &mut ClientSide<'_>) {
+        let text = self.context.ha.explain(down(why)).to_string();
+        self.context.figures.failed.fetch_add(1, Relaxed);
+        let (queue, output) = self.answering(client.output);
+        queue.fail(&text, output);
+        self.end_exclusive(false, client);
+    }
+
+    /// Closes the connection to the other node, and answers requests whose outcome is unknown with an error. False if the
+    /// client's connection must end too.
+    fn leave(&mut self, client: &mut ClientSide<'_>) -> bool {
+        let (queue, output) = self.answering(client.output);
+        let Some(unknown) = queue.lost(output) else { return false };
+        self.context.figures.unknown.fetch_add(unknown as u64, Relaxed);
+        self.hang_up(client);
+        true
+    }
+
+    /// Closes the connection with its watches, and aborts a pending transaction that relied on them.
+    fn hang_up(&mut self, client: &mut ClientSide<'_>) {
+        self.upstreams.hang_up();
+        let watched = client.session.transaction().has_remote_watches();
+        client.session.lose_watches();
+        if watched && matches!(self.exclusive, Some(ExclusiveRequest::Transaction(_))) && !self.is_idle() {
+            self.upstreams.queue.take_back(client.output);
+            self.reply(client).into_iter().for_each(|mut reply| reply.null_array());
+        }
+        if self.is_idle() {
+            self.end_exclusive(false, client);
+        }
+    }
+
+    /// Returns the writer of the reply to the exclusive request, unless the client wants none.
+    pub(super) fn reply<'c>(&self, client: &'c mut ClientSide<'_>) -> Option<Reply<'c>> {
+        (!self.is_muted).then(|| Reply::new(&mut client.output.buffer, client.session.resp3()))
+    }
+
+    /// Returns the unanswered requests, and gives the session back the state that it had before them.
+    fn take_back(&mut self, client: &mut ClientSide<'_>) -> Vec<u8> {
+        let mut requests = self.upstreams.queue.take_back(client.output);
+        if let Some(exclusive) = self.exclusive.take().filter(|_| !requests.is_empty()) {
+            if let ExclusiveRequest::Transaction(multi) = exclusive {
+                client.session.put_multi(multi);
+                requests = exec_request(self.context.core.renamed.as_ref());
+            }
+            if self.is_muted && !client.session.mutes() {
+                *client.session.reply_mode() = ReplyMode::SkipNext;
+            }
+        }
+        client.session.lose_watches();
+        requests
+    }
+
+    /// Completes the exclusive request after its reply, if there is one. `succeeded`: it was a transaction that ran.
+    fn end_exclusive(&mut self, succeeded: bool, client: &mut ClientSide<'_>) {
+        match self.exclusive.take() {
+            None => return,
+            Some(ExclusiveRequest::Split(split)) => return self.send_parts(split, client),
+            Some(ExclusiveRequest::Call) => {}
+            Some(ExclusiveRequest::Watch) => self.upstreams.note_watch(),
+            Some(ExclusiveRequest::Transaction(multi)) => {
+                self.upstreams.note_transaction(multi.selects(usize::MAX).is_some());
+                client.session.unwatch_all();
+                if let Some(db) = multi.selects(self.context.core.keyspace.databases()).filter(|_| succeeded)
+                {
+                    client.session.select(db);
+                }
+            }
+        }
+        client.session.tracking_mut().note_answer(&self.context.core);
+    }
+}
+
+impl Drop for Forwarder {
+    fn drop(&mut self) {
+        self.context.figures.clients.fetch_sub(1, Relaxed);
+    }
+}

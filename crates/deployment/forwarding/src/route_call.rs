@@ -1,0 +1,173 @@
+//! Collects the facts for `routing`, and carries out its decision for a call that the session admits.
+
+use super::forwarding_state::{ForwardingState, routing_of};
+use super::routing::{CallTraits, ClientTraits, LATE, Placement, place, place_in_cluster};
+use super::{ForwardingContext, slot_route};
+use redoubt_commands::CommandError;
+use redoubt_commands::needs::Needs;
+use redoubt_commands::operation::EngineOp;
+use redoubt_commands::spec::Run;
+use redoubt_commands::table::Command;
+use redoubt_config::{Values, join_host_port};
+use redoubt_engine::admission::errors::{NOT_PRIMARY, READ_ONLY};
+use redoubt_engine::client::flag;
+use redoubt_engine::commit::stages::{CallStage, reach};
+use redoubt_engine::session::{Admission, Multi, Session};
+use redoubt_node::{Route, View};
+use std::cell::OnceCell;
+
+/// Milliseconds after which a waiting command looks again whether there is a primary.
+const LOOK_AGAIN_MS: i64 = 20;
+
+/// Places the calls of one client in one view of the deployment. Admission and the forwarder both ask it.
+pub(crate) struct CallRouter<'p> {
+    context: &'p ForwardingContext,
+    view: &'p View,
+    state: &'p ForwardingState,
+    values: &'p Values,
+    /// The route of calls without a slot.
+    route: OnceCell<Route>,
+}
+
+impl<'p> CallRouter<'p> {
+    pub(crate) fn new(
+        context: &'p ForwardingContext,
+        view: &'p View,
+        state: &'p ForwardingState,
+        values: &'p Values,
+    ) -> Self {
+        CallRouter { context, view, state, values, route: OnceCell::new() }
+    }
+
+    /// Returns where a call runs. `slot`: that of its keys, in a cluster.
+    ///
+    /// # Errors
+    /// When it can run nowhere.
+    pub(crate) fn place(
+        &self,
+        session: &Session,
+        command: &Command,
+        slot: Option<u16>,
+    ) -> Result<Placement, CommandError> {
+        let CallRouter { context, view, state, values, .. } = *self;
+        // The forwarding node sends everything behind a refused request again.
+        if state.is_forwarded && session.is_cut_off() {
+            return Ok(Placement::SendBack { may_serve: false });
+        }
+        let (call, client) = (traits_of_call(session, command, slot), self.traits_of_client(session));
+        let routing = routing_of(session.client(), values);
+        let Some(slot) = slot else {
+            // A primary that got a published message from its replica would send it to all nodes again.
+            if session.subscriber().is_restricted() || state.tells_messages {
+                return Ok(Placement::Here);
+            }
+            return Ok(place(call, client, self.route.get_or_init(|| view.route()), routing));
+        };
+        if let Some(placement) = slot_route::place_while_moving(context, state, session, slot)? {
+            return Ok(placement);
+        }
+        let route = slot_route::slot_route(context, state, session, (command, call), (view, slot), values)?;
+        Ok(place_in_cluster(call, client, route, routing))
+    }
+
+    fn traits_of_client(&self, session: &Session) -> ClientTraits {
+        ClientTraits {
+            is_forwarded: self.state.is_forwarded,
+            reads_replicas: self.state.reads_here && !self.values.ha.is_witness,
+            tracks: session.client().has(flag::TRACKING),
+            knows_redirect: session.client().has(flag::CAPA_REDIRECT),
+        }
+    }
+}
+
+fn traits_of_call(session: &Session, command: &Command, slot: Option<u16>) -> CallTraits {
+    let (is_exec, transaction) =
+        (matches!(command.spec.run, Run::Engine(EngineOp::Exec)), session.transaction());
+    let is_doomed = session.multi().is_some_and(Multi::is_doomed);
+    let watches_there = is_exec && session.multi().is_some() && transaction.has_remote_watches();
+    CallTraits {
+        needs: session.needs(command) | if watches_there { Needs::PRIMARY } else { Needs::empty() },
+        is_exec,
+        is_watch: matches!(command.spec.run, Run::Engine(EngineOp::Watch)),
+        queues: session.multi().is_some() && !is_exec,
+        is_void: is_exec && (transaction.has_lost_watches() || (slot.is_none() && is_doomed)),
+    }
+}
+
+/// Decides what happens to a command while this node is not the serving primary, or, in a cluster, has not the `slot` of its
+/// keys. None: this node judges it as usual.
+///
+/// # Errors
+/// The error for the client, mostly a redirection.
+#[cold]
+pub fn route_call(
+    context: &ForwardingContext,
+    state: &ForwardingState,
+    session: &mut Session,
+    call: (&'static Command, Option<u16>),
+    values: &Values,
+) -> Result<Option<Admission>, CommandError> {
+    let ha = &context.ha;
+    admit_in_view((context, &ha.view()), state, session, call, values).map_err(|error| ha.explain(error))
+}
+
+fn admit_in_view(
+    (context, view): (&ForwardingContext, &View),
+    state: &ForwardingState,
+    session: &mut Session,
+    (command, slot): (&'static Command, Option<u16>),
+    values: &Values,
+) -> Result<Option<Admission>, CommandError> {
+    let patience_ms = (view.timing.handover.0 / 1000) as i64;
+    if slot.is_some() {
+        reach(CallStage::Admitted, "route");
+    }
+    match CallRouter::new(context, view, state, values).place(session, command, slot)? {
+        Placement::Here => Ok(None),
+        Placement::Ends => Ok(Some(Admission::Run)),
+        Placement::Queue => Ok(Some(Admission::Queue)),
+        Placement::Forward => Ok(Some(Admission::Forward)),
+        Placement::Wait if slot.is_some() => await_route(session, patience_ms, slot_route::LATE),
+        Placement::Wait => await_route(session, 2 * patience_ms, CommandError::text(LATE)),
+        Placement::SendBack { may_serve } => admit_forwarded(session, may_serve, patience_ms),
+        Placement::Tell(to) => Err(CommandError::owned(match slot {
+            Some(slot) => slot_route::redirection(view, slot, &to, values),
+            None => format!("REDIRECT {}", join_host_port(&to.host, to.port)),
+        })),
+        Placement::Down(why) => Err(down(why)),
+        Placement::ReadOnly => Err(READ_ONLY),
+    }
+}
+
+/// Admits a command that another node has forwarded: it runs here or is refused, but is not forwarded again. `may_serve`: this
+/// node may be the one that runs it, in a moment.
+fn admit_forwarded(
+    session: &mut Session,
+    may_serve: bool,
+    patience_ms: i64,
+) -> Result<Option<Admission>, CommandError> {
+    let refusal = CommandError::text(NOT_PRIMARY);
+    let admitted = if may_serve { await_route(session, patience_ms, refusal) } else { Err(refusal) };
+    if admitted.is_err() {
+        session.cut_off();
+    }
+    admitted
+}
+
+/// Makes the command wait until it is clear where it belongs, up to a limit.
+fn await_route(
+    session: &mut Session,
+    limit_ms: i64,
+    late: CommandError,
+) -> Result<Option<Admission>, CommandError> {
+    if session.postpone(limit_ms, LOOK_AGAIN_MS) { Ok(Some(Admission::Wait)) } else { Err(late) }
+}
+
+/// The error that a client gets when no node can run its call.
+pub fn down(why: &str) -> CommandError {
+    CommandError::owned(if why.starts_with("CLUSTERDOWN") {
+        why.to_owned()
+    } else {
+        format!("CLUSTERDOWN {why}")
+    })
+}

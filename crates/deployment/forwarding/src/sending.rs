@@ -1,0 +1,276 @@
+//! The two ways in which a forwarder takes requests. Runs of ordinary calls and of whole transactions go as the bytes that
+//! they came in. Any other call passes the session first, when nothing is under way, and is answered before the next.
+//!
+//! In a cluster, requests for one shard go together, and those for the next when these are answered. So replies keep their order.
+
+use super::forwarder::{ClientSide, ExclusiveRequest, Forwarder};
+use super::queue::RequestTraits;
+use super::split::SplitCall;
+use super::state::SetupCommands;
+use super::traits::{bound_in, is_accepted, is_plainly_queued, is_same_everywhere, may_share, traits_of};
+use crate::forwarding_state::ForwardingState;
+use crate::route_call::CallRouter;
+use crate::routing::Placement;
+use redoubt_clock::unix_ms;
+use redoubt_commands::Args;
+use redoubt_commands::operation::EngineOp;
+use redoubt_commands::spec::Run;
+use redoubt_commands::table::Command;
+use redoubt_config::Values;
+use redoubt_engine::session::Session;
+use redoubt_engine::session::local::BATCH;
+use redoubt_resp::write_request;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The answer to EXEC where the queue holds what only the client's own node can run.
+const BOUND: &str = "EXECABORT Transaction discarded because of: cannot be carried to the primary: ";
+
+/// Requests at the front of a client's input that are forwarded as they are.
+#[derive(Default)]
+pub struct RequestRun {
+    /// Length and traits of each.
+    requests: SmallVec<[(usize, RequestTraits); BATCH]>,
+    needs_own_connection: bool,
+    last: Option<&'static Command>,
+}
+
+impl Forwarder {
+    /// Returns the leading `calls` that `routing` forwards, as far as the session has no part in them. Each call is its length
+    /// in bytes, its command and its words.
+    pub fn plan_run<'w, W: Iterator<Item = &'w [u8]>>(
+        &self,
+        (session, state, values): (&Session, &ForwardingState, &Values),
+        mut calls: impl Iterator<Item = (usize, &'static Command, W)>,
+    ) -> RequestRun {
+        let (mut run, view) = (RequestRun::default(), self.upstreams.view());
+        if session.sees_every_call() {
+            return run;
+        }
+        let placer = CallRouter::new(&self.context, &view, state, values);
+        let shard_of = |slot: Option<u16>| slot.map(|slot| view.topology.owner_of(slot));
+        let mut shard = (!self.is_idle()).then(|| shard_of(self.upstreams.slot()));
+        while let Some((mut len, mut command, words)) = calls.next() {
+            let traits = if matches!(command.spec.run, Run::Engine(EngineOp::Multi)) {
+                let all = std::iter::once((len, command, words)).chain(&mut calls);
+                let Some((whole, exec, traits)) = self.plan_transaction(session, &placer, all) else { break };
+                if *shard.get_or_insert(shard_of(traits.slot)) != shard_of(traits.slot) {
+                    break;
+                }
+                (len, command, run.needs_own_connection) = (whole, exec, true);
+                traits
+            } else if is_same_everywhere(command) && shard.is_some() {
+                // Otherwise it would wait until everything before it is answered.
+                RequestTraits { reads: true, ..RequestTraits::default() }
+            } else {
+                let Some(slot) = self.slot_if_unchanged(session, command, words) else { break };
+                let is_forwarded = matches!(placer.place(session, command, slot), Ok(Placement::Forward));
+                if !is_forwarded || *shard.get_or_insert(shard_of(slot)) != shard_of(slot) {
+                    break;
+                }
+                RequestTraits { slot, ..traits_of(command) }
+            };
+            run.needs_own_connection |= !may_share(command);
+            run.requests.push((len, traits));
+            run.last = Some(command);
+        }
+        run
+    }
+
+    /// Takes the calls from MULTI to EXEC, and returns their length in bytes, EXEC, and the traits with which they go as one
+    /// request. `None` if the session has to see them: EXEC has not arrived, keys are watched, or a call would not simply be queued.
+    fn plan_transaction<'w, W: Iterator<Item = &'w [u8]>>(
+        &self,
+        session: &Session,
+        placer: &CallRouter<'_>,
+        calls: impl Iterator<Item = (usize, &'static Command, W)>,
+    ) -> Option<(usize, &'static Command, RequestTraits)> {
+        let watches = session.transaction();
+        if watches.has_watches() || watches.has_remote_watches() || watches.has_lost_watches() {
+            return None;
+        }
+        let (mut bytes, mut common_slot, mut is_forwarded) = (0, None, false);
+        for (before, (len, command, words)) in calls.enumerate() {
+            let words: SmallVec<[&[u8]; 8]> = words.collect();
+            let args = Args::new(&words);
+            bytes += len;
+            match command.spec.run {
+                Run::Engine(EngineOp::Multi) if before == 0 && is_accepted(session, command, &args) => {}
+                Run::Engine(EngineOp::Exec) if is_forwarded && is_accepted(session, command, &args) => {
+                    let traits = RequestTraits {
+                        skips: before,
+                        confirms_skipped: true,
+                        slot: common_slot?,
+                        ..RequestTraits::default()
+                    };
+                    return Some((bytes, command, traits));
+                }
+                _ if is_plainly_queued(session, command, &args) => {
+                    let slot = self.slot_if_unchanged(session, command, words.iter().copied())?;
+                    if *common_slot.get_or_insert(slot) != slot {
+                        return None;
+                    }
+                    is_forwarded |= placer.place(session, command, slot).ok()? == Placement::Forward;
+                }
+                _ => return None,
+            }
+        }
+        None
+    }
+
+    /// Returns the slot of a call, which it has only in a cluster; `None` if `send_call` has more to do for it than to send it.
+    fn slot_if_unchanged<'w>(
+        &self,
+        session: &Session,
+        command: &Command,
+        words: impl Iterator<Item = &'w [u8]>,
+    ) -> Option<Option<u16>> {
+        if matches!(command.spec.run, Run::Engine(EngineOp::Watch | EngineOp::Exec)) {
+            return None;
+        }
+        if self.context.core.slots.is_none() {
+            return Some(None);
+        }
+        let words: SmallVec<[&[u8]; 8]> = words.collect();
+        let args = Args::new(&words);
+        command.check_arity(args.len()).ok()?;
+        let slot = session.slot_of(command, &args).ok()??;
+        session.script_by_hash(command, &args).is_none().then_some(Some(slot))
+    }
+
+    /// Takes a run off the front of the input. Returns the number of its calls.
+    pub fn send_run(&mut self, run: &RequestRun, input: &mut Vec<u8>, session: &Session) -> usize {
+        let (Some((_, first)), Some(last)) = (run.requests.first(), run.last) else { return 0 };
+        if self.is_idle() {
+            self.upstreams.aim(first.slot);
+        }
+        if run.needs_own_connection {
+            self.upstreams.keep_apart();
+        }
+        self.upstreams.queue.push_run(input, &run.requests);
+        let calls = run.requests.iter().map(|(_, traits)| 1 + traits.skips).sum();
+        self.count(calls, Some(last), session);
+        calls
+    }
+
+    /// Takes a call that the session has admitted for another node. No request may be under way.
+    pub fn send_call(&mut self, command: &'static Command, words: &[&[u8]], client: &mut ClientSide<'_>) {
+        self.is_muted = client.session.reply_mode().step();
+        self.count(1, Some(command), client.session);
+        let (args, traits) = (Args::new(words), RequestTraits { muted: self.is_muted, ..traits_of(command) });
+        let slot =
+            if self.context.core.slots.is_some() { client.session.slot_of(command, &args) } else { Ok(None) };
+        let Ok(slot) = slot else {
+            return SplitCall::new(command, words)
+                .into_iter()
+                .for_each(|split| self.send_parts(Box::new(split), client));
+        };
+        match command.spec.run {
+            Run::Engine(EngineOp::Exec) => {
+                self.upstreams.aim(slot.or(client.state.watched));
+                self.send_transaction(client);
+            }
+            Run::Engine(EngineOp::Watch) => {
+                client.session.watch_remotely();
+                client.state.watched = slot;
+                self.send_exclusive(words, slot, traits, ExclusiveRequest::Watch);
+            }
+            _ => {
+                // Each shard has its own script cache, so another shard gets the text of a script.
+                let script = slot.and_then(|_| client.session.script_by_hash(command, &args));
+                let (mut words, context) = (words.to_vec(), Arc::clone(&self.context));
+                if let Some((name, script)) = &script {
+                    words[0] = context
+                        .core
+                        .renamed
+                        .as_ref()
+                        .and_then(|renamed| renamed.name_of(name))
+                        .unwrap_or(name);
+                    words[1] = &script.body;
+                }
+                self.send_exclusive(&words, slot, traits, ExclusiveRequest::Call);
+            }
+        }
+    }
+
+    /// Takes a blocking call that was parked here until its keys went to another node.
+    pub fn send_parked(&mut self, words: &[&[u8]], slot: Option<u16>, session: &Session) {
+        self.is_muted = false;
+        self.count(1, None, session);
+        let traits = RequestTraits { blocks: true, ..RequestTraits::default() };
+        self.send_exclusive(words, slot, traits, ExclusiveRequest::Call);
+    }
+
+    fn send_exclusive(
+        &mut self,
+        words: &[&[u8]],
+        slot: Option<u16>,
+        traits: RequestTraits,
+        kind: ExclusiveRequest,
+    ) {
+        let mut request = Vec::new();
+        write_request(&mut request, words);
+        self.upstreams.aim(slot);
+        self.upstreams.keep_apart();
+        self.upstreams.queue.push(&request, traits);
+        self.exclusive = Some(kind);
+    }
+
+    /// Sends the transaction that EXEC ends in one piece, or answers it if the other node could not run it.
+    fn send_transaction(&mut self, client: &mut ClientSide<'_>) {
+        let Some(multi) = client.session.take_multi() else { return };
+        let watches = client.session.transaction();
+        let has_lost_watches =
+            self.context.core.slots.is_some() && watches.has_remote_watches() && !self.upstreams.watches();
+        // Keys that were watched here, or on a connection that is gone, cannot be compared there.
+        let is_aborted = watches.has_watches() || has_lost_watches;
+        let bound = bound_in(&multi).filter(|_| !is_aborted);
+        if is_aborted || bound.is_some() {
+            client.session.unwatch_all();
+            let Some(mut reply) = self.reply(client) else { return };
+            return match bound {
+                Some(name) => reply.error(&format!("{BOUND}{name}")),
+                None => reply.null_array(),
+            };
+        }
+        let mut request = SetupCommands::new(self.context.core.renamed.as_ref());
+        request.add(b"MULTI", &[]);
+        multi.queue().iter().for_each(|queued| write_request(&mut request.bytes, &queued.words()));
+        request.add(b"EXEC", &[]);
+        let traits = RequestTraits {
+            skips: multi.queue().len() + 1,
+            muted: self.is_muted,
+            ..RequestTraits::default()
+        };
+        self.upstreams.keep_apart();
+        self.upstreams.queue.push(&request.bytes, traits);
+        self.exclusive = Some(ExclusiveRequest::Transaction(multi));
+    }
+
+    /// Sends the parts of a split call that go to the next shard, or answers the call if none are left.
+    pub(super) fn send_parts(&mut self, mut split: Box<SplitCall>, client: &mut ClientSide<'_>) {
+        split.take_replies();
+        let Some(slot) = split.next_slot() else {
+            return self.reply(client).into_iter().for_each(|mut reply| split.answer(&mut reply));
+        };
+        self.upstreams.aim(Some(slot));
+        let view = self.upstreams.view();
+        let owner = view.topology.owner_of(slot);
+        for (request, traits) in
+            split.requests(|other| other == slot || view.topology.owner_of(other) == owner)
+        {
+            self.upstreams.queue.push(&request, traits);
+        }
+        self.exclusive = Some(ExclusiveRequest::Split(split));
+    }
+
+    /// Counts forwarded calls for INFO and CLIENT LIST.
+    fn count(&self, calls: usize, last: Option<&Command>, session: &Session) {
+        let client = session.client();
+        self.context.figures.commands.fetch_add(calls as u64, Relaxed);
+        client.active_ms.store(unix_ms(), Relaxed);
+        client.commands.store(client.commands.load(Relaxed) + calls as u64, Relaxed);
+        last.into_iter().for_each(|command| client.last_command.store(command.id + 1, Relaxed));
+    }
+}

@@ -1,0 +1,78 @@
+//! Messages for the subscribers of a witness. It gets no replication stream, so it taps the primary's channels.
+
+use crate::ForwardingContext;
+use redoubt_engine::pubsub::Delivery;
+use redoubt_ha::release::ReplyWait;
+use redoubt_node::{Endpoint, View};
+use redoubt_replication::NodeCommand;
+use redoubt_resp::{ParseStatus, RequestLimits, RequestParser};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+
+/// The pause after a connection has failed.
+const PAUSE: Duration = Duration::from_millis(50);
+/// A buffer that a large message has grown beyond this is not kept.
+const KEPT_BYTES: usize = 64 * 1024;
+
+/// Passes the messages of whichever node is the primary to this node's subscribers. Returns at once on any other node.
+pub async fn tap_primary(context: Arc<ForwardingContext>) {
+    if !context.core.values().ha.is_witness {
+        return;
+    }
+    let mut views = context.ha.watch();
+    loop {
+        let primary = views.borrow_and_update().primary();
+        let has_changed = views.wait_for(|view: &Arc<View>| view.primary() != primary);
+        tokio::select! {
+            _ = has_changed => {}
+            () = tap_repeatedly(&context, primary.as_ref()), if primary.is_some() => {}
+        }
+    }
+}
+
+async fn tap_repeatedly(context: &ForwardingContext, primary: Option<&Endpoint>) {
+    let Some(primary) = primary else { return };
+    loop {
+        if let Err(error) = tap(context, primary).await {
+            tracing::debug!("No messages from {}:{}: {error}", primary.host, primary.port);
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+async fn tap(context: &ForwardingContext, primary: &Endpoint) -> io::Result<()> {
+    let ha = &context.ha;
+    let (mut socket, mut input) =
+        ha.peers.connect(primary, Some(ha.node_request(NodeCommand::Messages, &[]))).await?;
+    let (mut parser, mut words, mut delivery) = (RequestParser::new(), Vec::new(), Delivery::default());
+    let limits = RequestLimits { bulk_len_max: isize::MAX as usize / 2, ..RequestLimits::default() };
+    loop {
+        while let ParseStatus::Complete { .. } =
+            parser.parse(&mut input, &mut words, &limits).map_err(io::Error::other)?
+        {
+            if let [kind, channel, message] = words[..] {
+                let [kind, channel, message] = [kind, channel, message].map(|word| word.of(&input));
+                match kind {
+                    b"smessage" => {
+                        context.core.hub.publish_shard(&mut delivery, channel, message, ReplyWait::default())
+                    }
+                    _ => context.core.hub.publish(&mut delivery, channel, message, ReplyWait::default()),
+                };
+            }
+            words.clear();
+        }
+        delivery.wake_all();
+        let consumed = parser.consumed();
+        input.drain(..consumed);
+        parser.rebase(consumed);
+        if input.is_empty() {
+            input.shrink_to(KEPT_BYTES);
+        }
+        input.reserve(KEPT_BYTES / 4);
+        if socket.read_buf(&mut input).await? == 0 {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Requests to the other nodes of the deployment.
+
+use crate::handle::Ha;
+use redoubt_client::{Endpoint, PeerError};
+use redoubt_ha::NodeId;
+use redoubt_replication::NodeCommand;
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
+
+/// Time between two checks that a silent node is still awaited.
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// The pause before nodes that lag are asked again.
+const ASK_AGAIN: Duration = Duration::from_millis(1);
+
+#[doc(hidden)]
+impl Ha {
+    /// Encodes a command between nodes whose first argument is the id of the deployment.
+    pub fn node_request(&self, command: NodeCommand, more: &[&[u8]]) -> Vec<u8> {
+        let id = format!("{:032x}", self.view().cluster.unwrap_or_default());
+        self.peers.request(&command.request(&[&[id.as_bytes()], more].concat()))
+    }
+
+    /// Sends each node its request, all at once, as `PeerClient::ask` does. The iterator blocks for each answer for as long as its
+    /// node `is_awaited`.
+    pub fn ask_each(
+        &self,
+        requests: impl IntoIterator<Item = (Endpoint, Vec<u8>)>,
+        is_awaited: impl Fn(NodeId) -> bool,
+    ) -> impl Iterator<Item = Result<Vec<u8>, PeerError>> {
+        let send = |(to, request): (Endpoint, Vec<u8>)| {
+            let ((sender, answer), (cancel, cancelled)) = (mpsc::channel(), oneshot::channel::<()>());
+            let (peers, node) = (Arc::clone(&self.peers), to.node);
+            self.tasks.spawn(|| async move {
+                tokio::select! {
+                    answer = peers.ask(&to, &request) => drop(sender.send(answer)),
+                    _ = cancelled => {}
+                }
+            });
+            (node, answer, cancel)
+        };
+        Vec::from_iter(requests.into_iter().map(send)).into_iter().map(move |(node, answer, _cancel)| {
+            loop {
+                match answer.recv_timeout(CHECK_INTERVAL) {
+                    Ok(answer) => return answer,
+                    Err(RecvTimeoutError::Timeout) if is_awaited(node) => {}
+                    Err(RecvTimeoutError::Timeout) => return Err(PeerError::TimedOut),
+                    Err(RecvTimeoutError::Disconnected) => {
+                        return Err(io::Error::other("the server stops").into());
+                    }
+                }
+            }
+        })
+    }
+
+    /// Sends a request to the chosen nodes that are up, and blocks for the answers that come within `View::answer_time`.
+    pub fn ask_some(&self, is_chosen: impl Fn(NodeId) -> bool, request: &[u8]) -> Vec<Vec<u8>> {
+        let view = self.view();
+        let end = Instant::now() + view.answer_time();
+        let is_awaited = |node| !self.view().is_down(node, redoubt_consensus::now()) && Instant::now() < end;
+        let chosen = view.others().filter(|to| is_chosen(to.node) && is_awaited(to.node));
+        self.ask_each(chosen.map(|to| (to, request.to_vec())), is_awaited).flatten().collect()
+    }
+
+    /// Like `ask_some`, with a command between nodes for all others.
+    pub fn ask_others(&self, command: NodeCommand, arguments: &[&[u8]]) -> Vec<Vec<u8>> {
+        self.ask_some(|_| true, &self.node_request(command, arguments))
+    }
+
+    /// Blocks until the other nodes have put into effect every decision that this node knows, so that a client who is told of one
+    /// finds it on every node. A node that is down or too slow is left out.
+    pub fn await_decisions(&self) {
+        let (wanted, end) = (self.received(), Instant::now() + self.view().answer_time());
+        let lags =
+            |text: &Vec<u8>| String::from_utf8_lossy(text).parse().is_ok_and(|index: u64| index < wanted);
+        while Instant::now() < end && self.ask_others(NodeCommand::InEffect, &[]).iter().any(lags) {
+            std::thread::sleep(ASK_AGAIN);
+        }
+    }
+}

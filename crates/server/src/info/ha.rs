@@ -1,0 +1,149 @@
+//! INFO ha.
+
+use crate::state::Shared;
+use redoubt_clock::unix_ms;
+use redoubt_ha::NodeId;
+use redoubt_ha::draining::DrainPlan;
+use redoubt_node::{NodeMeasures, Role, View};
+use redoubt_os::page::InfoPage;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Prints the section; nothing where failover is switched off.
+pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
+    let Some(ha) = &shared.ha else { return page.field("ha_enabled", 0) };
+    let view = ha.view();
+    page.field("ha_enabled", 1);
+    page.field("ha_name", &view.name);
+    page.field("ha_cluster_id", view.cluster.map(|id| format!("{id:032x}")).unwrap_or_default());
+    page.field("ha_node_id", name(view.me.node));
+    page.field("ha_incarnation", view.me.incarnation);
+    page.field("ha_role", role(&view));
+    page.field("ha_serving", u8::from(ha.gate.is_serving()));
+    page.field("ha_lease_left_ms", ha.gate.lease_left().0 / 1000);
+    page.field("ha_raft_role", raft_role(&view));
+    page.field("ha_raft_term", view.standing.term);
+    page.field("ha_raft_leader", view.standing.leader.map(name).unwrap_or_default());
+    page.field("ha_raft_applied", view.standing.applied);
+    if let Some(source) = shared.replication.shown_outside() {
+        page.field("ha_follows", source);
+        if let Some(why) = shared.replication.follow_stopped() {
+            page.field("ha_follow_stopped", why);
+        }
+        if let Some((_, offset)) = shared.replication.outside_stream().at(shared.log.end()) {
+            page.field("ha_follows_offset", offset);
+        }
+    }
+    page.field("ha_node_protocol", redoubt_replication::NodeCommand::VERSION);
+    page.field("ha_control_format", view.topology.format.0);
+    page.field("ha_shared_key", u8::from(view.topology.shared_key.is_some()));
+    page.field("ha_majority", u8::from(!view.is_cut_off));
+    page.field("ha_ready", u8::from(ha.readiness().is_ok()));
+    let measures = ha.measures.lock().clone();
+    page.field("ha_sync_ms", millis(measures.sync));
+    page.field("ha_lookup_ms", millis(measures.lookup));
+    if let Some(cause) = &measures.outage {
+        page.field("ha_outage_cause", cause);
+    }
+    if let Some(shard) = view.shard() {
+        page.field("ha_epoch", shard.epoch);
+        page.field("ha_primary", name(shard.primary.node));
+        page.field("ha_in_sync", shard.in_sync.keys().filter(|node| view.is_in_sync(**node)).count());
+        page.field("ha_copies", shard.replicas.len());
+        page.field("ha_recoveries", shard.recoveries);
+        page.field("ha_last_cause", shard.cause);
+    }
+    if let Some(why) = shared.replication.refusal() {
+        page.field("ha_refuses", why.replace(['\r', '\n'], " "));
+    }
+    page.field("ha_failovers", view.failovers);
+    page.field("ha_failovers_unplanned", view.unplanned);
+    if let Some(failover) = view.failover {
+        page.field("ha_last_failover_seconds_ago", (unix_ms() - failover.at_ms).max(0) / 1000);
+        page.field("ha_last_failover_from", failover.from.map(name).unwrap_or_default());
+        page.field("ha_last_failover_to", name(failover.to));
+        if let Some(took) = failover.took_ms {
+            page.field("ha_last_failover_took_ms", took);
+        }
+    }
+    print_forwarding(shared, page);
+    page.field("ha_slots_leaving", shared.jobs.leaving());
+    let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
+    page.field("ha_nodes_draining", draining.needed(&view.topology));
+    print_members(&view, &measures, page);
+}
+
+fn name(node: NodeId) -> String {
+    format!("{:016x}", node.0)
+}
+
+fn millis(time: std::time::Duration) -> String {
+    format!("{:.3}", time.as_secs_f64() * 1000.0)
+}
+
+fn role(view: &View) -> &'static str {
+    match view.role {
+        Role::Nobody if view.is_witness() => "witness",
+        Role::Nobody => "nobody",
+        Role::Replica { .. } => "replica",
+        Role::Primary { .. } => "primary",
+    }
+}
+
+fn raft_role(view: &View) -> &'static str {
+    match &view.standing {
+        standing if standing.leads => "leader",
+        standing if standing.voters.contains(&view.me.node) => "voter",
+        standing if standing.learners.contains(&view.me.node) => "learner",
+        _ => "none",
+    }
+}
+
+/// Prints a line for each node. `role` and `in_sync` are about this node's shard; what begins with `shard` is about the node's own.
+fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
+    let (now, shard) = (redoubt_consensus::now(), view.shard());
+    page.field("ha_members", view.topology.members.len());
+    for (number, (&node, member)) in view.topology.members.iter().enumerate() {
+        let Some(process) = view.process_of(node) else { continue };
+        let (role, priority) = match member.announcement.priority {
+            _ if member.announcement.is_witness() => ("witness", 0),
+            priority if shard.is_some_and(|shard| shard.primary == process) => ("primary", priority),
+            priority => ("replica", priority),
+        };
+        let heard = view.heard.get(&node).filter(|heard| heard.process == process);
+        let offset = heard.and_then(|heard| heard.position).map_or(-1, |position| position.offset as i64);
+        let own = view.topology.shard_of(node);
+        let shard_role = match own {
+            Some((_, shard)) if shard.primary.node == node => "primary",
+            Some(_) => "replica",
+            None => "none",
+        };
+        let line = format_args!(
+            "id={},address={},role={role},in_sync={},voter={},silent_ms={},offset={offset},priority={priority},zone={},shard={},\
+             shard_role={shard_role},shard_in_sync={},down={},round_trip_ms={}",
+            name(node),
+            member.announcement.clients,
+            u8::from(shard.is_some_and(|shard| shard.is_in_sync(process))),
+            u8::from(view.standing.voters.contains(&node)),
+            view.silent_ms(node, now).map_or(-1, |silent| silent as i64),
+            member.announcement.zone,
+            own.map(|(id, _)| id.to_string()).unwrap_or_default(),
+            u8::from(own.is_some_and(|(_, shard)| shard.is_in_sync(process))),
+            u8::from(view.is_down(node, now)),
+            measures.round_trips.get(&node).map_or_else(|| "-1".into(), |trip| millis(*trip)),
+        );
+        page.field(&format!("ha_node{number}"), line);
+    }
+}
+
+/// Prints the counts into INFO ha.
+fn print_forwarding(shared: &Shared, page: &mut InfoPage) {
+    let figures = &shared.forward;
+    page.field("ha_relayed_clients", figures.clients.load(Relaxed));
+    page.field("ha_relayed_clients_total", figures.total.load(Relaxed));
+    page.field("ha_relayed_commands", figures.commands.load(Relaxed));
+    page.field("ha_relayed_unknown_outcomes", figures.unknown.load(Relaxed));
+    page.field("ha_relayed_waits", figures.waits.load(Relaxed));
+    page.field("ha_relayed_failures", figures.failed.load(Relaxed));
+    page.field("ha_relayed_rerouted", figures.rerouted.load(Relaxed));
+    page.field("ha_relays_served", figures.serves.load(Relaxed));
+}
