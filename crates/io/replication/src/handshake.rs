@@ -424,7 +424,7 @@ mod tests {
             "PING".to_owned(),
             "REPLCONF listening-port 7000".into(),
             "REPLCONF capa eof capa psync2".into(),
-            format!("REPLCONF redoubt-member {us}"),
+            format!("REPLCONF redoubt 1 member {us}"),
             format!("PSYNC {ID} 5"),
         ];
         let all: Vec<usize> = (0..wire.len()).collect();

@@ -23,6 +23,6 @@ pub use history::{PsyncDecision, ReplId, ReplIdHistory};
 pub use member::{MemberIdentity, MemberMismatch, RESYNC};
 pub use node_command::{NodeCommand, UnknownNodeCommand};
 pub use pace::{CatchUpStage, PacedReplica, WritePacer};
-pub use peer::{PeerError, ReplconfAction, ReplconfState};
+pub use peer::{ReplconfAction, ReplconfError, ReplconfState};
 pub use ring::{BacklogCursor, BacklogRing, Overrun};
 pub use window::SendWindow;

@@ -46,7 +46,7 @@ pub enum ReplconfAction {
 
 /// An error in the arguments of REPLCONF.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PeerError {
+pub enum ReplconfError {
     /// Not pairs.
     #[error("ERR syntax error")]
     Syntax,
@@ -75,18 +75,18 @@ impl ReplconfState {
     ///
     /// # Errors
     /// With the answer Redis gives.
-    pub fn replconf(&mut self, words: &[&[u8]]) -> Result<ReplconfAction, PeerError> {
+    pub fn replconf(&mut self, words: &[&[u8]]) -> Result<ReplconfAction, ReplconfError> {
         if !words.len().is_multiple_of(2) {
-            return Err(PeerError::Syntax);
+            return Err(ReplconfError::Syntax);
         }
         if let Ok(Some((NodeCommand::Member, first))) = NodeCommand::parse(words) {
             return MemberIdentity::parse(&words[first..])
                 .map(ReplconfAction::Member)
-                .ok_or(PeerError::Syntax);
+                .ok_or(ReplconfError::Syntax);
         }
         for pair in words.chunks_exact(2) {
             match pair[0].to_ascii_lowercase().as_slice() {
-                b"listening-port" => self.port = integer(pair[1]).ok_or(PeerError::NotAnInteger)?,
+                b"listening-port" => self.port = integer(pair[1]).ok_or(ReplconfError::NotAnInteger)?,
                 b"ip-address" => self.ip = address(pair[1])?,
                 b"capa" => self.capability(pair[1]),
                 b"version" => self.valkey = major(pair[1]) >= VALKEY_FROM,
@@ -94,7 +94,7 @@ impl ReplconfState {
                 b"rdb-filter-only" => self.filter(pair[1])?,
                 b"ack" => return Ok(acknowledgement(words)),
                 b"getack" => return Ok(ReplconfAction::GetAck),
-                _ => return Err(PeerError::Unknown(String::from_utf8_lossy(pair[0]).into_owned())),
+                _ => return Err(ReplconfError::Unknown(String::from_utf8_lossy(pair[0]).into_owned())),
             }
         }
         Ok(ReplconfAction::Ok)
@@ -106,11 +106,11 @@ impl ReplconfState {
         self.psync2 |= name.eq_ignore_ascii_case(b"psync2");
     }
 
-    fn filter(&mut self, names: &[u8]) -> Result<(), PeerError> {
+    fn filter(&mut self, names: &[u8]) -> Result<(), ReplconfError> {
         self.functions_only = false;
         for name in names.split(|byte| *byte == b' ').filter(|name| !name.is_empty()) {
             if !name.eq_ignore_ascii_case(b"functions") {
-                return Err(PeerError::Filter(String::from_utf8_lossy(name).into_owned()));
+                return Err(ReplconfError::Filter(String::from_utf8_lossy(name).into_owned()));
             }
             self.functions_only = true;
         }
@@ -131,18 +131,18 @@ fn integer(word: &[u8]) -> Option<i64> {
     std::str::from_utf8(word).ok()?.parse().ok()
 }
 
-fn bit(word: &[u8]) -> Result<bool, PeerError> {
+fn bit(word: &[u8]) -> Result<bool, ReplconfError> {
     match integer(word) {
         Some(0) => Ok(false),
         Some(1) => Ok(true),
-        Some(_) => Err(PeerError::NotABit),
-        None => Err(PeerError::NotAnInteger),
+        Some(_) => Err(ReplconfError::NotABit),
+        None => Err(ReplconfError::NotAnInteger),
     }
 }
 
-fn address(word: &[u8]) -> Result<Option<String>, PeerError> {
+fn address(word: &[u8]) -> Result<Option<String>, ReplconfError> {
     if word.len() > ADDRESS_MAX {
-        return Err(PeerError::LongAddress(word.len()));
+        return Err(ReplconfError::LongAddress(word.len()));
     }
     Ok(Some(String::from_utf8_lossy(word).into_owned()).filter(|ip| !ip.is_empty()))
 }

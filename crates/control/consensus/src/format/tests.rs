@@ -58,9 +58,6 @@ fn check<T: V1Record + Serialize + DeserializeOwned + PartialEq + std::fmt::Debu
     line: Option<&str>,
 ) {
     let written = encode(value, format).unwrap();
-    if line.is_none() {
-        return println!("HEX {}", written.iter().map(|b| format!("{b:02x}")).collect::<String>());
-    }
     let line = line.unwrap();
     let stored = Vec::from_iter(
         (0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()),

@@ -111,7 +111,7 @@ fn may_use_with_types(name: &str, dependency: &str, ours: &[&str], types: &[&str
 }
 
 fn may_use(name: &str, dependency: &str, ours: &[&str]) -> bool {
-    // Decisions 0043 and 0044.
+    // Decisions 0043 and 0045.
     if ["redoubt-locks", "redoubt-threads"].contains(&dependency) {
         return true;
     }

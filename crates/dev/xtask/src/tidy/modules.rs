@@ -11,7 +11,7 @@ use syn::{ImplItemFn, Item, ItemFn, ItemImpl, ItemMod, ItemUse, Macro, UseTree, 
 /// The crate with floors, and its floors, the lowest first. A module imports what is on floors below its own, or beside it.
 const SERVER: &str = "crates/server";
 const FLOORS: &[&[&str]] = &[
-    &["state"],
+    &["ha", "state"],
     &["role", "secrets"],
     &["drain", "load"],
     &["cron", "info", "shutdown"],

@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn an_exception_admits_no_further_type() {
         let files =
-            ["system/src/a.rs", "engine/src/a.rs", "ha/src/a.rs"].map(|name| (name, "struct Client;"));
+            ["client/src/a.rs", "engine/src/a.rs", "ha/src/a.rs"].map(|name| (name, "struct Client;"));
         assert_eq!(clashes(&files[..2]), 0);
         assert_eq!(clashes(&files), 1);
     }
