@@ -57,6 +57,7 @@ mod machines;
 mod manual;
 mod matrix;
 mod maxmemory;
+mod membership;
 mod memory;
 mod memory_kept;
 mod migrate;

@@ -175,6 +175,37 @@ fn encrypted_connections_of_replicas_move_between_workers() {
     crate::write_path::check_that_replicas_follow_the_writer(&TestDeployment::on_localhost(&options));
 }
 
+/// Waits until the links for replication and for the control plane all have this value of `tls`.
+fn await_links(all: &TestDeployment, tls: u8) {
+    all.settle();
+    for node in &all.nodes {
+        redoubt_tests::wait::until("all links follow the setting", || {
+            let info = node.client().line("INFO replication ha").text();
+            info.matches(&format!(",tls={tls}")).count() == 2
+                && (info.contains("role:master") || info.contains(&format!("master_link_tls:{tls}")))
+        });
+    }
+    all.settle();
+}
+
+#[test]
+fn a_rolling_restart_switches_a_deployment_over() {
+    let Some(files) = TestCertificates::new() else { return };
+    let settings = of_nodes(&files);
+    let mut all = TestDeployment::on_localhost(&Vec::from_iter(
+        settings.iter().map(|(name, value)| (*name, value.as_str())),
+    ));
+    for number in 0..3 {
+        all.nodes[number].stop();
+        all.nodes[number].set("tls-cluster", "yes");
+        all.nodes[number].start();
+        all.settle();
+        all.nodes.iter().for_each(|node| drop(node.client().run("INCR n")));
+    }
+    await_links(&all, 1);
+    assert_eq!(all.other().client().line("GET n").text(), "9");
+}
+
 /// Encryption is switched on while the nodes run, one after the other, and off again.
 #[test]
 fn a_deployment_is_switched_over() {
@@ -188,7 +219,11 @@ fn a_deployment_is_switched_over() {
             let TestReply::Int(count) = all.other().client().line("INCR n") else { panic!("no count") };
             assert_eq!(all.nodes[0].client().line("GET n").text(), count.to_string());
         }
+        await_links(&all, u8::from(value == "yes"));
     }
+    all.nodes[0].stop();
+    all.nodes[0].start();
+    await_links(&all, 1);
     all.kill_primary();
     all.settle();
     assert_eq!(all.other().client().line("INCR n"), TestReply::Int(10));

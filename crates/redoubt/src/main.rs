@@ -88,15 +88,15 @@ fn load(sources: &ConfigSources) -> Result<Config, String> {
         std::io::stdin().read_to_end(&mut text)?;
         Ok(decode_text(&text))
     })?;
-    password::add(add_drain_delay(add_zone(config)?)?, |name| std::env::var(name).ok())
+    let config = add_variable(add_zone(config)?, "REDOUBT_DRAIN_DELAY", "ha-drain-delay")?;
+    password::add(add_variable(config, "REDOUBT_IDENTITY", "ha-identity")?, |name| std::env::var(name).ok())
 }
 
-/// Returns the configuration with the `ha-drain-delay` of the environment, unless it has one.
-fn add_drain_delay(config: Config) -> Result<Config, String> {
-    const SETTING: &str = "ha-drain-delay";
-    match std::env::var("REDOUBT_DRAIN_DELAY") {
-        Ok(delay) if !delay.is_empty() && config.get(&[SETTING]) == Config::new().get(&[SETTING]) => {
-            config.with(SETTING, &delay).map_err(|error| format!("REDOUBT_DRAIN_DELAY: {error}"))
+/// Returns the configuration with a setting from a variable of the environment, unless it has that setting.
+fn add_variable(config: Config, variable: &str, setting: &str) -> Result<Config, String> {
+    match std::env::var(variable) {
+        Ok(value) if !value.is_empty() && config.get(&[setting]) == Config::new().get(&[setting]) => {
+            config.with(setting, &value).map_err(|error| format!("{variable}: {error}"))
         }
         _ => Ok(config),
     }

@@ -94,6 +94,7 @@ impl Builder {
     /// When an address cannot be bound or a thread cannot be started; nothing keeps running then.
     pub fn open(mut self) -> Result<Handle, StartError> {
         ha::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
+        settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();
         let users = self.config.users().map_err(|why| StartError::Listen(std::io::Error::other(why)))?;
         let mut listeners = listen::open(&values).map_err(StartError::Listen)?;

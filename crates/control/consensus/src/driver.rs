@@ -4,6 +4,7 @@
 use super::codec::CodecError;
 use super::network::{Encryption, Peer, Plain};
 use super::node::Node;
+use super::origin::DeploymentOrigin;
 use super::propose::ProposeError;
 use super::settings::{Settings, StartError};
 use super::standing::Standing;
@@ -74,8 +75,18 @@ impl<F: Facts> Driver<F> {
         settings: Settings,
         encryption: Arc<dyn Encryption>,
     ) -> Result<(Driver<F>, Inbox<F>), StartError> {
+        Driver::start_as(settings, encryption, DeploymentOrigin::default()).await
+    }
+
+    /// Like `start_encrypted`, for a node whose settings name its deployment.
+    #[doc(hidden)]
+    pub async fn start_as(
+        settings: Settings,
+        encryption: Arc<dyn Encryption>,
+        origin: DeploymentOrigin,
+    ) -> Result<(Driver<F>, Inbox<F>), StartError> {
         let store = RaftStore::open(&settings.directory, new_id).map_err(StartError::Storage)?;
-        Driver::start_on(store, settings, encryption).await
+        Driver::start_on(store, settings, encryption, origin).await
     }
 
     /// Starts a new node whose file is on this disk. For tests of disks that fail.
@@ -85,17 +96,19 @@ impl<F: Facts> Driver<F> {
         settings: Settings,
     ) -> Result<(Driver<F>, Inbox<F>), StartError> {
         let store = RaftStore::create_on(disk, new_id()).map_err(StartError::Storage)?;
-        Driver::start_on(store, settings, Arc::new(Plain)).await
+        Driver::start_on(store, settings, Arc::new(Plain), DeploymentOrigin::default()).await
     }
 
     async fn start_on(
         store: RaftStore<F>,
         settings: Settings,
         encryption: Arc<dyn Encryption>,
+        origin: DeploymentOrigin,
     ) -> Result<(Driver<F>, Inbox<F>), StartError> {
         let nothing =
             F::nothing().and_then(|entry| F::encode_entry(&entry, ControlFormat::V1).ok()).map(Proposal);
-        let (node, control, standing) = Node::start(store.parts, settings, encryption, nothing).await?;
+        let (node, control, standing) =
+            Node::start(store.parts, settings, encryption, origin, nothing).await?;
         let driver = Driver { node: Arc::new(node), facts: PhantomData };
         Ok((driver, Inbox { applied: store.applied, control, standing }))
     }

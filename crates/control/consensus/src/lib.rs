@@ -25,6 +25,7 @@ mod group;
 mod members;
 mod network;
 mod node;
+mod origin;
 mod promise;
 mod propose;
 mod restore;
@@ -46,6 +47,8 @@ pub use network::{
     Plain, PublicKey, Secret, Stream, Traffic,
 };
 pub use node::Node;
+#[doc(hidden)]
+pub use origin::{DeploymentOrigin, HISTORY_BITS};
 pub use propose::ProposeError;
 pub use redoubt_clock::lease_now as now;
 pub use settings::{Settings, StartError};

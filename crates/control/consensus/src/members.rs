@@ -27,6 +27,15 @@ impl Node {
         })
     }
 
+    /// Like `add_learner`, for many nodes in one entry.
+    ///
+    /// # Errors
+    /// Returns the reason.
+    pub fn add_learners(&self, nodes: Vec<(NodeId, String)>) -> BoxFuture<'_, Result<(), GroupError>> {
+        let nodes = nodes.into_iter().map(|(node, address)| (node.0, MemberAddress { address }));
+        Box::pin(self.change(ChangeMembers::AddNodes(nodes.collect()), true))
+    }
+
     /// Makes exactly these nodes voters. They must be learners or voters now; other voters become learners. Returns
     /// once committed; every step keeps a majority of the old and of the new voters.
     ///

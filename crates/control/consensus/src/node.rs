@@ -10,6 +10,7 @@ use super::network::{
     PeerAnswer, PublicKey, RaftCallError, RaftClientFactory, RaftRequest, RaftTransport, RpcHandler, Secret,
     WriteCount,
 };
+use super::origin::{self, DeploymentOrigin};
 use super::promise::VotePromise;
 use super::propose::{ProposeError, propose};
 use super::service::{RaftService, proposed};
@@ -106,10 +107,11 @@ impl Node {
         parts: StorageParts,
         settings: Settings,
         encryption: Arc<dyn Encryption>,
+        origin: DeploymentOrigin,
         nothing: Option<Proposal>,
     ) -> BoxFuture<'static, Result<StartedRaftNode, StartError>> {
         Box::pin(async move {
-            let Settings { listeners, address, secret, timing, .. } = settings;
+            let Settings { listeners, address, secret, timing, directory } = settings;
             let StorageParts { log, machine, identity, identities, meter, disk } = parts;
             let own = identity.notes.get(PRIVATE_KEY).and_then(|bytes| KeyPair::new(bytes));
             let own =
@@ -120,6 +122,8 @@ impl Node {
             let opened = WriteCount { process: incarnation, writes: meter.writes() };
             let file = (meter, FileAge::new(opened, identity.notes.contains_key(OUTDATED)));
             let net = RaftTransport::new(me, file, times(&timing), encryption);
+            origin::check(&origin, &directory, &net, &identities).await.map_err(StartError::Storage)?;
+            *net.name.lock() = origin.name;
             let config = config(&timing).validate().map_err(|error| StartError::Raft(error.to_string()))?;
             let raft =
                 Raft::new(node, Arc::new(config), RaftClientFactory(Arc::clone(&net)), log.clone(), machine);
@@ -328,6 +332,12 @@ impl Node {
         self.net.answer_at(address)
     }
 
+    /// True if this node has just sent a message to the address, or tried to.
+    #[must_use]
+    pub fn is_trying(&self, address: &str) -> bool {
+        self.net.is_trying(address)
+    }
+
     /// Records a node's address as reported by a third node. An address announced by its current incarnation takes
     /// precedence.
     pub fn learn(&self, process: Process, address: &str) {
@@ -377,6 +387,19 @@ impl Node {
     pub fn set_members(&self, mut members: MemberKeys, forgotten: BTreeSet<u64>) {
         members.remove(&self.me().node.0);
         self.net.keyring.send_modify(|keyring| (keyring.members, keyring.forgotten) = (members, forgotten));
+    }
+
+    /// Closes unused links, and opens all again if the setting for encryption has changed. Call it a few times a second.
+    pub fn maintain_links(&self) {
+        self.net.close_unused_links();
+        let on = self.net.encryption.encrypts(false);
+        self.net.keyring.send_if_modified(|keyring| std::mem::replace(&mut keyring.encrypts, on) != on);
+    }
+
+    /// Returns whether this node's link to another is encrypted; `None` unless it is up.
+    #[must_use]
+    pub fn encrypts_to(&self, node: NodeId) -> Option<bool> {
+        self.net.encrypts_to(node.0)
     }
 
     /// Sets whether a password admits only nodes on this machine.

@@ -60,6 +60,8 @@ pub struct Bootstrap {
     promised: Option<BootstrapAttempt>,
     peers: BTreeMap<NodeId, Hello>,
     gone: BTreeSet<NodeId>,
+    /// True among so many nodes that only the one with the lowest id hears all. The others promise without counting.
+    pub(crate) has_hub: bool,
 }
 
 impl Bootstrap {
@@ -75,7 +77,7 @@ impl Bootstrap {
         // A try of a former process is over: it did not get as far as initialising.
         let promised = promised.filter(|promise| promise.by != me);
         let (peers, gone) = (BTreeMap::new(), BTreeSet::new());
-        Bootstrap { me, expect, rules, tries, attempt: None, promised, peers, gone }
+        Bootstrap { me, expect, rules, tries, attempt: None, promised, peers, gone, has_hub: false }
     }
 
     /// Sets the number of promises that initialising takes.
@@ -122,6 +124,15 @@ impl Bootstrap {
         self.peers.values().filter(move |hello| !self.gone.contains(&hello.node) && may_found(hello))
     }
 
+    /// Returns the only nodes that need this one's hellos, if it has heard a member or a node that goes before it: that one, and those
+    /// to which a promise ties it.
+    pub(crate) fn contacts(&self, only_joins: bool) -> Option<BTreeSet<NodeId>> {
+        let hubs = self.reachable().filter(|hello| only_joins || hello.initialised || hello.node < self.me);
+        let hub = hubs.min_by_key(|hello| (!hello.initialised, hello.node))?.node;
+        let bound = self.peers.values().filter(|hello| hello.promised.is_some_and(|to| to.by == self.me));
+        Some(bound.map(|hello| hello.node).chain(self.promised.map(|to| to.by)).chain([hub]).collect())
+    }
+
     /// Decides the next step. May change the content of the next hello.
     pub fn decide(&mut self) -> BootstrapDecision {
         if !self.rules.hold(SafetyRule::BootstrapOnce) {
@@ -132,7 +143,7 @@ impl Bootstrap {
         }
         self.release();
         let heard = 1 + self.reachable().count();
-        if heard < self.expect {
+        if heard < self.expect && !(self.has_hub && self.reachable().any(|hello| hello.node < self.me)) {
             return BootstrapDecision::Wait(heard);
         }
         let lowest = self.reachable().map(|hello| hello.node).chain([self.me]).min();

@@ -276,6 +276,7 @@ impl Topology {
     fn set_fact(&mut self, fact: &Fact) -> Result<(), VoidReason> {
         match fact.clone() {
             Fact::Nothing => {}
+            Fact::WrongClocks(nodes) => self.wrong_clocks = nodes,
             Fact::Format(format) if format <= self.format => return Err(VoidReason::NoChange),
             Fact::Format(format) => self.format = format,
             Fact::AddKey(node, key) => _ = self.keys.insert((node, key)),

@@ -100,6 +100,10 @@ pub enum HaEvent {
     Fenced(FenceReason),
     /// Agent: the handover was given up; this process goes on as primary.
     HandoverFailed,
+    /// A failover that was requested on this node has not happened in time.
+    FailoverTimedOut,
+    /// A node is asked to move to this shard, or to lead it, for a better spread over the zones.
+    Spreading(NodeId, ShardId),
 }
 
 /// The condition that keeps a shard from getting a primary.

@@ -25,4 +25,6 @@ pub enum Fact {
     SearchIndexes(SearchDefinitions),
     /// An operator has named the same external primary again, at this Unix time in milliseconds.
     FollowRepeated(i64),
+    /// These members have wrong clocks, and no others.
+    WrongClocks(std::collections::BTreeSet<NodeId>),
 }

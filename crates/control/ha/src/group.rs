@@ -3,6 +3,7 @@
 
 use crate::ids::{NodeId, Process};
 use crate::time::Time;
+use crate::topology::FANOUT;
 use crate::topology::Topology;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -98,6 +99,8 @@ pub enum GroupStep {
     End,
     /// This process, which is there, becomes a learner.
     Learn(Process, String),
+    /// As `Learn`, for many at once.
+    LearnAll(Vec<(Process, String)>),
     /// These vote.
     Vote(BTreeSet<NodeId>),
     /// This learner goes.
@@ -144,7 +147,12 @@ impl GroupChanges {
         if standing.has_majority_of(&standing.voters, me, since)
             && let Some((_, (process, address))) = self.joining.pop_first()
         {
-            return Some(GroupStep::Learn(process, address));
+            if standing.learners.len() + self.joining.len() < FANOUT / 2 {
+                return Some(GroupStep::Learn(process, address));
+            }
+            return Some(GroupStep::LearnAll(
+                std::mem::take(&mut self.joining).into_values().chain([(process, address)]).collect(),
+            ));
         }
         self.next_voters(standing, me, since)
     }

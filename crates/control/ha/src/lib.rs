@@ -26,9 +26,11 @@
 //! - A learner becomes a voter only if it has the log and has answered something sent within `Timing::reachable`. A node that
 //!   hears no leader for two leases asks to be let in again.
 
+pub mod admission;
 pub mod agent;
 pub mod bootstrap;
 pub mod claims;
+mod clocks;
 pub mod commit;
 pub mod controller;
 pub mod departure;
@@ -51,6 +53,7 @@ mod record;
 pub mod release;
 pub mod rules;
 pub mod slot_move;
+pub mod spread;
 pub mod stored_copy;
 pub mod time;
 pub mod topology;

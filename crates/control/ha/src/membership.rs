@@ -14,6 +14,15 @@ pub fn voters_for(members: usize) -> usize {
     if count.is_multiple_of(2) { count.saturating_sub(1) } else { count }.max(1)
 }
 
+/// Like `voters_for`, for members in these zones. Three voters in three zones are better than five of which one zone has three.
+#[must_use]
+pub fn voters_for_zones<'z>(zones: impl Iterator<Item = &'z str>) -> usize {
+    let mut sizes = BTreeMap::<&str, usize>::new();
+    zones.for_each(|zone| *sizes.entry(zone).or_default() += 1);
+    let most = if sizes.len() >= 3 && !sizes.contains_key("") { VOTERS_MAX / 2 } else { VOTERS_MAX };
+    voters_for(sizes.values().map(|size| most.min(*size)).sum())
+}
+
 /// The members, their zones and their liveness, from which the next voters are chosen.
 #[derive(Debug, Clone, Default)]
 pub struct MembershipView {
@@ -36,7 +45,11 @@ impl MembershipView {
     /// committed. Nothing is changed unless a majority of the old and of the new voters is alive.
     #[must_use]
     pub fn next_voters(&self) -> Option<BTreeSet<NodeId>> {
-        let next = self.forgotten_removed().or_else(|| self.resized()).or_else(|| self.dead_replaced())?;
+        let next = self
+            .forgotten_removed()
+            .or_else(|| self.resized())
+            .or_else(|| self.dead_replaced())
+            .or_else(|| self.spread())?;
         let has_majority = |voters: &BTreeSet<NodeId>| {
             let answers = |node: &&NodeId| self.live.contains(node) || self.leaving.contains(node);
             voters.iter().filter(answers).count() > voters.len() / 2
@@ -45,7 +58,7 @@ impl MembershipView {
     }
 
     fn target(&self) -> usize {
-        voters_for(self.members.len())
+        voters_for_zones(self.members.values().map(String::as_str))
     }
 
     fn forgotten_removed(&self) -> Option<BTreeSet<NodeId>> {
@@ -69,13 +82,42 @@ impl MembershipView {
         if have == want {
             return None;
         }
-        // The first to go is dead, else silent, else the newest; the leader last.
-        let order =
-            |node: &NodeId| (self.dead.contains(node), !self.live.contains(node), *node != self.me, *node);
+        if have > VOTERS_MAX + 2 {
+            // The founders begin as voters, and each step would need a majority of them.
+            return Some(self.joined_by([self.me].into(), want - 1)).filter(|next| next.len() == want);
+        }
+        // The first to go is dead, else silent, else the newest of the fullest zone; the leader last.
+        let order = |node: &NodeId| {
+            (
+                self.dead.contains(node),
+                !self.live.contains(node),
+                *node != self.me,
+                self.votes_beside(*node),
+                *node,
+            )
+        };
         let leaves = self.voters.iter().copied().max_by_key(order)?;
         let mut next = self.voters.clone();
         next.remove(&leaves);
         Some(next)
+    }
+
+    /// Returns the number of voters in the zone of a member.
+    fn votes_beside(&self, node: NodeId) -> usize {
+        self.voters.iter().filter(|voter| self.members.get(voter) == self.members.get(&node)).count()
+    }
+
+    /// Moves one vote to a zone that has at least two fewer, while all voters answer.
+    fn spread(&self) -> Option<BTreeSet<NodeId>> {
+        let leaves = *self
+            .voters
+            .iter()
+            .filter(|node| **node != self.me)
+            .max_by_key(|node| self.votes_beside(**node))?;
+        let joins = *self.live.difference(&self.voters).min_by_key(|node| self.votes_beside(**node))?;
+        let is_better =
+            self.voters.is_subset(&self.live) && self.votes_beside(leaves) >= self.votes_beside(joins) + 2;
+        is_better.then(|| &self.voters ^ &[leaves, joins].into())
     }
 
     fn dead_replaced(&self) -> Option<BTreeSet<NodeId>> {
@@ -154,7 +196,9 @@ mod tests {
     #[test]
     fn zones_are_spread() {
         let members = [(1, "a"), (2, "a"), (3, "a"), (4, "b"), (5, "c")];
-        assert_eq!(next(&view(&[1, 2, 3], &members, &[1, 2, 4, 5], &[3])), Some(vec![1, 2, 3, 4, 5]));
+        assert_eq!(next(&view(&[1, 2, 3], &members, &[1, 2, 4, 5], &[3])), Some(vec![1, 2, 4]));
+        assert_eq!(next(&view(&[1, 2, 4], &members, &[1, 2, 3, 4, 5], &[])), Some(vec![1, 4, 5]));
+        assert_eq!(next(&view(&[1, 4, 5], &members, &[1, 2, 3, 4, 5], &[])), None);
         let members = [(1, "a"), (2, "a"), (3, "b"), (4, "b")];
         assert_eq!(next(&view(&[1], &members, &[1, 2, 3, 4], &[])), Some(vec![1, 2, 3]));
         let members = [(1, "a"), (2, "a"), (3, "a"), (4, "b")];

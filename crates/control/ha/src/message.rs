@@ -32,11 +32,13 @@ pub struct Heartbeat {
     pub leading: Option<PrimaryReport>,
     /// The latest format to which the sender lets the deployment switch.
     pub max_format: ControlFormat,
+    /// The sender's time of day, Unix ms.
+    pub unix_ms: Option<i64>,
 }
 
 record!(Heartbeat {
     required: 1 from, 2 seq, 3 sent, 4 announcement, 5 position, 6 stalled_for, 7 writable, 8 leading;
-    optional: 9 max_format
+    optional: 9 max_format, 10 unix_ms
 });
 
 /// The part of a heartbeat that only a primary sends: its shard and epoch, replicas that have caught up or lag, and its
@@ -120,6 +122,10 @@ pub enum ControlMessage {
     Refounded(u128, String),
     /// With each heartbeat of a restarted node, while a recovery can use it. Earlier versions log that they cannot read it.
     Stored(Process, StoredCopy),
+    /// To the primary of this epoch: a script that holds up its handover is to be given up.
+    Force(Epoch),
+    /// To all members of a cluster that is too large for all to hear each other: send this node your heartbeats for a while.
+    RollCall,
 }
 
 impl ControlMessage {

@@ -88,14 +88,14 @@ pub fn primaries(topology: &Topology, nodes: &[NodeId], shards: &[ShardId]) -> V
     let mut free = nodes.to_vec();
     let mut led: BTreeMap<&str, usize> = BTreeMap::new();
     for shard in topology.shards.values() {
-        *led.entry(zone(topology, shard.primary.node)).or_default() += 1;
+        *led.entry(topology.zone_of(shard.primary.node)).or_default() += 1;
     }
     let mut chosen = Vec::new();
     for &shard in shards {
-        let load = |node: &NodeId| (led.get(zone(topology, *node)).copied().unwrap_or(0), *node);
+        let load = |node: &NodeId| (led.get(topology.zone_of(*node)).copied().unwrap_or(0), *node);
         let Some(node) = free.iter().copied().min_by_key(load) else { break };
         free.retain(|other| *other != node);
-        *led.entry(zone(topology, node)).or_default() += 1;
+        *led.entry(topology.zone_of(node)).or_default() += 1;
         chosen.push((shard, node));
     }
     chosen
@@ -216,7 +216,7 @@ fn shard_at_address(topology: &Topology, node: NodeId) -> Option<ShardId> {
 /// Number of copies in the zone of `node`, not counting `node` and `other`.
 fn clashes(topology: &Topology, copies: &[NodeId], node: NodeId, other: NodeId) -> usize {
     let is_alike =
-        |one: &&NodeId| **one != node && **one != other && zone(topology, **one) == zone(topology, node);
+        |one: &&NodeId| **one != node && **one != other && topology.zone_of(**one) == topology.zone_of(node);
     copies.iter().filter(is_alike).count()
 }
 
@@ -245,10 +245,6 @@ fn spread(
             }
         }
     }
-}
-
-fn zone(topology: &Topology, node: NodeId) -> &str {
-    topology.members.get(&node).map_or("", |member| &member.announcement.zone)
 }
 
 #[cfg(test)]
@@ -375,7 +371,7 @@ mod tests {
         let replicas = newcomers(&topology, |_| true);
         for (shard, node) in &replicas {
             let primary = topology.shards[shard].primary.node;
-            assert_ne!(zone(&topology, *node), zone(&topology, primary));
+            assert_ne!(topology.zone_of(*node), topology.zone_of(primary));
         }
         let served: std::collections::BTreeSet<_> = replicas.iter().map(|(shard, _)| *shard).collect();
         assert_eq!(served.len(), 3, "{replicas:?}");

@@ -170,15 +170,19 @@ pub struct Topology {
     pub search_indexes: SearchDefinitions,
     /// The last time at which an operator named the same external primary again, Unix ms.
     pub follow_repeated: Option<i64>,
+    /// The members whose time of day is far from that of the majority.
+    pub wrong_clocks: BTreeSet<NodeId>,
 }
 
 record!(Topology {
     required: 1 mandate, 2 controller, 3 members, 4 forgotten, 5 shards, 6 slots, 7 settings, 8 users, 9 format;
-    optional: 10 keys, 11 shared_key, 12 hostnames, 13 departures, 14 search_indexes, 15 follow_repeated
+    optional: 10 keys, 11 shared_key, 12 hostnames, 13 departures, 14 search_indexes, 15 follow_repeated, 16 wrong_clocks
 });
 
 /// Up to so many nodes, each hears every other.
 const ALL_HEAR_MAX: usize = 7;
+/// Most nodes that one node contacts at once, unless it is the Raft leader. Beyond that, all talking to all would overload them.
+pub(crate) const FANOUT: usize = 16;
 
 impl Topology {
     /// True if the cluster is so large that heartbeats go to some nodes only, which keeps a node's traffic from growing
@@ -215,7 +219,17 @@ impl Topology {
     /// Rule 7: how many replicas beside the primary must be in sync for writes to be acknowledged.
     #[must_use]
     pub fn min_replicas(&self, shard: &Shard) -> usize {
-        let auto = usize::from(shard.replicas.len() >= 3);
+        self.min_replicas_among(shard.replicas.len())
+    }
+
+    /// Returns the zone of a member; empty if it is unknown.
+    #[must_use]
+    pub fn zone_of(&self, node: NodeId) -> &str {
+        self.members.get(&node).map_or("", |member| &member.announcement.zone)
+    }
+
+    pub(crate) fn min_replicas_among(&self, copies: usize) -> usize {
+        let auto = usize::from(copies >= 3);
         self.settings.get(MIN_REPLICAS).and_then(|value| value.parse().ok()).unwrap_or(auto)
     }
 

@@ -43,6 +43,12 @@ pub struct HaValues {
     pub drain_delay: Duration,
     /// `ha-control-format`.
     pub control_format: u8,
+    /// `ha-identity`.
+    pub identity: String,
+    /// `ha-fork`.
+    pub fork: String,
+    /// `ha-script-timeout`; `None`: never.
+    pub script_timeout: Option<Duration>,
     /// Time after which a draining connection runs no more requests.
     pub drain_timeout: Duration,
     /// Everything that follows from `ha-node-timeout` and the other timeouts.
@@ -76,6 +82,9 @@ impl Config {
             sentinel_auth: self.flag("ha-sentinel-auth"),
             service_port: self.number("ha-service-port"),
             drain_delay: self.drain_delay(),
+            identity: self.text("ha-identity").to_owned(),
+            fork: self.text("ha-fork").to_owned(),
+            script_timeout: self.script_timeout(),
             control_format: self.number("ha-control-format"),
             drain_timeout: Duration::from_millis(self.number("ha-drain-timeout")),
             timing: self.timing(),
@@ -116,6 +125,12 @@ impl Config {
         // Without an HTTP port no balancer can ask `/readyz`.
         let automatic = if self.number::<u16>("http-port") == 0 { 0 } else { 3000 };
         Duration::from_millis(u64::try_from(self.number::<i64>("ha-drain-delay")).unwrap_or(automatic))
+    }
+
+    fn script_timeout(&self) -> Option<Duration> {
+        let automatic = self.number::<u64>("busy-reply-threshold").saturating_mul(6).max(30_000);
+        let millis = u64::try_from(self.number::<i64>("ha-script-timeout")).unwrap_or(automatic);
+        (millis > 0).then(|| Duration::from_millis(millis))
     }
 
     fn bus_port(&self) -> u16 {

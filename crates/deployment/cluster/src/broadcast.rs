@@ -50,7 +50,7 @@ async fn spread(context: Arc<ClusterContext>, mut messages: UnboundedReceiver<By
         links.retain(|node, _| view.topology.members.contains_key(node));
         for to in view.others() {
             let link = links.entry(to.node).or_insert_with(|| BroadcastLink::new(&context, &to));
-            if link.to != to {
+            if link.to != to || link.is_encrypted != context.ha.peers.encrypts() {
                 *link = BroadcastLink::new(&context, &to);
             }
             link.offer(&message);
@@ -60,6 +60,7 @@ async fn spread(context: Arc<ClusterContext>, mut messages: UnboundedReceiver<By
 
 /// The queue of PUBLISH messages for one other node of the cluster, with that node's address and the number of unsent bytes.
 struct BroadcastLink {
+    is_encrypted: bool,
     to: Endpoint,
     queue: UnboundedSender<Bytes>,
     /// Bytes in the queue.
@@ -72,7 +73,7 @@ impl BroadcastLink {
         let unsent = Rc::new(Cell::new(0));
         let task = deliver(Arc::clone(context), to.clone(), messages, Rc::clone(&unsent));
         tokio::task::spawn_local(task);
-        BroadcastLink { to: to.clone(), queue, unsent }
+        BroadcastLink { to: to.clone(), is_encrypted: context.ha.peers.encrypts(), queue, unsent }
     }
 
     fn offer(&self, message: &Bytes) {

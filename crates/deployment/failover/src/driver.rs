@@ -1,6 +1,8 @@
 //! The driver: tells the node (`redoubt_ha::node`) what happens, and carries out what it wants. One task on the control
 //! thread; nothing in it waits for data threads.
 
+mod requests;
+
 use super::address::is_own;
 use super::data::{DataPlaneEvents, OrderQueue, OrderTask};
 use super::logins::NodeLogins;
@@ -16,19 +18,16 @@ use redoubt_config::host_and_port;
 use redoubt_consensus::{self, GroupError, Inbox, Peer, Standing};
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::Mail;
-use redoubt_ha::entry::{TopologyEntry, VoidReason};
+use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::group::GroupStep;
 use redoubt_ha::message::ControlMessage;
-use redoubt_ha::node::{
-    self, DataOrder, HaNode, LocalStatus, MessageSender, NodeEffect, NodeInput, NodeSetup,
-};
+use redoubt_ha::node::{DataOrder, HaNode, LocalStatus, MessageSender, NodeEffect, NodeInput, NodeSetup};
 use redoubt_ha::quorum_loss::Survivors;
 use redoubt_ha::topology::{Announcement, SlotAssignment, Topology};
-use redoubt_ha::{ControlFormat, Fact};
 use redoubt_ha::{Incarnation, NodeId, Process, SafetyRules, TimeSpan, Timing};
 use redoubt_node::Invitation;
 use redoubt_node::view::is_covered;
-use redoubt_node::{Done, Ha, Request};
+use redoubt_node::{Ha, Request};
 use std::sync::Arc;
 use std::sync::atomic::{Ordering::Acquire, Ordering::Release};
 use tokio::sync::mpsc;
@@ -68,7 +67,7 @@ pub(crate) struct HaDriver {
     /// Time at which this node began to listen to the others.
     pub(super) began: redoubt_ha::Time,
     logins: NodeLogins,
-    /// The last proposal of a change of keys or of the format.
+    /// The last proposal of a change of keys.
     fact_proposal: Option<JoinHandle<()>>,
     own_address: OwnAddress,
     /// The slots of this node's shard, in a cluster, as the data threads know them.
@@ -77,8 +76,9 @@ pub(crate) struct HaDriver {
     foreign_slots: Vec<SlotAssignment>,
     /// True if the data threads serve these slots.
     is_up: bool,
-    /// This tick is between two heartbeats: what can wait is left for the next.
-    is_between: bool,
+    /// Ticks since the last housekeeping.
+    ticks: u32,
+    pub(super) has_overdue_script: bool,
     /// Time at which replicas last made progress on writes that clients wait for.
     last_progress: redoubt_ha::Time,
 }
@@ -99,6 +99,8 @@ pub(super) enum ResetReason {
         /// True if the node was a replica.
         was_replica: bool,
     },
+    /// A copy of its folder has run in its place. It opens its Raft file again, as after a restart from an older folder.
+    Displaced,
     /// The node joins another deployment.
     Invited(Invitation),
     /// A majority is gone for good: it begins the deployment anew, under this name, for the nodes that are left.
@@ -181,7 +183,8 @@ impl HaDriver {
             slots: Vec::new(),
             foreign_slots: Vec::new(),
             is_up: false,
-            is_between: true,
+            ticks: u32::MAX,
+            has_overdue_script: false,
             last_progress: redoubt_consensus::now(),
             group,
             context,
@@ -210,13 +213,7 @@ impl HaDriver {
             let period = if self.is_idle() { idle } else { half };
             tokio::select! {
                 () = &mut stopped => break,
-                Some(applied) = inbox.applied.recv() => {
-                    self.on_applied(applied).await;
-                    while let Ok(applied) = inbox.applied.try_recv() {
-                        self.on_applied(applied).await;
-                    }
-                    self.follow_logins().await;
-                }
+                Some(first) = inbox.applied.recv() => self.apply_waiting(first, &mut inbox).await,
                 () = data_events.arrived.notified() => self.report_data_events().await,
                 Some((from, bytes)) = inbox.control.recv() => self.on_message(from, &bytes).await,
                 Ok(()) = inbox.standing.changed() => {
@@ -277,8 +274,12 @@ impl HaDriver {
             let founders = self.founders();
             self.node.expect_founders(founders, self.context.server.values().ha.cluster.copies());
         }
-        self.is_between = !self.is_between && !self.is_idle();
-        if !self.is_between {
+        self.ticks = self.ticks.saturating_add(1);
+        if self.is_idle() {
+            self.shown.may_differ();
+        }
+        if self.ticks >= if self.node.exceeds_fanout() { 5 } else { 2 - u32::from(self.is_idle()) } {
+            self.ticks = 0;
             self.housekeeping().await;
         }
         // Before the position: a replica that has just finished a long command must not look idle at its old position.
@@ -293,6 +294,8 @@ impl HaDriver {
         } else if now.since(self.last_progress) > self.timing.replica_timeout {
             self.context.server.log.give_up_after((timeout / 1000) as i64);
         }
+        let applies_for = applies_for.max(self.watch_scripts(now));
+        self.node.set_clock(redoubt_consensus::now(), redoubt_clock::unix_ms());
         let waits_for_disk = TimeSpan(self.context.server.aof.hung_for().as_micros() as u64);
         let lacks_space = self.group.lacks_space();
         let heard = self.group.leader_heard();
@@ -321,13 +324,20 @@ impl HaDriver {
     async fn housekeeping(&mut self) {
         self.shown.may_differ();
         self.follow_measures();
-        self.node.set_max_format(ControlFormat(self.context.server.values().ha.control_format));
+        self.follow_settings();
         let is_seeking = self.node.is_alone() || self.node.is_lonely();
-        self.search
-            .follow(&self.context, is_seeking.then_some(|address: &str| self.group.answer_at(address)));
-        let met = self.invitation.peers.iter().chain(&self.named_addresses).cloned();
-        if let Some(addresses) = self.search.changed_addresses(met.chain(self.group.addresses().names())) {
-            self.step(NodeInput::Addresses(addresses)).await;
+        if self.search.is_due() {
+            self.search.follow(
+                &self.context,
+                is_seeking.then_some(|address: &str| {
+                    self.group.is_trying(address).then(|| self.group.answer_at(address))
+                }),
+            );
+            let met = self.invitation.peers.iter().chain(&self.named_addresses).cloned();
+            if let Some(addresses) = self.search.changed_addresses(met.chain(self.group.addresses().names()))
+            {
+                self.step(NodeInput::Addresses(addresses)).await;
+            }
         }
         self.follow_logins().await;
         self.tune_links();
@@ -350,17 +360,31 @@ impl HaDriver {
         replication.defer_acks(is_complete && topology.acks_local());
     }
 
-    /// Tells the ports which nodes to admit, and proposes the next change of keys or of the format.
+    /// Tells the ports which nodes to admit, and proposes the next change of keys.
     async fn follow_logins(&mut self) {
         self.logins.follow(&self.context, &self.group, &self.node).await;
         if self.fact_proposal.as_ref().is_none_or(JoinHandle::is_finished) {
             let own = (self.node.me().node, self.group.public_key());
-            let standing = self.node.standing();
-            let format =
-                || standing.leads.then(|| self.node.next_format(redoubt_consensus::now()))?.map(Fact::Format);
-            let fact = key::next_fact(self.node.topology(), standing, own).or_else(format);
+            let fact = key::next_fact(self.node.topology(), self.node.standing(), own);
             self.fact_proposal = fact.map(|fact| self.propose_anywhere(TopologyEntry::Fact(fact)));
         }
+    }
+
+    /// Follows all entries that Raft has applied. Each costs time for every member, so a large cluster looks only at their sum, as it
+    /// would at a snapshot.
+    async fn apply_waiting(
+        &mut self,
+        mut applied: redoubt_consensus::Applied<Topology>,
+        inbox: &mut Inbox<Topology>,
+    ) {
+        while let Ok(next) = inbox.applied.try_recv() {
+            match self.node.exceeds_fanout() {
+                true => applied = redoubt_consensus::Applied { outcome: None, ..next },
+                false => self.on_applied(std::mem::replace(&mut applied, next)).await,
+            }
+        }
+        self.on_applied(applied).await;
+        self.follow_logins().await;
     }
 
     /// Updates this node's state (users, addresses and more) after a Raft entry or snapshot was applied.
@@ -370,10 +394,8 @@ impl HaDriver {
             return;
         }
         self.shown.note_change(self.node.me(), self.node.topology(), &applied.facts);
-        if applied.facts.format != self.node.topology().format {
-            tracing::info!("The deployment uses control format {}", applied.facts.format.0);
-            self.group.set_format(applied.facts.format);
-        }
+        super::events::log_facts(self.node.topology(), &applied.facts);
+        self.group.set_format(applied.facts.format);
         if applied.facts.slots != self.node.topology().slots {
             // Something has come of what was proposed.
             self.claimed = None;
@@ -399,6 +421,12 @@ impl HaDriver {
             }
         }
         self.step(NodeInput::Applied(applied.facts)).await;
+        let listed = self.node.topology().members.get(&me).map(|member| member.incarnation);
+        if let Some(later) = listed.filter(|listed| *listed > self.node.me().incarnation)
+            && self.persist_incarnation(later.next()).await
+        {
+            self.departure.get_or_insert(ResetReason::Displaced);
+        }
         self.tune_links();
         self.follow_names();
         self.update_owned_slots();
@@ -471,72 +499,6 @@ impl HaDriver {
                 tracing::warn!("{} {why}: {error}", self.name(NodeId(from.node)));
             }
         }
-    }
-
-    async fn on_request(&mut self, request: Request) {
-        let (wanted, done) = match request {
-            Request::Failover { to, leaving, done } => {
-                (node::OperatorRequest::FailOver { to, leaving }, done)
-            }
-            Request::Leave { stops: true, done } => (node::OperatorRequest::Leave, done),
-            Request::Leave { stops: false, done } => (node::OperatorRequest::Stay, done),
-            Request::Forget { node, done } => (node::OperatorRequest::Forget(node), done),
-            Request::Refound { cluster, done } => (node::OperatorRequest::Refound(cluster), done),
-            Request::Find { address, done } => return answer(done, self.find(address).await),
-            Request::Claim { slots, done } => {
-                self.claims.extend(slots);
-                self.asked_for_slots += 1;
-                return answer(done, Ok(()));
-            }
-            Request::Set { name, value, done } => {
-                return self.decide(TopologyEntry::Set { name, value }, done);
-            }
-            Request::Decide { entry, done } => return self.decide(entry, done),
-            Request::Settle { entry, done } => {
-                let group = self.group.clone();
-                tokio::spawn(async move {
-                    let outcome = group.propose_anywhere(&entry).await;
-                    // Whoever asked may have given up waiting.
-                    let _ = done.send(outcome.map(|(index, _)| index).map_err(|error| error.to_string()));
-                });
-                return;
-            }
-            Request::BeginAnew { done } => {
-                if self.node.topology().members.contains_key(&self.node.me().node) {
-                    return answer(done, Err("this node is still a member".into()));
-                }
-                self.leave();
-                return answer(done, Ok(()));
-            }
-            Request::Join { invitation, done } => {
-                self.departure = Some(ResetReason::Invited(invitation));
-                return answer(done, Ok(()));
-            }
-        };
-        let mut effects = Vec::new();
-        let outcome = self.node.request(redoubt_consensus::now(), wanted, &mut effects);
-        self.carry_out(effects).await;
-        answer(done, outcome.map_err(ToOwned::to_owned));
-    }
-
-    /// Notes that the deployment has removed this node.
-    fn leave(&mut self) {
-        self.departure = Some(ResetReason::Forgotten { was_replica: self.was_replica });
-    }
-
-    /// Commits an entry through Raft that does not come from the controller.
-    fn decide(&self, entry: TopologyEntry, done: Done) {
-        let group = self.group.clone();
-        tokio::spawn(async move {
-            let outcome = match group.propose_anywhere(&entry).await {
-                Ok((_, Ok(_))) => Ok(()),
-                // A setting is what it was.
-                Ok((_, Err(VoidReason::NoChange))) if matches!(entry, TopologyEntry::Set { .. }) => Ok(()),
-                Ok((_, Err(void))) => Err(void.to_string()),
-                Err(error) => Err(error.to_string()),
-            };
-            answer(done, outcome);
-        });
     }
 
     pub(super) fn propose_anywhere(&self, entry: TopologyEntry) -> JoinHandle<()> {
@@ -751,6 +713,11 @@ async fn change_membership(group: HaRaftGroup, step: GroupStep, done: String) {
     let outcome = match &step {
         GroupStep::End => group.end_change().await,
         GroupStep::Learn(process, address) => group.add_learner(process.node, address).await,
+        GroupStep::LearnAll(all) => {
+            group
+                .add_learners(all.iter().map(|(process, address)| (process.node, address.clone())).collect())
+                .await
+        }
         GroupStep::Vote(voters) => group.change_voters(voters.clone()).await,
         GroupStep::Remove(node) => group.remove(*node).await,
     };
@@ -760,11 +727,6 @@ async fn change_membership(group: HaRaftGroup, step: GroupStep, done: String) {
         Err(GroupError::Busy | GroupError::NotLeader(_)) => {}
         Err(error) => tracing::warn!("Not yet, and tried again: {done} ({error})"),
     }
-}
-
-fn answer(done: Done, outcome: Result<(), String>) {
-    // Whoever asked may have given up waiting.
-    let _ = done.send(outcome);
 }
 
 async fn stopped(stop: &mut tokio::sync::watch::Receiver<bool>) {

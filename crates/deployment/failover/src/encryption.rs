@@ -8,8 +8,7 @@ use std::io;
 use std::sync::Arc;
 use tokio::net::TcpStream;
 
-/// Applies TLS to connections between nodes if the settings ask for it. Existing connections stay as they are while the
-/// nodes are switched over.
+/// Applies TLS to connections between nodes if the settings ask for it, or the other node does.
 pub(crate) struct NodeEncryption(pub(crate) Arc<Tls>);
 
 impl fmt::Debug for NodeEncryption {
@@ -24,6 +23,15 @@ impl Encryption for NodeEncryption {
             None => Box::new(stream),
             Some(tls) => Box::new(Socket::Tls(Box::new(TlsSocket::connect(stream, tls)?))),
         })
+    }
+
+    fn call_again(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
+        let tls = self.0.to_others().ok_or(io::ErrorKind::NotFound)?;
+        Ok(Box::new(Socket::Tls(Box::new(TlsSocket::connect(stream, tls)?))))
+    }
+
+    fn encrypts(&self, again: bool) -> bool {
+        if again { self.0.to_others() } else { self.0.to_nodes() }.is_some()
     }
 
     fn answer(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>> {

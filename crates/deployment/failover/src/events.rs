@@ -12,6 +12,17 @@ use redoubt_node::{Founders, View};
 pub(super) fn tell(event: &HaEvent, view: &View) {
     let name = |node| name(&view.topology, node);
     match event {
+        HaEvent::FailoverTimedOut => tracing::warn!(
+            "The failover did not happen: a command still runs on the primary, or the replica lacks too much"
+        ),
+        HaEvent::Spreading(node, shard) => {
+            let leads = view.topology.shard_of(*node).is_some_and(|(own, _)| own == *shard);
+            tracing::info!(
+                "For a better spread over the zones, {} is to {} shard {shard}",
+                name(*node),
+                if leads { "lead" } else { "move to" }
+            );
+        }
         HaEvent::TookOffice => tracing::info!("This node decides for the deployment"),
         HaEvent::FailingOver { to, cause, .. } => {
             let to = name(to.node);
@@ -54,6 +65,22 @@ pub(super) fn tell(event: &HaEvent, view: &View) {
     }
 }
 
+/// Logs changes of the format and of the verdict on clocks.
+pub(super) fn log_facts(before: &Topology, after: &Topology) {
+    if after.format != before.format {
+        tracing::info!("The deployment uses control format {}", after.format.0);
+    }
+    for node in after.wrong_clocks.difference(&before.wrong_clocks) {
+        tracing::warn!(
+            "The clock of {} is far from those of the majority. It leads only if no other node can",
+            name(after, *node)
+        );
+    }
+    for node in before.wrong_clocks.difference(&after.wrong_clocks) {
+        tracing::info!("The clock of {} no longer counts as wrong", name(before, *node));
+    }
+}
+
 /// Logs that a majority cannot be reached any more, or can be again.
 pub(super) fn log_majority(before: &View, is_lost: bool) {
     match is_lost {
@@ -71,6 +98,9 @@ pub(super) fn regrouped(step: &GroupStep, name: impl Fn(NodeId) -> String) -> St
         GroupStep::End => "The last change of who votes is complete".into(),
         GroupStep::Learn(process, _) => {
             format!("{} is in the deployment, without a vote yet", name(process.node))
+        }
+        GroupStep::LearnAll(all) => {
+            format!("{} more nodes are in the deployment, without a vote yet", all.len())
         }
         GroupStep::Vote(voters) => {
             let names: Vec<String> = voters.iter().map(|node| name(*node)).collect();

@@ -12,8 +12,9 @@ impl HaDriver {
             |address: &str| if address == own { PeerAnswer::Alone } else { self.group.answer_at(address) };
         let has_begun = !self.node.is_alone();
         match founders {
-            Founders::Configured => (has_begun || self.search.have_all_answered(answer))
-                .then(|| self.context.server.values().ha.bootstrap_expect),
+            Founders::Configured => (has_begun
+                || self.search.have_all_answered(|address| self.group.is_trying(address), answer))
+            .then(|| self.context.server.values().ha.bootstrap_expect),
             Founders::Unknown => None,
             // The count covers the silent ones. Members beyond it get the time to answer.
             Founders::Counted(count) => {

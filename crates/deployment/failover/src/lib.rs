@@ -17,6 +17,7 @@ mod data;
 mod default_persistence;
 mod driver;
 mod encryption;
+mod endless_script;
 mod events;
 mod founding;
 mod key;

@@ -4,9 +4,11 @@ use super::key::valid_keys;
 use super::password::passwords;
 use super::peers::HaRaftGroup;
 use crate::FailoverContext;
+use redoubt_consensus::PublicKey;
 use redoubt_consensus::{MemberKeys, Secret};
 use redoubt_ha::NodeId;
 use redoubt_ha::node::HaNode;
+use std::collections::BTreeMap;
 
 /// The passwords and keys that the ports were last told.
 #[derive(Debug, Default)]
@@ -16,6 +18,8 @@ pub(super) struct NodeLogins {
     /// set former passwords.
     joined_with: Vec<String>,
     members: MemberKeys,
+    /// The secret with the owner of each key, which is costly to compute.
+    secrets: BTreeMap<PublicKey, Option<Secret>>,
     /// Number of forgotten nodes, which only grows; `None` before the ports were told anything.
     forgotten: Option<usize>,
     shared_key: Option<String>,
@@ -41,7 +45,12 @@ impl NodeLogins {
             return;
         }
         group.set_members(members.clone(), forgotten.iter().map(|node| node.0).collect());
-        let secrets = members.iter().filter_map(|(id, key)| Some((NodeId(*id), group.secret_with(key)?)));
+        let mut known = std::mem::take(&mut self.secrets);
+        self.secrets = members
+            .values()
+            .map(|key| (*key, known.remove(key).unwrap_or_else(|| group.secret_with(key))))
+            .collect();
+        let secrets = members.iter().filter_map(|(id, key)| Some((NodeId(*id), self.secrets[key].clone()?)));
         for id in context.ha.peers.logins().set_members(node.me().node, secrets) {
             let client = context.server.clients.get(&id).map(|client| client.value().clone());
             client.inspect(|client| context.server.kill(client));

@@ -4,6 +4,7 @@
 use super::driver::HaDriver;
 use super::outage::{OutageCause, OutageFacts};
 use redoubt_ha::topology::Shard;
+use redoubt_ha::{ControlFormat, controller::SpreadPolicy};
 use redoubt_ha::{Time, TimeSpan};
 use redoubt_node::NodeMeasures;
 use redoubt_node::{Founders, Route, View};
@@ -22,6 +23,18 @@ fn has_primary(view: &View, now: Time) -> bool {
 }
 
 impl HaDriver {
+    /// Passes on the settings that may change while the node runs.
+    pub(super) fn follow_settings(&mut self) {
+        let values = self.context.server.values();
+        self.node.set_max_format(ControlFormat(values.ha.control_format));
+        self.node.set_spread_policy(SpreadPolicy {
+            moves_replicas: values.ha.cluster.moves_replicas,
+            moves_primaries: values.ha.cluster.rebalances,
+            may_leave_one: values.appendonly,
+        });
+        self.group.maintain_links();
+    }
+
     pub(super) fn follow_measures(&mut self) {
         self.node.set_latency(self.group.latency());
         self.timing.clone_from(self.node.timing());
@@ -30,9 +43,12 @@ impl HaDriver {
             sync: self.group.sync_time(),
             lookup: lookup.as_ref().map(|(_, took)| *took).unwrap_or_default(),
             round_trips: self.group.round_trips(),
-            outage: None,
-            awaited: None,
+            ..NodeMeasures::default()
         };
+        for node in measures.round_trips.keys().copied().chain([self.node.me().node]) {
+            measures.clock_offsets.extend(self.node.clock_offset(node).map(|offset| (node, offset)));
+            measures.encrypted.extend(self.group.encrypts_to(node).map(|on| (node, on)));
+        }
         let (view, now) = (self.ha().view(), redoubt_consensus::now());
         // A shard without any running node gets the plain error of Redis.
         let recovers =

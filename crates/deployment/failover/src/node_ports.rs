@@ -42,7 +42,7 @@ impl PeerPorts {
         &mut self,
         context: &Arc<FailoverContext>,
         peers: &[SocketAddr],
-        answer: impl Fn(&str) -> PeerAnswer,
+        answer: impl Fn(&str) -> Option<PeerAnswer>,
     ) {
         self.0.retain(|clients, _| peers.contains(clients));
         for &clients in peers {
@@ -56,7 +56,7 @@ impl PeerPorts {
                     peer.port = told.ok().flatten().unwrap_or(peer.port);
                     (peer.question, peer.was_asked) = (None, true);
                 }
-                None if peer.is_due(answer(&address.to_string())) => {
+                None if answer(&address.to_string()).is_some_and(|answer| peer.is_due(answer)) => {
                     let ((tell, question), context) = (oneshot::channel(), Arc::clone(context));
                     (peer.question, peer.asked_at) = (Some(question), Instant::now());
                     tokio::spawn(async move {

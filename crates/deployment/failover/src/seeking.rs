@@ -34,6 +34,7 @@ pub(super) struct PeerSearch {
     /// The addresses that the state machine was last told.
     told: Vec<String>,
     complains_at: Instant,
+    due_at: Instant,
 }
 
 impl PeerSearch {
@@ -45,6 +46,7 @@ impl PeerSearch {
             ports: PeerPorts::default(),
             resolved_at: None,
             told: Vec::new(),
+            due_at: Instant::now(),
             complains_at: Instant::now() + COMPLAINT,
         }
     }
@@ -63,11 +65,20 @@ impl PeerSearch {
         })
     }
 
+    /// True if the addresses are to be gone through again. The more there are, the less often that is.
+    pub(super) fn is_due(&mut self) -> bool {
+        let is_due = Instant::now() >= self.due_at;
+        if is_due {
+            self.due_at = Instant::now() + Duration::from_millis(5) * self.told.len() as u32;
+        }
+        is_due
+    }
+
     /// Looks the names up again when that is due. With `answer`, which a node has while it seeks the others, asks for their ports.
     pub(super) fn follow(
         &mut self,
         context: &Arc<FailoverContext>,
-        answer: Option<impl Fn(&str) -> PeerAnswer>,
+        answer: Option<impl Fn(&str) -> Option<PeerAnswer>>,
     ) {
         self.peers.iter().for_each(|((host, _), _)| self.lookups.refresh(host));
         if self.resolved_at.is_none()
@@ -111,13 +122,20 @@ impl PeerSearch {
     }
 
     /// True if `ha-peers` is resolved, and none of its nodes can belong to a deployment.
-    pub(super) fn have_all_answered(&mut self, answer: impl Fn(&str) -> PeerAnswer) -> bool {
+    pub(super) fn have_all_answered(
+        &mut self,
+        is_tried: impl Fn(&str) -> bool,
+        answer: impl Fn(&str) -> PeerAnswer,
+    ) -> bool {
         if self.resolved_at.is_none() {
             return false;
         }
         let answer = |address: &SocketAddr| answer(&address.to_string());
         let Some(address) = self.resolved().find_map(|peer| peer.unanswered(answer)) else { return true };
-        if Instant::now() > self.complains_at && answer(&address) != PeerAnswer::Member {
+        if Instant::now() > self.complains_at
+            && is_tried(&address.to_string())
+            && answer(&address) != PeerAnswer::Member
+        {
             self.complains_at = Instant::now() + COMPLAINT_AGAIN;
             tracing::warn!(
                 "No deployment begins before {address} has answered, which may have the data. Start that node, or name it in ha-joining"

@@ -8,11 +8,14 @@ use super::password::passwords;
 use super::peers::RAFT_PORT_OFFSET;
 use crate::FailoverContext;
 use redoubt_config::Values;
+use redoubt_consensus::DeploymentOrigin;
 use redoubt_consensus::{self, Inbox, Secret, Settings};
 use redoubt_engine::core::vital::VitalThread;
+use redoubt_ha::admission::DeploymentName;
 use redoubt_ha::topology::Topology;
 use redoubt_node::{Request, Route, View};
 use redoubt_os::listen::open_tcp;
+use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::mpsc;
@@ -79,6 +82,12 @@ async fn begin_anew(
             tracing::warn!("The deployment has forgotten this node: {next}");
             redoubt_consensus::discard(&dir).map_err(|error| error.to_string())?;
         }
+        ResetReason::Displaced => {
+            tracing::warn!(
+                "Another process has run with this node's id. This one returns as after a restart"
+            );
+            context.ha.stored.lock().take();
+        }
         ResetReason::Invited(invitation) => {
             tracing::info!("This node joins the deployment of {}", invitation.peers.join(", "));
             let left = super::peers::invitation_notes(invitation)
@@ -95,7 +104,7 @@ async fn begin_anew(
     let begins_empty = match departure {
         ResetReason::Forgotten { was_replica } => *was_replica,
         ResetReason::Invited(invitation) => !invitation.keeps_data,
-        ResetReason::Refounds(..) => false,
+        ResetReason::Refounds(..) | ResetReason::Displaced => false,
     };
     if is_by_hand && begins_empty {
         former.settled().await;
@@ -173,7 +182,11 @@ async fn open(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<To
         timing: values.ha.timing.clone(),
     };
     let encryption = Arc::new(NodeEncryption(Arc::clone(&context.server.tls)));
-    let started = redoubt_consensus::Driver::start_encrypted(settings, encryption).await;
+    // A handshake has a limited size.
+    let [name, identity] = [&values.ha.name, &values.ha.identity]
+        .map(|text| super::hex(&Sha256::digest(text))[..if text.is_empty() { 0 } else { 32 }].to_owned());
+    let origin = DeploymentOrigin { name: DeploymentName { name, identity }, fork: values.ha.fork.clone() };
+    let started = redoubt_consensus::Driver::start_as(settings, encryption, origin).await;
     let (group, inbox) = started.map_err(|error| error.to_string())?;
     if values.ha.is_witness {
         group.be_witness();

@@ -50,6 +50,7 @@ struct Multiplexer {
     is_unused: Notify,
     /// True if no further channel may use the socket: it has ended, or may be dead.
     is_retired: Cell<bool>,
+    is_encrypted: bool,
 }
 
 impl Multiplexer {
@@ -206,11 +207,15 @@ impl Multiplexers {
         to: &Endpoint,
     ) -> impl Future<Output = Option<Socket>> + use<> {
         let mut all = self.0.borrow_mut();
-        all.retain(|(_, known, _)| known.upgrade().is_some_and(|known| !known.is_retired.get()));
+        let is_encrypted = context.ha.peers.encrypts();
+        all.retain(|(_, known, _)| {
+            known.upgrade().is_some_and(|known| !known.is_retired.get() && known.is_encrypted == is_encrypted)
+        });
         let found = all.iter().find(|(endpoint, ..)| endpoint == to);
         let found = found.and_then(|(_, known, is_up)| Some((known.upgrade()?, is_up.clone())));
         let (multiplexer, mut is_up) = found.unwrap_or_else(|| {
-            let (multiplexer, (up, is_up)) = (Rc::<Multiplexer>::default(), watch::channel(false));
+            let (multiplexer, (up, is_up)) =
+                (Rc::new(Multiplexer { is_encrypted, ..Multiplexer::default() }), watch::channel(false));
             let served = ServedChannels(Rc::clone(&multiplexer));
             tokio::task::spawn_local(connect(Arc::clone(context), to.clone(), served, up));
             all.push((to.clone(), Rc::downgrade(&multiplexer), is_up.clone()));

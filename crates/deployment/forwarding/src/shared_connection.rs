@@ -44,6 +44,7 @@ struct SharedConnection {
     context: Arc<ForwardingContext>,
     endpoint: Endpoint,
     state: UpstreamState,
+    is_encrypted: bool,
     phase: Cell<SharedPhase>,
     /// True if no further client may join this connection.
     retired: Cell<bool>,
@@ -75,7 +76,10 @@ impl SharedConnections {
     ) -> SharedConnHandle {
         self.0.retain(|connection| connection.strong_count() > 0);
         let fits = |connection: &Rc<SharedConnection>| {
-            !connection.retired.get() && connection.endpoint == *endpoint && connection.state == state
+            !connection.retired.get()
+                && connection.endpoint == *endpoint
+                && connection.state == state
+                && connection.is_encrypted == context.ha.peers.encrypts()
         };
         let found = self.0.iter().filter_map(Weak::upgrade).find(fits);
         let connection = found.unwrap_or_else(|| {
@@ -103,6 +107,7 @@ impl SharedConnection {
             context: Arc::clone(context),
             endpoint,
             state,
+            is_encrypted: context.ha.peers.encrypts(),
             phase: Cell::new(SharedPhase::Coming),
             retired: Cell::new(false),
             refused: Cell::new(false),

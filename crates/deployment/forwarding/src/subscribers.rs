@@ -165,6 +165,9 @@ async fn report(
         .flat_map(|kind| context.core.hub.channels(kind, None).into_iter().map(move |name| (kind, name)));
     link.unsent.borrow_mut().extend(all);
     loop {
+        if ha.peers.is_outdated(&socket) {
+            return Err(io::Error::other("tls-cluster has changed"));
+        }
         let (number, names) = (link.given.get(), Vec::from_iter(link.unsent.take()));
         for names in names.chunks(NAMES_MAX) {
             timeout(limit, send(context, &mut socket, names)).await??;

@@ -55,6 +55,7 @@ enum UpstreamLink {
 struct Upstream {
     endpoint: Endpoint,
     link: UpstreamLink,
+    is_encrypted: bool,
     /// Time at which connecting began, or a change of the client's state was last sent.
     since: Instant,
     state: UpstreamState,
@@ -230,6 +231,15 @@ impl Upstreams {
         if has_changed {
             self.backoff_until = None;
         }
+        if let Some(upstream) = self
+            .upstream
+            .as_ref()
+            .filter(|upstream| upstream.is_encrypted != self.context.ha.peers.encrypts())
+        {
+            // Watched keys would be lost with their connection, and a request in flight may be a WATCH.
+            self.moves |= matches!(upstream.link, UpstreamLink::Shared(_))
+                || !(upstream.watches || self.queue.is_in_flight());
+        }
         if self.moves && !self.queue.is_in_flight() {
             self.queue.refused();
             self.hang_up();
@@ -297,6 +307,7 @@ impl Upstreams {
         // A node that has refused a login may have no file left.
         let has_file = common.is_none() && !self.was_refused && self.has_spare_file();
         let (context, to) = (Arc::clone(&self.context), endpoint.clone());
+        let is_encrypted = context.ha.peers.encrypts();
         let link = match common {
             Some(state) => {
                 UpstreamLink::Shared(self.links.connections.borrow_mut().join(&context, &to, state))
@@ -311,7 +322,8 @@ impl Upstreams {
         };
         let (state, _socket) =
             (UpstreamState::default(), has_file.then(|| Arc::clone(&self.context.figures.sockets)));
-        self.upstream = Some(Upstream { endpoint, link, since: now, state, watches: false, _socket });
+        self.upstream =
+            Some(Upstream { endpoint, link, is_encrypted, since: now, state, watches: false, _socket });
     }
 
     /// True if another socket leaves room for `maxclients` clients, here and on a primary that has the same limits and gets as

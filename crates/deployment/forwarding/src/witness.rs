@@ -24,7 +24,10 @@ pub async fn tap_primary(context: Arc<ForwardingContext>) {
     let mut views = context.ha.watch();
     loop {
         let primary = views.borrow_and_update().primary();
-        let has_changed = views.wait_for(|view: &Arc<View>| view.primary() != primary);
+        let encrypts = context.ha.peers.encrypts();
+        let has_changed = views.wait_for(|view: &Arc<View>| {
+            view.primary() != primary || context.ha.peers.encrypts() != encrypts
+        });
         tokio::select! {
             _ = has_changed => {}
             () = tap_repeatedly(&context, primary.as_ref()), if primary.is_some() => {}

@@ -62,6 +62,10 @@ pub struct NodeMeasures {
     pub lookup: Duration,
     /// To each node that answers.
     pub round_trips: BTreeMap<NodeId, Duration>,
+    /// The milliseconds by which their times of day are ahead.
+    pub clock_offsets: BTreeMap<NodeId, i64>,
+    /// True for each to which the link of the control plane uses TLS.
+    pub encrypted: BTreeMap<NodeId, bool>,
     /// The cause of a long time without a primary.
     pub outage: Option<String>,
     /// The members that any shard waits for, as a cause.

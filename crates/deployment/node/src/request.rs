@@ -17,6 +17,12 @@ pub enum Request {
         /// The answer.
         done: Done,
     },
+    /// The primary is to give up a script that holds up the failover which was just requested.
+    #[doc(hidden)]
+    Force { done: Done },
+    /// All nodes are to send this one their heartbeats for a while, before a `Refound`.
+    #[doc(hidden)]
+    RollCall { done: Done },
     /// This node, a replica, is about to stop: it leaves the in-sync set, or comes back since it does not stop after all.
     Leave {
         /// True if the node stops; false if its shutdown was cancelled.

@@ -64,6 +64,12 @@ fn apply(
     if changed.names().any(|name| name.starts_with("tls-")) {
         let name = changed.names().find(|name| name.starts_with("tls-")).unwrap_or_default();
         shared.tls.configure(&values.tls).map_err(|why| ConfigError::refused(name, why))?;
+        if shared.gate.is_some()
+            && values.tls.nodes != shared.values().tls.nodes
+            && let Err(error) = mark_tls(&values)
+        {
+            tracing::warn!("The change of tls-cluster will be lost at a restart: {error}");
+        }
     }
     let moves = ["bind", "port", "tls-port"].into_iter().find(|name| changed.has(name));
     if let Some(name) = moves {
@@ -87,6 +93,42 @@ fn apply(
         // Fails where the allocator was built without: then there is nothing to switch.
         let _ = tikv_jemalloc_ctl::background_thread::write(values.jemalloc_bg_thread);
     }
+    Ok(())
+}
+
+/// An empty file in the folder of a node on which CONFIG SET has switched TLS between the nodes on.
+const TLS_MARK: &str = "tls-cluster.on";
+
+fn mark_tls(values: &Values) -> std::io::Result<()> {
+    let mark = values.dir.join(TLS_MARK);
+    if values.tls.nodes {
+        std::fs::File::create(mark)?;
+    } else if mark.try_exists()? {
+        std::fs::remove_file(mark)?;
+    }
+    std::fs::File::open(&values.dir)?.sync_all()
+}
+
+/// Switches TLS between the nodes on at a start, if CONFIG SET has done so before. Once the settings say so themselves, they alone count.
+///
+/// # Errors
+/// A text for the operator, if the node would have to go back to clear text.
+pub fn restore_tls(config: &mut Config) -> Result<(), String> {
+    let values = config.values();
+    let mark = values.dir.join(TLS_MARK);
+    let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", mark.display());
+    if !values.ha.enabled || !mark.try_exists().map_err(|error| failed(&error))? {
+        return Ok(());
+    }
+    if values.tls.nodes {
+        return std::fs::remove_file(&mark).map_err(|error| failed(&error));
+    }
+    if !values.tls.has_certificate() {
+        return Err(failed(
+            &"the nodes were switched to TLS, and the settings name no certificate. Add it, or remove this file",
+        ));
+    }
+    config.note("tls-cluster", "yes");
     Ok(())
 }
 

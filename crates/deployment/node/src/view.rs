@@ -5,7 +5,7 @@ use redoubt_config::{ClusterValues, HaValues, host_and_port};
 use redoubt_consensus::Standing;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::event::FailoverCause;
-use redoubt_ha::membership::voters_for;
+use redoubt_ha::membership::voters_for_zones;
 use redoubt_ha::node::FailoverCheck;
 pub use redoubt_ha::node::Heard;
 use redoubt_ha::topology::{Announcement, Shard, SlotAssignment, Topology, TopologyMember};
@@ -270,7 +270,7 @@ impl View {
         let voting = staying().filter(|node| self.standing.voters.contains(node));
         self.standing.settled
             && !members.iter().any(is_replaced)
-            && voting.count() >= voters_for(staying().count())
+            && voting.count() >= voters_for_zones(staying().map(|node| self.topology.zone_of(*node)))
     }
 
     /// True if this node is the primary or in the in-sync set, so that writes wait for it.
@@ -293,7 +293,8 @@ impl View {
 
     /// True while another node is to lead this one's shard and has not begun to. One that has restarted since it was in sync never does, and
     /// the shard comes back to whoever still has the data. So a node that `was_primary` also waits for a successor that is silent.
-    pub(crate) fn awaits_successor(&self, was_primary: bool) -> bool {
+    #[doc(hidden)]
+    pub fn awaits_successor(&self, was_primary: bool) -> bool {
         let now = redoubt_consensus::now();
         let has_begun = |shard: &Shard| {
             let heard = self.heard.get(&shard.primary.node).filter(|heard| heard.process == shard.primary);
@@ -321,7 +322,22 @@ impl View {
     pub fn may_fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
         let View { me, topology, is_cut_off, cannot_follow, .. } = self;
         let check = FailoverCheck { me: me.node, topology, is_cut_off: *is_cut_off, cannot_follow };
-        check.may_fail_over(to).map_err(ToOwned::to_owned)
+        check.may_fail_over(to)?;
+        let is_wrong = |node: NodeId| topology.wrong_clocks.contains(&node);
+        let is_worse = self.shard().is_some_and(|shard| {
+            let primary = shard.primary.node;
+            let mut successors = shard
+                .in_sync
+                .keys()
+                .copied()
+                .filter(|node| *node != primary && to.is_none_or(|to| to == *node));
+            !is_wrong(primary) && topology.departure_of(primary).is_none() && successors.all(is_wrong)
+        });
+        if is_worse {
+            Err("the replica's clock is wrong, so keys would expire at the wrong time".into())
+        } else {
+            Ok(())
+        }
     }
 
     /// True if the slot belongs to this node's shard.
@@ -394,7 +410,9 @@ impl View {
             Role::Nobody if self.is_witness() => self.shard().map(|shard| shard.primary),
             Role::Primary { .. } | Role::Nobody => None,
         };
-        let primary = primary.filter(|primary| self.topology.is_current(*primary));
+        // The topology of a copied folder names the primary of its original, which never talks to it.
+        let primary = primary
+            .filter(|primary| self.topology.is_current(*primary) && self.heard.contains_key(&primary.node));
         primary.and_then(|primary| self.endpoint(primary.node)).map_or(Route::Wait, Route::To)
     }
 }

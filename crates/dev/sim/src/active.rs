@@ -350,6 +350,9 @@ impl ActiveProcess<'_> {
         let next = match step {
             group::GroupStep::End => return,
             group::GroupStep::Vote(voters) => group.change(voters),
+            group::GroupStep::LearnAll(all) => {
+                all.iter().fold((*group).clone(), |group, (process, _)| group.with_learner(process.node))
+            }
             group::GroupStep::Learn(process, _) => group.with_learner(process.node),
             group::GroupStep::Remove(node) => group.without(&[node].into()),
         };

@@ -32,7 +32,7 @@ const KEEP_ALIVE: TimeSpan = TimeSpan::millis(60);
 const SNAPSHOT_TIMEOUT: TimeSpan = TimeSpan::millis(700);
 
 /// The most shards that there are at the beginning.
-const SHARDS: usize = 3;
+pub(crate) const SHARDS: usize = 3;
 
 /// The shard that a key belongs to at the beginning.
 pub(crate) fn shard_of(key: u8) -> ShardId {

@@ -25,6 +25,8 @@ mod process;
 mod raft;
 mod world;
 
+pub use world::zones::{measure_size, run_zones};
+
 pub use redoubt_ha::{SafetyRule, SafetyRules};
 pub use world::{LIVENESS_BOUND, SimOutcome};
 
@@ -47,10 +49,15 @@ pub enum SimKind {
     Repairs,
     /// Any shape and persistence: all machines lose power, and a minority stays off.
     Outage,
+    /// Three zones that are lost in turn, a wrong clock, copied folders and a second deployment.
+    Zones,
 }
 
 /// Runs one seed.
 #[must_use]
 pub fn run(kind: SimKind, seed: u64, rules: SafetyRules, tracing: bool) -> SimOutcome {
+    if matches!(kind, SimKind::Zones) {
+        return world::zones::run_zones(seed, rules, tracing, true);
+    }
     world::Simulation::new(seed, rules, tracing, kind).run()
 }

@@ -11,6 +11,7 @@ use redoubt_ha::controller;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::node::{HaNode, NodeInput, NodeSetup, OperatorRequest};
 use redoubt_ha::topology::Announcement;
+use redoubt_ha::{ControlFormat, controller::SpreadPolicy};
 use redoubt_ha::{Incarnation, NodeId, Process, ShardId, Time, TimeSpan};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -33,6 +34,8 @@ pub(crate) struct SimMachine {
     /// Microseconds the clock is ahead, and by how many millionths it runs fast.
     pub(crate) clock: (u64, i64),
     pub(crate) disk: SimDisk,
+    /// `ha-zone` for the next start, and the milliseconds by which the time of day is wrong.
+    pub(crate) place: Option<(usize, i64)>,
     pub(crate) running: Option<RunningNode>,
     /// Counts processes, so that ticks of dead ones end.
     pub(crate) life: u32,
@@ -51,6 +54,7 @@ impl SimMachine {
             index,
             clock,
             disk: SimDisk::default(),
+            place: None,
             running: None,
             life: 0,
             paused_until: 0,
@@ -65,6 +69,20 @@ impl SimMachine {
     pub(crate) fn local(&self, now: u64) -> Time {
         let drift = now as i64 * self.clock.1 / 1_000_000;
         Time((now as i64 + drift) as u64 + self.clock.0)
+    }
+
+    fn new_node(&self, now: u64, setup: NodeSetup) -> HaNode {
+        let mut node = HaNode::new(self.local(now), setup);
+        if let Some((_, offset)) = self.place {
+            node.set_max_format(ControlFormat::NEWEST);
+            node.set_clock(self.local(now), (now / 1000) as i64 + offset);
+            node.set_spread_policy(SpreadPolicy {
+                moves_replicas: true,
+                moves_primaries: true,
+                may_leave_one: true,
+            });
+        }
+        node
     }
 
     pub(crate) fn id(&self) -> Option<NodeId> {
@@ -91,7 +109,7 @@ impl SimMachine {
         let announcement = Announcement {
             clients: format!("m{}:6379", self.index),
             peers: self.setup.address(self.index),
-            zone: String::new(),
+            zone: self.place.map(|(zone, _)| zone.to_string()).unwrap_or_default(),
             priority: self.setup.priority(self.index),
             witness: self.index >= self.setup.servers(),
         };
@@ -118,7 +136,7 @@ impl SimMachine {
         let addresses = (0..self.setup.machines).map(|machine| self.setup.address(machine)).collect();
         self.running = Some(RunningNode {
             machine: self.index,
-            node: HaNode::new(local, setup),
+            node: self.new_node(now, setup),
             inputs: [NodeInput::Addresses(addresses)].into(),
             raft,
             data,

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const PROGRESS: Duration = Duration::from_secs(10);
 
 /// The values of `--shards`, each with its help text.
-const KINDS: [(&str, SimKind, &str); 8] = [
+const KINDS: [(&str, SimKind, &str); 9] = [
     ("one", SimKind::Single, "one shard"),
     ("many", SimKind::Sharded, "several shards"),
     ("moving", SimKind::Moving, "several shards, and keys that move between them"),
@@ -20,6 +20,7 @@ const KINDS: [(&str, SimKind, &str); 8] = [
     ("elections", SimKind::Elections, "one shard, whose Raft leader is cut off again and again"),
     ("witness", SimKind::Witness, "two servers and a witness"),
     ("repairs", SimKind::Repairs, "second faults during full syncs, loads and recoveries"),
+    ("zones", SimKind::Zones, "lost zones, a wrong clock, copied folders and a second deployment"),
     ("outage", SimKind::Outage, "a power cut after which a minority stays off"),
 ];
 
@@ -39,6 +40,9 @@ struct SimulatorOptions {
     /// The kind of deployment
     #[arg(long, default_value = "one", value_parser = kinds())]
     shards: SimKind,
+    /// Forms one cluster of so many nodes, takes a zone away, and prints times and messages
+    #[arg(long)]
+    nodes: Option<usize>,
     /// Breaks the rule of this name in crates/control/ha/src/rules.rs, so that some seed must fail
     #[arg(long, value_name = "RULE", value_parser = rule)]
     without: Option<SafetyRule>,
@@ -59,6 +63,12 @@ impl SimVariant {
 
 fn main() -> ExitCode {
     let options = SimulatorOptions::parse();
+    if let Some(nodes) = options.nodes {
+        let outcome = redoubt_sim::measure_size(nodes);
+        let (Ok(text) | Err(text)) = &outcome;
+        println!("{text}");
+        return ExitCode::from(u8::from(outcome.is_err()));
+    }
     let rules = options.without.map_or_else(SafetyRules::default, SafetyRules::without);
     let world = SimVariant { kind: options.shards, rules };
     let threads = options.threads.or(std::thread::available_parallelism().ok()).map_or(1, usize::from);

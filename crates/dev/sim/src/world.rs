@@ -1,8 +1,14 @@
 //! The world of one seed: virtual time, machines, network, clients, faults. Everything that happens is an event in one queue.
 
+mod event;
+pub(crate) mod zones;
+
+use event::Scheduled;
+pub(crate) use event::SimEvent;
+
 use crate::SimKind;
 use crate::client::{PATIENCE, SimClient};
-use crate::data::{KEYS, SimReply, SimRequest};
+use crate::data::{KEYS, SHARDS, SimReply, SimRequest};
 use crate::faults::{FOR_GOOD, LEADER, OperatorAction, PRIMARY, SimFault, SimPlan};
 use crate::linear;
 use crate::machine::SimMachine;
@@ -11,7 +17,7 @@ use crate::oracle::Oracle;
 use crate::process::{Recipient, SimMessage, SimSetup, StepResult};
 use crate::raft::SimMembership;
 use fastrand::Rng;
-use redoubt_ha::{Epoch, NodeId, SafetyRules, ShardId, TimeSpan, Timing};
+use redoubt_ha::{NodeId, SafetyRules, ShardId, TimeSpan, Timing};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::rc::Rc;
@@ -27,96 +33,6 @@ const OPERATOR_AFTER: u64 = 3_500_000;
 pub(crate) const OUTAGE: u64 = 4_000_000;
 /// Between two ticks of a process.
 const TICK: u64 = 12_500;
-
-/// An event in the simulator's queue, such as the delivery of a message, a tick, the start of a machine or a fault.
-#[derive(Debug)]
-pub(crate) enum SimEvent {
-    Deliver {
-        to: usize,
-        from: usize,
-        node: Option<NodeId>,
-        message: SimMessage,
-    },
-    Tick {
-        machine: usize,
-        life: u32,
-    },
-    Wake {
-        machine: usize,
-        life: u32,
-    },
-    Start {
-        machine: usize,
-    },
-    /// Looks whether a process that was asked to stop may.
-    Leaving {
-        machine: usize,
-        life: u32,
-    },
-    /// A machine that was forgotten is set up anew.
-    Readmit {
-        machine: usize,
-    },
-    /// Settings get their defaults again.
-    Reset,
-    Resume {
-        machine: usize,
-    },
-    Fault,
-    /// All machines lose power, and a minority stays off.
-    Outage,
-    /// Each of these shards must have acknowledged a write in a later epoch.
-    ExpectWrites(Vec<(ShardId, Epoch)>),
-    /// A key is to move to another shard.
-    MoveKey,
-    /// A node has asked how far the group's log is agreed on.
-    SettleFills {
-        machine: usize,
-    },
-    /// A part of a fault that takes time.
-    Inflict(SimFault),
-    Invoke {
-        client: usize,
-    },
-    Reply {
-        client: usize,
-        op: u64,
-        reply: SimReply,
-    },
-    GiveUp {
-        client: usize,
-        op: u64,
-    },
-}
-
-/// An entry of the simulator's queue: an event, its virtual time, and a sequence number that breaks ties.
-#[derive(Debug)]
-struct Scheduled {
-    at: u64,
-    order: u64,
-    /// Apart, since the queue moves its entries about.
-    event: Box<SimEvent>,
-}
-
-impl PartialEq for Scheduled {
-    fn eq(&self, other: &Self) -> bool {
-        (self.at, self.order) == (other.at, other.order)
-    }
-}
-
-impl Eq for Scheduled {}
-
-impl PartialOrd for Scheduled {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Scheduled {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.at, self.order).cmp(&(other.at, other.order))
-    }
-}
 
 /// The result of simulating one seed.
 #[derive(Debug)]
@@ -167,7 +83,12 @@ impl Simulation {
             SimKind::Repairs => SimPlan::repairs(&mut rng),
             SimKind::Outage => SimPlan::outage(OUTAGE, &mut rng),
             SimKind::Readers => SimPlan::with_readers(&mut rng),
+            SimKind::Zones => zones::plan([6, 9, 12, 18][rng.usize(..4)], &mut rng),
         };
+        Simulation::of_plan(plan, rng, rules, tracing)
+    }
+
+    fn of_plan(plan: SimPlan, mut rng: Rng, rules: SafetyRules, tracing: bool) -> Simulation {
         // Scripts of the simulator are as short as its runs, and the dead are replaced within them.
         let (stall_timeout, replace) = (TimeSpan::millis(2500), TimeSpan::millis(2500));
         let forget_timeout = plan.forget.map(TimeSpan);
@@ -191,7 +112,9 @@ impl Simulation {
         let clock = |rng: &mut Rng| (rng.u64(0..1_000_000_000), rng.i64(-2000..2000));
         let machines =
             (0..plan.machines).map(|index| SimMachine::new(index, clock(&mut rng), setup.clone())).collect();
-        let client = |_| SimClient::new(rng.usize(0..plan.machines), plan.shards, plan.moves.is_none());
+        let client = |_| {
+            SimClient::new(rng.usize(0..plan.machines), plan.shards.min(SHARDS as u64), plan.moves.is_none())
+        };
         let clients = (0..plan.clients).map(client).collect();
         let mut world = Simulation {
             now: 0,
@@ -278,6 +201,10 @@ impl Simulation {
                 self.violation.get_or_insert(why);
             }
         }
+        self.conclude(healed)
+    }
+
+    fn conclude(mut self, healed: Option<u64>) -> SimOutcome {
         self.oracle.history.extend(self.clients.iter().filter_map(SimClient::unfinished));
         if self.violation.is_none() {
             self.violation = linear::violation(&self.oracle.judged(!self.setup.moves));

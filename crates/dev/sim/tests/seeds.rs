@@ -166,3 +166,20 @@ missed! {
     slots_that_change_hands_are_held: MoveHolds in 0..20;
     what_may_still_count_is_kept: OpenMoves in 0..100;
 }
+
+#[test]
+fn clusters_in_zones_come_to_rest_with_the_best_spread() {
+    for seed in 0..24 {
+        assert_eq!(run(SimKind::Zones, seed, SafetyRules::default(), false).violation, None, "seed {seed}");
+    }
+    assert!(
+        (0..24).any(|seed| redoubt_sim::run_zones(seed, SafetyRules::default(), false, false)
+            .violation
+            .is_some())
+    );
+}
+
+#[test]
+fn sixty_nodes_form_and_outlast_a_zone() {
+    redoubt_sim::measure_size(60).unwrap();
+}

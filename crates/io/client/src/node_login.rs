@@ -23,6 +23,7 @@ pub struct NodeCredentials {
 
 /// The passwords between this node and one other. They are derived from secrets, because they can be overheard without TLS.
 struct PairPasswords {
+    secret: Secret,
     outgoing: String,
     /// The digest of the other node's password.
     incoming: [u8; 32],
@@ -53,15 +54,18 @@ impl NodeLogin {
     /// Sets the members, each with the secret that it shares with this node. Returns the ids of the clients that have
     /// logged in as any other node.
     pub fn set_members(&self, me: NodeId, secrets: impl Iterator<Item = (NodeId, Secret)>) -> Vec<u64> {
+        let mut pairs = self.pairs.write();
+        let mut known = std::mem::take(&mut *pairs);
         let passwords = |(other, secret): (NodeId, Secret)| {
+            if let Some(pair) = known.remove(&other).filter(|pair| pair.secret == secret) {
+                return (other, pair);
+            }
             let password =
                 |from: NodeId, to: NodeId| hex(&secret.sign(format!("login {} {}", from.0, to.0).as_bytes()));
             let incoming = Sha256::digest(password(other, me)).into();
-            (other, PairPasswords { outgoing: password(me, other), incoming })
+            (other, PairPasswords { outgoing: password(me, other), incoming, secret })
         };
-        let members = secrets.map(passwords).collect();
-        let mut pairs = self.pairs.write();
-        *pairs = members;
+        *pairs = secrets.map(passwords).collect();
         self.clients
             .lock()
             .extract_if(|_, node| !pairs.contains_key(node))

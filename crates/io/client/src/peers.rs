@@ -57,6 +57,16 @@ impl PeerClient {
         &self.logins
     }
 
+    /// True if new connections to other nodes use TLS.
+    pub fn encrypts(&self) -> bool {
+        self.dialer.tls.to_nodes().is_some()
+    }
+
+    /// True if a connection has to be opened again, because that has changed.
+    pub fn is_outdated(&self, socket: &Socket) -> bool {
+        matches!(socket, Socket::Tls(_)) != self.encrypts()
+    }
+
     /// Encodes a request for another node.
     pub fn request(&self, words: &[&[u8]]) -> Vec<u8> {
         let mut request = Vec::new();
@@ -118,6 +128,7 @@ impl PeerClient {
         let idle = self.idle.lock().extract_if(.., |(known, _)| known == to).next();
         // An idle connection may have ended, or lost its rights.
         if let Some((_, socket)) = idle
+            && !self.is_outdated(&socket)
             && let answer @ (Ok(_) | Err(PeerError::Reply(_))) = self.ask_on(socket, to, request).await
         {
             return answer;

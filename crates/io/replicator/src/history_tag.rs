@@ -7,8 +7,7 @@ use redoubt_ha::ShardId;
 use redoubt_replication::ReplId;
 
 const MARK: &str = "7ed0b701";
-/// The bits of a deployment's id that name its history. They stay when it goes on without a lost majority.
-pub const HISTORY_BITS: u128 = (1 << 48) - 1;
+pub use redoubt_consensus::HISTORY_BITS;
 
 /// The history of one shard of one deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -65,6 +65,7 @@ pub(crate) struct PrimaryLink {
 /// State that the thread of a replica's link shares with the rest of the server: the primary's address, the phase, the
 /// socket, flags to stop or pause it, and when the primary was last heard.
 pub(crate) struct PrimaryLinkState {
+    is_encrypted: std::sync::atomic::AtomicBool,
     address: PrimaryAddress,
     /// Host and port, as far as they are known.
     at: Mutex<(String, u16)>,
@@ -109,6 +110,7 @@ impl PrimaryLinkState {
             PrimaryAddress::Outside(source) => source.hosts.first().cloned().unwrap_or_default(),
         };
         PrimaryLinkState {
+            is_encrypted: false.into(),
             address,
             at: Mutex::new(at),
             phase: AtomicU8::new(PrimaryLinkPhase::Connect as u8),
@@ -316,6 +318,9 @@ impl PrimaryLink {
         page.field("master_host", host);
         page.field("master_port", port);
         page.field("master_link_status", if phase == PrimaryLinkPhase::Connected { "up" } else { "down" });
+        if shared.gate.is_some() {
+            page.field("master_link_tls", u8::from(state.is_encrypted.load(Relaxed)));
+        }
         let heard = if phase == PrimaryLinkPhase::Connected { ago(state.heard_ms.load(Relaxed)) } else { -1 };
         page.field("master_last_io_seconds_ago", heard);
         page.field("master_sync_in_progress", u8::from(phase == PrimaryLinkPhase::Sync));

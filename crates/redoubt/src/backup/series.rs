@@ -202,6 +202,15 @@ impl StoredBackup {
         let is_it =
             |(backup, file): &&(String, String)| file == COMPLETE && wanted.is_none_or(|name| name == backup);
         let present = store.list()?;
+        // A backup from a clock that was ahead must not pass for the newest. A minute allows for clocks that merely differ.
+        let now = (jiff::Timestamp::now() + jiff::SignedDuration::from_mins(1)).strftime(NAME).to_string();
+        if let Some((future, _)) =
+            present.iter().rfind(is_it).filter(|(backup, _)| wanted.is_none() && *backup > now)
+        {
+            return Err(format!(
+                "{place}/{future} is dated in the future, so a clock was or is wrong. Name the backup to restore"
+            ));
+        }
         let (backup, _) = present.iter().rfind(is_it).ok_or(format!("{place} has no complete backup"))?;
         let mut list = String::new();
         let read = store.read(&format!("{backup}/{COMPLETE}"))?.take(1 << 20).read_to_string(&mut list);

@@ -176,6 +176,9 @@ pub(super) const COUNTERS: &[(&str, &str)] = &[
 pub(super) const OWN_GAUGES: &[(&str, &str, f64)] = &[
     ("ha_serving", "redoubt_ha_serving", 1.0),
     ("ha_majority", "redoubt_ha_majority", 1.0),
+    ("ha_zones", "redoubt_ha_zones", 1.0),
+    ("ha_survives_zone_loss", "redoubt_ha_survives_zone_loss", 1.0),
+    ("ha_clock_wrong", "redoubt_ha_clock_wrong", 1.0),
     ("ha_epoch", "redoubt_ha_epoch", 1.0),
     ("ha_lease_left_ms", "redoubt_ha_lease_left_seconds", 0.001),
     ("ha_sync_ms", "redoubt_ha_sync_seconds", 0.001),
@@ -198,6 +201,9 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
         "redoubt_ha_majority",
         "1 while a majority of the nodes can be reached, else 0: nothing can be agreed on",
     ),
+    ("redoubt_ha_zones", "Number of zones that the members are in"),
+    ("redoubt_ha_survives_zone_loss", "1 if all shards would take writes after the loss of any zone"),
+    ("redoubt_ha_clock_wrong", "1 while this node's time of day is far from that of the majority"),
     ("redoubt_ha_epoch", "How many primaries the node's shard has had"),
     (
         "redoubt_ha_lease_left_seconds",

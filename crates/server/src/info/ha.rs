@@ -4,6 +4,7 @@ use crate::state::Shared;
 use redoubt_clock::unix_ms;
 use redoubt_ha::NodeId;
 use redoubt_ha::draining::DrainPlan;
+use redoubt_ha::spread;
 use redoubt_node::{NodeMeasures, Role, View};
 use redoubt_os::page::InfoPage;
 use std::sync::atomic::Ordering::Relaxed;
@@ -65,6 +66,13 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
             page.field("ha_last_failover_took_ms", took);
         }
     }
+    let now = redoubt_consensus::now();
+    page.field("ha_zones", spread::zones(&view.topology).len());
+    let survives =
+        spread::survives_zone_loss(&view.topology, &view.standing.voters, |node| !view.is_down(node, now));
+    page.field("ha_survives_zone_loss", u8::from(survives));
+    page.field("ha_clock_wrong", u8::from(view.topology.wrong_clocks.contains(&view.me.node)));
+    page.field("ha_relay_tls", u8::from(ha.peers.encrypts()));
     print_forwarding(shared, page);
     page.field("ha_slots_leaving", shared.jobs.leaving());
     let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
@@ -119,7 +127,7 @@ fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
         };
         let line = format_args!(
             "id={},address={},role={role},in_sync={},voter={},silent_ms={},offset={offset},priority={priority},zone={},shard={},\
-             shard_role={shard_role},shard_in_sync={},down={},round_trip_ms={}",
+             shard_role={shard_role},shard_in_sync={},down={},round_trip_ms={},clock_offset_ms={},clock_wrong={},tls={}",
             name(node),
             member.announcement.clients,
             u8::from(shard.is_some_and(|shard| shard.is_in_sync(process))),
@@ -130,6 +138,9 @@ fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
             u8::from(own.is_some_and(|(_, shard)| shard.is_in_sync(process))),
             u8::from(view.is_down(node, now)),
             measures.round_trips.get(&node).map_or_else(|| "-1".into(), |trip| millis(*trip)),
+            measures.clock_offsets.get(&node).map(i64::to_string).unwrap_or_default(),
+            u8::from(view.topology.wrong_clocks.contains(&node)),
+            measures.encrypted.get(&node).map_or("", |on| if *on { "1" } else { "0" }),
         );
         page.field(&format!("ha_node{number}"), line);
     }

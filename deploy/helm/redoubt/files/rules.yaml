@@ -23,6 +23,20 @@ groups:
         annotations:
           summary: "{{ $value }} slots of {{ $labels.job }} have no server: their keys are not answered"
           description: "All nodes of a shard are down, or those that are left lack acknowledged writes. Start them again. The status page of any other node names them."
+      - alert: RedoubtZoneLossNotSurvived
+        expr: max by (namespace, job) (redoubt_ha_survives_zone_loss and redoubt_ha_zones > 1) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} would stop if it lost one of its zones"
+          description: "One zone has a majority of the votes, or the copies that a shard needs. INFO ha lists them. It takes three zones."
+      - alert: RedoubtClockWrong
+        expr: redoubt_ha_clock_wrong == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is far from those of the other nodes"
+          description: "Keys would expire at the wrong time if it took over. Check the time service of its machine."
       - alert: RedoubtNoMajority
         expr: redoubt_ha_majority == 0
         for: 1m

@@ -48,6 +48,7 @@ fn heartbeat(max_format: ControlFormat) -> ControlMessage {
         stalled_for: TimeSpan(0),
         writable: true,
         leading: None,
+        unix_ms: None,
         max_format,
     }))
 }

@@ -20,6 +20,9 @@ use std::collections::BTreeMap;
 /// The end of the nonces of ac13d391, by which it differs from the versions that are refused.
 pub(crate) const NONCE_MARK: &[u8] = b"address1";
 
+/// The longer end of a program that exchanges the names of deployments in the handshake.
+pub(crate) const NONCE_MARK_NAMES: &[u8] = b"names-02address1";
+
 /// Bits of a sequence number: version 1 of the commands between nodes, and a key for each node.
 const SEQ_CAPABILITIES: u64 = 1 << 56 | 1 << 55;
 /// The bit below them: the sender accepts format 2.
@@ -63,7 +66,7 @@ fn announcement_from_v1((clients, peers, zone, priority): V1Announcement) -> Ann
 /// Returns the setting or the user that stands for a fact.
 fn disguise(fact: &Fact) -> Option<TopologyEntry> {
     let (name, value) = match fact {
-        Fact::Format(_) => return None,
+        Fact::Format(_) | Fact::WrongClocks(_) => return None,
         Fact::AddKey(node, key) | Fact::RemoveKey(node, key) => {
             let digits: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
             let rules = matches!(fact, Fact::AddKey(..)).then(String::new);
@@ -121,8 +124,18 @@ impl V1Record for ControlMessage {
 
     fn encode_v1(&self) -> Option<Result<Vec<u8>, CodecError>> {
         let ControlMessage::Heartbeat(heartbeat) = self else { return Some(codec::encode(Self::KIND, self)) };
-        let Heartbeat { from, seq, sent, announcement, position, stalled_for, writable, leading, max_format } =
-            &**heartbeat;
+        let Heartbeat {
+            from,
+            seq,
+            sent,
+            announcement,
+            position,
+            stalled_for,
+            writable,
+            leading,
+            max_format,
+            ..
+        } = &**heartbeat;
         let seq = seq | SEQ_CAPABILITIES | if *max_format > ControlFormat::V1 { SEQ_FORMAT_2 } else { 0 };
         let announcement = announcement_to_v1(announcement);
         let fields = (HEARTBEAT, from, seq, sent, announcement, position, stalled_for, writable, leading);
@@ -137,8 +150,18 @@ impl V1Record for ControlMessage {
             codec::decode::<((u8, _, u64), _)>(Self::KIND, bytes)?;
         let max_format = ControlFormat(if seq & SEQ_FORMAT_2 == 0 { 1 } else { 2 });
         let (seq, announcement) = (seq % SEQ_FORMAT_2, announcement_from_v1(announcement));
-        let heartbeat =
-            Heartbeat { from, seq, sent, announcement, position, stalled_for, writable, leading, max_format };
+        let heartbeat = Heartbeat {
+            from,
+            seq,
+            sent,
+            announcement,
+            position,
+            stalled_for,
+            writable,
+            leading,
+            max_format,
+            unix_ms: None,
+        };
         Ok(ControlMessage::Heartbeat(Box::new(heartbeat)))
     }
 }

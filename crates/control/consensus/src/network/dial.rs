@@ -7,6 +7,7 @@ use super::wire::{AddressReport, ReadTimeouts, WireError};
 use super::{RaftTransport, Stream};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use redoubt_locks::Mutex;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -45,6 +46,7 @@ impl RaftTransport {
     /// Connects to the target. While an attempt has no answer, further ones start beside it, so that a far node has the time
     /// that it needs and one that comes back is reached at once.
     pub(super) async fn dial(&self, target: &LinkTarget) -> Result<DialledPeer, HandshakeError> {
+        let accepted = Mutex::new(None);
         let (mut attempts, mut tried) = (FuturesUnordered::new(), Vec::new());
         let (mut failure, began) = (None::<HandshakeError>, Instant::now());
         let address = loop {
@@ -62,8 +64,14 @@ impl RaftTransport {
                 break address;
             }
             let limit = if is_repeat { self.times.stagger * REPEAT_LIMIT } else { self.times.handshake };
+            // A node that has accepted the connection is there, and more of them would only keep it busier.
+            let is_busy =
+                accepted.lock().is_some_and(|at: Instant| at.elapsed() < self.times.stagger * REPEAT_LIMIT);
             tried.extend(next);
-            attempts.extend(next.map(|at| self.attempt(address, (at, node), limit)));
+            attempts.extend(
+                next.filter(|_| !(is_repeat && is_busy))
+                    .map(|at| self.attempt(address, (at, node), limit, &accepted)),
+            );
             let mut pause = std::pin::pin!(sleep(self.times.stagger));
             tokio::select! {
                 () = answered, if next.is_none() => {}
@@ -111,9 +119,10 @@ impl RaftTransport {
         address: String,
         (at, node): (SocketAddr, Option<u64>),
         limit: Duration,
+        accepted: &Mutex<Option<Instant>>,
     ) -> Result<DialledPeer, HandshakeError> {
         let (stream, other) =
-            timeout(limit, self.greet(at, node)).await.map_err(|_| WireError::Silent(limit))??;
+            timeout(limit, self.greet(at, node, accepted)).await.map_err(|_| WireError::Silent(limit))??;
         self.ips.lookups().reset(host_of(&address));
         let at = AddressReport { address, incarnation: other.peer.incarnation, ip: at.ip() };
         self.ips.reached(at.clone());
@@ -141,20 +150,52 @@ impl RaftTransport {
         &self,
         address: SocketAddr,
         node: Option<u64>,
+        accepted: &Mutex<Option<Instant>>,
     ) -> Result<(Box<dyn Stream>, TrustedPeer), HandshakeError> {
         let broken = |error: io::Error| HandshakeError::from(WireError::from(error));
         let timeouts = ReadTimeouts { silence: self.times.handshake, frame: self.times.handshake };
-        let mut party = self.party(timeouts).map_err(broken)?;
+        let (mut party, mut again) = (self.party(timeouts).map_err(broken)?, false);
         loop {
             let stream = TcpStream::connect(address).await.map_err(broken)?;
+            *accepted.lock() = Some(Instant::now());
             stream.set_nodelay(true).map_err(broken)?;
             let own_ip = self.own_ip(stream.local_addr().map_err(broken)?.ip());
-            let mut stream = self.encryption.call(stream).map_err(broken)?;
+            let is_encrypted = self.encryption.encrypts(again);
+            let mut stream = self.wrap(stream, again).map_err(broken)?;
             match party.call(&mut stream, node).await {
                 Err(HandshakeError::NextCredential) => party.refused += 1,
-                outcome => return Ok((stream, self.trust(outcome?, true, own_ip))),
+                Err(HandshakeError::Wire(WireError::Closed | WireError::Io(_)))
+                    if !is_encrypted && self.encryption.encrypts(true) =>
+                {
+                    again = true
+                }
+                outcome => {
+                    let mut other = self.trust(outcome?, &party, own_ip);
+                    other.is_encrypted = is_encrypted;
+                    return Ok((stream, other));
+                }
             }
         }
+    }
+
+    fn wrap(&self, stream: TcpStream, again: bool) -> io::Result<Box<dyn Stream>> {
+        if again { self.encryption.call_again(stream) } else { self.encryption.call(stream) }
+    }
+
+    /// Returns true if a node with this one's id answers at the address.
+    pub(crate) async fn finds_itself_at(&self, address: &str) -> bool {
+        let limit = self.times.silence * 2;
+        let ask = async |again| {
+            let mut stream = self.wrap(TcpStream::connect(address).await.ok()?, again).ok()?;
+            self.party(ReadTimeouts { silence: limit, frame: limit })
+                .ok()?
+                .meets_itself(&mut stream)
+                .await
+                .ok()
+        };
+        timeout(limit, async { ask(false).await == Some(true) || ask(true).await == Some(true) })
+            .await
+            .unwrap_or(false)
     }
 
     /// Returns once an open connection is to be made anew: the name has moved, or a load balancer has chosen the peer, and

@@ -18,6 +18,20 @@ pub trait Encryption: fmt::Debug + Send + Sync {
     /// When it cannot be encrypted.
     fn call(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>>;
 
+    /// Wraps an outgoing connection to a node that has closed the last one, perhaps because it requires encryption and this one does
+    /// not use it yet.
+    ///
+    /// # Errors
+    /// When it cannot be encrypted.
+    fn call_again(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
+        self.call(stream)
+    }
+
+    /// True if a connection that `call`, or with `again` `call_again`, makes now is encrypted.
+    fn encrypts(&self, _again: bool) -> bool {
+        false
+    }
+
     /// Wraps an incoming connection.
     ///
     /// # Errors

@@ -18,11 +18,14 @@ use super::super::codec::{self, CodecError, RecordKind};
 use super::keyring::{Credential, Keyring};
 use super::secret::Secret;
 use super::wire::{self, ReadTimeouts, WireError};
-use crate::format::v1::NONCE_MARK;
+use crate::format::v1::{NONCE_MARK, NONCE_MARK_NAMES};
 use hmac::Mac;
-use redoubt_ha::ControlFormat;
+use redoubt_ha::admission::{DeploymentName, NodePlaces};
+use redoubt_ha::{ControlFormat, NodeId};
+use redoubt_locks::Mutex;
 use serde::{Deserialize, Serialize};
 use std::io;
+use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 /// A node's identity and nonce, sent in the handshake.
@@ -39,6 +42,10 @@ pub(super) struct Introduction {
 }
 
 impl Introduction {
+    fn tells_name(&self) -> bool {
+        self.protocol > 1 || self.nonce.ends_with(NONCE_MARK_NAMES)
+    }
+
     /// Returns the reason, if any, why this program cannot work with the node's.
     fn version_refusal(&self) -> Option<HandshakeRefusal> {
         match self.protocol {
@@ -52,11 +59,16 @@ impl Introduction {
 /// One message of the handshake in which two nodes authenticate each other: hello, challenge, proof, welcome or refusal.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum HandshakeStep {
-    Hello { me: Introduction, target: Option<u64> },
+    Hello {
+        me: Introduction,
+        target: Option<u64>,
+    },
     Challenge(Introduction),
     Proof([u8; 32]),
     Welcome([u8; 32]),
     Refused(HandshakeRefusal),
+    /// In place of `Proof`, to a node that reads it.
+    NamedProof([u8; 32], DeploymentName),
 }
 
 /// The reason for refusing a peer, sent to it and logged on both sides.
@@ -71,6 +83,10 @@ pub(super) enum HandshakeRefusal {
     Deployment,
     #[error("another node has this address now")]
     AnotherNode(u64),
+    #[error("their settings mean different deployments. Compare ha-name and ha-identity")]
+    Name,
+    #[error("two nodes run from copies of one folder, and the one that was heard first stays. See ha-fork")]
+    Duplicate,
 }
 
 fn version_advice(format: u16) -> String {
@@ -123,6 +139,8 @@ impl From<CodecError> for HandshakeError {
 pub(super) struct Authenticator {
     pub(super) me: Introduction,
     pub(super) keyring: Keyring,
+    pub(super) name: DeploymentName,
+    pub(super) places: Arc<Mutex<NodePlaces>>,
     /// False for a caller on another machine.
     pub(super) is_local: bool,
     /// Number of credentials that the called node has refused.
@@ -135,7 +153,7 @@ pub(super) fn nonce(format: ControlFormat) -> std::io::Result<[u8; 32]> {
     let mut nonce = [0; 32];
     getrandom::fill(&mut nonce).map_err(std::io::Error::other)?;
     if format == ControlFormat::V1 {
-        nonce[32 - NONCE_MARK.len()..].copy_from_slice(NONCE_MARK);
+        nonce[32 - NONCE_MARK_NAMES.len()..].copy_from_slice(NONCE_MARK_NAMES);
     }
     Ok(nonce)
 }
@@ -166,7 +184,14 @@ impl Authenticator {
     /// Returns the reason, if any, to refuse a peer that has proved the secret.
     fn reason_to_refuse(&self, other: &Introduction) -> Option<HandshakeRefusal> {
         let differ = |(mine, theirs): (u128, u128)| mine != theirs;
-        self.me.cluster.zip(other.cluster).is_some_and(differ).then_some(HandshakeRefusal::Deployment)
+        let has_rival =
+            || self.places.lock().rival(crate::now(), NodeId(other.node), &other.address).is_some();
+        self.me
+            .cluster
+            .zip(other.cluster)
+            .is_some_and(differ)
+            .then_some(HandshakeRefusal::Deployment)
+            .or_else(|| has_rival().then_some(HandshakeRefusal::Duplicate))
     }
 
     async fn refuse<S: AsyncWrite + Unpin>(
@@ -201,7 +226,11 @@ impl Authenticator {
         let mut untried = self.credentials_of(&other).skip(self.refused);
         let (credential, secret) = untried.next().ok_or(HandshakeError::Unexpected)?;
         let proof = secret.mac("caller", &hello, &challenge).finalize().into_bytes();
-        send(stream, &HandshakeStep::Proof(proof.into())).await?;
+        let step = match other.tells_name() {
+            true => HandshakeStep::NamedProof(proof.into(), self.name.clone()),
+            false => HandshakeStep::Proof(proof.into()),
+        };
+        send(stream, &step).await?;
         let proof = match self.next(stream).await {
             Ok(HandshakeStep::Welcome(proof)) => proof,
             Ok(_) => return Err(HandshakeError::Unexpected),
@@ -225,6 +254,17 @@ impl Authenticator {
         }
     }
 
+    /// Returns true if the node at the other end has this one's id. No secret is needed, because a copy may have another password.
+    pub(super) async fn meets_itself<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: &mut S,
+    ) -> Result<bool, HandshakeError> {
+        send(stream, &HandshakeStep::Hello { me: self.me.clone(), target: None }).await?;
+        Ok(
+            matches!(self.next(stream).await?, HandshakeStep::Challenge(other) if (other.node, other.cluster) == (self.me.node, self.me.cluster)),
+        )
+    }
+
     /// Runs the handshake as the acceptor and returns the caller's introduction and credential.
     pub(super) async fn answer<S>(&self, stream: &mut S) -> Result<(Introduction, Credential), HandshakeError>
     where
@@ -240,8 +280,14 @@ impl Authenticator {
         let hello = codec::encode(RecordKind::Handshake, &step)?;
         let challenge = codec::encode(RecordKind::Handshake, &self.me)?;
         send(stream, &HandshakeStep::Challenge(self.me.clone())).await?;
-        let HandshakeStep::Proof(proof) = self.next(stream).await? else {
-            return Err(HandshakeError::Unexpected);
+        if other.node == self.me.node && other.cluster == self.me.cluster && other.address != self.me.address
+        {
+            return Err(self.refuse(stream, HandshakeRefusal::Duplicate).await);
+        }
+        let (proof, name) = match self.next(stream).await? {
+            HandshakeStep::Proof(proof) => (proof, None),
+            HandshakeStep::NamedProof(proof, name) => (proof, Some(name)),
+            _ => return Err(HandshakeError::Unexpected),
         };
         let is_proved = |(_, secret): &(Credential, Secret)| {
             secret.mac("caller", &hello, &challenge).verify_slice(&proof).is_ok()
@@ -255,6 +301,9 @@ impl Authenticator {
         };
         if let Some(refusal) = self.reason_to_refuse(other) {
             return Err(self.refuse(stream, refusal).await);
+        }
+        if name.is_some_and(|name| !self.name.admits(&name, self.me.cluster.and(other.cluster).is_some())) {
+            return Err(self.refuse(stream, HandshakeRefusal::Name).await);
         }
         if target.is_some_and(|target| target != self.me.node) {
             return Err(self.refuse(stream, HandshakeRefusal::AnotherNode(self.me.node)).await);

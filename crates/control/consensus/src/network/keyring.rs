@@ -67,6 +67,8 @@ pub(crate) struct Keyring {
     introduced: BTreeMap<u64, MemberKeys>,
     /// True if passwords admit only nodes on this machine.
     pub(crate) is_protected: bool,
+    /// The setting for encryption. Connections end when it changes.
+    pub(crate) encrypts: bool,
 }
 
 impl Keyring {
@@ -79,6 +81,7 @@ impl Keyring {
             forgotten: BTreeSet::new(),
             introduced: BTreeMap::new(),
             is_protected: false,
+            encrypts: false,
         }
     }
 

@@ -24,6 +24,9 @@ const QUEUE: usize = 128;
 /// A connection is made anew after so many unanswered pings. Nothing else notices a dead one that only carries messages.
 const MISSED_PINGS_MAX: u32 = 3;
 
+/// Each failed attempt to connect adds one pause before the next, up to this many.
+const PAUSES_MAX: u32 = 8;
+
 /// Selects one of the two links to a peer: the main one, or the bulk one that keeps snapshots from delaying heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum TrafficClass {
@@ -91,6 +94,7 @@ struct OpenLink {
     ping: Arc<Notify>,
     /// True if a request or message was sent since the last ping.
     is_used: Arc<AtomicBool>,
+    is_encrypted: bool,
 }
 
 /// The state of an outgoing link: up with its connection, or down with the number of attempts and the last error.
@@ -165,6 +169,10 @@ impl RaftLink {
             RaftLinkState::Up(_) => None,
             RaftLinkState::Down(_, why) => Some(why.clone()),
         }
+    }
+
+    pub(super) fn is_encrypted(&self) -> Option<bool> {
+        if let RaftLinkState::Up(live) = &*self.state.borrow() { Some(live.is_encrypted) } else { None }
     }
 
     pub(super) fn unused_for(&self) -> Duration {
@@ -248,7 +256,7 @@ async fn keep(
     answer: Arc<Mutex<PeerAnswer>>,
     state: watch::Sender<RaftLinkState>,
 ) {
-    let mut tries = 0;
+    let (mut tries, mut failures) = (0, 0);
     loop {
         tokio::select! {
             () = demand.notified() => {}
@@ -256,7 +264,9 @@ async fn keep(
         }
         let Some(net) = net.upgrade() else { return };
         tries += 1;
+        let was_called = net.was_called.notified();
         let outcome = net.dial(&target).await;
+        failures = if outcome.is_ok() { 0 } else { PAUSES_MAX.min(failures + 1) };
         *answer.lock() = PeerAnswer::of(&outcome);
         match outcome {
             Ok(DialledPeer { stream, other, at }) => {
@@ -278,6 +288,8 @@ async fn keep(
                 state.send_replace(RaftLinkState::Down(tries, error.to_string()));
                 if !matches!(error, HandshakeError::Wire(WireError::Silent(_))) {
                     tokio::time::sleep(net.times.pause).await;
+                    // A node that comes back calls the others, so it does not wait for this.
+                    let _ = timeout(net.times.pause * (failures - 1), was_called).await;
                 }
             }
         }
@@ -311,6 +323,7 @@ async fn run(
         close: Arc::default(),
         ping: Arc::default(),
         is_used: Arc::new(AtomicBool::new(true)),
+        is_encrypted: other.is_encrypted,
     };
     tracing::debug!("Connected to Raft peer {:016x} at {} ({class:?})", peer.node, peer.address);
     state.send_replace(RaftLinkState::Up(live.clone()));

@@ -21,7 +21,7 @@ use tokio::task::{AbortHandle, JoinSet};
 /// silent connections cannot lock it out.
 const UNAUTHENTICATED_MAX: usize = 64;
 /// Maximum number of authenticated connections.
-const PEERS_MAX: usize = 512;
+const PEERS_MAX: usize = 4096;
 /// Requests of one connection that are answered at the same time.
 const REQUESTS_MAX: usize = 64;
 const PROTECTED: &str = "this node has no password and is in protected mode. Set the same requirepass and masterauth on all \
@@ -103,8 +103,10 @@ impl RaftTransport {
             let own_ip = self.own_ip(stream.local_addr().map_err(WireError::from)?.ip());
             let mut stream = self.encryption.answer(stream).map_err(WireError::from)?;
             let party = self.party(ReadTimeouts { silence: limit, frame: limit }).map_err(WireError::from)?;
-            let other = Authenticator { is_local, ..party }.answer(&mut stream).await?;
-            Ok::<_, HandshakeError>((stream, self.trust(other, is_local, own_ip)))
+            let party = Authenticator { is_local, ..party };
+            let other = party.answer(&mut stream).await?;
+            self.was_called.notify_waiters();
+            Ok::<_, HandshakeError>((stream, self.trust(other, &party, own_ip)))
         };
         match tokio::time::timeout(limit, outcome).await {
             Ok(Ok(admitted)) => return Some(admitted),
@@ -156,6 +158,11 @@ impl RaftTransport {
         loop {
             let frame = wire::read(&mut reader, RecordKind::Frame, timeouts).await;
             self.connections.count_read(false);
+            if frame.is_ok()
+                && !self.places.lock().hear(crate::now(), redoubt_ha::NodeId(from.node), &from.address)
+            {
+                return WireError::Closed;
+            }
             match frame {
                 Ok(Frame::Request { id, request }) => {
                     let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {

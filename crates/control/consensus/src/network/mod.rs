@@ -37,7 +37,8 @@ use dial::LinkTarget;
 use handshake::{Authenticator, Introduction};
 use link::{RaftLink, TrafficClass};
 use pings::PeerTimes;
-use redoubt_ha::ControlFormat;
+use redoubt_ha::admission::{DeploymentName, NodePlaces};
+use redoubt_ha::{ControlFormat, NodeId};
 use redoubt_locks::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -49,6 +50,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::{Duration, Instant};
+use tokio::sync::Notify;
 use tokio::sync::watch;
 use wire::ReadTimeouts;
 
@@ -56,6 +58,8 @@ use wire::ReadTimeouts;
 const COMPLAINT: Duration = Duration::from_secs(30);
 /// Maximum number of remembered warnings.
 const COMPLAINTS_MAX: usize = 1024;
+/// The incarnation of an address that nothing replaces, such as that of a proxy.
+const FIXED: u64 = u64::MAX;
 /// A link is dropped after this idle time.
 const UNUSED: Duration = Duration::from_secs(300);
 
@@ -123,12 +127,16 @@ struct PeerAddress {
 pub(super) struct RaftTransport {
     me: Mutex<Peer>,
     pub(super) keyring: watch::Sender<Keyring>,
-    encryption: Arc<dyn Encryption>,
+    pub(super) encryption: Arc<dyn Encryption>,
     pub(super) times: NetworkTimeouts,
     pub(super) disk: Arc<DiskMeter>,
     pub(super) file_age: FileAge,
     pub(super) is_witness: AtomicBool,
     pub(super) format: AtomicU8,
+    pub(super) name: Mutex<DeploymentName>,
+    places: Arc<Mutex<NodePlaces>>,
+    /// Notified when a node has connected to this one.
+    was_called: Notify,
     /// The origin of the times in pings.
     began: Instant,
     peer_times: Mutex<HashMap<u64, PeerTimes>>,
@@ -150,12 +158,16 @@ impl fmt::Debug for RaftTransport {
 
 impl RaftTransport {
     pub(super) fn new(
-        (me, keyring): (Peer, Keyring),
+        (me, mut keyring): (Peer, Keyring),
         (disk, file_age): (Arc<DiskMeter>, FileAge),
         times: NetworkTimeouts,
         encryption: Arc<dyn Encryption>,
     ) -> Arc<RaftTransport> {
+        keyring.encrypts = encryption.encrypts(false);
         Arc::new(RaftTransport {
+            places: Arc::new(Mutex::new(NodePlaces::new(NodeId(me.node), &me.address, times.silence.into()))),
+            name: Mutex::default(),
+            was_called: Notify::new(),
             me: Mutex::new(me),
             keyring: watch::Sender::new(keyring),
             encryption,
@@ -208,6 +220,9 @@ impl RaftTransport {
         if address.is_empty() || node == self.me.lock().node {
             return;
         }
+        if incarnation != FIXED && self.places.lock().rival(crate::now(), NodeId(node), address).is_some() {
+            return;
+        }
         let mut addresses = self.addresses.lock();
         if addresses.get(&node).is_none_or(|known| known.incarnation <= incarnation) {
             addresses.insert(node, PeerAddress { address: address.to_owned(), incarnation });
@@ -223,7 +238,16 @@ impl RaftTransport {
         let format = self.format();
         let nonce = handshake::nonce(format)?;
         let me = Introduction { protocol: format.0.into(), cluster, node, incarnation, address, nonce };
-        Ok(Authenticator { me, keyring: self.keyring.borrow().clone(), is_local: true, refused: 0, timeouts })
+        let (name, places) = (self.name.lock().clone(), Arc::clone(&self.places));
+        Ok(Authenticator {
+            me,
+            name,
+            places,
+            keyring: self.keyring.borrow().clone(),
+            is_local: true,
+            refused: 0,
+            timeouts,
+        })
     }
 
     /// Returns the link to this target, creating it if needed.
@@ -232,10 +256,22 @@ impl RaftTransport {
         if let Some(link) = links.get(&(target.clone(), class)) {
             return Arc::clone(link);
         }
-        links.retain(|_, link| link.unused_for() < UNUSED);
         let link = RaftLink::start(self, target.clone(), class);
         links.insert((target, class), Arc::clone(&link));
         link
+    }
+
+    /// Closes the links that are no longer used. A member soon closes those with which it has looked for the others.
+    pub(super) fn close_unused_links(&self) {
+        let for_addresses = if self.me.lock().cluster.is_some() { self.times.ping * 2 } else { UNUSED };
+        self.links.lock().retain(|(target, _), link| {
+            link.unused_for() < if matches!(target, LinkTarget::Address(_)) { for_addresses } else { UNUSED }
+        });
+    }
+
+    /// Returns whether the link to a node is encrypted; `None` unless it is up.
+    pub(super) fn encrypts_to(&self, node: u64) -> Option<bool> {
+        self.links.lock().get(&(LinkTarget::Node(node), TrafficClass::Main))?.is_encrypted()
     }
 
     /// Sends a request to a node and waits up to `limit` for the response.
@@ -267,6 +303,11 @@ impl RaftTransport {
     pub(super) fn answer_at(&self, address: &str) -> PeerAnswer {
         let key = (LinkTarget::Address(address.to_owned()), TrafficClass::Main);
         self.links.lock().get(&key).map_or(PeerAnswer::Unknown, |link| link.answer())
+    }
+
+    pub(super) fn is_trying(&self, address: &str) -> bool {
+        let key = (LinkTarget::Address(address.to_owned()), TrafficClass::Main);
+        self.links.lock().get(&key).is_some_and(|link| link.unused_for() < self.times.ping)
     }
 
     /// Returns the addresses of the links that are in use and have no connection, each with the reason.

@@ -209,7 +209,7 @@ async fn an_answerer_without_the_secret_is_found_out() {
         far.write_all(&challenge).await.unwrap();
         let proof: handshake::HandshakeStep =
             wire::read(&mut far, RecordKind::Handshake, PATIENCE).await.unwrap();
-        let handshake::HandshakeStep::Proof(proof) = proof else { panic!("{proof:?}") };
+        let handshake::HandshakeStep::NamedProof(proof, _) = proof else { panic!("{proof:?}") };
         let welcome =
             codec::encode(RecordKind::Handshake, &handshake::HandshakeStep::Welcome(proof)).unwrap();
         far.write_all(&welcome).await.unwrap();

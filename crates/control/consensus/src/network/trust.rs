@@ -3,7 +3,7 @@
 
 use super::super::codec::{self, RecordKind};
 use super::connections::Outbox;
-use super::handshake::Introduction;
+use super::handshake::{Authenticator, Introduction};
 use super::keyring::{Credential, Keyring, MemberKeys};
 use super::wire::Frame;
 use super::{Peer, RaftTransport};
@@ -30,6 +30,10 @@ pub(super) struct TrustedPeer {
     password: Mutex<Option<[u8; 32]>>,
     /// The IP address that this node tells the peer as its own.
     pub(super) own_ip: IpAddr,
+    /// `Keyring::encrypts` before the connection was made.
+    setting: bool,
+    /// True if this node has made the connection, and encrypts it.
+    pub(super) is_encrypted: bool,
     /// The IP address that the peer has told as its own.
     pub(super) ip: OnceLock<IpAddr>,
 }
@@ -46,12 +50,23 @@ impl RaftTransport {
     pub(super) fn trust(
         &self,
         (other, credential): (Introduction, Credential),
-        is_local: bool,
+        party: &Authenticator,
         own_ip: IpAddr,
     ) -> TrustedPeer {
         let peer = Peer::from(other);
+        // The process that answers counts more than a later one that has gone.
+        self.addresses.lock().retain(|node, known| *node != peer.node || known.incarnation == super::FIXED);
         self.learn(peer.node, &peer.address, peer.incarnation);
-        TrustedPeer { peer, credential, is_local, password: Mutex::default(), own_ip, ip: OnceLock::new() }
+        TrustedPeer {
+            peer,
+            credential,
+            is_local: party.is_local,
+            setting: party.keyring.encrypts,
+            is_encrypted: false,
+            password: Mutex::default(),
+            own_ip,
+            ip: OnceLock::new(),
+        }
     }
 
     /// Returns when the peer's credential is no longer accepted. Until then it sends a member the keys whenever they
@@ -64,19 +79,24 @@ impl RaftTransport {
             std::future::pending::<()>().await;
         });
         loop {
-            let keyring = changes.borrow_and_update().clone();
-            if !keyring.credentials_of(other.peer.node, other.is_local).contains(&other.credential) {
-                return;
-            }
-            let now = Some((keyring.members.clone(), keyring.passwords.clone()));
-            if matches!(other.credential, Credential::Member(_)) && told != now {
-                let frame =
-                    Frame::Keys { password: other.password_check(&keyring), members: keyring.members };
-                if let Ok(bytes) = codec::encode(RecordKind::Frame, &frame) {
-                    // The reader notices if the connection is over.
-                    let _ = out.send(bytes).await;
+            let frame = {
+                let keyring = changes.borrow_and_update();
+                if keyring.encrypts != other.setting
+                    || !keyring.credentials_of(other.peer.node, other.is_local).contains(&other.credential)
+                {
+                    return;
                 }
-                told = now;
+                let is_told = told.as_ref().is_some_and(|(members, passwords)| {
+                    *members == keyring.members && *passwords == keyring.passwords
+                });
+                (matches!(other.credential, Credential::Member(_)) && !is_told).then(|| {
+                    told = Some((keyring.members.clone(), keyring.passwords.clone()));
+                    Frame::Keys { password: other.password_check(&keyring), members: keyring.members.clone() }
+                })
+            };
+            if let Some(Ok(bytes)) = frame.map(|frame| codec::encode(RecordKind::Frame, &frame)) {
+                // The reader notices if the connection is over.
+                let _ = out.send(bytes).await;
             }
             tokio::select! {
                 // The sender lives as long as this transport.

@@ -18,7 +18,7 @@ pub(super) use log::LogStore;
 pub(super) use machine::StateMachine;
 pub(super) use meter::DiskMeter;
 pub(super) use open::{
-    IdentityStore, NodeIdentity, OUTDATED, PRIVATE_KEY, RESERVED_LIVES, RaftStore, StorageParts,
+    FORK, IdentityStore, NodeIdentity, OUTDATED, PRIVATE_KEY, RESERVED_LIVES, RaftStore, StorageParts,
 };
 pub use open::{discard, has_record, leave, leave_for, refound};
 pub use state::Applied;

@@ -30,6 +30,8 @@ pub(crate) const PRIVATE_KEY: &str = "private key";
 /// The note of a node that runs from an older copy of its file, until it has caught up.
 pub(crate) const OUTDATED: &str = "outdated";
 
+/// The note with the digest of the `ha-fork` that has been applied.
+pub(crate) const FORK: &str = "fork";
 /// Number of incarnations beyond the present one that the file covers, so that a new one rarely waits for the disk.
 pub(crate) const RESERVED_LIVES: u64 = 16;
 
@@ -156,12 +158,14 @@ pub fn leave(directory: &Path, notes: BTreeMap<String, Vec<u8>>) -> io::Result<(
 pub fn leave_for(
     directory: &Path,
     cluster: Option<u128>,
-    notes: BTreeMap<String, Vec<u8>>,
+    mut notes: BTreeMap<String, Vec<u8>>,
 ) -> io::Result<()> {
     let database = Database::open(directory.join(FILE)).map_err(io_error)?;
     let transaction = database.begin_read().map_err(io_error)?;
     let identity: Option<NodeIdentity> = meta(&transaction, disk::IDENTITY, RecordKind::Identity)?;
-    let NodeIdentity { node, incarnation, .. } = identity.ok_or_else(|| damaged("there is no identity"))?;
+    let NodeIdentity { node, incarnation, notes: mut former, .. } =
+        identity.ok_or_else(|| damaged("there is no identity"))?;
+    notes.extend(former.remove_entry(FORK));
     drop((transaction, database));
     create(directory, &NodeIdentity { node, incarnation, cluster, notes }, &[])
 }

@@ -291,8 +291,15 @@ impl Leadership {
         end: u64,
     ) -> impl Iterator<Item = Process> + 'a {
         let shard = &topology.shards[&self.shard];
+        let is_wrong = |process: &Process| topology.wrong_clocks.contains(&process.node);
+        let has_right_clock = topology.current_in_sync(shard).any(|process| {
+            process.node != me.node
+                && !is_wrong(&process)
+                && topology.members[&process.node].announcement.priority != 0
+        });
         let mut found: Vec<(u32, Process)> = topology
             .current_in_sync(shard)
+            .filter(|process| !has_right_clock || !is_wrong(process))
             .filter(|process| process.node != me.node)
             .filter(|process| self.progress.ack_of(*process).is_some_and(|offset| offset >= end))
             .filter_map(|process| Some((topology.members.get(&process.node)?.announcement.priority, process)))

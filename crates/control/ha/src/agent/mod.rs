@@ -361,6 +361,7 @@ impl Agent {
             writable: self.writable && (self.position.is_some() || is_in_sync),
             leading,
             max_format: crate::ControlFormat::V1,
+            unix_ms: None,
         })));
     }
 

@@ -1,13 +1,18 @@
 //! The controller: chooses each shard's primary and in-sync set, and the Raft voters. It runs and receives heartbeats
 //! on every node, but acts only on the Raft leader.
 
+mod balance;
 mod recovery;
 mod shards;
 #[cfg(test)]
 mod tests;
 
+pub use balance::SpreadPolicy;
+
+use crate::clocks::NodeClocks;
 use crate::entry::TopologyEntry;
 use crate::event::HaEvent;
+use crate::fact::Fact;
 use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId};
 use crate::lease;
 use crate::membership;
@@ -16,6 +21,7 @@ use crate::rules::{SafetyRule, SafetyRules};
 use crate::stored_copy::StoredCopy;
 use crate::time::{Time, TimeSpan, Timing};
 use crate::topology::ControlFormat;
+use crate::topology::FANOUT;
 use crate::topology::{MandateHolder, Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,6 +65,8 @@ pub enum ControllerRequest {
         /// The successor; `None` for the first replica that catches up.
         to: Option<NodeId>,
     },
+    /// The switch to a format that all nodes accept.
+    Format(ControlFormat),
     /// `CLUSTER FORGET`.
     Forget(NodeId),
     /// A deployment-wide setting.
@@ -152,6 +160,11 @@ pub struct Controller {
     deferring_since: Option<Time>,
     /// Recent proposals and their times.
     proposed: Vec<(ControllerEffect, Time)>,
+    pub(crate) clocks: NodeClocks,
+    /// This controller's verdict on the clocks, which the topology gets a moment later.
+    wrong_clocks: BTreeSet<NodeId>,
+    pub(crate) policy: SpreadPolicy,
+    spreading: balance::SpreadTimer,
 }
 
 impl Controller {
@@ -186,6 +199,10 @@ impl Controller {
             settling: BTreeMap::new(),
             deferring_since: None,
             proposed: Vec::new(),
+            clocks: NodeClocks::default(),
+            wrong_clocks: BTreeSet::new(),
+            policy: SpreadPolicy::default(),
+            spreading: Default::default(),
         }
     }
 
@@ -231,6 +248,7 @@ impl Controller {
         self.discount_own_pause(now);
         let mut answer = None;
         let heard = match &input {
+            ControllerInput::Quorum { .. } if self.topology.members.len() > FANOUT => Some(self.me.node),
             ControllerInput::Heartbeat(heartbeat)
                 if self.topology.is_large() || self.is_routine(heartbeat) =>
             {
@@ -240,7 +258,10 @@ impl Controller {
         };
         match input {
             ControllerInput::Tick => {}
-            ControllerInput::Topology(topology) => self.on_topology(topology),
+            ControllerInput::Topology(topology) => {
+                self.delay_spreading(now);
+                self.on_topology(topology);
+            }
             ControllerInput::Stored(from, stored) => {
                 return drop(self.stored.insert(from.node, (from.incarnation, stored)));
             }
@@ -296,7 +317,7 @@ impl Controller {
         self.last_step = now;
     }
 
-    /// Restarts all silence timers, because a new voter has not received every node's heartbeats before.
+    /// Restarts all silence timers, because a new voter or leader has not received every node's heartbeats before.
     fn listen_anew(&mut self, now: Time) {
         self.seen.values_mut().for_each(|seen| (seen.at, seen.moved) = (now, now));
         self.began = now;
@@ -305,6 +326,9 @@ impl Controller {
     /// Starts acting as Raft leader by proposing a mandate. Once that is applied, all decisions of earlier controllers
     /// are applied or void, and leases may be granted (rule 2).
     fn become_leader(&mut self, now: Time, by_transfer: bool, effects: &mut Vec<ControllerEffect>) {
+        if self.topology.members.len() > FANOUT {
+            self.listen_anew(now);
+        }
         let waits = by_transfer && self.rules.hold(SafetyRule::TransferWait);
         let quiet_until = if waits { now.plus(self.timing.lease) } else { now };
         self.leadership = Some(LeaderState { quiet_until, quorum_sent: Time(0) });
@@ -357,6 +381,7 @@ impl Controller {
         let moved = same.map_or(now, |seen| seen.moved);
         let first_heard =
             last.filter(|seen| seen.heartbeat.from == from).map_or(now, |seen| seen.first_heard);
+        heartbeat.unix_ms.into_iter().for_each(|unix_ms| self.clocks.hear(now, from, unix_ms));
         let asks = heartbeat.leading.is_some();
         self.seen.insert(from.node, LastHeartbeat { heartbeat, heard: now, first_heard, at: now, moved });
         asks.then_some(from.node)
@@ -410,6 +435,7 @@ impl Controller {
             return;
         }
         self.announce_members(now, effects);
+        self.decide_clocks(now, effects);
         if (self.topology.shards.len() as u64) < self.topology.shard_count() {
             self.create_shards(now, effects);
         } else if self.topology.shard_count() == 0 {
@@ -424,6 +450,7 @@ impl Controller {
         }
         self.forget_members(now, effects);
         self.decide_voters(now, effects);
+        self.decide_spread(now, effects);
     }
 
     fn decide_shard_of(&mut self, now: Time, node: NodeId, effects: &mut Vec<ControllerEffect>) {
@@ -489,6 +516,9 @@ impl Controller {
     fn replacement(&self, now: Time, node: NodeId) -> Option<NodeId> {
         let member = self.topology.members.get(&node)?;
         let silent_for = self.silent_for(now, node);
+        if self.topology.is_large() && silent_for < self.timing.reachable {
+            return None;
+        }
         let has_its_address = |(other, seen): (&NodeId, &LastHeartbeat)| {
             let is_live = now.since(seen.heard) < self.timing.reachable.min(silent_for);
             let same = seen.heartbeat.announcement.peers == member.announcement.peers;
@@ -551,6 +581,9 @@ impl Controller {
                 let Some(shard) = self.topology.shards.get(&shard) else { return };
                 let order = HandoverRequest { primary: shard.primary, epoch: shard.epoch, to };
                 effects.push(ControllerEffect::HandOver(order));
+            }
+            ControllerRequest::Format(format) => {
+                self.once(now, ControllerEffect::Propose(TopologyEntry::Fact(Fact::Format(format))), effects);
             }
             ControllerRequest::Forget(node) => self.forget(now, node, false, effects),
             ControllerRequest::Set { name, value } => {

@@ -60,7 +60,10 @@ impl Controller {
                 && (copy.position > complete || self.is_complete(copy.process, shard))
         };
         let chosen = best(self.present(now, shard).filter(may_lead), self.has_successor(now, shard));
-        let candidate = chosen.ok_or(FailoverBlocker::ForCandidate)?.process;
+        let chosen = chosen.ok_or(FailoverBlocker::ForCandidate)?;
+        let equals =
+            self.present(now, shard).filter(may_lead).filter(|copy| copy.position == chosen.position);
+        let candidate = self.prefer_right_clock(chosen, equals).process;
         match self.topology.current_in_sync(shard).next() {
             None => Ok(ShardChange::Recover { candidate }),
             // The candidate has every acknowledged write, so it is in sync, and an ordinary failover follows.

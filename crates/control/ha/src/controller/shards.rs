@@ -46,7 +46,7 @@ impl Controller {
         if let Some(failing) = self.failing(now, shard) {
             return self.replace_primary(now, id, shard, &failing, effects);
         }
-        self.hand_over_if_unwritable(now, shard, effects);
+        self.hand_over_if_unfit(now, shard, effects);
         if let Some(change) = self.set_change(now, shard) {
             self.change(now, id, shard, change, effects);
         }
@@ -147,7 +147,10 @@ impl Controller {
     #[must_use]
     pub fn cannot_follow(&self, now: Time) -> BTreeSet<NodeId> {
         let limit = self.timing.reachable;
-        let shards = self.topology.shards.values();
+        let reports = self.seen.values().filter_map(|seen| seen.heartbeat.leading.as_ref());
+        let shards = reports
+            .filter(|report| !report.lagging.is_empty())
+            .filter_map(|report| self.topology.shards.get(&report.shard));
         shards.flat_map(|shard| self.unreached(now, shard, limit)).map(|(process, _)| process.node).collect()
     }
 
@@ -205,7 +208,8 @@ impl Controller {
             let anyone = |process: &Process| process.node != shard.primary.node && self.is_fit(now, *process);
             return self.replicas(&self.topology, shard).find(anyone).and_then(|one| self.candidate(one));
         }
-        best(self.successors(now, shard), self.has_successor(now, shard))
+        let chosen = best(self.successors(now, shard), self.has_successor(now, shard))?;
+        Some(self.prefer_right_clock(chosen, self.successors(now, shard)))
     }
 
     /// True if a replica with a priority above 0 is alive. Until it has the data, a node with priority 0 can stand in for it.
@@ -314,7 +318,7 @@ impl Controller {
         Some(ShardChange::Shrink { version: shard.version, member, why })
     }
 
-    fn is_writable(&self, process: Process) -> bool {
+    pub(super) fn is_writable(&self, process: Process) -> bool {
         self.seen.get(&process.node).is_some_and(|seen| seen.heartbeat.writable)
     }
 
@@ -324,13 +328,17 @@ impl Controller {
         if self.is_writable(member) { self.timing.replica_timeout } else { self.timing.heartbeat.times(2) }
     }
 
-    /// A primary that cannot take writes (its disk is full) is asked to hand over to one that can.
-    fn hand_over_if_unwritable(&mut self, now: Time, shard: &Shard, effects: &mut Vec<ControllerEffect>) {
-        if self.report(shard).is_none() || self.is_writable(shard.primary) {
+    /// A primary that cannot take writes (its disk is full), or whose clock is wrong, is asked to hand over.
+    fn hand_over_if_unfit(&mut self, now: Time, shard: &Shard, effects: &mut Vec<ControllerEffect>) {
+        let (is_writable, is_wrong) =
+            (self.is_writable(shard.primary), |one: Process| self.wrong_clocks.contains(&one.node));
+        if self.report(shard).is_none() || (is_writable && !is_wrong(shard.primary)) {
             return;
         }
         let able = self.successors(now, shard).filter(|one| one.writable && one.may_lead());
-        if let Some(successor) = best(able, false) {
+        let chosen =
+            best(able, false).map(|chosen| self.prefer_right_clock(chosen, self.successors(now, shard)));
+        if let Some(successor) = chosen.filter(|one| !is_writable || !is_wrong(one.process)) {
             let to = Some(successor.process.node);
             let order = HandoverRequest { primary: shard.primary, epoch: shard.epoch, to };
             self.once(now, ControllerEffect::HandOver(order), effects);

@@ -130,6 +130,7 @@ impl ControllerFixture {
         let position = ShardPosition { epoch: Epoch(1), offset: self.offsets[node as usize] };
         Heartbeat {
             max_format: crate::ControlFormat::V1,
+            unix_ms: None,
             from,
             seq: self.seq,
             sent: self.now,

@@ -5,6 +5,7 @@ use crate::bootstrap::{Bootstrap, BootstrapAttempt, BootstrapDecision, Hello};
 use crate::ids::{NodeId, Process};
 use crate::message::ControlMessage;
 use crate::time::{Time, TimeSpan};
+use crate::topology::FANOUT;
 use std::collections::BTreeMap;
 
 /// Nodes look for each other once in so many ticks.
@@ -32,6 +33,10 @@ pub(super) struct Discovery {
     pub(super) addresses: Vec<String>,
     ticks: u64,
     said: u64,
+    /// The position in `addresses` at which the next round begins, if a round does not reach all.
+    cursor: usize,
+    /// Number of addresses in the last round of a bootstrap among many nodes.
+    reach: usize,
     told: Option<BootstrapDecision>,
 }
 
@@ -48,6 +53,8 @@ impl Discovery {
             addresses: Vec::new(),
             ticks: 0,
             said: 0,
+            reach: 0,
+            cursor: setup.me.node.0 as usize,
             told: None,
         }
     }
@@ -62,8 +69,37 @@ impl Discovery {
         AFTER_CLOCKS + (me.incarnation.0 << LIFE) + self.said
     }
 
-    fn others(&self) -> Vec<String> {
-        self.addresses.iter().filter(|address| **address != self.own).cloned().collect()
+    /// Returns the addresses for one round: all, or the next `most`.
+    fn next_addresses(&mut self, most: usize) -> Vec<String> {
+        let others = self.addresses.iter().filter(|address| **address != self.own);
+        let count = others.clone().count();
+        if count <= most {
+            return others.cloned().collect();
+        }
+        self.cursor = (self.cursor % count + most) % count;
+        others.cycle().skip(self.cursor).take(most).cloned().collect()
+    }
+
+    /// Returns the addresses for one round of the bootstrap. Among many nodes, each tries more and more of them until it hears one that
+    /// goes before it, so in the end only one talks to all.
+    fn bootstrap_addresses(&mut self) -> Vec<String> {
+        let has_hub = self.addresses.len() > FANOUT;
+        self.bootstrap.iter_mut().for_each(|bootstrap| bootstrap.has_hub = has_hub);
+        let Some(bootstrap) = self.bootstrap.as_ref().filter(|_| has_hub) else {
+            return self.next_addresses(FANOUT);
+        };
+        if let Some(contacts) = bootstrap.contacts(self.only_joins) {
+            self.reach = 0;
+            return self
+                .hellos
+                .iter()
+                .filter(|(_, (_, node))| contacts.contains(node))
+                .map(|(address, _)| address.clone())
+                .collect();
+        }
+        self.reach = (self.reach * 5 / 4 + 1).min(self.addresses.len());
+        let next = self.addresses.iter().cycle().skip(self.cursor % self.addresses.len()).take(self.reach);
+        next.filter(|address| **address != self.own).cloned().collect()
     }
 
     fn silence(&mut self, now: Time, reachable: TimeSpan) {
@@ -127,8 +163,15 @@ impl HaNode {
             self.bootstrap(now, effects);
         } else if has_begun || self.is_lonely() || self.misses_members(now) {
             // Nodes may be where nobody looks for them: by the names, and the addresses that people give, they find each other again.
-            self.send_hello(self.discovery.others(), effects);
-            self.ask_to_join(effects);
+            let most = match self.exceeds_fanout() && !self.standing.leads {
+                true => usize::from(self.is_lonely()),
+                false => FANOUT,
+            };
+            let addresses = self.discovery.next_addresses(most);
+            if most > 0 {
+                self.send_hello(addresses.clone(), effects);
+                self.ask_to_join(addresses, effects);
+            }
         }
     }
 
@@ -143,6 +186,7 @@ impl HaNode {
 
     fn bootstrap(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         self.discovery.silence(now, self.timing.retry);
+        let addresses = self.discovery.bootstrap_addresses();
         let Some(bootstrap) = &mut self.discovery.bootstrap else { return };
         let decision = bootstrap.decide();
         if self.discovery.told.as_ref() != Some(&decision) {
@@ -151,14 +195,18 @@ impl HaNode {
         }
         match decision {
             BootstrapDecision::Wait(_) => {}
-            BootstrapDecision::Initialise(voters) => {
+            BootstrapDecision::Initialise(mut voters) => {
+                // So many voters would never finish an election. The others join, and no shard begins before they have.
+                if voters.len() > FANOUT {
+                    voters = [self.me().node].into();
+                }
                 effects.extend(
                     self.discovery.addresses_of(self.me().node, voters).map(NodeEffect::InitialiseRaft),
                 );
             }
-            BootstrapDecision::Join(_) => self.ask_to_join(effects),
+            BootstrapDecision::Join(_) => self.ask_to_join(addresses.clone(), effects),
         }
-        self.send_hello(self.discovery.others(), effects);
+        self.send_hello(addresses, effects);
     }
 
     fn send_hello(&mut self, to: Vec<String>, effects: &mut Vec<NodeEffect>) {
@@ -196,18 +244,26 @@ impl HaNode {
     }
 
     /// Sends join requests, also to members, which tell the leader this node's current address.
-    fn ask_to_join(&self, effects: &mut Vec<NodeEffect>) {
+    fn ask_to_join(&self, addresses: Vec<String>, effects: &mut Vec<NodeEffect>) {
         let join = || ControlMessage::Join(self.me(), self.discovery.own.clone());
-        effects.extend(self.tell_members(join()));
-        effects.extend(
-            self.discovery.others().into_iter().map(|address| NodeEffect::SendToAddress(address, join())),
-        );
+        effects.extend(self.pass_join_on(join()));
+        effects.extend(addresses.into_iter().map(|address| NodeEffect::SendToAddress(address, join())));
     }
 
-    fn tell_members(&self, message: ControlMessage) -> Option<NodeEffect> {
+    pub(super) fn tell_members(&self, message: ControlMessage) -> Option<NodeEffect> {
         let others = self.topology.members.keys().copied().filter(|node| *node != self.me().node);
         let others: Vec<NodeId> = others.collect();
         (!others.is_empty()).then_some(NodeEffect::Send(others, message))
+    }
+
+    fn pass_join_on(&self, join: ControlMessage) -> Option<NodeEffect> {
+        match self.exceeds_fanout() {
+            true => Some(NodeEffect::Send(
+                self.standing.voters.iter().copied().filter(|node| *node != self.me().node).collect(),
+                join,
+            )),
+            false => self.tell_members(join),
+        }
     }
 
     /// Handles a join request, direct or forwarded.
@@ -237,7 +293,7 @@ impl HaNode {
         match self.standing.leader.filter(|_| !self.is_lonely()) {
             Some(leader) => effects.extend(message.map(|message| HaNode::tell(leader, message))),
             // Voters that find each other choose one.
-            None => effects.extend(message.and_then(|message| self.tell_members(message))),
+            None => effects.extend(message.and_then(|message| self.pass_join_on(message))),
         }
     }
 }

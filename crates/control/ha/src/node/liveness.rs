@@ -6,6 +6,7 @@ use crate::ids::{NodeId, Process};
 use crate::message::{ControlMessage, Heartbeat};
 use crate::time::{Time, TimeSpan};
 use crate::topology::ControlFormat;
+use crate::topology::FANOUT;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -15,7 +16,9 @@ impl HaNode {
     /// state long before a lease does, so a failover is no slower.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.ticked.since(self.last_activity) > self.timing.heartbeat.times(3)
+        // Among many nodes some always have news, and more messages would only delay them.
+        (self.exceeds_fanout() && self.plan.is_none() && self.drain.is_none())
+            || self.ticked.since(self.last_activity) > self.timing.heartbeat.times(3)
     }
 
     /// True if a tick may have something to do.
@@ -63,7 +66,7 @@ impl HaNode {
 
     /// Returns a later format than the present one, if every node that gets the Raft log accepts it.
     #[must_use]
-    pub fn next_format(&self, now: Time) -> Option<ControlFormat> {
+    pub(super) fn next_format(&self, now: Time) -> Option<ControlFormat> {
         let mut group = self.standing.voters.iter().chain(&self.standing.learners);
         // The founders of a new deployment are all there once it has a shard.
         let knows_all =
@@ -101,6 +104,10 @@ impl HaNode {
         effects: &mut Vec<NodeEffect>,
     ) {
         heartbeat.max_format = self.max_format;
+        heartbeat.unix_ms = self.clock_origin.map(|origin| origin + (now.0 / 1000) as i64);
+        if self.roll_calls.contains_key(&self.me().node) {
+            effects.extend(self.tell_members(ControlMessage::RollCall));
+        }
         let (direct, mut told) = self.listeners();
         let lacks_majority = self.standing.leads && self.is_lonely();
         if lacks_majority {
@@ -121,6 +128,17 @@ impl HaNode {
     /// of silent ones.
     pub(super) fn listeners(&self) -> (Vec<NodeId>, Vec<NodeId>) {
         let (me, voters) = (self.me().node, &self.standing.voters);
+        if self.reports_to_leader_only() {
+            let shard = self.topology.shard_of(me).into_iter().flat_map(|(_, shard)| &shard.replicas);
+            let direct =
+                BTreeSet::from_iter(shard.chain(&self.standing.leader).chain(self.roll_calls.keys()));
+            let told = voters.iter().chain(&self.standing.learners).take_while(|_| self.standing.leads);
+            let is_other = |node: &NodeId| *node != me;
+            return (
+                direct.into_iter().copied().filter(is_other).collect(),
+                told.copied().filter(is_other).collect(),
+            );
+        }
         let group = voters.iter().chain(&self.standing.learners);
         let mut all: BTreeSet<NodeId> = self.topology.members.keys().chain(group).copied().collect();
         all.remove(&me);
@@ -131,6 +149,24 @@ impl HaNode {
         let hears = |node: &&NodeId| voters.contains(node) || shard.is_some_and(|shard| shard.contains(node));
         let told = all.iter().filter(|node| !voters.contains(node));
         (all.iter().filter(hears).copied().collect(), told.copied().collect())
+    }
+
+    /// True if there are too many nodes for all to contact all, even while they have no leader.
+    #[must_use]
+    pub fn exceeds_fanout(&self) -> bool {
+        self.topology.members.len().max(self.standing.voters.len() + self.standing.learners.len()) > FANOUT
+    }
+
+    /// True if the other voters get no heartbeats. Those of ac13d391 need them once there are shards.
+    fn reports_to_leader_only(&self) -> bool {
+        self.exceeds_fanout() && (self.topology.format > ControlFormat::V1 || self.topology.shards.is_empty())
+    }
+
+    /// Asks all members for their heartbeats, for long enough to go on without a lost majority.
+    pub fn call_roll(&mut self, now: Time) {
+        if self.exceeds_fanout() {
+            self.roll_calls.insert(self.me().node, now.plus(self.timing.replace.times(2)));
+        }
     }
 
     /// Members that were not heard for a while.
@@ -145,7 +181,8 @@ impl HaNode {
     /// take precedence.
     pub(super) fn on_silent(&mut self, now: Time, silent: &[NodeId]) {
         self.minority_reported = (!self.has_majority_without(|node| silent.contains(node))).then_some(now);
-        if !self.topology.is_large() || self.is_headless || self.standing.voters.contains(&self.me().node) {
+        let hears_all = self.standing.voters.contains(&self.me().node) && !self.reports_to_leader_only();
+        if !self.topology.is_large() || self.is_headless || hears_all {
             return;
         }
         let topology = Arc::clone(&self.topology);
@@ -155,9 +192,9 @@ impl HaNode {
                 continue;
             }
             let process = Process { node, incarnation: member.incarnation };
-            let before = self.heard.get(&node).filter(|heard| heard.process == process);
-            let position = before.and_then(|heard| heard.position);
-            self.heard.insert(node, Heard { at: now, process, position });
+            let heard = self.heard.entry(node).or_insert(Heard { at: now, process, position: None });
+            *heard =
+                Heard { at: now, process, position: heard.position.filter(|_| heard.process == process) };
         }
     }
 }

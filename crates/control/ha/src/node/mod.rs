@@ -291,6 +291,12 @@ pub struct HaNode {
     leaderless_since: Option<Time>,
     is_headless: bool,
     max_format: ControlFormat,
+    /// The time of day at the origin of the lease clock, Unix ms.
+    clock_origin: Option<i64>,
+    /// The nodes that want to hear all others, this one included, and until when.
+    roll_calls: BTreeMap<NodeId, Time>,
+    /// The end of the time in which a failover of this primary is forced.
+    forced_until: Time,
     /// Time of the Raft leader's last report that it hears no majority of the voters.
     minority_reported: Option<Time>,
     /// Time at which this node last transferred Raft leadership because it cannot write or is about to stop.
@@ -338,6 +344,9 @@ impl HaNode {
             leaderless_since: None,
             is_headless: false,
             max_format: ControlFormat::V1,
+            clock_origin: None,
+            roll_calls: BTreeMap::new(),
+            forced_until: Time(0),
             minority_reported: None,
             writer: DataWriter::Own,
             stored: None,
@@ -361,6 +370,22 @@ impl HaNode {
         (self.timing, self.round_trip) = (self.timing.allowing_for(latency), latency.round_trip);
         self.agent.set_timing(&self.timing, latency.round_trip);
         self.controller.set_timing(&self.timing);
+    }
+
+    /// Sets the time of day, which heartbeats carry.
+    pub fn set_clock(&mut self, now: Time, unix_ms: i64) {
+        self.clock_origin = Some(unix_ms - (now.0 / 1000) as i64);
+    }
+
+    /// Returns the milliseconds by which a node's time of day is ahead of this one's.
+    #[must_use]
+    pub fn clock_offset(&self, node: NodeId) -> Option<i64> {
+        self.controller.clocks.offset(node, self.me().node)
+    }
+
+    /// Sets the moves that this node makes as the Raft leader.
+    pub fn set_spread_policy(&mut self, policy: controller::SpreadPolicy) {
+        self.controller.policy = policy;
     }
 
     /// Returns the durations, as `set_latency` has left them.
@@ -461,7 +486,7 @@ impl HaNode {
             self.awake_since = now;
         }
         self.ticked = now;
-        if self.needs_attention(now) {
+        if !self.exceeds_fanout() && self.needs_attention(now) {
             self.last_activity = now;
         }
         self.leaderless_since = self.is_lonely().then(|| self.leaderless_since.unwrap_or(now));
@@ -472,6 +497,14 @@ impl HaNode {
         let (stalled_for, writable) = (self.status.stalled_for, self.status.writable);
         self.agent_input(agent::AgentInput::Health { stalled_for, writable });
         self.controller_input(controller::ControllerInput::Tick);
+        if self.standing.leads
+            && let Some(format) = self.next_format(now)
+        {
+            self.controller_input(controller::ControllerInput::Request(
+                controller::ControllerRequest::Format(format),
+            ));
+        }
+        self.roll_calls.retain(|_, until| now < *until);
         self.change_membership(now, effects);
         self.repeat_handover_request(now, effects);
         self.continue_quorum_recovery(now, effects);
@@ -582,6 +615,8 @@ impl HaNode {
                 effects.push(NodeEffect::Rejoin(deployment, address));
             }
             ControlMessage::Refounded(..) => {}
+            ControlMessage::RollCall => _ = self.roll_calls.insert(from.node, now.plus(self.timing.handover)),
+            ControlMessage::Force(epoch) => self.on_force(now, epoch),
         }
     }
 

@@ -4,6 +4,7 @@
 use super::{DataOrder, HaNode, NodeEffect};
 use crate::agent;
 use crate::controller;
+use crate::event::HaEvent;
 use crate::ids::{Epoch, NodeId, Process};
 use crate::message::{ControlMessage, HandoverRequest};
 use crate::time::Time;
@@ -163,8 +164,33 @@ impl HaNode {
                 let order = HandoverRequest { primary: shard.primary, epoch, to };
                 effects.push(HaNode::tell(shard.primary.node, ControlMessage::HandOver(order)));
             }
-            None => self.plan = None,
+            None => {
+                self.plan = None;
+                effects.extend((now >= until).then_some(NodeEffect::LogEvent(HaEvent::FailoverTimedOut)));
+            }
         }
+    }
+
+    /// Tells the primary of this node's shard to give up a script that holds up the failover which was just requested.
+    pub fn force_failover(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
+        let Some(shard) = self.topology.shard_for(self.me().node) else { return };
+        self.plan.iter_mut().for_each(|plan| plan.until = now.plus(self.timing.handover.times(2)));
+        match shard.primary == self.me() {
+            true => self.on_force(now, shard.epoch),
+            false => effects.push(HaNode::tell(shard.primary.node, ControlMessage::Force(shard.epoch))),
+        }
+    }
+
+    pub(super) fn on_force(&mut self, now: Time, epoch: Epoch) {
+        if self.agent.leads() == Some(epoch) {
+            self.forced_until = now.plus(self.timing.handover.times(3));
+        }
+    }
+
+    /// True for a while after a failover of this primary was forced.
+    #[must_use]
+    pub fn is_forced(&self, now: Time) -> bool {
+        now < self.forced_until
     }
 
     pub(super) fn on_hand_over(&mut self, now: Time, order: HandoverRequest, effects: &mut Vec<NodeEffect>) {

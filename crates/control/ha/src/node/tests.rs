@@ -274,6 +274,7 @@ fn says(fixture: &mut NodeFixture, node: u64, incarnation: u64, offset: u64) {
         writable: true,
         leading: None,
         max_format: crate::ControlFormat::V1,
+        unix_ms: None,
     };
     fixture.tell(NodeInput::Message(sender(node, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
 }
@@ -381,6 +382,7 @@ fn who_is_left_goes_on_under_another_name() {
             writable: true,
             leading: None,
             max_format: crate::ControlFormat::V1,
+            unix_ms: None,
         };
         let message = ControlMessage::Heartbeat(Box::new(heartbeat));
         fixture.tell(NodeInput::Message(sender(node, Some(9)), message));
@@ -496,6 +498,7 @@ impl NodeFixture {
                 writable: true,
                 leading: None,
                 max_format: crate::ControlFormat(format),
+                unix_ms: None,
             };
             effects.extend(self.tell(NodeInput::Message(
                 sender(node, Some(9)),

@@ -52,6 +52,14 @@ const ROWS: &[Setting] = &[
     Setting::new("ha-forget-timeout", int(0, i64::MAX), "0")
         .at_start()
         .about("milliseconds after which a silent node is forgotten; 0: never"),
+    Setting::new("ha-identity", ValueKind::Text, "")
+        .at_start()
+        .about("a text that only the nodes of [one deployment](membership.md#which-nodes-belong-together) have"),
+    Setting::new("ha-fork", ValueKind::Text, "")
+        .at_start()
+        .about("a new text here turns [copied folders](membership.md#copies-of-a-deployment) into a deployment of their own"),
+    Setting::new("ha-script-timeout", int(-1, 86_400_000), "-1")
+        .about("milliseconds after which a primary is replaced whose script has written and still runs; -1: 6 times `busy-reply-threshold`, at least 30000; 0: never"),
     Setting::new("ha-control-format", int(1, 2), "2")
         .about("the latest format that this node lets its deployment switch to; 1 keeps a [rollback](operations.md#rolling-back) possible"),
     Setting::new("ha-drain-delay", int(-1, 3_600_000), "-1")

@@ -1,14 +1,17 @@
 //! Scripts that the server knows, and those that run.
 
 use crate::monitoring::vm_memory::{VmMemory, VmUsage};
+use redoubt_clock::steady_ms;
 use redoubt_locks::{Mutex, RwLock};
 use redoubt_script::{Engine, ScriptFlags};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::AtomicI64;
 use std::sync::atomic::{
     AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed,
 };
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 /// Scripts that are kept although nobody has loaded them: programs that make a new one for each call would fill the memory.
 const PASSING_MAX: usize = 500;
@@ -41,9 +44,10 @@ pub(crate) struct Interpreter {
     pub(crate) generation: u64,
 }
 
-/// The atomic state of a Lua interpreter, as other threads see it: one of the constants below.
+/// The atomic state of a Lua interpreter, as other threads see it: one of the constants below, and the start of its last
+/// script by `steady_ms`.
 #[derive(Debug, Default)]
-pub(crate) struct InterpreterActivity(AtomicU8);
+pub(crate) struct InterpreterActivity(AtomicU8, AtomicI64);
 
 const IDLE: u8 = 0;
 const READS: u8 = 1;
@@ -53,11 +57,14 @@ const WRITES: u8 = 2;
 pub(crate) const KILLED: u8 = 3;
 /// The server ends the script, and with it the transaction.
 pub(crate) const DISCARDED: u8 = 4;
+/// Another node leads without the script, so it ends like one that has failed, even if it has written.
+pub(crate) const ABANDONED: u8 = 5;
 
 impl InterpreterActivity {
     /// Marks a script as running. `has_written`: the transaction that it is part of has.
     pub(crate) fn begin(&self, has_written: bool) {
-        self.0.store(if has_written { WRITES } else { READS }, Relaxed);
+        self.1.store(steady_ms(), Relaxed);
+        self.0.store(if has_written { WRITES } else { READS }, std::sync::atomic::Ordering::Release);
     }
 
     /// Marks the script as ended, and returns the state that it had.
@@ -73,7 +80,7 @@ impl InterpreterActivity {
 
     /// Marks the script as writing, after which it cannot be killed. Returns false if it has been.
     pub(crate) fn may_write(&self) -> bool {
-        !matches!(self.0.compare_exchange(READS, WRITES, AcqRel, Acquire), Err(KILLED | DISCARDED))
+        !matches!(self.0.compare_exchange(READS, WRITES, AcqRel, Acquire), Err(KILLED..))
     }
 
     pub(crate) fn is_killed(&self) -> bool {
@@ -182,6 +189,26 @@ impl Scripts {
     /// Kills all running scripts that have written nothing. Returns the number of running scripts and the number killed.
     pub fn end_harmless(&self) -> (usize, usize) {
         self.kill(DISCARDED)
+    }
+
+    /// Returns the time for which the oldest script has run. With `must_have_written`, those that can be killed do not count.
+    pub fn longest_run(&self, must_have_written: bool) -> Duration {
+        let states = if must_have_written { WRITES..=WRITES } else { READS..=WRITES };
+        let interpreters = self.interpreters.lock();
+        let running = interpreters
+            .iter()
+            .filter_map(|one| one.upgrade())
+            .filter(|one| states.contains(&one.0.load(Acquire)));
+        Duration::from_millis(
+            running.map(|one| (steady_ms() - one.1.load(Relaxed)).max(0) as u64).max().unwrap_or(0),
+        )
+    }
+
+    /// Ends the scripts that have written. Their writes so far enter the log, so no other node may follow this one any more.
+    pub fn abandon_writing(&self) {
+        for one in self.interpreters.lock().iter().filter_map(|one| one.upgrade()) {
+            _ = one.0.compare_exchange(WRITES, ABANDONED, AcqRel, Acquire);
+        }
     }
 
     pub(crate) fn kill(&self, how: u8) -> (usize, usize) {

@@ -10,6 +10,7 @@ use crate::client::flag;
 use crate::commit::permit::Permit;
 use crate::commit::stages::{CallStage, reach};
 use crate::pubsub::Caller;
+use crate::scripting::scripts::ABANDONED;
 use crate::scripting::scripts::{DISCARDED, Interpreter, InterpreterActivity, KILLED, Script};
 use crate::session::interpreter::log_line;
 use redoubt_acl::DenialContext;
@@ -146,9 +147,12 @@ impl Session {
         self.db = running.client_db;
         batch.ctx.txn.set_db(self.db);
         batch.ctx.txn.effects.set_apart(false);
+        if state == ABANDONED {
+            return Err(CommandError::text(WAS_KILLED));
+        }
         // A killed script may catch the refusal of a write, and return before its hook sees the kill.
         if matches!(state, KILLED | DISCARDED) || matches!(outcome, Err(ScriptError::Ended(_))) {
-            // Only the end of the server ends a script that has written.
+            // Otherwise only the end of the server ends a script that has written.
             if permit.has_written() {
                 self.core.situation.set(Situation::TORN, true);
             }

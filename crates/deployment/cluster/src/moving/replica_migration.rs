@@ -71,5 +71,12 @@ fn best(view: &View, cluster: &ClusterValues, draining: &DrainPlan) -> Option<(N
     if topology.members.keys().any(|node| topology.shard_of(*node).is_none()) {
         return None;
     }
+    // The controller completes an exchange of replicas between zones, once the first has its new copy.
+    if draining.nodes.is_empty()
+        && topology.members.keys().copied().all(is_live)
+        && redoubt_ha::spread::replica_move(topology, false).is_some()
+    {
+        return None;
+    }
     placement::use_spare(topology, is_live, cluster.copies(), draining)
 }

@@ -38,7 +38,7 @@ impl KeptSnapshots {
         let folder = dir.join(FOLDER);
         let before = self.before.load(Relaxed);
         if before == NOBODY {
-            let newest = kept(&folder).pop().map_or(0, |(at, _)| at);
+            let newest = kept(&folder).pop().filter(|(at, _)| !is_future(*at)).map_or(0, |(at, _)| at);
             if unix_ms() / 1000 - newest >= every {
                 self.before.store(saves.succeeded(), Relaxed);
                 saves.schedule();
@@ -63,8 +63,13 @@ fn kept(folder: &Path) -> Vec<(i64, PathBuf)> {
             Some((at, entry.path()))
         })
         .collect();
-    all.sort();
+    all.sort_by_key(|(at, _)| (!is_future(*at), *at));
     all
+}
+
+/// True for the time of a clock that was ahead. Such a snapshot counts as older than all others.
+fn is_future(at: i64) -> bool {
+    at > unix_ms() / 1000
 }
 
 fn sync(path: &Path) -> io::Result<()> {

@@ -24,6 +24,11 @@ impl PeerSocket {
         Ok(PeerSocket { stream: Arc::new(stream), tls })
     }
 
+    /// True if the connection uses TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.tls.is_some()
+    }
+
     /// The socket itself, to close it or to ask where it leads.
     pub fn socket(&self) -> &TcpStream {
         &self.stream

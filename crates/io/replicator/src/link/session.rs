@@ -120,6 +120,7 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
         return Ok(());
     }
     state.set_phase(PrimaryLinkPhase::Handshake);
+    state.is_encrypted.store(wire.stream.is_encrypted(), Relaxed);
     let replication = &shared.replication;
     let member = replication.deployment.follower();
     let unasked = |why: &str| {
@@ -160,6 +161,12 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
 }
 
 impl PrimarySocket {
+    /// Ends a member's link if `tls-cluster` has changed. Another server keeps its link as Redis does: its primary has another port for TLS.
+    fn check_encryption(&self, shared: &Replicated, is_member: bool) -> Result<(), SessionError> {
+        let is_outdated = is_member && self.stream.is_encrypted() != shared.peers.encrypts();
+        if is_outdated { Err(SessionError::Other("tls-cluster has changed".into())) } else { Ok(()) }
+    }
+
     fn handshake(
         &mut self,
         shared: &Replicated,
@@ -226,6 +233,7 @@ impl PrimarySocket {
         }
         let (mut ack_at, before) = (Instant::now(), self.bytes_read);
         while !state.is_over() {
+            self.check_encryption(shared, is_member)?;
             if state.outside().is_some() && shared.replication.halts_outside(shared) {
                 // It is not the primary that is silent.
                 self.heard = Instant::now();

@@ -52,6 +52,9 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, ha: &Ha, view: &View) -> OpResu
         FailoverMode::Shard | FailoverMode::Deployment if !view.shard().is_some_and(has_primary) => {
             go_on_without_members
         }
+        FailoverMode::Shard | FailoverMode::Deployment if call.batch.ctx.may_block && is_replica(view) => {
+            force_takeover
+        }
         _ => return plan(call, ha, view),
     };
     if !call.batch.ctx.may_block {
@@ -64,8 +67,24 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, ha: &Ha, view: &View) -> OpResu
     }))
 }
 
+fn is_replica(view: &View) -> bool {
+    view.is_in_sync(view.me.node) && view.shard().is_some_and(|shard| shard.primary != view.me)
+}
+
+/// Makes this replica the primary, even if a script holds up the present one.
+fn force_takeover(ha: &Ha) -> Result<(), String> {
+    let (before, epoch) = (ha.view(), |view: &View| view.shard().map(|shard| shard.epoch));
+    let (me, limit) = (before.me.node, before.timing.handover.times(3).into());
+    ha.fail_over(Some(me))?;
+    ha.request_blocking(|done| Request::Force { done })?;
+    ha.await_view(|view| epoch(view) != epoch(&before), limit)
+        .map_err(|_| "the primary was not replaced in time")?;
+    // For a stalled primary the controller chooses the successor.
+    if ha.view().leads(me) { Ok(()) } else { ha.fail_over_blocking(Some(me)) }
+}
+
 fn plan(call: &mut ServerCall<'_, '_>, ha: &Ha, view: &View) -> OpResult {
-    if !view.is_in_sync(view.me.node) || view.shard().is_some_and(|shard| shard.primary == view.me) {
+    if !is_replica(view) {
         return Err(CommandError::text("ERR You should send CLUSTER FAILOVER to a replica"));
     }
     ha.fail_over(Some(view.me.node)).map_err(|why| CommandError::owned(format!("ERR {why}")))?;
@@ -92,6 +111,7 @@ fn leads(view: &View, shard: &Shard) -> bool {
 fn go_on_without_majority(ha: &Ha) -> Result<(), String> {
     let view = ha.view();
     if view.topology.is_large() {
+        ha.request_blocking(|done| Request::RollCall { done })?;
         // Only then all nodes hear each other.
         std::thread::sleep(Duration::from_micros(view.timing.replace.0 + view.timing.lease.0));
     }

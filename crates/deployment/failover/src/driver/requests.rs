@@ -1,0 +1,89 @@
+//! Carries out the requests that the rest of the server sends to the driver.
+
+use super::{HaDriver, ResetReason};
+use redoubt_ha::entry::{TopologyEntry, VoidReason};
+use redoubt_ha::node;
+use redoubt_node::{Done, Request};
+
+impl HaDriver {
+    pub(super) async fn on_request(&mut self, request: Request) {
+        let (wanted, done) = match request {
+            Request::Failover { to, leaving, done } => {
+                (node::OperatorRequest::FailOver { to, leaving }, done)
+            }
+            Request::Force { done } => {
+                let mut effects = Vec::new();
+                self.node.force_failover(redoubt_consensus::now(), &mut effects);
+                self.carry_out(effects).await;
+                return answer(done, Ok(()));
+            }
+            Request::RollCall { done } => {
+                self.node.call_roll(redoubt_consensus::now());
+                return answer(done, Ok(()));
+            }
+            Request::Leave { stops: true, done } => (node::OperatorRequest::Leave, done),
+            Request::Leave { stops: false, done } => (node::OperatorRequest::Stay, done),
+            Request::Forget { node, done } => (node::OperatorRequest::Forget(node), done),
+            Request::Refound { cluster, done } => (node::OperatorRequest::Refound(cluster), done),
+            Request::Find { address, done } => return answer(done, self.find(address).await),
+            Request::Claim { slots, done } => {
+                self.claims.extend(slots);
+                self.asked_for_slots += 1;
+                return answer(done, Ok(()));
+            }
+            Request::Set { name, value, done } => {
+                return self.decide(TopologyEntry::Set { name, value }, done);
+            }
+            Request::Decide { entry, done } => return self.decide(entry, done),
+            Request::Settle { entry, done } => {
+                let group = self.group.clone();
+                tokio::spawn(async move {
+                    let outcome = group.propose_anywhere(&entry).await;
+                    // Whoever asked may have given up waiting.
+                    let _ = done.send(outcome.map(|(index, _)| index).map_err(|error| error.to_string()));
+                });
+                return;
+            }
+            Request::BeginAnew { done } => {
+                if self.node.topology().members.contains_key(&self.node.me().node) {
+                    return answer(done, Err("this node is still a member".into()));
+                }
+                self.leave();
+                return answer(done, Ok(()));
+            }
+            Request::Join { invitation, done } => {
+                self.departure = Some(ResetReason::Invited(invitation));
+                return answer(done, Ok(()));
+            }
+        };
+        let mut effects = Vec::new();
+        let outcome = self.node.request(redoubt_consensus::now(), wanted, &mut effects);
+        self.carry_out(effects).await;
+        answer(done, outcome.map_err(ToOwned::to_owned));
+    }
+
+    /// Notes that the deployment has removed this node.
+    pub(super) fn leave(&mut self) {
+        self.departure = Some(ResetReason::Forgotten { was_replica: self.was_replica });
+    }
+
+    /// Commits an entry through Raft that does not come from the controller.
+    fn decide(&self, entry: TopologyEntry, done: Done) {
+        let group = self.group.clone();
+        tokio::spawn(async move {
+            let outcome = match group.propose_anywhere(&entry).await {
+                Ok((_, Ok(_))) => Ok(()),
+                // A setting is what it was.
+                Ok((_, Err(VoidReason::NoChange))) if matches!(entry, TopologyEntry::Set { .. }) => Ok(()),
+                Ok((_, Err(void))) => Err(void.to_string()),
+                Err(error) => Err(error.to_string()),
+            };
+            answer(done, outcome);
+        });
+    }
+}
+
+fn answer(done: Done, outcome: Result<(), String>) {
+    // The caller may have given up waiting.
+    let _ = done.send(outcome);
+}
