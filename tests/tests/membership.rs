@@ -227,7 +227,7 @@ fn a_node_with_a_wrong_clock_leads_only_if_no_other_can() {
             .unwrap()
             .success()
     );
-    all.nodes[2].environment.push(("LD_PRELOAD".into(), library));
+    all.nodes[2].environment.push(("LD_PRELOAD", library));
     all.nodes[2].set("replica-priority", "1");
     all.nodes.iter_mut().for_each(TestNode::start);
     all.nodes.iter().for_each(|node| await_log(node, "is far from those of the majority"));

@@ -106,7 +106,7 @@ impl Elections {
 
     /// Stands for election whenever no leader is heard. Never returns.
     pub(super) async fn run(self: Arc<Elections>) {
-        let Timing { election_min, election_max, heartbeat, lease, .. } = self.timing;
+        let Timing { election_min, election_max, lease, .. } = self.timing;
         let jitter = || Duration::from_micros(fastrand::u64(..=election_max.0 - election_min.0));
         loop {
             let left = self.wait_left();
@@ -119,7 +119,7 @@ impl Elections {
                 self.stand().await;
                 next.await;
             } else {
-                sleep(heartbeat.into()).await;
+                sleep(election_min.into()).await;
             }
         }
     }

@@ -26,6 +26,7 @@ macro_rules! record {
         impl serde::Serialize for $name {
             #[deny(unreachable_patterns, reason = "two fields have the same number")]
             fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                #[allow(clippy::manual_range_patterns, reason = "each number is to be checked")]
                 const _: bool = matches!(0, $($number)|+ $(| $later)*);
                 let fields: $crate::record::NumberedFields = vec![
                     $(($number, $crate::record::encode_field(&self.$field)?),)+

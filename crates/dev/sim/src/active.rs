@@ -307,18 +307,20 @@ impl ActiveProcess<'_> {
             return;
         }
         self.restore();
+        let mut has_changed = false;
         while self.running.applied < commit {
             let Some(logged) = self.running.raft.log.get(self.running.applied).cloned() else { break };
             self.running.applied += 1;
             if let PayloadKind::Entry(entry) = &logged.kind {
-                self.apply_entry(entry);
+                has_changed |=
+                    Arc::make_mut(&mut self.running.topology).apply(entry, self.setup.rules).is_ok();
             }
-        }
-    }
-
-    fn apply_entry(&mut self, entry: &TopologyEntry) {
-        if Arc::make_mut(&mut self.running.topology).apply(entry, self.setup.rules).is_ok() {
-            self.running.inputs.push_back(NodeInput::Applied(self.running.topology.clone()));
+            // As in the server, a node of a large cluster gets only the sum of the entries.
+            if (self.running.applied == commit || !self.running.node.exceeds_fanout())
+                && std::mem::take(&mut has_changed)
+            {
+                self.running.inputs.push_back(NodeInput::Applied(self.running.topology.clone()));
+            }
         }
     }
 

@@ -97,7 +97,7 @@ impl Discovery {
                 .map(|(address, _)| address.clone())
                 .collect();
         }
-        self.reach = (self.reach * 5 / 4 + 1).min(self.addresses.len());
+        self.reach = (self.reach * 3 / 2 + 1).min(self.addresses.len());
         let next = self.addresses.iter().cycle().skip(self.cursor % self.addresses.len()).take(self.reach);
         next.filter(|address| **address != self.own).cloned().collect()
     }
@@ -155,7 +155,12 @@ impl HaNode {
         }
         self.discovery.ticks += 1;
         // Who has begun a deployment says so at once: the others wait for it.
-        let round = if self.discovery.is_alone() { ROUND_ALONE } else { ROUND };
+        let round = match self.discovery.is_alone() {
+            // Among many nodes the ticks come four times as slowly.
+            true if self.exceeds_fanout() => ROUND_ALONE / 2,
+            true => ROUND_ALONE,
+            false => ROUND,
+        };
         if !self.discovery.ticks.is_multiple_of(round) && !has_begun {
             return;
         }

@@ -154,7 +154,10 @@ impl HaNode {
     /// True if there are too many nodes for all to contact all, even while they have no leader.
     #[must_use]
     pub fn exceeds_fanout(&self) -> bool {
-        self.topology.members.len().max(self.standing.voters.len() + self.standing.learners.len()) > FANOUT
+        // A node that has yet to get the log knows the size only from its settings.
+        let named = if self.topology.shards.is_empty() { self.discovery.addresses.len() } else { 0 };
+        self.topology.members.len().max(self.standing.voters.len() + self.standing.learners.len()).max(named)
+            > FANOUT
     }
 
     /// True if the other voters get no heartbeats. Those of ac13d391 need them once there are shards.
