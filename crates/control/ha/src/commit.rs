@@ -33,9 +33,15 @@ pub struct CommitProgress {
     pub inherited: Option<u64>,
     /// The highest offset that the latest incarnation of each node has acknowledged.
     acks: BTreeMap<NodeId, (Incarnation, u64)>,
+    /// The number of acknowledgements of each node, repeated ones too.
+    counts: BTreeMap<NodeId, u64>,
 }
 
 impl CommitProgress {
+    pub(crate) fn ack_count(&self, node: NodeId) -> u64 {
+        self.counts.get(&node).copied().unwrap_or(0)
+    }
+
     /// Returns the highest offset that the process has acknowledged.
     #[must_use]
     pub fn ack_of(&self, process: Process) -> Option<u64> {
@@ -75,6 +81,7 @@ impl CommitTracker {
         }
         let ack = self.progress.acks.entry(from.node).or_insert((from.incarnation, offset));
         *ack = (from.incarnation, offset).max(*ack);
+        *self.progress.counts.entry(from.node).or_default() += 1;
     }
 
     /// Advances the commit offset to what all required processes have of a log that ends at `end`. Returns the offset up

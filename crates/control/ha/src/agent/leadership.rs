@@ -31,6 +31,8 @@ pub(super) struct Leadership {
     /// Replicas about to be offered to the in-sync set, and since when. The commit offset waits for them first, because
     /// the data threads advance it at any time.
     awaited: BTreeMap<Process, Time>,
+    /// The number of acknowledgements of each replica when it was last in the set. Without writes, a dead one would look complete.
+    left_after: BTreeMap<NodeId, (Process, u64)>,
     /// The numbers of this epoch's first and latest commit rule.
     first_rule: u64,
     pub(super) last_rule: u64,
@@ -62,6 +64,7 @@ impl Leadership {
             version,
             offers: BTreeSet::new(),
             awaited: BTreeMap::new(),
+            left_after: BTreeMap::new(),
             first_rule: rule,
             last_rule: rule,
             progress: CommitProgress::default(),
@@ -207,6 +210,11 @@ impl Leadership {
             return;
         }
         self.end_waiting(now, moment.times(2));
+        self.left_after.extend(
+            topology
+                .current_in_sync(shard)
+                .map(|member| (member.node, (member, self.progress.ack_count(member.node)))),
+        );
         if self.progress.rule != self.last_rule {
             return;
         }
@@ -223,6 +231,7 @@ impl Leadership {
             if node == shard.primary.node
                 || shard.in_sync.contains_key(&node)
                 || self.offers.contains(&process)
+                || self.left_after.get(&node) == Some(&(process, self.progress.ack_count(node)))
             {
                 continue;
             }
