@@ -16,11 +16,13 @@ pub(crate) struct Compressor {
     /// The last position of three bytes with each hash, counted over all texts from `base` on.
     seen: Vec<u32>,
     base: u32,
+    /// For each power of two, the number of texts of about that length in a row that were not compressed.
+    misses: [u32; 64],
 }
 
 impl Compressor {
     pub(crate) fn new() -> Compressor {
-        Compressor { seen: Vec::new(), base: 1 }
+        Compressor { seen: Vec::new(), base: 1, misses: [0; 64] }
     }
 
     /// Compresses `text` into `out`. False if that takes more than `most` bytes.
@@ -52,6 +54,16 @@ impl Compressor {
         push_literals(&text[literals..], out);
         self.base = next_base;
         out.len() <= most
+    }
+
+    /// Like `compress`. After a run of texts of a similar length that did not shrink, tries only a sample of them.
+    pub(crate) fn compress_if_promising(&mut self, text: &[u8], most: usize, out: &mut Vec<u8>) -> bool {
+        const RUN: u32 = 32;
+        let class = text.len().max(1).ilog2() as usize;
+        let misses = self.misses[class];
+        let shrinks = (misses < RUN || misses.is_multiple_of(RUN)) && self.compress(text, most, out);
+        self.misses[class] = if shrinks { 0 } else { misses.wrapping_add(1) };
+        shrinks
     }
 
     /// Records the three bytes at `at`, and returns the position and length of an earlier match.
@@ -90,7 +102,7 @@ fn push_copy(distance: usize, len: usize, out: &mut Vec<u8>) {
 
 /// The text of `len` bytes that `data` stands for. Memory is taken as the text grows, not because `len` says so.
 pub(crate) fn decompress(mut data: &[u8], len: usize) -> Option<Vec<u8>> {
-    let mut out = Vec::with_capacity(len.min(data.len().saturating_mul(4)));
+    let mut out = Vec::with_capacity(len.min(data.len().saturating_mul(4).max(4096)));
     while let Some((&control, rest)) = data.split_first() {
         data = rest;
         if usize::from(control) < LITERALS_MAX {
@@ -108,11 +120,10 @@ pub(crate) fn decompress(mut data: &[u8], len: usize) -> Option<Vec<u8>> {
             data = rest;
             let distance = (usize::from(control & 0x1F) << 8 | usize::from(low)) + 1;
             let from = out.len().checked_sub(distance)?;
-            if distance >= copied {
-                out.extend_from_within(from..from + copied);
-            } else {
-                // The copy overlaps what it makes.
-                (from..from + copied).for_each(|at| out.push(out[at]));
+            // The copy may overlap what it makes.
+            let end = out.len() + copied;
+            while out.len() < end {
+                out.extend_from_within(from..out.len().min(from + end - out.len()));
             }
         }
         if out.len() > len {

@@ -173,7 +173,7 @@ impl<W: Write> RdbOutput<W> {
     fn compressed(&mut self, text: &[u8]) -> Result<bool, Error> {
         let Some(compressor) = &mut self.compressor else { return Ok(false) };
         let mut out = std::mem::take(&mut self.scratch);
-        let small = compressor.compress(text, text.len() - 4, &mut out);
+        let small = compressor.compress_if_promising(text, text.len() - 4, &mut out);
         if small {
             self.compressed_head(out.len(), text.len());
             self.raw(&out)?;
