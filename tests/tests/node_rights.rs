@@ -17,6 +17,7 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
     let mut calls = vec![format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {other} NAME n")];
     for verb in NodeCommand::options().map(|option| option.trim_start_matches("redoubt-")) {
         let arguments = match verb {
+            "rewind" => format!("redoubt-branch:{}:0 1 key", "0".repeat(40)),
             "member" => format!("{deployment} 0 1 2 1"),
             "relay" | "messages" | "channels" | "subscribers" | "in-effect" | "sentinel-port" => {
                 deployment.into()

@@ -27,6 +27,7 @@ mod persistence;
 mod process;
 mod proxy;
 mod push;
+mod rejoin;
 mod replication;
 mod report;
 mod resharding;
@@ -122,6 +123,7 @@ fn run_part(options: &BenchOptions, part: BenchPart, contenders: &[Contender]) -
         Blocked => blocked::run(options, contenders)?,
         Deployment => deployment::run(options, contenders)?,
         Failover => failover::table(options, ours, false)?.print(),
+        Rejoin => rejoin::table(options, ours)?.print(),
         Cache => cache::run(options, contenders)?,
         Json => {
             json::memory(options, contenders)?.print();
@@ -143,7 +145,11 @@ fn contenders(options: &BenchOptions, part: BenchPart, ours: &Path) -> Result<Ve
     let valkey = peer("valkey9", "valkey9/valkey-server");
     let modules = peer("redis8-modules", "redis8-modules/redis-server");
     let peers = match part {
-        BenchPart::Workers | BenchPart::Stall | BenchPart::Forward | BenchPart::Failover => Vec::new(),
+        BenchPart::Workers
+        | BenchPart::Stall
+        | BenchPart::Forward
+        | BenchPart::Rejoin
+        | BenchPart::Failover => Vec::new(),
         BenchPart::Json
         | BenchPart::Sketches
         | BenchPart::Vectors

@@ -106,6 +106,8 @@ pub(super) enum BenchPart {
     /// The pause and the errors that a failover causes
     #[value(name = "failover-only")]
     Failover,
+    /// The time until a node that was stopped, frozen or killed is in sync again
+    Rejoin,
     /// A cache under pressure, beside Redis 8.8 and Valkey
     Cache,
     /// JSON documents, beside Redis with its modules

@@ -87,7 +87,7 @@ impl Contender {
             .stdout(Stdio::null())
             .stderr(Stdio::null());
         let child = command.spawn().with_context(|| self.program.display().to_string())?;
-        Ok(BenchServer { name: self.name, child, port })
+        Ok(BenchServer { name: self.name, child, port, command })
     }
 }
 
@@ -102,6 +102,7 @@ pub(super) struct BenchServer {
     pub(super) name: &'static str,
     pub(super) port: u16,
     child: Child,
+    command: Command,
 }
 
 impl BenchServer {
@@ -122,6 +123,21 @@ impl BenchServer {
             }
         }
         Ok(switches)
+    }
+
+    /// Sends a signal, such as `STOP`.
+    pub(super) fn signal(&self, name: &str) -> Result<()> {
+        crate::process::output(Command::new("kill").args(["-s", name, &self.child.id().to_string()]))
+            .map(drop)
+    }
+
+    /// Ends the process by a signal, and starts it again after a pause.
+    pub(super) fn restart(&mut self, signal: &str, pause: Duration) -> Result<()> {
+        self.signal(signal)?;
+        self.child.wait()?;
+        std::thread::sleep(pause);
+        self.child = self.command.spawn()?;
+        Ok(())
     }
 
     /// Returns all sections of INFO.

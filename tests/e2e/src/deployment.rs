@@ -392,6 +392,7 @@ impl Drop for E2eDeployment {
     fn drop(&mut self) {
         // Nodes end before their folders, disks and network go; those that wait for a disk do not end.
         self.disks.iter().for_each(SmallDisk::thaw);
+        self.nodes.iter().for_each(|node| crate::returns::count(&node.log()));
         self.nodes.clear();
         if !self.disks.is_empty() && (self.keep || std::thread::panicking()) {
             eprintln!("the disks of the nodes are not kept");

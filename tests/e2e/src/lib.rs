@@ -18,6 +18,7 @@ pub mod load;
 pub mod network;
 pub mod outcome;
 pub mod probe;
+mod returns;
 pub mod scenario;
 mod slow;
 pub mod torture;

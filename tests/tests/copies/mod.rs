@@ -4,6 +4,8 @@ mod former_singles;
 mod full_sync;
 mod power_cut;
 mod recovery;
+mod returns;
+mod rewind;
 mod standby;
 mod start;
 
@@ -116,4 +118,21 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 
 fn find(bytes: &[u8], part: &str) -> Option<usize> {
     bytes.windows(part.len()).position(|window| window == part.as_bytes())
+}
+
+/// Returns the number of full syncs that the nodes have begun in all their runs.
+fn full_syncs(deployment: &TestDeployment) -> usize {
+    deployment.nodes.iter().map(|node| node.log().matches("Full resync from").count()).sum()
+}
+
+/// Waits until all nodes are in sync and have the same data.
+#[track_caller]
+fn await_equal(deployment: &mut TestDeployment) {
+    start_all(deployment);
+    until("all nodes have the same data", || {
+        let digests = Vec::from_iter(
+            deployment.nodes.iter().map(|node| node.ask("DEBUG DIGEST").filter(|reply| !reply.is_error())),
+        );
+        digests.iter().all(|digest| digest.is_some() && *digest == digests[0])
+    });
 }

@@ -22,6 +22,9 @@ impl Context<'_> {
             value.links(&mut |name| names.push(name.into()));
         }
         names.retain(|name: &KeyName| self.may_link(key, name));
+        if !names.is_empty() {
+            self.txn.keyspace().note_followed_link();
+        }
         names
     }
 

@@ -47,6 +47,8 @@ pub struct HaValues {
     pub identity: String,
     /// `ha-fork`.
     pub fork: String,
+    /// `ha-backlog-max`; 0: automatic.
+    pub backlog_max: u64,
     /// `ha-script-timeout`; `None`: never.
     pub script_timeout: Option<Duration>,
     /// Time after which a draining connection runs no more requests.
@@ -85,6 +87,7 @@ impl Config {
             identity: self.text("ha-identity").to_owned(),
             fork: self.text("ha-fork").to_owned(),
             script_timeout: self.script_timeout(),
+            backlog_max: self.bytes("ha-backlog-max") as u64,
             control_format: self.number("ha-control-format"),
             drain_timeout: Duration::from_millis(self.number("ha-drain-timeout")),
             timing: self.timing(),

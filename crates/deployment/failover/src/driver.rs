@@ -257,12 +257,13 @@ impl HaDriver {
         }
     }
 
-    /// True if the node is idle and its shard's copies are at one position. No position moves while a large value is on its
+    /// True if the node is idle and its in-sync set is at one position. No position moves while a large value is on its
     /// way either, and then a thread that stalls must be noticed at once.
     fn is_idle(&self) -> bool {
         let me = self.node.me().node;
         let position = |node: &NodeId| self.node.heard().get(node).map(|heard| heard.position);
-        let mut copies = self.node.topology().shard_of(me).into_iter().flat_map(|(_, shard)| &shard.replicas);
+        let mut copies =
+            self.node.topology().shard_of(me).into_iter().flat_map(|(_, shard)| shard.in_sync.keys());
         self.node.is_idle() && copies.all(|node| position(node) == position(&me))
     }
 
@@ -312,6 +313,7 @@ impl HaDriver {
             lacks_space,
             priority: self.context.server.values().replication.replica_priority,
             clients: self.own_address.now(&self.context),
+            backlog_max: self.context.server.backlog_max(),
             initialised: !self.node.is_alone() || self.group.is_initialised().await.unwrap_or(false),
             deployment: self.group.cluster(),
             leader_heard: heard.map(|heard| TimeSpan(u64::try_from(heard.as_micros()).unwrap_or(u64::MAX))),

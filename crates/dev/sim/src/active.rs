@@ -8,7 +8,6 @@ use crate::data::{DataMessage, DataOutbox, SimReply, SimRequest};
 use crate::process::{Recipient, RunningNode, SimDisk, SimMessage, SimSetup, StepResult};
 use crate::raft::{PayloadKind, RaftEffect};
 use fastrand::Rng;
-use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::group;
 use redoubt_ha::node::{
     DataOrder, DataReport, LocalStatus, MessageSender, NodeEffect, NodeInput, OperatorRequest,
@@ -76,12 +75,17 @@ impl ActiveProcess<'_> {
                 initialised: raft.group.is_some(),
                 deployment: raft.group.map(u128::from),
                 leader_heard: raft.leader_heard(self.local),
+                // Some machines keep few records, so that members return by full syncs too.
+                backlog_max: [1000, 20][self.running.machine % 2],
                 ..LocalStatus::default()
             })
         }));
         self.settle();
         if !self.hung {
             let mut out = Vec::new();
+            if self.running.ticks.is_multiple_of(4) {
+                self.finish_rewind();
+            }
             self.running.data.tick(self.local, &mut out);
             self.send_data(out);
             if self.setup.moves {
@@ -296,6 +300,13 @@ impl ActiveProcess<'_> {
         }
     }
 
+    fn finish_rewind(&mut self) {
+        if self.running.data.finish_rewind() {
+            self.note(|| "is rewound".into());
+            self.step.discarded = true;
+        }
+    }
+
     /// Applies what is committed, not always at once.
     fn apply(&mut self) {
         let commit = self.running.raft.commit;
@@ -379,6 +390,8 @@ impl ActiveProcess<'_> {
             self.running.orders_at = Some(self.running.loaded_at);
             return;
         }
+        // An order waits for the link, which completes a stored patch.
+        self.finish_rewind();
         self.running.orders_at = None;
         while let Some((number, order)) = self.running.orders.pop_front() {
             self.note(|| format!("{order:?}"));
@@ -442,7 +455,8 @@ impl ActiveProcess<'_> {
             done: running.orders_done,
             drained: running.drained,
             resync: running.resync.take(),
-            position: (self.now >= running.loaded_at).then(|| running.data.position()),
+            position: (self.now >= running.loaded_at && !running.data.is_half_rewound())
+                .then(|| running.data.position()),
             shard: running.data.holds,
             writer: DataWriter::Own,
             stored: Some(Arc::clone(&running.stored)),
@@ -458,8 +472,8 @@ impl ActiveProcess<'_> {
                 self.running.data.on_sync(self.local, message, &mut out, self.rng);
                 self.send_data(out);
             }
-            DataMessage::NeedFull { session } => {
-                if let Some(epoch) = self.running.data.needs_full(session) {
+            DataMessage::NeedFull { session, branch } => {
+                if let Some(epoch) = self.running.data.needs_full(session, branch) {
                     self.running.resync = Some(epoch);
                     self.news();
                 }
@@ -472,6 +486,10 @@ impl ActiveProcess<'_> {
                 if !self.running.commit.requires(from) || !self.running.data.is_open() {
                     self.news();
                 }
+            }
+            DataMessage::Patch { session, patch } => {
+                self.running.data.on_patch(self.local, session, patch);
+                self.news();
             }
             DataMessage::Snapshot { .. } | DataMessage::Records { .. } => {
                 if let Some((primary, epoch)) = self.running.data.on_stream(self.local, message) {

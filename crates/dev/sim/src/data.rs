@@ -1,6 +1,8 @@
 //! The data plane in small: a log of records that is streamed to followers, replies that wait for the commit offset, and a
 //! disk that holds what the fsync policy says. Its offsets count records.
 
+mod rewind;
+
 use crate::files::{Fsync, SimFiles, WriteRecord};
 use fastrand::Rng;
 use redoubt_ha::agent::WriteAdmission;
@@ -9,6 +11,7 @@ use redoubt_ha::topology::ONLY_SHARD;
 use redoubt_ha::{
     Epoch, Incarnation, NodeId, Process, SafetyRule, SafetyRules, ShardId, ShardPosition, Time, TimeSpan,
 };
+use rewind::{SimPatch, SimRewind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -50,9 +53,13 @@ pub(crate) enum DataMessage {
         session: u64,
         position: Option<ShardPosition>,
         holds: Option<ShardId>,
+        /// The branch point, and the keys that the follower has written since.
+        rewind: Option<(usize, BTreeSet<u8>)>,
     },
     /// A partial resync from that position is impossible.
-    NeedFull { session: u64 },
+    NeedFull { session: u64, branch: Option<usize> },
+    /// The answer to a request for a rewind.
+    Patch { session: u64, patch: SimPatch },
     /// Everything up to a point.
     Snapshot { session: u64, records: Rc<[WriteRecord]> },
     /// The stream.
@@ -131,6 +138,7 @@ pub(crate) struct DataPlane {
     latest: [(u32, usize); KEYS * SHARDS],
     /// True from the permission for a full resync until its snapshot has arrived.
     pub(crate) resyncs: bool,
+    rewind: Option<SimRewind>,
     pub(crate) files: SimFiles,
     /// The incarnations of this process.
     incarnations: Vec<Incarnation>,
@@ -177,6 +185,7 @@ impl DataPlane {
             kept: None,
             latest: [(0, 0); KEYS * SHARDS],
             resyncs: false,
+            rewind: None,
             files,
             incarnations: Vec::new(),
             fsync,
@@ -202,7 +211,9 @@ impl DataPlane {
         for record in disk {
             data.push(record);
         }
-        data.first = data.log.len();
+        if fsync == Fsync::Snapshots {
+            data.first = data.log.len();
+        }
         data.new_incarnation(me);
         data
     }
@@ -313,6 +324,7 @@ impl DataPlane {
             self.former = Some((self.session, epoch, primary));
         }
         (self.role, self.resyncs) = (DataRole::Follow { primary, epoch }, false);
+        self.rewind = None;
         self.end_session();
     }
 
@@ -476,12 +488,19 @@ impl DataPlane {
             DataRole::Follow { primary, epoch } => {
                 let timeout = if self.resyncs { SNAPSHOT_TIMEOUT } else { STREAM_TIMEOUT };
                 let is_due = now.since(self.heard) > timeout || self.heard == Time(0);
-                if is_due && !self.silent {
+                if is_due && !self.silent && !self.is_half_rewound() {
                     self.end_session();
                     self.heard = now;
                     let (from, session, position, holds) =
                         (self.me, self.session, (!self.resyncs).then(|| self.position()), self.holds);
-                    let sync = DataMessage::Sync { from, epoch, session, position, holds };
+                    let sync = DataMessage::Sync {
+                        from,
+                        epoch,
+                        session,
+                        position,
+                        holds,
+                        rewind: self.rewind_request(),
+                    };
                     out.push((primary.node, sync, 0));
                 }
             }
@@ -508,7 +527,7 @@ impl DataPlane {
     }
 
     pub(crate) fn on_sync(&mut self, now: Time, sync: DataMessage, out: &mut DataOutbox, rng: &mut Rng) {
-        let DataMessage::Sync { from, epoch, session, position, holds } = sync else { return };
+        let DataMessage::Sync { from, epoch, session, position, holds, rewind } = sync else { return };
         // Who has not applied this epoch yet, or knows a newer one, is not served.
         if self.role != (DataRole::Lead { epoch })
             || self.files.stored.absent.of((self.me.incarnation, epoch), from.node).is_some()
@@ -524,11 +543,18 @@ impl DataPlane {
             Some(position) if self.fits(position) && holds.is_none_or(|holds| holds == self.shard) => {
                 position.offset as usize
             }
-            Some(_) => return out.push((from.node, DataMessage::NeedFull { session }, 0)),
+            Some(position) => {
+                let branch = self.branch_point(position).filter(|_| holds == Some(self.shard));
+                return out.push((from.node, DataMessage::NeedFull { session, branch }, 0));
+            }
             None => {
-                let records: Rc<[WriteRecord]> = self.log[..].into();
-                let transfer = rng.u64(20_000..200_000);
-                out.push((from.node, DataMessage::Snapshot { session, records }, transfer));
+                let payload = match rewind {
+                    Some((branch, stale)) => {
+                        DataMessage::Patch { session, patch: self.patch(branch, &stale) }
+                    }
+                    None => DataMessage::Snapshot { session, records: self.log[..].into() },
+                };
+                out.push((from.node, payload, rng.u64(20_000..200_000)));
                 self.log.len()
             }
         };
@@ -591,9 +617,12 @@ impl DataPlane {
     }
 
     /// Returns the epoch for which a full resync is needed, if `session` is the current one.
-    pub(crate) fn needs_full(&self, session: u64) -> Option<Epoch> {
+    pub(crate) fn needs_full(&mut self, session: u64, branch: Option<usize>) -> Option<Epoch> {
         match self.role {
-            DataRole::Follow { epoch, .. } if session == self.session => Some(epoch),
+            DataRole::Follow { epoch, .. } if session == self.session => {
+                self.rewind = branch.map(SimRewind::Offered);
+                Some(epoch)
+            }
             _ => None,
         }
     }

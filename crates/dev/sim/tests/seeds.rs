@@ -183,3 +183,14 @@ fn clusters_in_zones_come_to_rest_with_the_best_spread() {
 fn sixty_nodes_form_and_outlast_a_zone() {
     redoubt_sim::measure_size(60).unwrap();
 }
+
+#[test]
+fn histories_have_rewinds() {
+    let has_rewind = |seed: &u64| {
+        run(SimKind::Single, *seed, SafetyRules::default(), true)
+            .trace
+            .iter()
+            .any(|line| line.ends_with("is rewound"))
+    };
+    assert!((0..100).filter(has_rewind).count() >= 5);
+}

@@ -10,7 +10,7 @@ mod replication_metadata;
 pub mod snapshot;
 
 pub use aof_position::{AppendPosition, BASE_FIELD, FIELD as BESIDE_FIELD};
-pub use position_commands::{SOURCE_MARK, epoch_record, said_epoch};
+pub use position_commands::{SOURCE_MARK, epoch_record, position_as_commands, said_epoch};
 pub use recovery_state::RecoveryState;
 pub use replication_metadata::ReplicationMetadata;
 

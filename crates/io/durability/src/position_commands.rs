@@ -12,7 +12,7 @@ pub const SOURCE_MARK: &str = "redoubt-source:";
 
 /// Converts a snapshot's auxiliary fields to the commands that end a base file: the stream's database, its epoch
 /// record, and its position. Empty if the fields have no replication position.
-pub(super) fn position_as_commands(aux: &Aux) -> Vec<u8> {
+pub fn position_as_commands(aux: &Aux) -> Vec<u8> {
     let said = |name: &str| aux.iter().find(|(field, _)| field == name).map(|(_, value)| value.as_str());
     let mut out = Vec::new();
     let (intact_epoch, intact_offset) =

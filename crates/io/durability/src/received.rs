@@ -1,4 +1,5 @@
-//! The snapshot of a full sync on the disk: a temporary file while it arrives, and then the dump or the base file.
+//! The snapshot of a full sync, or the patch of a rewind, on the disk: a temporary file while it arrives, and then one of the
+//! server's files.
 
 use crate::Storage;
 use crate::aof::{self, rewrite};
@@ -6,6 +7,7 @@ use redoubt_persistence::aof::Directory;
 use redoubt_persistence::disk::{File, Folder, Source, set_aside};
 use std::io::{self, Write};
 use std::sync::Arc;
+use std::thread::JoinHandle;
 
 const PREFIX: &str = "temp-sync-";
 /// Bytes between two syncs, so that the last one is short.
@@ -20,6 +22,8 @@ pub enum SnapshotDestination {
     File(String),
     /// The base of the append-only file.
     Base,
+    /// The next incremental file.
+    Increment,
 }
 
 impl SnapshotDestination {
@@ -44,6 +48,8 @@ pub struct ReceivedSnapshot {
     name: String,
     file: Box<dyn File>,
     unsynced: usize,
+    /// The sync that runs while the next bytes arrive.
+    syncing: Option<JoinHandle<io::Result<()>>>,
     keeps_replaced: bool,
     /// Tells other servers in the same folder that the file is no leftover.
     _lock: Box<dyn Send + Sync>,
@@ -56,13 +62,32 @@ impl ReceivedSnapshot {
     /// The error of the file system.
     pub fn create(shared: &Storage, destination: SnapshotDestination) -> io::Result<ReceivedSnapshot> {
         let folder = match destination {
-            SnapshotDestination::Base => shared.aof.open_locked(shared)?.make_folder()?,
+            SnapshotDestination::Base | SnapshotDestination::Increment => {
+                shared.aof.open_locked(shared)?.make_folder()?
+            }
             _ => shared.folder(),
         };
         remove_abandoned(&*folder);
         let name = format!("{PREFIX}{:016x}.rdb", fastrand::u64(..));
         let (_lock, file) = (folder.lock(&name)?, folder.create(&name)?);
-        Ok(ReceivedSnapshot { destination, folder, name, file, unsynced: 0, keeps_replaced: false, _lock })
+        Ok(ReceivedSnapshot {
+            destination,
+            folder,
+            name,
+            file,
+            unsynced: 0,
+            syncing: None,
+            keeps_replaced: false,
+            _lock,
+        })
+    }
+
+    /// Opens the temporary file for reading.
+    ///
+    /// # Errors
+    /// The error of the file system.
+    pub fn read(&self) -> io::Result<Box<dyn Source>> {
+        self.folder.read(&self.name)
     }
 
     /// Has `install` set the old files aside instead of removing them.
@@ -76,7 +101,7 @@ impl ReceivedSnapshot {
     /// # Errors
     /// The error of the file system. A start then finds the old data or the new ones.
     pub fn install(mut self, shared: &Storage) -> io::Result<Box<dyn Source>> {
-        let source = self.folder.read(&self.name)?;
+        let source = self.read()?;
         self.flush()?;
         match &self.destination {
             SnapshotDestination::Nowhere => {}
@@ -86,9 +111,28 @@ impl ReceivedSnapshot {
                 }
                 self.folder.rename(&self.name, name).and_then(|()| self.folder.sync())?
             }
+            SnapshotDestination::Increment => self.install_increment(shared.aof.open_locked(shared)?)?,
             SnapshotDestination::Base => self.install_base(shared, shared.aof.open_locked(shared)?)?,
         }
         Ok(source)
+    }
+
+    fn await_sync(&mut self) -> io::Result<()> {
+        self.syncing
+            .take()
+            .map_or(Ok(()), |thread| thread.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into())))
+    }
+
+    /// Lists an empty file first, because a start refuses a folder with data that the manifest does not list.
+    fn install_increment(&self, mut directory: Directory) -> io::Result<()> {
+        if directory.is_empty() || directory.is_gone() {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        directory.begin_incremental()?;
+        directory.settle()?;
+        crash_point(&*self.folder, "listed");
+        let last = directory.manifest().files().last().ok_or(io::ErrorKind::NotFound)?;
+        self.folder.rename(&self.name, &last.name).and_then(|()| self.folder.sync())
     }
 
     fn install_base(&self, shared: &Storage, mut directory: Directory) -> io::Result<()> {
@@ -115,13 +159,17 @@ fn log_kept(names: &[String]) {
 
 impl Write for ReceivedSnapshot {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.unsynced >= SYNC_BYTES {
-            self.flush()?;
+        if self.unsynced >= SYNC_BYTES && self.destination != SnapshotDestination::Nowhere {
+            self.await_sync()?;
+            let file = self.file.syncer()?;
+            (self.syncing, self.unsynced) =
+                (Some(redoubt_threads::spawn("aof-sync", move || file.sync())?), 0);
         }
         self.file.write(bytes).inspect(|count| self.unsynced += count)
     }
 
     fn flush(&mut self) -> io::Result<()> {
+        self.await_sync()?;
         let is_due =
             std::mem::take(&mut self.unsynced) > 0 && self.destination != SnapshotDestination::Nowhere;
         if is_due { self.file.sync() } else { Ok(()) }
@@ -163,4 +211,15 @@ pub fn resume_persistence(
         shared.snapshots.saves.schedule();
     }
     Ok(())
+}
+
+/// In a build with debug assertions, ends the process here if a test has put the file `crash-when-<step>` into the folder.
+pub fn crash_point(folder: &dyn Folder, step: &str) {
+    let name = format!("crash-when-{step}");
+    if cfg!(debug_assertions)
+        && folder.exists(&name).is_ok_and(|exists| exists)
+        && folder.remove(&name).is_ok()
+    {
+        std::process::exit(1);
+    }
 }

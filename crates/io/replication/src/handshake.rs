@@ -51,6 +51,8 @@ pub enum SyncOutcome {
     },
     /// With a snapshot, without ids and offsets: the primary knows SYNC only.
     FullWithoutOffset,
+    /// With the patch of a rewind, which the replica has asked for.
+    Rewind,
     /// With the stream from where the replica was; under another id, if there is one here.
     Partial {
         /// The primary's current id.
@@ -127,6 +129,7 @@ pub struct Handshake {
     resume: ResumePoint,
     takes_over: bool,
     capabilities: Vec<String>,
+    rewind: Option<Vec<u8>>,
     step: AwaitedReply,
 }
 
@@ -140,7 +143,14 @@ impl Handshake {
         out: &mut Vec<u8>,
     ) -> Handshake {
         write_request(out, &[b"PING"]);
-        Handshake { identity, resume, takes_over, capabilities: Vec::new(), step: AwaitedReply::Ping }
+        Handshake {
+            identity,
+            resume,
+            takes_over,
+            capabilities: Vec::new(),
+            rewind: None,
+            step: AwaitedReply::Ping,
+        }
     }
 
     /// Names a further capability. Primaries ignore those they do not know.
@@ -148,6 +158,12 @@ impl Handshake {
     pub fn with_capability(mut self, name: String) -> Handshake {
         self.capabilities.push(name);
         self
+    }
+
+    /// Sends this request for a rewind, if there is one, in place of PSYNC.
+    #[must_use]
+    pub fn with_rewind(self, rewind: Option<Vec<u8>>) -> Handshake {
+        Handshake { rewind, ..self }
     }
 
     /// Returns the name of the current step, for messages.
@@ -251,7 +267,10 @@ impl Handshake {
     }
 
     fn ask(&mut self, out: &mut Vec<u8>) {
-        self.psync(out);
+        match &self.rewind {
+            Some(request) => out.extend_from_slice(request),
+            None => self.psync(out),
+        }
         self.step = AwaitedReply::Psync;
     }
 
@@ -269,6 +288,8 @@ impl Handshake {
     fn synced(&self, line: &[u8], out: &mut Vec<u8>) -> Result<Option<SyncOutcome>, SyncError> {
         let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').filter(|word| !word.is_empty()).collect();
         match words[..] {
+            [b"+REWIND"] if self.rewind.is_some() => Ok(Some(SyncOutcome::Rewind)),
+            _ if self.rewind.is_some() => self.check(line).and(Err(self.malformed(line))),
             [b"+FULLRESYNC", id, offset] => {
                 let id = ReplId::parse(id);
                 let offset = std::str::from_utf8(offset).ok().and_then(|text| text.parse().ok());

@@ -36,11 +36,37 @@ impl fmt::Debug for ReplId {
     }
 }
 
+/// The first `offset` bytes of the stream of a replication id. One primary writes them, so they are the same on all nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BranchPoint {
+    /// The replication id.
+    pub id: ReplId,
+    /// The number of bytes.
+    pub offset: u64,
+}
+
+impl BranchPoint {
+    const PREFIX: &str = "redoubt-branch:";
+
+    /// Parses the text that `Display` writes.
+    pub fn parse(word: &[u8]) -> Option<BranchPoint> {
+        let (id, offset) =
+            std::str::from_utf8(word).ok()?.strip_prefix(BranchPoint::PREFIX)?.rsplit_once(':')?;
+        Some(BranchPoint { id: ReplId::parse(id.as_bytes())?, offset: offset.parse().ok()? })
+    }
+}
+
+impl fmt::Display for BranchPoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}:{}", BranchPoint::PREFIX, self.id, self.offset)
+    }
+}
+
 /// The second replication id as printed when there is none.
 const NO_ID: &str = "0000000000000000000000000000000000000000";
 
 /// Number of former ids that are known: a replica that was away for as many promotions can still go on.
-const FORMER: usize = 4;
+pub(crate) const FORMER: usize = 4;
 
 /// The current and former replication ids of a node's stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,6 +130,27 @@ impl ReplIdHistory {
             *shared = offset.max(*shared);
         }
         self.branches_later = false;
+    }
+
+    /// Returns each id with the number of bytes that this stream, which ends at `end`, has of it.
+    fn prefixes(&self, end: u64) -> impl Iterator<Item = BranchPoint> {
+        std::iter::once((self.id, end))
+            .chain(self.former.into_iter().flatten())
+            .map(|(id, offset)| BranchPoint { id, offset })
+    }
+
+    /// Returns the capabilities in which a replica at offset `end` names its history.
+    pub fn capabilities(&self, end: u64) -> impl Iterator<Item = String> {
+        self.prefixes(end).map(|prefix| prefix.to_string())
+    }
+
+    /// Returns the last point that this stream, which ends at `end`, is known to share with a replica's.
+    pub fn last_shared(&self, end: u64, theirs: &[BranchPoint]) -> Option<BranchPoint> {
+        let shared = |ours: BranchPoint| {
+            let same = theirs.iter().find(|theirs| theirs.id == ours.id)?;
+            Some(BranchPoint { offset: ours.offset.min(same.offset), ..ours })
+        };
+        self.prefixes(end).filter_map(shared).max_by_key(|point| point.offset)
     }
 
     /// Starts an unrelated history, so that every replica needs a full resync.

@@ -52,10 +52,13 @@ pub enum NodeCommand {
     KeyUse,
     /// `<deployment>`: answered with `<node> <port>`, the port at which clients reach the receiver as a Sentinel.
     SentinelPort,
+    /// `<branch point> <databases> <key>...`: in place of PSYNC, from a member that has changed these keys since that point. Answered
+    /// with `+REWIND`, a patch in the framing of a snapshot, and the stream.
+    Rewind,
 }
 
 /// Each verb with its option in version 0.
-const VERBS: [(NodeCommand, &str); 16] = [
+const VERBS: [(NodeCommand, &str); 17] = [
     (NodeCommand::Member, "redoubt-member"),
     (NodeCommand::Forward, "redoubt-relay"),
     (NodeCommand::User, "redoubt-user"),
@@ -72,6 +75,7 @@ const VERBS: [(NodeCommand, &str); 16] = [
     (NodeCommand::InEffect, "redoubt-in-effect"),
     (NodeCommand::KeyUse, "redoubt-key-use"),
     (NodeCommand::SentinelPort, "redoubt-sentinel-port"),
+    (NodeCommand::Rewind, "redoubt-rewind"),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.

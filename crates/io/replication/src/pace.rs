@@ -101,6 +101,8 @@ impl PaceSample {
         match stage {
             CatchUpStage::Copies(done, all) => Some(place + limit / 8 + share(limit / 8 * 5, done, all)),
             CatchUpStage::CatchesUp if end.saturating_sub(place) <= NOTHING_BYTES.max(self.speed / 2) => None,
+            // A member that returns may lack more than the limit.
+            CatchUpStage::CatchesUp if end > most => Some(end + self.speed / 2),
             CatchUpStage::CatchesUp => Some(most.min(end + self.speed / 2)),
             // The less room is left, the slower it is used, so that writes never stop.
             CatchUpStage::Loads => {

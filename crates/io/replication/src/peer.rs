@@ -1,5 +1,6 @@
 //! REPLCONF on the primary: the state of a connection that is, or may become, a replica.
 
+use crate::history::{BranchPoint, FORMER};
 use crate::member::MemberIdentity;
 use crate::node_command::NodeCommand;
 
@@ -24,6 +25,8 @@ pub struct ReplconfState {
     pub functions_only: bool,
     /// The process of a deployment it was accepted as.
     pub member: Option<MemberIdentity>,
+    /// The history of a member that can be rewound.
+    pub history: Vec<BranchPoint>,
 }
 
 /// The action that a valid REPLCONF requests.
@@ -102,6 +105,7 @@ impl ReplconfState {
 
     /// Capabilities of later versions are accepted and not used.
     fn capability(&mut self, name: &[u8]) {
+        self.history.extend(BranchPoint::parse(name).filter(|_| self.history.len() <= FORMER));
         self.eof |= name.eq_ignore_ascii_case(b"eof");
         self.psync2 |= name.eq_ignore_ascii_case(b"psync2");
     }

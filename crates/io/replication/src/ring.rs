@@ -85,6 +85,11 @@ impl BacklogRing {
         }
     }
 
+    /// Returns the last argument of `need`.
+    pub fn needed(&self) -> u64 {
+        self.needed
+    }
+
     /// Returns the backlog's memory use, in bytes.
     pub fn memory(&self) -> usize {
         self.blocks.len() * BLOCK_BYTES
@@ -154,6 +159,17 @@ impl BacklogRing {
     /// When the next byte is not in the ring any more.
     pub fn read(&mut self, cursor: BacklogCursor, out: &mut Vec<u8>, most: usize) -> Result<usize, Overrun> {
         let from = self.place(cursor);
+        let count = self.copy(from, out, most)?;
+        self.cursors[cursor.0] = Some(from + count as u64);
+        self.trim();
+        Ok(count)
+    }
+
+    /// Like `read`, from an offset.
+    ///
+    /// # Errors
+    /// When that offset is not in the ring.
+    pub fn copy(&self, from: u64, out: &mut Vec<u8>, most: usize) -> Result<usize, Overrun> {
         if from < self.first || from > self.end {
             return Err(Overrun);
         }
@@ -171,8 +187,6 @@ impl BacklogRing {
                 break;
             }
         }
-        self.cursors[cursor.0] = Some(from + wanted as u64);
-        self.trim();
         Ok(wanted)
     }
 

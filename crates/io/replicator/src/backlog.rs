@@ -1,11 +1,13 @@
 //! The backlog as a consumer of the log.
 
 use redoubt_engine::admission::situation::{SharedSituation, Situation};
+use redoubt_engine::core::Core;
 use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::log::Consumer;
 use redoubt_locks::Mutex;
 use redoubt_replication::{BacklogCursor, BacklogRing, Overrun};
 use std::sync::Arc;
+use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The replication backlog as a consumer of the log: the ring that replicas are fed from, while there is one, the
@@ -21,6 +23,7 @@ pub(crate) struct Backlog {
     ceiling: AtomicU64,
     situation: Arc<SharedSituation>,
     buffers: Arc<Buffers>,
+    core: Weak<Core>,
 }
 
 impl Consumer for Backlog {
@@ -40,15 +43,14 @@ impl Consumer for Backlog {
 }
 
 impl Backlog {
-    /// Creates a backlog that reports the memory kept for replicas to `buffers`, and throttles writes through
-    /// `situation`.
-    pub(crate) fn new(buffers: Arc<Buffers>, situation: Arc<SharedSituation>) -> Backlog {
+    pub(crate) fn new(core: &Arc<Core>) -> Backlog {
         Backlog {
             ring: Mutex::default(),
             needed: AtomicU64::new(u64::MAX),
             ceiling: AtomicU64::new(u64::MAX),
-            situation,
-            buffers,
+            situation: Arc::clone(&core.situation),
+            buffers: Arc::clone(&core.memory.buffers),
+            core: Arc::downgrade(core),
         }
     }
 
@@ -74,7 +76,15 @@ impl Backlog {
     fn change<T>(&self, change: impl FnOnce(&mut Option<BacklogRing>) -> T) -> T {
         let mut ring = self.ring.lock();
         if let Some(ring) = &mut *ring {
-            ring.need(self.needed.load(Relaxed));
+            let needed = self.needed.load(Relaxed);
+            if needed != ring.needed()
+                && let Some(core) = self.core.upgrade()
+            {
+                // Freed bytes leave the used memory before they leave the buffers, or keys would be evicted for them.
+                core.memory.report_if_limited();
+                ring.need(needed);
+                core.memory.report_if_limited();
+            }
         }
         let result = change(&mut ring);
         Buffers::note(&self.buffers.replicas, ring.as_ref().map_or(0, BacklogRing::excess));
@@ -84,6 +94,18 @@ impl Backlog {
     /// Creates the backlog at offset `start`. If it exists already, only sets its size.
     pub(crate) fn open(&self, start: u64, size: u64) {
         self.change(|ring| ring.get_or_insert_with(|| BacklogRing::new(start, size)).resize(size));
+    }
+
+    /// Frees the bytes that are no longer needed, also if nothing is written.
+    pub(crate) fn trim(&self) {
+        self.change(|_| ());
+    }
+
+    /// True if the backlog has this offset, and a command begins there. One that was rebuilt from files may have its pings in another order.
+    pub(crate) fn can_resume(&self, offset: u64) -> bool {
+        let mut next = Vec::new();
+        self.ring.lock().as_ref().is_some_and(|ring| ring.copy(offset, &mut next, 2).is_ok())
+            && matches!(next[..], [] | [b'*', b'0'..=b'9'])
     }
 
     /// Drops the backlog.

@@ -31,6 +31,8 @@ pub(crate) struct MemberCopy {
     pub(crate) caveats: Mutex<CopyCaveats>,
     /// True during a full sync, which may end with either the old data or the new ones.
     pub(crate) is_syncing: AtomicBool,
+    /// True while the memory has only a part of a rewind, and so is no copy. The files still have the old one.
+    pub(crate) is_half_rewound: AtomicBool,
     /// The replicas that must not be fed, because the disk may have bounds for them.
     pub(crate) bounded: Mutex<BTreeSet<NodeId>>,
 }

@@ -89,6 +89,7 @@ impl ReplicationTimers {
             self.second = Instant::now();
             replication.feeds().iter().for_each(|feed| feed.keep_alive());
             replication.count_replicas(&values);
+            replication.backlog.trim();
             replication.drop_unwanted_backlog(shared, &values);
         }
         // A failover waits for a replica to be at the very end.

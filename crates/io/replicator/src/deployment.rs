@@ -14,6 +14,7 @@ use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::Client;
 use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, Time, TimeSpan};
 use redoubt_locks::{Mutex, MutexGuard};
+use redoubt_replication::BranchPoint;
 use redoubt_replication::{MemberIdentity, MemberMismatch};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -318,6 +319,10 @@ impl Replication {
             return;
         }
         self.end_link();
+        if self.copy.is_half_rewound.load(Acquire) {
+            return shared
+                .fail("this node cannot lead after a failed rewind. Start it again, to load its files");
+        }
         let former = std::mem::replace(&mut *self.deployment.role.lock(), StreamRole::Leads(membership));
         if matches!(former, StreamRole::Follows(_))
             && let Some(used) = shared.memory.take_over()
@@ -412,7 +417,15 @@ impl Replication {
     /// it.
     pub(super) fn need_resync(&self, state: &PrimaryLinkState, member: &MemberIdentity, why: &str) {
         let why = why.strip_prefix(redoubt_replication::RESYNC).unwrap_or(why).trim_start();
-        tracing::warn!("This node has to copy all data from its primary: {why}");
+        let offer = why.rsplit_once("; ").and_then(|(_, point)| BranchPoint::parse(point.as_bytes()));
+        match offer {
+            Some(point) => tracing::info!(
+                "The stream of this node has branched from its primary's at offset {}",
+                point.offset
+            ),
+            None => tracing::warn!("This node has to copy all data from its primary: {why}"),
+        }
+        state.set_rewind_offer(offer);
         // First: whoever is told may have the link go on.
         state.rest();
         if let Some(watcher) = self.deployment.watcher() {

@@ -167,6 +167,7 @@ impl Feed {
         !inner.confirmed && inner.standing.offset < inner.start
     }
 
+    /// Returns the last acknowledgement.
     pub fn standing(&self) -> ReplicaAck {
         self.inner.lock().standing
     }
@@ -197,7 +198,11 @@ impl Feed {
     /// it is complete.
     pub(crate) fn cut(&self, offset: u64, spooled: bool) {
         let mut inner = self.inner.lock();
-        (inner.cursor, inner.start) = (self.backlog.cursor(offset), offset);
+        let cursor = if inner.gone { None } else { self.backlog.cursor(offset) };
+        std::mem::replace(&mut inner.cursor, cursor)
+            .into_iter()
+            .for_each(|former| self.backlog.release(former));
+        inner.start = offset;
         (inner.spooled, inner.marked) = (spooled, !spooled);
         drop(inner);
         self.phase.store(BULK, Release);

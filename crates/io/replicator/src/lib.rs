@@ -23,6 +23,7 @@
 
 pub mod apply;
 mod backlog;
+mod catch_up;
 mod client;
 mod copy;
 mod cron;
@@ -44,18 +45,19 @@ mod link;
 pub mod loader;
 mod pace;
 mod restart;
+mod rewind;
 mod role;
 pub mod shared_settings;
 mod wait;
 
 pub(crate) use backlog::Backlog;
+pub use catch_up::CatchUpStatus;
 pub use client::{PendingWait, ReplicaState, WaitCondition};
 pub use cron::start as start_cron;
-pub use cursor::LogCursor;
+pub use cursor::{LogCursor, LoggedCommand};
 pub use deployment::{Membership, Watcher};
 pub use failover::{FailoverArgs as FailoverRequest, NOT_A_REPLICA};
-pub(crate) use feed::Feed;
-pub use feed::Refill;
+pub use feed::{Feed, Refill};
 pub use history_tag::HISTORY_BITS;
 pub use import_file::ImportFileKeeper;
 pub use info::{print, print_as_sole_primary};
@@ -107,6 +109,14 @@ impl Deref for Replicated {
 }
 
 impl Replicated {
+    /// Returns the most bytes of the stream that are kept for a member that is away (`ha-backlog-max`).
+    pub fn backlog_max(&self) -> u64 {
+        match self.values().ha.backlog_max {
+            0 => self.memory.backlog_max(),
+            bytes => bytes,
+        }
+    }
+
     /// Removes all keys. All partitions are held.
     fn flush_all(&self, txn: &mut Txn<'_>) {
         for db in 0..self.keyspace.databases() {
@@ -171,6 +181,9 @@ pub struct Replication {
     full: AtomicU64,
     partial: AtomicU64,
     refused: AtomicU64,
+    /// Count of the rewinds that this primary has served.
+    rewinds: AtomicU64,
+    catch_up: catch_up::CatchUpMeter,
     /// Bytes read from the primary and written to replicas.
     read: Arc<AtomicU64>,
     written: AtomicU64,
@@ -190,12 +203,12 @@ impl Replication {
     }
 
     /// A primary whose history begins with an id of its own.
-    pub fn new(core: &Core) -> Replication {
+    pub fn new(core: &Arc<Core>) -> Replication {
         Replication {
             situation: Arc::clone(&core.situation),
             active: AtomicBool::new(false),
             history: Mutex::new(ReplIdHistory::new(new_id())),
-            backlog: Arc::new(Backlog::new(Arc::clone(&core.memory.buffers), Arc::clone(&core.situation))),
+            backlog: Arc::new(Backlog::new(core)),
             feeds: RwLock::default(),
             feeding_worker: feeding_worker::FeedingWorker::default(),
             gathering: Mutex::default(),
@@ -217,6 +230,8 @@ impl Replication {
             full: AtomicU64::new(0),
             partial: AtomicU64::new(0),
             refused: AtomicU64::new(0),
+            rewinds: AtomicU64::new(0),
+            catch_up: Default::default(),
             read: Arc::default(),
             written: AtomicU64::new(0),
             applying: AtomicU64::new(0),
@@ -250,7 +265,7 @@ impl Replication {
 
     /// Resets the counters of syncs and bytes.
     pub fn reset_counts(&self) {
-        for counter in [&self.full, &self.partial, &self.refused, &*self.read, &self.written] {
+        for counter in [&self.full, &self.partial, &self.refused, &self.rewinds, &*self.read, &self.written] {
             counter.store(0, Relaxed);
         }
     }
@@ -337,10 +352,23 @@ impl Replication {
         peer: ReplconfState,
         psync: Option<(&[u8], i64)>,
     ) -> Result<Arc<Feed>, CommandError> {
-        let values = shared.values();
+        let feed = self.add_feed(shared, client, peer, |feed| self.begin_sync(shared, feed, psync))?;
+        if shared.values().replication.repl_diskless_sync_delay.is_none() {
+            full::start(shared);
+        }
+        Ok(feed)
+    }
+
+    /// Registers a replica that may be fed, if `begin` accepts it. The role does not change meanwhile.
+    fn add_feed(
+        &self,
+        shared: &Replicated,
+        client: &Arc<Client>,
+        peer: ReplconfState,
+        begin: impl FnOnce(&Arc<Feed>) -> Result<(), CommandError>,
+    ) -> Result<Arc<Feed>, CommandError> {
         let member = peer.member;
         let feed = Arc::new(Feed::new(Arc::clone(client), peer, Arc::clone(&self.backlog), self.now_ms()));
-        let name = feed.name();
         // Streams belong to an epoch: it does not change before the feed is among those that are closed with it.
         let role = self.deployment.settled_role();
         if let Some(member) = &member {
@@ -351,41 +379,57 @@ impl Replication {
                 ));
             }
         }
+        // Listed before a snapshot can begin for it, so that `drop_feeds` finds it.
+        self.feeds.write().push(Arc::clone(&feed));
+        begin(&feed).inspect_err(|_| self.feeds.write().retain(|other| !Arc::ptr_eq(other, &feed)))?;
+        drop(role);
+        client.set(flag::REPLICA, true);
+        *self.no_replica_since.lock() = None;
+        self.count_replicas(&shared.values());
+        Ok(feed)
+    }
+
+    fn begin_sync(
+        &self,
+        shared: &Replicated,
+        feed: &Arc<Feed>,
+        psync: Option<(&[u8], i64)>,
+    ) -> Result<(), CommandError> {
+        let (name, member) = (feed.name(), feed.peer().member);
         match self.decide(psync) {
-            PsyncDecision::Partial(offset) if feed.resume(offset, &self.history.lock()) => {
+            PsyncDecision::Partial(offset)
+                if (!self.is_watched() || self.backlog.can_resume(offset))
+                    && feed.resume(offset, &self.history.lock()) =>
+            {
                 tracing::info!(
                     "Partial resynchronization request from {name} accepted, from offset {offset}"
                 );
                 self.partial.fetch_add(1, Relaxed);
-                self.feeds.write().push(Arc::clone(&feed));
             }
             start => {
                 let why = if let PsyncDecision::Full(why) = start { why } else { "the backlog begins later" };
                 let unasked = psync.is_some_and(|(id, _)| id != b"?");
                 self.refused.fetch_add(u64::from(unasked), Relaxed);
                 if member.is_some() && unasked {
-                    tracing::info!("replica {name} needs a full resync, and has not asked for it: {why}");
-                    return Err(CommandError::owned(format!("{RESYNC} {why}")));
+                    tracing::info!("replica {name} cannot resume its stream: {why}");
+                    let offer = self
+                        .rewind_point(&feed.peer().history)
+                        .map(|point| format!("; {point}"))
+                        .unwrap_or_default();
+                    return Err(CommandError::owned(format!("{RESYNC} {why}{offer}")));
                 }
                 if psync.is_some() && self.refusals.puts_off(&name) {
                     return Err(CommandError::owned(format!("NOMASTERLINK {}", incompatible::REASON)));
                 }
                 tracing::info!("Full resync requested by replica {name}: {why}");
                 self.full.fetch_add(1, Relaxed);
-                self.open_backlog(shared, &values);
-                self.feeds.write().push(Arc::clone(&feed));
-                self.gathering.lock().push(Arc::clone(&feed));
+                self.open_backlog(shared, &shared.values());
+
+                self.gathering.lock().push(Arc::clone(feed));
                 self.hurry.notify_one();
             }
         }
-        drop(role);
-        client.set(flag::REPLICA, true);
-        if values.replication.repl_diskless_sync_delay.is_none() {
-            full::start(shared);
-        }
-        *self.no_replica_since.lock() = None;
-        self.count_replicas(&values);
-        Ok(feed)
+        Ok(())
     }
 
     fn decide(&self, psync: Option<(&[u8], i64)>) -> PsyncDecision {

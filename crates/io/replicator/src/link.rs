@@ -3,6 +3,7 @@
 
 mod import;
 mod load;
+mod rewind;
 mod session;
 mod transfer;
 mod wire;
@@ -19,6 +20,7 @@ use redoubt_engine::client::{Mail, flag};
 use redoubt_engine::core::vital::VitalThread;
 use redoubt_locks::{Condvar, Mutex};
 use redoubt_os::page::InfoPage;
+use redoubt_replication::BranchPoint;
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{
@@ -100,6 +102,8 @@ pub(crate) struct PrimaryLinkState {
     ends: AtomicBool,
     /// Since then the primary has sent nothing more.
     is_dry: AtomicBool,
+    /// The point to which the primary has offered to rewind this member. It is tried once.
+    rewind_offer: Mutex<Option<BranchPoint>>,
 }
 
 impl PrimaryLinkState {
@@ -130,7 +134,12 @@ impl PrimaryLinkState {
             ack_wanted: AtomicBool::new(false),
             ends: AtomicBool::new(false),
             is_dry: AtomicBool::new(false),
+            rewind_offer: Mutex::default(),
         }
+    }
+
+    pub(crate) fn set_rewind_offer(&self, offer: Option<BranchPoint>) {
+        *self.rewind_offer.lock() = offer;
     }
 
     /// Host and port of the primary.
@@ -508,6 +517,7 @@ impl Replication {
     /// Updates the condition `STALE` and clears the receiving state after a session with the primary has ended.
     fn link_lost(&self, shared: &Replicated, state: &PrimaryLinkState) {
         self.note_receiving(false);
+        self.catch_up.end();
         if !state.is_stopped() {
             self.refresh_stale(&shared.values());
         }

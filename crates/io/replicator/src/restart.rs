@@ -10,8 +10,10 @@ use redoubt_durability::ReplicationMetadata;
 use redoubt_durability::snapshot::Aux;
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::core::Core;
+use redoubt_engine::log::Consumer;
 use redoubt_ha::{Epoch, ShardId, ShardPosition};
 use redoubt_persistence::aof::Place;
+use redoubt_replication::RecentStream;
 use redoubt_replication::ReplId;
 use redoubt_store::Txn;
 use std::sync::atomic::Ordering::Relaxed;
@@ -38,6 +40,7 @@ pub struct Origin {
     intact_until: Option<ShardPosition>,
     /// True once the append-only file shows that its writer has tracked the stream: by a base of its own, or by a place.
     is_tracked: bool,
+    recent: RecentStream,
 }
 
 impl Origin {
@@ -85,7 +88,11 @@ impl Origin {
         if !is_whole {
             self.note_failure();
         }
+        let reached = self.stream();
         self.go_on(&place.stream, place.offset);
+        if let Some(entered) = self.stream() {
+            self.recent.enter(reached, place.follows, entered);
+        }
         is_whole
     }
 
@@ -94,6 +101,7 @@ impl Origin {
     pub fn forget_untracked(&mut self) {
         if !self.is_tracked {
             (self.id, self.offset, self.epoch, self.intact_until) = (None, None, 0, None);
+            self.recent = RecentStream::default();
         }
     }
 
@@ -134,8 +142,17 @@ impl Origin {
         self.db = db;
     }
 
+    /// Advances the position in the stream over these commands.
+    pub fn advance(&mut self, commands: &[u8]) {
+        if let Some(offset) = &mut self.offset {
+            *offset += commands.len() as u64;
+            self.recent.append(commands);
+        }
+    }
+
     /// Advances the position in the stream by `bytes`, which may be negative.
     pub fn pass(&mut self, bytes: i64) {
+        self.recent.take_back(if bytes > 0 { u64::MAX } else { bytes.unsigned_abs() });
         self.offset = self.offset.map(|offset| offset.saturating_add_signed(bytes));
     }
 }
@@ -259,9 +276,15 @@ impl Replication {
         self.deployment.hold(origin.shard);
         let will_follow = will_follow || self.is_watched();
         self.open_backlog(shared, &shared.values());
-        self.backlog.restart(offset);
+        let ([first, second], known) = origin.recent.of(id);
+        let start = offset - (first.len() + second.len()) as u64;
+        self.backlog.restart(start);
+        // The control plane says soon what is still needed.
+        self.backlog.need(self.is_watched().then_some(start));
+        self.backlog.append(start, first);
+        self.backlog.append(start + first.len() as u64, second);
         let mut history = self.history.lock();
-        history.restart(id);
+        *history = known;
         if !will_follow {
             history.branch(new_id(), offset);
             *self.no_replica_since.lock() = Some(std::time::Instant::now());

@@ -90,6 +90,20 @@ fn of_this_node(status: &StatusData) -> Vec<HealthFinding> {
     if is("loading", "1") {
         found.push((HealthLevel::Warning, "This node is loading its data.".to_owned()));
     }
+    if !is("ha_catch_up_percent", "") {
+        let left = match status.get("ha_catch_up_seconds_left") {
+            "-1" => String::new(),
+            seconds => format!(", about {seconds} s left"),
+        };
+        found.push((
+            HealthLevel::Warning,
+            format!(
+                "This node is catching up: {}, {}%{left}.",
+                status.get("ha_catch_up"),
+                status.get("ha_catch_up_percent")
+            ),
+        ));
+    }
     if is("master_link_status", "down") && !is("ha_enabled", "1") {
         found.push((HealthLevel::Warning, "This replica has no connection to its primary.".into()));
     }

@@ -73,6 +73,7 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_survives_zone_loss", u8::from(survives));
     page.field("ha_clock_wrong", u8::from(view.topology.wrong_clocks.contains(&view.me.node)));
     page.field("ha_relay_tls", u8::from(ha.peers.encrypts()));
+    print_catch_up(shared, &view, page);
     print_forwarding(shared, page);
     page.field("ha_slots_leaving", shared.jobs.leaving());
     let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
@@ -157,4 +158,19 @@ fn print_forwarding(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_relayed_failures", figures.failed.load(Relaxed));
     page.field("ha_relayed_rerouted", figures.rerouted.load(Relaxed));
     page.field("ha_relays_served", figures.serves.load(Relaxed));
+}
+
+/// Prints the fields about nodes that return.
+fn print_catch_up(shared: &Shared, view: &View, page: &mut InfoPage) {
+    page.field("ha_backlog_max", shared.backlog_max());
+    page.field("ha_rewinds", shared.replication.rewinds());
+    let primary = view.shard().and_then(|shard| view.heard.get(&shard.primary.node)?.position);
+    let is_in_sync = view.shard().is_some_and(|shard| shard.is_in_sync(view.me));
+    let status =
+        shared.catch_up_status(primary.map_or(0, |position| position.offset)).filter(|_| !is_in_sync);
+    page.field("ha_catch_up", status.map_or("none", |status| status.step));
+    if let Some(status) = status {
+        page.field("ha_catch_up_percent", format_args!("{:.1}", status.percent));
+        page.field("ha_catch_up_seconds_left", status.seconds_left);
+    }
 }

@@ -207,7 +207,7 @@ impl AofFileLoader<'_> {
                 traced.note_failure();
             }
             traced.said(self.shared.replication.take_record_epoch());
-            traced.pass((applier.position() - before) as i64);
+            traced.advance(chunk.bytes);
             traced.select(applier.db());
             if is_data && self.entry.kind == FileKind::Incremental {
                 traced.forget_untracked();

@@ -70,6 +70,7 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
         begun.map_err(|error| LoadError::Append(error.to_string()))?;
         shared.replication.leave_history(shared, &origin);
     }
+    drop(origin);
     shared.loading.end();
     redoubt_engine::data::memory::flush_thread_cache();
     shared.memory.recalibrate();

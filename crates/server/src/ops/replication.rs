@@ -11,6 +11,7 @@ use redoubt_commands::operation::ReplicationOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Source;
 use redoubt_engine::admission::errors::LOADING;
+use redoubt_engine::client::Client;
 use redoubt_engine::client::flag;
 use redoubt_engine::commit::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
@@ -18,6 +19,8 @@ use redoubt_failover::agreed_settings::agree;
 use redoubt_ha::NodeId;
 use redoubt_replication::NodeCommand;
 use redoubt_replication::ReplconfAction;
+use redoubt_replication::ReplconfState;
+use redoubt_replicator::Feed;
 use redoubt_replicator::{
     FailoverRequest, NO_APPEND_ONLY_FILE, NOT_A_REPLICA, PendingWait, ReplicaofOutcome, ReportedRole,
     WaitCondition, WaitOutcome, shared_settings,
@@ -124,6 +127,10 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
     let done = |()| RunStatus::Done;
     Some(match (command, args.rest(first)) {
         (NodeCommand::Forward, [deployment]) => begin_forwarded(call, deployment).map(done),
+        (NodeCommand::Rewind, arguments) => begin_feed(call, true, |shared, client, peer| {
+            shared.replication.serve_rewind(shared, client, peer, arguments)
+        })
+        .map(done),
         (NodeCommand::User, [name]) => speak_for(call, name).map(done),
         // The call it was about was answered meanwhile.
         (NodeCommand::Unblock, [_]) if call.forwarding.is_forwarded => Ok(RunStatus::Done),
@@ -210,8 +217,18 @@ fn begin_forwarded(call: &mut ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), 
     Ok(())
 }
 
-/// Makes this connection a replica's.
 fn psync(call: &mut ServerCall<'_, '_>, psync: Option<(&[u8], i64)>) -> Result<(), CommandError> {
+    begin_feed(call, psync.is_some(), |shared, client, peer| {
+        shared.replication.serve(shared, client, peer, psync)
+    })
+}
+
+/// Makes this connection a replica's. `expects_reply` is false for SYNC.
+fn begin_feed(
+    call: &mut ServerCall<'_, '_>,
+    expects_reply: bool,
+    serve: impl FnOnce(&Arc<Shared>, &Arc<Client>, ReplconfState) -> Result<Arc<Feed>, CommandError>,
+) -> Result<(), CommandError> {
     let shared = call.shared;
     if call.replica.feed.is_some() {
         return Ok(());
@@ -226,8 +243,8 @@ fn psync(call: &mut ServerCall<'_, '_>, psync: Option<(&[u8], i64)>) -> Result<(
         return Err(PENDING);
     }
     let mut peer = (*call.replica.peer).clone();
-    peer.psync = psync.is_some();
-    let feed = shared.replication.serve(shared, call.client(), peer, psync)?;
+    peer.psync = expects_reply;
+    let feed = serve(shared, call.client(), peer)?;
     call.replica.feed = Some(feed);
     // What a replica sends from now on is not answered: all it receives is snapshot and stream.
     *call.session.reply_mode() = ReplyMode::Off;

@@ -89,6 +89,7 @@ pub fn run(settings: &TortureOptions) -> Result<()> {
         println!("seed {seed}: {done} ({:.1} s)", begun.elapsed().as_secs_f64());
         seed += 1;
         if Instant::now() > end {
+            println!("{}", crate::returns::summary());
             println!("{} rounds, nothing was violated", seed - first);
             return Ok(());
         }

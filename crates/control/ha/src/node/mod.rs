@@ -77,6 +77,8 @@ pub struct LocalStatus {
     pub leader_heard: Option<TimeSpan>,
     /// True while a step of a Raft membership change is in progress.
     pub regrouping: bool,
+    /// The most bytes of the stream that are kept for a member that is away.
+    pub backlog_max: u64,
 }
 
 /// The identity of the node that a control message came from: its id, address and deployment.
@@ -280,8 +282,7 @@ pub struct HaNode {
     emptying: Option<u64>,
     leading: Option<PrimaryEpoch>,
     told: ServingState,
-    /// The backlog needs last passed to replication; `None` before the first time.
-    others: Option<BacklogNeeds>,
+    others: BacklogNeeds,
     drain: Option<WriteDrain>,
     plan: Option<PlannedFailover>,
     quorum_recovery: Option<QuorumRecovery>,
@@ -337,7 +338,7 @@ impl HaNode {
             emptying: None,
             leading: None,
             told: ServingState::default(),
-            others: None,
+            others: BacklogNeeds::default(),
             drain: None,
             plan: None,
             quorum_recovery: None,

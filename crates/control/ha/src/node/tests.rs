@@ -56,6 +56,7 @@ impl NodeFixture {
             initialised,
             deployment: initialised.then_some(9),
             leader_heard: initialised.then_some(TimeSpan(0)),
+            backlog_max: 32 << 20,
             ..LocalStatus::default()
         };
         let mut fixture = NodeFixture {
@@ -297,12 +298,12 @@ fn a_node_keeps_what_others_may_lack_whoever_leads_next() {
     says(&mut fixture, 2, 1, 899 * MEGABYTE);
     assert_eq!(kept(&fixture.tick(12)), Some(Some(800 * MEGABYTE)));
     assert_eq!(kept(&fixture.tick(12)), None, "nothing has changed");
-    // In another life it is in no set: it may go on if that is cheap, and while it is there.
+    // Outside of the set it may lack as much as the budget, also while it is away. A crash may lose its last writes.
     says(&mut fixture, 3, 2, 800 * MEGABYTE);
-    assert_eq!(kept(&fixture.tick(12)), Some(Some(899 * MEGABYTE)));
+    assert_eq!(kept(&fixture.tick(12)), Some(Some(883 * MEGABYTE)));
     says(&mut fixture, 3, 2, 890 * MEGABYTE);
-    assert_eq!(kept(&fixture.tick(12)), Some(Some(890 * MEGABYTE)));
-    assert_eq!(kept(&fixture.tick(300)), Some(Some(899 * MEGABYTE)));
+    assert_eq!(kept(&fixture.tick(12)), Some(Some(874 * MEGABYTE)));
+    assert_eq!(kept(&fixture.tick(300)), None);
 }
 
 #[test]

@@ -58,6 +58,8 @@ const ROWS: &[Setting] = &[
     Setting::new("ha-fork", ValueKind::Text, "")
         .at_start()
         .about("a new text here turns [copied folders](membership.md#copies-of-a-deployment) into a deployment of their own"),
+    Setting::new("ha-backlog-max", ValueKind::Memory { min: 0, max: i64::MAX as _ }, "0")
+        .about("the most writes that are kept for a [member that is away](failover.md#a-node-that-returns); 0: by the data and the free memory"),
     Setting::new("ha-script-timeout", int(-1, 86_400_000), "-1")
         .about("milliseconds after which a primary is replaced whose script has written and still runs; -1: 6 times `busy-reply-threshold`, at least 30000; 0: never"),
     Setting::new("ha-control-format", int(1, 2), "2")

@@ -276,6 +276,13 @@ impl Memory {
         }
     }
 
+    /// Returns the default of `ha-backlog-max`. Replaying more than half of the data's size is little quicker than a full sync.
+    pub fn backlog_max(&self) -> u64 {
+        let (data, available) = (self.counted(), self.available.load(Relaxed));
+        let free = if available == 0 { u64::MAX } else { available.saturating_sub(data) };
+        self.buffer_max((data / 2).max(32 << 20)).min((free / 4).max(BUFFER_MIN))
+    }
+
     /// Called when this server takes over as primary. If the data far exceeds its own `maxmemory`, exempts the current
     /// use from eviction and returns it in bytes.
     pub fn take_over(&self) -> Option<u64> {

@@ -17,7 +17,7 @@ pub(crate) fn published(events: &[Event]) -> impl Iterator<Item = RecordedEvent<
 }
 
 /// Returns the record of these events: for each, its database and the lengths of its name and key, and then these two.
-pub(crate) fn encode(events: &[Event]) -> Vec<u8> {
+pub fn encode(events: &[Event]) -> Vec<u8> {
     let mut record = PREFIX.to_vec();
     for (db, name, key) in published(events) {
         record.extend_from_slice(format!("{db} {} {} ", name.len(), key.len()).as_bytes());

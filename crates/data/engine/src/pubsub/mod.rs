@@ -4,7 +4,7 @@
 //! wakes them when its batch is over. So the messages of one publisher arrive in order, whatever worker a subscriber
 //! belongs to, and each subscriber writes once for all that came in the meantime.
 
-pub(crate) mod event_record;
+pub mod event_record;
 mod events;
 mod monitor;
 mod other_nodes;

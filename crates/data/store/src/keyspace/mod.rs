@@ -215,6 +215,7 @@ pub struct Keyspace {
     leaving: SlotSet,
     /// Number of times that a database was emptied or loaded anew.
     flushes: AtomicUsize,
+    has_links: AtomicBool,
     indexes: Indexes,
 }
 
@@ -245,6 +246,7 @@ impl Keyspace {
             hidden: SlotSet::default(),
             leaving: SlotSet::default(),
             flushes: AtomicUsize::new(0),
+            has_links: AtomicBool::new(false),
             indexes: Indexes::default(),
         };
         // Search indexes scan the first database, whether it has had keys or not.
@@ -271,6 +273,18 @@ impl Keyspace {
     /// Returns a count that changes whenever keys may have gone that nobody named, hidden ones included.
     pub fn flushes(&self) -> usize {
         self.flushes.load(std::sync::atomic::Ordering::SeqCst)
+    }
+
+    /// True once a call has followed a link between values, and so may have changed keys that it does not name.
+    pub fn has_followed_links(&self) -> bool {
+        self.has_links.load(Relaxed)
+    }
+
+    /// Sets `has_followed_links`, before the call is logged.
+    pub fn note_followed_link(&self) {
+        if !self.has_followed_links() {
+            self.has_links.store(true, Relaxed);
+        }
     }
 
     /// Changes the count of `flushes`.

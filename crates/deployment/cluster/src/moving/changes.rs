@@ -4,26 +4,15 @@ use super::coverage::{AffectedKey, CopyCoverage};
 use crate::ClusterContext;
 use crate::slot_stream::SlotStream;
 use redoubt_commands::keys::{KeyList, keys_of};
-use redoubt_commands::operation::EngineOp;
-use redoubt_commands::spec::{DatabaseUse, Flags, KeyFlags, Run, internal};
-use redoubt_commands::table::{Audience, Command, table};
+use redoubt_commands::spec::{DatabaseUse, KeyFlags, internal};
+use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_replicator::LogCursor;
-use redoubt_resp::{ParseStatus, RequestLimits, RequestParser, WordSpan};
-
-/// Bytes of the log that are parsed at once.
-const PIECE: usize = 256 * 1024;
 
 /// Reads the changes of migrating slots from the replication log.
 pub(super) struct SlotChanges<'m> {
     context: &'m ClusterContext,
     cursor: LogCursor,
-    input: Vec<u8>,
-    parser: RequestParser,
-    spans: Vec<WordSpan>,
-    limits: RequestLimits,
-    /// The database of the next command.
-    db: usize,
     /// Databases were emptied or exchanged as a whole.
     is_emptied: bool,
 }
@@ -38,10 +27,7 @@ impl<'m> SlotChanges<'m> {
             context.replicated.replication.log_cursor().ok_or("this node is not the primary any more")?;
         // Before that nothing was copied, and no database matters.
         context.core.log.reselect();
-        let (input, parser, spans) = (Vec::new(), RequestParser::new(), Vec::new());
-        // A word may be as long as one of a client.
-        let limits = RequestLimits { bulk_len_max: usize::MAX >> 1, ..RequestLimits::default() };
-        Ok(SlotChanges { context, cursor, input, parser, spans, limits, db: 0, is_emptied: false })
+        Ok(SlotChanges { context, cursor, is_emptied: false })
     }
 
     /// Returns the number of bytes of the replication log that this reader has not read yet.
@@ -64,66 +50,24 @@ impl<'m> SlotChanges<'m> {
         coverage: &mut CopyCoverage,
         link: &mut SlotStream,
     ) -> Result<(), String> {
-        let mut left = usize::try_from(most.min(self.lag())).unwrap_or(usize::MAX);
-        while left > 0 {
-            let read =
-                self.cursor.read(&mut self.input, left.min(PIECE)).map_err(|error| error.to_string())?;
-            left = left.saturating_sub(read);
-            self.pass_on(coverage, link)?;
-        }
-        Ok(())
-    }
-
-    fn pass_on(&mut self, coverage: &mut CopyCoverage, link: &mut SlotStream) -> Result<(), String> {
-        loop {
-            let from = self.parser.consumed();
-            self.spans.clear();
-            match self.parser.parse(&mut self.input, &mut self.spans, &self.limits) {
-                Ok(ParseStatus::Complete { end }) => {
-                    self.add_if_copied(from..end, coverage, link).map_err(|error| error.to_string())?
-                }
-                Ok(ParseStatus::Incomplete) => break,
-                Err(error) => return Err(format!("the log is broken: {error}")),
+        self.cursor.read(most, |logged| {
+            if !logged.changes_data() {
+                return Ok(());
             }
-        }
-        let consumed = self.parser.consumed();
-        self.input.drain(..consumed);
-        self.parser.rebase(consumed);
-        Ok(())
-    }
-
-    /// Adds the command at these bytes of the input, unless it is about other keys.
-    fn add_if_copied(
-        &mut self,
-        bytes: std::ops::Range<usize>,
-        coverage: &mut CopyCoverage,
-        link: &mut SlotStream,
-    ) -> Result<(), CommandError> {
-        let words: Vec<&[u8]> = self.spans.iter().map(|span| span.of(&self.input)).collect();
-        if words.is_empty() {
-            return Ok(());
-        }
-        let args = Args::new(&words);
-        let command = table().seen_by(Audience::Stream).find(&args)?;
-        let flags = command.spec.flags;
-        // PFCOUNT is no write, and is logged when it caches its estimate in the value.
-        let writes =
-            matches!(command.spec.run, Run::Data(_)) && flags.any(Flags::WRITE.with(internal::MAY_REPLICATE));
-        if matches!(command.spec.run, Run::Engine(EngineOp::Select)) {
-            self.db = usize::try_from(args.int(1)?).unwrap_or_default();
-        } else if writes {
-            let keys = touched(self.context, self.db, command, &args)?;
+            let (flags, db) = (logged.command.spec.flags, logged.db.unwrap_or(0));
+            let keys =
+                touched(self.context, db, logged.command, logged.args).map_err(|error| error.to_string())?;
             match (flags.has(internal::ALL_PARTITIONS), keys.is_empty()) {
                 (true, true) => self.is_emptied = true,
                 // SORT reads keys that it does not name, which the target may lack.
                 (true, false) => coverage.copy_again(&keys),
                 // LINKEDKEYS: unless the target has all of them, it cannot repeat the command that follows.
                 (false, false) if flags.has(internal::ONLY_STREAM) => _ = coverage.repeats(&keys),
-                (false, false) if coverage.repeats(&keys) => link.add_frames(self.db, &self.input[bytes]),
+                (false, false) if coverage.repeats(&keys) => link.add_frames(db, logged.bytes),
                 (false, _) => {}
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 

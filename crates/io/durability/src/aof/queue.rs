@@ -10,15 +10,12 @@ use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::log::Consumer;
 use redoubt_locks::{Condvar, Mutex};
 use redoubt_persistence::aof::{annotate_follows, annotate_place, annotate_time};
+use redoubt_replication::NOT_DATA;
 use redoubt_replication::ReplId;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-
-/// Control commands from a primary to its replicas, which change no data.
-const NOT_DATA: [&[u8]; 2] =
-    [b"*1\r\n$4\r\nPING\r\n", b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n"];
 
 /// Whole commands to be written to the append-only file in one go, with the log offset at which they end.
 #[derive(Default)]

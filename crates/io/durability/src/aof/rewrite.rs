@@ -262,3 +262,11 @@ pub fn disable(shared: &Storage) {
     // Whoever waits for this file waits in vain.
     shared.lineage.synced();
 }
+
+/// Like `disable`. Returns true if the files were being written and have all data, so that commands can be added to them.
+pub fn suspend(shared: &Storage) -> bool {
+    let aof = &shared.aof;
+    let was_whole = aof.is_on() && !aof.awaits_base() && !aof.is_rewrite_scheduled();
+    disable(shared);
+    was_whole && aof.figures.doubted.load(Relaxed) == 0
+}

@@ -134,8 +134,10 @@ impl AofWriter {
 
     /// Makes the file safe, if the disk does not refuse. The queue is closed and empty then.
     fn end(&mut self) {
-        let ended = self.advance().and_then(|()| self.file.sync());
+        let ended = self.drain().and_then(|()| self.file.sync());
         if let Err(error) = ended {
+            let figures = &self.shared.aof.figures;
+            figures.doubted.store(figures.files.load(Relaxed), Relaxed);
             let lost = self.queue.len() + self.pending.as_ref().map_or(0, |batch| batch.bytes.len());
             let reason = os_reason(&error);
             tracing::error!("the append-only file was not completed, {lost} bytes are lost: {reason}");

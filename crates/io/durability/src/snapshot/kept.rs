@@ -102,7 +102,8 @@ mod tests {
     fn the_newest_are_kept() {
         let folder = std::env::temp_dir().join(format!("redoubt-kept-{}", std::process::id()));
         fs::create_dir_all(&folder).unwrap();
-        for name in ["dump-5.rdb", "dump-40.rdb", "dump-3.rdb", "other", "dump-x.rdb"] {
+        for name in ["dump-5.rdb", "dump-40.rdb", "dump-3.rdb", "dump-99999999999.rdb", "other", "dump-x.rdb"]
+        {
             fs::write(folder.join(name), name).unwrap();
         }
         let file = folder.join("dump.rdb");

@@ -47,6 +47,7 @@ pub(super) fn begin_outside(
                 continue_stream(shared, state, (id, offset));
             }
         }
+        SyncOutcome::Rewind => unreachable!("only members ask for a rewind"),
         SyncOutcome::Full { id, offset } => full_sync(shared, state, wire, (id, offset))?,
         SyncOutcome::FullWithoutOffset => full_sync(shared, state, wire, (new_id(), 0))?,
     }

@@ -16,6 +16,7 @@ use redoubt_replication::ReplId;
 use redoubt_store::Txn;
 use std::io::Read;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Acquire;
 use std::sync::atomic::Ordering::{Relaxed, Release};
 
 /// Replaces all data with the primary's snapshot. `position` is its replication id and offset; if the primary gave none, a
@@ -26,18 +27,30 @@ pub(super) fn take_over(
     wire: &mut PrimarySocket,
     position: Option<(ReplId, u64)>,
 ) -> Result<(), SessionError> {
+    let (id, offset) = position.unwrap_or_else(|| (new_id(), 0));
+    replace_data(shared, state, wire, |incoming, keepalive| {
+        FullSync { shared, state, id, offset }.run(incoming, keepalive)
+    })
+}
+
+/// Runs `replace` on the primary's payload. Meanwhile this node has no position, and its role does not change.
+pub(super) fn replace_data(
+    shared: &Replicated,
+    state: &PrimaryLinkState,
+    wire: &mut PrimarySocket,
+    replace: impl FnOnce(SyncPayloadReader<'_>, Keepalive) -> Result<(), SessionError>,
+) -> Result<(), SessionError> {
     let keepalive = Keepalive::new(wire);
     let incoming = transfer::begin(state, wire)?;
     let _busy = state.busy.lock();
     if state.is_over() {
         return Ok(());
     }
-    let (id, offset) = position.unwrap_or_else(|| (new_id(), 0));
     shared.replication.copy.is_syncing.store(true, Release);
-    let outcome = FullSync { shared, state, id, offset }.run(incoming, keepalive);
+    let outcome = replace(incoming, keepalive);
     // A server that stops may have loaded only a part.
     if !*shared.stop.borrow() {
-        shared.situation.set(Situation::LOADING, false);
+        shared.situation.set(Situation::LOADING, shared.replication.copy.is_half_rewound.load(Acquire));
         shared.replication.copy.is_syncing.store(false, Release);
     }
     wire.heard = std::time::Instant::now();
@@ -59,17 +72,19 @@ impl FullSync<'_> {
         let needs_spool = has_data || destination != SnapshotDestination::Nowhere;
         let spool = if needs_spool { Spool::open(shared, self.state, destination.clone())? } else { None };
         let Some(mut spool) = spool else {
-            self.stop_using_data();
+            stop_using_data(shared);
             let loaded =
                 self.load(&mut incoming).and_then(|loaded| Ok(incoming.finish().map(|()| loaded)?));
             // A part of the primary's data is worse than none.
             return self.adopt(loaded.inspect_err(|_| empty(shared, 0))?, &destination);
         };
         // A new member must not tell READONLY clients that their keys do not exist.
-        shared.situation.set(Situation::LOADING, !has_data && shared.replication.is_watched());
+        if !has_data && shared.replication.is_watched() {
+            shared.situation.set(Situation::LOADING, true);
+        }
         let dir = shared.values().dir.clone();
         spool.fill(shared, incoming, |_| ())?;
-        self.stop_using_data();
+        stop_using_data(shared);
         if destination != SnapshotDestination::of(shared) || dir != shared.values().dir {
             return Err(SessionError::Other(
                 "the persistence settings have changed during the full sync".into(),
@@ -89,15 +104,6 @@ impl FullSync<'_> {
             }
         })?;
         self.adopt(loaded, &destination)
-    }
-
-    /// Ends all that reads the old data. A snapshot of them would replace the new file.
-    fn stop_using_data(&self) {
-        let shared = self.shared;
-        shared.situation.set(Situation::LOADING, true);
-        shared.replication.drop_feeds(shared);
-        shared.snapshots.cancel();
-        shared.snapshots.wait_for_running();
     }
 
     fn load(&self, source: impl Read) -> Result<Loaded, SessionError> {
@@ -148,6 +154,8 @@ pub(crate) fn begin_empty(shared: &Arc<Replicated>) {
     rewrite::disable(shared);
     shared.replication.drop_feeds(shared);
     empty(shared, 0);
+    // A failed rewind has left that set.
+    shared.situation.set(Situation::LOADING, false);
     shared.recovery.note_replaced(shared);
     let values = shared.values();
     if values.appendonly && aof::start_anew(shared).is_err() {
@@ -176,10 +184,23 @@ fn empty(shared: &Replicated, offset: u64) {
     let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
     txn.acquire(shared.keyspace.all_partitions());
     shared.flush_all(&mut txn);
-    // Whoever reads what comes has seen all of the stream up to there.
-    txn.set_log_offset(offset);
-    shared.log.restart(offset, 0);
-    shared.replication.backlog.restart(offset);
+    restart_log(shared, &mut txn, offset, 0);
     redoubt_engine::post_rechecks(&mut txn);
     txn.release();
+}
+
+/// Ends all that reads the old data. A snapshot of them would replace the new file.
+pub(super) fn stop_using_data(shared: &Replicated) {
+    shared.situation.set(Situation::LOADING, true);
+    shared.replication.drop_feeds(shared);
+    shared.snapshots.cancel();
+    shared.snapshots.wait_for_running();
+}
+
+/// Begins the log at the position of replaced data. All partitions are held.
+pub(super) fn restart_log(shared: &Replicated, txn: &mut Txn<'_>, offset: u64, epoch: u64) {
+    txn.set_log_offset(offset);
+    shared.log.restart(offset, epoch);
+    shared.replication.backlog.restart(offset);
+    shared.replication.copy.is_half_rewound.store(false, Release);
 }

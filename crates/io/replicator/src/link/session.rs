@@ -4,6 +4,7 @@ use super::wire::{PrimarySocket, SessionError};
 use super::{PrimaryLinkPhase, PrimaryLinkState, import, load};
 use crate::Replicated;
 use crate::apply::{Applier, Origin, Relay};
+use crate::catch_up::CatchUpPhase;
 use crate::external_stream::without_records;
 use crate::history_tag::HistoryTag;
 use crate::shared_settings;
@@ -145,6 +146,7 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
         _ if member.is_some() && !replication.deployment.allows_full_sync() => {
             return Err(unasked("the primary wants to send everything"));
         }
+        SyncOutcome::Rewind => super::rewind::run(shared, state, &mut wire)?,
         SyncOutcome::Full { id, offset } => load::take_over(shared, state, &mut wire, Some((id, offset)))?,
         SyncOutcome::FullWithoutOffset => load::take_over(shared, state, &mut wire, None)?,
     }
@@ -153,6 +155,7 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
     }
     state.set_phase(PrimaryLinkPhase::Connected);
     replication.link_found(shared);
+    replication.catch_up.begin(CatchUpPhase::Streaming, shared.log.end()..0);
     replication.moved();
     wire.follow(shared, state, member.is_some()).map_err(|error| match error {
         SessionError::Diverged => unasked(&error.to_string()),
@@ -176,11 +179,23 @@ impl PrimarySocket {
     ) -> Result<SyncOutcome, SessionError> {
         let mut out = Vec::new();
         let resume = shared.replication.resume(shared, state);
+        let offer = state.rewind_offer.lock().take().filter(|_| resume == ResumePoint::Nothing);
         let takes_over = shared.replication.failover.takes_over();
         let mut handshake =
             Handshake::new(identity(shared, state, values, member), resume, takes_over, &mut out);
         if member.is_some() {
-            for capability in shared_settings::capabilities(shared) {
+            let history = *shared.replication.history.lock();
+            handshake = handshake.with_rewind(offer.and_then(|point| {
+                crate::rewind::request(shared, point)
+                    .inspect_err(|why| {
+                        tracing::warn!("This node has to copy all data from its primary: {why}")
+                    })
+                    .ok()
+            }));
+            for capability in shared_settings::capabilities(shared)
+                .into_iter()
+                .chain(history.capabilities(shared.log.end()))
+            {
                 handshake = handshake.with_capability(capability);
             }
         }
@@ -192,6 +207,9 @@ impl PrimarySocket {
                 if let SyncError::Refused { .. } = failure {
                     shared.replication.failover.refuse();
                 }
+                if let SyncError::NotYet(_) = failure {
+                    *state.rewind_offer.lock() = offer;
+                }
             })?;
             self.input.drain(..read);
             if let Some(outcome) = outcome {
@@ -199,6 +217,9 @@ impl PrimarySocket {
                 let (host, port) = state.address();
                 match outcome {
                     SyncOutcome::Partial { .. } => tracing::info!("Partial resync from {host}:{port}"),
+                    SyncOutcome::Rewind => {
+                        tracing::info!("Rewind from {host}:{port}: it sends only what differs")
+                    }
                     SyncOutcome::Full { .. } | SyncOutcome::FullWithoutOffset => {
                         tracing::info!("Full resync from {host}:{port}: it sends all its data");
                     }

@@ -3,6 +3,7 @@
 use super::wire::{PrimarySocket, SessionError};
 use super::{PrimaryLinkPhase, PrimaryLinkState};
 use crate::Replicated;
+use crate::catch_up::CatchUpPhase;
 use redoubt_durability::received::{ReceivedSnapshot, SnapshotDestination};
 use redoubt_os::tls::PeerSocket;
 use redoubt_persistence::rdb::{KeyRecord, Reader, Record};
@@ -97,10 +98,21 @@ fn check(
     source: impl Read,
     mut on_key: impl FnMut(&KeyRecord),
 ) -> Result<(), SessionError> {
+    let (meter, mut total, mut done) = (&shared.replication.catch_up, 0u64, 0);
+    meter.begin(CatchUpPhase::Copying, 0..0);
     for record in records(shared, source)? {
-        if let Record::Key(record) = record? {
-            database_of(shared, &record)?;
-            on_key(&record);
+        match record? {
+            Record::Key(record) => {
+                database_of(shared, &record)?;
+                on_key(&record);
+                done += 1;
+                meter.advance(done);
+            }
+            Record::Resize { keys, .. } => {
+                total = total.saturating_add(keys);
+                meter.begin(CatchUpPhase::Copying, done..total);
+            }
+            _ => {}
         }
     }
     Ok(())

@@ -1,0 +1,28 @@
+//! Counts the ways in which nodes have come back to a primary, from their logs.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+const LINES: [&str; 3] =
+    ["Partial resync from", "This node is rewound", "REPLICA sync: Finished with success"];
+static COUNTS: [AtomicUsize; 3] = [const { AtomicUsize::new(0) }; 3];
+
+/// Adds the whole log of one node, without the first sync of a node that begins as a replica.
+pub(crate) fn count(log: &str) {
+    let is_start = |line: &str| {
+        line.contains("This node is the primary") || LINES.iter().any(|text| line.contains(text))
+    };
+    for line in log.lines().skip_while(|line| !is_start(line)).skip(1) {
+        if let Some(kind) = LINES.iter().position(|text| line.contains(text)) {
+            COUNTS[kind].fetch_add(1, Relaxed);
+        }
+    }
+}
+
+/// Returns the counts of this process as a sentence.
+pub(crate) fn summary() -> String {
+    let [partial, rewound, full] = COUNTS.each_ref().map(|count| count.load(Relaxed));
+    format!(
+        "{} returns to a primary: {partial} by a partial resync, {rewound} by a rewind, {full} by a full sync",
+        partial + rewound + full
+    )
+}
