@@ -196,6 +196,8 @@ spec:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
         - name: REDOUBT_DRAIN_DELAY
           value: '0'
+        - name: REDOUBT_IDENTITY
+          value: $(POD_NAMESPACE)/redoubt
         - name: REDOUBT_STATEFULSET
           value: redoubt
         - name: REDOUBT_SERVICE_ACCOUNT

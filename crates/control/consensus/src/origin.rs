@@ -25,8 +25,8 @@ pub struct DeploymentOrigin {
     pub fork: String,
 }
 
-/// Returns the bits that a label, of which this is the digest, flips in the id of a deployment.
-fn flipped_bits(digest: Option<&Vec<u8>>) -> u128 {
+/// Returns the bits that a label, of which this is the digest, contributes to the id of a deployment; 0 without a label.
+fn label_bits(digest: Option<&Vec<u8>>) -> u128 {
     digest.and_then(|digest| digest.first_chunk().copied()).map_or(0, u128::from_le_bytes) & !HISTORY_BITS
 }
 
@@ -40,15 +40,18 @@ pub(crate) async fn check(
 ) -> io::Result<()> {
     let (mut identity, mark) = (identities.now().await, directory.join(MARK));
     let before = identity.cluster;
+    let former_bits = [FORK, IDENTITY].map(|note| label_bits(identity.notes.get(note)));
     for (note, label) in [(FORK, &origin.fork), (IDENTITY, &origin.name.identity)] {
         if !label.is_empty() {
-            let former =
-                identity.notes.insert(note.into(), Sha256::digest(format!("{note} {label}")).to_vec());
-            if note == FORK || former.is_some() {
-                let bits = flipped_bits(former.as_ref()) ^ flipped_bits(identity.notes.get(note));
-                identity.cluster = identity.cluster.map(|id| id ^ bits);
-            }
+            identity.notes.insert(note.into(), Sha256::digest(format!("{note} {label}")).to_vec());
         }
+    }
+    let [fork, name] = [FORK, IDENTITY].map(|note| label_bits(identity.notes.get(note)));
+    if fork != former_bits[0] {
+        // Members that joined an earlier fork have no note of it, so the new id cannot depend on the old one.
+        identity.cluster = before.map(|id| (id & HISTORY_BITS) | (fork ^ name));
+    } else if former_bits[1] != 0 {
+        identity.cluster = before.map(|id| id ^ former_bits[1] ^ name);
     }
     let address = net.me().address;
     let former = identity.notes.insert(ADDRESS.into(), address.clone().into_bytes()).unwrap_or_default();

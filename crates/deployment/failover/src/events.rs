@@ -117,10 +117,17 @@ pub(super) fn name(topology: &Topology, node: NodeId) -> String {
 }
 
 fn unreachable(view: &View) -> String {
-    let (now, all) = (redoubt_consensus::now(), view.topology.members.len());
-    match view.topology.members.keys().filter(|node| view.is_down(**node, now)).count() {
+    // In a large cluster only the Raft leader hears the nodes that do not vote.
+    let (now, is_large) = (redoubt_consensus::now(), view.topology.is_large());
+    let watched =
+        || view.topology.members.keys().filter(|node| !is_large || view.standing.voters.contains(node));
+    match watched().filter(|node| view.is_down(**node, now)).count() {
         0 => "too few of the other nodes answer in time".into(),
-        count => format!("{count} of {all} nodes unreachable"),
+        count => format!(
+            "{count} of {} {} unreachable",
+            watched().count(),
+            if is_large { "voters" } else { "nodes" }
+        ),
     }
 }
 

@@ -34,7 +34,7 @@ env:
   # The server waits where Kubernetes cannot. Older images ignore a variable, and would refuse an argument.
   - {name: REDOUBT_DRAIN_DELAY, value: {{ $canSleep | ternary 0 (mul .Values.drainSeconds 1000) | quote }}}
   {{- if not (contains "ha-peers" .Values.config) }}
-  - {name: REDOUBT_IDENTITY, value: {{ printf "%s/%s" .Release.Namespace .Release.Name | quote }}}
+  - {name: REDOUBT_IDENTITY, value: {{ printf "$(POD_NAMESPACE)/%s" .Release.Name | quote }}}
   {{- end }}
   {{- with .Values.zone }}
   - {name: REDOUBT_DEFAULT_ZONE, value: {{ quote . }}}

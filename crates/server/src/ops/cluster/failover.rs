@@ -113,7 +113,9 @@ fn go_on_without_majority(ha: &Ha) -> Result<(), String> {
     if view.topology.is_large() {
         ha.request_blocking(|done| Request::RollCall { done })?;
         // Only then all nodes hear each other.
-        std::thread::sleep(Duration::from_micros(view.timing.replace.0 + view.timing.lease.0));
+        let wait = Duration::from_micros(view.timing.replace.0 + view.timing.lease.0);
+        tracing::warn!("The takeover waits {wait:.1?} for the remaining nodes to answer");
+        std::thread::sleep(wait);
     }
     let (view, now) = (ha.view(), redoubt_consensus::now());
     let there = view.topology.members.keys().filter(|node| !view.is_down(**node, now));
