@@ -137,7 +137,9 @@ fn a_new_primary_knows_which_keys_are_hot() {
         all.kill_primary();
         let primary = &all.nodes[all.primary()];
         let mut client = primary.client();
-        let limit = number(primary, "memory", "used_memory") - 10 * MB;
+        let limit = number(primary, "memory", "used_memory")
+            - number(primary, "memory", "mem_not_counted_for_evict")
+            - 10 * MB;
         client.run_all(&["SELECT 2", &format!("CONFIG SET maxmemory {limit}")]);
         until("many keys are evicted", || client.run("DBSIZE").int() < 13_000);
         let count = format!(

@@ -101,6 +101,8 @@ impl CopiesPlan {
             ..options
         }
         .with("cluster-require-full-coverage", "no")
+        // Full syncs are among the repairs.
+        .with("ha-backlog-max", "1mb")
         .with("key-load-delay", KEY_DELAY_MICROS)
         .with("rdb-key-save-delay", KEY_DELAY_MICROS);
         let disk = redoubt_tests::needs::is_root().then_some(DISK_MEGABYTES);

@@ -132,13 +132,15 @@ impl StaleKeys {
         space: &Keyspace,
         logged: &LoggedCommand<'_>,
     ) -> Result<bool, String> {
-        let names_database =
-            logged.changes_data() && !matches!(logged.command.spec.databases, DatabaseUse::Selected);
-        self.databases = self.databases.max(if names_database {
-            space.databases()
-        } else {
-            logged.db.map_or(0, |db| db + 1)
-        });
+        self.databases = self.databases.max(logged.db.map_or(0, |db| db + 1));
+        if !matches!(logged.command.spec.databases, DatabaseUse::Selected) {
+            // A key that looks like the number of a database only makes the patch longer.
+            let named =
+                logged.args.iter().filter_map(|word| str::from_utf8(word).ok()?.parse::<usize>().ok());
+            self.databases = named
+                .filter(|db| *db < space.databases())
+                .fold(self.databases, |count, db| count.max(db + 1));
+        }
         match reach(space, logged) {
             CommandReach::Nothing => Ok(true),
             CommandReach::Keys { keys, reads_others } => {
@@ -182,5 +184,8 @@ pub(crate) fn request(shared: &Replicated, point: BranchPoint) -> Result<Vec<u8>
         head.iter().map(String::as_bytes).chain(stale.names.iter().flatten().map(|name| &**name)),
     );
     frame(&mut out, &NodeCommand::Rewind.request(&arguments));
+    if out.len() > shared.values().client_query_buffer_limit {
+        return Err("the names of the keys that differ exceed client-query-buffer-limit".into());
+    }
     Ok(out)
 }
