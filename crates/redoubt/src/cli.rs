@@ -55,8 +55,8 @@ Usage: {} [/path/to/redis.conf] [options] [-]
        {} backup --from redis://... <file or ->   all data of a running server, deployment or cluster
        {} backup --keep <count> --from redis://... <folder or s3://bucket/prefix>   a series of backups
        {} restore [--merge|--replace] [--skip-unknown] --to redis://... <file, series or ->   and back
-       {} ping | health [-h <host>] [-p <port>] [--user <name>] [-a <password>] [-t <seconds>]
-               [--tls] [--cacert <file>] [--cert <file> --key <file>] [--insecure]   for probes
+       {} ping | health | verify [-h <host>] [-p <port>] [--user <name>] [-a <password>] [-t <seconds>]
+               [--tls] [--cacert <file>] [--cert <file> --key <file>] [--insecure]   probes, and a comparison of all copies
        For servers with TLS, migrate, backup and restore take rediss:// and the same files.
        {} --check-config [/path/to/redis.conf] [options]
        {} --check-rdb [--skip-unknown] <file>
@@ -73,7 +73,7 @@ Examples:
 ";
 
 /// Subcommands of the program.
-const COMMANDS: [&str; 6] = ["demo", "migrate", "backup", "restore", "ping", "health"];
+const COMMANDS: [&str; 7] = ["demo", "migrate", "backup", "restore", "ping", "health", "verify"];
 
 /// The help text for a program called `program`.
 pub(crate) fn help(program: &str) -> String {
@@ -101,9 +101,14 @@ pub(crate) fn parse(args: &[String]) -> Result<CliCommand, String> {
             return backup::parse(direction, rest).map(CliCommand::Backup);
         }
         [name, rest @ ..]
-            if matches!(name.as_str(), "ping" | "health") && !std::path::Path::new(name).exists() =>
+            if matches!(name.as_str(), "ping" | "health" | "verify")
+                && !std::path::Path::new(name).exists() =>
         {
-            let question = if name == "ping" { ProbeKind::Ping } else { ProbeKind::Health };
+            let question = match name.as_str() {
+                "ping" => ProbeKind::Ping,
+                "health" => ProbeKind::Health,
+                _ => ProbeKind::Verify,
+            };
             return probe::parse(question, rest, |name| std::env::var(name).ok()).map(CliCommand::Probe);
         }
         [check, rest @ ..] if check == "--check-config" => {

@@ -12,7 +12,7 @@ pub(crate) fn folder_of(path: &Path) -> &Path {
 
 /// Syncs the folder of a file, so that the file's name survives a power cut.
 pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
-    File::open(folder_of(path))?.sync_all()
+    redoubt_fsync::sync_folder(folder_of(path))
 }
 
 /// Returns `path` if nothing has that name, or else the first free one of `path.1`, `path.2` and so on.

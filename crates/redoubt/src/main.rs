@@ -33,6 +33,13 @@ static ALLOCATOR: allocator::AlignedJemalloc = allocator::AlignedJemalloc;
 static ALLOCATOR_OPTIONS: &[u8] = b"thp:always,narenas:1,cache_oblivious:false\0";
 
 fn main() -> ExitCode {
+    // That thread reports a panic of redb as the damage that has caused it.
+    let print_panic = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if std::thread::current().name() != Some("raft-check") {
+            print_panic(panic)
+        }
+    }));
     let mut args = std::env::args();
     let program = args.next().unwrap_or_else(|| "redoubt-server".into());
     let mut args: Vec<String> = args.collect();

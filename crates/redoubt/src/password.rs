@@ -1,7 +1,7 @@
 //! The password of containers: in the environment, or in a file that the environment names. Another such file has users.
 
 use redoubt_server::SecretFiles;
-use redoubt_server::config::Config;
+use redoubt_server::config::{Config, decode_text};
 
 /// The files that the environment names. The server follows their changes.
 pub(crate) fn files() -> SecretFiles {
@@ -16,7 +16,7 @@ pub(crate) fn files() -> SecretFiles {
 pub(crate) fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Option<String>, String> {
     let password = match variable("REDOUBT_PASSWORD_FILE").filter(|path| !path.is_empty()) {
         Some(path) => {
-            let text = std::fs::read_to_string(&path);
+            let text = std::fs::read(&path).map(|bytes| decode_text(&bytes));
             let text = text.map_err(|error| format!("REDOUBT_PASSWORD_FILE: {path}: {error}"))?;
             if text.trim().is_empty() {
                 return Err(format!("REDOUBT_PASSWORD_FILE: {path}: there is no password in it"));

@@ -1,4 +1,4 @@
-//! `ping` and `health`: probes for containers that have no shell.
+//! `ping`, `health` and `verify`: probes for containers that have no shell.
 
 use crate::encryption::TlsArgs;
 use redoubt_server::remote::{Client, Encryption, fields, text};
@@ -11,6 +11,8 @@ pub(crate) enum ProbeKind {
     Ping,
     /// Checks that the server has all data and is ready for clients.
     Health,
+    /// Checks that the copies of each shard are equal.
+    Verify,
 }
 
 /// Kind, target, credentials and timeout of a probe.
@@ -32,7 +34,8 @@ pub(crate) fn parse(
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<ProbeOptions, String> {
     let password = ["REDISCLI_AUTH", "REDIS_PASSWORD"].into_iter().find_map(&variable);
-    let (host, limit) = ("127.0.0.1".to_owned(), Duration::from_secs(3));
+    let (host, limit) =
+        ("127.0.0.1".to_owned(), Duration::from_secs(if kind == ProbeKind::Verify { 3600 } else { 3 }));
     let password = password.filter(|password| !password.is_empty());
     // Inside a container it is that of the server.
     let password =
@@ -82,6 +85,16 @@ pub(crate) fn run(probe: &ProbeOptions) -> Result<String, String> {
     let mut client = client.map_err(failed)?;
     if let Some(password) = &probe.password {
         client.log_in(probe.user.as_deref(), password).map_err(failed)?;
+    }
+    if probe.kind == ProbeKind::Verify {
+        if fields(&client.call(&["INFO", "ha"]).map_err(failed)?)
+            .get("ha_enabled")
+            .is_some_and(|on| on == "0")
+        {
+            return Err(format!("{address} is a single server: there are no copies to compare"));
+        }
+        let answer = text(&client.call(&["REPLCONF", "redoubt", "1", "verify"]).map_err(failed)?);
+        return if answer.split('\n').all(|line| line.contains(": ok: ")) { Ok(answer) } else { Err(answer) };
     }
     if probe.kind == ProbeKind::Ping {
         let answer = text(&client.call(&["PING"]).map_err(failed)?);

@@ -11,6 +11,7 @@ use redoubt_engine::background::expiry::{expire_own_key, expire_slice, sample_tt
 use redoubt_engine::background::indexes::build_if_due;
 use redoubt_engine::core::vital::VitalThread;
 use redoubt_failover::key_use::KeyUseSender;
+use redoubt_failover::verification;
 use redoubt_replicator::ImportFileKeeper;
 use redoubt_store::Txn;
 use std::sync::Arc;
@@ -72,8 +73,7 @@ fn run(shared: &Arc<Shared>) {
     let (mut quiet, mut libraries) = (IdleDetector::default(), LibraryFetcher::default());
     let (mut import_file, mut roles) = (ImportFileKeeper::default(), ShownRoles::default());
     // Whether the last look found anything that will expire.
-    let mut may_expire = true;
-    let mut totals = shared.totals();
+    let (mut may_expire, mut totals) = (true, shared.totals());
     while !*shared.stop.borrow() {
         let values = shared.values();
         let period = Duration::from_millis(1000 / u64::from(values.hz.max(1)));
@@ -95,6 +95,7 @@ fn run(shared: &Arc<Shared>) {
             reconcile_indexes(&node.cluster);
             libraries.fetch_if_due(&node.cluster);
             key_use.start_if_due(&node.failover);
+            verification::start_if_due(&node.failover);
         }
         complete_import(shared, &mut import_file);
         shared.keyspace.indexes().cursors().expire(redoubt_clock::unix_ms());

@@ -7,7 +7,7 @@
 
 use crate::state::Shared;
 use redoubt_acl::{DEFAULT, User, Users};
-use redoubt_config::{decode_text, split_words};
+use redoubt_config::{Config, decode_text, split_words};
 use redoubt_failover::hex;
 use redoubt_failover::users::{UserChange, commit, renew_default};
 use redoubt_node::settings::change;
@@ -48,6 +48,21 @@ struct SecretsWatcher {
     former: Option<(String, Instant)>,
 }
 
+/// Fails if the server would start without the users of its file. A node that has read the file before has them from its deployment.
+pub(crate) fn check_users(config: &Config, files: &SecretFiles) -> Result<(), String> {
+    let values = config.values();
+    let Some(path) = files.users.as_ref().filter(|_| !(values.ha.enabled && values.dir.join(KNOWN).exists()))
+    else {
+        return Ok(());
+    };
+    let checked = match std::fs::read(path) {
+        Ok(bytes) => parse(&decode_text(&bytes), config.all_channels_by_default()).map(drop),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error.to_string()),
+    };
+    checked.map_err(|why| format!("{}: {why}", path.display()))
+}
+
 /// Starts the thread that looks at the files. It ends with the server.
 pub(crate) fn follow(shared: &Arc<Shared>, files: SecretFiles) -> std::io::Result<()> {
     if files == SecretFiles::default() {
@@ -72,7 +87,7 @@ pub(crate) fn follow(shared: &Arc<Shared>, files: SecretFiles) -> std::io::Resul
 
 /// The password in a file; nothing while somebody writes it.
 fn read_password(path: &Path) -> Option<String> {
-    let text = std::fs::read_to_string(path).ok()?;
+    let text = decode_text(&std::fs::read(path).ok()?);
     Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|text| !text.is_empty())
 }
 
@@ -161,7 +176,9 @@ fn take_over(shared: &Shared, text: &str) -> Result<Vec<String>, UsersReloadErro
     let mut changed: Vec<String> =
         known.keys().filter(|name| !digests.contains_key(**name)).map(ToString::to_string).collect();
     for (name, user) in wanted {
-        if known.get(&*name) != Some(&&*digests[&name]) {
+        // A single server forgets its users when it stops.
+        let is_missing = shared.ha.is_none() && shared.acl.users().get(name.as_bytes()).is_none();
+        if is_missing || known.get(&*name) != Some(&&*digests[&name]) {
             changes.push(UserChange::Set(user));
             changed.push(name);
         }

@@ -96,7 +96,9 @@ impl Builder {
         ha::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
         settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();
-        let users = self.config.users().map_err(|why| StartError::Listen(std::io::Error::other(why)))?;
+        let users = crate::secrets::check_users(&self.config, &self.secrets)
+            .and_then(|()| self.config.users())
+            .map_err(|why| StartError::Listen(std::io::Error::other(why)))?;
         let mut listeners = listen::open(&values).map_err(StartError::Listen)?;
         let http = std::mem::take(&mut listeners.http);
         let addresses = addresses_of(&listeners.clients, ClientPort::Plain).collect();
@@ -199,7 +201,12 @@ impl Handle {
     /// # Errors
     /// When it cannot be loaded, or the server is told to end meanwhile.
     pub fn load(&self) -> Result<(), StartError> {
-        crate::load::at_start(&self.shared)?;
+        let is_member = self
+            .shared
+            .ha
+            .as_ref()
+            .is_some_and(|ha| ha.had_record.load(Relaxed) && !self.shared.values().ha.is_witness);
+        crate::load::at_start(&self.shared, is_member)?;
         if let Some(ha) = &self.shared.ha {
             if let Err(why) = ha.accept_data(&self.shared) {
                 self.shared.fail(&why);

@@ -1,5 +1,6 @@
 //! A deployment: its nodes, its network, and waiting for what it should come to.
 
+use crate::comparison::{Comparer, find_alarm};
 use crate::disk::SmallDisk;
 use crate::facts::InfoHa;
 use crate::network::E2eNetwork;
@@ -160,6 +161,7 @@ pub struct E2eDeployment {
     folder: Option<TestDir>,
     system: Option<SlowSystem>,
     witness: Option<usize>,
+    comparer: Option<Comparer>,
 }
 
 impl E2eDeployment {
@@ -205,6 +207,7 @@ impl E2eDeployment {
         witness.iter().for_each(|witness| nodes[*witness].set("ha-witness", "yes"));
         let (dir, away) = (folder.0.clone(), (options.founders..options.nodes).collect());
         let mut deployment = E2eDeployment {
+            comparer: Some(Comparer::start(nodes.iter().map(TestNode::address).collect())),
             nodes,
             network,
             disks: Vec::new(),
@@ -392,7 +395,11 @@ impl Drop for E2eDeployment {
     fn drop(&mut self) {
         // Nodes end before their folders, disks and network go; those that wait for a disk do not end.
         self.disks.iter().for_each(SmallDisk::thaw);
-        self.nodes.iter().for_each(|node| crate::returns::count(&node.log()));
+        drop(self.comparer.take());
+        for log in self.nodes.iter().map(TestNode::log) {
+            crate::returns::count(&log);
+            self.keep |= find_alarm(&log);
+        }
         self.nodes.clear();
         if !self.disks.is_empty() && (self.keep || std::thread::panicking()) {
             eprintln!("the disks of the nodes are not kept");

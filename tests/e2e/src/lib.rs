@@ -7,6 +7,7 @@ pub mod applications;
 pub mod checker;
 pub mod clock;
 pub mod cluster;
+mod comparison;
 mod delay;
 pub mod deployment;
 pub mod disk;

@@ -1,7 +1,10 @@
 //! A good copy of the data is never thrown away: not by a full sync, a recovery, a standby or a start.
 
+mod comparison;
+mod damage;
 mod former_singles;
 mod full_sync;
+mod ordinary_starts;
 mod power_cut;
 mod recovery;
 mod returns;

@@ -44,7 +44,7 @@ fn branch(deployment: &mut TestDeployment, tail: &[u8]) -> (usize, usize) {
 }
 
 /// Returns random calls of all families, each in its own database.
-fn random_calls(runner: &mut TestRunner) -> Vec<Vec<Vec<u8>>> {
+pub(super) fn random_calls(runner: &mut TestRunner) -> Vec<Vec<Vec<u8>>> {
     let families = [FAMILIES, NEWER, LATEST, CURRENT, MODULES].concat();
     let mut strategies =
         Vec::from_iter(families.iter().map(|(_, templates)| random::template::calls(&templates.concat())));
@@ -68,7 +68,7 @@ fn random_calls(runner: &mut TestRunner) -> Vec<Vec<Vec<u8>>> {
     calls
 }
 
-fn run_calls(node: &TestNode, calls: &[Vec<Vec<u8>>]) {
+pub(super) fn run_calls(node: &TestNode, calls: &[Vec<Vec<u8>>]) {
     let mut client = node.client();
     calls.iter().for_each(|call| drop(client.call(call)));
 }

@@ -54,5 +54,7 @@ pub use redoubt_clock::lease_now as now;
 pub use settings::{Settings, StartError};
 pub use standing::Standing;
 pub use storage::{Applied, discard, has_record, leave, leave_for, refound};
+#[doc(hidden)]
+pub use storage::{deployment_of_backup, restore_backup};
 pub use ticker::{AlignedTimer, next_beat};
 pub use types::Facts;

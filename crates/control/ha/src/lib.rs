@@ -34,6 +34,7 @@ mod clocks;
 pub mod commit;
 pub mod controller;
 pub mod departure;
+pub mod differences;
 pub mod draining;
 pub mod entry;
 pub mod event;

@@ -4,7 +4,7 @@
 use crate::bootstrap::Hello;
 use crate::ids::{Epoch, NodeId, Process, SetVersion, ShardId, ShardPosition};
 use crate::record::record;
-use crate::stored_copy::StoredCopy;
+use crate::stored_copy::{LostCopy, StoredCopy};
 use crate::time::{Time, TimeSpan};
 use crate::topology::{Announcement, ControlFormat};
 use serde::{Deserialize, Serialize};
@@ -34,11 +34,13 @@ pub struct Heartbeat {
     pub max_format: ControlFormat,
     /// The sender's time of day, Unix ms.
     pub unix_ms: Option<i64>,
+    /// Set while the sender has no copy because its files are damaged.
+    pub lost: Option<LostCopy>,
 }
 
 record!(Heartbeat {
     required: 1 from, 2 seq, 3 sent, 4 announcement, 5 position, 6 stalled_for, 7 writable, 8 leading;
-    optional: 9 max_format, 10 unix_ms
+    optional: 9 max_format, 10 unix_ms, 11 lost
 });
 
 /// The part of a heartbeat that only a primary sends: its shard and epoch, replicas that have caught up or lag, and its

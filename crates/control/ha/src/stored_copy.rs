@@ -28,6 +28,13 @@ pub struct StoredCopy {
     pub absent: AbsentBounds,
 }
 
+/// The report of a member whose files cannot be loaded. It has no position until a full sync.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostCopy {
+    /// The last incarnation that has stopped cleanly, and a position beyond which it had no write.
+    pub stopped: Option<(Incarnation, ShardPosition)>,
+}
+
 /// Upper bounds on the data of the replicas that are away. A primary sends such a replica nothing until it has removed the
 /// bound from its disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

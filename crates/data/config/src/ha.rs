@@ -51,6 +51,8 @@ pub struct HaValues {
     pub backlog_max: u64,
     /// `ha-script-timeout`; `None`: never.
     pub script_timeout: Option<Duration>,
+    /// `ha-verify-interval`; zero: never.
+    pub verify_interval: Duration,
     /// Time after which a draining connection runs no more requests.
     pub drain_timeout: Duration,
     /// Everything that follows from `ha-node-timeout` and the other timeouts.
@@ -87,6 +89,7 @@ impl Config {
             identity: self.text("ha-identity").to_owned(),
             fork: self.text("ha-fork").to_owned(),
             script_timeout: self.script_timeout(),
+            verify_interval: Duration::from_secs(self.number("ha-verify-interval")),
             backlog_max: self.bytes("ha-backlog-max") as u64,
             control_format: self.number("ha-control-format"),
             drain_timeout: Duration::from_millis(self.number("ha-drain-timeout")),

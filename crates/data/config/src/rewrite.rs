@@ -164,7 +164,7 @@ pub fn replace_file(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
             Err(error)
         };
     }
-    std::fs::File::open(folder)?.sync_all()
+    redoubt_fsync::sync_folder(folder)
 }
 
 /// True if this error from replacing a file may be due to its folder or mount, so that writing it in place may still work.

@@ -67,6 +67,8 @@ pub struct LoadValues {
     pub dbfilename: String,
     pub rdbchecksum: bool,
     pub aof_load_truncated: bool,
+    /// `aof-load-corrupt-tail-max-size`.
+    pub corrupt_tail_max: u64,
     /// Microseconds per key; negative: one for so many keys.
     pub key_load_delay: i64,
     /// Values and commands that are not known are left out.
@@ -585,6 +587,7 @@ impl Config {
             dbfilename: self.text("dbfilename"),
             rdbchecksum: self.flag("rdbchecksum"),
             aof_load_truncated: self.flag("aof-load-truncated"),
+            corrupt_tail_max: self.number("aof-load-corrupt-tail-max-size"),
             key_load_delay: self.integer("key-load-delay"),
             skip_unknown: self.flag("load-skip-unknown"),
         }

@@ -20,7 +20,7 @@ pub fn choose_persistence(config: &mut Config) -> Result<(), String> {
     let mark = values.dir.join(MARK);
     let failed = |error: io::Error| format!("{}: {error}", mark.display());
     if !config.is_named("save") && !redoubt_consensus::has_record(&values.dir) {
-        File::create(&mark).and_then(|_| File::open(&values.dir)?.sync_all()).map_err(failed)?;
+        File::create(&mark).and_then(|_| redoubt_fsync::sync_folder(&values.dir)).map_err(failed)?;
     }
     if mark.try_exists().map_err(failed)? {
         config.note("appendonly", "yes");

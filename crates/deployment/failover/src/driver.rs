@@ -79,6 +79,8 @@ pub(crate) struct HaDriver {
     /// Ticks since the last housekeeping.
     ticks: u32,
     pub(super) has_overdue_script: bool,
+    /// The deployment that this folder belonged to before its Raft file was deleted.
+    former_deployment: Option<u128>,
     /// Time at which replicas last made progress on writes that clients wait for.
     last_progress: redoubt_ha::Time,
 }
@@ -101,6 +103,8 @@ pub(super) enum ResetReason {
     },
     /// A copy of its folder has run in its place. It opens its Raft file again, as after a restart from an older folder.
     Displaced,
+    /// Its Raft file was deleted, and the deployment of its backup still runs.
+    Restores,
     /// The node joins another deployment.
     Invited(Invitation),
     /// A majority is gone for good: it begins the deployment anew, under this name, for the nodes that are left.
@@ -185,6 +189,7 @@ impl HaDriver {
             is_up: false,
             ticks: u32::MAX,
             has_overdue_script: false,
+            former_deployment: (!initialised).then(|| super::damage::former_deployment(&values)).flatten(),
             last_progress: redoubt_consensus::now(),
             group,
             context,
@@ -296,6 +301,7 @@ impl HaDriver {
             self.context.server.log.give_up_after((timeout / 1000) as i64);
         }
         let applies_for = applies_for.max(self.watch_scripts(now));
+        super::damage::report(&self.context.server, &mut self.node);
         self.node.set_clock(redoubt_consensus::now(), redoubt_clock::unix_ms());
         let waits_for_disk = TimeSpan(self.context.server.aof.hung_for().as_micros() as u64);
         let lacks_space = self.group.lacks_space();
@@ -492,6 +498,10 @@ impl HaDriver {
     }
 
     async fn on_message(&mut self, from: Peer, bytes: &[u8]) {
+        if from.cluster.is_some() && from.cluster == self.former_deployment && self.node.is_alone() {
+            self.departure = Some(ResetReason::Restores);
+            return;
+        }
         let sender =
             MessageSender { node: NodeId(from.node), address: from.address, deployment: from.cluster };
         match redoubt_consensus::decode_message(bytes) {

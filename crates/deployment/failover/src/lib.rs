@@ -13,6 +13,7 @@
 mod address;
 pub mod agreed_settings;
 mod commit;
+mod damage;
 mod data;
 mod default_persistence;
 mod driver;
@@ -37,6 +38,7 @@ mod seeking;
 mod settings;
 mod start;
 pub mod users;
+pub mod verification;
 mod watchdog;
 
 pub use default_persistence::choose_persistence;
@@ -57,11 +59,17 @@ pub struct FailoverContext {
     server: Arc<Replicated>,
     ha: Ha,
     users: users::AgreedUsers,
+    verification: verification::Verification,
 }
 
 impl FailoverContext {
     /// Creates the context of a node that has not started.
     pub fn new(server: Arc<Replicated>, ha: Ha) -> Arc<FailoverContext> {
-        Arc::new(FailoverContext { server, ha, users: users::AgreedUsers::default() })
+        Arc::new(FailoverContext {
+            server,
+            ha,
+            users: users::AgreedUsers::default(),
+            verification: verification::Verification::default(),
+        })
     }
 }

@@ -107,7 +107,7 @@ impl fmt::Display for OutageCause {
             OutageCause::Awaited(nodes) => write!(
                 f,
                 "waiting for {}, which may have acknowledged writes that no running node has. Start it, or give its data up with \
-                 CLUSTER FORGET",
+                 CLUSTER FORGET. If it runs, its log says how to repair its files",
                 nodes.join(" and for ")
             ),
             OutageCause::SlowDisk(sync) => write!(

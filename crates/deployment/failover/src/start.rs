@@ -82,6 +82,8 @@ async fn begin_anew(
             tracing::warn!("The deployment has forgotten this node: {next}");
             redoubt_consensus::discard(&dir).map_err(|error| error.to_string())?;
         }
+        ResetReason::Restores => redoubt_consensus::restore_backup(&dir, "raft.redb was deleted")
+            .map_err(|error| error.to_string())?,
         ResetReason::Displaced => {
             tracing::warn!(
                 "Another process has run with this node's id. This one returns as after a restart"
@@ -104,7 +106,7 @@ async fn begin_anew(
     let begins_empty = match departure {
         ResetReason::Forgotten { was_replica } => *was_replica,
         ResetReason::Invited(invitation) => !invitation.keeps_data,
-        ResetReason::Refounds(..) | ResetReason::Displaced => false,
+        ResetReason::Refounds(..) | ResetReason::Restores | ResetReason::Displaced => false,
     };
     if is_by_hand && begins_empty {
         former.settled().await;
@@ -143,6 +145,7 @@ pub async fn start(context: &Arc<FailoverContext>) -> Result<ReadyNode, String> 
             "replicaof {primary} is ignored: with ha-enabled the deployment decides who follows whom"
         );
     }
+    super::damage::restore_in_cluster(&context.server.values())?;
     ha.had_record.store(redoubt_consensus::has_record(&context.server.values().dir), Relaxed);
     let (opened, inbox) = open(context).await?;
     if let Err(why) = check_founders(&context.server.values())

@@ -425,6 +425,9 @@ impl Ha {
     /// Why it must not start with them: elsewhere nobody knows whose they are, and whatever does not belong to the shard that it would
     /// come to is deleted.
     pub fn accept_data(&self, shared: &Arc<Replicated>) -> Result<(), String> {
+        if shared.replication.damage().is_some() {
+            return Ok(());
+        }
         let keys = if shared.values().ha.is_witness { shared.count_keys() } else { 0 };
         if keys > 0 {
             let folder = shared.values().dir.display().to_string();

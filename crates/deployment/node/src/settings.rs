@@ -75,7 +75,8 @@ fn apply(
     if let Some(name) = moves {
         listen_again(control, &values).map_err(|()| ConfigError::refused(name, unbound(name)))?;
     }
-    if changed.has("appendonly") {
+    // A member without a copy gets its files from its full sync.
+    if changed.has("appendonly") && !shared.lineage.awaits_copy() {
         let switched = switch_append_only(shared, values.appendonly);
         if switched.is_err() && moves.is_some() {
             // All or nothing; what the server listens on again is logged if it cannot.
@@ -106,7 +107,7 @@ fn mark_tls(values: &Values) -> std::io::Result<()> {
     } else if mark.try_exists()? {
         std::fs::remove_file(mark)?;
     }
-    std::fs::File::open(&values.dir)?.sync_all()
+    redoubt_fsync::sync_folder(&values.dir)
 }
 
 /// Switches TLS between the nodes on at a start, if CONFIG SET has done so before. Once the settings say so themselves, they alone count.

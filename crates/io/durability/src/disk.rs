@@ -175,7 +175,7 @@ impl Folder for DiskFolder {
     }
 
     fn sync(&self) -> Result<()> {
-        fs::File::open(self.place())?.sync_all()
+        redoubt_fsync::sync_folder(self.place())
     }
 
     fn subfolder(&self, name: &str) -> Result<Arc<dyn Folder>> {

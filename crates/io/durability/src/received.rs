@@ -5,7 +5,8 @@ use crate::Storage;
 use crate::aof::{self, rewrite};
 use redoubt_persistence::aof::Directory;
 use redoubt_persistence::disk::{File, Folder, Source, set_aside};
-use std::io::{self, Write};
+use std::io::{self, SeekFrom, Write};
+use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
@@ -62,9 +63,7 @@ impl ReceivedSnapshot {
     /// The error of the file system.
     pub fn create(shared: &Storage, destination: SnapshotDestination) -> io::Result<ReceivedSnapshot> {
         let folder = match destination {
-            SnapshotDestination::Base | SnapshotDestination::Increment => {
-                shared.aof.open_locked(shared)?.make_folder()?
-            }
+            SnapshotDestination::Base | SnapshotDestination::Increment => shared.aof.lock(shared)?,
             _ => shared.folder(),
         };
         remove_abandoned(&*folder);
@@ -150,6 +149,33 @@ impl ReceivedSnapshot {
     }
 }
 
+/// Sets the snapshot and all append-only files aside, because they could not be loaded.
+///
+/// # Errors
+/// The error of the file system.
+pub fn set_damaged_aside(shared: &Storage) -> io::Result<()> {
+    let (values, root) = (shared.values(), shared.folder());
+    let mut names = root.names()?;
+    let appended = names.contains(&values.appenddirname).then(|| shared.aof.lock(shared)).transpose()?;
+    names.retain(|name| {
+        [&values.snapshot.dbfilename, &values.appendfilename].contains(&name) && *name != values.appenddirname
+    });
+    let mut kept = set_aside::files(&*root, &names)?;
+    if let Some(folder) = appended {
+        let mut names = folder.names()?;
+        names.retain(|name| {
+            name.starts_with(&values.appendfilename)
+                && [".aof", ".rdb", ".manifest"].iter().any(|end| name.ends_with(end))
+        });
+        // With its manifest, a folder that a crash leaves half emptied is still refused.
+        names.sort_by_key(|name| name.ends_with(".manifest"));
+        kept.extend(set_aside::files(&*folder, &names)?);
+    }
+    tracing::warn!("The files that could not be loaded are kept as {}", kept.join(", "));
+    shared.recovery.begin_anew(shared.place());
+    Ok(())
+}
+
 fn log_kept(names: &[String]) {
     tracing::warn!(
         "The full sync replaces files that may have other data than this deployment. They are kept as {}",
@@ -185,9 +211,25 @@ impl Drop for ReceivedSnapshot {
 
 /// Removes the unfinished snapshots of servers that have ended. One that cannot be removed only takes space.
 pub fn remove_abandoned(folder: &dyn Folder) {
-    for name in folder.names().unwrap_or_default().iter().filter(|name| name.starts_with(PREFIX)) {
+    for name in folder
+        .names()
+        .unwrap_or_default()
+        .iter()
+        .filter(|name| name.starts_with(PREFIX) || is_unfinished_save(folder, name))
+    {
         let _ = folder.lock(name).and_then(|_lock| folder.remove(name));
     }
+}
+
+/// True for a `temp-PID.rdb` that lacks its end, unless another process has that id: Redis does not lock its file.
+fn is_unfinished_save(folder: &dyn Folder, name: &str) -> bool {
+    let pid = name.strip_prefix("temp-").and_then(|rest| rest.strip_suffix(".rdb")?.parse::<u32>().ok());
+    // The last opcode and the checksum.
+    let mut end = [0; 9];
+    pid.is_some_and(|pid| pid == std::process::id() || !Path::new(&format!("/proc/{pid}")).exists())
+        && folder.read(name).is_ok_and(|mut file| {
+            file.seek(SeekFrom::End(-9)).and_then(|_| file.read_exact(&mut end)).is_err() || end[0] != 0xff
+        })
 }
 
 /// Goes on with persistence once an installed snapshot is loaded. `differs`: keys of the file were left out.

@@ -1,10 +1,10 @@
 //! The file `recovery.state` of a node: the facts from which its next start knows whether its files have every write that it
 //! acknowledged (docs/decisions/0042-copies.md). A missing, damaged or copied file proves nothing.
 //!
-//! The file is one line, overwritten in place: a CRC-32C of the rest, the format version, and JSON.
+//! The file is one line, overwritten in place: a CRC-32C of the rest, the format version, and JSON. A clean stop adds a second such line.
 
 use crate::Storage;
-use redoubt_ha::stored_copy::{AbsentBounds, StoredCopy};
+use redoubt_ha::stored_copy::{AbsentBounds, LostCopy, StoredCopy};
 use redoubt_ha::{Epoch, Incarnation, ShardPosition};
 use redoubt_locks::Mutex;
 use std::fs::{self, File};
@@ -42,6 +42,10 @@ struct RecoveryFacts {
     own: Vec<Incarnation>,
     /// True once this process may acknowledge writes that are not synced.
     is_revoked: bool,
+    /// The end of the data before and after the record with which this process last began an epoch.
+    epoch_record: (ShardPosition, ShardPosition),
+    /// The second line.
+    stopped: Option<(Incarnation, ShardPosition)>,
 }
 
 /// Keeps `recovery.state` true. A fact is removed from the disk before it stops being true.
@@ -61,7 +65,7 @@ impl RecoveryState {
         is_new: bool,
     ) -> io::Result<(StoredCopy, bool)> {
         let mut facts = self.0.lock();
-        let (identity, line) = read(&folder.join(FILE)).unwrap_or_default();
+        let (identity, line) = read::<RecoveryLine>(&folder.join(FILE), 0).unwrap_or_default();
         let (written_as, required, seed, found) = line;
         facts.seed = if is_new { Some(loaded).filter(|loaded| loaded.epoch != Epoch(0)) } else { seed };
         (facts.folder, facts.required) = (Some(folder), loaded);
@@ -80,6 +84,23 @@ impl RecoveryState {
             facts.store()?;
         }
         Ok((facts.stored.clone(), facts.seed == Some(loaded)))
+    }
+
+    /// Returns what is known about files that cannot be loaded. The file stays as it is until `begin_anew`.
+    pub fn of_lost(folder: &Path) -> LostCopy {
+        LostCopy { stopped: read(&folder.join(FILE), 1).map(|(_, stopped)| stopped) }
+    }
+
+    /// Drops the facts about files that were lost, in place of `open`.
+    pub fn begin_anew(&self, folder: PathBuf) {
+        let mut facts = self.0.lock();
+        facts.folder = Some(folder);
+        facts.store_or_log();
+    }
+
+    /// Notes that there is no write between these two ends of the data.
+    pub fn note_epoch_record(&self, before: ShardPosition, after: ShardPosition) {
+        self.0.lock().epoch_record = (before, after);
     }
 
     /// Removes the file of a former node, whose data a single server is about to change.
@@ -161,6 +182,8 @@ impl RecoveryState {
         let facts = &mut *self.0.lock();
         facts.required = end;
         facts.stored.complete.extend(&facts.own);
+        let (before, after) = facts.epoch_record;
+        facts.stopped = facts.own.last().map(|last| (*last, if end == after { before } else { end }));
         facts.store_or_log();
         facts.folder = None;
     }
@@ -186,11 +209,11 @@ impl RecoveryFacts {
 
     fn write(&self) -> io::Result<&File> {
         let (file, identity) = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
-        let rest = format!(
-            "{VERSION} {}",
-            serde_json::to_string(&(identity, self.required, self.seed, &self.stored))?
-        );
-        file.write_all_at(format!("{} {rest}\n", checksum(&rest)).as_bytes(), 0).map(|()| file)
+        let mut text = line_of(&(identity, self.required, self.seed, &self.stored))?;
+        if let Some(stopped) = &self.stopped {
+            text += &line_of(stopped)?;
+        }
+        file.write_all_at(text.as_bytes(), 0).map(|()| file)
     }
 
     /// Makes the facts durable, or else removes the file.
@@ -206,7 +229,7 @@ impl RecoveryFacts {
         self.file = None;
         match fs::remove_file(folder.join(FILE)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => File::open(folder)?.sync_all(),
+            _ => redoubt_fsync::sync_folder(folder),
         }
     }
 
@@ -226,7 +249,7 @@ impl RecoveryFacts {
             let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, RESERVED_BYTES);
             let identity = identity_of(&file)?;
             file.sync_all()?;
-            File::open(folder)?.sync_all()?;
+            redoubt_fsync::sync_folder(folder)?;
             self.file = Some((file, identity));
         }
         Ok(())
@@ -248,9 +271,14 @@ fn checksum(text: &str) -> String {
     format!("{:08x}", crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, text.as_bytes()))
 }
 
-fn read(path: &Path) -> Option<(FileIdentity, RecoveryLine)> {
+fn line_of(facts: &impl serde::Serialize) -> io::Result<String> {
+    let rest = format!("{VERSION} {}", serde_json::to_string(facts)?);
+    Ok(format!("{} {rest}\n", checksum(&rest)))
+}
+
+fn read<T: serde::de::DeserializeOwned>(path: &Path, line: usize) -> Option<(FileIdentity, T)> {
     let file = File::open(path).ok()?;
-    let line = BufReader::new((&file).take(LINE_BYTES_MAX)).lines().next()?.ok()?;
+    let line = BufReader::new((&file).take(LINE_BYTES_MAX)).lines().nth(line)?.ok()?;
     let (_, rest) = line.split_once(' ').filter(|(sum, rest)| *sum == checksum(rest))?;
     let (_, json) = rest.split_once(' ').filter(|(version, _)| *version == VERSION)?;
     Some((identity_of(&file).ok()?, serde_json::from_str(json).ok()?))

@@ -25,4 +25,9 @@ pub trait ReplicationMetadata: Send + Sync {
 
     /// Called when more of the log has been synced to the local disk.
     fn synced(&self);
+
+    /// True on a member whose memory is no copy, until a full sync has begun to load.
+    fn awaits_copy(&self) -> bool {
+        false
+    }
 }

@@ -55,10 +55,14 @@ pub enum NodeCommand {
     /// `<branch point> <databases> <key>...`: in place of PSYNC, from a member that has changed these keys since that point. Answered
     /// with `+REWIND`, a patch in the framing of a snapshot, and the stream.
     Rewind,
+    /// `<deployment> <request>`: one step of a primary's comparison with this replica.
+    Compare,
+    /// `[<deployment>]`: compares the copies of the receiver's shard. Without the argument it is an operator's request for all shards.
+    Verify,
 }
 
 /// Each verb with its option in version 0.
-const VERBS: [(NodeCommand, &str); 17] = [
+const VERBS: [(NodeCommand, &str); 19] = [
     (NodeCommand::Member, "redoubt-member"),
     (NodeCommand::Forward, "redoubt-relay"),
     (NodeCommand::User, "redoubt-user"),
@@ -76,6 +80,8 @@ const VERBS: [(NodeCommand, &str); 17] = [
     (NodeCommand::KeyUse, "redoubt-key-use"),
     (NodeCommand::SentinelPort, "redoubt-sentinel-port"),
     (NodeCommand::Rewind, "redoubt-rewind"),
+    (NodeCommand::Compare, "redoubt-compare"),
+    (NodeCommand::Verify, "redoubt-verify"),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.

@@ -55,6 +55,7 @@ impl Host for StreamHost {
                     let was_partial = self.0.situation.any(Situation::PARTIAL);
                     // It may be a record.
                     replication.note_record(message);
+                    crate::compare::note_record(&self.0, message);
                     if was_partial && self.0.lineage.is_whole(&self.0) {
                         // An import has ended.
                         self.0.store_all();

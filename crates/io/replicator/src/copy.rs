@@ -2,14 +2,17 @@
 //! stores for absent replicas.
 
 use crate::deployment::StreamRole;
+use crate::external_stream::OutsideStream;
 use crate::history_tag::HistoryTag;
 use crate::{Replicated, Replication};
-use redoubt_ha::stored_copy::{DataWriter, StoredCopy};
+use redoubt_durability::{RecoveryState, aof::rewrite};
+use redoubt_engine::admission::situation::Situation;
+use redoubt_ha::stored_copy::{DataWriter, LostCopy, StoredCopy};
 use redoubt_ha::{Epoch, NodeId, ShardId, ShardPosition};
 use redoubt_locks::Mutex;
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering::Acquire};
+use std::sync::atomic::{AtomicBool, Ordering::Acquire, Ordering::Release};
 
 /// The reasons why the data in memory may count for less than their position. They end when the node leads, or has its
 /// primary's data.
@@ -31,8 +34,12 @@ pub(crate) struct MemberCopy {
     pub(crate) caveats: Mutex<CopyCaveats>,
     /// True during a full sync, which may end with either the old data or the new ones.
     pub(crate) is_syncing: AtomicBool,
-    /// True while the memory has only a part of a rewind, and so is no copy. The files still have the old one.
-    pub(crate) is_half_rewound: AtomicBool,
+    /// True while the memory is no copy: it has only a part of a rewind, or the files could not be loaded.
+    pub(crate) is_unusable: AtomicBool,
+    /// The reason why the files could not be loaded, until a full sync has replaced them.
+    pub(crate) damage: Mutex<Option<(String, LostCopy)>>,
+    /// True if the majority of the copies has other data. The link to the primary then asks for a full sync.
+    pub(crate) is_outvoted: AtomicBool,
     /// The replicas that must not be fed, because the disk may have bounds for them.
     pub(crate) bounded: Mutex<BTreeSet<NodeId>>,
 }
@@ -60,6 +67,46 @@ impl Replication {
     pub(crate) fn diverge(&self, intact: ShardPosition) {
         self.copy.caveats.lock().intact_until.get_or_insert(intact);
         self.distrust();
+    }
+
+    /// Makes this a member without a copy, because its files cannot be loaded. They stay as they are until a full sync has arrived.
+    #[doc(hidden)]
+    pub fn lose_copy(&self, shared: &Replicated, why: String) {
+        shared.situation.set(Situation::LOADING, true);
+        rewrite::disable(shared);
+        crate::link::empty(shared, 0);
+        self.note_outside(OutsideStream::None);
+        self.take_record_epoch();
+        self.copy.is_unusable.store(true, Release);
+        *self.copy.damage.lock() = Some((why, RecoveryState::of_lost(&shared.place())));
+    }
+
+    /// Returns the reason and the report of a member whose files could not be loaded.
+    #[doc(hidden)]
+    pub fn damage(&self) -> Option<(String, LostCopy)> {
+        self.copy.damage.lock().clone()
+    }
+
+    /// True while the memory has no data that may be served or saved.
+    pub(crate) fn lacks_copy(&self) -> bool {
+        self.copy.is_unusable.load(Acquire)
+    }
+
+    /// Has this member replace its data as soon as it follows a primary, and keep its files.
+    #[doc(hidden)]
+    pub fn outvote(&self) {
+        self.copy.is_outvoted.store(true, Release);
+    }
+
+    /// Returns true, once, if this copy was outvoted. It then ranks below all copies that have data of the deployment.
+    pub(crate) fn diverge_if_outvoted(&self, shared: &Replicated) -> bool {
+        let is_outvoted = self.copy.is_outvoted.load(Acquire);
+        if is_outvoted {
+            self.copy.is_outvoted.store(false, Release);
+            self.diverge(ShardPosition { epoch: Epoch(0), offset: shared.log.end() });
+            self.copy.caveats.lock().has_other_writes = true;
+        }
+        is_outvoted
     }
 
     /// Records that the local data now belong to the shard that this node leads or follows.

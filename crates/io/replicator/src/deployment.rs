@@ -319,9 +319,10 @@ impl Replication {
             return;
         }
         self.end_link();
-        if self.copy.is_half_rewound.load(Acquire) {
+        // The first primary of a new shard has emptied its data before.
+        if self.lacks_copy() {
             return shared
-                .fail("this node cannot lead after a failed rewind. Start it again, to load its files");
+                .fail("this node cannot lead without a copy of the data. Start it again, to load its files");
         }
         let former = std::mem::replace(&mut *self.deployment.role.lock(), StreamRole::Leads(membership));
         if matches!(former, StreamRole::Follows(_))
@@ -341,12 +342,16 @@ impl Replication {
         self.clear_refusal();
         self.deployment.forbid_full_sync();
         self.copy.bounded.lock().clear();
+        // The other copies may be gone. If not, the next comparison finds the difference again.
+        self.copy.is_outvoted.store(false, Release);
         self.drop_feeds(shared);
         // While this server counts as a replica, nothing is written.
         self.open_backlog(shared, &shared.values());
         self.outside.is_confirmed.store(false, Relaxed);
         let outside = self.outside.wanted();
+        let before = shared.data_end();
         self.begin_epoch(shared, membership, outside.is_some());
+        shared.recovery.note_epoch_record(before, shared.data_end());
         match outside {
             Some(source) => self.link_outside(shared, source),
             None => self.take_writes(shared),

@@ -2,9 +2,10 @@
 //! and in whatever order it is held. The numbers are our own, not Redis's; they hold within one version of Redoubt.
 
 use redoubt_persistence::rdb;
-use redoubt_store::types::stream::Group;
+use redoubt_store::types::stream::{Group, Producers};
 use redoubt_store::{Stream, StreamId, ValueRef};
 use std::hash::{DefaultHasher, Hasher};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The checksum of DEBUG DIGEST: a sum of hashes of 192 bits, independent of the order of its terms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,7 +58,7 @@ impl Digest {
 }
 
 /// Calls `visit` with each term of a value's digest. Equal values have equal terms, in any order. Slot migrations compare them
-/// between versions, so a change of the terms needs a new version of `NodeCommand::SlotsDigest`.
+/// between versions, so a change of the terms needs a new version of `NodeCommand::SlotsDigest` and `NodeCommand::Compare`.
 pub fn visit_terms(value: ValueRef<'_>, visit: &mut dyn FnMut(&[&[u8]])) {
     let (mut a, mut b) = (itoa::Buffer::new(), itoa::Buffer::new());
     match value {
@@ -81,7 +82,13 @@ pub fn visit_terms(value: ValueRef<'_>, visit: &mut dyn FnMut(&[&[u8]])) {
                 visit(&[b"zset", member.as_bytes(&mut a), &(score + 0.0).to_le_bytes()]);
             }
         }
-        ValueRef::Stream(stream) => visit_stream(stream, visit),
+        ValueRef::Stream(stream) => {
+            visit_entries(stream, StreamId::MIN, usize::MAX, visit);
+            for group in stream.groups() {
+                group.consumers().for_each(|consumer| visit(&[b"consumer", group.name(), consumer.name()]));
+                visit_group(group, StreamId::MIN, usize::MAX, visit);
+            }
+        }
         ValueRef::Extension(extension) => {
             if !extension.digest(visit) {
                 visit(&[&rdb::dump(value).unwrap_or_default()]);
@@ -90,28 +97,25 @@ pub fn visit_terms(value: ValueRef<'_>, visit: &mut dyn FnMut(&[&[u8]])) {
     }
 }
 
-fn visit_stream(stream: &Stream, visit: &mut dyn FnMut(&[&[u8]])) {
+/// Visits the counters of a stream, and so many entries from this id on.
+pub(crate) fn visit_entries(stream: &Stream, from: StreamId, count: usize, visit: &mut dyn FnMut(&[&[u8]])) {
     let (mut a, mut b) = (itoa::Buffer::new(), itoa::Buffer::new());
     let ids = [stream.last_id(), stream.max_deleted_id()].map(id_bytes);
     visit(&[b"stream", &ids[0], &ids[1], &stream.entries_added().to_le_bytes()]);
-    for entry in stream.iter() {
+    for entry in stream.range(from, StreamId::MAX).take(count) {
         let id = id_bytes(entry.id);
         for (index, (name, value)) in entry.fields.enumerate() {
             let index = (index as u64).to_le_bytes();
             visit(&[b"entry", &id, &index, name.as_bytes(&mut a), value.as_bytes(&mut b)]);
         }
     }
-    stream.groups().for_each(|group| visit_group(group, visit));
 }
 
-/// Visits a consumer group; when its consumers were last seen does not count.
-fn visit_group(group: &Group, visit: &mut dyn FnMut(&[&[u8]])) {
+/// Visits the position of a consumer group, and so many pending entries from this id on.
+pub(crate) fn visit_group(group: &Group, from: StreamId, count: usize, visit: &mut dyn FnMut(&[&[u8]])) {
     let read = group.entries_read().map_or(-1, |read| read as i64).to_le_bytes();
     visit(&[b"group", group.name(), &id_bytes(group.last_id()), &read]);
-    for consumer in group.consumers() {
-        visit(&[b"consumer", group.name(), consumer.name()]);
-    }
-    for (id, pending) in group.pending_from(StreamId::MIN) {
+    for (id, pending) in group.pending_from(from).take(count) {
         let consumer = group.consumer(pending.consumer()).name();
         let (time, count) = (pending.delivered_ms.to_le_bytes(), pending.deliveries.to_le_bytes());
         visit(&[b"pending", group.name(), consumer, &id_bytes(id), &time, &count]);
@@ -120,6 +124,51 @@ fn visit_group(group: &Group, visit: &mut dyn FnMut(&[&[u8]])) {
 
 fn id_bytes(id: StreamId) -> [u8; 16] {
     (u128::from(id.ms) << 64 | u128::from(id.seq)).to_be_bytes()
+}
+
+/// Returns a quick hash of a term.
+pub fn hash(seed: u64, parts: &[&[u8]]) -> u64 {
+    parts.iter().fold(seed, |seed, part| xxh3_64_with_seed(part, seed))
+}
+
+/// Returns the length of a value where it is known at once and does not depend on the encoding, and 0 otherwise.
+pub fn length(value: ValueRef<'_>) -> u64 {
+    match value {
+        ValueRef::Str(text) => text.len() as u64,
+        ValueRef::List(list) => list.len() as u64,
+        ValueRef::Hash(hash) => hash.len() as u64,
+        ValueRef::Set(set) => set.len() as u64,
+        ValueRef::SortedSet(set) => set.len() as u64,
+        ValueRef::Stream(stream) => stream.len(),
+        _ => 0,
+    }
+}
+
+/// Visits the state that depends on time, which DEBUG DIGEST leaves out.
+pub fn visit_times(value: ValueRef<'_>, visit: &mut impl FnMut(&[&[u8]])) {
+    match value {
+        ValueRef::Hash(hash) if hash.next_expiry().is_some() => {
+            for (field, _, at) in hash.timed_fields() {
+                visit(&[&field.to_vec(), &at.unwrap_or(-1).to_le_bytes()]);
+            }
+        }
+        ValueRef::Set(set) => set.expiries().for_each(|(member, at)| visit(&[member, &at.to_le_bytes()])),
+        ValueRef::Stream(stream) => {
+            stream.producers().into_iter().for_each(|known| visit_messages(known, visit))
+        }
+        _ => {}
+    }
+}
+
+/// Visits the idempotent messages that still count. Each node drops the older ones at a time of its own.
+fn visit_messages(known: &Producers, visit: &mut impl FnMut(&[&[u8]])) {
+    let newest = known.iter().flat_map(|(_, messages)| messages).map(|(_, id)| id.ms).max().unwrap_or(0);
+    let since = newest.saturating_sub(known.duration_s * 1000);
+    for (producer, messages) in known.iter() {
+        for (message, id) in messages.filter(|(_, id)| id.ms >= since) {
+            visit(&[producer, message, &id.ms.to_le_bytes(), &id.seq.to_le_bytes()]);
+        }
+    }
 }
 
 #[cfg(test)]

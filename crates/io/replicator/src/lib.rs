@@ -25,6 +25,8 @@ pub mod apply;
 mod backlog;
 mod catch_up;
 mod client;
+#[doc(hidden)]
+pub mod compare;
 mod copy;
 mod cron;
 mod cursor;
@@ -171,6 +173,7 @@ pub struct Replication {
     failover: failover::ManualFailover,
     deployment: deployment::ManagedReplication,
     copy: copy::MemberCopy,
+    expected: Mutex<compare::ExpectedSample>,
     outside: external_primary::ExternalPrimary,
     progress: pace::ReplicaProgress,
     /// Time since which there is a backlog and no replica.
@@ -223,6 +226,7 @@ impl Replication {
             failover: failover::ManualFailover::default(),
             deployment: deployment::ManagedReplication::default(),
             copy: copy::MemberCopy::default(),
+            expected: Mutex::default(),
             outside: external_primary::ExternalPrimary::default(),
             progress: pace::ReplicaProgress::default(),
             no_replica_since: Mutex::default(),

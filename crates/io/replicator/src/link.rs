@@ -8,7 +8,7 @@ mod session;
 mod transfer;
 mod wire;
 
-pub(super) use load::begin_empty;
+pub(super) use load::{begin_empty, empty};
 
 use super::external_stream::OutsideStream;
 use super::{OF_REPLICAS, Replication, new_id};

@@ -308,6 +308,10 @@ impl Replication {
 }
 
 impl ReplicationMetadata for Replication {
+    fn awaits_copy(&self) -> bool {
+        self.lacks_copy()
+    }
+
     /// True if the data is complete: not being loaded or synchronized, and not left over from a failed attempt.
     fn is_whole(&self, core: &Core) -> bool {
         !(core.is_loading() || core.situation.any(Situation::PARTIAL))

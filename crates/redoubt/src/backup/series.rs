@@ -3,6 +3,7 @@
 
 use super::s3::S3Folder;
 use super::{connect, save};
+use redoubt_fsync::sync_folder;
 use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::{Reader, Record};
 use redoubt_server::remote::{Frame, text};
@@ -134,11 +135,13 @@ impl BackupStore {
         let files: Vec<String> =
             paths.iter().filter_map(|path| path.rsplit('/').next()).map(str::to_owned).collect();
         let (list, part) = (folder.join(COMPLETE), folder.join("list.part"));
-        let sync = |path: &Path| File::open(path)?.sync_all();
-        let written = fs::write(&part, files.join("\n") + "\n").and_then(|()| sync(&part));
-        written.and_then(|()| fs::rename(&part, &list)).and_then(|()| sync(folder)).map_err(at(&list))?;
+        let written = fs::write(&part, files.join("\n") + "\n").and_then(|()| File::open(&part)?.sync_all());
+        written
+            .and_then(|()| fs::rename(&part, &list))
+            .and_then(|()| sync_folder(folder))
+            .map_err(at(&list))?;
         match self {
-            BackupStore::Folder(series) => sync(series).map_err(at(series))?,
+            BackupStore::Folder(series) => sync_folder(series).map_err(at(series))?,
             BackupStore::S3(store) => {
                 for file in &files {
                     let name = format!("{backup}/{file}");

@@ -53,9 +53,6 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
         page.field("ha_recoveries", shard.recoveries);
         page.field("ha_last_cause", shard.cause);
     }
-    if let Some(why) = shared.replication.refusal() {
-        page.field("ha_refuses", why.replace(['\r', '\n'], " "));
-    }
     page.field("ha_failovers", view.failovers);
     page.field("ha_failovers_unplanned", view.unplanned);
     if let Some(failover) = view.failover {
@@ -74,11 +71,32 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_clock_wrong", u8::from(view.topology.wrong_clocks.contains(&view.me.node)));
     page.field("ha_relay_tls", u8::from(ha.peers.encrypts()));
     print_catch_up(shared, &view, page);
+    print_repair(shared, page);
     print_forwarding(shared, page);
     page.field("ha_slots_leaving", shared.jobs.leaving());
     let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
     page.field("ha_nodes_draining", draining.needed(&view.topology));
     print_members(&view, &measures, page);
+}
+
+fn print_repair(shared: &Shared, page: &mut InfoPage) {
+    if let Some(why) = shared.replication.refusal() {
+        page.field("ha_refuses", why.replace(['\r', '\n'], " "));
+    }
+    let damage = shared.replication.damage();
+    page.field("ha_copy_lost", u8::from(damage.is_some()));
+    damage.into_iter().for_each(|(why, _)| page.field("ha_damage", why.replace(char::is_control, " ")));
+    let (last, failed) = shared
+        .node
+        .as_ref()
+        .map(|node| redoubt_failover::verification::reports(&node.failover))
+        .unwrap_or_default();
+    page.field("ha_verify_last_time", last.time);
+    page.field("ha_verify_last_keys", last.keys);
+    page.field("ha_verify_last_skipped", last.skipped);
+    page.field("ha_verify_last_differing_slots", last.slots);
+    page.field("ha_verify_last_result", last.text.replace(char::is_control, " "));
+    page.field("ha_verify_mismatches", failed);
 }
 
 fn name(node: NodeId) -> String {

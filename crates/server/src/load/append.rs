@@ -176,13 +176,20 @@ impl AofFileLoader<'_> {
             let before = applier.position();
             let chunk = match reader.next_chunk() {
                 Ok(Some(chunk)) => chunk,
-                Ok(None) => return Ok(()),
-                Err(Error { kind: ErrorKind::Truncated, offset }) => {
+                Ok(None) => {
+                    let is_cut =
+                        self.entry.name.ends_with(".base.aof") && !self.last && reader.lacks_last_checksum();
+                    return if is_cut {
+                        Err(LoadError::Truncated { file: self.name(), offset: self.size })
+                    } else {
+                        Ok(())
+                    };
+                }
+                Err(error) => {
                     // Of a transaction that never ends nothing was done.
                     traced.pass(reader.intact() as i64 - reader.position() as i64);
-                    return self.truncated(offset, reader.intact());
+                    return self.cut_end(error, reader.intact());
                 }
-                Err(error) => return Err(LoadError::Format { file: self.name(), error }),
             };
             let offset = chunk.offset;
             // A node names a place before its first command, except for a SELECT.
@@ -219,20 +226,30 @@ impl AofFileLoader<'_> {
         }
     }
 
-    /// Handles a file that ends early: cuts it to `intact` bytes if it is the last file and `aof-load-truncated` is on, and
-    /// returns an error otherwise.
-    fn truncated(&self, offset: u64, intact: u64) -> Result<(), LoadError> {
-        if !self.last || !self.shared.values().load.aof_load_truncated {
-            return Err(LoadError::Truncated { file: self.name(), offset });
-        }
-        tracing::warn!("!!! Warning: short read while loading the AOF file {}!!!", self.name());
-        tracing::warn!("AOF {} loaded anyway because aof-load-truncated is enabled", self.name());
+    /// Cuts the last file to `intact` bytes, if the settings allow that for this error.
+    fn cut_end(&self, error: Error, intact: u64) -> Result<(), LoadError> {
         let values = self.shared.values();
+        let setting = match error.kind {
+            ErrorKind::Truncated if self.last && values.load.aof_load_truncated => {
+                tracing::warn!("!!! Warning: short read while loading the AOF file {}!!!", self.name());
+                "aof-load-truncated"
+            }
+            ErrorKind::Corrupt(_)
+                if self.last && self.size.saturating_sub(intact).max(1) <= values.load.corrupt_tail_max =>
+            {
+                "aof-load-corrupt-tail-max-size"
+            }
+            ErrorKind::Truncated => {
+                return Err(LoadError::Truncated { file: self.name(), offset: error.offset });
+            }
+            _ => return Err(LoadError::Format { file: self.name(), error }),
+        };
+        tracing::warn!("AOF {} loaded anyway because {setting} is enabled", self.name());
         if !(values.appendonly && self.directory.is_named(&values.appendfilename, &values.appenddirname)) {
             // Nothing is appended to it here, and another server may be writing it.
             return Ok(());
         }
-        // A damaged length looks the same as a torn end, and whole commands may follow it.
+        // Without checksums a damaged length looks the same as a torn end, and whole commands may follow it.
         let kept = self.set_aside(intact)?;
         tracing::warn!(
             "Truncating the AOF {} from {} to {intact} bytes. The rest is kept as {kept}",

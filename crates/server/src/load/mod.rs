@@ -25,19 +25,55 @@ use std::time::Instant;
 /// data is an empty server.
 ///
 /// # Errors
-/// When the data is there but cannot be had, all of it.
-pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
-    let values = shared.values();
-    let (file_name, folder_name) = (&values.appendfilename, &values.appenddirname);
+/// When the data is there but cannot be had, all of it. A member of a deployment goes on without a copy instead.
+pub(crate) fn at_start(shared: &Arc<Replicated>, is_member: bool) -> Result<(), LoadError> {
+    let (values, failed) = (shared.values(), |error: io::Error| LoadError::Append(error.to_string()));
     if values.appendonly {
-        let directory =
-            shared.aof.open_locked(shared).map_err(|error| LoadError::Append(error.to_string()))?;
-        directory.folder().into_iter().for_each(|folder| remove_abandoned(&**folder));
+        remove_abandoned(&*shared.aof.lock(shared).map_err(failed)?);
     }
     remove_abandoned(&*shared.folder());
     if !shared.replication.is_watched() {
         RecoveryState::remove(&shared.place());
     }
+    match load_newest(shared) {
+        Ok((log, origin)) if values.appendonly => {
+            match log {
+                Some(directory) => redoubt_durability::aof::start(shared, directory).map_err(failed)?,
+                None => redoubt_durability::aof::start_anew(shared).map_err(failed)?,
+            }
+            shared.replication.leave_history(shared, &origin);
+        }
+        Ok(_) => {}
+        Err(error) if is_member && may_be_damage(&error) => {
+            tracing::error!("{error}");
+            tracing::warn!(
+                "This node has lost its copy, and gets another from its shard. Its files stay as they are until then"
+            );
+            shared.replication.lose_copy(shared, error.to_string());
+        }
+        Err(error) => return Err(error),
+    }
+    shared.loading.end();
+    redoubt_engine::data::memory::flush_thread_cache();
+    shared.memory.recalibrate();
+    Ok(())
+}
+
+/// True for any error that a changed byte can cause: a checksum comes after the bytes that it covers.
+fn may_be_damage(error: &LoadError) -> bool {
+    match error {
+        LoadError::Io { error, .. } => error.kind() != io::ErrorKind::PermissionDenied,
+        LoadError::Stopped | LoadError::Thread(_) => false,
+        _ => true,
+    }
+}
+
+/// Loads the newest data. Returns the append-only file that can be continued, if any, and the position at its end.
+fn load_newest(
+    shared: &Arc<Replicated>,
+) -> Result<(Option<Directory>, redoubt_replicator::Origin), LoadError> {
+    let values = shared.values();
+    let (file_name, folder_name) = (&values.appendfilename, &values.appenddirname);
     let (mut log, mut origin) = (None, redoubt_replicator::Origin::default());
     match newest::find(shared)? {
         LoadSource::Nothing => {
@@ -62,19 +98,7 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
             log = directory.is_named(file_name, folder_name).then_some(directory);
         }
     }
-    if values.appendonly {
-        let begun = match log {
-            Some(directory) => redoubt_durability::aof::start(shared, directory),
-            None => redoubt_durability::aof::start_anew(shared),
-        };
-        begun.map_err(|error| LoadError::Append(error.to_string()))?;
-        shared.replication.leave_history(shared, &origin);
-    }
-    drop(origin);
-    shared.loading.end();
-    redoubt_engine::data::memory::flush_thread_cache();
-    shared.memory.recalibrate();
-    Ok(())
+    Ok((log, origin))
 }
 
 /// Loads `dbfilename`.

@@ -16,6 +16,7 @@ use redoubt_engine::client::flag;
 use redoubt_engine::commit::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
 use redoubt_failover::agreed_settings::agree;
+use redoubt_failover::{FailoverContext, verification};
 use redoubt_ha::NodeId;
 use redoubt_replication::NodeCommand;
 use redoubt_replication::ReplconfAction;
@@ -117,12 +118,58 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
 /// Runs a command of another node, whose arguments begin at index `first`. Returns nothing if it does not apply to this
 /// server or connection, or is part of a replica's handshake.
 fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) -> Option<OpResult> {
-    let ha = call.shared.ha.as_ref()?;
-    let (args, in_cluster) = (call.args, call.batch.values.ha.cluster.enabled);
-    let is_allowed = command == NodeCommand::Unblock && call.forwarding.is_forwarded;
+    call.shared.ha.as_ref()?;
+    let arguments = call.args.rest(first);
+    let is_allowed = match command {
+        NodeCommand::Unblock => call.forwarding.is_forwarded,
+        NodeCommand::Verify => arguments.is_empty(),
+        _ => false,
+    };
     if !is_allowed && let Err(refusal) = call.require_node() {
         return Some(Err(refusal));
     }
+    Some(match (command, arguments) {
+        (NodeCommand::Verify, []) => verify(call, "verify-all", verification::verify_all),
+        (NodeCommand::Verify, [deployment]) => check_deployment(call, deployment)
+            .and_then(|()| verify(call, "verify", verification::verify_shard)),
+        (NodeCommand::Compare, [deployment, request]) => check_deployment(call, deployment).and_then(|()| {
+            let answer = verification::answer(&call.shared.node()?.failover, request);
+            call.reply().bulk(&answer.map_err(|why| CommandError::owned(format!("ERR {why}")))?);
+            Ok(RunStatus::Done)
+        }),
+        _ => return run_for_node(call, command, first),
+    })
+}
+
+/// Answers with the text that `work` returns on another thread.
+fn verify(
+    call: &mut ServerCall<'_, '_>,
+    kind: &'static str,
+    work: fn(&FailoverContext) -> String,
+) -> OpResult {
+    if let Some(outcome) = call.session.job_done() {
+        let text = call.forwarding.answers.take().map(|answers| answers.lock().concat());
+        return outcome.map(|()| call.reply().bulk(&text.unwrap_or_default())).map(|()| RunStatus::Done);
+    }
+    if !call.batch.ctx.may_block {
+        return Err(redoubt_engine::admission::errors::NOT_IN_TRANSACTION);
+    }
+    let (context, answers) = (
+        Arc::clone(&call.shared.node()?.failover),
+        Arc::clone(call.forwarding.answers.insert(Arc::default())),
+    );
+    Ok(call.session.wait_for(kind, move || {
+        let text = work(&context);
+        answers.lock().push(text.into_bytes());
+        Ok(())
+    }))
+}
+
+/// Runs the commands of `from_node` for replication, forwarding and slot moves.
+fn run_for_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) -> Option<OpResult> {
+    let ha = call.shared.ha.as_ref()?;
+    let (args, in_cluster) = (call.args, call.batch.values.ha.cluster.enabled);
+
     let (is_filling, values) = (call.forwarding.filled.is_some(), call.shared.values());
     let done = |()| RunStatus::Done;
     Some(match (command, args.rest(first)) {

@@ -37,6 +37,27 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} is far from those of the other nodes"
           description: "Keys would expire at the wrong time if it took over. Check the time service of its machine."
+      - alert: RedoubtCopiesDiffer
+        expr: redoubt_ha_verify_differing_slots > 0 or increase(redoubt_ha_verify_mismatches_total[1h]) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The copies of the shard of {{ $labels.instance }} have differed"
+          description: "Its log names the slots, and the node that is repaired. With two copies nothing is overwritten: see docs/repair.md."
+      - alert: RedoubtCopiesNotCompared
+        expr: time() - (redoubt_ha_verify_last_timestamp_seconds > 0) > 172800
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The data of {{ $labels.instance }} have not been compared for two days"
+          description: "Run 'redoubt-server verify', which says why a pass does not end."
+      - alert: RedoubtCopyLost
+        expr: redoubt_ha_copy_lost == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The files of {{ $labels.instance }} are damaged, and it has no new copy yet"
+          description: "ha_damage of INFO ha names the file. The disk needs room for a snapshot beside the damaged files."
       - alert: RedoubtNoMajority
         expr: redoubt_ha_majority == 0
         for: 1m

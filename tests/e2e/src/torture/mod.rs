@@ -13,6 +13,7 @@ pub use rounds::{RoundPlan, run as run_applications};
 pub use trouble::Trouble;
 
 use crate::applications::{self, AppKind};
+use crate::comparison;
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use std::path::PathBuf;
@@ -77,6 +78,7 @@ pub fn run(settings: &TortureOptions) -> Result<()> {
     let end = Instant::now() + settings.time;
     let first = settings.seed.unwrap_or_else(|| fastrand::u64(..1 << 32));
     let mut seed = first;
+    comparison::IS_ON.store(true, std::sync::atomic::Ordering::Relaxed);
     loop {
         let begun = Instant::now();
         let subject = settings.subject.unwrap_or_else(|| Subject::of(seed));
@@ -85,11 +87,13 @@ pub fn run(settings: &TortureOptions) -> Result<()> {
             Subject::Copies => copies::run(&CopiesPlan::random(settings, seed)),
             _ => rounds::run(&RoundPlan::random(settings, seed, subject == Subject::Cluster)),
         };
+        let passes = comparison::passes().with_context(|| format!("seed {seed}"))?;
         let done = done.with_context(|| format!("seed {seed}"))?;
         println!("seed {seed}: {done} ({:.1} s)", begun.elapsed().as_secs_f64());
         seed += 1;
         if Instant::now() > end {
             println!("{}", crate::returns::summary());
+            println!("{passes} complete comparisons of a shard, without a difference");
             println!("{} rounds, nothing was violated", seed - first);
             return Ok(());
         }

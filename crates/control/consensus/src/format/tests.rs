@@ -49,6 +49,7 @@ fn heartbeat(max_format: ControlFormat) -> ControlMessage {
         writable: true,
         leading: None,
         unix_ms: None,
+        lost: None,
         max_format,
     }))
 }

@@ -161,6 +161,7 @@ impl V1Record for ControlMessage {
             leading,
             max_format,
             unix_ms: None,
+            lost: None,
         };
         Ok(ControlMessage::Heartbeat(Box::new(heartbeat)))
     }

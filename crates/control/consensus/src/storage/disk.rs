@@ -3,21 +3,19 @@
 //! transaction.
 
 use super::super::types::Types;
+use super::backup;
 use super::file::{DiskSpace, io_error};
 use super::meter::DiskMeter;
+use super::tables::{LOG, META};
 use openraft::storage::IOFlushed;
-use redb::{Database, Durability, TableDefinition, WriteTransaction};
+use redb::{Database, Durability, WriteTransaction};
 use redoubt_locks::Mutex;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SendError, Sender, channel};
 use std::time::Duration;
 use tokio::sync::oneshot;
-
-/// Entries of the log by index.
-pub(super) const LOG: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("log");
-/// Everything else by name.
-pub(super) const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta");
 
 pub(super) const VOTE: &str = "vote";
 pub(super) const COMMITTED: &str = "committed";
@@ -34,6 +32,8 @@ const BATCH_MAX: usize = 256;
 /// Time for which a lazy write stays in memory, or that of so many syncs: a write that comes meanwhile would wait for it.
 const LAZY: Duration = Duration::from_millis(50);
 const LAZY_SYNCS: u32 = 4;
+/// Time without writes after which the backup is brought up to date.
+const BACKUP_AFTER: Duration = Duration::from_secs(1);
 
 /// One write to the Raft storage, queued for the disk thread.
 #[derive(Debug)]
@@ -87,12 +87,13 @@ impl DiskWriter {
         database: Database,
         space: Arc<DiskSpace>,
         meter: Arc<DiskMeter>,
+        directory: Option<PathBuf>,
     ) -> io::Result<(DiskWriter, DiskThread)> {
         let (jobs, queue) = channel();
         space.wait(true);
         let (closes, closed) = oneshot::channel();
         redoubt_threads::spawn("raft-disk", move || {
-            run(&database, &queue, &meter);
+            run(&database, &queue, &meter, directory.as_deref());
             drop((database, closes));
         })?;
         let end = DiskThread { jobs: jobs.clone(), closed: Mutex::new(Some(closed)), space };
@@ -150,13 +151,15 @@ impl DiskThread {
     }
 }
 
-fn run(database: &Database, queue: &Receiver<DiskJob>, meter: &DiskMeter) {
+fn run(database: &Database, queue: &Receiver<DiskJob>, meter: &DiskMeter, directory: Option<&Path>) {
+    let (mut commits, mut backed_up) = (0_u64, None);
     let mut writes: Vec<Write> = Vec::new();
     // After an error nothing is written any more: what the disk holds is not known.
     let mut failure: Option<(io::ErrorKind, String)> = None;
     loop {
         // What is left over here is lazy.
         let first = match writes.is_empty() {
+            true if backed_up != Some(commits) => queue.recv_timeout(BACKUP_AFTER),
             true => queue.recv().map_err(|_| RecvTimeoutError::Disconnected),
             false => queue.recv_timeout(LAZY.max(meter.sync_time() * LAZY_SYNCS)),
         };
@@ -186,12 +189,23 @@ fn run(database: &Database, queue: &Receiver<DiskJob>, meter: &DiskMeter) {
                 tracing::error!("What the nodes agree on could not be written to raft.redb: {text}");
             }
         }
+        let is_quiet = writes.is_empty();
+        commits += u64::from(!is_quiet);
         writes.clear();
         for done in waiting {
             done.tell(match &failure {
                 None => Ok(()),
                 Some((kind, text)) => Err(io::Error::new(*kind, text.clone())),
             });
+        }
+        // A new member gets its first backups without a pause.
+        if is_quiet || ended || commits.is_power_of_two() {
+            backed_up = Some(commits);
+            if let Some(Err(error)) =
+                directory.filter(|_| failure.is_none()).map(|directory| backup::write(database, directory))
+            {
+                tracing::warn!("The backup of the Raft file is not up to date: {error}");
+            }
         }
         if ended {
             return;

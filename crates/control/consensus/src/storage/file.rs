@@ -183,6 +183,7 @@ impl<B: StorageBackend> StorageBackend for RetryingBackend<B> {
 pub(super) fn io_error<E: Into<redb::Error>>(error: E) -> io::Error {
     match error.into() {
         redb::Error::Io(error) => error,
+        error @ redb::Error::DatabaseAlreadyOpen => io::Error::new(io::ErrorKind::ResourceBusy, error),
         error => io::Error::other(error),
     }
 }

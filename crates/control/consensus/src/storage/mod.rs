@@ -3,6 +3,7 @@
 //! The log is held in memory too, as it is short (it is compacted into snapshots) and read far more often than written.
 //! Memory is what readers see; [`disk`] makes it last, in the order of the changes.
 
+mod backup;
 mod disk;
 mod file;
 mod log;
@@ -10,6 +11,7 @@ mod machine;
 mod meter;
 mod open;
 mod state;
+mod tables;
 #[cfg(test)]
 mod tests;
 
@@ -20,5 +22,7 @@ pub(super) use meter::DiskMeter;
 pub(super) use open::{
     FORK, IdentityStore, NodeIdentity, OUTDATED, PRIVATE_KEY, RESERVED_LIVES, RaftStore, StorageParts,
 };
+#[doc(hidden)]
+pub use open::{deployment_of_backup, restore_backup};
 pub use open::{discard, has_record, leave, leave_for, refound};
 pub use state::Applied;

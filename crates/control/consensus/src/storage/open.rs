@@ -2,12 +2,14 @@
 
 use super::super::codec::{self, CodecError, RecordKind};
 use super::super::types::{Facts, LogId, MemberAddress, RaftLogEntry, RaftSnapshot, SnapshotMeta};
-use super::disk::{self, DiskThread, DiskWriter, LOG, META, Write};
+use super::backup::{self, RaftRecords};
+use super::disk::{self, DiskThread, DiskWriter, Write};
 use super::file::{DiskSpace, RetryingBackend, io_error};
 use super::log::{self, LogStore};
 use super::machine::StateMachine;
 use super::meter::DiskMeter;
 use super::state::{Applied, ErasedState, PublishedState};
+use super::tables::{LOG, META};
 use openraft::StoredMembership;
 use openraft::entry::{EntryPayload, RaftEntry};
 use redb::{Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable};
@@ -22,6 +24,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The file in the data directory.
 const FILE: &str = "raft.redb";
+const DAMAGED: &str = "raft.redb.damaged";
 const FORGOTTEN: &str = "raft.redb.forgotten";
 
 /// The note of the identity that has the private half of the node's key.
@@ -105,20 +108,31 @@ impl<F: Facts> RaftStore<F> {
     /// the disk.
     ///
     /// # Errors
-    /// When the directory cannot be used, the file is locked by another process, or is damaged. The text names the file.
+    /// When the directory cannot be used, the file is locked by another process, or is damaged beyond repair. The text names the file.
     pub(crate) fn open(directory: &Path, new_id: impl FnOnce() -> u64) -> io::Result<RaftStore<F>> {
         let path = directory.join(FILE);
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
         if !path.exists() {
-            create(directory, &NodeIdentity { node: new_id(), ..NodeIdentity::default() }, &[])
-                .map_err(named)?;
+            create(
+                directory,
+                &NodeIdentity { node: new_id(), ..NodeIdentity::default() },
+                RaftRecords::default(),
+            )
+            .map_err(named)?;
         }
-        let mut builder = Database::builder();
-        builder.set_cache_size(CACHE_BYTES);
         let space = Arc::default();
-        let file = RetryingBackend::open(&path, &space).map_err(named)?;
-        let database = builder.create_with_backend(file).map_err(io_error).map_err(named)?;
-        open_on(database, space).map_err(named)
+        let database = match open_checked(&path, &space) {
+            Err(error) if is_damage(&error) && deployment_of_backup(directory).is_some() => {
+                std::fs::rename(&path, directory.join(DAMAGED)).map_err(named)?;
+                restore_backup(directory, &format!("{FILE} is damaged ({error}), and is kept as {DAMAGED}"))?;
+                open_checked(&path, &space)
+            }
+            opened => opened,
+        };
+        let (facts, applied) = PublishedState::new();
+        let parts =
+            database.and_then(|database| open_with(Box::new(facts), database, space, Some(directory.into())));
+        Ok(RaftStore { parts: parts.map_err(named)?, applied })
     }
 
     /// A new node's storage on any disk.
@@ -127,6 +141,57 @@ impl<F: Facts> RaftStore<F> {
         put_identity(&database, &NodeIdentity { node, ..NodeIdentity::default() })?;
         open_on(database, Arc::default())
     }
+}
+
+/// Opens the file and verifies all its pages. redb trusts a file that was closed, and may panic on a damaged page.
+fn open_checked(path: &Path, space: &Arc<DiskSpace>) -> io::Result<Database> {
+    let file = RetryingBackend::open(path, space)?;
+    let check = redoubt_threads::spawn("raft-check", || {
+        let mut database =
+            Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(file).map_err(io_error)?;
+        database.check_integrity().map_err(io_error)?;
+        load(&database).map(|_| database)
+    });
+    check?.join().unwrap_or_else(|_| Err(damaged("a page cannot be read")))
+}
+
+/// False for errors that say nothing about the contents, such as a lock, a permission or a full disk.
+fn is_damage(error: &io::Error) -> bool {
+    error.raw_os_error().map_or(error.kind() != io::ErrorKind::ResourceBusy, |code| {
+        code == rustix::io::Errno::IO.raw_os_error()
+    })
+}
+
+/// Returns the backup, if the other voters in it are a majority that can bring this node up to date.
+fn usable_backup(directory: &Path) -> Option<(NodeIdentity, RaftRecords)> {
+    let records = RaftRecords::read(directory)?;
+    let identity: NodeIdentity = records.get(disk::IDENTITY, RecordKind::Identity)?;
+    let logged = records
+        .log
+        .values()
+        .rev()
+        .find_map(|bytes| codec::decode::<RaftLogEntry>(RecordKind::Entry, bytes).ok()?.get_membership());
+    let snapshot: Option<SnapshotMeta> = records.get(disk::SNAPSHOT_META, RecordKind::SnapshotMeta);
+    let voters = Vec::from_iter(
+        logged.or(snapshot.map(|meta| meta.last_membership.membership().clone()))?.voter_ids(),
+    );
+    (voters.len() > 2 || !voters.contains(&identity.node)).then_some((identity, records))
+}
+
+/// Returns the deployment to which `restore_backup` would bring this node back.
+pub fn deployment_of_backup(directory: &Path) -> Option<u128> {
+    usable_backup(directory)?.0.cluster
+}
+
+/// Replaces the Raft file by its backup. The node then has no vote until the others have brought it up to date.
+///
+/// # Errors
+/// When there is no usable backup, or the directory cannot be written.
+pub fn restore_backup(directory: &Path, why: &str) -> io::Result<()> {
+    let (mut identity, records) = usable_backup(directory).ok_or_else(|| damaged("there is no backup"))?;
+    tracing::warn!("{why}. This node returns to its deployment from raft.backup");
+    identity.notes.insert(OUTDATED.into(), Vec::new());
+    create(directory, &identity, records)
 }
 
 /// True if the folder has the record of a node, or one that was set aside.
@@ -139,8 +204,9 @@ pub fn has_record(directory: &Path) -> bool {
 /// # Errors
 /// When the directory cannot be written.
 pub fn discard(directory: &Path) -> io::Result<()> {
+    backup::remove(directory)?;
     std::fs::rename(directory.join(FILE), directory.join(FORGOTTEN))?;
-    std::fs::File::open(directory)?.sync_all()
+    redoubt_fsync::sync_folder(directory)
 }
 
 /// The node leaves its group to join another, under the id that it has. It remembers nothing but these notes.
@@ -167,7 +233,8 @@ pub fn leave_for(
         identity.ok_or_else(|| damaged("there is no identity"))?;
     notes.extend(former.remove_entry(FORK));
     drop((transaction, database));
-    create(directory, &NodeIdentity { node, incarnation, cluster, notes }, &[])
+    backup::remove(directory)?;
+    create(directory, &NodeIdentity { node, incarnation, cluster, notes }, RaftRecords::default())
 }
 
 /// Restarts the group with this node alone, under a new deployment id. All state that the node knows becomes committed,
@@ -206,11 +273,17 @@ pub fn refound<F: Facts>(directory: &Path, cluster: u128, change: impl FnOnce(&m
     if let Some(vote) = log.vote {
         records.push((disk::VOTE, codec::encode(RecordKind::Vote, &vote)?));
     }
-    create(directory, &NodeIdentity { cluster: Some(cluster), ..identity }, &records)
+    backup::remove(directory)?;
+    let meta = records.into_iter().map(|(name, bytes)| (name.into(), bytes)).collect();
+    create(
+        directory,
+        &NodeIdentity { cluster: Some(cluster), ..identity },
+        RaftRecords { meta, ..RaftRecords::default() },
+    )
 }
 
 /// Creates the Raft file atomically, by writing it under another name first.
-fn create(directory: &Path, identity: &NodeIdentity, records: &[(&str, Vec<u8>)]) -> io::Result<()> {
+fn create(directory: &Path, identity: &NodeIdentity, mut records: RaftRecords) -> io::Result<()> {
     std::fs::create_dir_all(directory)?;
     let (path, new): (PathBuf, PathBuf) = (directory.join(FILE), directory.join("raft.redb.new"));
     match std::fs::remove_file(&new) {
@@ -220,42 +293,47 @@ fn create(directory: &Path, identity: &NodeIdentity, records: &[(&str, Vec<u8>)]
     let database = Database::builder().create(&new).map_err(io_error)?;
     // The node may have had another file, whose count the other nodes remember.
     let writes = u64::try_from(redoubt_clock::unix_ms()).unwrap_or(0) * 1000;
-    put(&database, identity, &[records, &[(disk::WRITES, writes.to_le_bytes().into())]].concat())?;
+    records.meta.insert(disk::WRITES.into(), writes.to_le_bytes().into());
+    put(&database, identity, &records)?;
     drop(database);
     std::fs::File::open(&new)?.sync_all()?;
     std::fs::rename(&new, &path)?;
-    std::fs::File::open(directory)?.sync_all()
+    redoubt_fsync::sync_folder(directory)
 }
 
 pub(super) fn put_identity(database: &Database, identity: &NodeIdentity) -> io::Result<()> {
-    put(database, identity, &[])
+    put(database, identity, &RaftRecords::default())
 }
 
 /// Writes the identity and these records in one transaction.
-fn put(database: &Database, identity: &NodeIdentity, records: &[(&str, Vec<u8>)]) -> io::Result<()> {
+fn put(database: &Database, identity: &NodeIdentity, records: &RaftRecords) -> io::Result<()> {
     let bytes = codec::encode(RecordKind::Identity, identity)?;
     let mut transaction = database.begin_write().map_err(io_error)?;
     transaction.set_durability(Durability::Immediate).map_err(io_error)?;
-    transaction.open_table(LOG).map_err(io_error)?;
-    let mut meta = transaction.open_table(META).map_err(io_error)?;
-    meta.insert(disk::IDENTITY, bytes.as_slice()).map_err(io_error)?;
-    for (name, bytes) in records {
-        meta.insert(name, bytes.as_slice()).map_err(io_error)?;
+    let mut log = transaction.open_table(LOG).map_err(io_error)?;
+    for (index, bytes) in &records.log {
+        log.insert(index, bytes.as_slice()).map_err(io_error)?;
     }
-    drop(meta);
+    let mut meta = transaction.open_table(META).map_err(io_error)?;
+    for (name, bytes) in &records.meta {
+        meta.insert(name.as_str(), bytes.as_slice()).map_err(io_error)?;
+    }
+    meta.insert(disk::IDENTITY, bytes.as_slice()).map_err(io_error)?;
+    drop((log, meta));
     transaction.commit().map_err(io_error)
 }
 
 /// Opens a node's storage on a database that has an identity.
 pub(crate) fn open_on<F: Facts>(database: Database, space: Arc<DiskSpace>) -> io::Result<RaftStore<F>> {
     let (facts, applied) = PublishedState::new();
-    Ok(RaftStore { parts: open_with(Box::new(facts), database, space)?, applied })
+    Ok(RaftStore { parts: open_with(Box::new(facts), database, space, None)?, applied })
 }
 
 fn open_with(
     facts: Box<dyn ErasedState>,
     database: Database,
     space: Arc<DiskSpace>,
+    directory: Option<PathBuf>,
 ) -> io::Result<StorageParts> {
     let (state, snapshot, mut identity) = load(&database)?;
     identity.incarnation = next_life(identity.incarnation);
@@ -268,7 +346,7 @@ fn open_with(
     let began = Instant::now();
     put_identity(&database, &stored)?;
     let meter = Arc::new(DiskMeter::new(writes, began.elapsed()));
-    let (disk, end) = DiskWriter::start(database, space, Arc::clone(&meter))?;
+    let (disk, end) = DiskWriter::start(database, space, Arc::clone(&meter), directory)?;
     let machine = StateMachine::new(facts, snapshot, disk.clone())?;
     let log = LogStore::new(state, disk.clone());
     let identities = Arc::new(IdentityStore { identity: tokio::sync::Mutex::new(stored), disk });

@@ -183,7 +183,7 @@ async fn a_second_process_is_refused_and_damage_is_named() {
     let path = scratch.path().join("raft.redb");
     let database = Database::open(&path).unwrap();
     let transaction = database.begin_write().unwrap();
-    transaction.open_table(disk::LOG).unwrap().insert(3, b"nonsense".as_slice()).unwrap();
+    transaction.open_table(super::tables::LOG).unwrap().insert(3, b"nonsense".as_slice()).unwrap();
     transaction.commit().unwrap();
     drop(database);
     let error = RaftStore::<Sum>::open(scratch.path(), || 5).unwrap_err().to_string();

@@ -362,6 +362,7 @@ impl Agent {
             leading,
             max_format: crate::ControlFormat::V1,
             unix_ms: None,
+            lost: None,
         })));
     }
 

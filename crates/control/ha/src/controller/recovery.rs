@@ -7,10 +7,11 @@
 use super::{Controller, ControllerEffect, LastHeartbeat};
 use crate::entry::ShardChange;
 use crate::event::{FailoverBlocker, FailoverCause, HaEvent};
-use crate::ids::{NodeId, Process, ShardId, ShardPosition};
+use crate::ids::{Epoch, NodeId, Process, ShardId, ShardPosition};
+use crate::message::Heartbeat;
 use crate::ranking::{FailoverCandidate, best};
 use crate::rules::SafetyRule;
-use crate::stored_copy::StoredCopy;
+use crate::stored_copy::{LostCopy, StoredCopy};
 use crate::time::Time;
 use crate::topology::Shard;
 
@@ -79,8 +80,11 @@ impl Controller {
         let has_all = self.complete_position(now, shard).is_some();
         let fit = self.present(now, shard).filter(|copy| self.is_fit(now, copy.process));
         let most = fit.filter_map(|copy| copy.position).max();
-        let is_awaited = |process: &Process| match self.recent(now, process.node).map(|seen| &seen.heartbeat)
+        let is_awaited = |process: &Process| match self.recent(now, process.node).map(|seen| &*seen.heartbeat)
         {
+            Some(Heartbeat { lost: Some(lost), .. }) => {
+                !has_all && !self.can_replace(now, (process.node, *lost), shard)
+            }
             // Its position comes soon, and would show up a copy that wrongly passes for complete.
             Some(heartbeat) if heartbeat.position.is_none() && !heartbeat.writable => {
                 !has_all || heartbeat.stalled_for <= self.timing.stall_timeout
@@ -94,12 +98,36 @@ impl Controller {
         self.replicas(&self.topology, shard).filter(is_awaited).map(|process| process.node).collect()
     }
 
-    /// Returns the silent members that the shard waits for, as far as this node has heard.
+    /// True if the present copies were sent every write that a member with damaged files has acknowledged. If not, its files may still be
+    /// repaired by hand.
+    fn can_replace(&self, now: Time, (node, lost): (NodeId, LostCopy), shard: &Shard) -> bool {
+        let has_data =
+            |copy: &FailoverCandidate| copy.position.is_some_and(|position| position.epoch > Epoch(0));
+        let copies = Vec::from_iter(self.present(now, shard).filter(has_data));
+        let Some(listed) = shard.in_sync.get(&node) else { return !copies.is_empty() };
+        // Rule 7: no write was acknowledged by one node alone.
+        let is_shared = self.topology.min_replicas(shard) > 0 && copies.len() + 1 == shard.replicas.len();
+        copies.iter().any(|copy| {
+            let has_all = lost
+                .stopped
+                .is_some_and(|(incarnation, end)| incarnation == *listed && copy.position >= Some(end));
+            is_shared || has_all || shard.in_sync.contains_key(&copy.process.node)
+        })
+    }
+
+    pub(crate) fn has_lost_copy(&self, node: NodeId) -> bool {
+        self.seen.get(&node).is_some_and(|seen| seen.heartbeat.lost.is_some())
+    }
+
+    /// Returns the silent or damaged members that the shard waits for, as far as this node has heard.
     pub(crate) fn missing_members(&self, now: Time, shard: &Shard) -> Vec<NodeId> {
         if self.topology.current_in_sync(shard).any(|member| self.is_heard(now, member)) {
             return Vec::new();
         }
-        self.awaited(now, shard).into_iter().filter(|node| self.recent(now, *node).is_none()).collect()
+        self.awaited(now, shard)
+            .into_iter()
+            .filter(|node| self.recent(now, *node).is_none() || self.has_lost_copy(*node))
+            .collect()
     }
 
     /// True unless an absent member is known to have no more than `most`. Its disk can have more than all others even if it

@@ -131,6 +131,7 @@ impl ControllerFixture {
         Heartbeat {
             max_format: crate::ControlFormat::V1,
             unix_ms: None,
+            lost: None,
             from,
             seq: self.seq,
             sent: self.now,

@@ -3,7 +3,7 @@
 use super::{DataOrder, HaNode, NodeEffect};
 use crate::agent::AgentInput;
 use crate::ids::{Epoch, NodeId, ShardId, ShardPosition};
-use crate::stored_copy::{DataWriter, StoredCopy};
+use crate::stored_copy::{DataWriter, LostCopy, StoredCopy};
 use crate::time::Time;
 use crate::topology::Shard;
 use std::collections::BTreeSet;
@@ -25,6 +25,24 @@ impl HaNode {
         let hears =
             !self.topology.is_large() || self.standing.voters.contains(&me) || shard.replicas.contains(&me);
         if hears { self.controller.missing_members(now, shard) } else { Vec::new() }
+    }
+
+    /// Sets whether this node lacks its copy because its files are damaged.
+    pub fn set_lost(&mut self, lost: Option<LostCopy>) {
+        self.lost = lost;
+    }
+
+    /// True if it is known that no other node can have a copy of this node's data.
+    #[must_use]
+    pub fn has_no_other_copy(&self) -> bool {
+        let me = self.me();
+        match self.topology.shard_of(me.node) {
+            _ if !self.topology.is_current(me) => self.is_alone() && !self.discovery.only_joins,
+            Some((_, shard)) => {
+                shard.replicas.iter().all(|node| *node == me.node || self.controller.has_lost_copy(*node))
+            }
+            None => self.topology.shards.is_empty(),
+        }
     }
 
     /// Tells the agent the position that the data count for, and empties a first primary that has data of another shard.

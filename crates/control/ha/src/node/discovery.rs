@@ -24,7 +24,7 @@ pub(super) struct Discovery {
     /// While this node belongs to no deployment.
     bootstrap: Option<Bootstrap>,
     /// True if this node never begins a deployment.
-    only_joins: bool,
+    pub(super) only_joins: bool,
     /// This node's listening address.
     own: String,
     /// Time and sender of the last hello from each address.

@@ -103,7 +103,7 @@ impl HaNode {
         mut heartbeat: Box<Heartbeat>,
         effects: &mut Vec<NodeEffect>,
     ) {
-        heartbeat.max_format = self.max_format;
+        (heartbeat.max_format, heartbeat.lost) = (self.max_format, self.lost);
         heartbeat.unix_ms = self.clock_origin.map(|origin| origin + (now.0 / 1000) as i64);
         if self.roll_calls.contains_key(&self.me().node) {
             effects.extend(self.tell_members(ControlMessage::RollCall));

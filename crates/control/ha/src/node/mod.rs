@@ -25,7 +25,7 @@ use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use crate::message::ControlMessage;
 use crate::quorum_loss::Survivors;
 use crate::rules::SafetyRules;
-use crate::stored_copy::{DataWriter, StoredCopy};
+use crate::stored_copy::{DataWriter, LostCopy, StoredCopy};
 use crate::time::{Latency, Time, TimeSpan, Timing};
 use crate::topology::ControlFormat;
 use crate::topology::{Announcement, Topology};
@@ -274,6 +274,7 @@ pub struct HaNode {
     held: Option<ShardId>,
     writer: DataWriter,
     stored: Option<Arc<StoredCopy>>,
+    lost: Option<LostCopy>,
     missing: MissingCopies,
     /// The last number of an order or a drain.
     asked: u64,
@@ -351,6 +352,7 @@ impl HaNode {
             minority_reported: None,
             writer: DataWriter::Own,
             stored: None,
+            lost: None,
             missing: MissingCopies::default(),
             transferred_at: None,
             leaves_until: None,

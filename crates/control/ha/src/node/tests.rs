@@ -276,6 +276,7 @@ fn says(fixture: &mut NodeFixture, node: u64, incarnation: u64, offset: u64) {
         leading: None,
         max_format: crate::ControlFormat::V1,
         unix_ms: None,
+        lost: None,
     };
     fixture.tell(NodeInput::Message(sender(node, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
 }
@@ -384,6 +385,7 @@ fn who_is_left_goes_on_under_another_name() {
             leading: None,
             max_format: crate::ControlFormat::V1,
             unix_ms: None,
+            lost: None,
         };
         let message = ControlMessage::Heartbeat(Box::new(heartbeat));
         fixture.tell(NodeInput::Message(sender(node, Some(9)), message));
@@ -500,6 +502,7 @@ impl NodeFixture {
                 leading: None,
                 max_format: crate::ControlFormat(format),
                 unix_ms: None,
+                lost: None,
             };
             effects.extend(self.tell(NodeInput::Message(
                 sender(node, Some(9)),

@@ -62,6 +62,8 @@ const ROWS: &[Setting] = &[
         .about("the most writes that are kept for a [member that is away](failover.md#a-node-that-returns); 0: by the data and the free memory"),
     Setting::new("ha-script-timeout", int(-1, 86_400_000), "-1")
         .about("milliseconds after which a primary is replaced whose script has written and still runs; -1: 6 times `busy-reply-threshold`, at least 30000; 0: never"),
+    Setting::new("ha-verify-interval", int(0, 31_536_000), "3600")
+        .about("seconds between two [comparisons](repair.md#copies-that-differ) of a shard's copies; 0: only on request"),
     Setting::new("ha-control-format", int(1, 2), "2")
         .about("the latest format that this node lets its deployment switch to; 1 keeps a [rollback](operations.md#rolling-back) possible"),
     Setting::new("ha-drain-delay", int(-1, 3_600_000), "-1")

@@ -56,6 +56,7 @@ const ROWS: &[Setting] = &[
     Setting::new("auto-aof-rewrite-min-size", memory(0, I64), "67108864").about("no automatic rewrite begins below this size"),
     Setting::new("aof-load-truncated", ValueKind::Bool, "yes").about("a half-written end of the append-only file is cut off at the start; otherwise the server \
          refuses the file"),
+    Setting::new("aof-load-corrupt-tail-max-size", int(0, i64::MAX), "0").about("an end of the append-only file that is malformed, and has at most so many bytes, is cut off at the start"),
     Setting::new("aof-use-rdb-preamble", ValueKind::Bool, "yes").about("a rewrite writes the base file as a snapshot, not as commands"),
     Setting::new("aof-rewrite-incremental-fsync", ValueKind::Bool, "yes").about("a base file is synced in pieces while it is written"),
     Setting::new("aof-timestamp-enabled", ValueKind::Bool, "no").about("the append-only file notes the time, for `--truncate-to-timestamp`"),

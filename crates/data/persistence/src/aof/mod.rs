@@ -3,6 +3,7 @@
 //!
 //! <https://redis.io/docs/latest/operate/oss_and_stack/management/persistence/>
 
+mod checksum;
 mod directory;
 mod manifest;
 mod mark;
@@ -11,6 +12,8 @@ mod quoting;
 mod reader;
 mod rewrite;
 
+#[doc(hidden)]
+pub use checksum::RunningChecksum;
 pub use directory::{Directory, DirectoryError, Rewritten};
 #[allow(deprecated)]
 pub use manifest::Kind;

@@ -1,6 +1,7 @@
 //! Reading files of commands: finds where whole commands end, drops annotations, and tells a file that merely ends too
 //! early from one that is damaged.
 
+use super::checksum::{self, RunningChecksum};
 use crate::{Error, ErrorKind};
 use std::io::Read;
 
@@ -66,6 +67,12 @@ pub struct CommandReader<R> {
     place: Option<Place>,
     /// Found behind what was handed out last.
     failed: Option<Error>,
+    /// The checksum of the scanned bytes, from where the file has checksums.
+    checksum: Option<RunningChecksum>,
+    /// The value of `intact` at the last checksum that was right.
+    verified: u64,
+    /// True if the last command ends with a checksum line.
+    has_absorbed_line: bool,
 }
 
 /// The kind of item that a scan of an AOF has found: a command, an annotation, or the end of a chunk.
@@ -101,6 +108,9 @@ impl<R: Read> CommandReader<R> {
             place: None,
             follows: 0,
             failed: None,
+            checksum: None,
+            verified: offset,
+            has_absorbed_line: false,
         }
     }
 
@@ -115,10 +125,17 @@ impl<R: Read> CommandReader<R> {
         self.intact
     }
 
+    /// True if the file has checksums, and the bytes so far do not end with one.
+    #[doc(hidden)]
+    pub fn lacks_last_checksum(&self) -> bool {
+        self.checksum.is_some() && self.verified != self.position()
+    }
+
     /// The next commands, `None` at the end. Chunks end anywhere between commands, within MULTI and EXEC too.
     ///
     /// # Errors
     /// When the file cannot be read, is damaged or lacks its end. All commands before that place were handed out.
+    /// A checksum follows its commands, so after `ErrorKind::Checksum` those beyond `intact` were wrong.
     pub fn next_chunk(&mut self) -> AofResult<Option<Chunk<'_>>> {
         if let Some(error) = self.failed.take() {
             return Err(error);
@@ -165,6 +182,7 @@ impl<R: Read> CommandReader<R> {
             };
             match scanned {
                 Ok(ScanProgress::End(len)) if annotation => {
+                    self.verify(*end, len)?;
                     self.note_annotation(*end, len);
                     *end += len;
                     self.at = *end;
@@ -181,20 +199,70 @@ impl<R: Read> CommandReader<R> {
                     if self.fill(end, wanted)? {
                         continue;
                     }
+                    self.refuse_absorbed_line()?;
                     if self.buf.len() == *end && !self.in_multi {
                         return Ok(ScannedItem::Border);
                     }
-                    return Err(self.truncated());
+                    return Err(self.incomplete(*end)?);
                 }
-                Ok(ScanProgress::Beyond) => return Err(self.truncated()),
+                Ok(ScanProgress::Beyond) => return Err(self.incomplete(*end)?),
                 Err((at, reason)) => return Err(self.damage(*end + at, reason)?),
             }
         }
     }
 
-    fn truncated(&self) -> Error {
-        let offset = self.size.max(self.base + self.buf.len() as u64);
-        Error { offset, kind: ErrorKind::Truncated }
+    /// Returns the error for an item at `from` that the file ends in: `Truncated`, unless a later checksum line shows that it was
+    /// written whole.
+    fn incomplete(&mut self, from: usize) -> AofResult<Error> {
+        let offset = self.base + from as u64;
+        if let Some(checksum) = &self.checksum {
+            let (mut window, mut distance) = (self.buf.split_off(from), 0);
+            loop {
+                if checksum.has_line_in(&window, distance) {
+                    return Ok(Error { offset, kind: ErrorKind::Corrupt("a length is damaged") });
+                }
+                distance += window.drain(..window.len().saturating_sub(checksum::LINE_BYTES)).len() as u64;
+                let read = (&mut self.inner).take(CHUNK as u64).read_to_end(&mut window);
+                if read.map_err(|error| Error { offset, kind: ErrorKind::Io(error) })? == 0 {
+                    break;
+                }
+            }
+        }
+        Ok(Error { offset: self.size.max(self.base + self.buf.len() as u64), kind: ErrorKind::Truncated })
+    }
+
+    /// Adds the annotation at `from` to the checksum, and checks it if it is a checksum line.
+    fn verify(&mut self, from: usize, len: usize) -> AofResult<()> {
+        let line = &self.buf[from..from + len];
+        if line == checksum::START {
+            self.refuse_absorbed_line()?;
+            (self.checksum, self.verified) = (Some(RunningChecksum::new()), self.intact);
+        } else if let Some(checksum) = &mut self.checksum {
+            if line.starts_with(checksum::PREFIX.as_bytes()) {
+                if let Err(kind) = checksum.check(line) {
+                    return Err(self.unverified(kind));
+                }
+                self.verified = if self.in_multi { self.intact } else { self.base + (from + len) as u64 };
+                self.has_absorbed_line = false;
+            }
+            checksum.cover(line);
+        }
+        Ok(())
+    }
+
+    /// Fails where the checksums of one writer end, if the last of them has become a part of a value.
+    fn refuse_absorbed_line(&mut self) -> AofResult<()> {
+        let Some(Err(kind)) =
+            self.checksum.as_ref().filter(|_| self.has_absorbed_line).map(|checksum| checksum.check(b""))
+        else {
+            return Ok(());
+        };
+        Err(self.unverified(kind))
+    }
+
+    fn unverified(&mut self, kind: ErrorKind) -> Error {
+        self.intact = self.verified;
+        Error { offset: self.verified, kind }
     }
 
     /// Marks the file as intact up to `end`, unless a MULTI is open.
@@ -211,6 +279,12 @@ impl<R: Read> CommandReader<R> {
             self.in_multi = true;
         } else if command.eq_ignore_ascii_case(b"*1\r\n$4\r\nexec\r\n") {
             self.in_multi = false;
+        }
+        if let Some(checksum) = &mut self.checksum {
+            let tail = len.saturating_sub(checksum::LINE_BYTES);
+            self.has_absorbed_line =
+                command[tail..].contains(&b'#') && checksum.has_line_in(&command[tail..], tail as u64);
+            checksum.cover(command);
         }
     }
 
@@ -267,8 +341,13 @@ impl<R: Read> CommandReader<R> {
 type Damage = (usize, &'static str);
 
 fn scan_annotation(buf: &[u8]) -> std::result::Result<ScanProgress, Damage> {
-    match buf.iter().take(LINE_MAX).position(|byte| *byte == b'\n') {
-        Some(end) => Ok(ScanProgress::End(end + 1)),
+    match memchr::memchr3(b'\r', b'\n', 0, &buf[..buf.len().min(LINE_MAX)]) {
+        Some(end) => match buf[end..] {
+            [b'\n', ..] => Ok(ScanProgress::End(end + 1)),
+            [b'\r', b'\n', ..] => Ok(ScanProgress::End(end + 2)),
+            [b'\r'] => Ok(ScanProgress::More(end + 2)),
+            _ => Err((end + usize::from(buf[end] != 0), "an annotation is damaged")),
+        },
         None if buf.len() >= LINE_MAX => Err((0, "annotation without end")),
         None => Ok(ScanProgress::More(buf.len() + 1)),
     }

@@ -1,10 +1,8 @@
 //! The digest of migrating keys, which source and target compute at the same point of the stream of changes.
 
 use redoubt_engine::admission::slots::SlotBounds;
-use redoubt_replicator::digest::visit_terms;
-use redoubt_store::types::stream::Producers;
-use redoubt_store::{Keyspace, Txn, ValueRef, slot_of};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use redoubt_replicator::digest::{hash, length, visit_terms, visit_times};
+use redoubt_store::{Keyspace, Txn, slot_of};
 
 /// Keys of one database that are compared together.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -63,50 +61,6 @@ pub(super) fn count_keys(txn: &mut Txn<'_>, (first, last): SlotBounds) -> usize 
         count += (first..=last).map(|slot| txn.held_slot_len(slot)).sum::<usize>();
     }
     count
-}
-
-fn hash(seed: u64, parts: &[&[u8]]) -> u64 {
-    parts.iter().fold(seed, |seed, part| xxh3_64_with_seed(part, seed))
-}
-
-/// Returns the length of a value where it is known at once and does not depend on the encoding, and 0 otherwise.
-fn length(value: ValueRef<'_>) -> u64 {
-    match value {
-        ValueRef::Str(text) => text.len() as u64,
-        ValueRef::List(list) => list.len() as u64,
-        ValueRef::Hash(hash) => hash.len() as u64,
-        ValueRef::Set(set) => set.len() as u64,
-        ValueRef::SortedSet(set) => set.len() as u64,
-        ValueRef::Stream(stream) => stream.len(),
-        _ => 0,
-    }
-}
-
-/// Visits the state that depends on time, which DEBUG DIGEST leaves out.
-fn visit_times(value: ValueRef<'_>, visit: &mut impl FnMut(&[&[u8]])) {
-    match value {
-        ValueRef::Hash(hash) if hash.next_expiry().is_some() => {
-            for (field, _, at) in hash.timed_fields() {
-                visit(&[&field.to_vec(), &at.unwrap_or(-1).to_le_bytes()]);
-            }
-        }
-        ValueRef::Set(set) => set.expiries().for_each(|(member, at)| visit(&[member, &at.to_le_bytes()])),
-        ValueRef::Stream(stream) => {
-            stream.producers().into_iter().for_each(|known| visit_messages(known, visit))
-        }
-        _ => {}
-    }
-}
-
-/// Visits the idempotent messages that still count. Each node drops the older ones at a time of its own.
-fn visit_messages(known: &Producers, visit: &mut impl FnMut(&[&[u8]])) {
-    let newest = known.iter().flat_map(|(_, messages)| messages).map(|(_, id)| id.ms).max().unwrap_or(0);
-    let since = newest.saturating_sub(known.duration_s * 1000);
-    for (producer, messages) in known.iter() {
-        for (message, id) in messages.filter(|(_, id)| id.ms >= since) {
-            visit(&[producer, message, &id.ms.to_le_bytes(), &id.seq.to_le_bytes()]);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("redoubt-resp", &[]),
     ("redoubt-locks", &[]),
     ("redoubt-threads", &[]),
+    ("redoubt-fsync", &[]),
     ("redoubt-budget", &[]),
     ("redoubt-datatype", &[]),
     ("redoubt-json", &["redoubt-budget", "redoubt-datatype"]),
@@ -112,7 +113,7 @@ fn may_use_with_types(name: &str, dependency: &str, ours: &[&str], types: &[&str
 
 fn may_use(name: &str, dependency: &str, ours: &[&str]) -> bool {
     // Decisions 0043 and 0045.
-    if ["redoubt-locks", "redoubt-threads"].contains(&dependency) {
+    if ["redoubt-fsync", "redoubt-locks", "redoubt-threads"].contains(&dependency) {
         return true;
     }
     if PURE.contains(&name) && IMPURE_PACKAGES.contains(&dependency) {

@@ -8,7 +8,7 @@ use crate::snapshot::{Purpose, SnapshotError, Target};
 use redoubt_config::os_reason;
 use redoubt_engine::log::Consumer;
 use redoubt_locks::Mutex;
-use redoubt_persistence::aof::Directory;
+use redoubt_persistence::aof::{Directory, RunningChecksum};
 use redoubt_persistence::disk::File;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -43,6 +43,8 @@ pub(super) struct AofBaseFile {
     pub(super) rdb: bool,
     pub(super) sync_often: bool,
     pub(super) unsynced: u64,
+    /// The checksum of a file of commands, once it has any.
+    pub(super) checksum: Option<RunningChecksum>,
 }
 
 impl Target for AofBaseFile {
@@ -65,6 +67,11 @@ impl Target for AofBaseFile {
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if !self.rdb && !bytes.is_empty() {
+            let mut start = Vec::new();
+            self.checksum.get_or_insert_with(|| RunningChecksum::start(&mut start)).cover(bytes);
+            self.file.write_all(&start)?;
+        }
         self.file.write_all(bytes)?;
         self.unsynced += bytes.len() as u64;
         if self.sync_often && self.unsynced >= SYNC_BYTES {
@@ -96,7 +103,9 @@ impl AofBaseFile {
     /// Syncs the finished temporary file and installs it as the base file in the manifest.
     fn join(&mut self) -> Result<(), String> {
         let said = |error: io::Error| os_reason(&error);
-        self.file.sync().map_err(said)?;
+        let mut end = Vec::new();
+        self.checksum.iter_mut().for_each(|checksum| checksum.seal(&mut end));
+        self.file.write_all(&end).and_then(|()| self.file.sync()).map_err(said)?;
         let shared = &self.shared;
         if let IncrementalPlan::Next { ticket, .. } = &self.plan {
             ticket.wait(|| shared.refusal.append_fails() || !shared.aof.is_on())?;

@@ -169,6 +169,15 @@ impl Aof {
     /// # Errors
     /// When another server writes these files, or the folder cannot be used.
     pub fn open_locked(&self, shared: &Storage) -> io::Result<Directory> {
+        self.lock(shared)?;
+        let values = shared.values();
+        Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname)
+            .map_err(io::Error::other)
+    }
+
+    /// Like `open_locked`, without reading the manifest.
+    #[doc(hidden)]
+    pub fn lock(&self, shared: &Storage) -> io::Result<Arc<dyn Folder>> {
         let values = shared.values();
         let mut locked = self.locked.lock();
         let is_there =
@@ -177,8 +186,7 @@ impl Aof {
             *locked = None;
             *locked = Some((values.dir.clone(), lock_files(&*shared.folder(), &values)?));
         }
-        Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname)
-            .map_err(io::Error::other)
+        shared.folder().subfolder(&values.appenddirname)
     }
 
     /// Lets other servers write the files.

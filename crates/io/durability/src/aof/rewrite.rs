@@ -84,6 +84,7 @@ fn start_snapshot(shared: &Arc<Storage>) -> Result<snapshot::Ticket, RewriteStar
         rdb,
         sync_often: values.aof_rewrite_incremental_fsync,
         unsynced: 0,
+        checksum: None,
     };
     let format = if rdb { Format::Rdb(values.snapshot.options()) } else { Format::Commands };
     let of_cut = Arc::clone(shared);

@@ -10,7 +10,7 @@ use redoubt_config::os_reason;
 use redoubt_engine::core::vital::VitalThread;
 use redoubt_engine::log::ReleaseGate;
 use redoubt_locks::Mutex;
-use redoubt_persistence::aof::Directory;
+use redoubt_persistence::aof::{Directory, RunningChecksum};
 use redoubt_persistence::disk::{File, Syncer};
 use std::io;
 use std::sync::Arc;
@@ -70,6 +70,8 @@ pub(super) struct AofWriter {
     /// A sync beside the writer failed, and none has succeeded since.
     sync_failed: Option<String>,
     spare: Vec<u8>,
+    /// The checksum of what this writer has added to the file, and of the pending batch.
+    checksum: Option<RunningChecksum>,
 }
 
 impl AofWriter {
@@ -112,6 +114,7 @@ impl AofWriter {
             failing: None,
             sync_failed: None,
             spare: Vec::new(),
+            checksum: None,
         })
     }
 
@@ -201,7 +204,13 @@ impl AofWriter {
         Ok(())
     }
 
-    fn begin(&mut self, batch: AofBatch) -> io::Result<()> {
+    fn begin(&mut self, mut batch: AofBatch) -> io::Result<()> {
+        if !batch.bytes.is_empty() {
+            self.checksum.iter_mut().for_each(|checksum| checksum.cover(&batch.bytes));
+            self.checksum
+                .get_or_insert_with(|| RunningChecksum::start(&mut batch.bytes))
+                .seal(&mut batch.bytes);
+        }
         self.shared.aof.figures.pending_bytes.store(batch.bytes.len() as u64, Relaxed);
         self.pending = Some(batch);
         self.written = false;
@@ -383,7 +392,7 @@ impl AofWriter {
         figures.older_bytes.fetch_add(self.size, Relaxed);
         figures.last_bytes.store(0, Relaxed);
         figures.files.fetch_add(1, Relaxed);
-        self.file = file;
+        (self.file, self.checksum) = (file, None);
         self.size = 0;
         self.synced = 0;
         self.running = None;

@@ -29,6 +29,8 @@ pub(super) struct FileTarget {
     name: String,
     temporary: String,
     file: Option<Box<dyn File>>,
+    /// Tells servers that start in this folder that the temporary file is no leftover.
+    lock: Option<Box<dyn Send + Sync>>,
     /// True if the file is synced as it grows. The next field counts the bytes since the last sync.
     incremental: bool,
     unsynced: usize,
@@ -48,6 +50,7 @@ impl FileTarget {
             name: values.snapshot.dbfilename.clone(),
             temporary: format!("temp-{}.rdb", std::process::id()),
             file: None,
+            lock: None,
             incremental: values.snapshot.rdb_save_incremental_fsync,
             unsynced: 0,
             bytes: 0,
@@ -78,7 +81,10 @@ impl Target for FileTarget {
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         let file = match &mut self.file {
             Some(file) => file,
-            none => none.insert(self.folder.create(&self.temporary)?),
+            none => {
+                self.lock = self.folder.lock(&self.temporary).ok();
+                none.insert(self.folder.create(&self.temporary)?)
+            }
         };
         file.write_all(bytes)?;
         self.bytes += bytes.len() as u64;

@@ -73,7 +73,7 @@ fn is_future(at: i64) -> bool {
 }
 
 fn sync(path: &Path) -> io::Result<()> {
-    fs::File::open(path)?.sync_all()
+    if path.is_dir() { redoubt_fsync::sync_folder(path) } else { fs::File::open(path)?.sync_all() }
 }
 
 fn keep(folder: &Path, file: &Path, count: usize) -> io::Result<()> {

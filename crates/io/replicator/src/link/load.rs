@@ -7,7 +7,7 @@ use crate::loader::{self, Options};
 use crate::{Origin, Replicated};
 use redoubt_clock::unix_ms;
 use redoubt_durability::aof::{self, rewrite};
-use redoubt_durability::received::{SnapshotDestination, resume_persistence};
+use redoubt_durability::received::{SnapshotDestination, resume_persistence, set_damaged_aside};
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::data::loading::Loaded;
 use redoubt_engine::session::interpreter::remember_field;
@@ -50,7 +50,7 @@ pub(super) fn replace_data(
     let outcome = replace(incoming, keepalive);
     // A server that stops may have loaded only a part.
     if !*shared.stop.borrow() {
-        shared.situation.set(Situation::LOADING, shared.replication.copy.is_half_rewound.load(Acquire));
+        shared.situation.set(Situation::LOADING, shared.replication.copy.is_unusable.load(Acquire));
         shared.replication.copy.is_syncing.store(false, Release);
     }
     wire.heard = std::time::Instant::now();
@@ -69,7 +69,8 @@ impl FullSync<'_> {
     fn run(&self, mut incoming: SyncPayloadReader<'_>, keepalive: Keepalive) -> Result<(), SessionError> {
         let shared = self.shared;
         let (destination, has_data) = (SnapshotDestination::of(shared), transfer::has_data(shared));
-        let needs_spool = has_data || destination != SnapshotDestination::Nowhere;
+        let is_damaged = shared.replication.damage().is_some();
+        let needs_spool = has_data || is_damaged || destination != SnapshotDestination::Nowhere;
         let spool = if needs_spool { Spool::open(shared, self.state, destination.clone())? } else { None };
         let Some(mut spool) = spool else {
             stop_using_data(shared);
@@ -97,7 +98,14 @@ impl FullSync<'_> {
         {
             file.keep_replaced();
         }
-        let source = spool.install(shared).inspect_err(|_| rewrite::resume(shared))?;
+        if is_damaged {
+            set_damaged_aside(shared)?;
+        }
+        let source = spool.install(shared).inspect_err(|_| {
+            if !shared.replication.lacks_copy() {
+                rewrite::resume(shared)
+            }
+        })?;
         let loaded = self.load(KeepaliveReader(source, keepalive)).inspect_err(|error| {
             if !*shared.stop.borrow() {
                 shared.fail(&format!("the stored snapshot of a full sync cannot be loaded: {error}"));
@@ -145,6 +153,11 @@ impl FullSync<'_> {
 
 /// Removes all data and functions, as if this server had never been part of a deployment. It must neither lead nor follow.
 pub(crate) fn begin_empty(shared: &Arc<Replicated>) {
+    if shared.replication.damage().is_some()
+        && let Err(error) = set_damaged_aside(shared)
+    {
+        return shared.fail(&format!("the damaged files cannot be set aside: {error}"));
+    }
     let is_misplaced = shared.replication.copy.caveats.lock().loaded_from.is_some();
     // Data that a start has loaded in vain may be the only copy of another shard. Files are set aside while loading.
     let keeps_files = is_misplaced && transfer::has_data(shared);
@@ -177,7 +190,9 @@ pub(crate) fn begin_empty(shared: &Arc<Replicated>) {
 }
 
 /// Removes all data and functions, and forgets their history. The log goes on at `offset`.
-fn empty(shared: &Replicated, offset: u64) {
+pub(crate) fn empty(shared: &Replicated, offset: u64) {
+    shared.replication.copy.damage.lock().take();
+    shared.replication.copy.is_outvoted.store(false, Release);
     shared.replication.history.lock().restart(new_id());
     *shared.replication.copy.caveats.lock() = Default::default();
     shared.loading.functions().set(Vec::new());
@@ -202,5 +217,5 @@ pub(super) fn restart_log(shared: &Replicated, txn: &mut Txn<'_>, offset: u64, e
     txn.set_log_offset(offset);
     shared.log.restart(offset, epoch);
     shared.replication.backlog.restart(offset);
-    shared.replication.copy.is_half_rewound.store(false, Release);
+    shared.replication.copy.is_unusable.store(false, Release);
 }

@@ -12,8 +12,8 @@ use crate::{Origin, Replicated};
 use redoubt_durability::aof::{self, rewrite};
 use redoubt_durability::received::{ReceivedSnapshot, SnapshotDestination, crash_point};
 use redoubt_engine::admission::situation::Situation;
-use redoubt_persistence::aof::{CommandReader, annotate_follows, annotate_place};
-use std::io::{self, BufReader, Read, Write};
+use redoubt_persistence::aof::{CommandReader, RunningChecksum, annotate_follows, annotate_place};
+use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, Release};
 
@@ -39,7 +39,7 @@ fn rewind(
     stop_using_data(shared);
     shared.quiesce_blocking();
     let extends_files = rewrite::suspend(shared) && before.appendonly && before.dir == shared.values().dir;
-    replication.copy.is_half_rewound.store(true, Release);
+    replication.copy.is_unusable.store(true, Release);
     replication.distrust();
     let reached = apply(shared, source, size)?;
     let (id, offset) =
@@ -72,7 +72,7 @@ fn rewind(
 fn store(
     shared: &Replicated,
     appends: bool,
-    incoming: SyncPayloadReader<'_>,
+    mut incoming: SyncPayloadReader<'_>,
 ) -> io::Result<(ReceivedSnapshot, u64)> {
     shared.replication.catch_up.begin(CatchUpPhase::Rewinding, 0..0);
     let mut patch = ReceivedSnapshot::create(
@@ -80,14 +80,22 @@ fn store(
         if appends { SnapshotDestination::Increment } else { SnapshotDestination::Nowhere },
     )?;
     // If the file is ever cut short, its data are in a stream that no primary knows.
-    let (mut head, unknown) = (
+    let (mut piece, unknown) = (
         Vec::new(),
         HistoryTag::of(shared.replication.history.lock().id()).map_or_else(crate::new_id, HistoryTag::new_id),
     );
-    annotate_follows(&mut head, shared.data_end().offset);
-    annotate_place(&mut head, unknown.as_str(), 0);
-    let size = io::copy(&mut BufReader::with_capacity(256 * 1024, head.chain(incoming)), &mut patch)?;
-    patch.flush().map(|()| (patch, size))
+    annotate_follows(&mut piece, shared.data_end().offset);
+    annotate_place(&mut piece, unknown.as_str(), 0);
+    let (mut checksum, mut size) = (RunningChecksum::start(&mut piece), 0);
+    while !piece.is_empty() {
+        patch.write_all(&piece)?;
+        size += piece.drain(..).len();
+        (&mut incoming).take(256 * 1024).read_to_end(&mut piece)?;
+        checksum.cover(&piece);
+    }
+    checksum.seal(&mut piece);
+    patch.write_all(&piece)?;
+    patch.flush().map(|()| (patch, (size + piece.len()) as u64))
 }
 
 /// Runs the commands of the patch, and returns the position that it ends with.

@@ -158,7 +158,7 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
     replication.catch_up.begin(CatchUpPhase::Streaming, shared.log.end()..0);
     replication.moved();
     wire.follow(shared, state, member.is_some()).map_err(|error| match error {
-        SessionError::Diverged => unasked(&error.to_string()),
+        SessionError::Diverged | SessionError::Outvoted => unasked(&error.to_string()),
         error => error,
     })
 }
@@ -255,6 +255,9 @@ impl PrimarySocket {
         let (mut ack_at, before) = (Instant::now(), self.bytes_read);
         while !state.is_over() {
             self.check_encryption(shared, is_member)?;
+            if is_member && shared.replication.diverge_if_outvoted(shared) {
+                return Err(SessionError::Outvoted);
+            }
             if state.outside().is_some() && shared.replication.halts_outside(shared) {
                 // It is not the primary that is silent.
                 self.heard = Instant::now();

@@ -37,6 +37,8 @@ pub(crate) enum SessionError {
     ResyncNeeded,
     #[error("a command of the primary has failed here")]
     Diverged,
+    #[error("its data differ from those of the other copies")]
+    Outvoted,
     #[error("the snapshot: {0}")]
     Snapshot(#[from] redoubt_persistence::Error),
     #[error("the snapshot cannot be stored: {0}")]

@@ -135,8 +135,11 @@ impl StaleKeys {
         self.databases = self.databases.max(logged.db.map_or(0, |db| db + 1));
         if !matches!(logged.command.spec.databases, DatabaseUse::Selected) {
             // A key that looks like the number of a database only makes the patch longer.
-            let named =
-                logged.args.iter().filter_map(|word| str::from_utf8(word).ok()?.parse::<usize>().ok());
+            let named = logged
+                .args
+                .words()
+                .iter()
+                .filter_map(|word| str::from_utf8(word).ok()?.parse::<usize>().ok());
             self.databases = named
                 .filter(|db| *db < space.databases())
                 .fold(self.databases, |count, db| count.max(db + 1));

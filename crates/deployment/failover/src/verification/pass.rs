@@ -1,0 +1,177 @@
+//! One pass of a primary over the copies of its in-sync set. Any error or silence ends it without a verdict.
+
+use super::messages::{CompareRequest, VerifyReport, decode, encode};
+use crate::FailoverContext;
+use crate::events::name;
+use redoubt_ha::differences::{CopyDifferences, CopyRepair};
+use redoubt_ha::{Epoch, Process};
+use redoubt_node::View;
+use redoubt_replication::NodeCommand;
+use redoubt_replicator::compare::{self, DataSample, SampleOutcome, SampleWalk};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+/// The pause after each sample in the background. A sample takes less than a hundredth of it, with its messages.
+const PAUSE: Duration = Duration::from_millis(125);
+/// Longest wait for one sample.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Most slots that a report names.
+const NAMED_MAX: usize = 10;
+
+/// Returns the epoch and the in-sync set, with this process first, if it is the primary.
+pub(super) fn copies_of(view: &View) -> Option<(Epoch, Vec<Process>)> {
+    let shard = view.shard().filter(|shard| shard.primary == view.me)?;
+    let mut copies = Vec::from_iter(view.topology.current_in_sync(shard));
+    // The first that is right takes over from a primary that is wrong.
+    copies.sort_by_key(|copy| {
+        (*copy != view.me, view.topology.members[&copy.node].announcement.priority.wrapping_sub(1))
+    });
+    Some((shard.epoch, copies))
+}
+
+/// A pass in progress.
+pub(super) struct VerifyPass<'c> {
+    context: &'c FailoverContext,
+    epoch: Epoch,
+    copies: Vec<Process>,
+    found: CopyDifferences,
+}
+
+impl<'c> VerifyPass<'c> {
+    pub(super) fn new(context: &'c FailoverContext) -> Result<VerifyPass<'c>, String> {
+        let (epoch, copies) = copies_of(&context.ha.view()).ok_or("this node is not the primary")?;
+        if copies.len() < 2 {
+            return Err("only one copy is in sync".into());
+        }
+        Ok(VerifyPass { context, epoch, copies, found: CopyDifferences::default() })
+    }
+
+    /// Compares all data, and tells the replicas the result. A pass in the background ends early if `yields` returns true.
+    pub(super) fn run(
+        mut self,
+        is_requested: bool,
+        yields: impl Fn() -> bool,
+    ) -> Result<(VerifyReport, Option<CopyRepair>), String> {
+        let (server, mut walk) = (&self.context.server, SampleWalk::default());
+        while !walk.is_over() {
+            let sample = self.retry(|| Ok(compare::next_sample(server, &mut walk, is_requested)))?;
+            if yields() {
+                return Err("the pass was cancelled".into());
+            }
+            if !sample.slots().is_empty() {
+                let digests = self.retry(|| self.digests(&sample))?;
+                self.count(sample.slots(), &digests);
+                // A repair waits for the end of the pass.
+                if !is_requested && self.found.slots().is_empty() {
+                    sleep(PAUSE);
+                }
+            }
+        }
+        self.check()?;
+        let ((keys, skipped), repair) = (walk.counts(), self.found.repair(&self.copies));
+        let (time, slots, text) =
+            (redoubt_clock::unix_ms() / 1000, self.found.slots().len(), self.describe(keys, repair.as_ref()));
+        let report = VerifyReport { time, keys, skipped, slots, text };
+        if let Err(why) =
+            self.ask(&CompareRequest::Report(report.clone(), repair.as_ref().map(|repair| repair.wrong)))
+        {
+            tracing::warn!("A replica has not confirmed the result of the comparison: {why}");
+        }
+        Ok((report, repair))
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let server = &self.context.server;
+        let is_same = |(epoch, now): (Epoch, Vec<Process>)| {
+            epoch == self.epoch && self.copies.iter().all(|copy| now.contains(copy))
+        };
+        if *server.stop.borrow() || !copies_of(&self.context.ha.view()).is_some_and(is_same) {
+            return Err("the primary or the in-sync set has changed".into());
+        }
+        // Its stream has no room for marks.
+        if server.replication.shown_outside().is_some() {
+            Err("the deployment follows another server".into())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Repeats an attempt until it has a result.
+    fn retry<T>(&self, mut attempt: impl FnMut() -> Result<Option<T>, String>) -> Result<T, String> {
+        let began = Instant::now();
+        while began.elapsed() < PATIENCE {
+            self.check()?;
+            match attempt()? {
+                Some(result) => return Ok(result),
+                None => sleep(began.elapsed().min(PAUSE)),
+            }
+        }
+        Err("a node is busy, or does not take writes".into())
+    }
+
+    /// Returns the digests of each copy at one offset; `None` if a copy could not compute them just then.
+    fn digests(&self, sample: &DataSample) -> Result<Option<Vec<Vec<u64>>>, String> {
+        let (server, number) = (&self.context.server, fastrand::u64(..));
+        if sample.slots().iter().any(|slot| server.keyspace.hidden().has(*slot)) {
+            return Err("slots have moved".into());
+        }
+        self.ask(&CompareRequest::Expect(number, sample.clone()))?;
+        let Some(own) = compare::mark(server, number, sample) else { return Ok(None) };
+        let is_done = |all: &Vec<SampleOutcome>| !all.iter().any(|one| matches!(one, SampleOutcome::Pending));
+        let theirs = self.retry(|| Ok(Some(self.ask(&CompareRequest::Outcome(number))?).filter(is_done)))?;
+        let theirs = theirs.into_iter().map(|outcome| match outcome {
+            SampleOutcome::Digests(digests) if digests.len() == sample.slots().len() => Some(digests),
+            _ => None,
+        });
+        Ok(std::iter::once(Some(own)).chain(theirs).collect())
+    }
+
+    fn ask(&self, request: &CompareRequest) -> Result<Vec<SampleOutcome>, String> {
+        let (ha, view, began) = (&self.context.ha, self.context.ha.view(), Instant::now());
+        let mut requests = Vec::new();
+        for copy in &self.copies[1..] {
+            let to = view.endpoint(copy.node).ok_or("a replica has no address")?;
+            requests.push((to, ha.node_request(NodeCommand::Compare, &[&encode(&(copy, request))?])));
+        }
+        let answers = ha
+            .ask_each(requests, |_| began.elapsed() < PATIENCE && self.check().is_ok())
+            .zip(&self.copies[1..]);
+        answers
+            .map(|(answer, copy)| decode(&answer.map_err(|error| format!("{}: {error}", self.name(*copy)))?))
+            .collect()
+    }
+
+    fn count(&mut self, slots: &[u16], digests: &[Vec<u64>]) {
+        for (at, slot) in slots.iter().enumerate() {
+            let all =
+                Vec::from_iter(self.copies.iter().zip(digests).map(|(copy, digests)| (*copy, digests[at])));
+            if self.found.add(*slot, &all) && self.found.slots().len() <= NAMED_MAX {
+                let each = Vec::from_iter(
+                    all.iter().map(|(copy, digest)| format!("{} has {digest:016x}", self.name(*copy))),
+                );
+                tracing::error!("The digests of slot {slot} differ: {}", each.join(", "));
+            }
+        }
+    }
+
+    fn name(&self, copy: Process) -> String {
+        name(&self.context.ha.view().topology, copy.node)
+    }
+
+    fn describe(&self, keys: u64, repair: Option<&CopyRepair>) -> String {
+        let named = Vec::from_iter(self.found.slots().iter().take(NAMED_MAX).map(u16::to_string)).join(" ");
+        let slots = match self.found.slots().len() {
+            0 => return format!("ok: {keys} keys are equal in {} copies", self.copies.len()),
+            1 => format!("slot {named}"),
+            count => format!("{count} slots, beginning with {named}"),
+        };
+        match repair {
+            Some(repair) => format!(
+                "the copies differ in {slots}. {} is repaired from {}",
+                self.name(repair.wrong),
+                self.name(repair.source)
+            ),
+            None => format!("the copies differ in {slots}. None has a majority, so nothing is overwritten"),
+        }
+    }
+}
