@@ -4,6 +4,7 @@ mod comparison;
 mod damage;
 mod former_singles;
 mod full_sync;
+mod held_reads;
 mod ordinary_starts;
 mod power_cut;
 mod recovery;

@@ -61,6 +61,7 @@ impl Txn<'_> {
         }
         let Some(database) = self.database_of(db) else { return 0 };
         self.touched = true;
+        self.note_all_written();
         let (removed, mut tables) = (self.len(db), Vec::new());
         self.held().iter().for_each(|partition| database.take(partition, &mut tables));
         if removed > 0
@@ -83,6 +84,7 @@ impl Txn<'_> {
         self.signal_lost_streams(a);
         self.signal_lost_streams(b);
         self.touched = true;
+        self.note_all_written();
         self.swap_in_cut(a, b);
         if a == 0 || b == 0 {
             self.replace_indexes(Catalog::emptied);

@@ -216,6 +216,7 @@ impl Txn<'_> {
             return;
         }
         self.touched = true;
+        self.note_recent_write(key);
         self.note_for_indexes(key, ChangedPart::Value);
         self.counters.expired_fields += gone.len() as u64;
         if self.effects.is_enabled() {

@@ -26,6 +26,7 @@ pub mod member_table;
 pub mod number;
 pub mod packed;
 mod prefetch;
+mod recent_writes;
 mod recorder;
 mod slot_scan;
 mod slot_set;

@@ -43,18 +43,48 @@ impl Txn<'_> {
         unsafe { self.space.side(self.space.partition_of(key.slot)) }.next_waiter(self.db, key.bytes, after)
     }
 
-    /// Records `offset` as the log offset of the last write in every held partition.
+    /// Records `offset` as the log offset of the last write of every key in the held partitions.
     pub fn set_log_offset(&mut self, offset: u64) {
+        self.note_all_written();
+        self.set_written_offset(offset, |_| false);
+    }
+
+    /// Records `offset` as the log offset of the keys that were changed while effects were recorded.
+    #[inline]
+    pub fn set_written_offset(&mut self, offset: u64, is_released: impl Fn(u64) -> bool) {
         for partition in self.held().iter() {
             // SAFETY: the partition is held.
-            unsafe { self.space.side(partition) }.log_offset = offset;
+            unsafe { self.space.side(partition) }.writes.commit(offset, &is_released);
         }
+    }
+
+    #[inline]
+    pub(crate) fn note_recent_write(&mut self, key: &Key<'_>) {
+        if self.effects.is_enabled() {
+            self.database(key.slot);
+            // SAFETY: as in `unwatch`.
+            unsafe { self.space.side(self.space.partition_of(key.slot)) }.writes.note(key.hash);
+        }
+    }
+
+    pub(crate) fn note_all_written(&mut self) {
+        for partition in self.held().iter() {
+            // SAFETY: the partition is held.
+            unsafe { self.space.side(partition) }.writes.note_all();
+        }
+    }
+
+    /// Returns the log offset of the last write of a key in any database, or a later one; `None` if its partition is not held.
+    pub fn key_log_offset(&self, key: &Key<'_>) -> Option<u64> {
+        let partition = self.space.partition_of(key.slot);
+        // SAFETY: the partition is held.
+        self.holds(partition).then(|| unsafe { self.space.side(partition) }.writes.offset_of(key.hash))
     }
 
     /// Returns the highest log offset of a write in the held partitions, or in those that a scan has already passed through.
     pub fn log_offset(&self) -> u64 {
         // SAFETY: the partitions are held.
-        let held = self.held().iter().map(|partition| unsafe { self.space.side(partition) }.log_offset);
+        let held = self.held().iter().map(|partition| unsafe { self.space.side(partition) }.writes.newest());
         held.fold(self.walked_offset, u64::max)
     }
 }

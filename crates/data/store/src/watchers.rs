@@ -1,5 +1,6 @@
 //! WATCH marks and blocked clients of keys. One table per partition, under its lock.
 
+use crate::recent_writes::RecentWrites;
 use hashbrown::HashMap;
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -28,14 +29,13 @@ type DbKey = (u16, Box<[u8]>);
 /// A hash map by database number and key name.
 type DbKeyMap<V> = HashMap<DbKey, V, foldhash::fast::RandomState>;
 
-/// The WATCH marks and blocked clients of the keys of one partition, and the log offset of the partition's newest write.
+/// The WATCH marks and blocked clients of the keys of one partition, and the log offsets of its latest writes.
 #[derive(Default)]
 pub(crate) struct KeyWatchers {
     watchers: DbKeyMap<Vec<WatchMark>>,
     /// Parked clients in order of arrival.
     waiters: DbKeyMap<BTreeMap<u64, Arc<dyn Waiter>>>,
-    /// Log offset of the newest write to this partition.
-    pub(crate) log_offset: u64,
+    pub(crate) writes: RecentWrites,
 }
 
 fn name(db: usize, key: &[u8]) -> DbKey {

@@ -152,7 +152,7 @@ fn verify(
         return outcome.map(|()| call.reply().bulk(&text.unwrap_or_default())).map(|()| RunStatus::Done);
     }
     if !call.batch.ctx.may_block {
-        return Err(redoubt_engine::admission::errors::NOT_IN_TRANSACTION);
+        return Err(redoubt_engine::admission::errors::NO_MULTI);
     }
     let (context, answers) = (
         Arc::clone(&call.shared.node()?.failover),

@@ -63,3 +63,30 @@ fn read_rows_do_not_write_in_conversations() {
         }
     }
 }
+
+/// A read waits for the writes that have taken its key for a change, so no other write may change it.
+#[test]
+fn a_write_takes_every_key_that_it_changes() {
+    for conversation in scripts::conversations() {
+        let mut bench = GuardKeyspace::new(1, 1_700_000_000_000, &scripts::settings(&conversation));
+        let mut after = bench.dump(bench.now_ms);
+        for (db, words) in scripts::calls(&conversation) {
+            let Some(trace) = bench.run(db, &words).filter(|trace| !trace.effects.is_empty()) else {
+                continue;
+            };
+            let before = std::mem::replace(&mut after, bench.dump(bench.now_ms));
+            let is_whole = ["flushall", "flushdb", "swapdb"].contains(&trace.command.full_name);
+            for name in before
+                .keys()
+                .chain(after.keys())
+                .filter(|name| !is_whole && before.get(name) != after.get(name))
+            {
+                assert!(
+                    trace.touches.iter().any(|touch| touch.write && *touch.key == *name.1),
+                    "{}",
+                    scripts::shown(&words)
+                );
+            }
+        }
+    }
+}

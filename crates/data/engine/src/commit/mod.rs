@@ -22,7 +22,7 @@ pub(crate) fn append(core: &Core, _: &Permit, txn: &mut Txn<'_>) -> Option<u64> 
     let is_torn = core.situation.any(Situation::TORN);
     let end = txn.in_log_order(|txn| if is_torn { core.log.end() } else { core.log.append(&txn.effects) });
     txn.effects.clear();
-    txn.set_log_offset(end);
+    txn.set_written_offset(end, |offset| core.log.released().frees(core.log.held(offset)));
     Some(end)
 }
 

@@ -311,7 +311,7 @@ impl Session {
             let failed = called.ok().flatten().map(|error| error.to_string());
             self.account_parked(call, failed.as_deref(), batch.stats_slot());
         }
-        self.commit(permit, batch, position);
+        self.commit(permit, batch, position, None);
         goes_on
     }
 

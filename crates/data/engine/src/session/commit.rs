@@ -10,16 +10,25 @@ use crate::commit::permit::Permit;
 use crate::commit::stages::{CallStage, reach};
 use crate::pubsub::event_record;
 use redoubt_clock::unix_ms;
-use redoubt_commands::Context;
+use redoubt_commands::keys::{KeyList, keys_of};
+use redoubt_commands::spec::{Flags, Run, internal};
+use redoubt_commands::table::Command;
+use redoubt_commands::{Args, Context};
 use redoubt_ha::release::{ReleaseSource, ReplyWait};
 use redoubt_locks::MutexGuard;
-use redoubt_store::Class;
+use redoubt_store::{Class, Txn};
 
 impl Session {
     /// Commits the changes of a command or transaction, and holds its reply, which begins at `position` of the output,
-    /// until the log has released what it could show.
+    /// until the log has released what it could show. Without `call` that is any write in its partitions.
     #[inline(always)]
-    pub(super) fn commit(&mut self, permit: Permit, batch: &mut Batch<'_>, position: usize) {
+    pub(super) fn commit(
+        &mut self,
+        permit: Permit,
+        batch: &mut Batch<'_>,
+        position: usize,
+        call: Option<(&Command, &Args<'_>)>,
+    ) {
         if let Some(source) = &mut batch.source
             && self.transaction.multi().is_none()
         {
@@ -32,7 +41,8 @@ impl Session {
         }
         reach(CallStage::Committed, self.ran.map_or("", |command| command.full_name));
         if self.core.log.holds_replies()
-            && let Some(offset) = permit.shown_offset(&self.core, || batch.ctx.txn.log_offset())
+            && let Some(offset) = permit
+                .shown_offset(&self.core, || self.offset_of_keys(&batch.ctx.txn, call.filter(|_| !changed)))
         {
             // While the disk refuses, reads go on from memory, and tell of writes that are not safe there yet.
             let spares_disk = !changed && self.core.refusal.append_fails();
@@ -41,6 +51,30 @@ impl Session {
         if let Some(tenure) = permit.tenure() {
             batch.unconfirmed = Some(tenure);
         }
+    }
+
+    /// Returns the offset of the last write that a call could show: that of its keys, if its row names them all.
+    #[inline]
+    fn offset_of_keys(&self, txn: &Txn<'_>, call: Option<(&Command, &Args<'_>)>) -> u64 {
+        const READS_MORE: Flags =
+            internal::ALL_PARTITIONS.with(internal::SEARCHES).with(internal::LINKED_KEYS);
+        let (log, newest) = (&self.core.log, txn.log_offset());
+        let call = call.filter(|(command, _)| {
+            matches!(command.spec.run, Run::Data(_)) && !command.spec.flags.any(READS_MORE)
+        });
+        let Some((command, args)) =
+            call.filter(|_| self.stream.is_none() && !log.released().frees(log.held(newest)))
+        else {
+            return newest;
+        };
+        let mut keys = KeyList::new();
+        if keys_of(command.spec, args, &mut keys).is_err() {
+            return newest;
+        }
+        keys.iter()
+            .map(|key| txn.key_log_offset(&txn.key(args.get(key.index))).unwrap_or(newest))
+            .max()
+            .unwrap_or(newest)
     }
 
     /// Checks the tenure of the permits that a batch has consumed, once for all of them, after they have run. Its replies,

@@ -350,7 +350,9 @@ impl Session {
             // A handler has failed, or an operation that changes no data ends the connection.
             RunStatus::Close
                 if matches!(command.spec.run, Run::Data(_)) || batch.ctx.txn.held().is_empty() => {}
-            RunStatus::Done | RunStatus::Parked | RunStatus::Close => self.commit(permit, batch, position),
+            RunStatus::Done | RunStatus::Parked | RunStatus::Close => {
+                self.commit(permit, batch, position, Some((command, &plan.args)))
+            }
             RunStatus::NotYet | RunStatus::Forward => {}
         }
         status

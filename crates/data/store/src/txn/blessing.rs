@@ -15,6 +15,7 @@ impl Txn<'_> {
         let entry = self.find(key).map(|location| location.entry()).filter(|entry| entry.is_blessed() != on);
         if let Some(entry) = entry {
             self.preserve(entry);
+            self.note_recent_write(key);
             entry.set_blessed(on);
         }
         entry.is_some()

@@ -435,6 +435,7 @@ impl<'k> Txn<'k> {
     #[inline]
     fn touch_part(&mut self, key: &Key<'_>, part: ChangedPart) {
         self.note_for_indexes(key, part);
+        self.note_recent_write(key);
         self.touched = true;
         self.recorder.note(self.db, key.bytes, true);
     }
