@@ -164,3 +164,14 @@ fn alerts_tell_of_an_old_backup_and_of_none() {
     let output = Command::new(promtool).args(["test", "rules", &file]).output().unwrap();
     assert!(output.status.success(), "{}", printed(&output));
 }
+
+#[test]
+fn a_backup_of_a_clock_that_was_ahead_does_not_pass_for_the_newest() {
+    let (folder, server) = (TestDir::empty(), TestServer::ours(&[]));
+    let series = TestSeries::in_folder(&folder.0);
+    series.run("backup --keep 2 --from", &server, &series.place).unwrap();
+    fs::rename(series.folder.join(&series.names()[0]), series.folder.join("backup-29990101T000000.000Z"))
+        .unwrap();
+    series.run("backup --keep 2 --from", &server, &series.place).unwrap();
+    assert!(series.run("restore --to", &server, &series.place).unwrap_err().contains("dated in the future"));
+}

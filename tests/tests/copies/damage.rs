@@ -193,3 +193,15 @@ fn the_only_copy_refuses_to_start_and_keeps_its_files() {
         edit(&node.dir.join("raft.redb"), |bytes| bytes[4096..].fill(7));
     }
 }
+
+#[test]
+fn replicas_that_have_lost_writes_do_not_replace_the_damaged_file_that_has_them() {
+    let (mut all, order) = deploy(3, SNAPSHOTS);
+    fill(&all, &order);
+    write(&all.nodes[order[0]], 1000..1100);
+    order[1..].iter().for_each(|node| all.nodes[*node].kill());
+    all.nodes[order[0]].stop();
+    edit(&all.nodes[order[0]].dir.join("dump.rdb"), |bytes| bytes[5000] ^= 1);
+    start_without(&mut all, usize::MAX);
+    assert_waits_for(&all.nodes[order[1]], &all.nodes[order[0]]);
+}

@@ -31,8 +31,12 @@ pub struct StoredCopy {
 /// The report of a member whose files cannot be loaded. It has no position until a full sync.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostCopy {
-    /// The last incarnation that has stopped cleanly, and a position beyond which it had no write.
-    pub stopped: Option<(Incarnation, ShardPosition)>,
+    /// The last incarnation whose acknowledged writes were all in the files.
+    pub incarnation: Option<Incarnation>,
+    /// A position that those writes are taken to reach.
+    pub at_least: ShardPosition,
+    /// A position beyond which it had no write, if it has stopped cleanly.
+    pub at_most: Option<ShardPosition>,
 }
 
 /// Upper bounds on the data of the replicas that are away. A primary sends such a replica nothing until it has removed the

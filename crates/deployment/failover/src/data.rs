@@ -56,6 +56,7 @@ impl DataPlaneEvents {
         let (done, drained) = (self.last_done(), self.drained.load(Acquire));
         let resync = self.resync.swap(0, Acquire).checked_sub(1).map(Epoch);
         let progress = self.commit.progress(&context.server.log);
+        context.server.recovery.note_committed(progress.committed);
         let position =
             context.ha.is_loaded.load(Acquire).then(|| replication.position(&context.server)).flatten();
         let (shard, writer) = (

@@ -46,7 +46,7 @@ pub(super) fn tell(event: &HaEvent, view: &View) {
         }
         HaEvent::PossibleLoss { from, .. } => tracing::error!(
             "All nodes with the newest data have restarted: going on from {from}, the best copy there is. Acknowledged \
-             writes after it that were on no disk are lost"
+             writes after it that were in no intact file are lost"
         ),
         HaEvent::Leading { epoch } => tracing::info!("This node is the primary of epoch {epoch}"),
         HaEvent::Following { primary, epoch } => {

@@ -162,7 +162,7 @@ missed! {
     rule_4_alone_it_holds_replies_too: HoldAlone in 1_970..2_000;
     rule_3_replies_leave_only_when_released: OnlyReleased in 570..620;
     rule_6_discard_under_a_new_incarnation: DiscardByEntry in 0..200;
-    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in 1_020..1_050;
+    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in 1_995..2_025;
     slots_that_change_hands_are_held: MoveHolds in 0..20;
     what_may_still_count_is_kept: OpenMoves in 0..100;
 }

@@ -11,6 +11,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::UNIX_EPOCH;
 
 const FILE: &str = "recovery.state";
@@ -45,12 +46,16 @@ struct RecoveryFacts {
     /// The end of the data before and after the record with which this process last began an epoch.
     epoch_record: (ShardPosition, ShardPosition),
     /// The second line.
-    stopped: Option<(Incarnation, ShardPosition)>,
+    stopped: Option<LostCopy>,
 }
 
 /// Keeps `recovery.state` true. A fact is removed from the disk before it stops being true.
 #[derive(Default)]
-pub struct RecoveryState(Mutex<RecoveryFacts>);
+pub struct RecoveryState {
+    facts: Mutex<RecoveryFacts>,
+    /// The commit offset of a primary, or 0. The control thread sets it, and must not wait for the disk.
+    committed: AtomicU64,
+}
 
 impl RecoveryState {
     /// Reads the file after the data were loaded up to `loaded`. Returns the facts that still hold, and true if the data are
@@ -64,7 +69,7 @@ impl RecoveryState {
         loaded: ShardPosition,
         is_new: bool,
     ) -> io::Result<(StoredCopy, bool)> {
-        let mut facts = self.0.lock();
+        let mut facts = self.facts.lock();
         let (identity, line) = read::<RecoveryLine>(&folder.join(FILE), 0).unwrap_or_default();
         let (written_as, required, seed, found) = line;
         facts.seed = if is_new { Some(loaded).filter(|loaded| loaded.epoch != Epoch(0)) } else { seed };
@@ -88,19 +93,28 @@ impl RecoveryState {
 
     /// Returns what is known about files that cannot be loaded. The file stays as it is until `begin_anew`.
     pub fn of_lost(folder: &Path) -> LostCopy {
-        LostCopy { stopped: read(&folder.join(FILE), 1).map(|(_, stopped)| stopped) }
+        let (_, (_, at_least, _, stored)) = read::<RecoveryLine>(&folder.join(FILE), 0).unwrap_or_default();
+        let incarnation = stored.complete.last().copied();
+        let stopped =
+            read::<LostCopy>(&folder.join(FILE), 1).filter(|(_, stopped)| stopped.incarnation == incarnation);
+        stopped.map_or(LostCopy { incarnation, at_least, at_most: None }, |(_, stopped)| stopped)
+    }
+
+    /// Notes the commit offset, if this node leads and has one.
+    pub fn note_committed(&self, offset: Option<u64>) {
+        self.committed.store(offset.unwrap_or(0), Relaxed);
     }
 
     /// Drops the facts about files that were lost, in place of `open`.
     pub fn begin_anew(&self, folder: PathBuf) {
-        let mut facts = self.0.lock();
+        let mut facts = self.facts.lock();
         facts.folder = Some(folder);
         facts.store_or_log();
     }
 
     /// Notes that there is no write between these two ends of the data.
     pub fn note_epoch_record(&self, before: ShardPosition, after: ShardPosition) {
-        self.0.lock().epoch_record = (before, after);
+        self.facts.lock().epoch_record = (before, after);
     }
 
     /// Removes the file of a former node, whose data a single server is about to change.
@@ -112,7 +126,7 @@ impl RecoveryState {
     /// Notes an incarnation that has acknowledged nothing yet. It counts as complete if each write is synced first.
     pub fn begin_incarnation(&self, shared: &Storage, incarnation: Incarnation) {
         let values = shared.values();
-        let mut facts = self.0.lock();
+        let mut facts = self.facts.lock();
         facts.own.push(incarnation);
         if values.appendonly
             && values.appendfsync == "always"
@@ -126,7 +140,7 @@ impl RecoveryState {
 
     /// Notes that the append-only file is synced up to this offset of the log. That is a lower bound, so it needs no sync.
     pub(crate) fn note_synced(&self, offset: u64) {
-        let mut facts = self.0.lock();
+        let mut facts = self.facts.lock();
         if offset > facts.required.offset && facts.promises() {
             facts.required.offset = offset;
             // An error leaves the former line, or one with a wrong checksum.
@@ -137,7 +151,7 @@ impl RecoveryState {
     /// Notes that the data and their files were replaced, while no other node relied on them.
     pub fn note_replaced(&self, shared: &Storage) {
         let end = shared.data_end();
-        let mut facts = self.0.lock();
+        let mut facts = self.facts.lock();
         facts.required = end;
         if !facts.stored.complete.is_empty() {
             facts.store_or_log();
@@ -149,7 +163,7 @@ impl RecoveryState {
     /// # Errors
     /// When the disk may still have the promise.
     pub fn revoke(&self) -> io::Result<()> {
-        let mut facts = self.0.lock();
+        let mut facts = self.facts.lock();
         facts.is_revoked = true;
         if !facts.promises() {
             return Ok(());
@@ -160,7 +174,7 @@ impl RecoveryState {
 
     /// Drops the facts of earlier processes, because the files have turned out to be an older copy or another deployment's.
     pub fn forget_earlier(&self) {
-        let facts = &mut *self.0.lock();
+        let facts = &mut *self.facts.lock();
         facts.stored.complete.retain(|incarnation| facts.own.contains(incarnation));
         facts.stored.absent = AbsentBounds::default();
         facts.store_or_log();
@@ -169,7 +183,7 @@ impl RecoveryState {
     /// Changes the bounds of absent replicas.
     pub fn update_absent(&self, shared: &Storage, update: impl FnOnce(&AbsentBounds) -> AbsentBounds) {
         let is_persistent = shared.is_persistent();
-        let mut facts = self.0.lock();
+        let mut facts = self.facts.lock();
         let absent = update(&facts.stored.absent);
         if absent != facts.stored.absent && (is_persistent || facts.file.is_some()) {
             facts.stored.absent = absent;
@@ -179,11 +193,17 @@ impl RecoveryState {
 
     /// Notes that this process has stopped, and has acknowledged nothing beyond `end`.
     fn close(&self, end: ShardPosition) {
-        let facts = &mut *self.0.lock();
+        let facts = &mut *self.facts.lock();
         facts.required = end;
         facts.stored.complete.extend(&facts.own);
         let (before, after) = facts.epoch_record;
-        facts.stopped = facts.own.last().map(|last| (*last, if end == after { before } else { end }));
+        let written = if end == after { before } else { end };
+        let at_least = match self.committed.load(Relaxed) {
+            0 => written,
+            offset => written.min(ShardPosition { offset, ..end }),
+        };
+        facts.stopped =
+            Some(LostCopy { incarnation: facts.own.last().copied(), at_least, at_most: Some(written) });
         facts.store_or_log();
         facts.folder = None;
     }

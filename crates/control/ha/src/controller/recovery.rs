@@ -98,8 +98,8 @@ impl Controller {
         self.replicas(&self.topology, shard).filter(is_awaited).map(|process| process.node).collect()
     }
 
-    /// True if the present copies were sent every write that a member with damaged files has acknowledged. If not, its files may still be
-    /// repaired by hand.
+    /// True if the present copies were sent every write that a member with damaged files has acknowledged, and are not known to
+    /// have lost any. If not, its files may still be repaired by hand.
     fn can_replace(&self, now: Time, (node, lost): (NodeId, LostCopy), shard: &Shard) -> bool {
         let has_data =
             |copy: &FailoverCandidate| copy.position.is_some_and(|position| position.epoch > Epoch(0));
@@ -107,12 +107,13 @@ impl Controller {
         let Some(listed) = shard.in_sync.get(&node) else { return !copies.is_empty() };
         // Rule 7: no write was acknowledged by one node alone.
         let is_shared = self.topology.min_replicas(shard) > 0 && copies.len() + 1 == shard.replicas.len();
-        copies.iter().any(|copy| {
-            let has_all = lost
-                .stopped
-                .is_some_and(|(incarnation, end)| incarnation == *listed && copy.position >= Some(end));
-            is_shared || has_all || shard.in_sync.contains_key(&copy.process.node)
-        })
+        let lost = if lost.incarnation == Some(*listed) { lost } else { LostCopy::default() };
+        copies.iter().any(|copy| copy.position >= Some(lost.at_least))
+            && copies.iter().any(|copy| {
+                is_shared
+                    || shard.in_sync.contains_key(&copy.process.node)
+                    || (lost.at_most.is_some() && copy.position >= lost.at_most)
+            })
     }
 
     pub(crate) fn has_lost_copy(&self, node: NodeId) -> bool {

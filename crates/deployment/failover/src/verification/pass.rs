@@ -160,7 +160,14 @@ impl<'c> VerifyPass<'c> {
 
     fn describe(&self, keys: u64, repair: Option<&CopyRepair>) -> String {
         let named = Vec::from_iter(self.found.slots().iter().take(NAMED_MAX).map(u16::to_string)).join(" ");
+        let all = self.context.ha.view().shard().map_or(0, |shard| shard.replicas.len());
         let slots = match self.found.slots().len() {
+            0 if self.copies.len() < all => {
+                return format!(
+                    "incomplete: {keys} keys are equal in the {} of {all} copies that are in sync",
+                    self.copies.len()
+                );
+            }
             0 => return format!("ok: {keys} keys are equal in {} copies", self.copies.len()),
             1 => format!("slot {named}"),
             count => format!("{count} slots, beginning with {named}"),
