@@ -40,7 +40,7 @@ impl RecentWrites {
         self.writes.iter_mut().rev().take_while(|(_, at)| *at == UNLOGGED).for_each(|(_, at)| *at = offset);
         (self.floor, self.newest) = (self.floor.min(offset), offset);
         let len = self.writes.len();
-        if len >= 16 && is_released(self.writes[len / 2].1) {
+        if len % 4 == 3 && is_released(self.writes[len / 2].1) {
             self.forget(len / 2 + 1);
         }
     }

@@ -60,7 +60,7 @@ impl Txn<'_> {
 
     #[inline]
     pub(crate) fn note_recent_write(&mut self, key: &Key<'_>) {
-        if self.effects.is_enabled() {
+        if self.space.tracks_writes() && self.effects.is_enabled() {
             self.database(key.slot);
             // SAFETY: as in `unwatch`.
             unsafe { self.space.side(self.space.partition_of(key.slot)) }.writes.note(key.hash);
@@ -74,11 +74,12 @@ impl Txn<'_> {
         }
     }
 
-    /// Returns the log offset of the last write of a key in any database, or a later one; `None` if its partition is not held.
+    /// Returns the log offset of the last write of a key in any database, or a later one; `None` if that is not known.
     pub fn key_log_offset(&self, key: &Key<'_>) -> Option<u64> {
         let partition = self.space.partition_of(key.slot);
         // SAFETY: the partition is held.
-        self.holds(partition).then(|| unsafe { self.space.side(partition) }.writes.offset_of(key.hash))
+        (self.space.tracks_writes() && self.holds(partition))
+            .then(|| unsafe { self.space.side(partition) }.writes.offset_of(key.hash))
     }
 
     /// Returns the highest log offset of a write in the held partitions, or in those that a scan has already passed through.

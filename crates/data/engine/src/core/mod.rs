@@ -165,7 +165,7 @@ impl Core {
         let databases = values.databases;
         let slots = values.ha.cluster.enabled.then(OwnedSlots::default);
         let bin = LazyFreeQueue::new(garbage);
-        let keyspace = Keyspace::new(databases, PARTITIONS, rng.u64(..));
+        let keyspace = Keyspace::new(databases, PARTITIONS, rng.u64(..)).tracking_writes(values.ha.enabled);
         if gate.is_some() {
             keyspace.let_grow();
         }

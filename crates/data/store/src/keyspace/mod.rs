@@ -192,6 +192,7 @@ impl Lookahead<'_> {
 /// All data of a server: the databases, with their partition locks, search indexes and snapshot state. Shared by every
 /// worker; reached through `Txn`.
 pub struct Keyspace {
+    tracks_writes: bool,
     partitions: Box<[Partition]>,
     /// Right shift that takes a slot to its partition.
     shift: u32,
@@ -241,6 +242,7 @@ impl Keyspace {
             count: AtomicUsize::new(databases),
             grows: AtomicBool::new(false),
             hasher: KeyHasher::new(seed),
+            tracks_writes: false,
             events: AtomicU32::new(0),
             cuts: CutState::default(),
             hidden: SlotSet::default(),
@@ -361,6 +363,18 @@ impl Keyspace {
     #[inline(always)]
     pub fn key<'a>(&self, bytes: &'a [u8]) -> Key<'a> {
         self.hasher.key(bytes)
+    }
+
+    /// Sets whether each key's last write has a log offset of its own. That pays where replies wait for other nodes.
+    #[must_use]
+    pub fn tracking_writes(mut self, on: bool) -> Keyspace {
+        self.tracks_writes = on;
+        self
+    }
+
+    #[inline]
+    pub(crate) fn tracks_writes(&self) -> bool {
+        self.tracks_writes
     }
 
     /// Partition of a slot.

@@ -1,6 +1,6 @@
 //! Keys that are never evicted.
 
-use super::Txn;
+use super::{ChangedPart, Txn};
 use crate::key::Key;
 
 impl Txn<'_> {
@@ -15,7 +15,7 @@ impl Txn<'_> {
         let entry = self.find(key).map(|location| location.entry()).filter(|entry| entry.is_blessed() != on);
         if let Some(entry) = entry {
             self.preserve(entry);
-            self.note_recent_write(key);
+            self.touch_part(key, ChangedPart::Expiry);
             entry.set_blessed(on);
         }
         entry.is_some()
