@@ -56,6 +56,8 @@ fn every_read_of_a_key_waits_for_its_write() {
         reads
             .extend(calls.filter(|line| !client.line(&format!("COMMAND GETKEYS {line}")).is_error()).take(1));
     }
+    // Its argument is a cursor.
+    reads.retain(|line| !line.starts_with("clusterscan"));
     assert!(reads.len() > 130, "{reads:?}");
     assert_held(&all, "SET 1 v", &reads, true);
 }

@@ -128,6 +128,10 @@ fn the_commands_behind_a_damaged_length_are_set_aside() {
         let at = find(bytes, "$100000").unwrap();
         bytes[at + 1] = b'9';
     });
+    assert_refuses(&mut server, "a length is damaged");
+    // Without checksums it looks like a torn end.
+    edit(&aof_file(&server, ".incr.aof"), |bytes| drop(bytes.drain(.."#redoubt-checksums:1\r\n".len())));
+    server.kill();
     server.start();
     assert_eq!(keys(&server), 100);
     assert_set_aside(&mut server, "appendonlydir", "value 999");

@@ -123,11 +123,8 @@ fn unreachable(view: &View) -> String {
         || view.topology.members.keys().filter(|node| !is_large || view.standing.voters.contains(node));
     match watched().filter(|node| view.is_down(**node, now)).count() {
         0 => "too few of the other nodes answer in time".into(),
-        count => format!(
-            "{count} of {} {} unreachable",
-            watched().count(),
-            if is_large { "voters" } else { "nodes" }
-        ),
+        count if is_large => format!("{count} of {} voters unreachable", watched().count()),
+        count => format!("{count} of {} nodes unreachable", watched().count()),
     }
 }
 

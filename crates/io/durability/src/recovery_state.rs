@@ -94,7 +94,7 @@ impl RecoveryState {
     /// Returns what is known about files that cannot be loaded. The file stays as it is until `begin_anew`.
     pub fn of_lost(folder: &Path) -> LostCopy {
         let (_, (_, at_least, _, stored)) = read::<RecoveryLine>(&folder.join(FILE), 0).unwrap_or_default();
-        let incarnation = stored.complete.last().copied();
+        let incarnation @ Some(_) = stored.complete.last().copied() else { return LostCopy::default() };
         let stopped =
             read::<LostCopy>(&folder.join(FILE), 1).filter(|(_, stopped)| stopped.incarnation == incarnation);
         stopped.map_or(LostCopy { incarnation, at_least, at_most: None }, |(_, stopped)| stopped)
@@ -229,10 +229,9 @@ impl RecoveryFacts {
 
     fn write(&self) -> io::Result<&File> {
         let (file, identity) = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
-        let mut text = line_of(&(identity, self.required, self.seed, &self.stored))?;
-        if let Some(stopped) = &self.stopped {
-            text += &line_of(stopped)?;
-        }
+        let first = line_of(&(identity, self.required, self.seed, &self.stored))?;
+        // An empty line overwrites that of an earlier stop.
+        let text = first + &self.stopped.as_ref().map_or(Ok("\n".into()), line_of)?;
         file.write_all_at(text.as_bytes(), 0).map(|()| file)
     }
 

@@ -156,7 +156,8 @@ fn a_torn_file_says_how_much_of_it_is_left() {
     write(&primary, 30);
     primary.await_ack(&follower, 1);
     let (position, disk) = (follower.position().expect("it is whole"), follower.stop());
-    let size = last_size(&disk);
+    // Without the last checksum line.
+    let size = last_size(&disk) - "#crc:1fff:ffffffff\r\n".len() as u64;
     for (number, cut) in [1, 5, 30, 47, 80, 200, 1000].into_iter().enumerate() {
         let torn = disk.after_kill();
         truncate(&torn, size - cut);

@@ -104,16 +104,14 @@ impl Controller {
         let has_data =
             |copy: &FailoverCandidate| copy.position.is_some_and(|position| position.epoch > Epoch(0));
         let copies = Vec::from_iter(self.present(now, shard).filter(has_data));
-        let Some(listed) = shard.in_sync.get(&node) else { return !copies.is_empty() };
+        let (most, listed) = (copies.iter().filter_map(|copy| copy.position).max(), shard.in_sync.get(&node));
         // Rule 7: no write was acknowledged by one node alone.
         let is_shared = self.topology.min_replicas(shard) > 0 && copies.len() + 1 == shard.replicas.len();
-        let lost = if lost.incarnation == Some(*listed) { lost } else { LostCopy::default() };
-        copies.iter().any(|copy| copy.position >= Some(lost.at_least))
-            && copies.iter().any(|copy| {
-                is_shared
-                    || shard.in_sync.contains_key(&copy.process.node)
-                    || (lost.at_most.is_some() && copy.position >= lost.at_most)
-            })
+        let was_sent_all = listed.is_none()
+            || is_shared
+            || copies.iter().any(|copy| shard.in_sync.contains_key(&copy.process.node))
+            || (lost.incarnation == listed.copied() && lost.at_most.is_some() && most >= lost.at_most);
+        was_sent_all && most >= Some(lost.at_least)
     }
 
     pub(crate) fn has_lost_copy(&self, node: NodeId) -> bool {

@@ -11,8 +11,10 @@ use redoubt_replicator::compare::{self, DataSample, SampleOutcome, SampleWalk};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// The pause after each sample in the background. A sample takes less than a hundredth of it, with its messages.
-const PAUSE: Duration = Duration::from_millis(125);
+/// In the background so many samples are followed by so many pauses, which take over a hundred times as long. Waking an idle shard
+/// costs more than one sample.
+const BURST: (usize, usize) = (16, 14);
+const PAUSE: Duration = Duration::from_millis(250);
 /// Longest wait for one sample.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Most slots that a report names.
@@ -52,7 +54,7 @@ impl<'c> VerifyPass<'c> {
         is_requested: bool,
         yields: impl Fn() -> bool,
     ) -> Result<(VerifyReport, Option<CopyRepair>), String> {
-        let (server, mut walk) = (&self.context.server, SampleWalk::default());
+        let (server, mut walk, mut samples) = (&self.context.server, SampleWalk::default(), 0);
         while !walk.is_over() {
             let sample = self.retry(|| Ok(compare::next_sample(server, &mut walk, is_requested)))?;
             if yields() {
@@ -61,9 +63,11 @@ impl<'c> VerifyPass<'c> {
             if !sample.slots().is_empty() {
                 let digests = self.retry(|| self.digests(&sample))?;
                 self.count(sample.slots(), &digests);
+                samples += 1;
                 // A repair waits for the end of the pass.
-                if !is_requested && self.found.slots().is_empty() {
-                    sleep(PAUSE);
+                if !is_requested && self.found.slots().is_empty() && samples % BURST.0 == 0 && !walk.is_over()
+                {
+                    (0..BURST.1).take_while(|_| !yields() && self.check().is_ok()).for_each(|_| sleep(PAUSE));
                 }
             }
         }
