@@ -205,3 +205,14 @@ fn replicas_that_have_lost_writes_do_not_replace_the_damaged_file_that_has_them(
     start_without(&mut all, usize::MAX);
     assert_waits_for(&all.nodes[order[1]], &all.nodes[order[0]]);
 }
+
+#[test]
+fn a_shortened_copy_does_not_replace_a_damaged_one_that_has_synced_more() {
+    let (mut all, order) = deploy(2, ALWAYS);
+    fill(&all, &order);
+    kill_all(&mut all);
+    change_value(&all.nodes[order[0]]);
+    edit(&aof_file(&all.nodes[order[1]], ".incr.aof"), |bytes| bytes.truncate(9000));
+    start_without(&mut all, usize::MAX);
+    assert_waits_for(&all.nodes[order[1]], &all.nodes[order[0]]);
+}

@@ -111,7 +111,11 @@ impl Controller {
             || is_shared
             || copies.iter().any(|copy| shard.in_sync.contains_key(&copy.process.node))
             || (lost.incarnation == listed.copied() && lost.at_most.is_some() && most >= lost.at_most);
-        was_sent_all && most >= Some(lost.at_least)
+        // Between two stops a node keeps only the offset of that position current.
+        was_sent_all
+            && most.is_some_and(|most| {
+                most >= lost.at_least && (lost.at_most.is_some() || most.offset >= lost.at_least.offset)
+            })
     }
 
     pub(crate) fn has_lost_copy(&self, node: NodeId) -> bool {
