@@ -43,6 +43,9 @@ struct PaceSample {
     since_ms: u64,
     /// Bytes of the stream that it takes between two looks.
     speed: u64,
+    /// The end of the log when it began to catch up, and half of what it has taken since. A member that returns may lack more than the
+    /// limit, and writes then go on up to here.
+    earned: u64,
 }
 
 /// Measures the speed of replicas and limits how far writes may run ahead of them.
@@ -61,8 +64,8 @@ impl WritePacer {
         let before = std::mem::take(&mut self.seen);
         let look = |follower: &PacedReplica| {
             let seen = match before.get(&follower.id) {
-                Some(known) => known.go_on(*follower, now_ms),
-                None => PaceSample { follower: *follower, since_ms: now_ms, speed: limit / 64 },
+                Some(known) => known.go_on(*follower, now_ms, end),
+                None => PaceSample { follower: *follower, since_ms: now_ms, speed: limit / 64, earned: end },
             };
             self.seen.insert(follower.id, seen);
             seen.ceiling(now_ms, end, limit)
@@ -77,14 +80,17 @@ impl WritePacer {
 }
 
 impl PaceSample {
-    fn go_on(self, follower: PacedReplica, now_ms: u64) -> PaceSample {
+    fn go_on(self, follower: PacedReplica, now_ms: u64, end: u64) -> PaceSample {
         let moved = follower.place.saturating_sub(self.follower.place);
-        let speed =
-            if follower.stage == CatchUpStage::CatchesUp { (self.speed * 7 + moved) / 8 } else { self.speed };
+        let (speed, earned) = match follower.stage {
+            CatchUpStage::CatchesUp => ((self.speed * 7 + moved) / 8, self.earned + moved / 2),
+            _ => (self.speed, end),
+        };
         PaceSample {
             follower,
             since_ms: if follower == self.follower { self.since_ms } else { now_ms },
             speed,
+            earned,
         }
     }
 
@@ -101,9 +107,7 @@ impl PaceSample {
         match stage {
             CatchUpStage::Copies(done, all) => Some(place + limit / 8 + share(limit / 8 * 5, done, all)),
             CatchUpStage::CatchesUp if end.saturating_sub(place) <= NOTHING_BYTES.max(self.speed / 2) => None,
-            // A member that returns may lack more than the limit.
-            CatchUpStage::CatchesUp if end > most => Some(end + self.speed / 2),
-            CatchUpStage::CatchesUp => Some(most.min(end + self.speed / 2)),
+            CatchUpStage::CatchesUp => Some(most.max(self.earned).min(end + self.speed / 2)),
             // The less room is left, the slower it is used, so that writes never stop.
             CatchUpStage::Loads => {
                 let room = most.saturating_sub(end);
@@ -161,6 +165,21 @@ mod tests {
                 }
             }
         }
+    }
+
+    /// A write that begins below the ceiling is taken whole.
+    #[test]
+    fn a_member_beyond_the_limit_catches_up_although_values_are_large() {
+        let (mut pace, mut end, mut place) = (WritePacer::default(), 2 * LIMIT, 0);
+        for look in 0..500 {
+            let replica = PacedReplica { id: 1, place, sent: look, stage: CatchUpStage::CatchesUp };
+            if pace.ceiling(look * 50, end, LIMIT, &[replica]).is_none_or(|ceiling| end <= ceiling) {
+                end += 32 << 20;
+            }
+            place += 1 << 20;
+            assert!(end >= 2 * LIMIT + place / 2, "writes go on");
+        }
+        assert!(end - place <= LIMIT + (32 << 20), "{} bytes are lacking", end - place);
     }
 
     #[test]
