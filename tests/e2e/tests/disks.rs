@@ -84,6 +84,37 @@ fn a_replicas_disk_is_full_everysec() {
     });
 }
 
+/// The replica with the full disk is ahead, so it leads. It feeds the other although it refuses PING, and hands over.
+#[test]
+fn a_replica_with_a_full_disk_has_the_most_data() {
+    under_load(
+        &appends("everysec").cuttable().with("ha-replica-timeout", "5000"),
+        &LoadOptions::default(),
+        |deployment, load| {
+            let primary = deployment.primary().expect("a primary");
+            let (full, other) = ((primary + 1) % 3, (primary + 2) % 3);
+            let noticed =
+                |all: &E2eDeployment| all.nodes[full].log().contains("Error writing to the AOF file");
+            deployment.fill(full, noticed).expect("it is noticed");
+            deployment
+                .network
+                .cut_wire(primary, other, redoubt_e2e::network::PortGroup::Clients)
+                .expect("it is cut");
+            let mut client = deployment.nodes[primary].client();
+            client.send(&["SET", "ahead", "1"]).expect("it is sent");
+            let mut reader = deployment.nodes[full].client();
+            reader.run("READONLY");
+            redoubt_tests::wait::until("one replica has the write", || !reader.run("GET ahead").is_nil());
+            deployment.nodes[primary].kill();
+            let leads = |all: &E2eDeployment| (all.primary() == Some(other)).then_some(());
+            deployment.until("the one with space leads", PATIENCE, leads).expect("it leads");
+            load.wait_acked(200, PATIENCE).expect("writes go on");
+            deployment.disks[full].clear().expect("space again");
+            deployment.network.heal().expect("it is healed");
+        },
+    );
+}
+
 /// Unwritten data gathers in the replica's memory up to a limit; then the primary's stream waits. The replica leaves
 /// the in-sync set and catches up once it has space.
 #[test]

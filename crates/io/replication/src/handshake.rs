@@ -227,10 +227,8 @@ impl Handshake {
     /// Handles the reply to PING. Errors fail the handshake unless they ask for a password, which is sent next.
     fn pong(&mut self, line: &[u8], out: &mut Vec<u8>) -> Result<(), SyncError> {
         let asks = [&b"-NOAUTH"[..], b"-NOPERM", b"-ERR operation not permitted"];
-        // There is room for a node still, and it has a stream for nodes while it copies from a server outside of the deployment.
-        let is_for_others = line == b"-ERR max number of clients reached" || line.starts_with(b"-LOADING");
-        let passes = self.identity.member.is_some() && is_for_others;
-        if !passes && !asks.iter().any(|start| line.starts_with(start)) {
+        // A primary feeds its members in states in which it refuses PING, such as a full disk. PSYNC says if it cannot.
+        if self.identity.member.is_none() && !asks.iter().any(|start| line.starts_with(start)) {
             self.check(line)?;
         }
         let identity = &self.identity;
