@@ -118,6 +118,14 @@ impl TestNode {
         assert!(self.has_ended(), "{} is running already", self.address());
         let log = File::options().create(true).append(true).open(&self.log_file).expect("a log");
         command.args(&self.arguments).envs(self.environment.iter().cloned()).stdin(Stdio::null());
+        let setting =
+            |name: &str| self.arguments.windows(2).rfind(|pair| pair[0] == name).map(|pair| &pair[1]);
+        // Beside other tests any replica is slow now and then. A test that wants it removed then sets this to 0, the default.
+        if setting("--ha-peers").is_some() && setting("--ha-replica-timeout").is_none() {
+            let node_timeout: u64 =
+                setting("--ha-node-timeout").and_then(|ms| ms.parse().ok()).unwrap_or(500);
+            command.args(["--ha-replica-timeout", &(2 * node_timeout).min(600_000).to_string()]);
+        }
         command.stdout(log.try_clone().expect("a second handle of the log")).stderr(log);
         let child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
         self.child = Some(ChildGuard(child));
@@ -137,6 +145,17 @@ impl TestNode {
     pub fn stop(&mut self) {
         self.signal("TERM");
         assert_eq!(self.wait_exit(PATIENCE).ok(), Some(Some(0)), "{}", self.log_tail(20));
+    }
+
+    /// Stops the process for `off` and lets it run for `on`, as a CPU quota does, until `time` has passed.
+    pub fn throttle(&self, off: Duration, on: Duration, time: Duration) {
+        let began = std::time::Instant::now();
+        while began.elapsed() < time {
+            for (signal, length) in [("STOP", off), ("CONT", on)] {
+                self.signal(signal);
+                std::thread::sleep(length);
+            }
+        }
     }
 
     /// Sends the process a [`signal`].

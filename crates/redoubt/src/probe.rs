@@ -118,7 +118,10 @@ pub(crate) fn run(probe: &ProbeOptions) -> Result<String, String> {
         Err("loading the data".into())
     } else if is("ha_enabled", "1") && is("ha_majority", "0") {
         Err("a majority of the deployment's nodes cannot be reached".into())
-    } else if is("ha_enabled", "1") && own.is_none_or(|(_, value)| !value.contains(",in_sync=1,")) {
+    } else if is("ha_enabled", "1")
+        && !is("ha_ready", "1")
+        && own.is_none_or(|(_, value)| !value.contains(",in_sync=1,"))
+    {
         Err("not in sync with the primary".into())
     } else if is("ha_ready", "0") {
         Err("not able to serve yet".into())

@@ -230,6 +230,10 @@ fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<bool, ()> {
     if !is_drained {
         tracing::warn!("A command or script is still running. Nothing of it is saved or replicated");
     }
+    if is_drained && shared.ha.is_some() {
+        // The last save is to have what this replica has acknowledged during a long read.
+        shared.replication.await_applied();
+    }
     // A replica that waits for a snapshot would wait for that call too.
     await_replicas(
         shared,

@@ -93,6 +93,12 @@ impl E2eOptions {
         self
     }
 
+    /// Leaves `ha-replica-timeout` at its default, with which slow replicas leave the in-sync set quickly.
+    #[must_use]
+    pub fn sparing_slow_replicas(self) -> E2eOptions {
+        self.with("ha-replica-timeout", "0")
+    }
+
     /// In words: how many nodes, and what is special to them.
     pub fn describe(&self) -> String {
         let settings = self.settings.iter().map(|(name, value)| format!(", {name} {value}"));

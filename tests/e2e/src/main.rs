@@ -17,12 +17,15 @@ enum E2eCommand {
     Failover(FailoverBenchOptions),
     /// Measures failovers on slow disks and over long links. Needs root
     Machines(FailoverBenchOptions),
+    /// Measures the waits of clients while one replica is slow, beside Valkey. Needs root
+    SlowReplica(FailoverBenchOptions),
 }
 
 fn main() -> ExitCode {
     let outcome = match E2eCommand::parse() {
         E2eCommand::Torture(options) => torture::run(&options),
         E2eCommand::Failover(options) => failover::run(&options),
+        E2eCommand::SlowReplica(options) => failover::slow_replica::run(&options),
         E2eCommand::Machines(options) => failover::machines::run(&options),
     };
     outcome.inspect_err(|error| eprintln!("{error:#}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)

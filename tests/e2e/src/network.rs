@@ -134,7 +134,14 @@ impl E2eNetwork {
     /// Sets the round trip between the nodes, where links can be delayed. That of the clients stays short.
     pub fn delay(&self, round_trip_ms: u64) {
         if let E2eNetwork::Namespaces(Namespaces { round_trip: Some(micros), .. }) = self {
-            micros.store(round_trip_ms * 1000, Relaxed);
+            micros.iter().for_each(|micros| micros.store(round_trip_ms * 1000, Relaxed));
+        }
+    }
+
+    /// Sets the round trip between one node and the others, whose links are not delayed.
+    pub fn move_away(&self, node: usize, round_trip_ms: u64) {
+        if let E2eNetwork::Namespaces(Namespaces { round_trip: Some(micros), .. }) = self {
+            micros[node].store(2 * round_trip_ms * 1000, Relaxed);
         }
     }
 
@@ -158,8 +165,8 @@ pub struct Namespaces {
     name: String,
     net: (u8, u8),
     nodes: usize,
-    /// Microseconds, if links can be delayed.
-    round_trip: Option<Arc<AtomicU64>>,
+    /// Microseconds for each node, if links can be delayed.
+    round_trip: Option<Vec<Arc<AtomicU64>>>,
 }
 
 impl Namespaces {
@@ -168,7 +175,12 @@ impl Namespaces {
         let number = NEXT.fetch_add(1, Relaxed) % 100;
         let name = format!("rd{}x{number}", std::process::id() % 100_000);
         let net = (fastrand::u8(100..250), fastrand::u8(..));
-        let spaces = Namespaces { name, net, nodes, round_trip: delays.then(Arc::default) };
+        let spaces = Namespaces {
+            name,
+            net,
+            nodes,
+            round_trip: delays.then(|| (0..nodes).map(|_| Arc::default()).collect()),
+        };
         spaces.build()?;
         Ok(spaces)
     }
@@ -190,7 +202,7 @@ impl Namespaces {
                 None => format!("link add {port} type veth peer name eth0 address {address} netns {space}\n"),
                 Some(round_trip) => {
                     let inner = format!("{bridge}t{node}");
-                    crate::delay::join(&inner, &port, Arc::clone(round_trip), CLIENTS_HARDWARE)?;
+                    crate::delay::join(&inner, &port, Arc::clone(&round_trip[node]), CLIENTS_HARDWARE)?;
                     format!("link set {inner} netns {space} name eth0 address {address}\n")
                 }
             };

@@ -80,3 +80,18 @@ fn reads_wait_for_keys_that_are_removed_in_any_way() {
         assert_held(&all, change, &["HLEN 1".into()], spares);
     }
 }
+
+#[test]
+fn a_read_waits_for_the_eviction_of_its_key() {
+    let (all, order) = deploy(3, &[("ha-replica-timeout", "600000"), ("maxmemory-policy", "allkeys-random")]);
+    let node = &all.nodes[order[0]];
+    node.client().run("SET 1 v");
+    let frozen = &all.nodes[*order[1..].iter().find(|node| Some(**node) != all.leader()).unwrap()];
+    frozen.signal("STOP");
+    let _clients = [send(node, "CONFIG SET maxmemory 1"), send(node, "PING")];
+    until("the key is evicted", || node.field("stats", "evicted_keys") == "1");
+    let mut reader = send(node, "GET 1");
+    assert!(!reader.has_data(Duration::from_millis(50)).unwrap());
+    frozen.signal("CONT");
+    assert!(reader.read().unwrap().is_nil());
+}

@@ -5,11 +5,13 @@ mod damage;
 mod former_singles;
 mod full_sync;
 mod held_reads;
+mod long_reads;
 mod ordinary_starts;
 mod power_cut;
 mod recovery;
 mod returns;
 mod rewind;
+mod slow_replicas;
 mod standby;
 mod start;
 

@@ -6,7 +6,7 @@
 
 use crate::ids::{Epoch, Incarnation, NodeId, Process};
 use crate::rules::{SafetyRule, SafetyRules};
-use crate::time::Time;
+use crate::time::{Time, TimeSpan};
 use std::collections::BTreeMap;
 
 /// The conditions under which a primary's commit offset advances. The default is that of a node that does not lead.
@@ -20,6 +20,10 @@ pub struct CommitRule {
     pub required: Option<Vec<Process>>,
     /// The end of the lease. No reply is released after it.
     pub lease_until: Time,
+    /// The limit for [`HoldupWatch`](crate::holdups::HoldupWatch), if slow replicas are removed.
+    pub holdup: Option<TimeSpan>,
+    /// The slow replicas that follow closely outside of the set, and are not about to return.
+    pub spared: Vec<Process>,
 }
 
 /// The acknowledgements and the commit offset of one epoch.
@@ -101,6 +105,12 @@ impl CommitTracker {
         self.rule.required.as_ref().is_some_and(|required| required.contains(&process))
     }
 
+    /// True if this process is slow, and not about to join the set.
+    #[must_use]
+    pub fn spares(&self, process: Process) -> bool {
+        self.rule.spared.contains(&process)
+    }
+
     /// True if no acknowledgement advances the commit offset, so that `advance` must be called after every write.
     #[must_use]
     pub fn is_alone(&self) -> bool {
@@ -126,7 +136,13 @@ mod tests {
 
     fn rule(epoch: u64, nodes: &[u64]) -> CommitRule {
         let required = Some(nodes.iter().map(|node| process(*node, 1)).collect());
-        CommitRule { epoch: Some(Epoch(epoch)), number: 1, required, lease_until: Time(10) }
+        CommitRule {
+            epoch: Some(Epoch(epoch)),
+            number: 1,
+            required,
+            lease_until: Time(10),
+            ..CommitRule::default()
+        }
     }
 
     fn tracker(nodes: &[u64]) -> CommitTracker {

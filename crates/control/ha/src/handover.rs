@@ -36,6 +36,14 @@ impl HandoverState {
         }
     }
 
+    /// Returns the successor, if it is named.
+    pub(crate) fn successor(&self) -> Option<NodeId> {
+        match self {
+            HandoverState::Draining { to, .. } => *to,
+            HandoverState::Surrendered { surrender, .. } => Some(surrender.to.node),
+        }
+    }
+
     /// True if writes were held too long. The primary then resumes under a newly requested lease.
     #[must_use]
     pub fn is_overdue(&self, now: Time, timing: &Timing) -> bool {

@@ -41,6 +41,7 @@ pub mod event;
 mod fact;
 pub mod group;
 pub mod handover;
+pub mod holdups;
 pub mod ids;
 mod invariants;
 pub mod lease;

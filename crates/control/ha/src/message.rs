@@ -36,11 +36,13 @@ pub struct Heartbeat {
     pub unix_ms: Option<i64>,
     /// Set while the sender has no copy because its files are damaged.
     pub lost: Option<LostCopy>,
+    /// From a primary: its slow replicas. Those in the in-sync set are to leave it, and the others could return at once.
+    pub slow: Vec<Process>,
 }
 
 record!(Heartbeat {
     required: 1 from, 2 seq, 3 sent, 4 announcement, 5 position, 6 stalled_for, 7 writable, 8 leading;
-    optional: 9 max_format, 10 unix_ms, 11 lost
+    optional: 9 max_format, 10 unix_ms, 11 lost, 12 slow
 });
 
 /// The part of a heartbeat that only a primary sends: its shard and epoch, replicas that have caught up or lag, and its
@@ -128,6 +130,8 @@ pub enum ControlMessage {
     Force(Epoch),
     /// To all members of a cluster that is too large for all to hear each other: send this node your heartbeats for a while.
     RollCall,
+    /// To a primary: take the slow replicas back into the in-sync set, because the sender is about to stop.
+    Recall,
 }
 
 impl ControlMessage {

@@ -116,6 +116,8 @@ pub struct Timing {
     pub replace: TimeSpan,
     /// `ha-replica-timeout`: a member of the in-sync set that lags this long is removed; 2T.
     pub replica_timeout: TimeSpan,
+    /// A member that is this far behind another replica is removed, if it can be spared: 7T/100. None if `ha-replica-timeout` is set.
+    pub holdup: Option<TimeSpan>,
     /// `ha-stall-timeout`: data threads without progress this long are hung; 20T, well above the longest sensible script.
     pub stall_timeout: TimeSpan,
     /// `ha-forget-timeout`: a member silent this long is forgotten; none: never.
@@ -138,6 +140,7 @@ impl Timing {
             handover: tenths(40),
             replace: tenths(200),
             replica_timeout: tenths(20),
+            holdup: Some(node_timeout.part(7, 100)),
             stall_timeout: tenths(200),
             forget_timeout: None,
         }

@@ -2,6 +2,7 @@
 
 use redoubt_locks::{Condvar, Mutex, MutexGuard};
 use redoubt_store::{CallKind, CallQueue, PartitionSet};
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -20,6 +21,8 @@ struct PoolState {
     queue: CallQueue<PoolJob>,
     threads: usize,
     is_closed: bool,
+    /// By call, the flags that end the reads which have begun.
+    reads: BTreeMap<u64, Arc<AtomicBool>>,
 }
 
 /// The calls that are not on a worker, and the threads that run them.
@@ -31,7 +34,8 @@ pub struct CallPool {
 }
 
 /// A call's place in the pool's queue, which it leaves when this is dropped.
-pub(crate) struct PoolTicket {
+#[doc(hidden)]
+pub struct PoolTicket {
     pool: Arc<CallPool>,
     id: u64,
 }
@@ -40,10 +44,16 @@ impl PoolTicket {
     pub(crate) fn id(&self) -> u64 {
         self.id
     }
+
+    /// Lets `Core::end_long_reads` set this flag.
+    pub(crate) fn note_read(&self, cancelled: &Arc<AtomicBool>) {
+        self.pool.state.lock().reads.insert(self.id, Arc::clone(cancelled));
+    }
 }
 
 impl Drop for PoolTicket {
     fn drop(&mut self) {
+        self.pool.state.lock().reads.remove(&self.id);
         self.pool.update(|queue| queue.leave(self.id));
     }
 }
@@ -51,7 +61,12 @@ impl Drop for PoolTicket {
 impl CallPool {
     /// Creates the pool of a server with this many workers. It has no threads yet.
     pub(crate) fn new(workers: usize) -> Arc<CallPool> {
-        let state = PoolState { queue: CallQueue::new(workers.max(4)), threads: 0, is_closed: false };
+        let state = PoolState {
+            queue: CallQueue::new(workers.max(4)),
+            threads: 0,
+            is_closed: false,
+            reads: BTreeMap::new(),
+        };
         Arc::new(CallPool { state: Mutex::new(state), has_work: Condvar::new(), has_claims: false.into() })
     }
 
@@ -69,6 +84,10 @@ impl CallPool {
         self.has_work.notify_all();
     }
 
+    pub(crate) fn cancel_reads(&self) {
+        self.state.lock().reads.values().for_each(|cancelled| cancelled.store(true, Relaxed));
+    }
+
     /// Adds a call to the queue.
     pub(crate) fn enter(self: &Arc<Self>, kind: CallKind, partitions: PartitionSet) -> PoolTicket {
         PoolTicket { pool: Arc::clone(self), id: self.update(|queue| queue.enter(kind, partitions)) }
@@ -81,7 +100,8 @@ impl CallPool {
 
     /// False if no call has to queue up, whatever its partitions are.
     #[inline]
-    pub(crate) fn has_claims(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_claims(&self) -> bool {
         self.has_claims.load(Relaxed)
     }
 

@@ -2,15 +2,18 @@
 
 use redoubt_engine::log::{Log, ReleaseGate};
 use redoubt_ha::commit::{CommitProgress, CommitRule, CommitTracker};
-use redoubt_ha::{Epoch, Process};
+use redoubt_ha::holdups::HoldupWatch;
+use redoubt_ha::{Epoch, Process, TimeSpan};
 use redoubt_locks::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst, fence};
+use tokio::sync::Notify;
 
 /// The commit tracker, and the gate of the log that it releases.
 #[derive(Default)]
 struct CommitState {
     tracker: CommitTracker,
     gate: Option<ReleaseGate>,
+    holdups: HoldupWatch,
 }
 
 impl CommitState {
@@ -29,6 +32,8 @@ pub(super) struct SharedCommit {
     state: Mutex<CommitState>,
     /// A copy of `CommitTracker::is_alone`, which saves writers the lock.
     is_alone: AtomicBool,
+    /// Notified when a replica is behind another.
+    pub(super) held_up: Notify,
 }
 
 impl SharedCommit {
@@ -44,6 +49,7 @@ impl SharedCommit {
 
     pub(super) fn set_rule(&self, log: &Log, rule: CommitRule) {
         let mut state = self.state.lock();
+        state.holdups.watch(rule.epoch.zip(rule.holdup));
         state.tracker.set_rule(rule);
         self.is_alone.store(state.tracker.is_alone(), SeqCst);
         // With the fence in `is_alone`: either a writer sees the flag, or its write is seen here.
@@ -51,12 +57,29 @@ impl SharedCommit {
         state.advance(log);
     }
 
-    /// Records a replica's acknowledgement. Returns true if writes wait for that replica.
-    pub(super) fn acknowledge(&self, log: &Log, from: Process, epoch: Epoch, offset: u64) -> bool {
+    /// Records a replica's acknowledgement. Returns true if the control plane should look at once: this replica is about to join the
+    /// in-sync set, or a member has turned out to be slow.
+    pub(super) fn acknowledge(
+        &self,
+        log: &Log,
+        from: Process,
+        epoch: Epoch,
+        offset: u64,
+        took: TimeSpan,
+    ) -> bool {
         let mut state = self.state.lock();
         state.tracker.acknowledge(from, epoch, offset);
         state.advance(log);
-        state.tracker.requires(from)
+        let slow = state.holdups.slow().count();
+        state.holdups.acknowledge(redoubt_clock::lease_now(), from, epoch, offset, took);
+        if state.holdups.needs_look() {
+            self.held_up.notify_one();
+        }
+        state.holdups.slow().count() > slow || !(state.tracker.requires(from) || state.tracker.spares(from))
+    }
+
+    pub(super) fn with_holdups<T>(&self, work: impl FnOnce(&mut HoldupWatch) -> T) -> T {
+        work(&mut self.state.lock().holdups)
     }
 
     /// True if no replica acknowledges writes, so that the writer has to call `advance`.

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering::Acquire, Ordering::Release};
 use std::sync::mpsc;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 use tokio::sync::Notify;
 
 /// An order of the control plane to the data plane, with the deployment ID and address needed to carry it out.
@@ -71,7 +72,31 @@ impl DataPlaneEvents {
         }
         let stored = context.ha.stored.lock().clone();
         let receiving = std::mem::take(&mut *self.receiving.lock()).into_iter().collect();
-        DataReport { done, drained, resync, position, shard, writer, stored, progress, receiving }
+        let slow = self.commit.with_holdups(|holdups| holdups.slow().collect());
+        DataReport { done, drained, resync, position, shard, writer, stored, progress, receiving, slow }
+    }
+
+    /// Lets time count against replicas that are behind others, and wakes the driver for each verdict.
+    pub(super) async fn time_holdups(self: Arc<Self>) {
+        let needs_look = || self.commit.with_holdups(|holdups| holdups.needs_look());
+        loop {
+            if !needs_look() {
+                self.commit.held_up.notified().await;
+            }
+            tokio::time::sleep(self.commit.with_holdups(|holdups| holdups.period()).into()).await;
+            // An acknowledgement may be waiting for a busy worker.
+            let workers = self.core.upgrade().filter(|_| needs_look()).map(|core| core.ask_workers());
+            for worker in workers.unwrap_or_default() {
+                let _ = worker.await;
+            }
+            self.commit.with_holdups(|holdups| {
+                let slow = holdups.slow().count();
+                holdups.look(redoubt_clock::lease_now());
+                if holdups.slow().count() > slow {
+                    self.arrived.notify_one();
+                }
+            });
+        }
     }
 
     /// Records that drain `number` is complete, and wakes the driver: all calls that had a permit when it
@@ -89,12 +114,21 @@ impl DataPlaneEvents {
 
 impl Watcher for DataPlaneEvents {
     fn acked(&self, from: Process, epoch: Epoch, offset: u64) {
+        self.acked_after(from, epoch, offset, Duration::ZERO);
+    }
+
+    fn acked_after(&self, from: Process, epoch: Epoch, offset: u64, took: Duration) {
         let Some(core) = self.core.upgrade() else { return };
-        let is_required = self.commit.acknowledge(&core.log, from, epoch, offset);
-        // The next tick is soon enough, unless the replica is about to join or a handover waits for it.
-        if !is_required || !core.gate.as_ref().is_some_and(|gate| gate.is_open()) {
+        let is_news = self.commit.acknowledge(&core.log, from, epoch, offset, took.into());
+        // Otherwise the next tick is soon enough, unless a handover waits.
+        if is_news || !core.gate.as_ref().is_some_and(|gate| gate.is_open()) {
             self.arrived.notify_one();
         }
+    }
+
+    fn disconnected(&self, from: Process) {
+        self.commit.with_holdups(|holdups| holdups.close(from.node));
+        self.arrived.notify_one();
     }
 
     fn appended(&self) {

@@ -213,6 +213,7 @@ impl HaDriver {
         let mut stop = self.context.server.stop.subscribe();
         let data_events = Arc::clone(&self.data_events);
         let mut stopped = std::pin::pin!(stopped(&mut stop));
+        let holdups = tokio::spawn(Arc::clone(&data_events).time_holdups());
         self.follow_logins().await;
         while self.departure.is_none() {
             let period = if self.is_idle() { idle } else { half };
@@ -237,6 +238,7 @@ impl HaDriver {
             }
             self.ha().changed.notify();
         }
+        holdups.abort();
         if self.ha().gate.leads() {
             // Once: what was released before a fence may still be on its way to clients, and a second one stops it.
             self.fence();
@@ -566,6 +568,7 @@ impl HaDriver {
             NodeEffect::Order(number, order) => self.order(number, order),
             NodeEffect::HoldReplies(on) => self.data_events.commit.hold_replies(&self.context.server.log, on),
             NodeEffect::SetCommitRule(rule) => {
+                self.context.server.replication.set_spared(&rule.spared);
                 self.data_events.commit.set_rule(&self.context.server.log, rule)
             }
             NodeEffect::RetainBacklog(from) => self.context.server.replication.keep_for_others(from),

@@ -37,12 +37,13 @@ impl HaDriver {
         let (cluster, is_cut_off) = (self.group.cluster(), self.node.is_lonely());
         let (topology, standing, heard) = (self.node.topology(), self.node.standing(), self.node.heard());
         let cannot_follow = self.node.cannot_follow(redoubt_consensus::now());
+        let slow = self.node.slow_replicas();
         let LastPublished { failover, failovers, unplanned, .. } = self.shown;
         let old = self.ha().view();
         let same = Arc::ptr_eq(&old.topology, topology)
             && (old.role, old.is_cut_off, old.me) == (role, is_cut_off, me)
             && (old.cluster, old.failover) == (cluster, failover)
-            && old.cannot_follow == cannot_follow
+            && old.cannot_follow == cannot_follow && old.slow == slow
             && old.standing.is_like(standing)
             && is_heard_alike(&old.heard, heard)
             // When nodes were heard is looked at in lengths of a lease.
@@ -68,6 +69,7 @@ impl HaDriver {
             began: self.began,
             heard: heard.clone(),
             cannot_follow,
+            slow,
             failover,
             failovers,
             unplanned,

@@ -55,7 +55,14 @@ impl LastPublished {
         }
         for (id, shard) in &after.shards {
             let old = before.shards.get(id);
-            if old.is_some_and(|old| old.epoch == shard.epoch) {
+            if let Some(old) = old.filter(|old| old.epoch == shard.epoch) {
+                for (from, to, verb) in
+                    [(old, shard, "left"), (shard, old, "joined")].into_iter().filter(|_| shard.primary == me)
+                {
+                    for node in from.in_sync.keys().filter(|node| !to.in_sync.contains_key(node)) {
+                        tracing::info!("Replica {} has {verb} the in-sync set", name(before, *node));
+                    }
+                }
                 continue;
             }
             let (from, to) = (old.map(|old| old.primary.node), shard.primary.node);

@@ -375,6 +375,14 @@ impl Ha {
     /// Prepares this node to stop: a primary hands over first, and a replica leaves the in-sync set, so that no write waits
     /// for it. Blocks until that has happened or has timed out.
     pub fn leave(&self) {
+        let recall_end = Instant::now() + self.view().timing.handover.times(2).into();
+        // The request may get lost on its way to the primary.
+        while self.view().needs_slow_replica()
+            && Instant::now() < recall_end
+            && self.request_blocking(|done| Request::Recall { done }).is_ok()
+        {
+            self.wait_for(Duration::from_millis(200), || !self.view().needs_slow_replica());
+        }
         let view = self.view();
         let outcome = match view.role {
             Role::Primary { .. } => {

@@ -14,13 +14,13 @@ fn is_in_sync(view: &View) -> Result<(), &'static str> {
     match view.topology.shard_of(view.me.node) {
         None if view.topology.shards.is_empty() => Err("the deployment has no primary yet"),
         None if view.is_witness() => Ok(()),
-        Some((_, shard)) if shard.is_in_sync(view.me) => Ok(()),
+        Some((_, shard)) if shard.is_in_sync(view.me) || view.slow.contains(&view.me.node) => Ok(()),
         _ => Err("not in sync with the primary"),
     }
 }
 
 impl Ha {
-    /// Checks that this node has joined, is in sync, and has been able to serve writes. A later lack of replicas or of another
+    /// Checks that this node has joined, is in sync or merely slow, and has been able to serve writes. A later lack of replicas or of another
     /// shard does not make it unready, because its reads go on.
     ///
     /// # Errors

@@ -23,6 +23,9 @@ pub enum Request {
     /// All nodes are to send this one their heartbeats for a while, before a `Refound`.
     #[doc(hidden)]
     RollCall { done: Done },
+    /// The slow replicas of this node's shard are to return to the in-sync set.
+    #[doc(hidden)]
+    Recall { done: Done },
     /// This node, a replica, is about to stop: it leaves the in-sync set, or comes back since it does not stop after all.
     Leave {
         /// True if the node stops; false if its shutdown was cancelled.

@@ -114,6 +114,8 @@ pub struct View {
     pub heard: BTreeMap<NodeId, Heard>,
     /// In-sync members that do not get what the primary writes.
     pub cannot_follow: BTreeSet<NodeId>,
+    /// Replicas that are outside of their in-sync set only because they are slow.
+    pub slow: BTreeSet<NodeId>,
     /// The last change of primary.
     pub failover: Option<Failover>,
     /// Changes of primary seen since the start.
@@ -144,6 +146,7 @@ impl View {
             began: redoubt_consensus::now(),
             heard: BTreeMap::new(),
             cannot_follow: BTreeSet::new(),
+            slow: BTreeSet::new(),
             failover: None,
             failovers: 0,
             unplanned: 0,
@@ -279,6 +282,17 @@ impl View {
         self.shard().is_some_and(|shard| matches!(self.role, Role::Primary { .. }) || is_in_set(shard))
     }
 
+    /// True if this node's stop would leave too few copies, unless a slow replica returns first.
+    pub(crate) fn needs_slow_replica(&self) -> bool {
+        let is_there = |node: &NodeId| !self.is_down(*node, redoubt_consensus::now());
+        !self.is_cut_off
+            && self.is_counted_on()
+            && self.shard().is_some_and(|shard| {
+                shard.in_sync.len() <= 1 + self.topology.min_replicas(shard).max(1)
+                    && self.slow.intersection(&shard.replicas).any(is_there)
+            })
+    }
+
     /// True if only this primary has all acknowledged writes, and a live replica could catch up.
     pub fn holds_last_copy(&self) -> bool {
         let (me, now) = (self.me.node, redoubt_consensus::now());
@@ -320,8 +334,8 @@ impl View {
     /// # Errors
     /// Returns why it cannot.
     pub fn may_fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
-        let View { me, topology, is_cut_off, cannot_follow, .. } = self;
-        let check = FailoverCheck { me: me.node, topology, is_cut_off: *is_cut_off, cannot_follow };
+        let View { me, topology, is_cut_off, cannot_follow, slow, .. } = self;
+        let check = FailoverCheck { me: me.node, topology, is_cut_off: *is_cut_off, cannot_follow, slow };
         check.may_fail_over(to)?;
         let is_wrong = |node: NodeId| topology.wrong_clocks.contains(&node);
         let is_worse = self.shard().is_some_and(|shard| {
@@ -329,6 +343,7 @@ impl View {
             let mut successors = shard
                 .in_sync
                 .keys()
+                .chain(&to)
                 .copied()
                 .filter(|node| *node != primary && to.is_none_or(|to| to == *node));
             !is_wrong(primary) && topology.departure_of(primary).is_none() && successors.all(is_wrong)

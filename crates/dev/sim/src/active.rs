@@ -186,6 +186,7 @@ impl ActiveProcess<'_> {
             NodeEffect::Order(number, order) => self.order(number, order),
             NodeEffect::HoldReplies(on) => self.running.data.hold(on),
             NodeEffect::SetCommitRule(rule) => {
+                self.running.holdups.watch(rule.epoch.zip(rule.holdup));
                 self.running.commit.set_rule(rule);
                 self.advance_commit();
             }
@@ -450,6 +451,7 @@ impl ActiveProcess<'_> {
         if !self.hung {
             // Every request is over by then.
             running.drained = running.drain;
+            running.holdups.look(self.local);
         }
         running.inputs.push_back(NodeInput::DataReport(DataReport {
             done: running.orders_done,
@@ -462,6 +464,7 @@ impl ActiveProcess<'_> {
             stored: Some(Arc::clone(&running.stored)),
             progress: running.commit.progress().clone(),
             receiving: Vec::new(),
+            slow: running.holdups.slow().collect(),
         }));
     }
 
@@ -481,6 +484,7 @@ impl ActiveProcess<'_> {
             DataMessage::Ack { from, epoch, offset } => {
                 self.running.data.on_ack(self.local, from, offset);
                 self.running.commit.acknowledge(from, epoch, offset as u64);
+                self.running.holdups.acknowledge(self.local, from, epoch, offset as u64, TimeSpan(0));
                 self.advance_commit();
                 self.release();
                 if !self.running.commit.requires(from) || !self.running.data.is_open() {

@@ -73,8 +73,11 @@ impl SimMachine {
 
     fn new_node(&self, now: u64, setup: NodeSetup) -> HaNode {
         let mut node = HaNode::new(self.local(now), setup);
-        if let Some((_, offset)) = self.place {
+        // The other kinds of deployment stay with format 1, as during an upgrade.
+        if self.place.is_some() || self.setup.readers > 0 {
             node.set_max_format(ControlFormat::NEWEST);
+        }
+        if let Some((_, offset)) = self.place {
             node.set_clock(self.local(now), (now / 1000) as i64 + offset);
             node.set_spread_policy(SpreadPolicy {
                 moves_replicas: true,
@@ -153,6 +156,7 @@ impl SimMachine {
             drain: 0,
             drained: 0,
             commit: redoubt_ha::commit::CommitTracker::new(rules),
+            holdups: Default::default(),
             required_copies: 1,
             resync: None,
             news_at: None,

@@ -155,6 +155,7 @@ pub(crate) struct RunningNode {
     pub(crate) drain: u64,
     pub(crate) drained: u64,
     pub(crate) commit: CommitTracker,
+    pub(crate) holdups: redoubt_ha::holdups::HoldupWatch,
     /// The number of copies required when the commit offset last advanced.
     pub(crate) required_copies: usize,
     pub(crate) resync: Option<Epoch>,

@@ -18,6 +18,8 @@ pub enum CatchUpStage {
     Loads,
     /// The replica has the data, and takes what was written meanwhile.
     CatchesUp,
+    /// The replica is slow, and stays outside of the set for now.
+    Spared,
     /// Replies wait for it.
     InSync,
 }
@@ -113,7 +115,7 @@ impl PaceSample {
                 let room = most.saturating_sub(end);
                 Some(most.min(end + share(room / 16, room, limit)))
             }
-            CatchUpStage::InSync => Some(most),
+            CatchUpStage::Spared | CatchUpStage::InSync => Some(most),
         }
     }
 }

@@ -40,6 +40,8 @@ pub enum ReplconfAction {
         offset: u64,
         /// Offset on disk, if it said one.
         on_disk: Option<u64>,
+        /// The offset that a member has received, and will apply before it leads.
+        received: u64,
     },
     /// The peer wants to hear our acknowledgement; no answer either.
     GetAck,
@@ -151,13 +153,18 @@ fn address(word: &[u8]) -> Result<Option<String>, ReplconfError> {
     Ok(Some(String::from_utf8_lossy(word).into_owned()).filter(|ip| !ip.is_empty()))
 }
 
-/// Parses `ACK offset [FACK offset]`. An invalid number is ignored, as in Redis.
+/// Parses `ACK offset [FACK offset] [RECEIVED offset]`. An invalid number is ignored, as in Redis.
 fn acknowledgement(words: &[&[u8]]) -> ReplconfAction {
     let number = |name: &[u8]| {
         let pair = words.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name))?;
         u64::try_from(integer(pair[1])?).ok()
     };
-    ReplconfAction::Ack { offset: number(b"ack").unwrap_or(0), on_disk: number(b"fack") }
+    let offset = number(b"ack").unwrap_or(0);
+    ReplconfAction::Ack {
+        offset,
+        on_disk: number(b"fack"),
+        received: offset.max(number(b"received").unwrap_or(0)),
+    }
 }
 
 #[cfg(test)]
@@ -184,12 +191,18 @@ mod tests {
             ..ReplconfState::default()
         };
         assert_eq!(peer, expected);
-        assert_eq!(ask(&mut peer, "ACK 17"), Ok(ReplconfAction::Ack { offset: 17, on_disk: None }));
+        assert_eq!(
+            ask(&mut peer, "ACK 17"),
+            Ok(ReplconfAction::Ack { offset: 17, on_disk: None, received: 17 })
+        );
         assert_eq!(
             ask(&mut peer, "ack 17 fack 12"),
-            Ok(ReplconfAction::Ack { offset: 17, on_disk: Some(12) })
+            Ok(ReplconfAction::Ack { offset: 17, on_disk: Some(12), received: 17 })
         );
-        assert_eq!(ask(&mut peer, "ack x"), Ok(ReplconfAction::Ack { offset: 0, on_disk: None }));
+        assert_eq!(
+            ask(&mut peer, "ack x"),
+            Ok(ReplconfAction::Ack { offset: 0, on_disk: None, received: 0 })
+        );
         assert_eq!(ask(&mut peer, "getack *"), Ok(ReplconfAction::GetAck));
         assert_eq!((ask(&mut peer, "version 8.1.3"), peer.valkey), (Ok(ReplconfAction::Ok), false));
         assert_eq!((ask(&mut peer, "version 9.1.2"), peer.valkey), (Ok(ReplconfAction::Ok), true));

@@ -12,7 +12,7 @@ use redoubt_ha::{Epoch, NodeId, ShardId, ShardPosition};
 use redoubt_locks::Mutex;
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering::Acquire, Ordering::Release};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Acquire, Ordering::Release};
 
 /// The reasons why the data in memory may count for less than their position. They end when the node leads, or has its
 /// primary's data.
@@ -32,6 +32,8 @@ pub(crate) struct CopyCaveats {
 #[derive(Default)]
 pub(crate) struct MemberCopy {
     pub(crate) caveats: Mutex<CopyCaveats>,
+    /// The offset that this replica has acknowledged ahead of applying; 0 once it has applied all of that.
+    pub(crate) received: AtomicU64,
     /// True during a full sync, which may end with either the old data or the new ones.
     pub(crate) is_syncing: AtomicBool,
     /// True while the memory is no copy: it has only a part of a rewind, or the files could not be loaded.
@@ -59,7 +61,9 @@ impl Replication {
     }
 
     fn intact_position(&self, shared: &Replicated) -> ShardPosition {
-        let (epoch, offset) = shared.log.position();
+        let received = self.copy.received.load(Acquire);
+        let (epoch, applied) = shared.log.position();
+        let offset = applied.max(received);
         self.copy.caveats.lock().intact_until.unwrap_or(ShardPosition { epoch: Epoch(epoch), offset })
     }
 

@@ -23,7 +23,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Time for which a change of role waits for scripts that have written nothing.
-const SCRIPT_GRACE: Duration = Duration::from_millis(200);
+pub(crate) const SCRIPT_GRACE: Duration = Duration::from_millis(200);
 
 /// Identifies the replication stream that this server leads or follows: deployment, shard, epoch and own process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +43,12 @@ pub struct Membership {
 pub trait Watcher: Send + Sync {
     /// Reports that a replica has acknowledged the log up to `offset`, as durably as its `appendfsync` makes it.
     fn acked(&self, from: Process, epoch: Epoch, offset: u64);
+    /// As `acked`, with the time that the replica took for what it has just acknowledged.
+    fn acked_after(&self, from: Process, epoch: Epoch, offset: u64, _took: Duration) {
+        self.acked(from, epoch, offset);
+    }
+    /// Reports that a replica has no connection any more.
+    fn disconnected(&self, _from: Process) {}
     /// Reports that a replica has received more of a command that is too long to be acknowledged yet.
     fn receives(&self, _from: Process, _epoch: Epoch) {}
     /// Reports that the log has grown. Called after each batch that wrote.
@@ -83,6 +89,8 @@ pub(super) struct ManagedReplication {
     held: Mutex<Option<(u128, ShardId)>>,
     /// The in-sync set of the shard.
     in_sync: Mutex<Vec<Process>>,
+    /// The slow replicas that need not catch up yet.
+    pub(super) spared: Mutex<Vec<Process>>,
     /// Present address of the primary that is followed: its port may change while it leads.
     primary: Mutex<Option<EpochPrimary>>,
 }
@@ -144,6 +152,7 @@ impl Default for ManagedReplication {
             own_keys: AtomicU64::new(0),
             held: Mutex::default(),
             in_sync: Mutex::default(),
+            spared: Mutex::default(),
             primary: Mutex::default(),
             defers_acks: AtomicBool::new(false),
             allows_full_sync: AtomicBool::new(false),
@@ -301,6 +310,12 @@ impl Replication {
         self.backlog.need(from);
     }
 
+    /// Sets the slow replicas that need not catch up yet.
+    #[doc(hidden)]
+    pub fn set_spared(&self, replicas: &[Process]) {
+        replicas.clone_into(&mut self.deployment.spared.lock());
+    }
+
     /// Sets the members of the shard's in-sync set.
     pub fn set_in_sync(&self, members: Vec<Process>) {
         *self.deployment.in_sync.lock() = members;
@@ -320,7 +335,7 @@ impl Replication {
         }
         self.end_link();
         // The first primary of a new shard has emptied its data before.
-        if self.lacks_copy() {
+        if self.lacks_copy() || self.copy.received.load(Acquire) > shared.log.end() {
             return shared
                 .fail("this node cannot lead without a copy of the data. Start it again, to load its files");
         }
@@ -404,9 +419,9 @@ impl Replication {
     }
 
     /// Reports to the watcher that a member has acknowledged the log up to `offset`.
-    pub(super) fn confirmed(&self, member: &MemberIdentity, offset: u64) {
+    pub(super) fn confirmed(&self, member: &MemberIdentity, offset: u64, took: Duration) {
         if let Some(watcher) = self.deployment.watcher() {
-            watcher.acked(process(member), Epoch(member.epoch), offset);
+            watcher.acked_after(process(member), Epoch(member.epoch), offset, took);
         }
     }
 
@@ -482,6 +497,7 @@ impl Replication {
     /// the next `follow_epoch`.
     pub fn new_life(&self, me: Process) {
         self.rest_link();
+        self.copy.received.store(0, Release);
         match &mut *self.deployment.role.lock() {
             StreamRole::Leads(membership) | StreamRole::Follows(membership) => membership.me = me,
             StreamRole::Rests => {}

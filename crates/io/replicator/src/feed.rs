@@ -49,6 +49,10 @@ struct FeedState {
     /// Used for nodes of the deployment, which acknowledge every batch.
     window: SendWindow,
     standing: ReplicaAck,
+    /// The offset that a member has received, and will apply before it leads.
+    received: u64,
+    /// The time since which the replica has had work and acknowledged none of it.
+    works_since: Option<Duration>,
     /// The snapshot is written to a file before it is sent.
     spooled: bool,
     /// The snapshot has no length and ends with a mark.
@@ -108,6 +112,8 @@ impl Feed {
             streamed: 0,
             window: SendWindow::default(),
             standing,
+            received: 0,
+            works_since: None,
             spooled: false,
             marked: false,
             complete: false,
@@ -307,6 +313,7 @@ impl Feed {
                 self.idle.store(false, Release);
                 inner.moved_ms = now_ms;
                 inner.streamed += bytes as u64;
+                inner.works_since.get_or_insert(now);
                 let end = inner.start + inner.streamed;
                 // Only members acknowledge each batch at once, and only while replies wait for that.
                 match bytes < PIECE_BYTES && self.peer.member.is_some() && !replication.defers_acks() {
@@ -328,12 +335,31 @@ impl Feed {
         self.idle.load(Acquire) && self.idle.swap(false, AcqRel)
     }
 
-    pub(crate) fn acknowledge(&self, offset: u64, on_disk: Option<u64>, now: Duration) {
+    /// Returns the offset that counts for the in-sync set. WAIT counts what is applied.
+    pub(crate) fn received(&self) -> u64 {
+        let inner = self.inner.lock();
+        inner.received.max(inner.standing.offset)
+    }
+
+    /// Records an acknowledgement. Returns the time that the replica took for what is new in it.
+    pub(crate) fn acknowledge(
+        &self,
+        offset: u64,
+        on_disk: Option<u64>,
+        received: u64,
+        now: Duration,
+    ) -> Duration {
         let mut inner = self.inner.lock();
         inner.standing.acknowledge(offset, on_disk, now.as_millis() as u64);
-        inner.window.acknowledged(offset, now);
+        inner.window.acknowledged(received, now);
         inner.confirmed |= inner.complete && inner.chunks.is_empty();
         inner.flows |= inner.complete && inner.chunks.is_empty();
+        if received <= inner.received {
+            return Duration::ZERO;
+        }
+        inner.received = received;
+        let next = (received < inner.start + inner.streamed).then_some(now);
+        now.saturating_sub(std::mem::replace(&mut inner.works_since, next).unwrap_or(now))
     }
 
     /// Stops feeding the replica and frees its place in the backlog.

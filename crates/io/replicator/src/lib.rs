@@ -461,7 +461,13 @@ impl Replication {
         if feeds.is_empty() {
             *self.no_replica_since.lock() = Some(Instant::now());
         }
+        let gone = feed.peer().member.filter(|gone| {
+            feeds.iter().filter_map(|other| other.peer().member).all(|other| other.node != gone.node)
+        });
         drop(feeds);
+        if let Some((watcher, member)) = self.deployment.watcher().zip(gone) {
+            watcher.disconnected(deployment::process(&member));
+        }
         self.count_replicas(&shared.values());
     }
 
@@ -492,9 +498,15 @@ impl Replication {
 
     /// Records the offset that a replica has acknowledged.
     pub fn acknowledged(&self, feed: &Feed, offset: u64, on_disk: Option<u64>) {
-        feed.acknowledge(offset, on_disk, self.now());
+        self.acknowledged_ahead(feed, offset, on_disk, offset);
+    }
+
+    /// As `acknowledged`, for a member that may have received more than it has applied.
+    #[doc(hidden)]
+    pub fn acknowledged_ahead(&self, feed: &Feed, offset: u64, on_disk: Option<u64>, received: u64) {
+        let took = feed.acknowledge(offset, on_disk, received, self.now());
         if let Some(member) = &feed.peer().member {
-            self.confirmed(member, offset);
+            self.confirmed(member, received, took);
         }
         self.wake_waiting();
     }

@@ -3,6 +3,7 @@
 
 mod import;
 mod load;
+mod read_ahead;
 mod rewind;
 mod session;
 mod transfer;
@@ -239,6 +240,14 @@ impl PrimaryLinkState {
 }
 
 impl super::Replication {
+    /// Waits until this replica has applied all that it has acknowledged.
+    #[doc(hidden)]
+    pub fn await_applied(&self) {
+        if self.copy.received.load(Acquire) != 0 {
+            self.while_still(|| ());
+        }
+    }
+
     /// Runs a function while no change of the primary is applied and the role does not change.
     pub fn while_still<T>(&self, work: impl FnOnce() -> T) -> T {
         let _change = self.change.lock();

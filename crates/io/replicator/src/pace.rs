@@ -56,8 +56,7 @@ impl Replication {
     pub fn has_reached_in_sync(&self, offset: u64) -> bool {
         let has_reached = |feed: &&Arc<Feed>| {
             let member = feed.peer().member.map(|member| process(&member));
-            member.is_some_and(|member| self.deployment.is_in_sync(member))
-                && feed.standing().offset >= offset
+            member.is_some_and(|member| self.deployment.is_in_sync(member)) && feed.received() >= offset
         };
         self.feeds().iter().filter(has_reached).count() + 1 >= self.deployment.in_sync_count()
     }
@@ -75,6 +74,8 @@ impl Replication {
             CatchUpStage::Copies(done, all)
         } else if self.deployment.is_in_sync(process) {
             CatchUpStage::InSync
+        } else if self.deployment.spared.lock().contains(&process) {
+            CatchUpStage::Spared
         } else if feed.is_loading() {
             sent = feed.client().net_in.load(Relaxed);
             CatchUpStage::Loads

@@ -49,6 +49,7 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
         page.field("ha_epoch", shard.epoch);
         page.field("ha_primary", name(shard.primary.node));
         page.field("ha_in_sync", shard.in_sync.keys().filter(|node| view.is_in_sync(**node)).count());
+        page.field("ha_slow_replicas", view.slow.intersection(&shard.replicas).count());
         page.field("ha_copies", shard.replicas.len());
         page.field("ha_recoveries", shard.recoveries);
         page.field("ha_last_cause", shard.cause);

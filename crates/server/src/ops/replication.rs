@@ -96,9 +96,9 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
     match ask.map_err(|error| CommandError::owned(error.to_string()))? {
         ReplconfAction::Ok => call.reply().ok(),
         // Neither is answered, whoever asks.
-        ReplconfAction::Ack { offset, on_disk } => {
+        ReplconfAction::Ack { offset, on_disk, received } => {
             if let Some(feed) = &call.replica.feed {
-                shared.replication.acknowledged(feed, offset, on_disk);
+                shared.replication.acknowledged_ahead(feed, offset, on_disk, received);
             }
         }
         ReplconfAction::GetAck => {}

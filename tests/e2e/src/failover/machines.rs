@@ -17,7 +17,8 @@ pub fn run(settings: &FailoverBenchOptions) -> Result<()> {
     for (round_trip_ms, sync_ms) in
         [0, 2, 40, 100].into_iter().flat_map(|trip| [(trip, 1), (trip, 50), (trip, 500)])
     {
-        let options = E2eOptions { program: settings.program.clone(), ..E2eOptions::default() };
+        let options =
+            E2eOptions { program: settings.program.clone(), ..E2eOptions::default() }.sparing_slow_replicas();
         let mut bench =
             FailoverBench::start(&options.slow(Slowness { sync_ms, lookup_ms: 0, round_trip_ms }))?;
         ensure!(bench.can_cut(), "links cannot be delayed here");

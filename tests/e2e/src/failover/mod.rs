@@ -2,6 +2,7 @@
 
 pub mod machines;
 mod measure;
+pub mod slow_replica;
 
 use crate::deployment::E2eOptions;
 use anyhow::Result;
@@ -29,7 +30,8 @@ pub struct FailoverBenchOptions {
 /// # Errors
 /// When a deployment does not come back, or a promise was broken.
 pub fn run(settings: &FailoverBenchOptions) -> Result<()> {
-    let options = E2eOptions { program: settings.program.clone(), ..E2eOptions::default() };
+    let options =
+        E2eOptions { program: settings.program.clone(), ..E2eOptions::default() }.sparing_slow_replicas();
     let cuttable = redoubt_tests::needs::is_root();
     let few = settings.rounds.div_ceil(5);
     let mut rows = Vec::new();

@@ -100,6 +100,7 @@ impl CopiesPlan {
             has_witness: self.shape == Shape::Witness,
             ..options
         }
+        .sparing_slow_replicas()
         .with("cluster-require-full-coverage", "no")
         // Full syncs are among the repairs.
         .with("ha-backlog-max", "1mb")

@@ -24,6 +24,10 @@ enum NodeFault {
     KillAll,
     Terminate(usize),
     Suspend(usize),
+    /// Stopped for so many of every 100 milliseconds. The next fault follows at once.
+    Throttle(usize, u64),
+    /// A READONLY client runs a script of so many million steps on all partitions. The next fault follows at once.
+    Read(usize, u64),
     /// Cut off from everybody.
     Silence(usize),
     /// Cut off from the other nodes; clients reach it.
@@ -126,7 +130,8 @@ pub(super) fn round(settings: &TortureOptions, seed: u64) -> Result<String> {
         ..E2eOptions::default()
     };
     // Shorter than the default, so that there is time for it.
-    let mut options = options.with("enable-debug-command", "yes").with("ha-stall-timeout", "2500");
+    let mut options =
+        options.with("enable-debug-command", "yes").with("ha-stall-timeout", "2500").sparing_slow_replicas();
     let everysec = !options.durable && heavy.is_none() && rng.bool();
     if everysec {
         options = options.with("appendonly", "yes").with("appendfsync", "everysec");
@@ -201,6 +206,15 @@ impl Round {
                 // With one copy fewer nothing may be lost, if all have everything.
                 self.heal()?;
             }
+            let node = self.rng.usize(..self.deployment.nodes.len());
+            let burdens = [
+                NodeFault::Throttle(node, self.rng.u64(20..90)),
+                NodeFault::Read(node, self.rng.u64(20..400)),
+            ];
+            if let Some(&burden) = burdens.get(self.rng.usize(..3)) {
+                println!("  {burden:?}");
+                self.begin(burden)?;
+            }
             println!("  {fault:?} (primary {primary})");
             self.begin(fault)?;
             self.pause(50, 4000);
@@ -248,7 +262,16 @@ impl Round {
                 all.nodes[node].signal("STOP");
                 Ok(())
             }
-            NodeFault::Terminate(_) | NodeFault::Suspend(_) => Ok(()),
+            NodeFault::Throttle(node, off) if all.nodes[node].is_up() => {
+                let [off, on, time] = [off, 100 - off, self.rng.u64(300..3000)].map(Duration::from_millis);
+                all.nodes[node].throttle(off, on, time);
+                Ok(())
+            }
+            NodeFault::Read(node, steps) => {
+                self.begin_read(node, steps);
+                Ok(())
+            }
+            NodeFault::Terminate(_) | NodeFault::Suspend(_) | NodeFault::Throttle(..) => Ok(()),
             NodeFault::Silence(node) => all.network.isolate(&[NetworkSite::Node(node)]),
             NodeFault::Part(node) => {
                 let cut = |other| {
@@ -280,6 +303,18 @@ impl Round {
                 Ok(())
             }
         }
+    }
+
+    fn begin_read(&mut self, node: usize, steps: u64) {
+        let script = format!("redis.call('KEYS', 'none') for i = 1, {steps}e6 do end");
+        let link =
+            TestClient::connect_within(self.deployment.nodes[node].address(), Duration::from_millis(200));
+        std::thread::spawn(move || {
+            let mut link = link?;
+            link.try_call(&["READONLY"])?;
+            link.try_call(&["EVAL_RO", &script, "0"])
+        });
+        self.pause(20, 500);
     }
 
     /// Says something to a node, which may be down or refuse it.

@@ -64,7 +64,8 @@ pub fn run(plan: &RoundPlan) -> Result<String> {
     println!("seed {}: {}, {}", plan.seed, plan.options.describe(), names.join(", "));
     let options = plan.options.clone();
     // Snapshots that fail are no trouble to who saves none, and other programs want the processors too.
-    let options = options.with("save", "3600 1000000").with("ha-node-timeout", "2000");
+    let options =
+        options.with("save", "3600 1000000").with("ha-node-timeout", "2000").sparing_slow_replicas();
     let mut deployment = E2eDeployment::start(&options)?.context("servers")?;
     let is_simple = !is_cluster || options.settings.contains(&(FORWARDS.0.into(), FORWARDS.1.into()));
     let world = AppContext::new(deployment.addresses(), is_simple, trouble::hire(&mut deployment)?);

@@ -50,6 +50,7 @@ fn heartbeat(max_format: ControlFormat) -> ControlMessage {
         leading: None,
         unix_ms: None,
         lost: None,
+        slow: Vec::new(),
         max_format,
     }))
 }

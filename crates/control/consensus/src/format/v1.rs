@@ -162,6 +162,7 @@ impl V1Record for ControlMessage {
             max_format,
             unix_ms: None,
             lost: None,
+            slow: Vec::new(),
         };
         Ok(ControlMessage::Heartbeat(Box::new(heartbeat)))
     }

@@ -1,13 +1,14 @@
 //! State of a primary during one epoch: acknowledged offsets, the replicas it waits for, and its lease.
 
 use super::WriteAdmission;
+use super::slow_replicas::SlowReplicas;
 use crate::commit::{CommitProgress, CommitRule};
 use crate::handover::HandoverState;
 use crate::ids::{Epoch, NodeId, Process, SetVersion, ShardId, ShardPosition};
 use crate::message::PrimaryReport;
 use crate::rules::{SafetyRule, SafetyRules};
 use crate::time::{Time, TimeSpan, Timing};
-use crate::topology::{Shard, Topology};
+use crate::topology::{ControlFormat, Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Lag of a replica that has not acknowledged everything: the end offset of the log when it fell behind, and the time
@@ -40,6 +41,13 @@ pub(super) struct Leadership {
     progress: CommitProgress,
     /// Lag of the shard's replicas, whether in sync or not.
     lag: BTreeMap<Process, Lag>,
+    pub(super) slow: SlowReplicas,
+    /// The slow replicas that are to be outside of the set.
+    spared: Vec<Process>,
+    /// The slow replicas that heartbeats name.
+    pub(super) reported_slow: Vec<Process>,
+    /// The last time at which enough copies were in sync.
+    had_enough: Time,
     /// Time of the last lag check.
     watched: Time,
     began: Time,
@@ -69,6 +77,10 @@ impl Leadership {
             last_rule: rule,
             progress: CommitProgress::default(),
             lag: BTreeMap::new(),
+            slow: SlowReplicas::default(),
+            spared: Vec::new(),
+            reported_slow: Vec::new(),
+            had_enough: now,
             watched: now,
             began: now,
             stands_in: false,
@@ -114,6 +126,7 @@ impl Leadership {
             self.offers.clear();
             self.awaited.clear();
         }
+        self.slow.retain_current(topology);
         self.offers.retain(|process| topology.is_current(*process));
         self.awaited.retain(|process, _| topology.is_current(*process));
         self.last_rule += 1;
@@ -155,6 +168,14 @@ impl Leadership {
             required: (!self.has_too_few(topology, rules))
                 .then(|| self.required(topology).filter(counts).collect()),
             lease_until: if self.serving { self.lease_until } else { Time(0) },
+            // Nodes of format 1 cannot read `Heartbeat::slow`.
+            holdup: timing.holdup.filter(|_| topology.format > ControlFormat::V1 && !topology.acks_local()),
+            spared: self
+                .spared
+                .iter()
+                .copied()
+                .filter(|process| self.reported_slow.contains(process))
+                .collect(),
         }
     }
 
@@ -187,6 +208,13 @@ impl Leadership {
             Some(_) if rules.hold(SafetyRule::HoldOnHandover) => WriteAdmission::Held,
             _ if !self.has_too_few(topology, rules) && !self.stands_in => WriteAdmission::Allowed,
             _ if now.since(self.began) <= timing.with_slack(timing.replica_timeout) => WriteAdmission::Held,
+            // A slow replica is about to return.
+            _ if !self.stands_in
+                && !self.reported_slow.is_empty()
+                && now.since(self.had_enough) <= timing.handover =>
+            {
+                WriteAdmission::Held
+            }
             _ => WriteAdmission::Refused,
         }
     }
@@ -231,6 +259,7 @@ impl Leadership {
             if node == shard.primary.node
                 || shard.in_sync.contains_key(&node)
                 || self.offers.contains(&process)
+                || self.spared.contains(&process)
                 || self.left_after.get(&node) == Some(&(process, self.progress.ack_count(node)))
             {
                 continue;
@@ -244,6 +273,26 @@ impl Leadership {
                 self.last_rule += 1;
             }
         }
+    }
+
+    /// Decides which slow replicas stay out of the set. Returns true if the controller should learn of a change at once.
+    pub(super) fn judge_slow(&mut self, now: Time, topology: &Topology, timing: &Timing) -> bool {
+        let shard = &topology.shards[&self.shard];
+        if topology.has_enough_copies(shard) {
+            self.had_enough = now;
+        }
+        self.spared = self.slow.spared(now, topology, shard);
+        self.spared.retain(|process| {
+            self.handover.is_none_or(|handover| handover.successor() != Some(process.node))
+        });
+        let is_close =
+            |lag: &Lag| now.since(lag.since).max(lag.took.unwrap_or_default()) <= timing.replica_timeout;
+        let is_reported = |process: &Process| match shard.is_in_sync(*process) {
+            true => self.spared.contains(process),
+            false => self.lag.get(process).is_none_or(is_close),
+        };
+        let reported = self.slow.known().filter(is_reported).collect();
+        std::mem::replace(&mut self.reported_slow, reported) != self.reported_slow
     }
 
     /// Ends the wait for a replica that has not joined in time. It has to show again that it keeps up.

@@ -2,6 +2,7 @@
 //! every applied entry.
 
 mod leadership;
+mod slow_replicas;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ use crate::rules::{SafetyRule, SafetyRules};
 use crate::time::{Time, TimeSpan, Timing};
 use crate::topology::{Announcement, Topology};
 use leadership::Leadership;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// An input to the agent's state machine, such as a tick, a new topology, a lease or a report from replication.
@@ -37,6 +39,10 @@ pub enum AgentInput {
         /// The epoch it follows.
         epoch: Epoch,
     },
+    /// By the data threads, on a primary: this replica holds the others up.
+    Slow(Process),
+    /// By a node of the shard that is about to stop: slow replicas are needed.
+    Recall,
     /// By the data threads' watchdog.
     Health {
         /// Rule 10: time for which the data threads have made no progress.
@@ -263,6 +269,13 @@ impl Agent {
         (self.timing, self.round_trip) = (timing.clone(), round_trip);
     }
 
+    /// Sets the nodes of the shard that cannot make up for a slow replica.
+    pub(crate) fn set_unfit(&mut self, nodes: BTreeSet<NodeId>) {
+        if let AgentRole::Primary(leadership) = &mut self.role {
+            leadership.slow.unfit = nodes;
+        }
+    }
+
     /// Holds periodic heartbeats back, or lets them go again.
     pub(crate) fn defer_heartbeats(&mut self, on: bool) {
         self.defers_heartbeats = on;
@@ -294,6 +307,21 @@ impl Agent {
                     leadership.receives(now, from, epoch);
                 }
             }
+            AgentInput::Slow(process) => {
+                if let AgentRole::Primary(leadership) = &mut self.role {
+                    leadership.slow.note(
+                        now,
+                        process,
+                        &self.topology.shards[&leadership.shard],
+                        &self.timing,
+                    );
+                }
+            }
+            AgentInput::Recall => {
+                if let AgentRole::Primary(leadership) = &mut self.role {
+                    leadership.slow.recalled_until = now.plus(self.timing.handover.times(2));
+                }
+            }
             AgentInput::Health { stalled_for, writable } => {
                 (self.stalled_for, self.writable) = (stalled_for, writable);
             }
@@ -321,9 +349,11 @@ impl Agent {
 
     fn tick(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
         self.end_lease_if_over(now, effects);
+        let mut has_news = false;
         if let AgentRole::Primary(leadership) = &mut self.role {
             let hangs = self.stalled_for > self.timing.heartbeat;
             leadership.watch_lag(now, &self.topology, self.position, hangs);
+            has_news = leadership.judge_slow(now, &self.topology, &self.timing);
             leadership.offer(now, &self.topology, self.position, (&self.timing, self.round_trip));
             self.last_rule = leadership.last_rule;
             if leadership.handover.is_some_and(|handover| handover.is_overdue(now, &self.timing)) {
@@ -336,7 +366,9 @@ impl Agent {
         self.lead(now, effects);
         // A tick that comes a little early is not to put it off until the next.
         let due = self.timing.heartbeat.part(9, 10);
-        if !self.defers_heartbeats && self.last_heartbeat.is_none_or(|last| now.since(last) >= due) {
+        if has_news
+            || (!self.defers_heartbeats && self.last_heartbeat.is_none_or(|last| now.since(last) >= due))
+        {
             self.heartbeat(now, effects);
         }
     }
@@ -344,9 +376,11 @@ impl Agent {
     fn heartbeat(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
         self.seq += 1;
         self.last_heartbeat = Some(now);
-        let leading = match &self.role {
-            AgentRole::Primary(leadership) => Some(leadership.report(now, &self.timing)),
-            _ => None,
+        let (leading, slow) = match &self.role {
+            AgentRole::Primary(leadership) => {
+                (Some(leadership.report(now, &self.timing)), leadership.reported_slow.clone())
+            }
+            _ => (None, Vec::new()),
         };
         let is_in_sync =
             self.topology.shard_of(self.me.node).is_some_and(|(_, shard)| shard.is_in_sync(self.me));
@@ -363,6 +397,7 @@ impl Agent {
             max_format: crate::ControlFormat::V1,
             unix_ms: None,
             lost: None,
+            slow,
         })));
     }
 

@@ -306,16 +306,27 @@ impl Controller {
             let mut lagging = report?.lagging.iter();
             lagging.find(|(process, _)| *process == member).map(|(_, behind)| *behind)
         };
+        let is_slow =
+            |member| report.is_some() && self.seen[&shard.primary.node].heartbeat.slow.contains(&member);
         let late = others.filter_map(|member| {
             let silent = self.silent_for(now, member.node);
             let lagging = lag_of(member).unwrap_or_default();
             let worst = silent.max(lagging);
             let why = if silent >= lagging { LeaveReason::Silent } else { LeaveReason::Lagging };
-            let is_late = silent > self.timing.silence() || lagging > self.patience_with(member);
+            let is_late =
+                silent > self.timing.silence() || lagging > self.patience_with(member) || is_slow(member);
             is_late.then_some((worst, member, why))
         });
         let (_, member, why) = late.max_by_key(|(worst, member, _)| (*worst, *member))?;
         Some(ShardChange::Shrink { version: shard.version, member, why })
+    }
+
+    /// Returns the members of the in-sync set that are silent, or cannot write.
+    pub(crate) fn unfit_members(&self, now: Time, shard: &Shard) -> BTreeSet<NodeId> {
+        let is_unfit = |process: &Process| {
+            self.silent_for(now, process.node) > self.timing.reachable || !self.is_writable(*process)
+        };
+        self.topology.current_in_sync(shard).filter(is_unfit).map(|process| process.node).collect()
     }
 
     pub(super) fn is_writable(&self, process: Process) -> bool {

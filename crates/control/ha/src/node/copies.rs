@@ -104,7 +104,7 @@ impl HaNode {
         self.stored.as_deref().filter(|stored| stored.applies_to(me, shard)).cloned()
     }
 
-    fn led_shard(&self) -> Option<&Shard> {
+    pub(super) fn led_shard(&self) -> Option<&Shard> {
         self.agent.leads().and(self.topology.shard_of(self.me().node)).map(|(_, shard)| shard)
     }
 

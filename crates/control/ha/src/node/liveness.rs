@@ -93,6 +93,7 @@ impl HaNode {
     pub(super) fn on_heartbeat(&mut self, now: Time, heartbeat: Box<Heartbeat>) {
         let (process, position) = (heartbeat.from, heartbeat.position);
         self.heard.insert(process.node, Heard { at: now, process, position });
+        self.reported_slow.extend(heartbeat.slow.iter().map(|slow| (*slow, now)));
         self.controller_input(controller::ControllerInput::Heartbeat(heartbeat));
     }
 

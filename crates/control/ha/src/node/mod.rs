@@ -8,6 +8,7 @@ mod liveness;
 mod plans;
 mod quorum_recovery;
 mod serving;
+mod slow;
 #[cfg(test)]
 mod tests;
 mod votes;
@@ -113,6 +114,8 @@ pub struct DataReport {
     pub progress: CommitProgress,
     /// Replicas that have received more of a command that is not complete there yet, each with its epoch.
     pub receiving: Vec<(Process, Epoch)>,
+    /// Replicas that hold the others up.
+    pub slow: Vec<Process>,
 }
 
 /// An instruction to the data plane, such as to lead, follow or discard the data.
@@ -266,6 +269,8 @@ pub struct HaNode {
     standing: Standing,
     status: LocalStatus,
     heard: BTreeMap<NodeId, Heard>,
+    /// The last time at which each replica was in `Heartbeat::slow`.
+    reported_slow: BTreeMap<Process, Time>,
     discovery: Discovery,
     changes: GroupChanges,
     position: Option<ShardPosition>,
@@ -330,6 +335,7 @@ impl HaNode {
             standing: Standing::default(),
             status: LocalStatus::default(),
             heard: BTreeMap::new(),
+            reported_slow: BTreeMap::new(),
             changes: GroupChanges::default(),
             position: None,
             reported: None,
@@ -494,6 +500,7 @@ impl HaNode {
         }
         self.leaderless_since = self.is_lonely().then(|| self.leaderless_since.unwrap_or(now));
         self.is_headless = self.leaderless_since.is_some_and(|since| now.since(since) > self.timing.replace);
+        self.review_slow_replicas(now);
         self.transfer_leadership_if_unfit(now, effects);
         // Of what a node announces, what may change while it runs.
         self.agent.announce(self.status.priority, &self.status.clients);
@@ -580,6 +587,7 @@ impl HaNode {
         for (from, epoch) in report.receiving {
             self.agent_input(agent::AgentInput::Receives { from, epoch });
         }
+        report.slow.into_iter().for_each(|process| self.agent_input(agent::AgentInput::Slow(process)));
         self.hand_over_if_drained(report.drained);
     }
 
@@ -619,6 +627,7 @@ impl HaNode {
             }
             ControlMessage::Refounded(..) => {}
             ControlMessage::RollCall => _ = self.roll_calls.insert(from.node, now.plus(self.timing.handover)),
+            ControlMessage::Recall => self.agent_input(agent::AgentInput::Recall),
             ControlMessage::Force(epoch) => self.on_force(now, epoch),
         }
     }

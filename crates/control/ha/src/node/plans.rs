@@ -24,6 +24,8 @@ pub enum OperatorRequest {
     },
     /// This node, a replica, is about to stop: it leaves the in-sync set first.
     Leave,
+    /// This node is about to stop, so the slow replicas of its shard are needed.
+    Recall,
     /// Cancels an announced stop.
     Stay,
     /// The node is gone for good.
@@ -60,6 +62,8 @@ pub struct FailoverCheck<'a> {
     pub is_cut_off: bool,
     /// In-sync members that do not get what the primary writes.
     pub cannot_follow: &'a BTreeSet<NodeId>,
+    /// Replicas that return to the in-sync set for a handover to them.
+    pub slow: &'a BTreeSet<NodeId>,
 }
 
 impl FailoverCheck<'_> {
@@ -76,7 +80,8 @@ impl FailoverCheck<'_> {
             return Err("this node is the primary already");
         }
         let mut in_sync = topology.current_in_sync(shard).filter(|process| *process != shard.primary);
-        if to.is_some_and(|node| !in_sync.any(|process| process.node == node)) {
+        let returns = |node| self.slow.contains(&node) && shard.replicas.contains(&node);
+        if to.is_some_and(|node| !returns(node) && !in_sync.any(|process| process.node == node)) {
             return Err("this node is not in sync");
         }
         let mut others =
@@ -115,12 +120,16 @@ impl HaNode {
                 self.leaves_until = Some(now.plus(self.timing.handover.times(2)));
             }
             OperatorRequest::Stay => self.leaves_until = None,
-            OperatorRequest::FailOver { .. } | OperatorRequest::Forget(_) | OperatorRequest::Refound(_) => {}
+            OperatorRequest::FailOver { .. }
+            | OperatorRequest::Forget(_)
+            | OperatorRequest::Refound(_)
+            | OperatorRequest::Recall => {}
         }
         match request {
             OperatorRequest::FailOver { to, leaving } => self.fail_over(now, to, leaving, effects)?,
             OperatorRequest::Leave => self.agent_input(agent::AgentInput::Leaving),
             OperatorRequest::Stay => self.stay(effects),
+            OperatorRequest::Recall => self.recall(effects),
             OperatorRequest::Forget(node) if self.topology.members.contains_key(&node) => {
                 self.forget(node, effects)
             }
@@ -143,6 +152,7 @@ impl HaNode {
             topology: &self.topology,
             is_cut_off: self.is_lonely(),
             cannot_follow: &self.controller.cannot_follow(now),
+            slow: &self.slow_replicas(),
         };
         check.may_fail_over(to)?;
         let Some(shard) = self.topology.shard_for(self.me().node) else { return Ok(()) };

@@ -153,6 +153,7 @@ impl NodeFixture {
             stored: None,
             progress: self.tracker.progress().clone(),
             receiving: Vec::new(),
+            slow: Vec::new(),
         }))
     }
 
@@ -277,6 +278,7 @@ fn says(fixture: &mut NodeFixture, node: u64, incarnation: u64, offset: u64) {
         max_format: crate::ControlFormat::V1,
         unix_ms: None,
         lost: None,
+        slow: Vec::new(),
     };
     fixture.tell(NodeInput::Message(sender(node, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
 }
@@ -386,6 +388,7 @@ fn who_is_left_goes_on_under_another_name() {
             max_format: crate::ControlFormat::V1,
             unix_ms: None,
             lost: None,
+            slow: Vec::new(),
         };
         let message = ControlMessage::Heartbeat(Box::new(heartbeat));
         fixture.tell(NodeInput::Message(sender(node, Some(9)), message));
@@ -503,6 +506,7 @@ impl NodeFixture {
                 max_format: crate::ControlFormat(format),
                 unix_ms: None,
                 lost: None,
+                slow: Vec::new(),
             };
             effects.extend(self.tell(NodeInput::Message(
                 sender(node, Some(9)),

@@ -19,7 +19,9 @@ impl HaNode {
     }
 
     fn is_fit_to_lead(&self, node: NodeId) -> bool {
-        !self.topology.is_witness(node) && self.topology.departure_of(node).is_none()
+        !self.topology.is_witness(node)
+            && self.topology.departure_of(node).is_none()
+            && !self.slow_replicas().contains(&node)
     }
 
     /// Returns the send time from which on an answer shows that a node is there.
@@ -27,12 +29,13 @@ impl HaNode {
         Time(now.0.saturating_sub(self.timing.reachable.0 + 3 * self.round_trip.min(self.timing.lease).0))
     }
 
-    /// Transfers Raft leadership if this node cannot write its log, since the group would eventually stall. A witness leads
-    /// only until a server has its log.
+    /// Transfers Raft leadership if this node cannot write its log, since the group would eventually stall. A witness or a
+    /// slow replica leads only until another server has its log.
     pub(super) fn transfer_leadership_if_unfit(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
-        let is_witness = self.agent.announcement().is_witness();
+        let gives_way =
+            self.agent.announcement().is_witness() || self.slow_replicas().contains(&self.me().node);
         let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.retry);
-        if !is_due || !(self.status.lacks_space || is_witness) {
+        if !is_due || !(self.status.lacks_space || gives_way) {
             return;
         }
         let takes_over = |heir: &NodeId| {

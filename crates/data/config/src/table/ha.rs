@@ -45,7 +45,7 @@ const ROWS: &[Setting] = &[
         .about("milliseconds of silence after which a node counts as dead"),
     Setting::new("ha-replica-timeout", int(0, 600_000), "0")
         .at_start()
-        .about("milliseconds that writes wait for a replica that lags; 0: twice `ha-node-timeout`"),
+        .about("milliseconds that writes wait for a replica that lags; 0: twice `ha-node-timeout`, or [less](failover.md#a-slow-replica) if it can be spared"),
     Setting::new("ha-stall-timeout", int(0, 3_600_000), "0")
         .at_start()
         .about("milliseconds that the threads for clients may hang; 0: 20 times `ha-node-timeout`"),

@@ -58,8 +58,9 @@ pub(crate) fn subscribers_only(command: &str) -> CommandError {
 /// The answer of a pause or a handover that has waited in vain for a call.
 pub const STILL_RUNS: CommandError = CommandError::text("ERR a command or script is still running");
 /// The answer of a long read whose client has closed its side of the connection.
-pub const CANCELLED: CommandError =
-    CommandError::text("ERR cancelled, because the client has closed its connection");
+pub const CANCELLED: CommandError = CommandError::text(
+    "ERR cancelled, because the client has closed its connection or the read has held up replication",
+);
 /// The answer to a flush or a reload while the owner of imported slots is not known.
 pub const IMPORT_OPEN: CommandError =
     CommandError::text("TRYAGAIN Slots are moving to this node, and this command would remove their keys");

@@ -116,6 +116,12 @@ impl StreamApplier {
         self.relay = Some(relay);
     }
 
+    /// Has `work` called again and again while a command waits for partitions.
+    #[doc(hidden)]
+    pub fn while_waiting(&mut self, work: Box<dyn Fn() + Send + Sync>) {
+        self.stream().on_wait = Some(work);
+    }
+
     /// Makes the stream stop at a command that cannot be run, since later ones may depend on it.
     pub fn end_at_refusals(&mut self) {
         self.stream().is_strict = true;

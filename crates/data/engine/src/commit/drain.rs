@@ -3,6 +3,7 @@
 use crate::admission::errors::{BUSY, STILL_RUNS};
 use crate::admission::situation::Situation;
 use crate::core::Core;
+use crate::pool::PoolTicket;
 use redoubt_commands::CommandError;
 use redoubt_locks::Mutex;
 use redoubt_store::{CallKind, CallQueue, PartitionSet, Txn};
@@ -107,6 +108,19 @@ impl Core {
         }
         std::thread::sleep((began.elapsed() / 4).clamp(LOOK_EVERY.0, LOOK_EVERY.1));
         Ok(())
+    }
+
+    /// Makes new calls wait wherever a long call holds partitions, until the ticket is dropped.
+    #[doc(hidden)]
+    pub fn take_next_turn(&self) -> PoolTicket {
+        self.pool.enter(CallKind::Waiter, self.keyspace.all_partitions())
+    }
+
+    /// Ends the long reads, and the scripts that have written nothing.
+    #[doc(hidden)]
+    pub fn end_long_reads(&self) {
+        self.scripts.end_harmless();
+        self.pool.cancel_reads();
     }
 
     /// Kills the scripts that have written nothing, unless the long calls end within `grace`.

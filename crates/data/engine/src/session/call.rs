@@ -49,7 +49,11 @@ impl Session {
     #[must_use]
     #[inline(never)]
     pub(super) fn lock(&self, txn: &mut Txn<'_>, partitions: PartitionSet) -> bool {
-        if !self.may_leave {
+        if let Some(on_wait) = self.stream.as_ref().and_then(|stream| stream.on_wait.as_ref()) {
+            while !txn.acquire_in_time(partitions) {
+                on_wait();
+            }
+        } else if !self.may_leave {
             txn.acquire(partitions);
         } else if self.is_behind_others(|| partitions) || !txn.acquire_in_time(partitions) {
             return false;

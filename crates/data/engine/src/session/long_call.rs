@@ -116,6 +116,7 @@ impl Session {
         batch.ctx.txn.set_now_ms(permit.now_ms());
         batch.ctx.on_worker = false;
         batch.ctx.cancelled = command.spec.flags.has(Flags::READONLY).then(|| Arc::clone(&long.cancelled));
+        batch.ctx.cancelled.iter().for_each(|cancelled| long.ticket.note_read(cancelled));
         Some(permit)
     }
 

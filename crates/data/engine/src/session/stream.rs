@@ -62,11 +62,21 @@ pub(crate) struct CommandStream {
     pub(crate) fault: Option<Fault>,
     /// Errors that its commands were answered with.
     pub(crate) faults: u64,
+    /// Called again and again while a command waits for partitions. None is held then.
+    pub(crate) on_wait: Option<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl CommandStream {
     pub(super) fn new(origin: Origin) -> CommandStream {
-        CommandStream { origin, is_strict: false, is_exact: false, passed: None, fault: None, faults: 0 }
+        CommandStream {
+            origin,
+            is_strict: false,
+            is_exact: false,
+            passed: None,
+            fault: None,
+            faults: 0,
+            on_wait: None,
+        }
     }
 
     /// Returns true if an unknown command of the stream is skipped (`load-skip-unknown`).

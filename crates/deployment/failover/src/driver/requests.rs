@@ -23,6 +23,7 @@ impl HaDriver {
             }
             Request::Leave { stops: true, done } => (node::OperatorRequest::Leave, done),
             Request::Leave { stops: false, done } => (node::OperatorRequest::Stay, done),
+            Request::Recall { done } => (node::OperatorRequest::Recall, done),
             Request::Forget { node, done } => (node::OperatorRequest::Forget(node), done),
             Request::Refound { cluster, done } => (node::OperatorRequest::Refound(cluster), done),
             Request::Find { address, done } => return answer(done, self.find(address).await),

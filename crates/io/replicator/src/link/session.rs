@@ -1,5 +1,6 @@
 //! One connection to the primary, from the handshake to its end.
 
+use super::read_ahead::ReadAhead;
 use super::wire::{PrimarySocket, SessionError};
 use super::{PrimaryLinkPhase, PrimaryLinkState, import, load};
 use crate::Replicated;
@@ -11,18 +12,18 @@ use crate::shared_settings;
 use redoubt_client::remote::Remote;
 use redoubt_clock::unix_ms;
 use redoubt_config::Values;
-use redoubt_durability::aof::Policy;
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::output;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::log::frame;
 use redoubt_ha::{Epoch, ShardPosition};
+use redoubt_locks::Mutex;
 use redoubt_replication::{Handshake, MemberIdentity, ReplicaIdentity, ResumePoint, SyncError, SyncOutcome};
 use std::io;
 use std::net::TcpStream;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::sync::atomic::{Ordering::AcqRel, Ordering::Relaxed};
+use std::sync::atomic::{Ordering::AcqRel, Ordering::Relaxed, Ordering::Release};
 use std::time::{Duration, Instant};
 
 /// Time between two acknowledgements that nobody asked for.
@@ -252,6 +253,11 @@ impl PrimarySocket {
         {
             return Err(SessionError::Other("the append-only file has not been written yet".into()));
         }
+        let ahead = Arc::new(Mutex::new(ReadAhead::new(shared, state, self.stream.clone())));
+        if is_member {
+            let ahead = Arc::clone(&ahead);
+            applier.while_waiting(Box::new(move || ahead.lock().wait()));
+        }
         let (mut ack_at, before) = (Instant::now(), self.bytes_read);
         while !state.is_over() {
             self.check_encryption(shared, is_member)?;
@@ -264,7 +270,7 @@ impl PrimarySocket {
                 std::thread::sleep(HALT);
                 continue;
             }
-            if !self.input.is_empty() && self.apply(shared, state, &mut applier, is_member)? {
+            if !self.input.is_empty() && self.apply(shared, state, &mut applier, &ahead, is_member)? {
                 let delay = if shared.replication.defers_acks() { DEFERRED_ACK } else { Duration::ZERO };
                 ack_at = ack_at.min(Instant::now() + delay);
             }
@@ -299,6 +305,7 @@ impl PrimarySocket {
         shared: &Replicated,
         state: &PrimaryLinkState,
         applier: &mut Applier,
+        ahead: &Mutex<ReadAhead>,
         is_member: bool,
     ) -> Result<bool, SessionError> {
         let _busy = state.busy.lock();
@@ -307,13 +314,28 @@ impl PrimarySocket {
         }
         let (replication, (epoch, end)) = (&shared.replication, shared.log.position());
         let before = ShardPosition { epoch: Epoch(epoch), offset: end };
-        let outcome = replication.time_applying(|| applier.feed(&mut self.input));
+        ahead.lock().begin(applier.position() + self.input.len() as u64);
+        let outcome = replication.time_applying(|| {
+            loop {
+                applier.feed(&mut self.input)?;
+                let Some(piece) = ahead.lock().next_piece() else { return Ok::<(), SessionError>(()) };
+                self.input.extend_from_slice(&piece);
+                self.count_read(state, piece.len());
+            }
+        });
+        let has_read_ahead = ahead.lock().end();
         // A command that cannot run at all ends the stream, and is counted too.
-        if is_member && applier.faults() > u64::from(outcome.is_err()) {
+        if (is_member && applier.faults() > u64::from(outcome.is_err()))
+            || (has_read_ahead && outcome.is_err())
+        {
             replication.diverge(before);
             return Err(SessionError::Diverged);
         }
-        if let Err(error) = outcome.map_err(SessionError::from) {
+        if has_read_ahead {
+            replication.copy.received.store(0, Release);
+            self.read_timeout = Duration::MAX;
+        }
+        if let Err(error) = outcome {
             // A snapshot has what a command did that cannot run here. A member waits to be told.
             if state.outside().is_some() {
                 replication.distrust_outside(shared);
@@ -372,8 +394,7 @@ impl PrimarySocket {
         is_member: bool,
     ) -> io::Result<()> {
         let (replication, mut reached) = (&shared.replication, shared.log.end());
-        let needs_disk =
-            is_member && shared.aof.policy() == Policy::Always && !shared.aof.spares_sync(shared);
+        let needs_disk = is_member && shared.acknowledges_from_disk();
         if needs_disk {
             replication.await_sync(shared, reached, ACK, || state.is_over());
         }

@@ -93,7 +93,7 @@ pub(super) struct PrimarySocket {
     pub(super) scratch: Box<[u8]>,
     pub(super) timeout: Duration,
     /// The timeout that the socket has now.
-    read_timeout: Duration,
+    pub(super) read_timeout: Duration,
     pub(super) heard: Instant,
     /// True while reading is paused until the disk has caught up.
     pub(super) waits_for_disk: bool,
@@ -153,6 +153,13 @@ impl PrimarySocket {
         self.stream.write_all(b"\n")
     }
 
+    pub(super) fn count_read(&mut self, state: &PrimaryLinkState, count: usize) {
+        self.heard = Instant::now();
+        self.bytes_read += count as u64;
+        self.traffic.fetch_add(count as u64, Relaxed);
+        state.heard_ms.store(steady_ms(), Relaxed);
+    }
+
     /// Reads what there is, waiting for it no longer than `wait`. False if nothing came.
     ///
     /// # Errors
@@ -166,10 +173,7 @@ impl PrimarySocket {
             Ok(0) => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the primary closed the connection")),
             Ok(count) => {
                 self.input.extend_from_slice(&self.scratch[..count]);
-                self.heard = Instant::now();
-                self.bytes_read += count as u64;
-                self.traffic.fetch_add(count as u64, Relaxed);
-                state.heard_ms.store(steady_ms(), Relaxed);
+                self.count_read(state, count);
                 Ok(true)
             }
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {

@@ -68,7 +68,8 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, ha: &Ha, view: &View) -> OpResu
 }
 
 fn is_replica(view: &View) -> bool {
-    view.is_in_sync(view.me.node) && view.shard().is_some_and(|shard| shard.primary != view.me)
+    (view.is_in_sync(view.me.node) || view.slow.contains(&view.me.node))
+        && view.shard().is_some_and(|shard| shard.primary != view.me)
 }
 
 /// Makes this replica the primary, even if a script holds up the present one.
