@@ -196,6 +196,8 @@ spec:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
         - name: REDOUBT_DRAIN_DELAY
           value: '0'
+        - name: REDOUBT_DNS_CACHE
+          value: '35000'
         - name: REDOUBT_IDENTITY
           value: $(POD_NAMESPACE)/redoubt
         - name: REDOUBT_STATEFULSET
@@ -204,6 +206,8 @@ spec:
           value: /kubernetes
         - name: REDOUBT_PASSWORD_FILE
           value: /password/password
+        - name: REDOUBT_USERS_FILE
+          value: /users/users.conf
         image: redoubt:0.1.0
         imagePullPolicy: IfNotPresent
         lifecycle:
@@ -212,6 +216,7 @@ spec:
               seconds: 5
         livenessProbe:
           failureThreshold: 6
+          terminationGracePeriodSeconds: 30
           httpGet:
             path: /livez
             port: http
@@ -250,6 +255,7 @@ spec:
           readOnlyRootFilesystem: true
         startupProbe:
           failureThreshold: 120
+          terminationGracePeriodSeconds: 30
           httpGet:
             path: /livez
             port: http
@@ -262,6 +268,9 @@ spec:
           readOnly: true
         - mountPath: /password
           name: password
+          readOnly: true
+        - mountPath: /users
+          name: users
           readOnly: true
         - mountPath: /kubernetes
           name: kubernetes
@@ -300,6 +309,11 @@ spec:
         secret:
           defaultMode: 288
           secretName: redoubt-password
+      - name: users
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: redoubt-users
       - name: kubernetes
         projected:
           sources:

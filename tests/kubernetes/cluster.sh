@@ -6,6 +6,8 @@
 #   wait       returns when pods can run
 #   load TAR   gives the node an image
 #   run CMD    runs a command in the node's network, with its KUBECONFIG
+#   resolve CMD  the same, with the cluster's DNS
+#   ctr ...    runs containerd's client on the node
 #   clean      removes the cgroups and the volumes that it has left
 # The programs come from `cargo xtask test-kubernetes`. The cluster has namespaces of its own for network, mounts, processes and
 # cgroups, its network has no way out, and it changes no setting of the machine. CoreDNS caches for 30 seconds, as by default.
@@ -218,7 +220,7 @@ be_the_node() {
 volumes() {
     echo '{apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: WaitForFirstConsumer,
         metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}}'
-    for number in $(seq 80); do
+    for number in $(seq 160); do
         mkdir -p "$state/volumes/local-$number"
         echo "---
 {apiVersion: v1, kind: PersistentVolume, metadata: {name: local-$number}, spec: {storageClassName: local, capacity: {storage: 100Gi},
@@ -255,12 +257,19 @@ case $action in
         patiently "$self" run "$state" kubectl wait --for condition=Ready node/node --timeout 5s
         "$self" load "$state" "$state/sandbox.tar"
         { echo ---; volumes; } | "$self" run "$state" kubectl create --filename - ;;
-    load)
-        pid=$(holder) || fail "the cluster does not run"
-        nsenter --mount="/proc/$pid/ns/mnt" --pid="/proc/$pid/ns/pid_for_children" ctr --namespace k8s.io images import - < "$1" ;;
+    load) "$self" ctr "$state" images import - < "$1" ;;
     run)
         pid=$(holder) || fail "the cluster does not run"
         exec nsenter --net="/proc/$pid/ns/net" "$@" ;;
+    resolve)
+        exec "$self" run "$state" unshare --mount "$self" with-dns "$state" "$@" ;;
+    with-dns)
+        [ "$(readlink /proc/self/ns/mnt)" != "$(readlink /proc/$PPID/ns/mnt)" ] || fail "only 'resolve' calls this"
+        mount --bind "$state/resolv.conf" /etc/resolv.conf
+        exec "$@" ;;
+    ctr)
+        pid=$(holder) || fail "the cluster does not run"
+        exec nsenter --mount="/proc/$pid/ns/mnt" --pid="/proc/$pid/ns/pid_for_children" ctr --namespace k8s.io "$@" ;;
     clean) clean ;;
     *) fail "unknown action $action" ;;
 esac

@@ -5,6 +5,7 @@ import itertools
 import json
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -120,7 +121,7 @@ def merged():
     assert spec["serviceAccountName"] == "demo"
     assert spec["securityContext"]["runAsUser"] == 1000 and spec["securityContext"]["runAsNonRoot"]
     assert "fsGroupChangePolicy" not in spec["securityContext"]
-    assert [volume["name"] for volume in spec["volumes"]] == ["config", "password", "kubernetes", "data", "more"]
+    assert [volume["name"] for volume in spec["volumes"]] == ["config", "password", "users", "kubernetes", "data", "more"]
     assert spec["volumes"][3]["emptyDir"] == {"medium": "Memory"}
     assert objects["StatefulSet db"]["spec"]["minReadySeconds"] == 10
     container, beside = spec["containers"]
@@ -206,6 +207,8 @@ def manifests():
     """Those without Helm are what the chart makes."""
     values = {"fullnameOverride": "redoubt", "auth": {"existingSecret": "redoubt-password"}}
     made = render(values)
+    # It is optional, and applying an empty one would delete the users of one that was made by hand.
+    del made["Secret redoubt-users"]
     text = pathlib.Path(CHART, "../../kubernetes/redoubt.yaml").read_text()
     assert len(list(yaml.safe_load_all(text))) == len(made)
     for value in yaml.safe_load_all(text):
@@ -237,5 +240,35 @@ def inside_another():
         assert render({"cache": {"enabled": False}}, chart=parent) == {}
 
 
+def labels():
+    with tempfile.TemporaryDirectory() as folder:
+        about = pathlib.Path(shutil.copytree(CHART, f"{folder}/redoubt"), "Chart.yaml")
+        about.write_text(re.sub(r"(ersion: \"?\d+\.\d+\.\d+)", r"\1+" + "a." * 40 + "b", about.read_text()))
+        backup = {"enabled": True, "claim": "c", "podLabels": {"a": "b"}, "podAnnotations": {"c": "d"}}
+        objects = render(PASSWORD | {"backup": backup, "labels": {"team": "shop"}}, chart=about.parent)
+    for value in objects["Service demo-redoubt"]["metadata"]["labels"].values():
+        assert re.fullmatch(r"[^\W_][\w.-]{0,61}[^\W_]", value), value
+    job = objects["CronJob demo-redoubt-backup"]["spec"]["jobTemplate"]["spec"]
+    assert job["template"]["metadata"] == {"labels": {"a": "b", "team": "shop", "redoubt/job-of": "demo-redoubt"}, "annotations": {"c": "d"}}
+    assert job["activeDeadlineSeconds"] == 21600
+
+
+def outside():
+    objects = render(PASSWORD | {"external": {"enabled": True, "domain": "x", "replicas": 4}, "statefulSet": {"ordinals": {"start": 5}}})
+    assert [name[-1] for name in objects if name[-1].isdigit()] == list("5678")
+
+
+def removed_values():
+    """A value that is set to null is refused, or leaves no setting without its value."""
+    for name, value in yaml.safe_load(pathlib.Path(CHART, "values.yaml").read_text()).items():
+        for path in [name, *(f"{name}.{key}" for key in (value if isinstance(value, dict) else []))]:
+            objects = render(PASSWORD, f"--set={path}=null")
+            if not isinstance(objects, str):
+                assert all(" " in line.strip() for line in settings(objects).splitlines()), path
+
+
+labels()
+outside()
+removed_values()
 for test in [passwords, sizes, rights, backups, merged, platforms, draining, service_port, mixed_pods, manifests, inside_another]:
     test()

@@ -72,3 +72,12 @@ fn values_do_what_they_say() {
     let output = render.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
+
+#[test]
+fn each_alert_fires_and_stays_silent() {
+    let (Some(mut check), Some(promtool)) = (with_helm("chart_alerts.py"), needs::program("promtool")) else {
+        return;
+    };
+    let output = check.arg(promtool).output().unwrap();
+    assert!(output.status.success(), "{}", printed(&output));
+}

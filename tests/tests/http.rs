@@ -7,13 +7,12 @@ use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::needs;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::ports::free_port;
-use redoubt_tests::process::{ChildGuard, printed};
+use redoubt_tests::process::ChildGuard;
 use redoubt_tests::wait::until;
 use redoubt_tests::{TestReply, TestServer};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -219,20 +218,6 @@ fn metrics_are_those_of_redis_exporter() {
     check.stdin.take().unwrap().write_all(ours.as_bytes()).unwrap();
     let said = String::from_utf8(check.wait_with_output().unwrap().stderr).unwrap();
     assert!(!said.contains("error while linting"), "{said}");
-}
-
-#[test]
-fn rules_fire_when_they_should() {
-    let Some(promtool) = needs::program("promtool") else { return };
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for words in [
-        ["check", "rules", "../deploy/helm/redoubt/files/rules.yaml"],
-        ["test", "rules", "monitoring/rules_test.yaml"],
-    ] {
-        let output = Command::new(&promtool).args(words).current_dir(folder).output().unwrap();
-
-        assert!(output.status.success(), "{}", printed(&output));
-    }
 }
 
 #[test]

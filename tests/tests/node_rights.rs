@@ -19,9 +19,8 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
         let arguments = match verb {
             "rewind" => format!("redoubt-branch:{}:0 1 key", "0".repeat(40)),
             "member" => format!("{deployment} 0 1 2 1"),
-            "relay" | "messages" | "channels" | "subscribers" | "in-effect" | "sentinel-port" | "verify" => {
-                deployment.into()
-            }
+            "relay" | "messages" | "channels" | "subscribers" | "in-effect" | "sentinel-port" | "verify"
+            | "room" | "workload" => deployment.into(),
             "client" | "compare" => format!("{deployment} LIST"),
             "key-use" => format!("{deployment} lru -"),
             "user" => "default".into(),

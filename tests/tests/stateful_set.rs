@@ -16,6 +16,8 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+const SET: &str = "apis/apps/v1/namespaces/shop/statefulsets/db";
+
 /// The pods of a StatefulSet `db`, and its API.
 struct TestPods {
     all: TestDeployment,
@@ -33,7 +35,7 @@ impl TestPods {
             "req -x509 -key ca.key -subj /CN=kubernetes -addext subjectAltName=IP:127.0.0.1 -out ca.crt",
         );
         let mut serve = Command::new("openssl");
-        serve.args(["s_server", "-WWW", "-quiet", "-cert", "ca.crt", "-key", "ca.key", "-accept"]);
+        serve.args(["s_server", "-HTTP", "-quiet", "-cert", "ca.crt", "-key", "ca.key", "-accept"]);
         let api = ChildGuard::start(
             serve.arg(format!("127.0.0.1:{port}")).current_dir(&files.0.0).stderr(Stdio::null()),
         );
@@ -52,7 +54,7 @@ impl TestPods {
         pods.put("namespace", "shop");
         pods.put("token", "token");
         let first = json!({"spec": {"containers": [{"args": ["--ha-announce-peers"]}]}});
-        pods.put("api/v1/namespaces/shop/pods/db-0", &first.to_string());
+        pods.answer("api/v1/namespaces/shop/pods/db-0", 200, &first.to_string());
         Some(pods)
     }
 
@@ -63,9 +65,13 @@ impl TestPods {
         fs::rename(self.files.path("next"), path).unwrap();
     }
 
+    fn answer(&self, path: &str, status: u16, body: &str) {
+        self.put(path, &format!("HTTP/1.0 {status} Answer\r\nContent-Length: {}\r\n\r\n{body}", body.len()));
+    }
+
     fn scale(&self, replicas: usize) {
         let set = json!({"spec": {"replicas": replicas, "template": {"spec": {"volumes": self.volumes}}}});
-        self.put("apis/apps/v1/namespaces/shop/statefulsets/db", &set.to_string());
+        self.answer(SET, 200, &set.to_string());
     }
 
     /// Scales up, and waits until all pods are ready.
@@ -217,7 +223,7 @@ fn an_empty_pod_joins_those_that_are_being_scaled_away() {
 fn a_pod_that_stops_waits_for_an_answer_of_the_api() {
     let Some(mut pods) = TestPods::new(3, true, &[]) else { return };
     pods.grow(3);
-    pods.put("apis/apps/v1/namespaces/shop/statefulsets/db", "the API is starting");
+    pods.answer(SET, 200, "the API is starting");
     pods.all.nodes[1..].iter().for_each(|node| node.signal("TERM"));
     let has_asked = |node: &TestNode| {
         node.log().split_once("SIGTERM").is_some_and(|(_, later)| later.contains("it is not known whether"))
@@ -234,4 +240,175 @@ fn a_cluster_begins_with_as_many_shards_as_its_pods_are_enough_for() {
     let Some(mut pods) = TestPods::new(4, true, &options) else { return };
     pods.grow(4);
     assert!(pods.all.nodes[0].client().line("CLUSTER INFO").text().contains("cluster_size:2\r"));
+}
+
+const TWO_SHARDS: [(&str, &str); 4] = [
+    ("cluster-enabled", "yes"),
+    ("cluster-shards", "2"),
+    ("cluster-replicas-per-shard", "0"),
+    ("ha-route", "forward"),
+];
+
+fn fill(node: &TestNode, megabytes: usize) {
+    let (mut client, value) = (node.client(), "v".repeat(50_000));
+    (0..megabytes * 20).for_each(|key| assert!(!client.call(&["SET", &key.to_string(), &value]).is_error()));
+}
+
+fn assert_filled(node: &TestNode, megabytes: usize) {
+    let mut client = node.client();
+    (0..megabytes * 20).for_each(|key| assert_eq!(client.run(&format!("SETRANGE {key} 0 w")).int(), 50_000));
+}
+
+#[test]
+fn the_last_copy_of_a_slot_outlasts_any_error_of_the_api() {
+    let Some(mut pods) = TestPods::new(2, true, &TWO_SHARDS) else { return };
+    pods.grow(2);
+    fill(&pods.all.nodes[0], 1);
+    pods.answer(SET, 401, "{}");
+    pods.all.nodes[1].signal("TERM");
+    until("it has waited for 20 s", || pods.all.nodes[1].log().matches("does not stop yet").count() > 1);
+    for status in [403, 404, 503] {
+        pods.answer(SET, status, "{}");
+        until("it has seen the error", || pods.all.nodes[1].log().contains(&format!("answers {status}")));
+    }
+    pods.scale(1);
+    pods.wait_members(1, 1);
+    assert_filled(&pods.all.nodes[0], 1);
+}
+
+#[test]
+fn a_pod_without_the_api_asks_its_peers() {
+    let Some(mut pods) = TestPods::new(2, true, &TWO_SHARDS) else { return };
+    pods.grow(2);
+    fill(&pods.all.nodes[0], 1);
+    pods.stop(1..2);
+    pods.all.nodes[1].environment.push(("KUBERNETES_SERVICE_PORT", free_port().to_string().into()));
+    for replicas in [2, 1] {
+        pods.grow(2);
+        pods.scale(replicas);
+        pods.stop(1..2);
+    }
+    assert_filled(&pods.all.nodes[0], 1);
+}
+
+#[test]
+fn pods_without_disks_end_when_their_release_is_uninstalled() {
+    let Some(mut pods) = TestPods::new(2, false, &TWO_SHARDS) else { return };
+    pods.grow(2);
+    // The claims are {"exp":99999999999}.
+    pods.put("token", "e30.eyJleHAiOjk5OTk5OTk5OTk5fQ.e30");
+    pods.answer(SET, 401, "{}");
+    pods.stop(0..2);
+}
+
+#[test]
+fn slots_move_only_where_there_is_room() {
+    let Some(mut pods) = TestPods::new(2, true, &[&TWO_SHARDS[..], &[("maxmemory", "80mb")]].concat()) else {
+        return;
+    };
+    pods.grow(2);
+    fill(&pods.all.nodes[0], 70);
+    pods.scale(1);
+    let leaving = &pods.all.nodes[1];
+    until("it says what is missing", || leaving.log().contains("their targets lack"));
+    assert_ne!(field(leaving, "ha", "ha_slots_lacking_bytes"), "0");
+    assert!(!leaving.log().contains("slots go to"));
+    assert_filled(leaving, 70);
+    pods.all.nodes[0].client().run("CONFIG SET maxmemory 200mb");
+    pods.stop(1..2);
+    assert_filled(&pods.all.nodes[0], 70);
+}
+
+#[test]
+fn a_cluster_keeps_the_shards_that_its_data_need() {
+    let options =
+        [("cluster-enabled", "yes"), ("cluster-shards", "3"), ("ha-route", "forward"), ("maxmemory", "80mb")];
+    let Some(mut pods) = TestPods::new(6, true, &options) else { return };
+    pods.grow(6);
+    fill(&pods.all.nodes[0], 130);
+    pods.scale(3);
+    pods.stop(3..6);
+    assert!(pods.all.nodes[0].client().line("CLUSTER INFO").text().contains("cluster_size:3\r"));
+    assert_filled(&pods.all.nodes[0], 130);
+}
+
+#[test]
+fn nodes_do_not_need_the_names_that_outside_clients_use() {
+    let Some(mut pods) = TestPods::new(3, true, &[]) else { return };
+    for (number, node) in pods.all.nodes.iter_mut().enumerate() {
+        node.set("ha-announce-clients", &format!("db-{number}.{}:6379", "y".repeat(64)));
+    }
+    pods.grow(3);
+    assert_eq!(
+        Vec::from_iter(pods.all.nodes.iter().map(|node| node.client().run("INCR count").int())),
+        [1, 2, 3]
+    );
+}
+
+#[test]
+fn a_new_pod_deletes_the_users_whose_lines_are_gone() {
+    let Some(mut pods) = TestPods::new(2, true, &[]) else { return };
+    for (number, lines) in ["user app on >a\n", ""].into_iter().enumerate() {
+        pods.put(&format!("users{number}"), lines);
+        pods.all.nodes[number]
+            .environment
+            .push(("REDOUBT_USERS_FILE", pods.files.path(&format!("users{number}"))));
+    }
+    pods.grow(1);
+    let mut client = pods.all.nodes[0].client();
+    until("format 2 is in use", || pods.all.nodes[0].field("ha", "ha_control_format") == "2");
+    // The node has told the names of one file before it reads the next.
+    for name in ["second", "third"] {
+        pods.put("users0", &format!("user app on >a\nuser {name}\n"));
+        until("the file is read", || !client.run(&format!("ACL GETUSER {name}")).is_nil());
+    }
+    client.run("ACL SETUSER by-hand");
+    pods.grow(2);
+    until("the user is deleted", || client.run("ACL GETUSER app").is_nil());
+    assert!(!client.run("ACL GETUSER by-hand").is_nil());
+}
+
+#[test]
+fn a_primary_that_stops_serves_until_dns_has_all_addresses() {
+    let mut all = TestDeployment::start(3, &[("ha-dns-cache", "600000")]);
+    let primary = all.primary();
+    let node = &mut all.nodes[primary];
+    node.signal("TERM");
+    until("it waits", || node.log().contains("(ha-dns-cache)"));
+    node.client().run_all(&["SET key 1", "BLPOP nothing 3"]);
+    assert_eq!(field(node, "ha", "ha_serving"), "1");
+    node.stop();
+}
+
+#[test]
+fn a_node_that_cannot_save_stops_unless_it_has_the_last_copy() {
+    let mut all = TestDeployment::start(2, &[("save", "3600 1")]);
+    let primary = all.primary();
+    for node in &all.nodes {
+        let _ = fs::remove_file(node.dir.join("dump.rdb"));
+        fs::create_dir_all(node.dir.join("dump.rdb/in-the-way")).unwrap();
+    }
+    all.nodes[1 - primary].stop();
+    let last = &all.nodes[primary];
+    last.signal("TERM");
+    until("it refuses", || last.log().contains("The next signal ends the server"));
+}
+
+#[test]
+fn a_stop_that_hangs_ends_if_the_data_are_safe_elsewhere() {
+    let settings = [
+        ("save", "3600 1"),
+        ("enable-debug-command", "yes"),
+        ("ha-stall-timeout", "2000"),
+        ("shutdown-timeout", "1"),
+        ("io-threads", "1"),
+    ];
+    let mut all = TestDeployment::start(3, &settings);
+    let replica = (all.primary() + 1) % 3;
+    let node = &mut all.nodes[replica];
+    let mut client = node.client();
+    client.send(&["DEBUG", "SLEEP", "600"]).unwrap();
+    until("it hangs", || node.ask("INFO keyspace").is_none());
+    node.signal("TERM");
+    assert_eq!(node.wait_exit(Duration::from_secs(60)).unwrap(), Some(1), "{}", node.log());
 }

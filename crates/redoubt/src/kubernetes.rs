@@ -11,7 +11,7 @@ use ureq::http::{Method, Request, StatusCode};
 
 /// Time for a whole request. A node that stops waits so long if the API is down.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The rights of the service account end with the release. A denial that is shorter comes from an API server that is starting.
+/// The service account ends with the release. A denial that is shorter comes from an API server that is starting.
 const DENIED_FOR_GOOD: Duration = Duration::from_secs(10);
 /// The argument by which the chart makes a server a node.
 const OF_NODES: &str = "--ha-announce-peers";
@@ -122,6 +122,13 @@ fn keeps_disk(pod: &Value) -> bool {
     !items(&pod["volumes"]).any(|volume| volume["name"] == "data" && is_lost(volume))
 }
 
+/// Returns the Unix time at which a JSON Web Token expires.
+fn expiry(token: &str) -> Option<i64> {
+    let claims =
+        <base64ct::Base64UrlUnpadded as base64ct::Encoding>::decode_vec(token.split('.').nth(1)?).ok()?;
+    serde_json::from_slice::<Value>(&claims).ok()?["exp"].as_i64()
+}
+
 fn first_ordinal(set: &Value) -> u64 {
     set["spec"]["ordinals"]["start"].as_u64().unwrap_or(0)
 }
@@ -129,12 +136,16 @@ fn first_ordinal(set: &Value) -> u64 {
 impl Orchestrator for StatefulSet {
     fn workload(&mut self) -> Result<Option<NodeWorkload>, String> {
         let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{}", self.namespace, self.name);
+        let denied_since = self.denied_since.take();
         let (status, set) = self.request(Method::GET, &path, "")?;
         let refusal = format!("the API of Kubernetes answers {status} for the StatefulSet {}", self.name);
-        let is_denied = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
-        self.denied_since = is_denied.then(|| self.denied_since.unwrap_or_else(Instant::now));
-        let is_deleted = self.denied_since.is_some_and(|since| since.elapsed() > DENIED_FOR_GOOD);
-        if (is_deleted || status == StatusCode::NOT_FOUND) && !self.last.is_null() {
+        // The kubelet renews no token of a terminating pod, and the denial of an expired one says nothing.
+        let is_denied = status == StatusCode::UNAUTHORIZED
+            && expiry(&self.read("token")?)
+                .is_some_and(|end| end > redoubt_server::shared::unix_ms() / 1000 + 60);
+        self.denied_since = is_denied.then(|| denied_since.unwrap_or_else(Instant::now));
+        // A proxy may answer 404 too.
+        if status == StatusCode::NOT_FOUND && set["reason"] == "NotFound" && !self.last.is_null() {
             return Ok(None);
         }
         let replicas = set["spec"]["replicas"].as_u64().filter(|_| status.is_success()).ok_or(refusal)?;
@@ -152,6 +163,10 @@ impl Orchestrator for StatefulSet {
             keeps_disks: keeps_disk(&spec["template"]["spec"]),
         };
         Ok(Some(workload).filter(|_| self.last["metadata"]["deletionTimestamp"].is_null()))
+    }
+
+    fn is_revoked(&self) -> bool {
+        self.denied_since.is_some_and(|since| since.elapsed() > DENIED_FOR_GOOD)
     }
 
     fn awaits_founders(&mut self) {

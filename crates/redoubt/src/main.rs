@@ -14,6 +14,7 @@ mod migrate;
 mod password;
 mod probe;
 mod run;
+mod stopping;
 
 use cli::{CliCommand, ConfigSources};
 use redoubt_server::config::{Config, decode_text};
@@ -96,6 +97,7 @@ fn load(sources: &ConfigSources) -> Result<Config, String> {
         Ok(decode_text(&text))
     })?;
     let config = add_variable(add_zone(config)?, "REDOUBT_DRAIN_DELAY", "ha-drain-delay")?;
+    let config = add_variable(config, "REDOUBT_DNS_CACHE", "ha-dns-cache")?;
     password::add(add_variable(config, "REDOUBT_IDENTITY", "ha-identity")?, |name| std::env::var(name).ok())
 }
 

@@ -5,7 +5,7 @@ use redoubt_server::config::{Config, Values};
 use redoubt_server::ha::{Founders, WorkloadFollower};
 use redoubt_server::load::LoadError;
 use redoubt_server::shared::Shared;
-use redoubt_server::snapshot::{Shutdown, release_clients, shut_down};
+use redoubt_server::snapshot::{Shutdown, release_clients};
 use redoubt_server::{Handle, Server, StartError, logging, process, supervisor};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
@@ -121,7 +121,9 @@ fn end_by_signal(
     follower: Option<Arc<WorkloadFollower>>,
 ) -> Result<(), String> {
     let shared = Arc::clone(server.shared());
+    let watched = Arc::clone(&shared);
     redoubt_threads::spawn("signals", move || handle_signals(&signals, &shared, follower.as_ref()))
+        .and_then(|_| redoubt_threads::spawn("stop-watch", move || crate::stopping::watch(&watched)))
         .map(drop)
         .map_err(|error| format!("could not start a thread: {error}"))
 }
@@ -158,7 +160,7 @@ fn handle_signals(
                 release_clients(&shared, is_hurried);
                 follower.prepare_stop(is_hurried);
             }
-            if shut_down(&shared, how).is_err() {
+            if crate::stopping::stop(&shared, how).is_err() {
                 follower.iter().for_each(|follower| follower.cancel_stop());
                 let next = match shared.snapshots.has_shutdown_failed_to_save() {
                     true => ". The next signal ends the server without saving",

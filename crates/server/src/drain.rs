@@ -15,6 +15,9 @@ const GRACE: Duration = Duration::from_secs(1);
 /// Time for sending the errors of the requests that were given up.
 const LAST_ERRORS: Duration = Duration::from_millis(500);
 
+/// Least time for which a former primary redirects clients, if its address ends with it.
+const REDIRECTING: Duration = Duration::from_secs(2);
+
 /// The name of StackExchange.Redis, which reads a server's role when it connects and then only once a minute.
 const ROLE_READER: &[u8] = b"SE.Redis";
 
@@ -25,7 +28,16 @@ pub(crate) fn await_balancers(shared: &Shared, is_hurried: impl Fn() -> bool) {
     let serve_for = |time| ha.wait_for(time, || is_hurried() || *shared.stop.borrow());
     // In a quick rolling restart the Raft leader has just stopped. Clients with short timeouts would repeat the held writes.
     serve_for(ha.handover_wait());
-    let delay = shared.values().ha.drain_delay;
+    let (mut delay, dns_cache) = (shared.values().ha.drain_delay, shared.values().ha.dns_cache);
+    let has_successor = || ha.gate.leads() && ha.view().may_fail_over(None).is_ok();
+    if !dns_cache.is_zero() && has_successor() {
+        let left = dns_cache.saturating_sub(ha.last_arrival.lock().elapsed());
+        tracing::info!(
+            "This node hands over in {left:.0?}, when DNS has the addresses of all nodes (ha-dns-cache)"
+        );
+        ha.wait_for(left, || is_hurried() || *shared.stop.borrow() || !has_successor());
+        delay = delay.max(REDIRECTING);
+    }
     if delay.is_zero() || is_hurried() {
         return;
     }

@@ -10,9 +10,11 @@ use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_config::{Config, decode_text, split_words};
 use redoubt_failover::hex;
 use redoubt_failover::users::{UserChange, commit, renew_default};
+use redoubt_ha::entry::TopologyEntry;
+use redoubt_ha::{ControlFormat, Fact};
 use redoubt_node::settings::change;
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -42,6 +44,8 @@ struct SecretsWatcher {
     /// The last text of each.
     password: String,
     users: Option<String>,
+    /// The names in the file, until the deployment has them.
+    unshared: Option<BTreeSet<String>>,
     /// The settings that have the file's password.
     settings: Vec<&'static str>,
     /// The password before, and since when it is another.
@@ -73,12 +77,14 @@ pub(crate) fn follow(shared: &Arc<Shared>, files: SecretFiles) -> std::io::Resul
     let has_it = |name: &&str| config.get(&[*name]).iter().any(|(_, value)| *value == password);
     let settings = PASSWORDS.into_iter().filter(has_it).collect();
     drop(config);
-    let mut follower = SecretsWatcher { files, password, users: None, settings, former: None };
+    let mut follower =
+        SecretsWatcher { files, password, users: None, unshared: None, settings, former: None };
     let shared = Arc::clone(shared);
     redoubt_threads::spawn("secrets", move || {
         while !*shared.stop.borrow() {
             follower.poll_password(&shared);
             follower.poll_users(&shared);
+            follower.share_names(&shared);
             std::thread::sleep(EVERY);
         }
     })?;
@@ -115,6 +121,17 @@ impl SecretsWatcher {
         self.password = password;
     }
 
+    /// Tells the deployment which users the file has, once its format can hold that.
+    fn share_names(&mut self, shared: &Shared) {
+        let Some(ha) = shared.ha.as_ref().filter(|ha| ha.view().topology.format > ControlFormat::V1) else {
+            return;
+        };
+        self.unshared.take_if(|names| {
+            *names == ha.view().topology.file_users
+                || commit(ha, vec![TopologyEntry::Fact(Fact::FileUsers(names.clone()))]).is_ok()
+        });
+    }
+
     fn poll_users(&mut self, shared: &Shared) {
         let Some(path) = &self.files.users else { return };
         let Some(text) = std::fs::read(path).ok().map(|bytes| decode_text(&bytes)) else { return };
@@ -122,7 +139,8 @@ impl SecretsWatcher {
             return;
         }
         match take_over(shared, &text) {
-            Ok(changed) => {
+            Ok((changed, names)) => {
+                self.unshared = Some(names);
                 if !changed.is_empty() {
                     tracing::info!("Users have changed as their file has: {}", changed.join(", "));
                 }
@@ -161,12 +179,17 @@ enum UsersReloadError {
     Later,
 }
 
-/// Applies the users in `text` whose lines differ from those that this node read last. Returns their names.
-fn take_over(shared: &Shared, text: &str) -> Result<Vec<String>, UsersReloadError> {
+/// Applies the users in `text` whose lines differ from those that this node read last. Returns their names, and all in the file.
+fn take_over(shared: &Shared, text: &str) -> Result<(Vec<String>, BTreeSet<String>), UsersReloadError> {
     let all_channels = shared.config.read().all_channels_by_default();
     let wanted = parse(text, all_channels).map_err(UsersReloadError::File)?;
     let record = shared.place().join(KNOWN);
-    let known = std::fs::read_to_string(&record).unwrap_or_default();
+    let known = match (std::fs::read_to_string(&record), shared.ha.as_ref().map(|ha| ha.view())) {
+        (Err(_), Some(view)) if !view.topology.is_current(view.me) => return Err(UsersReloadError::Later),
+        // The nodes that have read the former file may all be gone, with their folders.
+        (Err(_), Some(view)) => view.topology.file_users.iter().map(|name| format!("{name} -\n")).collect(),
+        (known, _) => known.unwrap_or_default(),
+    };
     let known: BTreeMap<&str, &str> = known.lines().filter_map(|line| line.split_once(' ')).collect();
     let digests: BTreeMap<String, String> =
         wanted.iter().map(|(name, user)| (name.clone(), digest(user))).collect();
@@ -184,7 +207,7 @@ fn take_over(shared: &Shared, text: &str) -> Result<Vec<String>, UsersReloadErro
         }
     }
     if changes.is_empty() {
-        return Ok(changed);
+        return Ok((changed, digests.into_keys().collect()));
     }
     if let Some(ha) = &shared.ha {
         let entries = changes.iter().map(UserChange::entry).collect::<Result<Vec<_>, _>>();
@@ -197,7 +220,7 @@ fn take_over(shared: &Shared, text: &str) -> Result<Vec<String>, UsersReloadErro
     if let Err(error) = std::fs::write(&record, lines) {
         tracing::warn!("{} cannot be written: {error}", record.display());
     }
-    Ok(changed)
+    Ok((changed, digests.into_keys().collect()))
 }
 
 fn digest(user: &User) -> String {

@@ -73,6 +73,10 @@ backup:
     secret: ""
   # With metrics.prometheusRule: the age of the last backup at which an alert fires.
   alertAfterHours: 26
+  # A job that takes longer is ended, so that the next one can start.
+  deadlineSeconds: 21600
+  podLabels: {}
+  podAnnotations: {}
   resources: {}
   # Merged into the spec of the job's pod.
   pod: {}
@@ -86,6 +90,8 @@ restore:
   name: ""
   # Whether keys that applications have written meanwhile are kept. Otherwise the restore fails if there are any.
   merge: false
+  podLabels: {}
+  podAnnotations: {}
   resources: {}
   pod: {}
 
@@ -112,8 +118,9 @@ witness:
   statefulSet: {}
 
 tls:
-  # Clients and nodes then connect with TLS only.
   enabled: false
+  # Who has to use TLS: all, nodes or none. A running release takes the steps in README.md. A standalone server always has all.
+  required: all
   # A Secret with tls.crt, tls.key and ca.crt, as cert-manager makes it. New certificates are used without a restart.
   secret: ""
   # Whether clients must have a certificate: yes, no or optional.
@@ -139,6 +146,8 @@ external:
   enabled: false
   # Nodes are told to clients as <pod>.<domain>. external-dns makes these names.
   domain: ""
+  # At least so many Services, for pods that Helm does not know of, as with kubectl scale and Argo CD.
+  replicas: 0
   annotations: {}
   # Merged into the spec of each node's Service.
   spec: {}
@@ -149,6 +158,9 @@ terminationGracePeriodSeconds: null
 # Seconds for which a pod that stops serves on, while Services stop sending it clients. From Kubernetes 1.30 on they pass before
 # SIGTERM; with older versions they are the nodes' ha-drain-delay, and a standalone server does not wait.
 drainSeconds: 5
+# Seconds for which DNS may answer with a pod's former address. A primary that stops hands over only so long after the last start of a
+# pod, for Sentinel and cluster clients, and waits at most a third of its grace period. 0 makes rollouts quicker.
+dnsCacheSeconds: 35
 
 # Merged into the pod's spec: volumes, containers, initContainers, serviceAccountName, hostAliases and so on.
 pod: {}

@@ -162,7 +162,7 @@ fn fill(host: &str, keys: usize) -> Result<()> {
     Ok(())
 }
 
-/// Runs `idle`, or `write`, `fill KEYS` or `call WORD...` after `plain` or `tls` and a host.
+/// Runs `idle`, or `write`, `fill KEYS`, `store MEGABYTES` or `call WORD...` after `plain` or `tls` and a host.
 pub(crate) fn run(words: &[String]) -> Result<()> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words[..] {
@@ -170,6 +170,17 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
             std::thread::park();
         },
         [kind, host, "write"] => println!("{}", serde_json::to_string(&write_all(host, kind == "tls")?)?),
+        [_, host, "store", megabytes] => {
+            let (mut client, value) = (
+                ServiceClient::new(host, false),
+                String::from_iter((0..50_000_u64).map(|at| {
+                    char::from(b'0' + ((at * at).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58) as u8)
+                })),
+            );
+            eventually(|| client.connection(host).map(drop))?;
+            (0..20 * megabytes.parse::<usize>()?)
+                .try_for_each(|key| client.call(&["SET", &format!("large:{key}"), &value]).map(drop))?;
+        }
         [_, host, "fill", keys] => fill(host, keys.parse()?)?,
         [kind, host, "call", ref call @ ..] => {
             let mut client = ServiceClient::new(host, kind == "tls");
@@ -177,7 +188,10 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
             if host.parse::<IpAddr>().is_err() {
                 eventually(|| client.connection(host).map(drop))?;
             }
-            println!("{}", text(&client.call(call)?));
+            match client.call(call)? {
+                Frame::Array(elements) => elements.iter().for_each(|element| println!("{}", text(element))),
+                reply => println!("{}", text(&reply)),
+            }
         }
         _ => bail!("not understood: {words:?}"),
     }

@@ -92,6 +92,17 @@ impl KubeCluster {
         command
     }
 
+    /// Returns an action of `cluster.sh`. Faults are never aimed at a cluster of the user's.
+    pub(crate) fn on_node(&self, action: &str) -> Result<Command> {
+        ensure!(self.own.is_some(), "this needs the tests' own cluster");
+        Ok(script(action, &self.folder))
+    }
+
+    /// Returns the file with the range of the pods' addresses.
+    pub(crate) fn network_file(&self) -> PathBuf {
+        self.folder.join("cluster/cni/pods.conflist")
+    }
+
     /// Builds the server's image with this program in it, and gives it to the nodes under a name.
     pub(crate) fn load(&self, name: &str, program: &Path) -> Result<()> {
         let mut loaded = self.loaded.lock().expect("building does not panic");

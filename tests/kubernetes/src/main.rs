@@ -73,6 +73,8 @@ fn run(options: KubeOptions, names: &[String], jobs: usize) -> Result<()> {
         "| Operation | Acknowledged | Lost | Doubled | Client errors | Longest pause | Writes after the last start |"
     );
     println!("|---|--:|--:|--:|--:|--:|--:|");
+    // It narrows the range of addresses for all pods.
+    let alone = Vec::from_iter(chosen.extract_if(.., |scenario| scenario.name == "two-releases"));
     let (queue, failed) = (Mutex::new(chosen.into_iter()), Mutex::new(Vec::new()));
     let next = || queue.lock().expect("no scenario runs under the lock").next();
     let work = || {
@@ -84,6 +86,8 @@ fn run(options: KubeOptions, names: &[String], jobs: usize) -> Result<()> {
         }
     };
     std::thread::scope(|scope| (0..jobs).for_each(|_| drop(scope.spawn(work))));
+    *queue.lock().expect("no scenario runs under the lock") = alone.into_iter();
+    work();
     let failed = failed.into_inner()?;
     ensure!(failed.is_empty(), "failed: {}. The logs are in {}", failed.join(", "), cluster.logs.display());
     Ok(())

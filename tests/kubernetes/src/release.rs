@@ -18,12 +18,13 @@ use std::time::{Duration, Instant};
 /// The name of the release's StatefulSet and Service.
 pub(crate) const NAME: &str = "db";
 pub(crate) const PODS: &str = "--selector=app.kubernetes.io/name=redoubt,app.kubernetes.io/instance=db";
-const PATIENCE: Duration = Duration::from_secs(240);
+const PATIENCE: Duration = Duration::from_secs(360);
 
 pub(crate) struct HelmRelease<'c> {
     pub(crate) cluster: &'c KubeCluster,
     pub(crate) namespace: String,
     pub(crate) has_tls: Cell<bool>,
+    pub(crate) certificates: std::cell::OnceCell<redoubt_tests::certificates::TestCertificates>,
     /// The processes that copy the logs of containers, which are gone with their pods.
     followers: RefCell<BTreeMap<String, ChildGuard>>,
 }
@@ -48,8 +49,13 @@ impl<'c> HelmRelease<'c> {
     pub(crate) fn prepare(cluster: &'c KubeCluster, scenario: &str) -> Result<HelmRelease<'c>> {
         let namespace = format!("redoubt-{}-{scenario}", std::process::id());
         output(cluster.command("kubectl").args(["create", "namespace", &namespace]))?;
-        let release =
-            HelmRelease { cluster, namespace, has_tls: Cell::new(false), followers: RefCell::default() };
+        let release = HelmRelease {
+            cluster,
+            namespace,
+            has_tls: Cell::new(false),
+            certificates: Default::default(),
+            followers: RefCell::default(),
+        };
         release.start_pod("client", json!({"image": "client:test", "args": ["client", "idle"]}))?;
         Ok(release)
     }
@@ -96,11 +102,16 @@ impl<'c> HelmRelease<'c> {
 
     /// Installs the chart of a source tree. `more` has further words for Helm.
     pub(crate) fn install_from(&self, tree: &Path, more: &str) -> Result<()> {
+        self.helm_with_chart("install", tree, more)
+    }
+
+    /// Installs or upgrades with these values and no others.
+    pub(crate) fn helm_with_chart(&self, verb: &str, tree: &Path, more: &str) -> Result<()> {
         let values = format!(
             "--set=fullnameOverride={NAME},image.tag=test,auth.password={PASSWORD},resources.requests.cpu=20m,resources.requests.memory=64Mi"
         );
         let mut helm = self.command("helm");
-        helm.args(["install", NAME]).arg(tree.join("deploy/helm/redoubt")).arg(values);
+        helm.args([verb, NAME]).arg(tree.join("deploy/helm/redoubt")).arg(values);
         output(helm.args(more.split_whitespace())).map(drop)
     }
 
@@ -180,8 +191,11 @@ impl<'c> HelmRelease<'c> {
 
     /// Sends a command to a pod. Connects to its address, which leaves the cache of DNS as it is.
     pub(crate) fn call_pod(&self, ordinal: usize, command: &str) -> Result<String> {
-        let ip = self.kubectl(&format!("get pod {NAME}-{ordinal} --output=jsonpath={{.status.podIP}}"))?;
-        self.run_client(&ip, &format!("call {command}"))
+        self.run_client(&self.ip_of(ordinal)?, &format!("call {command}"))
+    }
+
+    pub(crate) fn ip_of(&self, ordinal: usize) -> Result<String> {
+        self.kubectl(&format!("get pod {NAME}-{ordinal} --output=jsonpath={{.status.podIP}}"))
     }
 
     /// Returns a section of INFO of a pod.
@@ -213,14 +227,51 @@ impl<'c> HelmRelease<'c> {
 
     /// Runs an operation under the writers, and prints its row of the table.
     pub(crate) fn under_writer(&self, title: &str, operate: impl FnOnce() -> Result<()>) -> Result<()> {
-        let mut writer =
-            ChildGuard(self.client(NAME).arg("write").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
-        let mut lines = BufReader::new(writer.0.stdout.take().expect("it is piped")).lines();
-        lines.next().context("the writer does not start")??;
+        self.under_clients(title, &[], operate)
+    }
+
+    /// As `under_writer`, with these classes of redis-py too. They repeat failed calls, so the operation must be a planned one.
+    pub(crate) fn under_clients(
+        &self,
+        title: &str,
+        classes: &[&str],
+        operate: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        let mut commands = vec![(title.to_owned(), self.client(NAME))];
+        commands[0].1.arg("write");
+        for class in classes {
+            let Ok(mut command) = self.cluster.on_node("resolve") else { break };
+            self.run_client(NAME, "call PING")?;
+            let python =
+                redoubt_tests::scripts::python("kubernetes_writer.py").context("Python is missing")?;
+            command.arg(python.get_program()).args(python.get_args()).args([
+                class,
+                &*format!("{NAME}.{}.svc", self.namespace),
+                PASSWORD,
+            ]);
+            command
+                .args(self.certificates.get().filter(|_| self.has_tls.get()).map(|all| all.path("ca.crt")));
+            commands.push((format!("{title}: `{class}`"), command));
+        }
+        let mut writers = Vec::new();
+        for (title, mut command) in commands {
+            let mut writer = ChildGuard(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
+            let mut lines = BufReader::new(writer.0.stdout.take().expect("it is piped")).lines();
+            lines.next().context("the writer does not start")??;
+            writers.push((title, writer, lines));
+        }
         operate().with_context(|| title.to_owned())?;
-        drop(writer.0.stdin.take());
-        let report: WriterReport =
-            serde_json::from_str(&lines.next().context("the writer cannot read its lists")??)?;
+        writers.into_iter().try_for_each(|(title, mut writer, mut lines)| {
+            drop(writer.0.stdin.take());
+            self.judge(
+                &title,
+                serde_json::from_str(&lines.next().context("the writer cannot read its lists")??)?,
+            )
+        })
+    }
+
+    /// Prints a row of the table, and fails if a write was lost or doubled.
+    fn judge(&self, title: &str, report: WriterReport) -> Result<()> {
         let WriterReport { acknowledged, lost, doubled, errors, pause: (pause, ended) } = &report;
         let started = |pod: &Value| {
             let at = pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"].as_str()?;

@@ -1,5 +1,7 @@
 //! The operations that people do to a release.
 
+mod troubles;
+
 use crate::release::{HelmRelease, NAME, PODS, eventually, items};
 use anyhow::{Context, Result, ensure};
 use redoubt_tests::certificates::TestCertificates;
@@ -15,7 +17,7 @@ pub(crate) struct KubeScenario {
     pub(crate) run: fn(&HelmRelease<'_>) -> Result<()>,
 }
 
-pub(crate) const SCENARIOS: [KubeScenario; 14] = [
+pub(crate) const SCENARIOS: [KubeScenario; 25] = [
     KubeScenario { name: "short", run: short },
     KubeScenario { name: "pods", run: pods },
     KubeScenario { name: "rollouts", run: rollouts_without_persistence },
@@ -30,11 +32,25 @@ pub(crate) const SCENARIOS: [KubeScenario; 14] = [
     KubeScenario { name: "s3", run: backup_to_s3 },
     KubeScenario { name: "cache", run: cache },
     KubeScenario { name: "manifests", run: manifests },
+    KubeScenario { name: "cluster-rollout", run: cluster_rollout },
+    KubeScenario { name: "large", run: large },
+    KubeScenario { name: "tls-on", run: tls_on },
+    KubeScenario { name: "token", run: troubles::token },
+    KubeScenario { name: "no-api", run: troubles::no_api },
+    KubeScenario { name: "memory", run: troubles::memory },
+    KubeScenario { name: "external", run: troubles::external },
+    KubeScenario { name: "removals", run: troubles::removals },
+    KubeScenario { name: "hung", run: troubles::hung },
+    KubeScenario { name: "clones", run: troubles::clones },
+    KubeScenario { name: "two-releases", run: troubles::two_releases },
 ];
+
+/// The classes of redis-py for a deployment of one shard.
+const CLASSES: &[&str] = &["Redis", "Sentinel"];
 
 fn delete_primary(release: &HelmRelease<'_>, title: &str, options: &str) -> Result<()> {
     let primary = release.primary()?;
-    release.under_writer(title, || {
+    release.under_clients(title, if options.contains("--force") { &[] } else { CLASSES }, || {
         release.kubectl(&format!("delete pod {NAME}-{primary} {options}"))?;
         release.wait_ready(3)
     })
@@ -84,7 +100,10 @@ fn scale_with_kubectl(release: &HelmRelease<'_>, pods: usize) -> Result<()> {
 
 /// The scenario of CI.
 fn short(release: &HelmRelease<'_>) -> Result<()> {
-    release.install_from(&root(), "--wait --set=persistence.enabled=false,drainSeconds=2,zone=north")?;
+    release.install_from(
+        &root(),
+        "--wait --set=persistence.enabled=false,drainSeconds=2,dnsCacheSeconds=0,zone=north",
+    )?;
     ensure!(release.call_pod(0, "SET first 1")? == "OK", "no write works after helm install --wait");
     ensure!(release.run_client(NAME, "call INCR first")? == "2", "the Service does not lead to the data");
     ensure!(
@@ -107,7 +126,7 @@ fn pods(release: &HelmRelease<'_>) -> Result<()> {
     ensure!(release.info(0, "ha")?.matches(",zone=east,").count() == 3, "the label does not give the zone");
     delete_primary(release, "Delete the primary", "--wait=false")?;
     delete_primary(release, "Force-delete the primary", "--force --grace-period=0")?;
-    release.under_writer("Rollout", || roll(release, 3))?;
+    release.under_clients("Rollout", CLASSES, || roll(release, 3))?;
     release.under_writer("New disks, one pod after the other", || {
         (0..3).try_for_each(|pod| replace_disk(release, pod))
     })?;
@@ -116,7 +135,7 @@ fn pods(release: &HelmRelease<'_>) -> Result<()> {
 }
 
 fn rollouts_without_persistence(release: &HelmRelease<'_>) -> Result<()> {
-    release.install("--set=persistence.enabled=false", 3)?;
+    release.install("--set=persistence.enabled=false,dnsCacheSeconds=0", 3)?;
     release
         .under_writer("Ten rollouts without persistence", || (0..10).try_for_each(|_| roll(release, 3)))?;
     release.wait_members(3, 3)
@@ -191,7 +210,7 @@ fn cluster(release: &HelmRelease<'_>) -> Result<()> {
             Ok(())
         })
     };
-    release.under_writer("A cluster from 6 to 8 to 6 nodes", || {
+    release.under_clients("A cluster from 6 to 8 to 6 nodes", &["RedisCluster"], || {
         resize(release, (8, 5), || release.upgrade("replicas=8"))?;
         wait_shards("4")?;
         resize(release, (6, 5), || scale_with_kubectl(release, 6))?;
@@ -246,13 +265,69 @@ fn witness(release: &HelmRelease<'_>) -> Result<()> {
     })
 }
 
-fn tls(release: &HelmRelease<'_>) -> Result<()> {
+fn add_certificates(release: &HelmRelease<'_>) -> Result<()> {
     let certificates = TestCertificates::new().context("openssl is missing")?;
+    let namespace = &release.namespace;
+    std::fs::write(
+        certificates.path("names"),
+        format!("subjectAltName=DNS:{NAME}.{namespace}.svc,DNS:*.{NAME}-nodes.{namespace}.svc"),
+    )?;
+    certificates.sign("server", 1);
     let file = |(key, name)| format!("--from-file={key}={}", certificates.text(name));
     let files = [("tls.crt", "server.crt"), ("tls.key", "server.key"), ("ca.crt", "ca.crt")].map(file);
     release.kubectl(&format!("create secret generic certificates {}", files.join(" ")))?;
+    release.certificates.get_or_init(|| certificates);
+    Ok(())
+}
+
+fn tls_on(release: &HelmRelease<'_>) -> Result<()> {
+    add_certificates(release)?;
+    release.install("--set=dnsCacheSeconds=0,drainSeconds=2,tls.secret=certificates", 3)?;
+    ensure!(
+        release.upgrade("tls.enabled=true").is_err_and(|why| why.to_string().contains("three upgrades")),
+        "a step can be skipped"
+    );
+    let steps = |steps: &[&str]| {
+        steps.iter().try_for_each(|values| release.upgrade(values).and_then(|()| release.wait_ready(3)))
+    };
+    release.under_writer("TLS on: the first two steps", || {
+        steps(&["tls.enabled=true,tls.required=none", "tls.required=nodes"])
+    })?;
+    release.has_tls.set(true);
+    release.under_writer("TLS on: the last step", || steps(&["tls.required=all"]))?;
+    release.under_writer("TLS off: the first two steps", || {
+        steps(&["tls.required=nodes", "tls.required=none"])
+    })?;
+    release.has_tls.set(false);
+    release.under_writer("TLS off: the last step", || steps(&["tls.enabled=false"]))
+}
+
+fn cluster_rollout(release: &HelmRelease<'_>) -> Result<()> {
+    add_certificates(release)?;
+    release.has_tls.set(true);
+    release.install("--set=mode=cluster,tls.enabled=true,tls.secret=certificates", 6)?;
+    release.under_clients("Rollout of a cluster with TLS", &["RedisCluster"], || roll(release, 6))?;
+    let primary = (0..6)
+        .find(|pod| release.info(*pod, "ha").is_ok_and(|info| info.contains("ha_serving:1")))
+        .context("no primary")?;
+    release.under_clients("Delete a primary of that cluster", &["RedisCluster"], || {
+        release.kubectl(&format!("delete pod {NAME}-{primary}")).and_then(|_| release.wait_ready(6))
+    })
+}
+
+fn large(release: &HelmRelease<'_>) -> Result<()> {
+    release.install("--set=resources.limits.memory=2Gi", 3)?;
+    release.run_client(NAME, "store 1000")?;
+    release.under_clients("Rollout with 1 GB", CLASSES, || roll(release, 3))?;
+    ensure!(release.run_client(NAME, "call DBSIZE")?.parse::<usize>()? > 20_000, "keys are missing");
+    Ok(())
+}
+
+fn tls(release: &HelmRelease<'_>) -> Result<()> {
+    add_certificates(release)?;
     release.has_tls.set(true);
     release.install("--set=tls.enabled=true,tls.secret=certificates", 3)?;
+    release.under_clients("Rollout with TLS", CLASSES, || roll(release, 3))?;
     delete_primary(release, "Force-delete the primary with TLS", "--force --grace-period=0")
 }
 

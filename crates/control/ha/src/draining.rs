@@ -26,7 +26,9 @@ pub struct DrainPlan {
     /// Shards that give away their slots, because too few nodes are left for all.
     pub shards: BTreeSet<ShardId>,
     /// Copies that each of the others can have then.
-    copies: usize,
+    pub(crate) copies: usize,
+    /// The number of shards that stay.
+    pub kept: usize,
 }
 
 impl DrainPlan {
@@ -53,9 +55,11 @@ impl DrainPlan {
         full.sort_unstable();
         let surplus = full.len().saturating_sub((left / copies).max(1));
         let lost = full.iter().filter(|(staying, ..)| *staying == 0).count();
-        let going = full.iter().take(surplus.max(lost).min(full.len() - 1));
+        let least = (topology.kept_shards as usize).min(left).clamp(1, full.len());
+        let kept = (full.len() - surplus.max(lost)).max(least);
+        let going = full.iter().take(full.len() - kept);
         let shards = going.chain(&empty).map(|(_, _, id)| *id).collect();
-        DrainPlan { nodes, shards, copies }
+        DrainPlan { nodes, shards, copies: copies.min(left / kept).max(1), kept }
     }
 
     /// Returns the nodes that a shard's primary should hand over to. A leaving primary hands over to a staying node. In

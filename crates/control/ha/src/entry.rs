@@ -276,6 +276,8 @@ impl Topology {
     fn set_fact(&mut self, fact: &Fact) -> Result<(), VoidReason> {
         match fact.clone() {
             Fact::Nothing => {}
+            Fact::FileUsers(names) => self.file_users = names,
+            Fact::KeptShards(count) => self.kept_shards = count,
             Fact::WrongClocks(nodes) => self.wrong_clocks = nodes,
             Fact::Format(format) if format <= self.format => return Err(VoidReason::NoChange),
             Fact::Format(format) => self.format = format,

@@ -27,4 +27,8 @@ pub enum Fact {
     FollowRepeated(i64),
     /// These members have wrong clocks, and no others.
     WrongClocks(std::collections::BTreeSet<NodeId>),
+    /// These users come from the users file.
+    FileUsers(std::collections::BTreeSet<String>),
+    /// The present drain is to keep at least so many shards.
+    KeptShards(u64),
 }

@@ -152,6 +152,8 @@ pub fn use_spare(
 ) -> Option<(NodeId, ShardId)> {
     let mut spare: Vec<(usize, usize, NodeId)> = Vec::new();
     let mut poorest: Option<(usize, ShardId)> = None;
+    let keeps_shards = topology.kept_shards > 0 && !draining.nodes.is_empty();
+    let wanted = if keeps_shards { draining.copies } else { wanted };
     for (&id, shard) in &topology.shards {
         let counts = |node: &NodeId| live(*node) && !draining.nodes.contains(node);
         let there: Vec<NodeId> = shard.replicas.iter().copied().filter(counts).collect();
@@ -163,7 +165,7 @@ pub fn use_spare(
             spare.extend(there.iter().filter(may_go).map(|node| (usize::MAX, 0, *node)));
             continue;
         }
-        if !there.is_empty() {
+        if !there.is_empty() || (keeps_shards && live(shard.primary.node)) {
             poorest = Some(poorest.map_or((there.len(), id), |least| least.min((there.len(), id))));
         }
         let mut free: Vec<(usize, usize, NodeId)> = there

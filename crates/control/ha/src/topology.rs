@@ -172,11 +172,16 @@ pub struct Topology {
     pub follow_repeated: Option<i64>,
     /// The members whose time of day is far from that of the majority.
     pub wrong_clocks: BTreeSet<NodeId>,
+    /// The users that come from the users file, for nodes that have not read an earlier version of it.
+    pub file_users: BTreeSet<String>,
+    /// The least number of shards that the present drain keeps, because fewer would lack memory.
+    pub kept_shards: u64,
 }
 
 record!(Topology {
     required: 1 mandate, 2 controller, 3 members, 4 forgotten, 5 shards, 6 slots, 7 settings, 8 users, 9 format;
-    optional: 10 keys, 11 shared_key, 12 hostnames, 13 departures, 14 search_indexes, 15 follow_repeated, 16 wrong_clocks
+    optional: 10 keys, 11 shared_key, 12 hostnames, 13 departures, 14 search_indexes, 15 follow_repeated, 16 wrong_clocks,
+        17 file_users, 18 kept_shards
 });
 
 /// Up to so many nodes, each hears every other.

@@ -41,6 +41,8 @@ pub struct HaValues {
     pub service_port: u16,
     /// Time in which balancers notice that a stopping node is unready.
     pub drain_delay: Duration,
+    /// Time for which clients may have the former address of a node that has restarted.
+    pub dns_cache: Duration,
     /// `ha-control-format`.
     pub control_format: u8,
     /// `ha-identity`.
@@ -86,6 +88,7 @@ impl Config {
             sentinel_auth: self.flag("ha-sentinel-auth"),
             service_port: self.number("ha-service-port"),
             drain_delay: self.drain_delay(),
+            dns_cache: Duration::from_millis(self.number("ha-dns-cache")),
             identity: self.text("ha-identity").to_owned(),
             fork: self.text("ha-fork").to_owned(),
             script_timeout: self.script_timeout(),

@@ -26,8 +26,8 @@ pub use index_reconciler::reconcile_indexes;
 pub use libraries::{LibraryFetcher, fetch_libraries, fetch_libraries_later};
 pub use moving::Migrations;
 pub use moving::{
-    ComparedKeys, MigrationPlan, VOID, clean, compare_import, empty, new_name, rebalance, seal_import,
-    use_spares,
+    ComparedKeys, MigrationPlan, VOID, clean, compare_import, empty, new_name, rebalance, room_report,
+    seal_import, use_spares,
 };
 pub use names::announce_name;
 pub use shard_calls::AllShards;

@@ -1,7 +1,9 @@
-//! This node's address, derived from the settings.
+//! The addresses of nodes, derived from settings and announcements.
 
 use redoubt_config::{Values, host_and_port};
+use redoubt_ha::topology::Topology;
 use redoubt_os::listen::look_up;
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 
 /// True if this address is this node's own.
@@ -22,4 +24,15 @@ pub(super) fn is_own(values: &Values, peer: &(String, u16)) -> bool {
 
 pub(super) fn addresses((host, port): &(String, u16)) -> impl Iterator<Item = SocketAddr> + use<> {
     (host.as_str(), *port).to_socket_addrs().into_iter().flatten()
+}
+
+/// Returns the members that announce another host to clients than to nodes, by their client address. Only if the two ports are as far
+/// apart as by default is the client port known to be the same on both hosts.
+pub(super) fn internal_hosts(topology: &Topology) -> HashMap<(String, u16), String> {
+    let addresses = topology.members.values().filter_map(|member| {
+        host_and_port(&member.announcement.clients).zip(host_and_port(&member.announcement.peers))
+    });
+    let differing = addresses
+        .filter(|(clients, peers)| clients.0 != peers.0 && clients.1.checked_add(10_000) == Some(peers.1));
+    differing.map(|(clients, (host, _))| (clients, host)).collect()
 }

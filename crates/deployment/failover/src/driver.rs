@@ -411,6 +411,12 @@ impl HaDriver {
             self.claimed = None;
         }
         self.context.users.take_over(&self.context.server, &applied.facts.users);
+        if applied.facts.members != self.node.topology().members {
+            self.ha().peers.dialer().use_internal_hosts(super::address::internal_hosts(&applied.facts));
+            if applied.facts.members.len() >= self.node.topology().members.len() {
+                *self.ha().last_arrival.lock() = std::time::Instant::now();
+            }
+        }
         for (&node, member) in &applied.facts.members {
             let process = Process { node, incarnation: member.incarnation };
             self.group.learn(process, &member.announcement.peers);

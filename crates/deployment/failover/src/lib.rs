@@ -40,14 +40,16 @@ mod start;
 pub mod users;
 pub mod verification;
 mod watchdog;
+mod workload_reports;
 
 pub use default_persistence::choose_persistence;
 pub use key::hex;
 pub use node_ports::PORT_QUESTION;
-pub use orchestration::{FailoverHost, NodeWorkload, Orchestrator, WorkloadFollower};
+pub use orchestration::{FailoverHost, Orchestrator, WorkloadFollower};
 pub use peers::new_name;
 pub use settings::FOLLOW;
 pub use start::{ReadyNode, know_oneself, start};
+pub use workload_reports::NodeWorkload;
 
 use redoubt_node::Ha;
 use redoubt_replicator::Replicated;
@@ -60,6 +62,7 @@ pub struct FailoverContext {
     ha: Ha,
     users: users::AgreedUsers,
     verification: verification::Verification,
+    workload: redoubt_locks::Mutex<workload_reports::SharedWorkload>,
 }
 
 impl FailoverContext {
@@ -70,6 +73,7 @@ impl FailoverContext {
             ha,
             users: users::AgreedUsers::default(),
             verification: verification::Verification::default(),
+            workload: Default::default(),
         })
     }
 }

@@ -27,9 +27,10 @@ impl HaDriver {
     pub(super) fn follow_settings(&mut self) {
         let values = self.context.server.values();
         self.node.set_max_format(ControlFormat(values.ha.control_format));
+        let are_names_fresh = self.ha().last_arrival.lock().elapsed() >= values.ha.dns_cache;
         self.node.set_spread_policy(SpreadPolicy {
             moves_replicas: values.ha.cluster.moves_replicas,
-            moves_primaries: values.ha.cluster.rebalances,
+            moves_primaries: values.ha.cluster.rebalances && are_names_fresh,
             may_leave_one: values.appendonly,
         });
         self.group.maintain_links();

@@ -2,13 +2,13 @@
 //! are no longer wanted leave it for good before they stop (`redoubt_ha::departure`).
 
 use crate::FailoverContext;
+use crate::workload_reports::{NodeWorkload, PeerReports};
 use redoubt_ha::NodeId;
 use redoubt_ha::departure::{Departure, DepartureStep, mark};
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_locks::Mutex;
 use redoubt_node::Founders;
 use redoubt_node::{Ha, Request, View};
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::time::{Duration, Instant};
@@ -19,23 +19,10 @@ const ASK_URGENTLY: Duration = Duration::from_millis(500);
 /// Time between two looks at the view, of a node that runs and of one that stops.
 const POLL_RUNNING: Duration = Duration::from_millis(250);
 const POLL_STOPPING: Duration = Duration::from_millis(5);
-/// Time for which a stop waits for an answer, before it goes by the last one. Well below the shortest usual grace period.
+/// Time for which a stop waits for an answer, unless the others need this node. Well below the shortest usual grace period.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 /// Time after which a node that still cannot stop says why.
 const COMPLAINT: Duration = Duration::from_secs(10);
-
-/// The nodes that an orchestrator runs. Each announces a host name that begins with `<name>-<ordinal>`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeWorkload {
-    /// The common part of the nodes' names.
-    pub name: String,
-    /// The ordinals that are wanted.
-    pub ordinals: Range<u64>,
-    /// The number of nodes that a new deployment begins with.
-    pub founders: usize,
-    /// False if a node that stops comes back with an empty folder.
-    pub keeps_disks: bool,
-}
 
 /// The program that starts and stops the nodes, such as Kubernetes.
 pub trait Orchestrator: Send {
@@ -47,6 +34,11 @@ pub trait Orchestrator: Send {
 
     /// Called after `workload` for as long as this node belongs to no deployment.
     fn awaits_founders(&mut self) {}
+
+    /// True if the orchestrator says that the account of the nodes was deleted, which happens when their workload is.
+    fn is_revoked(&self) -> bool {
+        false
+    }
 }
 
 impl NodeWorkload {
@@ -77,6 +69,11 @@ struct WorkloadState {
     workload: Option<NodeWorkload>,
     asked: Option<Instant>,
     error: Option<String>,
+    /// The start of this node's stop, from which on it asks the others too.
+    stops_since: Option<Instant>,
+    peers: PeerReports,
+    /// True if the last question got an answer, from the orchestrator or from another node.
+    is_answered: bool,
 }
 
 /// Keeps the members of the deployment in step with a workload.
@@ -97,7 +94,15 @@ impl WorkloadFollower {
         let context = server
             .failover_context()
             .ok_or_else(|| std::io::Error::other("only a node follows a workload"))?;
-        let state = Mutex::new(WorkloadState { orchestrator, workload: None, asked: None, error: None });
+        let state = Mutex::new(WorkloadState {
+            orchestrator,
+            workload: None,
+            asked: None,
+            error: None,
+            stops_since: None,
+            peers: PeerReports::default(),
+            is_answered: false,
+        });
         let follower = Arc::new(WorkloadFollower { context: Arc::clone(context), state });
         let own = Arc::clone(&follower);
         redoubt_threads::spawn("workload", move || {
@@ -115,7 +120,9 @@ impl WorkloadFollower {
 
     fn reconcile(&self) {
         let (mut state, view) = (self.state.lock(), self.ha().view());
-        if view.topology.shards.is_empty() {
+        let is_wanted = self.context.workload.lock().is_wanted;
+        state.stops_since = None;
+        if is_wanted || view.topology.shards.is_empty() {
             self.ask(&mut state, ASK_URGENTLY);
         } else if view.standing.leads || state.asked.is_none() {
             self.ask(&mut state, ASK_LEADING);
@@ -137,17 +144,10 @@ impl WorkloadFollower {
         }
         // Before the question: a node that joins after it may be wanted by then.
         let view = self.ha().view();
-        let answer = state.orchestrator.workload();
-        state.asked = Some(Instant::now());
-        let workload = match answer {
-            Ok(workload) => workload.filter(|workload| !workload.ordinals.is_empty()),
-            Err(error) => {
-                if state.error.replace(error.clone()).as_ref() != Some(&error) {
-                    tracing::warn!("The number of nodes is not known: {error}");
-                }
-                return self.ha().set_founders(Founders::Unknown);
-            }
-        };
+        let answer = self.find_workload(state, &view);
+        (state.asked, state.is_answered) = (Some(Instant::now()), answer.is_some());
+        let Some(workload) = answer else { return self.ha().set_founders(Founders::Unknown) };
+        let workload = workload.filter(|workload| !workload.ordinals.is_empty());
         let founders = workload.as_ref().map(|workload| Founders::Counted(workload.founders));
         self.ha().set_founders(founders.unwrap_or(Founders::Unknown));
         if view.cluster.is_none() {
@@ -158,7 +158,32 @@ impl WorkloadFollower {
                 |address: &str| workload.as_ref().is_some_and(|all| all.is_surplus(address, &own.peers));
             view.topology.marks_for(is_surplus).into_iter().for_each(|entry| _ = self.propose(entry));
         }
-        (state.workload, state.error) = (workload, None);
+        state.workload = workload;
+    }
+
+    /// Returns the answer of the orchestrator, or for a node that stops a fresh one to another node; `None` if there is neither.
+    fn find_workload(&self, state: &mut WorkloadState, view: &View) -> Option<Option<NodeWorkload>> {
+        let began = Instant::now();
+        self.context.workload.lock().is_wanted = false;
+        let error = match state.orchestrator.workload() {
+            Ok(workload) => {
+                self.context.workload.lock().answer = workload.clone().map(|workload| (began, workload));
+                state.error = None;
+                return Some(workload);
+            }
+            Err(error) => error,
+        };
+        if state.error.replace(error.clone()).as_ref() != Some(&error) {
+            tracing::warn!("The number of nodes is not known: {error}");
+        }
+        let (age, own) =
+            (state.stops_since?.elapsed().min(began.elapsed() + ASK_LEADING), view.own.as_ref()?);
+        state
+            .peers
+            .ask(self.ha(), age)
+            .into_iter()
+            .find(|workload| view.is_witness() || workload.ordinal(&own.peers).is_some())
+            .map(Some)
     }
 
     /// Returns true if the entry has been applied and was not void. One that fails is decided anew.
@@ -196,14 +221,27 @@ impl WorkloadFollower {
     pub fn prepare_stop(&self, is_hurried: impl Fn() -> bool) {
         let (mut state, mut complained) = (self.state.lock(), Instant::now());
         let (began, mut is_answered) = (Instant::now(), false);
-        state.asked = None;
+        (state.asked, state.stops_since) = (None, Some(began));
         while !is_hurried() {
             self.ask(&mut state, ASK_URGENTLY);
-            is_answered |= state.error.is_none() || began.elapsed() > ANSWER_MAX;
-            let Some(workload) = &state.workload else { return };
-            let unknown = (!is_answered && !self.ha().leaves_for_good.load(Relaxed))
-                .then_some("it is not known whether it will come back");
-            let Some(why) = self.obstacle(workload).or(unknown) else { return };
+            is_answered |= state.is_answered;
+            let view = self.ha().view();
+            let is_uninstalled = state.orchestrator.is_revoked() && state.peers.running(&view).is_empty();
+            if is_uninstalled || !view.topology.members.contains_key(&view.me.node) {
+                return;
+            }
+            // If all nodes stop and keep their disks, nobody is left to miss this one.
+            let is_missed = state.peers.need_this_node(&view)
+                && (state.peers.may_stay(&view).next().is_some()
+                    || state.workload.as_ref().is_none_or(|workload| !workload.keeps_disks));
+            let obstacle = state.workload.as_ref().and_then(|workload| self.obstacle(workload));
+            let is_unknown = !is_answered
+                && !self.ha().leaves_for_good.load(Relaxed)
+                && (is_missed || began.elapsed() < ANSWER_MAX);
+            let Some(why) = obstacle.or(is_unknown.then_some("it is not known whether it will come back"))
+            else {
+                return;
+            };
             if complained.elapsed() > COMPLAINT {
                 complained = Instant::now();
                 tracing::warn!("This node does not stop yet: {why}");

@@ -112,6 +112,8 @@ pub struct HaState {
     pub is_stopping: AtomicBool,
     /// The time at which this node learned of the present Raft leader.
     pub leader_since: Mutex<Instant>,
+    /// The time at which this node last learned that a member has joined or restarted.
+    pub last_arrival: Mutex<Instant>,
     /// Peer connections of the running node; replaced when the node starts over.
     pub connections: Mutex<Arc<Connections>>,
     /// Taken by the driver when it starts.
@@ -155,6 +157,7 @@ impl Ha {
             leaves_for_good: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
             leader_since: Mutex::new(Instant::now()),
+            last_arrival: Mutex::new(Instant::now()),
             connections: Mutex::default(),
             pending: Mutex::new(Some(pending)),
         }))

@@ -293,6 +293,20 @@ impl View {
             })
     }
 
+    /// True if another node that is up leads this one's shard, and so has all acknowledged writes.
+    #[doc(hidden)]
+    pub fn is_safe_elsewhere(&self) -> bool {
+        let Some((_, shard)) = self.topology.shard_of(self.me.node) else {
+            return self.topology.forgotten.contains(&self.me.node);
+        };
+        let primary = shard.primary;
+        !self.is_cut_off
+            && primary.node != self.me.node
+            && self.process_of(primary.node) == Some(primary)
+            && !self.is_down(primary.node, redoubt_consensus::now())
+            && !self.awaits_successor(true)
+    }
+
     /// True if only this primary has all acknowledged writes, and a live replica could catch up.
     pub fn holds_last_copy(&self) -> bool {
         let (me, now) = (self.me.node, redoubt_consensus::now());

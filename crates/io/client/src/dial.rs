@@ -5,6 +5,7 @@ use redoubt_consensus::PeerAddresses;
 use redoubt_locks::Mutex;
 use redoubt_os::socket::{Socket, connect_from};
 use redoubt_os::tls::Tls;
+use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
@@ -34,6 +35,8 @@ pub(crate) fn connect_to_first(
 pub struct Dialer {
     pub(super) tls: Arc<Tls>,
     pub(super) addresses: Mutex<Arc<PeerAddresses>>,
+    /// By the address that a node announces to clients, its host among the nodes.
+    pub(super) internal_hosts: Mutex<HashMap<(String, u16), String>>,
 }
 
 impl Dialer {
@@ -42,18 +45,30 @@ impl Dialer {
         *self.addresses.lock() = addresses;
     }
 
-    /// Returns the known addresses of a node's host name, and has that looked up again for the next time. Empty for other hosts.
+    /// Sets the hosts that are tried before the addresses which nodes announce to clients.
+    pub fn use_internal_hosts(&self, hosts: HashMap<(String, u16), String>) {
+        *self.internal_hosts.lock() = hosts;
+    }
+
+    /// Returns the known addresses of a node, internal ones first, and has its names looked up again for the next time. Empty for other hosts.
     fn known_addresses(&self, host: &str, port: u16) -> Vec<SocketAddr> {
-        let addresses = Arc::clone(&self.addresses.lock());
-        let (reached, answer) = (addresses.ip_of(host), addresses.lookups().answer(host));
-        if host.parse::<IpAddr>().is_ok() {
+        let internal = self.internal_hosts.lock().get(&(host.to_owned(), port)).cloned();
+        if internal.is_none() && host.parse::<IpAddr>().is_ok() {
             return Vec::new();
         }
-        if reached.is_none() && answer.is_known() {
-            addresses.lookups().refresh(host);
+        let (addresses, mut known) = (Arc::clone(&self.addresses.lock()), Vec::new());
+        for host in internal.as_deref().into_iter().chain([host]) {
+            let (reached, answer) = (addresses.ip_of(host), addresses.lookups().answer(host));
+            if reached.is_none() && answer.is_known() {
+                addresses.lookups().refresh(host);
+            }
+            for address in reached.into_iter().chain(answer.ips).map(|ip| (ip, port).into()) {
+                if !known.contains(&address) {
+                    known.push(address);
+                }
+            }
         }
-        let others = answer.ips.into_iter().filter(|ip| Some(*ip) != reached);
-        reached.into_iter().chain(others).map(|ip| (ip, port).into()).collect()
+        known
     }
 
     /// Connects to another server, from the address `source` unless that is empty. `timeout` is for each of its addresses.
@@ -81,6 +96,14 @@ impl Dialer {
                 return Ok(socket);
             }
         }
-        Socket::connect(last, port, self.tls.to_nodes()).await
+        let connecting = Socket::connect(last, port, self.tls.to_nodes());
+        let Some(first) = others.first() else { return connecting.await };
+        // The first address may only have been slow, and the last may lead nowhere.
+        let again = Socket::connect(first, port, self.tls.to_nodes());
+        tokio::select! {
+        Ok(socket) = connecting => Ok(socket),
+        Ok(socket) = again => Ok(socket),
+        else => Err(io::ErrorKind::HostUnreachable.into()),
+        }
     }
 }

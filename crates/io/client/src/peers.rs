@@ -43,7 +43,7 @@ pub struct PeerClient {
 impl PeerClient {
     /// Creates the client of a server that knows no other node yet.
     pub fn new(core: Arc<Core>, tls: Arc<Tls>) -> PeerClient {
-        let dialer = Dialer { tls, addresses: Mutex::default() };
+        let dialer = Dialer { tls, addresses: Mutex::default(), internal_hosts: Mutex::default() };
         PeerClient { core, dialer, logins: NodeLogin::default(), idle: Mutex::default() }
     }
 

@@ -59,10 +59,14 @@ pub enum NodeCommand {
     Compare,
     /// `[<deployment>]`: compares the copies of the receiver's shard. Without the argument it is an operator's request for all shards.
     Verify,
+    /// `<deployment>`: answered with `<bytes of data> <bytes that the data may grow to>`.
+    Room,
+    /// `<deployment>`: answered with whether the receiver stops, and with what its orchestrator has last said.
+    Workload,
 }
 
 /// Each verb with its option in version 0.
-const VERBS: [(NodeCommand, &str); 19] = [
+const VERBS: [(NodeCommand, &str); 21] = [
     (NodeCommand::Member, "redoubt-member"),
     (NodeCommand::Forward, "redoubt-relay"),
     (NodeCommand::User, "redoubt-user"),
@@ -82,6 +86,8 @@ const VERBS: [(NodeCommand, &str); 19] = [
     (NodeCommand::Rewind, "redoubt-rewind"),
     (NodeCommand::Compare, "redoubt-compare"),
     (NodeCommand::Verify, "redoubt-verify"),
+    (NodeCommand::Room, "redoubt-room"),
+    (NodeCommand::Workload, "redoubt-workload"),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.

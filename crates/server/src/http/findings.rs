@@ -110,6 +110,9 @@ fn of_this_node(status: &StatusData) -> Vec<HealthFinding> {
     if is("rdb_last_bgsave_status", "err") || is("aof_last_write_status", "err") {
         found.push((HealthLevel::Bad, "The disk does not take what is written: see the log.".into()));
     }
+    if let Ok(bytes @ 1..) = status.get("ha_slots_lacking_bytes").parse::<u64>() {
+        found.push((HealthLevel::Bad, format!("Slots cannot leave this node: the other shards lack {} MB. Raise maxmemory, or keep more nodes.", bytes.div_ceil(1 << 20))));
+    }
     if !status.get("ha_refuses").is_empty() {
         found.push((HealthLevel::Bad, format!("This node holds no copy: {}", status.get("ha_refuses"))));
     }

@@ -193,6 +193,8 @@ pub(super) const OWN_GAUGES: &[(&str, &str, f64)] = &[
     ("ha_last_failover_took_ms", "redoubt_ha_last_failover_seconds", 0.001),
     ("ha_relayed_clients", "redoubt_ha_relayed_clients", 1.0),
     ("ha_slots_leaving", "redoubt_ha_slots_leaving", 1.0),
+    ("ha_slots_lacking_bytes", "redoubt_ha_slots_lacking_bytes", 1.0),
+    ("ha_slow_replicas", "redoubt_ha_slow_replicas", 1.0),
     ("tls_server_cert_expires_in_seconds", "redoubt_tls_certificate_expires_seconds", 1.0),
     ("redoubt_last_backup_time", "redoubt_last_backup_timestamp_seconds", 1.0),
     ("redoubt_memory_limit", "redoubt_memory_limit_bytes", 1.0),
@@ -244,6 +246,14 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
         "Those whose primary failed before it answered: clients were told that the outcome is unknown",
     ),
     ("redoubt_ha_slots_leaving", "Slots that are moving from this node to others"),
+    (
+        "redoubt_ha_slots_lacking_bytes",
+        "Memory that other shards lack for the slots that this node is to give away",
+    ),
+    (
+        "redoubt_ha_slow_replicas",
+        "Replicas of the shard that are outside of the in-sync set because they are slow",
+    ),
     (
         "redoubt_ha_node_in_sync",
         "For each node (host, port, zone): 1 if it has every acknowledged write of its shard",

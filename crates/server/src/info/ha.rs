@@ -75,6 +75,7 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     print_repair(shared, page);
     print_forwarding(shared, page);
     page.field("ha_slots_leaving", shared.jobs.leaving());
+    page.field("ha_slots_lacking_bytes", shared.jobs.lacking_bytes());
     let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
     page.field("ha_nodes_draining", draining.needed(&view.topology));
     print_members(&view, &measures, page);

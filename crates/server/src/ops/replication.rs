@@ -170,7 +170,7 @@ fn run_for_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usiz
     let ha = call.shared.ha.as_ref()?;
     let (args, in_cluster) = (call.args, call.batch.values.ha.cluster.enabled);
 
-    let (is_filling, values) = (call.forwarding.filled.is_some(), call.shared.values());
+    let is_filling = call.forwarding.filled.is_some();
     let done = |()| RunStatus::Done;
     Some(match (command, args.rest(first)) {
         (NodeCommand::Forward, [deployment]) => begin_forwarded(call, deployment).map(done),
@@ -219,9 +219,9 @@ fn run_for_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usiz
         (NodeCommand::InEffect, [deployment]) => check_deployment(call, deployment)
             .map(|()| call.reply().bulk(ha.in_effect().to_string().as_bytes()))
             .map(done),
-        (NodeCommand::SentinelPort, [deployment]) => check_deployment(call, deployment)
-            .map(|()| call.reply().bulk(port_report(&ha.view(), &values).as_bytes()))
-            .map(done),
+        (NodeCommand::SentinelPort | NodeCommand::Room | NodeCommand::Workload, [deployment]) => {
+            check_deployment(call, deployment).and_then(|()| send_report(call, command, &ha.view())).map(done)
+        }
         (NodeCommand::KeyUse, [deployment, measure, report]) => check_deployment(call, deployment)
             .and_then(|()| {
                 redoubt_failover::key_use::store_report(&call.shared.node()?.failover, measure, report)
@@ -231,6 +231,22 @@ fn run_for_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usiz
         (NodeCommand::SlotsKept, [_, _, _]) if in_cluster => super::cluster::confirm_kept(call, first),
         _ => return None,
     })
+}
+
+/// Answers another node's question about this one.
+fn send_report(
+    call: &mut ServerCall<'_, '_>,
+    command: NodeCommand,
+    view: &redoubt_node::View,
+) -> Result<(), CommandError> {
+    let (node, values) = (call.shared.node()?, call.shared.values());
+    let report = match command {
+        NodeCommand::Room => redoubt_cluster::room_report(&node.cluster),
+        NodeCommand::Workload => node.failover.workload_report(),
+        _ => port_report(view, &values),
+    };
+    call.reply().bulk(report.as_bytes());
+    Ok(())
 }
 
 /// Checks that a connecting node belongs to this deployment.

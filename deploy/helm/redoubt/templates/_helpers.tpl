@@ -11,11 +11,30 @@ app.kubernetes.io/name: {{ .Values.nameOverride | default .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{- define "redoubt.labelValue" -}}{{ regexReplaceAll "[^\\w.-]" . "_" | trunc 63 | trimAll "-_." | quote }}{{- end }}
+
+{{- /* The step on the way to TLS: 0 without certificates, then 1, 2 and 3 as nobody, the nodes, or all have to use it. */}}
+{{- define "redoubt.tlsStep" -}}
+{{- if not .Values.tls.enabled -}}0
+{{- else if eq .Values.mode "standalone" -}}3
+{{- else -}}{{ get (dict "none" 1 "nodes" 2 "all" 3) (.Values.tls.required | default "all") }}{{- end -}}
+{{- end }}
+
+{{- /* Whether the pods get the chart's users file. An empty one gives way to a volume or file that the values bring themselves. */}}
+{{- define "redoubt.hasUsersFile" -}}
+{{- if or .Values.users (not (regexMatch `["/-]users["/]|USERS_FILE` (toJson (list .Values.container .Values.pod)))) }}yes{{ end -}}
+{{- end }}
+
+{{- define "redoubt.grace" -}}
+{{- $grace := .Values.terminationGracePeriodSeconds -}}
+{{- kindIs "invalid" $grace | ternary (eq .Values.mode "cluster" | ternary 1800 120) $grace | int -}}
+{{- end }}
+
 {{- define "redoubt.labels" -}}
 {{ include "redoubt.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "redoubt.labelValue" .Chart.AppVersion }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+helm.sh/chart: {{ include "redoubt.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version) }}
 {{- with .Values.labels }}
 {{ toYaml . }}
 {{- end }}

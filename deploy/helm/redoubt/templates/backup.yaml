@@ -58,7 +58,11 @@ volumes:
 metadata:
   # Not the labels of the nodes, or Services would lead here.
   labels:
-    redoubt/job-of: {{ include "redoubt.name" $root }}
+    {{- $own := dict "redoubt/job-of" (include "redoubt.name" $root) }}
+    {{- toYaml (merge $own (get (index . 1) "podLabels" | default dict) ($root.Values.labels | default dict)) | nindent 4 }}
+  {{- with get (index . 1) "podAnnotations" }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec: {{- include "redoubt.with" (list $root (include "redoubt.job" .) (get (index . 1) "pod" | default dict)) | nindent 2 }}
 {{- end }}
 
@@ -76,6 +80,8 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
+      # No further job starts while one runs.
+      activeDeadlineSeconds: {{ $backup.deadlineSeconds | default 21600 | int }}
       template:
         {{- $words := list "backup" "--keep" ($backup.keep | default 7 | int | toString) "--wait" "60" "--from" }}
         {{- include "redoubt.jobTemplate" (list . $backup $words) | indent 8 }}

@@ -10,6 +10,15 @@
 {{- if and $keepsData (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-1" $name)) }}
 {{- fail (printf "changing mode to ha would lose data: data-%s-1 is left of an earlier deployment. Delete all claims but data-%s-0 first" $name $name) }}
 {{- end }}
+{{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name | default dict }}
+{{- $step := 0 }}
+{{- if contains "\ntls-cert-file /tls/" . }}{{ $step = contains "\nport 0\n" . | ternary 3 (contains "\ntls-cluster yes" . | ternary 2 1) }}{{ end }}
+{{- $steps := sub (include "redoubt.tlsStep" $) $step | int }}
+{{- $pods := dig "status" "replicas" 0 $set | int }}
+{{- $updated := dig "status" "updatedReplicas" 0 $set | int }}
+{{- if and (gt $pods 1) $steps (or (not (has $steps (list 1 -1))) (lt $updated $pods)) (not (contains "tls-" ($.Values.config | default ""))) }}
+{{- fail "old and new pods would not reach each other. Switch TLS on in three upgrades, each with --wait: tls.enabled with tls.required=none, then tls.required=nodes, then tls.required=all. To switch it off, take these steps backwards. 'helm rollback' undoes an unfinished step" }}
+{{- end }}
 {{- end }}
 {{- $isOrdered := eq (dig "podManagementPolicy" "" (.Values.statefulSet | default dict)) "OrderedReady" }}
 {{- if and $isOrdered .Release.IsInstall (ne .Values.mode "standalone") (or (eq .Values.mode "cluster") (not (include "redoubt.usesApi" .))) }}

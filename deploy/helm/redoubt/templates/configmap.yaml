@@ -6,19 +6,23 @@ protected-mode no
 dir /data
 http-port 9121
 http-bind * -::*
-maxmemory {{ .Values.maxmemory }}
-maxmemory-policy {{ .Values.maxmemoryPolicy }}
+maxmemory {{ kindIs "invalid" .Values.maxmemory | ternary "75%" .Values.maxmemory }}
+maxmemory-policy {{ kindIs "invalid" .Values.maxmemoryPolicy | ternary "noeviction" .Values.maxmemoryPolicy }}
 appendonly {{ ternary "yes" "no" .Values.appendonly }}
-appendfsync {{ .Values.appendfsync }}
+appendfsync {{ kindIs "invalid" .Values.appendfsync | ternary "everysec" .Values.appendfsync }}
 {{- if .Values.snapshots.everySeconds }}
 snapshot-every {{ .Values.snapshots.everySeconds }}
 snapshot-keep {{ .Values.snapshots.keep }}
 {{- end }}
 {{- if .Values.tls.enabled }}
+{{- if eq (include "redoubt.tlsStep" .) "3" }}
 port 0
 tls-port 6379
+{{- end }}
+{{- if ne (include "redoubt.tlsStep" .) "1" }}
 tls-cluster yes
 tls-replication yes
+{{- end }}
 tls-cert-file /tls/tls.crt
 tls-key-file /tls/tls.key
 tls-ca-cert-file /tls/ca.crt

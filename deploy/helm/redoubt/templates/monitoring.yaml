@@ -38,12 +38,19 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- $groups := (.Files.Get "files/rules.yaml" | fromYaml).groups }}
+  {{- $own := printf "{namespace=%q,service=%q}" .Release.Namespace $name }}
+  {{- $text := .Files.Get "files/rules.yaml" | replace `{job=~".*redoubt.*"}` $own }}
+  {{- /* Only with the chart's ServiceMonitor is it sure that the targets have these labels. */}}
+  {{- if .Values.metrics.serviceMonitor }}
+  {{- $text = regexReplaceAll `expr: count by .* unless .*` $text "expr: absent(up{})" }}
+  {{- $text = regexReplaceAll ` and on \(job, instance\) \(up.*` $text "" | replace "{}" $own }}
+  {{- end }}
+  {{- $groups := ($text | fromYaml).groups }}
   {{- $backup := .Values.backup | default dict }}
   {{- if $backup.enabled }}
   {{- $hours := $backup.alertAfterHours | default 26 | int }}
   {{- $rules := .Files.Get "files/backup-rules.yaml" | replace "> 26" (printf "> %d" $hours) | replace "26h" (printf "%dh" $hours) }}
-  {{- $groups = concat $groups ($rules | replace "{}" (printf "{namespace=%q,service=%q}" .Release.Namespace $name) | fromYaml).groups }}
+  {{- $groups = concat $groups ($rules | replace "{}" $own | fromYaml).groups }}
   {{- end }}
   groups: {{- toYaml $groups | nindent 4 }}
 {{- end }}

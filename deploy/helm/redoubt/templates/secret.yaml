@@ -33,8 +33,9 @@ type: Opaque
 data:
   username: {{ "default" | b64enc }}
 {{- end }}
-{{- if .Values.users }}
+{{- if include "redoubt.hasUsersFile" . }}
 ---
+# Also without users: the nodes delete those whose lines are gone.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -43,6 +44,7 @@ metadata:
 type: Opaque
 stringData:
   users.conf: |
+    # The value users of the chart.
     {{- range .Values.users }}
     user {{ . }}
     {{- end }}

@@ -74,7 +74,14 @@ spec:
     - {name: redis, port: 6379, targetPort: redis}
 {{- end }}
 {{- if and .Values.external.enabled (ne .Values.mode "standalone") }}
-{{- range $number := until (int (include "redoubt.replicas" .)) }}
+{{- $first := dig "ordinals" "start" 0 (.Values.statefulSet | default dict) | int }}
+{{- $numbers := untilStep $first (add $first (max (include "redoubt.replicas" .) (.Values.external.replicas | default 0)) | int) 1 }}
+{{- /* Pods that this upgrade removes serve until their slots have moved. The next upgrade removes their Services. */}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $start := dig "spec" "ordinals" "start" 0 . | int }}
+{{- $numbers = concat $numbers (untilStep $start (add $start (max .spec.replicas (dig "status" "replicas" 0 .)) | int) 1) | uniq }}
+{{- end }}
+{{- range $number := $numbers }}
 {{- $pod := printf "%s-%d" $name $number }}
 ---
 apiVersion: v1

@@ -10,7 +10,7 @@ args:
   - /config/redis.conf
   {{- if ne .Values.mode "standalone" }}
   - --ha-announce-clients
-  {{- if .Values.external.enabled }}
+  {{- if and .Values.external.enabled (not .isWitness) }}
   - $(POD_NAME).{{ required "external.domain is missing" .Values.external.domain }}:6379
   {{- else }}
   - $(POD_NAME).{{ $peers }}:6379
@@ -33,6 +33,8 @@ env:
     valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
   # The server waits where Kubernetes cannot. Older images ignore a variable, and would refuse an argument.
   - {name: REDOUBT_DRAIN_DELAY, value: {{ $canSleep | ternary 0 (mul .Values.drainSeconds 1000) | quote }}}
+  {{- $cached := kindIs "invalid" .Values.dnsCacheSeconds | ternary 35 .Values.dnsCacheSeconds }}
+  - {name: REDOUBT_DNS_CACHE, value: {{ mul 1000 (min $cached (div (include "redoubt.grace" .) 3)) | quote }}}
   {{- if not (contains "ha-peers" .Values.config) }}
   - {name: REDOUBT_IDENTITY, value: {{ printf "$(POD_NAMESPACE)/%s" .Release.Name | quote }}}
   {{- end }}
@@ -46,7 +48,7 @@ env:
   {{- if .Values.auth.enabled }}
   - {name: REDOUBT_PASSWORD_FILE, value: /password/{{ include "redoubt.secretKey" . }}}
   {{- end }}
-  {{- if .Values.users }}
+  {{- if include "redoubt.hasUsersFile" . }}
   - {name: REDOUBT_USERS_FILE, value: /users/users.conf}
   {{- end }}
 ports:
@@ -65,11 +67,14 @@ startupProbe:
   httpGet: {path: /livez, port: http}
   periodSeconds: 1
   failureThreshold: 120
+  terminationGracePeriodSeconds: 30
 livenessProbe:
   httpGet: {path: /livez, port: http}
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 6
+  # A process that hangs has no use for the grace period of the pod.
+  terminationGracePeriodSeconds: 30
 readinessProbe:
   httpGet: {path: /readyz, port: http}
   periodSeconds: 1
@@ -87,7 +92,7 @@ volumeMounts:
   - {name: data, mountPath: /data}
   - {name: config, mountPath: /config, readOnly: true}
   {{- include "redoubt.secretMounts" . }}
-  {{- if .Values.users }}
+  {{- if include "redoubt.hasUsersFile" . }}
   - {name: users, mountPath: /users, readOnly: true}
   {{- end }}
   {{- if include "redoubt.usesApi" . }}
@@ -98,8 +103,7 @@ volumeMounts:
 {{- define "redoubt.pod" }}
 {{- $name := include "redoubt.name" . }}
 automountServiceAccountToken: false
-{{- $grace := .Values.terminationGracePeriodSeconds }}
-terminationGracePeriodSeconds: {{ kindIs "invalid" $grace | ternary (eq .Values.mode "cluster" | ternary 1800 120) $grace | int }}
+terminationGracePeriodSeconds: {{ include "redoubt.grace" . }}
 {{- if and (include "redoubt.usesApi" .) (not (dig "serviceAccountName" "" (.Values.pod | default dict))) }}
 serviceAccountName: {{ $name }}-nodes
 # Kubernetes fills each of these two from the other. A rollback can only remove the one that Helm has set.
@@ -125,9 +129,9 @@ volumes:
   - name: config
     configMap: {name: {{ $name }}}
   {{- include "redoubt.secretVolumes" . }}
-  {{- if .Values.users }}
+  {{- if include "redoubt.hasUsersFile" . }}
   - name: users
-    secret: {secretName: {{ $name }}-users, defaultMode: 0440}
+    secret: {secretName: {{ $name }}-users, defaultMode: 0440, optional: {{ empty .Values.users }}}
   {{- end }}
   {{- if include "redoubt.usesApi" . }}
   - name: kubernetes

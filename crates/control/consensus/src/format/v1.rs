@@ -66,7 +66,7 @@ fn announcement_from_v1((clients, peers, zone, priority): V1Announcement) -> Ann
 /// Returns the setting or the user that stands for a fact.
 fn disguise(fact: &Fact) -> Option<TopologyEntry> {
     let (name, value) = match fact {
-        Fact::Format(_) | Fact::WrongClocks(_) => return None,
+        Fact::Format(_) | Fact::WrongClocks(_) | Fact::FileUsers(_) | Fact::KeptShards(_) => return None,
         Fact::AddKey(node, key) | Fact::RemoveKey(node, key) => {
             let digits: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
             let rules = matches!(fact, Fact::AddKey(..)).then(String::new);

@@ -68,7 +68,8 @@ const ROWS: &[Setting] = &[
         .about("the latest format that this node lets its deployment switch to; 1 keeps a [rollback](operations.md#rolling-back) possible"),
     Setting::new("ha-drain-delay", int(-1, 3_600_000), "-1")
         .about("milliseconds that a [stopping node](operations.md#stopping-a-node) serves while unready; -1: 3000 with an `http-port`, else 0"),
-    Setting::new("ha-drain-timeout", int(0, 3_600_000), "3000")
+    Setting::new("ha-dns-cache", int(0, 3_600_000), "0").about("milliseconds after the start of a node before a [stopping primary](operations.md#stopping-a-node) hands over"),
+Setting::new("ha-drain-timeout", int(0, 3_600_000), "3000")
         .about("milliseconds that a connection which is to close may go on running requests"),
     Setting::new("ha-route", ValueKind::Choice(&["auto", "forward", "redirect", "off"]), "auto")
         .about("what a replica does with commands for the primary: [forwarding](forwarding.md)"),

@@ -30,7 +30,8 @@ impl Buffers {
         }
     }
 
-    fn bytes(&self) -> usize {
+    #[doc(hidden)]
+    pub fn bytes(&self) -> usize {
         [&self.replicas, &self.append_only, &self.snapshot].iter().map(|counter| counter.load(Relaxed)).sum()
     }
 }

@@ -29,6 +29,8 @@ pub struct Migrations {
     moves: Mutex<VecDeque<Arc<MigrationTask>>>,
     /// Held by the one that is running.
     turn: Mutex<()>,
+    /// The bytes that other shards lack for the slots that this one is to give away.
+    pub(super) lacking: std::sync::atomic::AtomicU64,
     queue: SlotMoveQueue,
     imports: SlotImports,
 }
@@ -148,6 +150,11 @@ impl Migrations {
         self.leaving_moves().map(|task| task.left()).sum()
     }
 
+    /// Returns the bytes of memory that other shards lack for the slots that this one is to give away.
+    pub fn lacking_bytes(&self) -> u64 {
+        self.lacking.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// True if slots are migrating from this node, or are about to.
     pub(crate) fn are_busy(&self) -> bool {
         self.leaving() > 0
@@ -248,6 +255,12 @@ fn move_all(
             // Another move may have come before.
             if !(slot..=end).all(|slot| ha.view().topology.owner_of(slot) == Some(route.from.0)) {
                 return Err("some of the slots were taken away meanwhile".into());
+            }
+            // Slots are not equally full, and clients write meanwhile.
+            if is_gentle
+                && super::room::memory_of(context, route.to.0).is_none_or(|target| target.data > target.limit)
+            {
+                return Err("their target is close to its maxmemory, or does not say how close".into());
             }
             GroupMigration { context, ha, task, route, slots: (slot, end), offered: &offered }
                 .run(&mut link)?;

@@ -5,7 +5,7 @@
 //!
 //! - `migrations`: what was asked for, and how far it is.
 //! - `queue`: slots that tools move one by one.
-//! - `rebalance`: moves that nobody asked for.
+//! - `rebalance`: moves that nobody asked for. `room`: whether their targets have the memory.
 //! - `replica_migration`: the same for copies.
 //! - `task`: one move that was asked for.
 //! - `group`: one group of slots, from the first key to the new owner.
@@ -29,6 +29,7 @@ mod migrations;
 mod queue;
 mod rebalance;
 mod replica_migration;
+mod room;
 mod seal;
 mod task;
 
@@ -38,5 +39,6 @@ pub use migrations::Migrations;
 pub use rebalance::rebalance;
 pub(crate) use replica_migration::ReplicaMigration;
 pub use replica_migration::use_spares;
+pub use room::room_report;
 pub use seal::{compare_import, seal_import};
 pub use task::{MigrationPlan, new_name};
