@@ -139,7 +139,7 @@ def install(name, values, config, again=False):
 
 
 def password(objects):
-    return next(value["data"]["password"] for value in objects if value["kind"] == "Secret")
+    return next(value["data"]["password"] for value in objects if value["kind"] == "Secret" and "data" in value)
 
 
 def check(name, objects):

@@ -122,7 +122,7 @@ def merged():
     assert spec["securityContext"]["runAsUser"] == 1000 and spec["securityContext"]["runAsNonRoot"]
     assert "fsGroupChangePolicy" not in spec["securityContext"]
     assert [volume["name"] for volume in spec["volumes"]] == ["config", "password", "users", "kubernetes", "data", "more"]
-    assert spec["volumes"][3]["emptyDir"] == {"medium": "Memory"}
+    assert spec["volumes"][4]["emptyDir"] == {"medium": "Memory"}
     assert objects["StatefulSet db"]["spec"]["minReadySeconds"] == 10
     container, beside = spec["containers"]
     assert beside["name"] == "beside" and container["args"][-2:] == ["--timeout", "60"]

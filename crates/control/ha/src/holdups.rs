@@ -12,8 +12,6 @@ use std::collections::BTreeMap;
 const BYTES_PER_MICROSECOND: u64 = 50;
 /// The time in which `HoldupWatch::recent_bytes` halves.
 const HALF_LIFE: TimeSpan = TimeSpan::millis(250);
-/// So many holdups in a row of half the limit count as one of the whole.
-const LATE_IN_A_ROW: u32 = 8;
 
 /// The wait for one replica to reach an offset that another has acknowledged.
 #[derive(Clone, Copy, Debug)]
@@ -33,8 +31,8 @@ impl Holdup {
         self.counted_until = now;
     }
 
-    fn exceeds(&self, limit: TimeSpan) -> bool {
-        self.waited.0 > self.allowance.0 + limit.0
+    fn excess(&self) -> TimeSpan {
+        TimeSpan(self.waited.0.saturating_sub(self.allowance.0))
     }
 }
 
@@ -46,14 +44,17 @@ struct AckRecord {
     holdup: Option<Holdup>,
     /// The longest time that another replica took for writes that the next holdup will be about.
     others_took: TimeSpan,
-    late_in_a_row: u32,
+    /// The sum of the last holdups, for as long as each has exceeded half of the limit.
+    late_in_a_row: TimeSpan,
     is_closed: bool,
 }
 
 impl AckRecord {
     fn is_slow(&self, limit: TimeSpan) -> bool {
         self.holdup.is_some_and(|holdup| {
-            self.is_closed || self.late_in_a_row >= LATE_IN_A_ROW || holdup.exceeds(limit)
+            self.is_closed
+                || holdup.excess() > limit
+                || self.late_in_a_row.0 + holdup.excess().0 > limit.part(3, 2).0
         })
     }
 }
@@ -86,7 +87,7 @@ impl HoldupWatch {
             acked: 0,
             holdup: None,
             others_took: TimeSpan(0),
-            late_in_a_row: 0,
+            late_in_a_row: TimeSpan(0),
             is_closed: false,
         };
         let record = self.replicas.entry(from.node).or_insert(first);
@@ -96,8 +97,8 @@ impl HoldupWatch {
         record.acked = record.acked.max(offset);
         if let Some(mut holdup) = record.holdup.take_if(|holdup| offset >= holdup.target) {
             holdup.count(now, limit);
-            record.late_in_a_row =
-                if holdup.exceeds(limit.part(1, 2)) { record.late_in_a_row.saturating_add(1) } else { 0 };
+            let is_late = holdup.excess() > limit.part(1, 2);
+            record.late_in_a_row.0 = if is_late { record.late_in_a_row.0 + holdup.excess().0 } else { 0 };
         }
         let target = self.note_offset(now, offset);
         for record in self.replicas.values_mut().filter(|record| record.acked < target) {
@@ -220,7 +221,7 @@ mod tests {
     fn a_replica_that_is_always_late_is_slow() {
         for (late, slow) in [(10, 0), (20, 1)] {
             let mut watch = two_replicas();
-            for round in 1..=8 {
+            for round in 1..=3 {
                 ack(&mut watch, round * 100, 1, round, 0);
                 watch.look(Time(round * 100_000 + 9000));
                 assert_eq!(watch.slow().count(), 0);

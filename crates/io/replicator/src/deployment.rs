@@ -5,7 +5,7 @@
 //! for: that would throw away what others may count on.
 
 use super::external_stream::OutsideStream;
-use super::link::{PrimaryAddress, PrimaryLinkState};
+use super::link::{PrimaryAddress, PrimaryLinkState, SCRIPT_GRACE};
 use super::{Feed, Replication};
 use crate::Replicated;
 use crate::history_tag::HistoryTag;
@@ -22,8 +22,6 @@ use std::sync::atomic::{Ordering::Acquire, Ordering::Relaxed, Ordering::Release}
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Time for which a change of role waits for scripts that have written nothing.
-pub(crate) const SCRIPT_GRACE: Duration = Duration::from_millis(200);
 
 /// Identifies the replication stream that this server leads or follows: deployment, shard, epoch and own process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

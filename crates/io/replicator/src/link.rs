@@ -30,6 +30,8 @@ use std::sync::atomic::{
 };
 use std::time::{Duration, Instant};
 
+/// Time for which a change of role waits for reads, and for scripts that have written nothing.
+pub(crate) const SCRIPT_GRACE: Duration = Duration::from_millis(200);
 /// Times between two attempts to reach the primary: the first, and the longest. Each failure doubles it, and a stream that
 /// was followed sets it back.
 const RETRY_FIRST: Duration = Duration::from_millis(20);

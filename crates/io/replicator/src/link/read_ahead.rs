@@ -5,7 +5,7 @@
 
 use super::PrimaryLinkState;
 use crate::Replicated;
-use crate::deployment::SCRIPT_GRACE;
+use super::SCRIPT_GRACE;
 use redoubt_engine::log::frame;
 use redoubt_engine::pool::PoolTicket;
 use redoubt_os::tls::PeerSocket;
@@ -38,7 +38,7 @@ struct BlockedStream {
 }
 
 /// The part of the stream that was received while the applier waited.
-pub(super) struct ReadAhead {
+pub(super) struct StreamReadAhead {
     shared: Arc<Replicated>,
     state: Arc<PrimaryLinkState>,
     socket: PeerSocket,
@@ -52,14 +52,14 @@ pub(super) struct ReadAhead {
     blocked: Option<BlockedStream>,
 }
 
-impl ReadAhead {
+impl StreamReadAhead {
     pub(super) fn new(
         shared: &Arc<Replicated>,
         state: &Arc<PrimaryLinkState>,
         socket: PeerSocket,
-    ) -> ReadAhead {
+    ) -> StreamReadAhead {
         let (start, shared, state) = (shared.log.end(), Arc::clone(shared), Arc::clone(state));
-        ReadAhead {
+        StreamReadAhead {
             shared,
             state,
             socket,

@@ -1,6 +1,6 @@
 //! One connection to the primary, from the handshake to its end.
 
-use super::read_ahead::ReadAhead;
+use super::read_ahead::StreamReadAhead;
 use super::wire::{PrimarySocket, SessionError};
 use super::{PrimaryLinkPhase, PrimaryLinkState, import, load};
 use crate::Replicated;
@@ -253,7 +253,7 @@ impl PrimarySocket {
         {
             return Err(SessionError::Other("the append-only file has not been written yet".into()));
         }
-        let ahead = Arc::new(Mutex::new(ReadAhead::new(shared, state, self.stream.clone())));
+        let ahead = Arc::new(Mutex::new(StreamReadAhead::new(shared, state, self.stream.clone())));
         if is_member {
             let ahead = Arc::clone(&ahead);
             applier.while_waiting(Box::new(move || ahead.lock().wait()));
@@ -305,7 +305,7 @@ impl PrimarySocket {
         shared: &Replicated,
         state: &PrimaryLinkState,
         applier: &mut Applier,
-        ahead: &Mutex<ReadAhead>,
+        ahead: &Mutex<StreamReadAhead>,
         is_member: bool,
     ) -> Result<bool, SessionError> {
         let _busy = state.busy.lock();
