@@ -242,7 +242,8 @@ fn a_cluster_begins_with_as_many_shards_as_its_pods_are_enough_for() {
     assert!(pods.all.nodes[0].client().line("CLUSTER INFO").text().contains("cluster_size:2\r"));
 }
 
-const TWO_SHARDS: [(&str, &str); 5] = [("appendonly", "yes"),
+const TWO_SHARDS: [(&str, &str); 5] = [
+    ("appendonly", "yes"),
     ("cluster-enabled", "yes"),
     ("cluster-shards", "2"),
     ("cluster-replicas-per-shard", "0"),

@@ -177,9 +177,10 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
                     char::from(b'0' + ((at * at).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58) as u8)
                 })),
             );
-            eventually(|| client.connection(host).map(drop))?;
-            (0..20 * megabytes.parse::<usize>()?)
-                .try_for_each(|key| client.call(&["SET", &format!("large:{key}"), &value]).map(drop))?;
+            // DNS remembers for a while that the names of new pods did not exist.
+            (0..20 * megabytes.parse::<usize>()?).try_for_each(|key| {
+                eventually(|| client.call(&["SET", &format!("large:{key}"), &value]).map(drop))
+            })?;
         }
         [_, host, "fill", keys] => fill(host, keys.parse()?)?,
         [kind, host, "call", ref call @ ..] => {

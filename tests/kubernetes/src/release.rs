@@ -38,7 +38,7 @@ pub(crate) fn eventually<T>(mut find: impl FnMut() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
         match find() {
-            Err(_) if began.elapsed() < PATIENCE => std::thread::sleep(Duration::from_millis(500)),
+            Err(_) if began.elapsed() < PATIENCE => std::thread::sleep(Duration::from_millis(1500)),
             outcome => return outcome,
         }
     }
@@ -241,7 +241,7 @@ impl<'c> HelmRelease<'c> {
         commands[0].1.arg("write");
         for class in classes {
             let Ok(mut command) = self.cluster.on_node("resolve") else { break };
-            self.run_client(NAME, "call PING")?;
+            self.run_client(NAME, "store 1")?;
             let python =
                 redoubt_tests::scripts::python("kubernetes_writer.py").context("Python is missing")?;
             command.arg(python.get_program()).args(python.get_args()).args([

@@ -126,6 +126,8 @@ pub(super) fn removals(release: &HelmRelease<'_>) -> Result<()> {
         release.wait_ready(3)
     })?;
     expect(false)?;
+    // The last argument is empty.
+    release.run_client(NAME, "call CONFIG SET requirepass ")?;
     release.upgrade("auth.enabled=false").and_then(|()| release.wait_ready(3))?;
     release.kubectl(&format!("exec {NAME}-0 -- redoubt-server health")).map(drop)
 }
@@ -155,9 +157,12 @@ pub(super) fn clones(release: &HelmRelease<'_>) -> Result<()> {
         let mut spec = release.get(&format!("persistentvolume {volume}"))?["spec"].take();
         let from = spec["local"]["path"].as_str().context("no local volume")?.to_owned();
         output(Command::new("cp").args(["--archive", &from, &format!("{from}-copy")]))?;
-        (spec["local"]["path"], spec["claimRef"]) =
-            (format!("{from}-copy").into(), json!({"namespace": copy.namespace, "name": claim}));
-        copy.apply(&json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": format!("{volume}-copy")}, "spec": spec}))?;
+        let name = format!("{volume}-copy");
+        (spec["local"]["path"], spec["claimRef"]) = (format!("{from}-copy").into(), json!(null));
+        spec["storageClassName"] = "copies".into();
+        copy.apply(&json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec}))?;
+        let spec = json!({"storageClassName": "copies", "volumeName": name, "accessModes": spec["accessModes"], "resources": {"requests": spec["capacity"]}});
+        copy.apply(&json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": claim}, "spec": spec}))?;
     }
     release.under_writer("A second release on copies of the volumes", || {
         copy.install_from(&redoubt_tests::manual::root(), "")?;
