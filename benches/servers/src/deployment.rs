@@ -62,7 +62,12 @@ struct RequestCost {
 
 /// Measures and prints the tables.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    let tables = [("set", writes as fn(_, _) -> _), ("get", reads), ("idle", cluster::idle)];
+    let tables = [
+        ("set", writes as fn(_, _) -> _),
+        ("get", reads),
+        ("applications", super::applications::table),
+        ("idle", cluster::idle),
+    ];
     let mut chosen = tables.into_iter().filter(|(name, _)| options.wants(name));
     chosen.try_for_each(|(_, table)| table(options, contenders).map(MarkdownTable::print))
 }

@@ -5,6 +5,7 @@
 //! hold medians.
 
 mod append;
+mod applications;
 mod big_saves;
 mod blocked;
 mod cache;
