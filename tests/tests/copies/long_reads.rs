@@ -73,3 +73,31 @@ fn a_replica_that_stops_saves_what_it_has_received() {
     start_all(&mut all);
     assert_eq!(all.nodes[primary].client().run("GET {a}count").text(), count.to_string());
 }
+
+#[test]
+fn a_replica_outside_of_the_set_ends_its_read_when_it_is_needed() {
+    let settings =
+        [("busy-reply-threshold", "100"), ("ha-node-timeout", "2000"), ("ha-replica-timeout", "0")];
+    let (mut all, order) = deploy(3, &[&settings, ALWAYS].concat());
+    let _reader = begin_read(&all.nodes[order[2]]);
+    write(&all.nodes[order[0]], 0..1);
+    all.nodes[order[1]].kill();
+    write(&all.nodes[order[0]], 1..2);
+}
+
+#[test]
+fn a_long_transaction_ends_before_the_replica_leads() {
+    let (mut all, primary, replica) = two_copies(&[("ha-stall-timeout", "600000")]);
+    all.nodes[primary].client().call(&["SET", "{a}", &"ab".repeat(2000)]);
+    let mut reader = all.nodes[replica].client();
+    reader.run_all(&["READONLY", "MULTI"]);
+    (0..10_000).for_each(|_| drop(reader.run("LCS {a} {a} LEN")));
+    reader.send(&["EXEC"]).unwrap();
+    let mut client = all.nodes[primary].client();
+    until("the transaction holds the stream up", || {
+        client.run("INCR {a}count").int() > 0 && client.run("WAIT 1 300").int() == 0
+    });
+    let count = count(&all.nodes[primary], 1, 1);
+    all.nodes[primary].kill();
+    assert_takes_over(&all.nodes[replica], count);
+}

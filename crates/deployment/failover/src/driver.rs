@@ -303,6 +303,7 @@ impl HaDriver {
             self.context.server.log.give_up_after((timeout / 1000) as i64);
         }
         let applies_for = applies_for.max(self.watch_scripts(now));
+        self.context.server.replication.set_needed(self.node.lacks_copies(now));
         super::damage::report(&self.context.server, &mut self.node);
         self.node.set_clock(redoubt_consensus::now(), redoubt_clock::unix_ms());
         let waits_for_disk = TimeSpan(self.context.server.aof.hung_for().as_micros() as u64);

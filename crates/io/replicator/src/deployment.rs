@@ -22,7 +22,6 @@ use std::sync::atomic::{Ordering::Acquire, Ordering::Relaxed, Ordering::Release}
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-
 /// Identifies the replication stream that this server leads or follows: deployment, shard, epoch and own process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Membership {
@@ -89,6 +88,8 @@ pub(super) struct ManagedReplication {
     in_sync: Mutex<Vec<Process>>,
     /// The slow replicas that need not catch up yet.
     pub(super) spared: Mutex<Vec<Process>>,
+    /// True while the shard lacks copies.
+    pub(super) is_needed: AtomicBool,
     /// Present address of the primary that is followed: its port may change while it leads.
     primary: Mutex<Option<EpochPrimary>>,
 }
@@ -151,6 +152,7 @@ impl Default for ManagedReplication {
             held: Mutex::default(),
             in_sync: Mutex::default(),
             spared: Mutex::default(),
+            is_needed: AtomicBool::new(false),
             primary: Mutex::default(),
             defers_acks: AtomicBool::new(false),
             allows_full_sync: AtomicBool::new(false),
@@ -312,6 +314,12 @@ impl Replication {
     #[doc(hidden)]
     pub fn set_spared(&self, replicas: &[Process]) {
         replicas.clone_into(&mut self.deployment.spared.lock());
+    }
+
+    /// Sets whether the shard lacks copies, so that local reads must not keep this one from catching up.
+    #[doc(hidden)]
+    pub fn set_needed(&self, on: bool) {
+        self.deployment.is_needed.store(on, Relaxed);
     }
 
     /// Sets the members of the shard's in-sync set.

@@ -18,6 +18,16 @@ impl HaNode {
         self.reported_slow.keys().filter(is_outside).map(|process| process.node).collect()
     }
 
+    /// True if this node's shard needs every copy that it can get.
+    #[must_use]
+    pub fn lacks_copies(&self, now: Time) -> bool {
+        self.topology.shard_of(self.me().node).is_some_and(|(_, shard)| {
+            let sound = self.topology.current_in_sync(shard).count()
+                - self.controller.unfit_members(now, shard).len();
+            sound <= self.topology.min_replicas(shard).max(1)
+        })
+    }
+
     /// Forgets old reports. They outlast a failover, and the moment in which only the primary knows of a return.
     pub(super) fn review_slow_replicas(&mut self, now: Time) {
         self.reported_slow.retain(|_, at| now.since(*at) < self.timing.retry);

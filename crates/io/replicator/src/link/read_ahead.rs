@@ -4,8 +4,8 @@
 //! applied. So whoever stops the link, to lead or to follow another primary, finds all that was acknowledged in the data.
 
 use super::PrimaryLinkState;
-use crate::Replicated;
 use super::SCRIPT_GRACE;
+use crate::Replicated;
 use redoubt_engine::log::frame;
 use redoubt_engine::pool::PoolTicket;
 use redoubt_os::tls::PeerSocket;
@@ -97,7 +97,8 @@ impl StreamReadAhead {
             return;
         }
         let replication = &self.shared.replication;
-        let is_awaited = replication.is_in_sync() && !replication.defers_acks();
+        let is_awaited = (replication.is_in_sync() && !replication.defers_acks())
+            || replication.deployment.is_needed.load(Relaxed);
         let patience = self.shared.values().ha.timing.replica_timeout.part(1, 2).into();
         if (is_awaited && stalled_for > patience) || (self.state.is_over() && stalled_for > SCRIPT_GRACE) {
             self.shared.end_long_reads();
