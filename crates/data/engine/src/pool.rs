@@ -31,6 +31,8 @@ pub struct CallPool {
     has_work: Condvar,
     /// True if any partition is claimed. Every call looks at this.
     has_claims: AtomicBool,
+    /// Counts the calls of `cancel_reads`, for transactions, which run on their workers.
+    pub(crate) cancellations: std::sync::atomic::AtomicU64,
 }
 
 /// A call's place in the pool's queue, which it leaves when this is dropped.
@@ -67,7 +69,12 @@ impl CallPool {
             is_closed: false,
             reads: BTreeMap::new(),
         };
-        Arc::new(CallPool { state: Mutex::new(state), has_work: Condvar::new(), has_claims: false.into() })
+        Arc::new(CallPool {
+            state: Mutex::new(state),
+            has_work: Condvar::new(),
+            has_claims: false.into(),
+            cancellations: 0.into(),
+        })
     }
 
     /// Starts the threads that stay until `Core::request_stop`.
@@ -85,6 +92,7 @@ impl CallPool {
     }
 
     pub(crate) fn cancel_reads(&self) {
+        self.cancellations.fetch_add(1, Relaxed);
         self.state.lock().reads.values().for_each(|cancelled| cancelled.store(true, Relaxed));
     }
 

@@ -10,6 +10,7 @@ use redoubt_commands::spec::{Flags, Propagate, Run, internal};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_store::PartitionSet;
+use std::sync::atomic::Ordering::Relaxed;
 
 const RIGHTS_CHANGED: &str = "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This \
     command is no longer allowed for the following reason: ";
@@ -205,9 +206,17 @@ impl Session {
         batch: &mut Batch<'_>,
     ) -> RunStatus {
         let (mut step, call_bytes) = (RunStatus::Done, batch.ctx.call_bytes);
+        let cancellations = self.core.pool.cancellations.load(Relaxed);
         for (index, queued) in multi.queue().iter().enumerate().skip(*next) {
+            if self.core.pool.cancellations.load(Relaxed) != cancellations
+                && self.stream.is_none()
+                && !permit.has_written()
+            {
+                self.script.discard_transaction();
+                break;
+            }
             *next = index;
-            let words = queued.words();
+            let words = queued.few_words();
             let args = Args::new(&words);
             let started = batch.clock.raw();
             if let Err(denial) = self.check_rights(&mut batch.ctx, queued.command, &args) {
@@ -285,7 +294,7 @@ impl Session {
             let looks = matches!(queued.command.spec.run, Run::Data(_))
                 || queued.command.spec.flags.has(internal::ALL_PARTITIONS);
             if looks {
-                all.extend(&self.partitions_of(queued.command, &Args::new(&queued.words())));
+                all.extend(&self.partitions_of(queued.command, &Args::new(&queued.few_words())));
             }
         }
         all.extend(&self.transaction.watched_partitions(&self.core.keyspace));

@@ -8,13 +8,16 @@ use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
 use redoubt_store::{Keyspace, PartitionSet, Txn, WatchMark, slot_of};
+use smallvec::SmallVec;
 use std::collections::HashSet;
 use std::sync::atomic::{Ordering::Acquire, Ordering::Relaxed};
 
 /// A command waiting for EXEC.
 pub struct QueuedCommand {
     pub(super) command: &'static Command,
-    words: Vec<Box<[u8]>>,
+    /// The words, one after the other, and where each ends.
+    bytes: Vec<u8>,
+    ends: SmallVec<[usize; 8]>,
 }
 
 impl QueuedCommand {
@@ -25,7 +28,13 @@ impl QueuedCommand {
 
     /// The words of the call.
     pub fn words(&self) -> Vec<&[u8]> {
-        self.words.iter().map(|word| &**word).collect()
+        self.few_words().into_vec()
+    }
+
+    /// As `words`, without an allocation for a usual call.
+    pub(super) fn few_words(&self) -> SmallVec<[&[u8]; 12]> {
+        let mut from = 0;
+        self.ends.iter().map(|end| &self.bytes[std::mem::replace(&mut from, *end)..*end]).collect()
     }
 }
 
@@ -65,10 +74,17 @@ impl Multi {
 
     fn add(&mut self, command: &'static Command, args: &Args<'_>, needs: Needs) {
         self.needs |= needs;
-        let words: Vec<Box<[u8]>> = args.words().iter().map(|word| Box::from(*word)).collect();
-        let lengths = words.iter().map(|word| size_of::<Box<[u8]>>() + word.len());
-        self.memory += size_of::<QueuedCommand>() + lengths.sum::<usize>();
-        self.queue.push(QueuedCommand { command, words });
+        let (bytes, mut end) = (args.words().concat(), 0);
+        let ends = args
+            .words()
+            .iter()
+            .map(|word| {
+                end += word.len();
+                end
+            })
+            .collect();
+        self.memory += size_of::<QueuedCommand>() + args.len() * size_of::<usize>() + bytes.len();
+        self.queue.push(QueuedCommand { command, bytes, ends });
     }
 }
 
