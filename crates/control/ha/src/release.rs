@@ -122,6 +122,19 @@ impl Released {
         }
     }
 
+    /// Returns a source that has yet to release a wait of this generation, with the offset that it has to reach.
+    #[must_use]
+    pub fn awaited(&self, held: ReplyWait) -> Option<(ReleaseSource, u64)> {
+        let lags = |source: &ReleaseSource| {
+            held.sources & source.bit() != 0 && held.offset > self.upto[*source as usize]
+        };
+        ReleaseSource::ALL
+            .into_iter()
+            .find(lags)
+            .filter(|_| held.life == self.life)
+            .map(|source| (source, held.offset))
+    }
+
     /// True if a reply with this wait can never be sent.
     #[must_use]
     pub fn voids(&self, held: ReplyWait) -> bool {

@@ -10,6 +10,7 @@ pub use redoubt_ha::release::ReplyWait;
 use redoubt_ha::release::{ReleaseLedger, ReleaseOffsets, ReleaseSource, Released};
 use redoubt_locks::{Mutex, MutexGuard};
 use smallvec::SmallVec;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Acquire, Ordering::Release};
 
@@ -70,7 +71,20 @@ struct ReleaseState {
     /// End offset of the log when each gate was last switched off. Replies may still wait up to there.
     owed: [u64; 2],
     count: u64,
-    waiting: Vec<HeldClient>,
+    /// For each source, the clients that wait for it, in the order of their offsets.
+    waiting: [VecDeque<(u64, HeldClient)>; 3],
+}
+
+impl ReleaseState {
+    /// Queues a client behind the next source that it waits for. Returns it if its reply is released or void.
+    fn enqueue(&mut self, waiting: HeldClient) -> Option<Arc<Client>> {
+        let Some((source, offset)) = self.ledger.released().awaited(waiting.held) else {
+            return Some(waiting.client);
+        };
+        let queue = &mut self.waiting[source as usize];
+        queue.insert(queue.partition_point(|(other, _)| *other <= offset), (offset, waiting));
+        None
+    }
 }
 
 /// All release gates, and the clients whose replies wait.
@@ -97,7 +111,7 @@ impl Default for ReleaseGates {
                 present: [0; 2],
                 owed: [0; 2],
                 count: 0,
-                waiting: Vec::new(),
+                waiting: Default::default(),
             }),
         }
     }
@@ -219,7 +233,8 @@ impl ReleaseGates {
     fn settle(&self, mut state: MutexGuard<'_, ReleaseState>) {
         let released = state.ledger.released();
         assert!(released.life >= self.life(), "replies that are void stay void");
-        if self.life() == released.life {
+        let is_same_life = self.life() == released.life;
+        if is_same_life {
             let grows = || load(&self.upto).iter().zip(released.upto).all(|(old, new)| *old <= new);
             debug_assert!(grows(), "released offsets never go back");
         } else {
@@ -229,23 +244,23 @@ impl ReleaseGates {
         }
         store(&self.upto, released.upto);
         self.asked.store(state.ledger.asked(), Release);
-        let is_ready =
-            |waiting: &mut HeldClient| released.frees(waiting.held) || released.voids(waiting.held);
-        let ready: SmallVec<[_; 64]> =
-            state.waiting.extract_if(.., is_ready).map(|ready| ready.client).collect();
+        let mut ready = SmallVec::<[_; 64]>::new();
+        for (source, upto) in released.upto.into_iter().enumerate() {
+            while let Some((_, waiting)) =
+                state.waiting[source].pop_front_if(|(offset, _)| *offset <= upto || !is_same_life)
+            {
+                ready.extend(state.enqueue(waiting));
+            }
+        }
         // A woken worker may take this thread's core, and would then wait for the lock.
         drop(state);
         wake_together(ready);
     }
 
     pub(super) fn wake_at(&self, held: ReplyWait, client: &Arc<Client>) {
-        let mut state = self.state.lock();
-        let released = state.ledger.released();
-        if released.frees(held) || released.voids(held) {
-            client.mailbox.wake();
-        } else {
-            state.waiting.push(HeldClient { held, client: Arc::clone(client), since_ms: steady_ms() });
-        }
+        let waiting = HeldClient { held, client: Arc::clone(client), since_ms: steady_ms() };
+        let ready = self.state.lock().enqueue(waiting);
+        ready.into_iter().for_each(|client| client.mailbox.wake());
     }
 
     /// Tells the clients whose replies have waited for the replicas for longer than the limit to give up waiting.
@@ -255,7 +270,13 @@ impl ReleaseGates {
         let is_late = |waiting: &&HeldClient| {
             waiting.since_ms < before && released.frees(waiting.held.sparing(ReleaseSource::Copies))
         };
-        state.waiting.iter().filter(is_late).for_each(|late| late.client.mailbox.post(Mail::Unconfirmed));
+        state
+            .waiting
+            .iter()
+            .flatten()
+            .map(|(_, waiting)| waiting)
+            .filter(is_late)
+            .for_each(|late| late.client.mailbox.post(Mail::Unconfirmed));
     }
 }
 
