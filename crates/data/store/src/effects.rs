@@ -62,7 +62,9 @@ impl Effects {
     fn record(&mut self, db: usize, words: &[&[u8]]) {
         let bytes: usize = words.iter().map(|word| word.len()).sum();
         // The count lines of words that are not long, and the line ends.
-        self.frames.reserve(bytes + 8 * words.len() + 16);
+        let bytes = bytes + 8 * words.len() + 16;
+        // Room for the next few commands of a script too.
+        self.frames.reserve(if self.frames.is_empty() { bytes.max(1024) } else { bytes });
         count(&mut self.frames, b'*', words.len());
         for word in words {
             count(&mut self.frames, b'$', word.len());

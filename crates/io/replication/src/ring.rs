@@ -1,5 +1,6 @@
 //! The backlog: the last bytes of the stream in blocks, shared by all replicas, each with a place of its own in it.
 
+use bytes::Bytes;
 use std::collections::VecDeque;
 
 /// Size of a block, bytes. What is dropped is dropped in blocks.
@@ -20,7 +21,10 @@ pub struct Overrun;
 /// not connected: a slow replica is bounded by its output limit, not by the size of the backlog.
 #[derive(Debug)]
 pub struct BacklogRing {
-    blocks: VecDeque<Vec<u8>>,
+    /// The full blocks, which replicas are sent without a copy.
+    blocks: VecDeque<Bytes>,
+    /// The bytes after them.
+    last: Vec<u8>,
     /// Offset of the first byte of the first block.
     first: u64,
     /// Offset after the last byte.
@@ -38,6 +42,7 @@ impl BacklogRing {
     pub fn new(start: u64, size: u64) -> BacklogRing {
         BacklogRing {
             blocks: VecDeque::new(),
+            last: Vec::new(),
             first: start,
             end: start,
             size,
@@ -92,7 +97,7 @@ impl BacklogRing {
 
     /// Returns the backlog's memory use, in bytes.
     pub fn memory(&self) -> usize {
-        self.blocks.len() * BLOCK_BYTES
+        self.blocks.len() * BLOCK_BYTES + self.last.capacity()
     }
 
     /// Returns the memory used beyond `size` for data that a replica has yet to read, in bytes.
@@ -106,16 +111,14 @@ impl BacklogRing {
     pub fn append(&mut self, mut bytes: &[u8]) {
         self.end += bytes.len() as u64;
         while !bytes.is_empty() {
-            let room = self.blocks.back().map_or(0, |block| BLOCK_BYTES - block.len());
-            if room == 0 {
+            if self.last.len() == BLOCK_BYTES {
+                self.blocks.push_back(std::mem::take(&mut self.last).into());
                 self.trim();
-                self.blocks.push_back(Vec::with_capacity(BLOCK_BYTES));
-                continue;
             }
+            let room = BLOCK_BYTES - self.last.len();
             let (now, later) = bytes.split_at(room.min(bytes.len()));
-            if let Some(block) = self.blocks.back_mut() {
-                block.extend_from_slice(now);
-            }
+            self.last.reserve_exact(room);
+            self.last.extend_from_slice(now);
             bytes = later;
         }
     }
@@ -123,6 +126,7 @@ impl BacklogRing {
     /// Forgets everything; the next byte is the one at offset `start`. Cursors are behind or ahead of it then.
     pub fn restart(&mut self, start: u64) {
         self.blocks.clear();
+        self.last = Vec::new();
         (self.first, self.end) = (start, start);
     }
 
@@ -165,6 +169,14 @@ impl BacklogRing {
         Ok(count)
     }
 
+    /// Returns the bytes from the cursor to the end of their block, and moves it there; `None` unless that block is a full one.
+    pub fn share(&mut self, cursor: BacklogCursor) -> Option<Bytes> {
+        let skip = self.place(cursor).checked_sub(self.first)? as usize;
+        let part = self.blocks.get(skip / BLOCK_BYTES)?.slice(skip % BLOCK_BYTES..);
+        self.cursors[cursor.0] = Some(self.place(cursor) + part.len() as u64);
+        Some(part)
+    }
+
     /// Like `read`, from an offset.
     ///
     /// # Errors
@@ -178,7 +190,9 @@ impl BacklogRing {
         let mut skip = (from - self.first) as usize;
         let full = skip / BLOCK_BYTES;
         skip %= BLOCK_BYTES;
-        for block in self.blocks.iter().skip(full) {
+        for block in
+            self.blocks.range(full.min(self.blocks.len())..).map(|block| &block[..]).chain([&self.last[..]])
+        {
             let part = &block[skip..block.len().min(skip + left)];
             out.extend_from_slice(part);
             left -= part.len();

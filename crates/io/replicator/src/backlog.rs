@@ -1,6 +1,7 @@
 //! The backlog as a consumer of the log.
 
 use redoubt_engine::admission::situation::{SharedSituation, Situation};
+use redoubt_engine::client::output::Output;
 use redoubt_engine::core::Core;
 use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::log::Consumer;
@@ -154,6 +155,25 @@ impl Backlog {
         most: usize,
     ) -> Result<usize, Overrun> {
         self.change(|ring| ring.as_mut().ok_or(Overrun)?.read(cursor, out, most))
+    }
+
+    /// Like `read`, with full blocks shared instead of copied. Returns less than `enough` only at the end of the stream.
+    pub(crate) fn send(
+        &self,
+        cursor: BacklogCursor,
+        out: &mut Output,
+        enough: usize,
+    ) -> Result<usize, Overrun> {
+        self.change(|ring| {
+            let (ring, mut shared) = (ring.as_mut().ok_or(Overrun)?, 0);
+            while shared < enough
+                && let Some(part) = ring.share(cursor)
+            {
+                shared += part.len();
+                out.append_shared(part);
+            }
+            Ok(shared + ring.read(cursor, &mut out.buffer, enough.saturating_sub(shared))?)
+        })
     }
 
     /// Does something while the ring is locked, as it is while a large value is copied into it.

@@ -16,7 +16,7 @@ use std::sync::atomic::{
 use std::time::Duration;
 
 /// Bytes of the backlog taken for one write.
-const PIECE_BYTES: usize = 64 * 1024;
+const PIECE_BYTES: usize = 256 * 1024;
 /// Bytes of a snapshot that may wait for one replica; whoever makes the snapshot waits then.
 const SNAPSHOT_BYTES_AHEAD: usize = 4 * 1024 * 1024;
 
@@ -307,7 +307,7 @@ impl Feed {
         let Some(cursor) = inner.cursor else { return Refill::Close };
         // Said before looking: whoever appends after the look finds it.
         self.idle.store(true, Release);
-        match self.backlog.read(cursor, &mut output.buffer, PIECE_BYTES) {
+        match self.backlog.send(cursor, output, PIECE_BYTES) {
             Ok(0) => Refill::Nothing,
             Ok(bytes) => {
                 self.idle.store(false, Release);
