@@ -132,6 +132,9 @@ pub fn general(value: f64, digits: usize) -> String {
     if value == 0.0 {
         return if value.is_sign_negative() { "-0" } else { "0" }.into();
     }
+    if value.abs() < 10f64.powi(digits.min(17) as i32) && value as i64 as f64 == value {
+        return itoa::Buffer::new().format(value as i64).into();
+    }
     let text = format!("{value:.*e}", digits - 1);
     let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);

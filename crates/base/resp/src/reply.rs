@@ -102,7 +102,9 @@ impl<'a> Reply<'a> {
             self.out.reserve(bytes.len() + 24);
         }
         self.number(b'$', bytes.len() as i64);
-        self.out.extend_from_slice(bytes);
+        // For longer copies glibc uses `rep movsb`. AMD's Zen 3 and 4 run that several times slower if the target is a few bytes further
+        // into its page than the source, as it is behind this header.
+        bytes.chunks(2048).for_each(|piece| self.out.extend_from_slice(piece));
         self.out.extend_from_slice(b"\r\n");
     }
 

@@ -140,11 +140,11 @@ impl CjsonEncoder<'_> {
             return Ok(());
         }
         self.out.push(b'{');
-        for (at, pair) in table.pairs::<Value, Value>().enumerate() {
-            if at > 0 {
+        let first = self.out.len();
+        table.for_each(|key: Value, value: Value| {
+            if self.out.len() > first {
                 self.out.push(b',');
             }
-            let (key, value) = pair?;
             match &key {
                 Value::String(text) => self.text(&text.as_bytes()),
                 Value::Integer(_) | Value::Number(_) => {
@@ -159,8 +159,8 @@ impl CjsonEncoder<'_> {
                 }
             }
             self.out.push(b':');
-            self.value(&value, depth)?;
-        }
+            self.value(&value, depth)
+        })?;
         self.out.push(b'}');
         Ok(())
     }
@@ -276,8 +276,10 @@ impl CjsonDecoder<'_> {
     }
 
     fn text(&mut self) -> CjsonToken {
-        let mut text = Vec::new();
         self.at += 1;
+        let plain = self.data[self.at..].iter().take_while(|byte| !matches!(byte, 0 | b'"' | b'\\')).count();
+        let mut text = self.data[self.at..self.at + plain].to_vec();
+        self.at += plain;
         loop {
             let byte = self.data.get(self.at).copied().unwrap_or(0);
             // What is wrong is where it begins.
@@ -577,7 +579,7 @@ pub(crate) fn library(lua: &Lua, settings: &Rc<Cell<CjsonSettings>>) -> mlua::Re
         let (Some(value), 1) = (values.front(), values.len()) else {
             return Err(Arguments { lua, values: &values }.wrong(1, "expected 1 argument"));
         };
-        let mut encoder = CjsonEncoder { lua, settings: own.get(), out: Vec::new() };
+        let mut encoder = CjsonEncoder { lua, settings: own.get(), out: Vec::with_capacity(256) };
         encoder.value(value, 0)?;
         lua.create_string(encoder.out)
     })?;
@@ -588,7 +590,10 @@ pub(crate) fn library(lua: &Lua, settings: &Rc<Cell<CjsonSettings>>) -> mlua::Re
         if values.len() != 1 {
             return Err(arguments.wrong(1, "expected 1 argument"));
         }
-        decode(lua, &arguments.text(1)?.as_bytes(), own.get())
+        let text = arguments.text(1)?;
+        let text = text.as_bytes();
+        // No byte of JSON becomes more than a table.
+        crate::state::building(lua, text.len().saturating_mul(128), || decode(lua, &text, own.get()))
     })?;
     table.raw_set("decode", decode)?;
     add_settings(lua, &table, settings)?;

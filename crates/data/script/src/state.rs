@@ -133,3 +133,19 @@ pub(crate) fn converts(lua: &Lua, taken: usize) -> mlua::Result<()> {
     }
     state.tick(lua)
 }
+
+/// Runs `work`, which adds at most so many bytes to Lua's heap. If they are sure to fit, it runs without the memory limit, under which
+/// each string and each element of a table costs a protected call.
+pub(crate) fn building<T>(
+    lua: &Lua,
+    bytes: usize,
+    work: impl FnOnce() -> mlua::Result<T>,
+) -> mlua::Result<T> {
+    let limit = lua.set_memory_limit(0)?;
+    if lua.used_memory().saturating_add(bytes) > limit {
+        lua.set_memory_limit(limit)?;
+    }
+    let outcome = work();
+    lua.set_memory_limit(limit)?;
+    outcome
+}

@@ -68,6 +68,9 @@ impl Session {
         if command.spec.flags.has(internal::ALL_PARTITIONS) {
             return space.all_partitions();
         }
+        if (1..args.len()).contains(&command.single_key) {
+            return PartitionSet::of(space.partition_of(slot_of(args.get(command.single_key))));
+        }
         let mut partitions = PartitionSet::EMPTY;
         let mut keys = KeyList::new();
         // Arguments that contradict the key specs make the handler answer with its own error.

@@ -63,6 +63,10 @@ impl ScriptProgress {
         self.is_discarded
     }
 
+    pub(super) fn discard_transaction(&mut self) {
+        self.is_discarded = true;
+    }
+
     pub(super) fn begin_transaction(&mut self) {
         self.is_discarded = false;
     }
