@@ -100,7 +100,8 @@ fn read_password(path: &Path) -> Option<String> {
 impl SecretsWatcher {
     fn poll_password(&mut self, shared: &Arc<Shared>) {
         if let Some((former, _)) = self.former.take_if(|(_, since)| since.elapsed() > FORMER_FOR) {
-            change_default(shared, &format!("<{former}"));
+            shared.change_users(None, |users| users.change_default(&format!("<{former}")));
+            share_default(shared);
             tracing::info!("The former password is not accepted any more");
         }
         let Some(password) = self.files.password.as_deref().and_then(read_password) else { return };
@@ -108,11 +109,16 @@ impl SecretsWatcher {
             return;
         }
         let pairs: Vec<(&str, &str)> = self.settings.iter().map(|name| (*name, &*password)).collect();
+        let (former, is_for_clients) =
+            (shared.values().requirepass.clone(), self.settings.contains(&"requirepass"));
+        if is_for_clients {
+            shared.acl.prepare_rotation(&password);
+        }
         if let Err(error) = change(shared, &shared.control, &pairs, true) {
             tracing::warn!("The password in the file cannot be used: {error}");
-        } else if self.settings.contains(&"requirepass") {
-            change_default(shared, &format!(">{}", self.password));
-            self.former = Some((self.password.clone(), Instant::now()));
+        } else if is_for_clients && former != password {
+            share_default(shared);
+            self.former = Some((former, Instant::now()));
             let minutes = FORMER_FOR.as_secs() / 60;
             tracing::info!(
                 "The password has changed as its file has. The former one is accepted for {minutes} minutes"
@@ -155,15 +161,8 @@ impl SecretsWatcher {
     }
 }
 
-/// Changes the default user of this server. Other nodes have files of their own, unless all have agreed on that user.
-fn change_default(shared: &Shared, rule: &str) {
-    shared.change_users(None, |users| {
-        let mut user = User::clone(users.default_user());
-        // A password that is gone already need not go.
-        if user.apply(rule.as_bytes()).is_ok() {
-            users.set(user);
-        }
-    });
+/// Shares a change of the default user, if all nodes have agreed on that user. Otherwise they have files of their own.
+fn share_default(shared: &Shared) {
     if let Some(ha) = &shared.ha
         && let Err(why) = renew_default(ha, shared.acl.users().default_user())
     {

@@ -66,7 +66,11 @@ fn changed_secrets_reach_the_nodes_and_lock_none_out() {
         write(nodes[at].folder.0.join("password"), "new\n").unwrap();
         write(nodes[at].folder.0.join("users"), "user app on >b ~app:* +set\n").unwrap();
         // A write may need the other node, whose file is still to change.
-        until("the new password is taken", || nodes[at].log_in(&["new"]).is_some());
+        let mut client = nodes[at].log_in(&["old"]).unwrap();
+        until("the new password is taken", || {
+            (0..500).for_each(|_| assert_eq!(client.line("AUTH old").text(), "OK"));
+            nodes[at].log_in(&["new"]).is_some()
+        });
         assert!(nodes.iter().all(|node| node.writes(&["old"])), "programs change theirs later");
     }
     until("everybody takes the new one", || nodes.iter().all(|node| node.writes(&["new"])));

@@ -30,6 +30,8 @@ pub struct Acl {
     users: RwLock<Arc<Users>>,
     /// The `requirepass` that the default user was given last.
     password: Mutex<String>,
+    /// A coming `requirepass` beside which the present one stays valid.
+    rotation: Mutex<Option<String>>,
     log: Mutex<DenialLog>,
     /// `acllog-max-len`.
     log_max: AtomicUsize,
@@ -43,6 +45,7 @@ impl Acl {
         Acl {
             users: RwLock::new(Arc::new(Users::new(password))),
             password: Mutex::new(password.to_owned()),
+            rotation: Mutex::default(),
             log: Mutex::default(),
             log_max: AtomicUsize::new(128),
             refusals: AclDenialCounts::default(),
@@ -61,12 +64,23 @@ impl Acl {
         change(Arc::make_mut(&mut self.users.write()))
     }
 
-    /// If `requirepass` has changed, makes it the only password of the default user.
+    /// Keeps the present password valid when `requirepass` next changes to this one.
+    pub fn prepare_rotation(&self, password: &str) {
+        *self.rotation.lock() = Some(password.to_owned());
+    }
+
+    /// If `requirepass` has changed, makes it the only password of the default user, except in a rotation.
     pub(crate) fn follow_password(&self, password: &str) {
         let mut last = self.password.lock();
         if *last != password {
-            password.clone_into(&mut last);
-            self.change(|users| users.set_password(password));
+            let former = std::mem::replace(&mut *last, password.to_owned());
+            let is_rotation = self.rotation.lock().take().is_some_and(|next| next == password);
+            self.change(|users| {
+                users.set_password(password);
+                if is_rotation && !former.is_empty() {
+                    users.change_default(&format!(">{former}"));
+                }
+            });
         }
     }
 
