@@ -33,10 +33,7 @@ pub(super) async fn watch(
             let before = tell.borrow();
             read(&metrics, leads(&metrics, &net), &before, &elections, &clock)
         };
-        if let Some(why) = &new.failed
-            && tell.borrow().failed.is_none()
-        {
-            tracing::error!("This node takes no further part in its deployment: {why}");
+        if new.failed.is_some() && tell.borrow().failed.is_none() {
             net.stop();
         }
         if tell.borrow().term != new.term {

@@ -215,7 +215,8 @@ impl HaDriver {
         let mut stopped = std::pin::pin!(stopped(&mut stop));
         let holdups = tokio::spawn(Arc::clone(&data_events).time_holdups());
         self.follow_logins().await;
-        while self.departure.is_none() {
+        // A step that the stop has interrupted has ended Raft, so no other step may follow it.
+        while self.departure.is_none() && !*self.context.server.stop.borrow() {
             let period = if self.is_idle() { idle } else { half };
             tokio::select! {
                 () = &mut stopped => break,
