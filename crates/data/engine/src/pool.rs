@@ -32,7 +32,7 @@ pub struct CallPool {
     /// True if any partition is claimed. Every call looks at this.
     has_claims: AtomicBool,
     /// Counts the calls of `cancel_reads`, for transactions, which run on their workers.
-    pub(crate) cancellations: std::sync::atomic::AtomicU64,
+    cancellations: std::sync::atomic::AtomicU64,
 }
 
 /// A call's place in the pool's queue, which it leaves when this is dropped.
@@ -89,6 +89,10 @@ impl CallPool {
     pub(crate) fn close(&self) {
         self.state.lock().is_closed = true;
         self.has_work.notify_all();
+    }
+
+    pub(crate) fn cancellations(&self) -> u64 {
+        self.cancellations.load(Relaxed)
     }
 
     pub(crate) fn cancel_reads(&self) {

@@ -140,11 +140,11 @@ impl CjsonEncoder<'_> {
             return Ok(());
         }
         self.out.push(b'{');
-        let first = self.out.len();
-        table.for_each(|key: Value, value: Value| {
-            if self.out.len() > first {
+        for (at, pair) in table.pairs::<Value, Value>().enumerate() {
+            if at > 0 {
                 self.out.push(b',');
             }
+            let (key, value) = pair?;
             match &key {
                 Value::String(text) => self.text(&text.as_bytes()),
                 Value::Integer(_) | Value::Number(_) => {
@@ -159,8 +159,8 @@ impl CjsonEncoder<'_> {
                 }
             }
             self.out.push(b':');
-            self.value(&value, depth)
-        })?;
+            self.value(&value, depth)?;
+        }
         self.out.push(b'}');
         Ok(())
     }

@@ -10,7 +10,6 @@ use redoubt_commands::spec::{Flags, Propagate, Run, internal};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_store::PartitionSet;
-use std::sync::atomic::Ordering::Relaxed;
 
 const RIGHTS_CHANGED: &str = "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This \
     command is no longer allowed for the following reason: ";
@@ -206,9 +205,9 @@ impl Session {
         batch: &mut Batch<'_>,
     ) -> RunStatus {
         let (mut step, call_bytes) = (RunStatus::Done, batch.ctx.call_bytes);
-        let cancellations = self.core.pool.cancellations.load(Relaxed);
+        let cancellations = self.core.pool.cancellations();
         for (index, queued) in multi.queue().iter().enumerate().skip(*next) {
-            if self.core.pool.cancellations.load(Relaxed) != cancellations
+            if self.core.pool.cancellations() != cancellations
                 && self.stream.is_none()
                 && !permit.has_written()
             {
