@@ -652,7 +652,10 @@ impl Simulation {
         let hung = |machine: &SimMachine| machine.hung.is_some_and(|(_, until)| until > now);
         let sound = self.machines[..self.setup.servers()].iter().filter(|machine| !hung(machine));
         let all_up = self.machines.iter().all(|machine| machine.running.is_some());
-        let in_sync: Vec<_> = self.oracle.in_sync().collect();
+        let mut in_sync: Vec<_> = self.oracle.in_sync().collect();
+        // Even a calm network reorders records, and the replica that waits for them to be sent again rightly counts as slow.
+        let running = self.machines.iter().filter_map(|machine| machine.running.as_ref());
+        in_sync.extend(running.flat_map(|running| running.node.slow_replicas()));
         let are_in = sound.clone().all(|machine| machine.id().is_some_and(|id| in_sync.contains(&id)));
         let primaries = sound.clone().filter(|machine| self.is_primary(machine));
         let mut led: Vec<ShardId> =

@@ -150,7 +150,8 @@ fn growth_begins_a_rewrite() {
     for number in 1..=100 {
         client.call(&["RPUSH", "a", &number.to_string()]);
     }
-    eventually("it is rewritten", || rewritten(&server) == 1);
+    // The file may grow enough for a second rewrite.
+    eventually("it is rewritten", || rewritten(&server) >= 1);
     server.shutdown();
     check(&disk.after_crash(), &[("a".into(), 100)], 0);
 }
