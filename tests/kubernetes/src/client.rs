@@ -170,9 +170,9 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
             std::thread::park();
         },
         [kind, host, "write"] => println!("{}", serde_json::to_string(&write_all(host, kind == "tls")?)?),
-        [_, host, "store", megabytes] => {
+        [kind, host, "store", megabytes] => {
             let (mut client, value) = (
-                ServiceClient::new(host, false),
+                ServiceClient::new(host, kind == "tls"),
                 String::from_iter((0..50_000_u64).map(|at| {
                     char::from(b'0' + ((at * at).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58) as u8)
                 })),

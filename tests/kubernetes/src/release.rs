@@ -191,7 +191,9 @@ impl<'c> HelmRelease<'c> {
 
     /// Sends a command to a pod. Connects to its address, which leaves the cache of DNS as it is.
     pub(crate) fn call_pod(&self, ordinal: usize, command: &str) -> Result<String> {
-        self.run_client(&self.ip_of(ordinal)?, &format!("call {command}"))
+        let ip = self.ip_of(ordinal)?;
+        ensure!(!ip.is_empty(), "pod {ordinal} has no address yet");
+        self.run_client(&ip, &format!("call {command}"))
     }
 
     pub(crate) fn ip_of(&self, ordinal: usize) -> Result<String> {
