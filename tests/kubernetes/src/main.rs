@@ -73,7 +73,7 @@ fn run(options: KubeOptions, names: &[String], jobs: usize) -> Result<()> {
         "| Operation | Acknowledged | Lost | Doubled | Client errors | Longest pause | Writes after the last start |"
     );
     println!("|---|--:|--:|--:|--:|--:|--:|");
-    // It narrows the range of addresses for all pods.
+    // The scenario `two-releases` runs last and alone, because it shrinks the pod IP range of the whole cluster.
     let alone = Vec::from_iter(chosen.extract_if(.., |scenario| scenario.name == "two-releases"));
     let (queue, failed) = (Mutex::new(chosen.into_iter()), Mutex::new(Vec::new()));
     let next = || queue.lock().expect("no scenario runs under the lock").next();
