@@ -27,7 +27,7 @@ pub struct NodeWorkload {
 pub(crate) struct SharedWorkload {
     /// True if another node has asked since.
     pub(crate) is_wanted: bool,
-    /// With the time of the question.
+    /// The last workload, and the time at which it was requested.
     pub(crate) answer: Option<(Instant, NodeWorkload)>,
 }
 

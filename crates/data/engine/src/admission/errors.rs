@@ -57,7 +57,7 @@ pub(crate) fn subscribers_only(command: &str) -> CommandError {
 }
 /// The answer of a pause or a handover that has waited in vain for a call.
 pub const STILL_RUNS: CommandError = CommandError::text("ERR a command or script is still running");
-/// The answer of a long read whose client has closed its side of the connection.
+/// The answer of a long read whose client has closed its side of the connection, or which has held up replication.
 pub const CANCELLED: CommandError = CommandError::text(
     "ERR cancelled, because the client has closed its connection or the read has held up replication",
 );

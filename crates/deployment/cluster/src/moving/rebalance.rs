@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Starts migrating the slots that this node's shard has to give away, if any.
 pub fn rebalance(context: &Arc<ClusterContext>) {
     let ha = &context.ha;
-    // In this order: the job starts a migration before it ends.
+    // The memory check starts its migration before it ends, so testing it first cannot miss both.
     if context.core.slots.is_none()
         || context.core.background.is_busy("slots-room")
         || context.migrations.are_busy()
@@ -39,7 +39,7 @@ pub fn rebalance(context: &Arc<ClusterContext>) {
 }
 
 fn keep_shards(ha: &Ha, count: usize) {
-    // If nothing comes of it, it is asked for again.
+    // The next rebalancing pass repeats a proposal that Raft has not committed.
     let _ =
         ha.ask(|done| Request::Decide { entry: TopologyEntry::Fact(Fact::KeptShards(count as u64)), done });
 }

@@ -333,6 +333,7 @@ impl PrimarySocket {
         }
         if has_read_ahead {
             replication.copy.received.store(0, Release);
+            // Reading ahead has changed the socket's timeout, so the cached value is invalid.
             self.read_timeout = Duration::MAX;
         }
         if let Err(error) = outcome {
