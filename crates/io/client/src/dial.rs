@@ -100,10 +100,10 @@ impl Dialer {
         let Some(first) = others.first() else { return connecting.await };
         // The first address may only have been slow, and the last may lead nowhere.
         let again = Socket::connect(first, port, self.tls.to_nodes());
+        tokio::pin!(connecting, again);
         tokio::select! {
-        Ok(socket) = connecting => Ok(socket),
-        Ok(socket) = again => Ok(socket),
-        else => Err(io::ErrorKind::HostUnreachable.into()),
+            outcome = &mut connecting => if outcome.is_ok() { outcome } else { again.await },
+            outcome = &mut again => if outcome.is_ok() { outcome } else { connecting.await },
         }
     }
 }
