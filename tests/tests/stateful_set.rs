@@ -303,6 +303,18 @@ fn pods_without_disks_end_when_their_release_is_uninstalled() {
 }
 
 #[test]
+fn a_silent_pod_is_no_sign_of_an_uninstalled_release() {
+    let Some(mut pods) = TestPods::new(2, false, &TWO_SHARDS) else { return };
+    pods.grow(2);
+    pods.put("token", "e30.eyJleHAiOjk5OTk5OTk5OTk5fQ.e30");
+    pods.answer(SET, 401, "{}");
+    pods.all.nodes[0].kill();
+    pods.all.nodes[1].signal("TERM");
+    // The second line comes after the account has counted as deleted.
+    until("the pod keeps its copy", || pods.all.nodes[1].log().matches("does not stop yet").count() >= 2);
+}
+
+#[test]
 fn slots_move_only_where_there_is_room() {
     let Some(mut pods) = TestPods::new(2, true, &[&TWO_SHARDS[..], &[("maxmemory", "80mb")]].concat()) else {
         return;

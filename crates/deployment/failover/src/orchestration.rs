@@ -226,7 +226,9 @@ impl WorkloadFollower {
             self.ask(&mut state, ASK_URGENTLY);
             is_answered |= state.is_answered;
             let view = self.ha().view();
-            let is_uninstalled = state.orchestrator.is_revoked() && state.peers.running(&view).is_empty();
+            // A node that is merely silent may be running, and may need this copy.
+            let is_uninstalled =
+                state.orchestrator.is_revoked() && state.peers.may_stay(&view).next().is_none();
             if is_uninstalled || !view.topology.members.contains_key(&view.me.node) {
                 return;
             }
