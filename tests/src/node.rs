@@ -126,6 +126,12 @@ impl TestNode {
                 setting("--ha-node-timeout").and_then(|ms| ms.parse().ok()).unwrap_or(500);
             command.args(["--ha-replica-timeout", &(2 * node_timeout).min(600_000).to_string()]);
         }
+        // On two cores the default is one worker, which would hide the races between workers.
+        if self.program.iter().any(|word| Path::new(word).ends_with("redoubt-server"))
+            && setting("--io-threads").is_none()
+        {
+            command.args(["--io-threads", "2"]);
+        }
         command.stdout(log.try_clone().expect("a second handle of the log")).stderr(log);
         let child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
         self.child = Some(ChildGuard(child));

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Any free port of this machine, and no snapshots.
-pub(crate) const LOCAL: &[(&str, &str)] = &[("port", "0"), ("bind", "127.0.0.1"), ("save", "")];
+pub(crate) const LOCAL: &[(&str, &str)] =
+    &[("port", "0"), ("bind", "127.0.0.1"), ("save", ""), ("io-threads", "2")];
 
 /// A configuration with these lists of settings. Later ones override earlier ones.
 pub(crate) fn config_of(lists: &[&[(&str, &str)]]) -> Config {

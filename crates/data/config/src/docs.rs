@@ -31,7 +31,7 @@ node's own.
 
 Every setting of Redis and Valkey is known. Those marked *no effect* are accepted, kept and printed by CONFIG GET, so that
 existing files work, but nothing here reads them: one line of the log names those that were given another value than their
-default. Where that would mislead, as with encryption between nodes, other values than the default are refused.
+default. Where that would mislead, other values than the default are refused.
 
 ";
 
@@ -55,7 +55,7 @@ fn row(page: &mut String, setting: &Setting) {
     let aliases: String = setting.aliases.iter().map(|alias| format!("<br>also `{alias}`")).collect();
     let default = match setting.default {
         "" => "none".into(),
-        "cores" => "the cores available".into(),
+        "cores" => "the cores available less one, at least 1".into(),
         super::WITH_MAXMEMORY => "`yes` with `maxmemory`, else `no`".into(),
         text => format!("`{text}`"),
     };

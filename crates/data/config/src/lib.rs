@@ -125,7 +125,11 @@ impl Default for Config {
 fn default_value(setting: &Setting) -> Value {
     match (setting.kind, setting.default) {
         (_, "cores") => {
-            Value::Int(std::thread::available_parallelism().map_or(1, |cores| cores.get().min(128) as i64))
+            // One core is left for the other threads and for local clients (decision 0007).
+            Value::Int(
+                std::thread::available_parallelism()
+                    .map_or(1, |cores| (cores.get() - 1).clamp(1, 128) as i64),
+            )
         }
         (_, WITH_MAXMEMORY) => Value::Choice(WITH_MAXMEMORY),
         // Not checked or resolved here: printing does it, and a folder that is gone fails where it is used.

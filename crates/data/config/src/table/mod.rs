@@ -32,7 +32,7 @@ pub struct Setting {
     pub aliases: &'static [&'static str],
     /// Type and range of the value.
     pub kind: ValueKind,
-    /// The value without configuration, as CONFIG SET would take it ("cores": as many as the machine offers; "with
+    /// The value without configuration, as CONFIG SET would take it ("cores": one fewer than the machine offers; "with
     /// maxmemory": on while that is set).
     pub default: &'static str,
     /// Mutability: at runtime, only at startup, or protected.

@@ -74,7 +74,7 @@ impl Session {
         batch: &Batch<'_>,
     ) -> SearchCall {
         let user = self.user().filter(|user| !user.may_do_all()).cloned();
-        let (core, threads) = (Arc::clone(&self.core), batch.values.io_threads);
+        let (core, threads) = (Arc::clone(&self.core), batch.values.io_threads.max(2));
         let index = user.as_ref().and(args.words().get(1)).map_or_else(Vec::new, |word| word.to_vec());
         // The wait for a thread counts towards TIMEOUT.
         let left = self.long.as_ref().and_then(|long| long.since).filter(|_| batch.ctx.may_block);

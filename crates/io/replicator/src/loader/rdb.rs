@@ -50,7 +50,8 @@ pub fn load<R: Read>(
     };
     let mut loaded = Loaded::default();
     let outcome = std::thread::scope(|scope| {
-        let mut pool = DecodePool::start(scope, &insert, values.io_threads).map_err(RdbLoadFailure::Load)?;
+        let mut pool =
+            DecodePool::start(scope, &insert, values.io_threads.max(2)).map_err(RdbLoadFailure::Load)?;
         let read = RdbLoader {
             shared,
             options,
