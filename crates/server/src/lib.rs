@@ -1,7 +1,7 @@
 //! Redoubt inside your program: a Redis-compatible server with failover built in, as a library.
 //!
 //! ```
-//! use redoubt_server::{Server, config::Config};
+//! use redoubt_server::{Config, Server};
 //!
 //! let config = Config::new().with("bind", "127.0.0.1")?.with("port", "0")?.with("save", "")?;
 //! let server = Server::builder().config(config).start()?;
@@ -17,11 +17,14 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! # What a program can do beside that
+//! # Further calls
+//!
+//! All of them work in plain threads and in async programs. [`Handle::call`], [`Handle::ready`] and the other async calls need no
+//! particular runtime.
 //!
 //! | | |
 //! |---|---|
-//! | [`Handle::client`] | run many commands, transactions among them, by blocking or with `.await` |
+//! | [`Handle::client`] | run commands, pipelines and transactions, by blocking or with `.await` |
 //! | [`Handle::subscribe`] | listen to channels |
 //! | [`Handle::configure`], [`Handle::setting`] | change and read settings while the server runs |
 //! | [`Handle::role_changes`], [`Handle::role`] | be told when this server becomes a primary or a replica |
@@ -32,7 +35,7 @@
 //! Three programs that have the server inside are a deployment: each names all of them, and they elect a primary.
 //!
 //! ```no_run
-//! use redoubt_server::{NodeRole, Server, config::Config};
+//! use redoubt_server::{Config, NodeRole, Server};
 //! use std::time::Duration;
 //!
 //! let config = Config::new()
@@ -47,8 +50,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Settings are those of `redis.conf`, and [`config::Config::from_file`] reads such files. Modules that are not shown here are
-//! for Redoubt's own tools; they stay where they are, but nobody else should need them.
+//! Settings are those of `redis.conf`, and [`Config::from_file`] reads such files. Modules that are not shown here are
+//! for Redoubt's own tools. Programs that use them keep compiling, and no further ones will be added.
 
 mod cron;
 mod drain;
@@ -72,7 +75,10 @@ pub use embed::{CallError, LocalClient, Message, NodeRole, RoleChanges, Subscrip
 pub use redoubt_client::remote;
 #[doc(hidden)]
 pub use redoubt_commands as commands;
+#[doc(hidden)]
 pub use redoubt_config as config;
+#[doc(inline)]
+pub use redoubt_config::{Config, ConfigError};
 #[doc(hidden)]
 pub use redoubt_consensus as raft;
 #[doc(hidden)]
@@ -83,7 +89,9 @@ pub use redoubt_engine::monitoring::{histogram, latency, slowlog, stats};
 pub use redoubt_engine::{
     admission::refusal, client, data::memory, log, pubsub, scripting::scripts, version,
 };
+#[doc(hidden)]
 pub use redoubt_os::logging;
+#[doc(hidden)]
 pub use redoubt_os::tls::check as check_certificates;
 #[doc(hidden)]
 pub use redoubt_os::{process, supervisor};
@@ -99,6 +107,7 @@ pub use secrets::SecretFiles;
 pub use server::{Builder, Handle, Server, StartError};
 
 /// Built-in failover: this node's view of its deployment, and requests to it.
+#[doc(hidden)]
 pub mod ha {
     pub use redoubt_engine::admission::gate::{Gate, Tenure};
     #[doc(hidden)]

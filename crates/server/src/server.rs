@@ -59,6 +59,7 @@ impl Builder {
     }
 
     /// Keeps files there instead of in the folder `dir` of the file system. For tests of what disks do.
+    #[doc(hidden)]
     pub fn disk(mut self, disk: Arc<dyn Folder>) -> Builder {
         self.disk = Some(disk);
         self
@@ -71,6 +72,7 @@ impl Builder {
     }
 
     /// Sets where the number of nodes that begin the deployment comes from, for a node with a [`ha::WorkloadFollower`].
+    #[doc(hidden)]
     pub fn founders(mut self, founders: ha::Founders) -> Builder {
         self.founders = founders;
         self
@@ -96,6 +98,7 @@ impl Builder {
         ha::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
         settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();
+        warn_of_unused_peers(&values);
         let users = crate::secrets::check_users(&self.config, &self.secrets)
             .and_then(|()| self.config.users())
             .map_err(|why| StartError::Listen(std::io::Error::other(why)))?;
@@ -136,11 +139,19 @@ impl Builder {
             redoubt_threads::spawn("lazy-free", move || to_drop.into_iter().for_each(free_lazily))
                 .map_err(|error| abandon(&shared, error))?;
         drop(lazy_free);
-        let control =
-            start_control(workers.clone(), threads, listeners).inspect_err(|_| shared.request_stop())?;
+        let control = outside_runtime(|| start_control(workers.clone(), threads, listeners))
+            .inspect_err(|_| shared.request_stop())?;
         follow_secrets(&shared, self.secrets).map_err(|error| abandon(&shared, error))?;
         let unix_socket = values.unixsocket.clone();
         Ok(Handle { shared, addresses, unix_socket, workers, control: Some(control) })
+    }
+}
+
+fn warn_of_unused_peers(values: &redoubt_config::Values) {
+    if !values.ha.enabled && !values.ha.peers.is_empty() {
+        tracing::warn!(
+            "ha-peers has no effect without 'ha-enabled yes': this server is a separate primary, without failover"
+        );
     }
 }
 
@@ -234,6 +245,14 @@ impl Handle {
         self.client()?.execute(words)
     }
 
+    /// The async form of [`execute`](Self::execute).
+    ///
+    /// # Errors
+    /// As of `execute`.
+    pub async fn call<W: AsRef<[u8]>>(&self, words: impl IntoIterator<Item = W>) -> Result<Value, CallError> {
+        self.client()?.call(words).await
+    }
+
     /// Returns a new in-process client, for many commands, transactions and async programs.
     ///
     /// # Errors
@@ -300,7 +319,12 @@ impl Handle {
     /// Waits until reads and writes are answered through this server: its data are loaded, and its deployment, if it is part of
     /// one, has a primary with enough replicas. False if that takes longer than `limit`.
     pub fn wait_until_ready(&self, limit: Duration) -> bool {
-        embed::is_ready(&self.shared, limit)
+        redoubt_os::wait::within(Some(limit), self.ready()) == Some(true)
+    }
+
+    /// The async form of [`wait_until_ready`](Self::wait_until_ready), without a limit. False if the server ends first.
+    pub async fn ready(&self) -> bool {
+        embed::ready(&self.shared).await
     }
 
     /// Changes a setting, as CONFIG SET does. Settings of a whole deployment hold on all its nodes.
@@ -341,6 +365,7 @@ impl Handle {
     }
 
     /// The state all threads share: the replication log and its consumers, statistics, memory.
+    #[doc(hidden)]
     pub fn shared(&self) -> &Arc<Shared> {
         &self.shared
     }
@@ -386,6 +411,15 @@ impl Drop for Handle {
     }
 }
 
+/// Runs a step of the start on another thread. The caller may be an async program, whose threads can neither enter nor drop
+/// another runtime.
+fn outside_runtime<T: Send>(step: impl FnOnce() -> Result<T, StartError> + Send) -> Result<T, StartError> {
+    std::thread::scope(|scope| {
+        let thread = redoubt_threads::spawn_scoped("start", scope, step).map_err(StartError::Thread)?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
 /// Starts the control thread, which accepts connections. Commands never run on it, and it never waits for a partition.
 fn start_control(
     workers: Workers,
@@ -395,13 +429,7 @@ fn start_control(
     let shared = Arc::clone(workers.shared());
     let runtime = redoubt_os::runtime::builder().build();
     let runtime = runtime.map_err(StartError::Thread)?;
-    // On a thread of its own: the caller may be an async program, whose threads must not enter another runtime.
-    let started = std::thread::scope(|scope| {
-        redoubt_threads::spawn_scoped("start", scope, || runtime.block_on(start_node(&shared)))
-            .map(|thread| thread.join())
-    })
-    .map_err(StartError::Thread)?;
-    let ha = started.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(StartError::Ha)?;
+    let ha = runtime.block_on(start_node(&shared)).map_err(StartError::Ha)?;
     let (reopen, requests) = unbounded_channel();
     shared.control.begin(reopen);
     let cron = cron::start(Arc::clone(&shared)).map_err(StartError::Thread)?;

@@ -86,11 +86,90 @@ async fn an_async_program_waits_without_blocking() {
     let (popped, pushed) = tokio::join!(popped, pushed);
     assert_eq!(pushed.unwrap(), 1);
     assert_eq!(popped.unwrap().as_array().unwrap()[1], "job");
-    // Whose call was given up is out of step: its next reply would be that of the last.
-    let given_up =
-        tokio::time::timeout(Duration::from_millis(5), waiting.call(["BLPOP", "queue", "0"])).await;
-    assert!(given_up.is_err());
-    assert_eq!(waiting.call(["PING"]).await, Err(CallError::Closed));
+}
+
+/// Polls a call so often, and drops it.
+async fn cancel<T>(call: impl Future<Output = T>, polls: usize) {
+    let mut call = std::pin::pin!(call);
+    for _ in 0..polls {
+        if tokio::time::timeout(Duration::ZERO, &mut call).await.is_ok() {
+            return;
+        }
+    }
+}
+
+async fn assert_survives_cancellation(server: &Handle) {
+    let mut client = server.client().unwrap();
+    client.call(["SELECT", "3"]).await.unwrap();
+    let large = "x".repeat(1 << 20);
+    for round in 1..=30 {
+        let pop = ["BLPOP", "queue", "0"];
+        cancel(client.call(pop), round % 3).await;
+        cancel(client.call_pipeline([pop, ["SET", "large", &large], pop, ["WAIT", "9", "0"]]), round % 4)
+            .await;
+        assert_eq!(client.call(["RPUSH", "queue", "job"]).await.unwrap(), 1);
+        assert_eq!(client.call(["LPOP", "queue"]).await.unwrap(), "job", "no cancelled call takes it");
+        assert_eq!(client.call(["INCR", "rounds"]).await.unwrap(), round as i64);
+    }
+    assert_eq!(server.call(["EXISTS", "rounds"]).await.unwrap(), 0, "the client has kept its database");
+}
+
+#[tokio::test]
+async fn a_cancelled_call_leaves_its_client_usable() {
+    tokio::spawn(async { assert_survives_cancellation(&start(&[])).await }).await.unwrap();
+}
+
+#[test]
+fn a_pipeline_may_exceed_all_buffers() {
+    let (server, text) = (start(&[]), "x".repeat(100_000));
+    let mut client = server.client().unwrap();
+    let replies = client.execute_pipeline(vec![["ECHO", &text]; 1000]).unwrap();
+    assert!(replies.len() == 1000 && replies.iter().all(|reply| *reply == &*text));
+    assert!(client.execute_pipeline([["INCR", "n"], ["SUBSCRIBE", "news"]]).is_err());
+    let replies = client.execute_pipeline([["INCR", "n"], ["LPOP", "n"], ["INCR", "n"]]).unwrap();
+    assert!(matches!(replies[..], [Value::Int(1), Value::Error(_), Value::Int(2)]), "{replies:?}");
+}
+
+#[tokio::test]
+async fn all_calls_of_a_deployment_work_inside_a_runtime() {
+    let nodes = [(); 3].map(|()| (free_port(), redoubt_tests::data::TestDir::empty()));
+    let peers = nodes.each_ref().map(|(port, _)| format!("127.0.0.1:{port}")).join(",");
+    let start = |number: usize| {
+        let (port, folder) = (nodes[number].0.to_string(), nodes[number].1.path());
+        let own = [
+            ("port", &*port),
+            ("dir", folder),
+            ("ha-enabled", "yes"),
+            ("ha-peers", &peers),
+            ("ha-sentinel-port", "0"),
+            ("ha-node-timeout", "2000"),
+        ];
+        Server::builder().config(config_of(&[LOCAL, &own])).start()
+    };
+    let taken = std::net::TcpListener::bind(("127.0.0.1", nodes[0].0 + 10_000)).unwrap();
+    assert!(start(0).is_err());
+    drop(taken);
+    let servers = [0, 1, 2].map(|number| start(number).unwrap());
+    for server in &servers {
+        assert!(server.wait_until_ready(Duration::MAX) && server.ready().await);
+    }
+    let replica = servers.iter().find(|server| server.role() == NodeRole::Replica).unwrap();
+    let mut news = replica.subscribe(["news"]).unwrap();
+    // More than the budget of a task.
+    for _ in 0..300 {
+        replica.execute(["PUBLISH", "news", "text"]).unwrap();
+        assert!(news.next_within(Duration::MAX).is_some());
+        assert!(replica.role_changes().next().is_some());
+    }
+    replica.configure("maxmemory-policy", "allkeys-lru").unwrap();
+    assert_survives_cancellation(replica).await;
+    servers.into_iter().for_each(Handle::shutdown);
+}
+
+#[test]
+fn a_free_port_is_on_loopback_unless_bind_is_set() {
+    let server = Server::builder().config(config_of(&[&[("port", "0"), ("save", "")]])).start().unwrap();
+    assert!(server.addresses().iter().all(|address| address.ip().is_loopback()), "{:?}", server.addresses());
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The handle through which the subsystems see the deployment and ask the failover driver for changes.
 
 use crate::request::{Done, Request};
-use crate::view::{Role, View};
+use crate::view::{Failover, Role, View};
 use redoubt_client::PeerClient;
 use redoubt_commands::CommandError;
 use redoubt_config::HaValues;
@@ -13,6 +13,7 @@ use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::stored_copy::StoredCopy;
 use redoubt_locks::Mutex;
 use redoubt_os::runtime::TaskQueue;
+use redoubt_os::wait::block_on;
 use redoubt_replicator::Replicated;
 use redoubt_threads::ChangeSignal;
 use std::collections::BTreeMap;
@@ -24,6 +25,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 /// Timeout for this node to apply a committed entry, where disks and links are fast.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Changes of a primary that INFO lists.
+const FAILOVERS_KEPT: usize = 10;
 
 const NOT_APPLIED: &str = "the change is committed, but this node has not applied it yet";
 
@@ -102,6 +106,8 @@ pub struct HaState {
     pub claims: (AtomicU64, AtomicU64),
     /// This node knew its deployment when it started.
     pub had_record: AtomicBool,
+    /// The last changes of a primary, newest first.
+    pub failovers: Mutex<Vec<Failover>>,
     pub founders: Mutex<Founders>,
     pub measures: Mutex<NodeMeasures>,
     /// The id of this node, once it has been able to serve writes under it.
@@ -151,6 +157,7 @@ impl Ha {
             in_effect: AtomicU64::new(0),
             claims: Default::default(),
             had_record: AtomicBool::new(true),
+            failovers: Mutex::default(),
             founders: Mutex::default(),
             measures: Mutex::default(),
             has_served: AtomicU64::new(0),
@@ -261,7 +268,7 @@ impl Ha {
         let (done, answer) = oneshot::channel();
         let gone = || "the server is shutting down".to_owned();
         self.requests.send(Request::Settle { entry, done }).map_err(|_| gone())?;
-        answer.blocking_recv().map_err(|_| gone())?
+        block_on(answer).map_err(|_| gone())?
     }
 
     /// True if this is the deployment's id, in the hexadecimal form that nodes exchange.
@@ -291,10 +298,7 @@ impl Ha {
     /// # Errors
     /// Returns why it was refused.
     pub fn request_blocking(&self, make: impl FnOnce(Done) -> Request) -> Result<(), String> {
-        let (done, answer) = oneshot::channel();
-        let gone = || "the server is shutting down".to_owned();
-        self.requests.send(make(done)).map_err(|_| gone())?;
-        answer.blocking_recv().map_err(|_| gone())?
+        block_on(self.request(make))
     }
 
     /// Commits an entry through Raft, and returns once this node's view shows it.
@@ -494,6 +498,13 @@ impl Ha {
     pub fn show(&self, view: View) {
         if view.standing.leader != self.view().standing.leader {
             *self.leader_since.lock() = Instant::now();
+        }
+        if let Some(last) = view.failover.filter(|last| Some(*last) != self.view().failover) {
+            let mut all = self.failovers.lock();
+            // The same failover comes again with its duration.
+            all.retain(|known| (known.at_ms, known.to) != (last.at_ms, last.to));
+            all.insert(0, last);
+            all.truncate(FAILOVERS_KEPT);
         }
         self.gate.set_follows(matches!(view.role, Role::Replica { .. }));
         self.view.send_replace(Arc::new(view));

@@ -9,4 +9,5 @@ pub mod runtime;
 pub mod socket;
 pub mod supervisor;
 pub mod tls;
+pub mod wait;
 pub mod worker_activity;

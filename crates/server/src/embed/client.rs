@@ -1,14 +1,15 @@
 //! A client inside the server's process: commands and replies pass through memory.
 
 use super::value::Value;
-use super::wait::block_on;
 use crate::net::workers::{ConnectionOrigin, Workers};
 use redis_protocol::resp2::decode::decode;
 use redoubt_engine::admission::errors::TOO_MANY;
-use redoubt_engine::client::flag;
+use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_os::socket::UnregisteredSocket;
+use redoubt_os::wait::block_on;
 use redoubt_resp::{Reply, ReplyScanner};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use std::sync::Arc;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 
 /// Bytes that may be on their way in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
@@ -38,11 +39,27 @@ pub enum CallError {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct LocalClient {
-    stream: DuplexStream,
+    reader: ReadHalf<DuplexStream>,
+    writer: WriteHalf<DuplexStream>,
+    connection: Arc<Client>,
     input: Vec<u8>,
     scanner: ReplyScanner,
-    /// The reply to a command is still to come, and nobody waits for it any more.
-    is_behind: bool,
+    /// Requests, and the number of their bytes that the server has.
+    output: (Vec<u8>, usize),
+    /// The number of requests whose replies have not been read.
+    unanswered: usize,
+}
+
+/// Guard of a call. If the call is cancelled, it makes the server end the blocking commands that are unanswered.
+struct CancelGuard<'c>(&'c mut LocalClient);
+
+impl Drop for CancelGuard<'_> {
+    fn drop(&mut self) {
+        if self.0.unanswered > 0 {
+            self.0.connection.set(flag::CANCELLED, true);
+            self.0.connection.interrupt(Mail::Unblock { with_error: false });
+        }
+    }
 }
 
 impl LocalClient {
@@ -60,8 +77,17 @@ impl LocalClient {
         let addr = "embedded:0".to_owned();
         let origin = ConnectionOrigin { laddr: addr.clone(), addr, fd: -1, flags };
         let admitted = workers.admit(UnregisteredSocket::Memory(theirs), origin);
-        admitted.map_err(|_| CallError::Refused(TOO_MANY.to_string()))?;
-        Ok(LocalClient { stream, input: Vec::new(), scanner: ReplyScanner::default(), is_behind: false })
+        let connection = admitted.map_err(|_| CallError::Refused(TOO_MANY.to_string()))?;
+        let (reader, writer) = tokio::io::split(stream);
+        Ok(LocalClient {
+            reader,
+            writer,
+            connection,
+            input: Vec::new(),
+            scanner: ReplyScanner::default(),
+            output: Default::default(),
+            unanswered: 0,
+        })
     }
 
     /// Runs a command and blocks until it can return the reply. Use `call` on threads that must not block.
@@ -75,7 +101,10 @@ impl LocalClient {
         block_on(self.call(words))
     }
 
-    /// Runs a command and returns its reply. If the future is dropped before it is ready, the client cannot be used again.
+    /// Runs a command and returns its reply. The future works in any async runtime.
+    ///
+    /// If the future is dropped, the client stays usable. The command may still run, before the next one, and its reply is
+    /// discarded. A blocking command such as BLPOP stops waiting.
     ///
     /// # Errors
     /// As of `execute`.
@@ -83,25 +112,69 @@ impl LocalClient {
         &mut self,
         words: impl IntoIterator<Item = W>,
     ) -> Result<Value, CallError> {
-        let words: Vec<W> = words.into_iter().collect();
-        check(&words)?;
-        self.send(&words).await?;
-        let reply = self.receive().await?;
-        self.is_behind = false;
-        match reply {
+        match self.call_pipeline([words]).await?.swap_remove(0) {
             Value::Error(text) => Err(CallError::Refused(text)),
             reply => Ok(reply),
         }
     }
 
-    pub(super) async fn send<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<(), CallError> {
-        if self.is_behind {
-            return Err(CallError::Closed);
+    /// Sends several commands at once, and blocks until it can return their replies in order. An error reply is a
+    /// [`Value::Error`], and does not stop the commands behind it.
+    ///
+    /// ```
+    /// # use redoubt_server::{Config, Server};
+    /// # let server = Server::builder().config(Config::new().with("port", "0")?.with("save", "")?).start()?;
+    /// let replies = server.client()?.execute_pipeline([vec!["SET", "visits", "1"], vec!["INCR", "visits"]])?;
+    /// assert_eq!(replies[1], 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// If the server has ended, or if a command has no single reply. In the second case none of the commands runs.
+    pub fn execute_pipeline<W: AsRef<[u8]>>(
+        &mut self,
+        commands: impl IntoIterator<Item = impl IntoIterator<Item = W>>,
+    ) -> Result<Vec<Value>, CallError> {
+        block_on(self.call_pipeline(commands))
+    }
+
+    /// The async form of [`execute_pipeline`](Self::execute_pipeline). Dropping the future has the effect that it has with [`call`](Self::call).
+    ///
+    /// # Errors
+    /// As of `execute_pipeline`.
+    pub fn call_pipeline<W: AsRef<[u8]>>(
+        &mut self,
+        commands: impl IntoIterator<Item = impl IntoIterator<Item = W>>,
+    ) -> impl Future<Output = Result<Vec<Value>, CallError>> + Send {
+        let mut requests = Vec::new();
+        let count = commands.into_iter().try_fold(0, |count, words| {
+            let words = Vec::from_iter(words);
+            Reply::new(&mut requests, false).bulk_array(&words);
+            check(&words).map(|()| count + 1)
+        });
+        async move {
+            let count = count?;
+            // These replies belong to a cancelled call.
+            self.replies().await?;
+            self.connection.set(flag::CANCELLED, false);
+            (self.output, self.unanswered) = ((requests, 0), count);
+            CancelGuard(self).0.replies().await
         }
-        let mut request = Vec::new();
-        Reply::new(&mut request, false).bulk_array(words);
-        self.is_behind = true;
-        self.stream.write_all(&request).await.map_err(|_| CallError::Closed)
+    }
+
+    async fn replies(&mut self) -> Result<Vec<Value>, CallError> {
+        let mut replies = Vec::with_capacity(self.unanswered);
+        while self.unanswered > 0 {
+            replies.push(self.receive().await?);
+            self.unanswered -= 1;
+        }
+        self.output = Default::default();
+        Ok(replies)
+    }
+
+    /// Adds a request, which `receive` sends.
+    pub(super) fn queue<W: AsRef<[u8]>>(&mut self, words: &[W]) {
+        Reply::new(&mut self.output.0, false).bulk_array(words);
     }
 
     /// The next reply or message. Nothing is lost if the future is dropped.
@@ -113,11 +186,14 @@ impl LocalClient {
                 self.scanner.rebase(end);
                 return decoded.map(|(frame, _)| Value::of(frame)).ok_or(CallError::Closed);
             }
-            let read = self.stream.read_buf(&mut self.input).await;
-            if read.is_ok_and(|bytes| bytes > 0) {
-                continue;
-            }
-            return Err(CallError::Closed);
+            // The server stops reading while its replies pile up, so both directions have to move together.
+            let (requests, sent) = &mut self.output;
+            let moved = tokio::select! {
+                biased;
+                read = self.reader.read_buf(&mut self.input) => read,
+                written = self.writer.write(&requests[*sent..]), if *sent < requests.len() => written.inspect(|bytes| *sent += bytes),
+            };
+            moved.ok().filter(|bytes| *bytes > 0).ok_or(CallError::Closed)?;
         }
     }
 }

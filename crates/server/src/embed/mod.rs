@@ -6,11 +6,10 @@ mod client;
 mod role;
 mod subscription;
 mod value;
-mod wait;
 
 pub use client::{CallError, LocalClient};
 pub use role::{NodeRole, RoleChanges};
 pub use subscription::{Message, Subscription};
 pub use value::Value;
 
-pub(crate) use role::{is_ready, role};
+pub(crate) use role::{ready, role};

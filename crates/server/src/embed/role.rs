@@ -1,9 +1,9 @@
 //! The server's current role, and notifications of its changes.
 
-use super::wait::{block_on, within};
 use crate::ha::View;
 use crate::role::reported_role;
 use crate::state::Shared;
+use redoubt_os::wait::{block_on, within};
 use redoubt_replicator::ReportedRole;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,18 +28,22 @@ pub(crate) fn role(shared: &Shared) -> NodeRole {
     }
 }
 
-/// Waits until reads and writes are answered through this server. False if that takes longer than `limit`.
-pub(crate) fn is_ready(shared: &Shared, limit: Duration) -> bool {
-    let ready = async {
-        let mut loading = shared.loading.watch();
-        // Its sender is part of what is waited with.
-        let _ = loading.wait_for(|is_on| !is_on).await;
+/// Waits until reads and writes are answered through this server. False if the server ends first.
+pub(crate) async fn ready(shared: &Shared) -> bool {
+    let serves = async {
+        // The senders are parts of `shared`, so neither wait fails.
+        let _ = shared.loading.watch().wait_for(|is_on| !is_on).await;
         if let Some(ha) = &shared.ha {
             let cluster = &shared.values().ha.cluster;
             let _ = ha.watch().wait_for(|view| view.is_ready(cluster)).await;
         }
     };
-    within(Some(limit), ready).is_some()
+    let mut stop = shared.stop.subscribe();
+    tokio::select! {
+        biased;
+        _ = stop.wait_for(|stop| *stop) => false,
+        () = serves => true,
+    }
 }
 
 /// An iterator over the roles that an embedded server takes. The first is its current role; it ends with the server.

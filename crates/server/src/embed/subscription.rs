@@ -2,7 +2,7 @@
 
 use super::client::{CallError, LocalClient};
 use super::value::Value;
-use super::wait::{block_on, within};
+use redoubt_os::wait::{block_on, within};
 use std::time::Duration;
 
 /// A pub/sub message that an embedding program receives from its subscription: channel and payload.
@@ -27,7 +27,7 @@ impl Subscription {
         let count = names.len();
         let words: Vec<Vec<u8>> = std::iter::once(command.as_bytes().to_vec()).chain(names).collect();
         block_on(async {
-            client.send(&words).await?;
+            client.queue(&words);
             for _ in 0..count.max(1) {
                 if let Value::Error(text) = client.receive().await? {
                     return Err(CallError::Refused(text));

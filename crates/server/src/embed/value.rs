@@ -25,7 +25,7 @@ pub enum Value {
     Text(Vec<u8>),
     /// Several values. Maps are their keys and values, one after the other.
     Array(Vec<Value>),
-    /// An error among the values of an array, as EXEC answers it.
+    /// An error among the replies of a pipeline or of EXEC.
     Error(String),
 }
 

@@ -60,7 +60,7 @@ impl Workers {
         &self,
         socket: UnregisteredSocket,
         origin: ConnectionOrigin,
-    ) -> Result<(), UnregisteredSocket> {
+    ) -> Result<Arc<Client>, UnregisteredSocket> {
         let (shared, ConnectionOrigin { addr, laddr, fd, flags }) = (&self.shared, origin);
         let has_room = shared.ha.is_none() || redoubt_os::process::is_for_clients(fd);
         let (count, most) = (shared.connected.fetch_add(1, Relaxed), shared.values().maxclients);
@@ -81,7 +81,7 @@ impl Workers {
             self.handles.iter().min_by_key(|handle| handle.load.load(Relaxed)).expect("there is a worker");
         handle.load.fetch_add(1, Relaxed);
         // A worker that is gone means that the server stops: the connection is dropped with it.
-        let _ = handle.arrivals.send(WorkerArrival::New(socket, client));
-        Ok(())
+        let _ = handle.arrivals.send(WorkerArrival::New(socket, Arc::clone(&client)));
+        Ok(client)
     }
 }

@@ -12,7 +12,7 @@ const ROWS: &[Setting] = &[
         .about("the addresses to listen on; one that begins with `-` may be missing"),
     Setting::new("port", int(0, 65535), "6379")
         .of_node()
-        .about("the TCP port for clients without TLS; 0: none"),
+        .about("the TCP port for clients without TLS; 0: none if there is a `tls-port` or a `unixsocket`, or else a free port, on loopback unless `bind` is set"),
     Setting::new("unixsocket", ValueKind::Text, "")
         .at_start()
         .about("the path of a Unix socket to listen on as well"),

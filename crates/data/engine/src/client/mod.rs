@@ -205,6 +205,8 @@ pub mod flag {
         SHUTS_DOWN,
         /// Was told to close as soon as nothing is pending (`Mail::Drain`).
         DRAINING,
+        /// An embedding program has cancelled the requests that are unanswered, so none of them may stay blocked.
+        CANCELLED,
     }
 }
 
@@ -325,7 +327,7 @@ impl Client {
     }
 
     /// Ends the connection, if it has no task that reads its mail.
-    pub(crate) fn cut(&self) {
+    pub fn cut(&self) {
         if let Some(cut) = self.cutter.get() {
             cut();
         }

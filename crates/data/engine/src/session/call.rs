@@ -232,12 +232,12 @@ impl Session {
             return Err(());
         };
         if ctx.txn.counters.dirty != changes && command.spec.is_write() {
-            // A refused write must change nothing (invariant 14). Debug builds abort, so that every test checks this.
+            // A refused write must change nothing (invariant 14). This repository's tests abort, so that each of them checks it.
             tracing::error!(
                 command = command.full_name,
                 "a write was refused after it had changed data: {error}"
             );
-            if cfg!(debug_assertions) {
+            if cfg!(debug_assertions) && std::env::var_os("REDOUBT_LOCK_ORDER").is_some() {
                 std::process::abort();
             }
         }

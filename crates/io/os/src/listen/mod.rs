@@ -57,9 +57,19 @@ pub struct Listeners {
 pub fn open(values: &Values) -> io::Result<Listeners> {
     let mut listeners = Listeners::default();
     let takes_any = values.port == 0 && values.unixsocket.is_none() && values.tls.port == 0;
-    for (kind, port) in
-        takes_any.then_some((ClientPort::Plain, 0)).into_iter().chain(ClientPort::configured(values))
-    {
+    if takes_any {
+        // An operator who names neither a port nor an address does not expect clients from other machines.
+        let is_default = values.bind == ["*", "-::*"];
+        let addresses = if is_default {
+            look_up_names(&["127.0.0.1".into(), "-::1".into()], 0)
+        } else {
+            look_up(values, 0)
+        };
+        listeners.clients.extend(
+            listen_on(&addresses?, values.tcp_backlog)?.into_iter().map(|socket| (ClientPort::Plain, socket)),
+        );
+    }
+    for (kind, port) in ClientPort::configured(values) {
         listeners.clients.extend(open_tcp(values, port)?.into_iter().map(|socket| (kind, socket)));
     }
     if values.http.port != 0 {

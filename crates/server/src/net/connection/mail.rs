@@ -78,6 +78,18 @@ impl ClientConnection {
         self.look_at_wait(true, with_error.then_some(UNBLOCKED));
     }
 
+    /// Ends a blocking call that was cancelled before it began to wait.
+    #[cold]
+    pub(super) fn unblock_cancelled(&mut self) {
+        let end = self.replies.output.end();
+        let waits = self.session.is_parked()
+            || self.session.awaits_notification()
+            || self.forwarder.as_ref().is_some_and(|forwarder| forwarder.is_blocked());
+        if waits && self.cancelled_at.replace(end) != Some(end) {
+            self.client.interrupt(Mail::Unblock { with_error: false });
+        }
+    }
+
     /// Answers a pending WAIT or WAITAOF if its condition is met, its time is over, or `give_up` is set.
     pub(super) fn look_at_wait(&mut self, give_up: bool, error: Option<&str>) {
         let ClientState { shared, replica, forwarding } = &mut self.state;

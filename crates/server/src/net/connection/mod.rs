@@ -86,6 +86,8 @@ pub(crate) struct ClientConnection {
     ended: bool,
     /// The client sends nothing more, and is still to be answered.
     half_closed: bool,
+    /// The end of the output when a cancelled call was last unblocked.
+    cancelled_at: Option<u64>,
     /// Set once the connection is to close.
     drain_limits: Option<Box<DrainLimits>>,
     /// Another worker serves the connection now.
@@ -127,6 +129,7 @@ impl ClientConnection {
             forwarder: None,
             ended: false,
             half_closed: false,
+            cancelled_at: None,
             drain_limits: None,
             has_moved: false,
         };
@@ -382,6 +385,9 @@ impl ClientConnection {
         }
         if self.state.replica.feed.is_some() && !self.feed().await {
             return false;
+        }
+        if self.client.has(flag::CANCELLED) {
+            self.unblock_cancelled();
         }
         self.requests.give_back(&self.worker.spare_input);
         self.publish();

@@ -1,4 +1,5 @@
-//! Blocking a thread until a future is ready. No runtime is needed: the server's own threads wake it.
+//! Blocking a thread until a future is ready. The thread may belong to any async runtime or to none, because the
+//! server's own threads wake it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,11 +17,12 @@ impl Wake for ThreadWaker {
 }
 
 /// Blocks until the future is ready and returns its output; `None` if that takes longer than `limit`.
-pub(super) fn within<T>(limit: Option<Duration>, future: impl Future<Output = T>) -> Option<T> {
+pub fn within<T>(limit: Option<Duration>, future: impl Future<Output = T>) -> Option<T> {
     let waker = Waker::from(Arc::new(ThreadWaker(std::thread::current())));
     let mut cx = Context::from_waker(&waker);
-    let mut future = pin!(future);
-    let end = limit.map(|limit| Instant::now() + limit);
+    // In a task of tokio, the future would use up the task's budget, which only a return to the runtime renews.
+    let mut future = pin!(tokio::task::coop::unconstrained(future));
+    let end = limit.and_then(|limit| Instant::now().checked_add(limit));
     loop {
         if let Poll::Ready(value) = future.as_mut().poll(&mut cx) {
             return Some(value);
@@ -34,7 +36,7 @@ pub(super) fn within<T>(limit: Option<Duration>, future: impl Future<Output = T>
 }
 
 /// Blocks until the future is ready and returns its output.
-pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     within(None, future).expect("there is no limit")
 }
 
