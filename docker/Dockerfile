@@ -12,6 +12,7 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     cargo build --profile "$PROFILE" --locked --package redoubt-daemon --bin redoubt-server \
     && mkdir -p /image/usr/local/bin /image/data \
+    && cargo xtask licenses /image/usr/share/doc/redoubt \
     && strip --output-file /image/usr/local/bin/redoubt-server \
         "target/$([ "$PROFILE" = dev ] && echo debug || echo "$PROFILE")/redoubt-server" \
     && cd /image/usr/local/bin \

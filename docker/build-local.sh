@@ -50,6 +50,9 @@ if [ $# = 1 ]; then
     distroless "$store/packages"
     install -D "$1" "$store/program/image/usr/local/bin/redoubt-server"
     strip "$store/program/image/usr/local/bin/redoubt-server" || echo "$1 keeps its symbols" >&2
+    # Cargo would wait for a build that is running, so an xtask that is built already comes first.
+    licenses=$store/program/image/usr/share/doc/redoubt
+    if [ -x target/debug/xtask ]; then target/debug/xtask licenses "$licenses"; else cargo xtask licenses "$licenses"; fi >&2
     chown 999:999 "$store/program/image/data"
     build server --build-context "build=$store/program"
 else

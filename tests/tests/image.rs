@@ -169,6 +169,13 @@ fn built() -> Option<PathBuf> {
 #[test]
 fn the_image_serves_with_a_password_and_with_tls() {
     let Some(root) = built() else { return };
+    for (file, text) in [("MIT", "Permission"), ("APACHE", "Apache License"), ("THIRD-PARTY", "Lua.org")] {
+        assert!(
+            std::fs::read_to_string(root.join(format!("usr/share/doc/redoubt/LICENSE-{file}")))
+                .unwrap()
+                .contains(text)
+        );
+    }
     let Some(files) = TestCertificates::new() else { return };
     let run = |words: &[&str], password: &str| {
         let mut command = contained(&root, &files.0);

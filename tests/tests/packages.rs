@@ -14,6 +14,8 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+const CHART: &str = concat!("redoubt-", env!("CARGO_PKG_VERSION"), ".tgz");
+
 /// Installs the Debian package beside all that this machine has, on top of its files and not among them.
 const INSTALL: &str = r#"
 mount --make-rprivate / && mount -t tmpfs tmpfs "$0" && cd "$0" && mkdir upper work root
@@ -40,7 +42,7 @@ exec chroot root sh -ec '
 
 /// Returns the folder of all packages. The first test that needs them for a build of the server makes them, and the others wait.
 fn packages() -> Option<PathBuf> {
-    for tool in ["dpkg-deb", "npm", "readelf", "xz"] {
+    for tool in ["dpkg-deb", "helm", "npm", "readelf", "xz"] {
         needs::program(tool)?;
     }
     // The wheel is made in a virtual environment.
@@ -86,7 +88,7 @@ fn package_for(machines: &[&str], end: &str) -> Option<PathBuf> {
     let fits = |path: &PathBuf| {
         let name = path.file_name().unwrap().to_str().unwrap();
         let machine = all.iter().find(|machine| name.contains(*machine));
-        name.ends_with(end) && machine.is_none_or(|machine| machines.contains(machine))
+        name != CHART && name.ends_with(end) && machine.is_none_or(|machine| machines.contains(machine))
     };
     let mut files = fs::read_dir(packages()?).unwrap().map(|entry| entry.unwrap().path());
     Some(files.find(fits).unwrap_or_else(|| panic!("no {end} for {machines:?}")))
@@ -205,4 +207,19 @@ fn the_npm_package_has_a_command_and_starts_servers() {
         .arg("--typeRoots")
         .arg(types)
         .args(sources));
+}
+
+#[test]
+fn the_chart_and_the_sbom_are_among_the_checksums() {
+    let Some(sbom) = package(".cdx.json") else { return };
+    assert!(
+        run(Command::new("helm").arg("template").arg(sbom.with_file_name(CHART)))
+            .contains("kind: StatefulSet")
+    );
+    let sums = fs::read_to_string(sbom.with_file_name("SHA256SUMS")).unwrap();
+    assert!(sums.contains(CHART) && sums.contains(".cdx.json"), "{sums}");
+    let sbom: serde_json::Value = serde_json::from_slice(&fs::read(sbom).unwrap()).unwrap();
+    let has =
+        |name: &str| sbom["components"].as_array().unwrap().iter().any(|component| component["name"] == name);
+    assert!(has("openraft") && has("lua") && !has("proptest"));
 }

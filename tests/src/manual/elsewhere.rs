@@ -109,7 +109,7 @@ fn cargo(words: &[&str]) -> Result<(), String> {
     }
     match words.as_slice() {
         ["xtask", rest @ ..] => xtask(rest),
-        ["build" | "run" | "install" | "test" | "bench" | "miri", ..] => Ok(()),
+        ["build" | "run" | "install" | "test" | "bench" | "miri" | "publish", ..] => Ok(()),
         ["fuzz", "run", rest @ ..] => {
             let targets = fs::read_to_string(root().join("fuzz/Cargo.toml")).unwrap_or_default();
             let is_target = |word: &&str| targets.contains(&format!("name = \"{word}\"\npath"));

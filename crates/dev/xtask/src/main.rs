@@ -44,8 +44,10 @@ enum XtaskCommand {
         /// The folder to install into, instead of target/peers
         folder: Option<PathBuf>,
     },
-    /// Makes tarballs, Debian packages, wheels, an npm package and their checksums
+    /// Makes tarballs, Debian packages, wheels, an npm package, the chart, an SBOM and their checksums
     Dist(dist::DistOptions),
+    /// Writes the licences of the server and of its libraries into a folder, for images
+    Licenses { folder: PathBuf },
     /// Tests the finished packages on Debian 11, and those for ARM64 in an emulator. Needs root, debootstrap and qemu-user
     CheckDist,
     /// Runs unit tests for ARM64 in the emulator
@@ -84,6 +86,7 @@ fn run(command: XtaskCommand) -> Result<ExitCode> {
         }
         XtaskCommand::Peers { folder } => needs::peers(folder),
         XtaskCommand::Dist(options) => dist::run(options),
+        XtaskCommand::Licenses { folder } => dist::write_licenses(&folder),
         XtaskCommand::CheckDist => dist::check::run(),
         XtaskCommand::TestArm64 { packages } => dist::check::unit_tests(&packages),
     }?;

@@ -43,29 +43,41 @@ pub(super) fn third_party() -> Result<String> {
     Ok(texts.into_iter().map(section).collect())
 }
 
-/// All crates that the server is made of.
-fn libraries() -> Result<Vec<Dependency>> {
+/// Returns cargo's metadata of all crates that the server is made of.
+pub(super) fn packages() -> Result<Vec<Value>> {
     let targets = MACHINES.iter().map(Architecture::target);
     let tree =
         ["tree", "--locked", "--package", "redoubt-daemon", "--edges", "normal,build", "--prefix", "none"];
     let tree =
         output(cargo().args(tree).args(targets.clone().flat_map(|target| ["--target".to_owned(), target])))?;
-    let used: BTreeSet<&str> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+    let used = BTreeSet::from_iter(
+        tree.lines()
+            .filter_map(|line| line.split_once(" v"))
+            .map(|(name, rest)| (Some(name), rest.split(' ').next())),
+    );
     // Without these targets, cargo downloads what other systems need.
     let mut metadata = cargo();
     metadata.args(["metadata", "--locked", "--format-version", "1"]);
     metadata.args(targets.flat_map(|target| ["--filter-platform".to_owned(), target]));
     let metadata: Value = serde_json::from_str(&output(&mut metadata)?)?;
     let packages = metadata["packages"].as_array().context("cargo metadata names no packages")?;
+    Ok(packages
+        .iter()
+        .filter(|package| used.contains(&(package["name"].as_str(), package["version"].as_str())))
+        .cloned()
+        .collect())
+}
+
+fn libraries() -> Result<Vec<Dependency>> {
     let library = |package: &Value| {
-        let name = package["name"].as_str().filter(|name| used.contains(name))?.to_owned();
+        let name = package["name"].as_str()?.to_owned();
         let folder = Path::new(package["manifest_path"].as_str()?).parent()?.to_owned();
         let authors = package["authors"].as_array()?.iter().filter_map(Value::as_str);
         let people = authors.chain(package["repository"].as_str()).collect::<Vec<_>>().join(", ");
         let terms = package["source"].as_str().and(package["license"].as_str());
         Some(Dependency { name, folder, terms: terms.map(|terms| format!("{terms}, by {people}")) })
     };
-    Ok(packages.iter().filter_map(library).collect())
+    Ok(packages()?.iter().filter_map(library).collect())
 }
 
 /// The files of a crate that have licences.

@@ -6,6 +6,7 @@ mod debian;
 mod licenses;
 mod npm;
 mod program;
+mod sbom;
 mod tarball;
 mod wheel;
 
@@ -36,6 +37,8 @@ pub(crate) struct DistOptions {
 /// The licences of the libraries in the program, in every package.
 const THIRD_PARTY: &str = "LICENSE-THIRD-PARTY";
 
+const OWN_LICENSES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
+
 /// The version of all packages.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -45,6 +48,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// When a program cannot be built, or a tool that packs is missing.
 pub(crate) fn run(options: DistOptions) -> Result<()> {
     let out = options.out.map_or_else(|| Ok(target_dir().join("packages")), std::path::absolute)?;
+    output(helm().arg("version")).context("the chart needs Helm")?;
     let is_chosen =
         |machine: &&Architecture| options.machine.as_ref().is_none_or(|name| name == machine.name);
     let programs: Vec<Program> = match &options.server[..] {
@@ -61,16 +65,34 @@ pub(crate) fn run(options: DistOptions) -> Result<()> {
     }
     fs::create_dir_all(&out)?;
     fs::write(staging("licenses")?.join(THIRD_PARTY), licenses::third_party()?)?;
+    run_tool(helm().arg("package").arg(root().join("deploy/helm/redoubt")).arg("--destination").arg(&out))?;
     for program in &programs {
         tarball::pack(program, &out)?;
         debian::pack(program, &out)?;
         wheel::pack(program, &out)?;
     }
     npm::pack(&programs, &out)?;
+    fs::write(out.join(format!("redoubt-{VERSION}.cdx.json")), sbom::document()?)?;
     let sums = output(Command::new("sh").args(["-c", "sha256sum *"]).current_dir(&out))?;
     fs::write(out.join("SHA256SUMS"), &sums)?;
     println!("{sums}in {}", out.display());
     Ok(())
+}
+
+/// Returns the Helm that the tests have installed, or else that of the system.
+fn helm() -> Command {
+    let mut helm = Command::new("helm");
+    helm.envs(crate::needs::installed_variables());
+    helm
+}
+
+/// Writes all licences into a folder.
+///
+/// # Errors
+/// When cargo does not know the dependencies, or the folder cannot be written.
+pub(crate) fn write_licenses(to: &Path) -> Result<()> {
+    copy("", &OWN_LICENSES, to)?;
+    Ok(fs::write(to.join(THIRD_PARTY), licenses::third_party()?)?)
 }
 
 /// The program without symbols. Those for other machines stay as they are: this one's strip does not know them.
@@ -105,7 +127,7 @@ fn copy(from: &str, names: &[&str], to: &Path) -> Result<()> {
 
 /// Copies all licences into a folder.
 fn copy_licenses(to: &Path) -> Result<()> {
-    copy("", &["LICENSE-APACHE", "LICENSE-MIT"], to)?;
+    copy("", &OWN_LICENSES, to)?;
     fs::copy(third_party(), to.join(THIRD_PARTY))?;
     Ok(())
 }
