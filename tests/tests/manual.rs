@@ -14,7 +14,8 @@ macro_rules! pages {
         /// A page with code that has no test is not looked at.
         #[test]
         fn every_page_with_code_is_here() {
-            let followed = [$($page),*];
+            // procedures.rs follows the first.
+            let followed = ["docs/standby.md", $($page),*];
             for page in pages().into_iter().filter(|page| !blocks(page).is_empty()) {
                 assert!(followed.contains(&page.as_str()), "{page}: tests/tests/manual.rs does not name this page");
             }
@@ -51,7 +52,11 @@ pages! {
 fn follow(page: &str) {
     let Some(mut reader) = PageRunner::new() else { return };
     let mut wrong = Vec::new();
-    for block in blocks(page) {
+    // procedures.rs runs the blocks that need more than three nodes.
+    for block in blocks(page).into_iter().filter(|block| {
+        page != "docs/operations.md"
+            || !(block.text.contains(" d.example") || block.text.contains("/d.example"))
+    }) {
         if let Err(why) = reader.follow(&block) {
             wrong.push(format!("{}: {why}", block.place()));
         }

@@ -2,8 +2,6 @@
 //!
 //! Rules: <https://redis.io/docs/latest/operate/oss_and_stack/management/config/#passing-arguments-using-the-command-line>
 
-use crate::backup::{self, BackupDirection};
-use crate::probe::{self, ProbeKind};
 use redoubt_server::config::{Config, FileError, LoadError, split_words};
 use std::path::PathBuf;
 
@@ -14,14 +12,8 @@ pub(crate) enum CliCommand {
     Run(ConfigSources),
     /// Read the configuration, say whether it is good, and end.
     CheckConfig(ConfigSources),
-    /// Show failover on this machine.
-    Demo(crate::demo::DemoOptions),
-    /// Move a running server here, or only look at it.
-    Migrate(crate::migrate::MigrateOptions),
-    /// Save all data of a running server, or bring them into one.
-    Backup(crate::backup::BackupOptions),
-    /// Ask a running server how it is.
-    Probe(crate::probe::ProbeOptions),
+    /// Run one of the commands of `redoubt_tools`.
+    Tool,
     /// Print the version.
     Version,
     /// Print how to use it.
@@ -43,41 +35,14 @@ pub(crate) struct ConfigSources {
 pub(crate) const NO_SENTINEL: &str = "Redoubt has no separate Sentinel: keep Redis's redis-sentinel here, or set 'ha-enabled \
     yes' on the servers, which then answer Sentinel clients on port 26379";
 
-/// Usage text; `{}` stands for the program's name.
-const HELP: &str = "\
-Usage: {} [/path/to/redis.conf] [options] [-]
-       {} - (read config from stdin)
-       {} -v or --version
-       {} -h or --help
-       {} demo [--port <first port>] [--nodes <count>] [options]   three nodes on this machine that fail over
-       {} migrate --from redis://[[user]:password@]host[:port] --to redis://... [--cutover ask|auto|never]
-       {} migrate --check --from redis://...   what moving a running Redis takes
-       {} backup --from redis://... <file or ->   all data of a running server, deployment or cluster
-       {} backup --keep <count> --from redis://... <folder or s3://bucket/prefix>   a series of backups
-       {} restore [--merge|--replace] [--skip-unknown] --to redis://... <file, series or ->   and back
-       {} ping | health | verify [-h <host>] [-p <port>] [--user <name>] [-a <password>] [-t <seconds>]
-               [--tls] [--cacert <file>] [--cert <file> --key <file>] [--insecure]   probes, and a comparison of all copies
-       For servers with TLS, migrate, backup and restore take rediss:// and the same files.
-       {} --check-config [/path/to/redis.conf] [options]
-       {} --check-rdb [--skip-unknown] <file>
-       {} --check-aof [--fix [--yes]|--truncate-to-timestamp <Unix seconds>] <file or manifest>
-
-Options are settings of redis.conf, each with its values.
-
-Examples:
-       {} (run the server with default conf)
-       echo 'maxmemory 128mb' | {} -
-       {} /etc/redoubt/6379.conf
-       {} --port 7777
-       {} /etc/redoubt.conf --loglevel verbose
-";
-
-/// Subcommands of the program.
-const COMMANDS: [&str; 7] = ["demo", "migrate", "backup", "restore", "ping", "health", "verify"];
-
-/// The help text for a program called `program`.
-pub(crate) fn help(program: &str) -> String {
-    HELP.replace("{}", program)
+/// True if the first argument is meant as a command, spelled rightly or not. A configuration file may have the name of one.
+fn names_command(args: &[String]) -> bool {
+    let (name, file) = (&args[0], std::fs::metadata(&args[0]));
+    if !redoubt_tools::is_command(name) {
+        return file.is_err() && !name.starts_with('-') && !name.contains(['/', '.']);
+    }
+    let is_text = file.is_ok_and(|file| file.is_file() && (1..1 << 20).contains(&file.len()));
+    !is_text || sources(args).and_then(|sources| load(&sources, || Ok(String::new()))).is_err()
 }
 
 /// Understands the arguments after the program's name. The error is for the operator.
@@ -85,31 +50,9 @@ pub(crate) fn parse(args: &[String]) -> Result<CliCommand, String> {
     match args {
         [one] if one == "-v" || one == "--version" => return Ok(CliCommand::Version),
         [one] if one == "-h" || one == "--help" => return Ok(CliCommand::Help),
-        [name, .., last] if last == "--help" && COMMANDS.contains(&name.as_str()) => {
+        [_, ..] if names_command(args) => return Ok(CliCommand::Tool),
+        [check, help] if check == "--check-config" && (help == "-h" || help == "--help") => {
             return Ok(CliCommand::Help);
-        }
-        [demo, rest @ ..] if demo == "demo" && !std::path::Path::new("demo").exists() => {
-            return crate::demo::parse(rest).map(CliCommand::Demo);
-        }
-        [migrate, rest @ ..] if migrate == "migrate" && !std::path::Path::new("migrate").exists() => {
-            return crate::migrate::parse(rest).map(CliCommand::Migrate);
-        }
-        [name, rest @ ..]
-            if matches!(name.as_str(), "backup" | "restore") && !std::path::Path::new(name).exists() =>
-        {
-            let direction = if name == "backup" { BackupDirection::Save } else { BackupDirection::Restore };
-            return backup::parse(direction, rest).map(CliCommand::Backup);
-        }
-        [name, rest @ ..]
-            if matches!(name.as_str(), "ping" | "health" | "verify")
-                && !std::path::Path::new(name).exists() =>
-        {
-            let question = match name.as_str() {
-                "ping" => ProbeKind::Ping,
-                "health" => ProbeKind::Health,
-                _ => ProbeKind::Verify,
-            };
-            return probe::parse(question, rest, |name| std::env::var(name).ok()).map(CliCommand::Probe);
         }
         [check, rest @ ..] if check == "--check-config" => {
             return Ok(CliCommand::CheckConfig(sources(rest)?));
@@ -225,12 +168,12 @@ mod tests {
         assert_eq!(parse(&args("-v")), Ok(CliCommand::Version));
         assert_eq!(parse(&args("--version")), Ok(CliCommand::Version));
         assert_eq!(parse(&args("--help")), Ok(CliCommand::Help));
-        COMMANDS
-            .iter()
-            .for_each(|name| assert_eq!(parse(&args(&format!("{name} --help"))), Ok(CliCommand::Help)));
+        for line in ["help", "migrate --help", "stauts"] {
+            assert_eq!(parse(&args(line)), Ok(CliCommand::Tool));
+        }
         assert_eq!(parse(&args("--check-config")), Ok(CliCommand::CheckConfig(ConfigSources::default())));
         assert!(parse(&args("--sentinel")).is_err());
-        assert!(help("redis-server").contains("redis-server --port 7777"));
+        assert!(redoubt_tools::help("redis-server").contains("redis-server --port 7777"));
     }
 
     #[test]

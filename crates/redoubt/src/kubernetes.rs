@@ -1,8 +1,8 @@
 //! The StatefulSet that runs this node, as the API of Kubernetes describes it (decision 0033).
 
-use crate::https;
 use redoubt_server::config::join_host_port;
 use redoubt_server::ha::{NodeWorkload, Orchestrator};
+use redoubt_tools::https;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -2,23 +2,15 @@
 //! the names `redoubt-check-rdb` and `redoubt-check-aof`, or those of Redis, it checks files.
 
 mod allocator;
-mod backup;
-mod check;
 mod cli;
-mod demo;
-mod encryption;
-mod files;
-mod https;
 mod kubernetes;
-mod migrate;
-mod password;
-mod probe;
 mod run;
 mod stopping;
 
 use cli::{CliCommand, ConfigSources};
 use redoubt_server::config::{Config, decode_text};
 use redoubt_server::{check_certificates, version};
+use redoubt_tools::{check, password};
 use std::io::Read;
 use std::process::ExitCode;
 
@@ -31,7 +23,11 @@ static ALLOCATOR: allocator::AlignedJemalloc = allocator::AlignedJemalloc;
 // the address is the first word of a slice.
 #[allow(unsafe_code)]
 #[unsafe(export_name = "_rjem_malloc_conf")]
-static ALLOCATOR_OPTIONS: &[u8] = b"thp:always,narenas:1,cache_oblivious:false\0";
+static ALLOCATOR_OPTIONS: &[u8] = if cfg!(target_os = "linux") {
+    b"thp:always,narenas:1,cache_oblivious:false\0"
+} else {
+    b"narenas:1,cache_oblivious:false\0"
+};
 
 fn main() -> ExitCode {
     // That thread reports a panic of redb as the damage that has caused it.
@@ -64,17 +60,14 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(CliCommand::Help) => {
-            print!("{}", cli::help(&program));
+            print!("{}", redoubt_tools::help(&program));
             ExitCode::SUCCESS
         }
         Ok(CliCommand::CheckConfig(sources)) => {
             let checked = load(&sources).and_then(|config| check_certificates(&config.values()));
             end(checked.map(|()| println!("Configuration OK")))
         }
-        Ok(CliCommand::Demo(options)) => end(demo::run(&options)),
-        Ok(CliCommand::Backup(options)) => end(backup::run(&options)),
-        Ok(CliCommand::Probe(probe)) => end(probe::run(&probe).map(|answer| println!("{answer}"))),
-        Ok(CliCommand::Migrate(options)) => end(migrate::run(&options)),
+        Ok(CliCommand::Tool) => redoubt_tools::run(&args).unwrap_or_else(|error| end(Err(error.to_string()))),
         Ok(CliCommand::Run(sources)) => end(load(&sources).and_then(run::run)),
         Err(error) => end(Err(error)),
     }

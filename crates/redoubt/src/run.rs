@@ -20,7 +20,13 @@ pub(crate) fn run(config: Config) -> Result<(), String> {
         process::daemonize().map_err(|error| format!("Can't go into the background: {error}"))?;
     }
     logging::init(&values)?;
-    let mode = if values.ha.cluster.enabled { "cluster" } else { "standalone" };
+    let mode = if values.ha.cluster.enabled {
+        "cluster"
+    } else if values.ha.enabled {
+        "ha"
+    } else {
+        "standalone"
+    };
     logging::banner(&values, mode, config.file());
     warn_of_ineffective_settings(&config);
     check_folder(&values).inspect_err(|why| tracing::error!("{why}"))?;
@@ -78,7 +84,7 @@ fn serve(config: Config, values: &Values, signals: process::Signals) -> Result<(
     let server = Server::builder()
         .config(config)
         .founders(if stateful_set.is_some() { Founders::Unknown } else { Founders::Configured })
-        .secret_files(crate::password::files())
+        .secret_files(redoubt_tools::password::files())
         .open()
         .map_err(|error| error.to_string())?;
     logging::serve(server.shared());

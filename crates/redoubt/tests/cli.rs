@@ -455,3 +455,28 @@ fn migrate_looks_at_a_running_server() {
     assert!(!refused.status.success());
     assert!(String::from_utf8_lossy(&refused.stderr).contains("NOAUTH"));
 }
+
+#[test]
+fn a_file_or_folder_hides_no_command_unless_it_is_a_configuration() {
+    let folder = TestDir::empty();
+    let run = |words: &[&str]| {
+        redoubt_tests::process::printed(
+            &Command::new(env!("CARGO_BIN_EXE_redoubt-server"))
+                .args(words)
+                .current_dir(&folder.0)
+                .output()
+                .unwrap(),
+        )
+    };
+    std::fs::create_dir(folder.0.join("backup")).unwrap();
+    folder.file("restore", "REDIS0011");
+    folder.file("demo", "port 0\ntls-cluster yes\n");
+    assert!(run(&["backup"]).contains("--from") && run(&["restore"]).contains("--to"));
+    assert!(run(&["demo"]).contains("TLS needs"));
+    assert!(run(&["bakup"]).contains("'backup'") && run(&["completions", "bash"]).contains("--cutover"));
+}
+
+#[test]
+fn peers_without_failover_cause_a_warning() {
+    assert!(log_of_a_start(&["--ha-peers", "127.0.0.1:1"]).contains("ha-peers has no effect"));
+}

@@ -11,7 +11,7 @@ use redoubt_engine::background::expiry::{expire_own_key, expire_slice, sample_tt
 use redoubt_engine::background::indexes::build_if_due;
 use redoubt_engine::core::vital::VitalThread;
 use redoubt_failover::key_use::KeyUseSender;
-use redoubt_failover::verification;
+
 use redoubt_replicator::ImportFileKeeper;
 use redoubt_store::Txn;
 use std::sync::Arc;
@@ -95,7 +95,7 @@ fn run(shared: &Arc<Shared>) {
             reconcile_indexes(&node.cluster);
             libraries.fetch_if_due(&node.cluster);
             key_use.start_if_due(&node.failover);
-            verification::start_if_due(&node.failover);
+            redoubt_failover::start_due_checks(&node.failover);
         }
         complete_import(shared, &mut import_file);
         shared.keyspace.indexes().cursors().expire(redoubt_clock::unix_ms());

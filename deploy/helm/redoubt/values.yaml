@@ -71,6 +71,8 @@ backup:
     region: ""
     # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     secret: ""
+    # Instead of the Secret: an existing ServiceAccount with an IAM role, on EKS.
+    serviceAccount: ""
   # With metrics.prometheusRule: the age of the last backup at which an alert fires.
   alertAfterHours: 26
   # A job that takes longer is ended, so that the next one can start.
@@ -85,7 +87,7 @@ backup:
 restore:
   enabled: false
   claim: ""
-  s3: {url: "", endpoint: "", region: "", secret: ""}
+  s3: {url: "", endpoint: "", region: "", secret: "", serviceAccount: ""}
   # The backup's folder, such as backup-20261226T031700.000Z. Empty: the newest.
   name: ""
   # Whether keys that applications have written meanwhile are kept. Otherwise the restore fails if there are any.

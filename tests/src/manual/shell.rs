@@ -53,7 +53,7 @@ start() {
     pid=$!
 }
 case "$1" in
-ping | health)
+ping | health | status | failover | remove-node)
     question=$1
     shift
     case " $* " in *" -h "*) ;; *) set -- -h "$HERE" "$@" ;; esac
@@ -163,7 +163,10 @@ impl PageRunner {
         let named = |name: &&str| script.contains(&format!("{name}.example"));
         let mut names: BTreeMap<String, Ipv4Addr> = BTreeMap::new();
         let mut here = self.here;
-        let asks_here = script.lines().any(|line| line.contains("redis-cli") && !line.contains(" -h "));
+        let asks_here = script.lines().any(|line| {
+            ["redis-cli", "redoubt-server status"].iter().any(|command| line.contains(command))
+                && !line.contains(" -h ")
+        });
         let is_about_nodes = ABOUT_DEPLOYMENTS.contains(&page) && asks_here;
         let deployment = (is_about_nodes || NODES.iter().any(named)).then(|| self.deployment(script));
         if let Some(deployment) = &deployment {

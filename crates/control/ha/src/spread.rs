@@ -26,13 +26,37 @@ pub fn survives_zone_loss(
     let shards = shards_with_slots(topology);
     !shards.is_empty()
         && zones(topology).into_iter().all(|lost| {
-            let stays = |node: &NodeId| topology.zone_of(*node) != lost && is_live(*node);
-            voters.iter().copied().filter(stays).count() > voters.len() / 2
-                && shards.iter().all(|(_, shard)| {
-                    let left = || topology.current_in_sync(shard).map(|process| process.node).filter(stays);
-                    left().count() > topology.min_replicas(shard)
-                        && left().any(|node| topology.members[&node].announcement.priority != 0)
-                })
+            takes_writes(topology, &shards, voters, |node| topology.zone_of(*node) != lost && is_live(*node))
+        })
+}
+
+/// True if all shards would take writes after the loss of any one node.
+#[must_use]
+pub fn survives_node_loss(
+    topology: &Topology,
+    voters: &BTreeSet<NodeId>,
+    is_live: impl Fn(NodeId) -> bool,
+) -> bool {
+    let shards = shards_with_slots(topology);
+    !shards.is_empty()
+        && topology
+            .members
+            .keys()
+            .all(|lost| takes_writes(topology, &shards, voters, |node| node != lost && is_live(*node)))
+}
+
+/// True if the nodes that stay have a majority, and for each shard enough copies and one that may lead.
+fn takes_writes(
+    topology: &Topology,
+    shards: &[(ShardId, &Shard)],
+    voters: &BTreeSet<NodeId>,
+    stays: impl Fn(&NodeId) -> bool,
+) -> bool {
+    voters.iter().copied().filter(&stays).count() > voters.len() / 2
+        && shards.iter().all(|(_, shard)| {
+            let left = || topology.current_in_sync(shard).map(|process| process.node).filter(&stays);
+            left().count() > topology.min_replicas(shard)
+                && left().any(|node| topology.members[&node].announcement.priority != 0)
         })
 }
 

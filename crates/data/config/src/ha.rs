@@ -79,7 +79,11 @@ impl Config {
         HaValues {
             enabled: self.is_node(),
             peers: peers(&self.text("ha-peers")),
-            bootstrap_expect: self.founders(),
+            bootstrap_expect: with_majority(
+                self.founders(),
+                &self.text("ha-peers"),
+                &self.text("ha-joining"),
+            ),
             joining: peers(&self.text("ha-joining")),
             name: self.text("ha-name"),
             port: self.bus_port(),
@@ -159,6 +163,14 @@ impl Config {
         timing.forget_timeout = millis("ha-forget-timeout");
         timing
     }
+}
+
+/// Raises a number of founders to a majority of the peers, so that nodes which are added with the settings of the first three
+/// can join, and cannot begin a deployment of their own. A number below three is a mistake that the start reports.
+fn with_majority(founders: usize, all: &str, joining: &str) -> usize {
+    let joining = peers(joining);
+    let count = peers(all).iter().filter(|peer| !joining.contains(peer)).count();
+    if founders < 3 { founders } else { founders.max(count / 2 + 1) }
 }
 
 /// Splits `host:port,host:port,...`, with spaces or commas. Without a port it is 6379; IPv6 addresses stand in brackets

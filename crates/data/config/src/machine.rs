@@ -6,7 +6,14 @@ use std::path::Path;
 /// Returns the memory available to this process in bytes; `None` if the system does not report it.
 #[must_use]
 pub fn memory() -> Option<u64> {
-    memory_below(Path::new("/"))
+    static PHYSICAL: std::sync::LazyLock<Option<u64>> = std::sync::LazyLock::new(physical_memory);
+    memory_below(Path::new("/")).or_else(|| *PHYSICAL)
+}
+
+/// Returns the machine's memory on systems without `/proc`, such as macOS.
+fn physical_memory() -> Option<u64> {
+    let output = std::process::Command::new("/usr/sbin/sysctl").args(["-n", "hw.memsize"]).output().ok()?;
+    str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
 }
 
 /// Like `memory`, reading the system's files below `root`.

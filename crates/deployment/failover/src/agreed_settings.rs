@@ -2,6 +2,8 @@
 
 use crate::FOLLOW;
 use crate::FailoverContext;
+use crate::settings::FOLLOWED_NODES;
+use crate::standby::{COPIED_USERS, check_login};
 use redoubt_ha::Fact;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_node::Request;
@@ -11,7 +13,7 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Returns why they do not.
-pub fn agree(context: &Arc<FailoverContext>, settings: Vec<(String, String)>) -> Result<(), String> {
+pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>) -> Result<(), String> {
     let ha = &context.ha;
     let source = settings.iter().find(|(name, _)| name == FOLLOW).map(|(_, source)| source.clone());
     if source.as_ref().is_some_and(|source| !source.is_empty()) && context.server.slots.is_some() {
@@ -19,7 +21,14 @@ pub fn agree(context: &Arc<FailoverContext>, settings: Vec<(String, String)>) ->
                     'redoubt-server migrate --copy' writes those of another server into it"
             .into());
     }
+    if let Some(source) = source.as_ref().and_then(|source| source.parse().ok()) {
+        check_login(context, &source)?;
+    }
     if source.as_ref().is_some_and(String::is_empty) {
+        let recorded = [FOLLOWED_NODES, COPIED_USERS]
+            .into_iter()
+            .filter(|name| !context.server.config.read().holds(name, ""));
+        settings.extend(recorded.map(|name| (name.to_owned(), String::new())));
         await_copies(context);
     } else if source.is_some() && source.as_ref() == ha.view().topology.settings.get(FOLLOW) {
         ha.decide(&TopologyEntry::Fact(Fact::FollowRepeated(redoubt_clock::unix_ms())))?;

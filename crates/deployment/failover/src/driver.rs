@@ -493,8 +493,8 @@ impl HaDriver {
             match standing.leader {
                 // It says so itself, once it may.
                 Some(leader) if leader == self.node.me().node => {}
-                Some(leader) => tracing::info!("{} decides for the deployment", self.name(leader)),
-                None => tracing::info!("The nodes choose who decides for the deployment"),
+                Some(leader) => tracing::info!("{} is the Raft leader", self.name(leader)),
+                None => tracing::info!("No Raft leader: an election is under way"),
             }
         }
         if let Some(why) = &standing.failed {

@@ -23,7 +23,7 @@ pub(super) fn tell(event: &HaEvent, view: &View) {
                 if leads { "lead" } else { "move to" }
             );
         }
-        HaEvent::TookOffice => tracing::info!("This node decides for the deployment"),
+        HaEvent::TookOffice => tracing::info!("This node is the Raft leader"),
         HaEvent::FailingOver { to, cause, .. } => {
             let to = name(to.node);
             match reason(*cause) {

@@ -7,6 +7,7 @@
 //! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
 //! - `seeking` finds the other nodes, `settings` applies the settings that they have agreed on.
 //! - `measures` follows the times of disks and links, and `outage` names the cause of a time without a primary.
+//! - `standby` watches the source of a deployment that follows another.
 //! - `orchestration`: a node whose orchestrator says how many nodes there are to be.
 //! - `agreed_settings` and `users` commit changes for clients, and `key_use` keeps the replicas ready to evict.
 
@@ -36,6 +37,7 @@ mod publish_view;
 mod published;
 mod seeking;
 mod settings;
+pub mod standby;
 mod start;
 pub mod users;
 pub mod verification;
@@ -61,6 +63,7 @@ pub struct FailoverContext {
     server: Arc<Replicated>,
     ha: Ha,
     users: users::AgreedUsers,
+    standby: redoubt_locks::Mutex<Option<standby::StandbyStatus>>,
     verification: verification::Verification,
     workload: redoubt_locks::Mutex<workload_reports::SharedWorkload>,
 }
@@ -74,6 +77,13 @@ impl FailoverContext {
             users: users::AgreedUsers::default(),
             verification: verification::Verification::default(),
             workload: Default::default(),
+            standby: Default::default(),
         })
     }
+}
+
+/// Starts the periodic checks of the copies and of a followed source, as far as they are due.
+pub fn start_due_checks(context: &Arc<FailoverContext>) {
+    verification::start_if_due(context);
+    standby::start_if_due(context);
 }

@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 
 /// The primary outside of the deployment that it follows.
 pub const FOLLOW: &str = "ha-follow";
+/// The setting with the nodes of the followed deployment.
+pub(crate) const FOLLOWED_NODES: &str = "ha-follow-nodes";
 /// Setting for the number of replicas per shard. Primaries that used different numbers would move slots back and forth.
 const COPIES: &str = "cluster-replicas-per-shard";
 /// Time for which a new deployment may be without a leader.
@@ -46,6 +48,11 @@ pub(super) fn take_over(context: &Arc<FailoverContext>, topology: &Topology) {
     }
     // Not what this node's own file says: nodes may have different ones.
     let source = settings.get(FOLLOW).filter(|source| !source.is_empty());
+    match (source, settings.get(FOLLOWED_NODES)) {
+        (None, _) => context.server.peers.followed().set(""),
+        (_, Some(roster)) if !roster.is_empty() => context.server.peers.followed().set(roster),
+        _ => {}
+    }
     context.server.replication.follow_outside(&context.server, source.and_then(|source| source.parse().ok()));
     context.server.replication.repeat_follow(topology.follow_repeated);
 }

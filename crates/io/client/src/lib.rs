@@ -7,6 +7,7 @@
 mod blocking;
 mod dial;
 mod error;
+mod followed;
 mod node_login;
 mod peers;
 pub mod remote;
@@ -14,5 +15,6 @@ pub mod remote;
 pub use blocking::{Client, write_renamed};
 pub use dial::Dialer;
 pub use error::PeerError;
+pub use followed::{FollowedNodes, SOURCE_TIMEOUT, SourceNode};
 pub use node_login::{NodeCredentials, NodeLogin};
 pub use peers::{Endpoint, PeerClient, TIMEOUT, read_replies};

@@ -3,6 +3,7 @@
 use crate::blocking::{Client, write_renamed};
 use crate::dial::Dialer;
 use crate::error::PeerError;
+use crate::followed::FollowedNodes;
 use crate::node_login::{NodeCredentials, NodeLogin};
 use redoubt_engine::core::Core;
 use redoubt_ha::NodeId;
@@ -36,6 +37,7 @@ pub struct PeerClient {
     core: Arc<Core>,
     dialer: Dialer,
     logins: NodeLogin,
+    followed: FollowedNodes,
     /// Oldest first.
     idle: Mutex<Vec<(Endpoint, Socket)>>,
 }
@@ -44,12 +46,23 @@ impl PeerClient {
     /// Creates the client of a server that knows no other node yet.
     pub fn new(core: Arc<Core>, tls: Arc<Tls>) -> PeerClient {
         let dialer = Dialer { tls, addresses: Mutex::default(), internal_hosts: Mutex::default() };
-        PeerClient { core, dialer, logins: NodeLogin::default(), idle: Mutex::default() }
+        PeerClient {
+            core,
+            dialer,
+            logins: NodeLogin::default(),
+            followed: FollowedNodes::default(),
+            idle: Mutex::default(),
+        }
     }
 
     /// Returns the source of connections that are not logged in.
     pub fn dialer(&self) -> &Dialer {
         &self.dialer
+    }
+
+    /// Returns the nodes of the deployment that this one follows.
+    pub fn followed(&self) -> &FollowedNodes {
+        &self.followed
     }
 
     /// Returns the passwords of the nodes.

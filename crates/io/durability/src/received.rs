@@ -224,9 +224,11 @@ pub fn remove_abandoned(folder: &dyn Folder) {
 /// True for a `temp-PID.rdb` that lacks its end, unless another process has that id: Redis does not lock its file.
 fn is_unfinished_save(folder: &dyn Folder, name: &str) -> bool {
     let pid = name.strip_prefix("temp-").and_then(|rest| rest.strip_suffix(".rdb")?.parse::<u32>().ok());
+    // Without `/proc`, as on macOS, any process may still run.
+    let is_gone = |pid: u32| Path::new("/proc/self").exists() && !Path::new(&format!("/proc/{pid}")).exists();
     // The last opcode and the checksum.
     let mut end = [0; 9];
-    pid.is_some_and(|pid| pid == std::process::id() || !Path::new(&format!("/proc/{pid}")).exists())
+    pid.is_some_and(|pid| pid == std::process::id() || is_gone(pid))
         && folder.read(name).is_ok_and(|mut file| {
             file.seek(SeekFrom::End(-9)).and_then(|_| file.read_exact(&mut end)).is_err() || end[0] != 0xff
         })

@@ -167,7 +167,7 @@ impl ReplIdHistory {
             self.former.iter().flatten().find(|(id, _)| known == Some(*id)).map(|(_, shared)| *shared);
         if !ours && shared.is_none() {
             return PsyncDecision::Full(if id == b"?" {
-                "the replica asks for it"
+                "it has no offset to resume from"
             } else {
                 "another replication id"
             });

@@ -1,6 +1,5 @@
-//! History for the charts of the status page: a few minutes of samples, and the last failovers.
+//! History for the charts of the status page: a few minutes of samples.
 
-use crate::ha::Failover;
 use crate::state::Shared;
 use redoubt_locks::Mutex;
 use std::collections::VecDeque;
@@ -11,8 +10,6 @@ use std::time::{Duration, Instant};
 const EVERY: Duration = Duration::from_secs(2);
 /// Samples that are kept: ten minutes.
 const SAMPLES: usize = 300;
-/// Changes of the primary that are kept.
-const FAILOVERS: usize = 20;
 /// Longest commit latency that is still measured.
 const COMMIT_MAX: Duration = Duration::from_secs(1);
 
@@ -23,12 +20,12 @@ pub(super) struct ChartSample {
     pub(super) commands: f64,
 }
 
-/// Measurements that the HTTP thread keeps between requests: recent chart samples and failovers, the last sampled
+/// Measurements that the HTTP thread keeps between requests: recent chart samples, the last sampled
 /// commit latency, and the number of scrapes.
 #[derive(Default)]
 pub(super) struct StatusHistory {
     samples: Mutex<VecDeque<ChartSample>>,
-    failovers: Mutex<VecDeque<Failover>>,
+
     /// Commit latency of the last sampled write, microseconds; 0: none was sampled.
     commit_micros: AtomicU64,
     scrapes: AtomicU64,
@@ -55,16 +52,6 @@ impl StatusHistory {
         }
         let commands = shared.rates.per_second().commands;
         samples.push_back(ChartSample { memory: shared.memory.measured(), commands });
-        drop(samples);
-        let last = shared.ha.as_ref().and_then(|ha| ha.view().failover);
-        let mut failovers = self.failovers.lock();
-        if let Some(last) = last.filter(|last| failovers.back().is_none_or(|known| known.at_ms != last.at_ms))
-        {
-            if failovers.len() == FAILOVERS {
-                failovers.pop_front();
-            }
-            failovers.push_back(last);
-        }
     }
 
     /// Waits, up to a limit, until everything written so far is on all in-sync nodes, and stores that time as the commit
@@ -85,11 +72,6 @@ impl StatusHistory {
 
     pub(super) fn samples(&self) -> Vec<ChartSample> {
         self.samples.lock().iter().copied().collect()
-    }
-
-    /// Returns the recent failovers, newest first.
-    pub(super) fn failovers(&self) -> Vec<Failover> {
-        self.failovers.lock().iter().rev().copied().collect()
     }
 
     /// Returns the commit latency of the last sampled write, seconds.

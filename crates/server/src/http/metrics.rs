@@ -2,9 +2,10 @@
 
 use super::history::StatusHistory;
 use super::names::{ABOUT, COUNTERS, GAUGES, OWN_GAUGES};
-use super::status_data::{StatusData, parts};
+use super::status_data::StatusData;
 use redoubt_clock::unix_ms;
 use redoubt_config::{Values, host_and_port};
+use redoubt_status::parts;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;

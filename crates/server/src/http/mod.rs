@@ -8,7 +8,7 @@
 //! - `history`, `status`, `verdict`: the page.
 
 mod access;
-mod findings;
+
 mod health;
 mod history;
 mod metrics;

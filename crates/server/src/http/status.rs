@@ -1,10 +1,10 @@
 //! The status page: made here as a whole, so that a browser runs and loads nothing. What users write is text.
 
-use super::findings::{HealthLevel, NodeStatus, findings, members};
 use super::history::{ChartSample, StatusHistory};
-use super::status_data::{StatusData, parts};
+use super::status_data::StatusData;
 use redoubt_clock::unix_ms;
-use redoubt_ha::NodeId;
+use redoubt_status::{HealthLevel, NodeStatus, findings, parts};
+
 use std::fmt::{Display, Write};
 
 const STYLE: &str = include_str!("status.css");
@@ -94,7 +94,7 @@ pub(super) fn write(status: &StatusData, history: &StatusHistory) -> String {
     curves(&history.samples(), &mut html);
     nodes(status, &mut html);
     databases(status, &mut html);
-    failovers(status, history, &mut html);
+    failovers(status, &mut html);
     slow_calls(status, &mut html);
     html.raw("</main></body></html>\n");
     html.0
@@ -111,7 +111,7 @@ fn role(status: &StatusData) -> &'static str {
 
 /// Returns the address of this node, or the name of its machine.
 fn name(status: &StatusData) -> String {
-    let (members, own) = (members(status), status.get("ha_node_id"));
+    let (members, own) = (status.members(), status.get("ha_node_id"));
     match members.into_iter().find(|member| member.id == own) {
         Some(member) => member.address,
         None => format!("{}:{}", status.host, status.get("tcp_port")),
@@ -189,7 +189,7 @@ fn curve(name: &str, values: &[f64], show: impl Fn(f64) -> String, html: &mut Ht
 }
 
 fn nodes(status: &StatusData, html: &mut Html) {
-    let members = members(status);
+    let members = status.members();
     if members.is_empty() {
         return replicas(status, html);
     }
@@ -285,23 +285,17 @@ fn databases(status: &StatusData, html: &mut Html) {
     }
 }
 
-fn failovers(status: &StatusData, history: &StatusHistory, html: &mut Html) {
-    let members = members(status);
-    let name = |node: NodeId| {
-        let id = format!("{:016x}", node.0);
-        let known = members.iter().find(|member| member.id == id);
-        known.map_or_else(|| "a node that has left".to_owned(), |member| member.address.clone())
-    };
-    let rows: Vec<Vec<Cell>> = history
+fn failovers(status: &StatusData, html: &mut Html) {
+    let rows: Vec<Vec<Cell>> = status
         .failovers()
         .into_iter()
         .map(|failover| {
             vec![
-                ago((unix_ms() - failover.at_ms) / 1000).into(),
-                failover.from.map_or_else(|| "–".into(), name).into(),
-                name(failover.to).into(),
+                ago(failover.seconds_ago).into(),
+                failover.from.into(),
+                failover.to.into(),
                 failover.took_ms.map_or_else(|| "–".into(), |took| format!("{took} ms")).into(),
-                failover.cause.to_string().into(),
+                failover.cause.into(),
             ]
         })
         .collect();

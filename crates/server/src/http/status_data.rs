@@ -2,7 +2,7 @@
 
 use crate::embed::{CallError, LocalClient, Value};
 use crate::net::workers::Workers;
-use std::collections::BTreeMap;
+use redoubt_status::ServerInfo;
 
 /// Calls of SLOWLOG that are shown.
 const SLOW: &str = "12";
@@ -24,14 +24,19 @@ pub(super) struct SlowCall {
 pub(super) struct StatusData {
     /// The name of this machine.
     pub(super) host: String,
-    /// The sections of INFO, with their fields in order.
-    pub(super) sections: Vec<(String, Vec<(String, String)>)>,
+    pub(super) info: ServerInfo,
     pub(super) slow: Vec<SlowCall>,
     pub(super) slow_count: i64,
     /// Event, Unix seconds, milliseconds.
     pub(super) spikes: Vec<(String, i64, i64)>,
-    /// In a cluster: the slots of each address.
-    pub(super) slots: BTreeMap<String, String>,
+}
+
+impl std::ops::Deref for StatusData {
+    type Target = ServerInfo;
+
+    fn deref(&self) -> &ServerInfo {
+        &self.info
+    }
 }
 
 impl StatusData {
@@ -42,14 +47,14 @@ impl StatusData {
         let host = host.trim().to_owned();
         let mut data = StatusData {
             host,
-            sections: sections(info.as_str().unwrap_or_default()),
+            info: ServerInfo::parse(info.as_str().unwrap_or_default()),
             ..StatusData::default()
         };
         if data.get("cluster_enabled") == "1" {
             let info = client.call(["CLUSTER", "INFO"]).await?;
-            data.sections.push(("Cluster info".into(), fields(info.as_str().unwrap_or_default())));
+
             let nodes = client.call(["CLUSTER", "NODES"]).await?;
-            data.slots = nodes.as_str().unwrap_or_default().lines().filter_map(slots).collect();
+            data.info.add_cluster(info.as_str().unwrap_or_default(), nodes.as_str().unwrap_or_default());
         }
         data.slow_count = client.call(["SLOWLOG", "LEN"]).await?.as_int().unwrap_or_default();
         let slow = client.call(["SLOWLOG", "GET", SLOW]).await?;
@@ -62,43 +67,6 @@ impl StatusData {
         data.spikes = spikes.as_array().unwrap_or_default().iter().filter_map(spike).collect();
         Ok(data)
     }
-
-    /// A field of INFO; empty if it is not there.
-    pub(super) fn get(&self, name: &str) -> &str {
-        let mut all = self.sections.iter().flat_map(|(_, fields)| fields);
-        all.find(|(known, _)| known == name).map_or("", |(_, value)| value)
-    }
-
-    /// The fields of a section.
-    pub(super) fn section(&self, title: &str) -> &[(String, String)] {
-        self.sections.iter().find(|(known, _)| known == title).map_or(&[], |(_, fields)| fields)
-    }
-}
-
-/// The parts of `a=1,b=2`.
-pub(super) fn parts(value: &str) -> BTreeMap<&str, &str> {
-    value.split(',').filter_map(|part| part.split_once('=')).collect()
-}
-
-fn fields(text: &str) -> Vec<(String, String)> {
-    let pairs = text.lines().filter_map(|line| line.trim_end().split_once(':'));
-    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
-}
-
-fn sections(info: &str) -> Vec<(String, Vec<(String, String)>)> {
-    // Only a heading begins with `#` and follows an empty line. Values may contain `# ` too.
-    let parts = info.split("\r\n\r\n").filter_map(|part| {
-        let part = part.strip_prefix("# ")?;
-        Some(part.split_once("\r\n").unwrap_or((part, "")))
-    });
-    parts.map(|(title, text)| (title.to_owned(), fields(text))).collect()
-}
-
-/// Address and slots of a line of CLUSTER NODES.
-fn slots(line: &str) -> Option<(String, String)> {
-    let words: Vec<&str> = line.split(' ').collect();
-    let address = words.get(1)?.split('@').next()?;
-    Some((address.to_owned(), words.get(8..)?.join(" ")))
 }
 
 fn text(value: &Value) -> String {

@@ -25,15 +25,7 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_raft_term", view.standing.term);
     page.field("ha_raft_leader", view.standing.leader.map(name).unwrap_or_default());
     page.field("ha_raft_applied", view.standing.applied);
-    if let Some(source) = shared.replication.shown_outside() {
-        page.field("ha_follows", source);
-        if let Some(why) = shared.replication.follow_stopped() {
-            page.field("ha_follow_stopped", why);
-        }
-        if let Some((_, offset)) = shared.replication.outside_stream().at(shared.log.end()) {
-            page.field("ha_follows_offset", offset);
-        }
-    }
+    print_source(shared, page);
     page.field("ha_node_protocol", redoubt_replication::NodeCommand::VERSION);
     page.field("ha_control_format", view.topology.format.0);
     page.field("ha_shared_key", u8::from(view.topology.shared_key.is_some()));
@@ -66,9 +58,17 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     }
     let now = redoubt_consensus::now();
     page.field("ha_zones", spread::zones(&view.topology).len());
-    let survives =
-        spread::survives_zone_loss(&view.topology, &view.standing.voters, |node| !view.is_down(node, now));
-    page.field("ha_survives_zone_loss", u8::from(survives));
+    let (voters, is_live) = (&view.standing.voters, |node| !view.is_down(node, now));
+    page.field(
+        "ha_survives_node_loss",
+        u8::from(spread::survives_node_loss(&view.topology, voters, is_live)),
+    );
+    page.field(
+        "ha_survives_zone_loss",
+        u8::from(spread::survives_zone_loss(&view.topology, voters, is_live)),
+    );
+    page.field("ha_acks", if view.topology.acks_local() { "local" } else { "in-sync" });
+    print_failovers(ha, page);
     page.field("ha_clock_wrong", u8::from(view.topology.wrong_clocks.contains(&view.me.node)));
     page.field("ha_relay_tls", u8::from(ha.peers.encrypts()));
     print_catch_up(shared, &view, page);
@@ -79,6 +79,34 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
     page.field("ha_nodes_draining", draining.needed(&view.topology));
     print_members(&view, &measures, page);
+}
+
+fn print_source(shared: &Shared, page: &mut InfoPage) {
+    let Some(source) = shared.replication.shown_outside() else { return };
+    page.field("ha_follows", source);
+    if let Some(why) = shared.replication.follow_stopped() {
+        page.field("ha_follow_stopped", why);
+    }
+    if let Some((id, offset)) = shared.replication.outside_stream().at(shared.log.end()) {
+        page.field("ha_follows_replid", id);
+        page.field("ha_follows_offset", offset);
+    }
+    shared.node.iter().for_each(|node| redoubt_failover::standby::print(&node.failover, page));
+}
+
+/// Prints the changes of a primary that this process has seen, newest first.
+fn print_failovers(ha: &redoubt_node::Ha, page: &mut InfoPage) {
+    for (number, failover) in ha.failovers.lock().iter().enumerate() {
+        let line = format_args!(
+            "seconds_ago={},from={},to={},took_ms={},cause={}",
+            (unix_ms() - failover.at_ms).max(0) / 1000,
+            failover.from.map(name).unwrap_or_default(),
+            name(failover.to),
+            failover.took_ms.map_or(-1, |took| took as i64),
+            failover.cause
+        );
+        page.field(&format!("ha_failover{number}"), line);
+    }
 }
 
 fn print_repair(shared: &Shared, page: &mut InfoPage) {

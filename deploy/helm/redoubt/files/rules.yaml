@@ -45,6 +45,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }} would stop if it lost one of its zones"
           description: "One zone has a majority of the votes, or the copies that a shard needs. INFO ha lists them. It takes three zones."
+      - alert: RedoubtStandbyBehind
+        expr: redoubt_ha_follow_lag_seconds{} > 30 or redoubt_ha_follow_ok{} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby {{ $labels.instance }} does not keep up with its source"
+          description: "An unplanned switch would lose writes or users. 'redoubt-server status' names the cause."
       - alert: RedoubtClockWrong
         expr: redoubt_ha_clock_wrong{} == 1
         for: 1m

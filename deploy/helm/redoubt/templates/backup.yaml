@@ -9,6 +9,9 @@
 {{- if eq (empty $values.claim) (empty $s3.url) }}{{ fail (printf "set one of %s.claim and %s.s3.url" (first $words) (first $words)) }}{{ end }}
 restartPolicy: Never
 automountServiceAccountToken: false
+{{- with $s3.serviceAccount }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 {{- include "redoubt.podBasics" . }}
 containers:
   - name: {{ first $words }}
@@ -33,7 +36,7 @@ containers:
       {{- with $s3.region }}
       - {name: AWS_REGION, value: {{ quote . }}}
       {{- end }}
-    {{- if $s3.url }}
+    {{- if and $s3.url (or $s3.secret (not $s3.serviceAccount)) }}
     envFrom:
       - secretRef: {name: {{ tpl (required (printf "%s.s3.secret is missing" (first $words)) $s3.secret) . }}}
     {{- end }}

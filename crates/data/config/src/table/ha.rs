@@ -18,7 +18,7 @@ const ROWS: &[Setting] = &[
         .about("the nodes, as `host:port` of their client ports, or one name that resolves to all"),
     Setting::new("ha-bootstrap-expect", int(1, 1000), "3")
         .at_start()
-        .about("nodes that must be there before a deployment begins"),
+        .about("nodes that must be there before a deployment begins; from 3 on, at least a majority of `ha-peers`"),
     Setting::new("ha-joining", ValueKind::Text, "")
         .at_start()
         .about("nodes of `ha-peers` that never begin a deployment, but join one"),
@@ -37,7 +37,10 @@ const ROWS: &[Setting] = &[
     Setting::new("ha-follow", ValueKind::Text, "")
         .secret()
         .verified(source)
-        .about("a server outside of the deployment that it follows: [migration](migration.md#by-hand)"),
+        .about("a server outside of the deployment that it follows: [standby](standby.md), [migration](migration.md#by-hand)"),
+    Setting::new("ha-follow-users", ValueKind::Bool, "yes").about("a standby copies the [users](standby.md#users) of the deployment that it follows"),
+    Setting::new("ha-follow-nodes", ValueKind::Text, "").passing().about("the id and the nodes of the followed deployment; a standby sets it itself"),
+    Setting::new("ha-follow-copied", ValueKind::Text, "").passing().about("the users that a standby has copied; it sets this itself"),
     Setting::new("ha-acks", ValueKind::Choice(&["in-sync", "local"]), "in-sync")
         .about("when a write is acknowledged: when all nodes in sync have it, or at once"),
     Setting::new("ha-node-timeout", int(100, 600_000), "500")

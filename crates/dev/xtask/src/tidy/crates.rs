@@ -44,7 +44,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "redoubt-store",
         ],
     ),
-    ("redoubt-daemon", &["redoubt-server"]),
+    ("redoubt-status", &[]),
+    ("redoubt-tools", &["redoubt-server", "redoubt-status"]),
+    ("redoubt-daemon", &["redoubt-server", "redoubt-tools"]),
 ];
 
 /// The crates above the engine, the lowest first. Each may use those of lower floors, and the libraries in `ALLOWED`.
@@ -120,8 +122,8 @@ fn may_use(name: &str, dependency: &str, ours: &[&str]) -> bool {
         return false;
     }
     if let Some(floor) = SERVER_FLOORS.iter().position(|floor| floor.contains(&name)) {
-        let is_library =
-            dependency != "redoubt-daemon" && ALLOWED.iter().any(|(name, _)| *name == dependency);
+        let is_library = !["redoubt-daemon", "redoubt-tools"].contains(&dependency)
+            && ALLOWED.iter().any(|(name, _)| *name == dependency);
         return !ours.contains(&dependency)
             || is_library
             || SERVER_FLOORS[..floor].concat().contains(&dependency);

@@ -52,8 +52,7 @@ const UNSAFE_ALLOWED: &[&str] = &[
 ];
 
 /// Sources below `crates/` that may use locks whose order is not checked: the check itself, and tools.
-const UNCHECKED_LOCKS_ALLOWED: &[&str] =
-    &["crates/base/locks/", "crates/redoubt/src/migrate/", "crates/dev/xtask/"];
+const UNCHECKED_LOCKS_ALLOWED: &[&str] = &["crates/base/locks/", "crates/dev/xtask/"];
 
 /// The only file that starts threads.
 const THREADS: &str = "crates/base/threads/src/lib.rs";

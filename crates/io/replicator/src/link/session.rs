@@ -93,18 +93,29 @@ pub(super) fn run(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Re
     })
 }
 
+/// Returns the address of the server outside of the deployment that this primary is to replicate from.
+fn find_source(
+    shared: &Replicated,
+    remote: &Remote,
+    source: &redoubt_config::Source,
+) -> Result<(String, u16), SessionError> {
+    // A source may allow its replicas nothing but replication.
+    let found = shared.peers.followed().find(remote, source).map(|node| node.address);
+    let (host, port) = found.or_else(|_| remote.find(shared.values().replication.repl_timeout))?;
+    if shared.replication.leads_back(remote, &host, port) {
+        return Err(SessionError::Other(
+            "this is a node of the deployment that is to follow it, or follows one".into(),
+        ));
+    }
+    Ok((host, port))
+}
+
 fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(), SessionError> {
     let values = shared.values();
     state.set_phase(PrimaryLinkPhase::Connecting);
     let outside = state.outside().map(|source| Remote::of_server(source, &shared.tls)).transpose()?;
-    if let Some(remote) = &outside {
-        let (host, port) = remote.find(values.replication.repl_timeout)?;
-        if shared.replication.leads_back(remote, &host, port) {
-            return Err(SessionError::Other(
-                "this is a node of the deployment that is to follow it, or follows one".into(),
-            ));
-        }
-        *state.at.lock() = (host, port);
+    if let Some((remote, source)) = outside.as_ref().zip(state.outside()) {
+        *state.at.lock() = find_source(shared, remote, source)?;
     } else if let Some(address) = shared.replication.deployment.primary_address() {
         *state.at.lock() = address;
     }

@@ -1,0 +1,192 @@
+//! The checks before a migration. The steps that change a server take a `CheckedMigration`, which only these checks make.
+
+use super::info::{databases, has};
+use super::nodes::primaries;
+use super::requirements::{CheckExemptions, TargetRequirements, UNKNOWN, ValueTransfer, check_databases};
+use super::server::RemoteServer;
+use super::{MigrateOptions, identity, indexes, libraries};
+use crate::progress::ProgressLine;
+use redoubt_server::config::Source;
+use redoubt_server::remote::{Client, Frame, text};
+
+/// Keys read in one go.
+pub(super) const BATCH: usize = 200;
+
+/// A source and a target that hold different data, of which the target can take those of the source.
+pub(super) struct CheckedMigration<'o> {
+    options: &'o MigrateOptions,
+    to: &'o Source,
+}
+
+impl<'o> CheckedMigration<'o> {
+    /// Checks both servers. `--force` waives only the check of `maxmemory`.
+    pub(super) fn check(options: &'o MigrateOptions, to: &'o Source) -> Result<CheckedMigration<'o>, String> {
+        let plan = CheckedMigration { options, to };
+        let (mut from, mut to) = plan.servers();
+        identity::refuse_same_data(&mut from, &mut to, options.copies && options.replaces)?;
+        primaries(&mut from)?.iter_mut().try_for_each(RemoteServer::refuse_loading)?;
+        if options.copies {
+            check_copy(&mut from, &mut to, options)?;
+        } else if to.is_cluster()? {
+            return Err(format!(
+                "{} is a node of a cluster, which cannot follow another server. With --copy its keys are written into the cluster, one \
+                 by one",
+                to.address.shown()
+            ));
+        } else {
+            refuse_lost_login(&mut from, &mut to)?;
+            check_databases(&to, databases(&from.info("keyspace")?).map(|(db, _)| db.into()))?;
+        }
+        Ok(plan)
+    }
+
+    pub(super) fn options(&self) -> &'o MigrateOptions {
+        self.options
+    }
+
+    /// Returns the source and the target.
+    pub(super) fn servers(&self) -> (RemoteServer, RemoteServer) {
+        (RemoteServer::primary_of(&self.options.from), RemoteServer::new(self.to))
+    }
+
+    /// Fails if a full sync would cost the target keys or libraries, unless `--replace` allows that.
+    pub(super) fn allow_full_sync(&self) -> Result<(), String> {
+        if self.options.replaces {
+            return Ok(());
+        }
+        let (mut from, mut to) = self.servers();
+        refuse_keys(&to)?;
+        let own = libraries::read(&mut to)?;
+        if own.is_empty() {
+            return Ok(());
+        }
+        let coming = libraries::read(&mut from)?;
+        let lost = own.iter().find(|(name, code)| coming.get(*name) != Some(code));
+        lost.map_or(Ok(()), |(name, _)| Err(libraries::would_be_lost(&to, name)))
+    }
+}
+
+/// Fails if the copy of the users would change the user as whom this program logs in at the target.
+fn refuse_lost_login(from: &mut RemoteServer, to: &mut RemoteServer) -> Result<(), String> {
+    let Some(user) = to.address.user.clone().filter(|user| user != "default") else { return Ok(()) };
+    if !to.copies_users_of(from)? {
+        return Ok(());
+    }
+    match (from.call(&["ACL", "GETUSER", &user])?, to.call(&["ACL", "GETUSER", &user])?) {
+        (coming @ Frame::Array(_), own) if coming != own => Err(format!(
+            "the user {user} differs between the deployments, and the copy would replace it. Make them alike, or set ha-follow-users no in both"
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn refuse_keys(to: &RemoteServer) -> Result<(), String> {
+    match to.stored_keys()? {
+        0 => Ok(()),
+        keys => Err(format!(
+            "{} has {keys} keys, which would be lost: add --replace if they may go",
+            to.address.shown()
+        )),
+    }
+}
+
+/// Reads everything that a copy will read, and checks that the target takes it.
+fn check_copy(
+    from: &mut RemoteServer,
+    to: &mut RemoteServer,
+    options: &MigrateOptions,
+) -> Result<(), String> {
+    let (wanted, has_indexes) =
+        (libraries::read(from)?, !indexes::names(from, options.skips_unknown)?.is_empty());
+    for mut target in primaries(to)? {
+        target.refuse_replica()?;
+        libraries::check_support(&mut target, &wanted)?;
+        if has_indexes && !options.skips_unknown {
+            indexes::check_support(&mut target)?;
+        }
+        if !options.replaces {
+            refuse_keys(&target)?;
+            libraries::refuse_overwriting(&mut target, &wanted)?;
+        }
+    }
+    println!("Reading all keys once, to check that {} can take them.", to.address.shown());
+    let mut requirements = TargetRequirements::new(to)?;
+    let (mut read, mut progress) = (0, ProgressLine::new());
+    for mut source in primaries(from)? {
+        if has(&source.info("ha")?, "ha_role", "witness") {
+            return Err(format!("{} is a witness, which has no data", source.address.shown()));
+        }
+        for (db, _) in databases(&source.info("keyspace")?) {
+            let mut client = source.open()?;
+            scan(&mut client, db, |client, keys| {
+                read += keys.len();
+                progress.tell(|| format!("{read} keys read"));
+                request_values(client, keys)?;
+                keys.iter().try_for_each(|key| match receive_value(client, key)? {
+                    Some((_, value)) => requirements.add(db.into(), key, ValueTransfer::Payload(&value)),
+                    None => Ok(()),
+                })
+            })?;
+        }
+    }
+    let exemptions = CheckExemptions {
+        is_emptied: options.replaces,
+        ignores_maxmemory: options.forced,
+        skips_unknown: options.skips_unknown,
+    };
+    requirements.check(exemptions).map_err(|error| with_hint(&error))
+}
+
+/// Adds the remedy to a target's refusal of a value, if one is known.
+pub(super) fn with_hint(error: &str) -> String {
+    let hint = if error.contains("DUMP payload version") {
+        "\nOlder servers read what Redoubt has after CONFIG SET rdb-version 10 there"
+    } else if error.contains(UNKNOWN) {
+        "\nThe new server may not know its type: --skip-unknown leaves such keys out"
+    } else {
+        ""
+    };
+    format!("{error}{hint}")
+}
+
+/// Selects a database, and passes all its keys to `each` in batches.
+pub(super) fn scan(
+    client: &mut Client,
+    db: u32,
+    mut each: impl FnMut(&mut Client, &[Vec<u8>]) -> Result<(), String>,
+) -> Result<(), String> {
+    super::nodes::select(client, db)?;
+    let mut cursor = "0".to_owned();
+    loop {
+        let found = client
+            .call(&["SCAN", &cursor, "COUNT", &BATCH.to_string()])
+            .map_err(|error| error.to_string())?;
+        let Frame::Array(parts) = found else { return Err(format!("SCAN: {}", text(&found))) };
+        let [next, Frame::Array(keys)] = &parts[..] else { return Err("SCAN: no answer".into()) };
+        let name = |key: &Frame| if let Frame::BulkString(name) = key { Some(name.clone()) } else { None };
+        each(client, &keys.iter().filter_map(name).collect::<Vec<_>>())?;
+        cursor = text(next);
+        if cursor == "0" {
+            return Ok(());
+        }
+    }
+}
+
+/// Asks for the values of keys, which `receive_value` then returns in order.
+pub(super) fn request_values(client: &mut Client, keys: &[Vec<u8>]) -> Result<(), String> {
+    let mut calls = keys.iter().flat_map(|key| [[b"PTTL".as_slice(), key], [b"DUMP".as_slice(), key]]);
+    calls.try_for_each(|call| client.send(&call)).map_err(|error| error.to_string())
+}
+
+/// Returns the TTL in milliseconds, 0 for none, and the DUMP payload of a key; `None` if the key is gone.
+pub(super) fn receive_value(client: &mut Client, key: &[u8]) -> Result<Option<(i64, Vec<u8>)>, String> {
+    let failed = |why: String| format!("'{}' cannot be read: {why}", key.escape_ascii());
+    let mut receive = || client.receive().map_err(|error| failed(error.to_string()));
+    match (receive()?, receive()?) {
+        (Frame::Integer(ttl), Frame::BulkString(value)) => {
+            Ok(Some((if ttl == 0 { 1 } else { ttl.max(0) }, value)))
+        }
+        (Frame::Integer(_), Frame::Null) => Ok(None),
+        (Frame::Integer(_), reply) | (reply, _) => Err(failed(text(&reply))),
+    }
+}

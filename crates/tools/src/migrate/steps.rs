@@ -1,0 +1,469 @@
+//! Moving: the new server follows the old one, takes over when told, and the old one follows it then.
+
+use super::fence::{FENCES, MIN_REPLICAS, fence, fence_of, is_fence, lift_fence, wait_for_running_writes};
+use super::info::{can_follow, keys, number};
+use super::plan::CheckedMigration;
+use super::profile::ServerProfile;
+use super::sentinels;
+use super::server::{ENCRYPTS, RemoteServer};
+use super::{Cutover, durability};
+
+use redoubt_server::config::Source;
+use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+/// Time between two looks, and two lines where nobody watches.
+const LOOK: Duration = Duration::from_millis(200);
+const LINE: Duration = Duration::from_secs(5);
+/// Bytes that the new server may lack when the writes at the old one are held up.
+const LAG_BYTES_MAX: u64 = 1 << 20;
+/// Longest pause of writes on the old server, which resumes by itself afterwards.
+const PAUSE_MS: &str = "5000";
+/// Timeout for a standby to copy the users.
+const USERS_TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeout for the last bytes to arrive; well within the pause.
+const LAST_BYTES: Duration = Duration::from_millis(2500);
+
+/// True if the old server follows the new one: an earlier run has finished the migration, or nearly so.
+pub(super) fn has_moved(from: &Source, to: &Source, facts: &ServerProfile) -> Result<bool, String> {
+    let (host, port) = RemoteServer::new(to).host_and_port()?;
+    let is = |name: &str, value: &str| facts.info.get(name).is_some_and(|found| found == value);
+    let follows = is("role", "slave") && is("master_host", &host) && is("master_port", &port.to_string());
+    let mut from = RemoteServer::primary_of(from);
+    let follows =
+        follows || (facts.info.contains_key("ha_follows") && from.follows(&RemoteServer::new(to))?);
+    if follows && is_fence(&from.setting(MIN_REPLICAS)?) {
+        lift_fence(&mut from, None)?;
+        from.keep_settings()?;
+    }
+    if follows {
+        // The last call may have been interrupted before it did. Nothing is paused there if this is refused.
+        let _ = from.call(&["CLIENT", "UNPAUSE"]);
+    }
+    if follows && !is("master_link_status", "up") && RemoteServer::new(to).stored_keys()? < keys(&facts.info)
+    {
+        return Err(format!(
+            "{} is a replica of {}, but its link is down and that server has fewer keys. REPLICAOF NO ONE at the replica keeps them",
+            from.address.shown(),
+            to.shown()
+        ));
+    }
+    Ok(follows)
+}
+
+/// Replication progress of the new server in a migration: the key counts of both servers, and the bytes it lags behind.
+struct CatchUpProgress {
+    keys: u64,
+    of: u64,
+    /// Bytes of the stream that it lacks; nothing while a snapshot comes.
+    lacks: Option<u64>,
+}
+
+/// Stage of a migration between two servers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CutoverStage {
+    /// The new server follows the old one, which takes writes.
+    Follows,
+    /// An earlier call was interrupted when the old server took no more writes. There is no way back from here: what that call had sent last
+    /// may have the new server take over at any moment.
+    LastStep,
+    /// The new server has taken over; the old one has yet to follow.
+    TakenOver,
+}
+
+/// A migration by replication in progress: the old and the new server, the stage reached, and the new server's former
+/// settings.
+pub(super) struct ServerMigration {
+    pub(super) from: RemoteServer,
+    pub(super) to: RemoteServer,
+    /// The new server is a deployment of Redoubt's.
+    is_deployment: bool,
+    /// The old server follows even a new one without persistence.
+    is_forced: bool,
+    pub(super) stage: CutoverStage,
+    /// Settings of the new server that are others while it follows, as they were; none if an earlier call changed them.
+    login: Vec<(&'static str, String)>,
+}
+
+impl ServerMigration {
+    /// Starts a migration by making the new server a replica of the old one, or resumes an interrupted one at its
+    /// stage. Fails if the new server has data that would be lost, unless `--replace` allows that.
+    pub(super) fn begin(plan: &CheckedMigration<'_>) -> Result<ServerMigration, String> {
+        let ((from, mut to), is_forced) = (plan.servers(), plan.options().forced);
+        let is_deployment = to.is_deployment()?;
+        let mut all = ServerMigration {
+            from,
+            to,
+            is_deployment,
+            is_forced,
+            stage: CutoverStage::Follows,
+            login: Vec::new(),
+        };
+        let setting = all.from.setting(MIN_REPLICAS)?;
+        let is_fenced = is_fence(&setting);
+        if is_fenced
+            && setting.parse().map(|fence: u32| fence % FENCES) != Ok(fence_of(&mut all.to)? % FENCES)
+        {
+            return Err(format!(
+                "{} is in the last step of a move to another server: call this with the same --to as then",
+                all.from.address.shown()
+            ));
+        }
+        let follows = all.to.follows(&all.from)?;
+        if is_fenced && !follows {
+            all.refuse_restarted()?;
+            println!("{} has taken over already.", all.to.address.shown());
+            if all.to.data_node().keys()? == 0 && all.from.keys()? > 0 {
+                return Err(format!(
+                    "{} has lost its data since: {} still has them, and takes writes again after CONFIG SET {MIN_REPLICAS} 0",
+                    all.to.address.shown(),
+                    all.from.address.shown()
+                ));
+            }
+            all.confirm()?;
+            all.stage = CutoverStage::TakenOver;
+        } else if is_fenced {
+            all.stage = CutoverStage::LastStep;
+        } else if !follows {
+            if !can_follow(all.to.major()?, all.from.major()?) {
+                return Err(format!(
+                    "{} is too old to follow {}: it has to be version 7.0 at least",
+                    all.to.address.shown(),
+                    all.from.address.shown()
+                ));
+            }
+            plan.allow_full_sync()?;
+        }
+        if durability::method(&mut all.to.data_node())?.is_none() {
+            println!(
+                "{} has no persistence (appendonly, save): after a restart it is empty, and so is each server that follows it.",
+                all.to.address.shown()
+            );
+        }
+        if plan.options().skips_unknown {
+            all.to.order(&["CONFIG", "SET", "load-skip-unknown", "yes"])?;
+            println!(
+                "{} leaves out what it does not know (load-skip-unknown), and names it in its log. Keep that setting until the \
+                 append-only file has been rewritten after the takeover: it has the old server's commands.",
+                all.to.address.shown()
+            );
+        }
+        if !is_fenced && !follows {
+            all.follow()?;
+        }
+        Ok(all)
+    }
+
+    /// Fails if the new server has restarted since the old one took its last write: it may have loaded older data.
+    fn refuse_restarted(&mut self) -> Result<(), String> {
+        let fence: u32 = self.from.setting(MIN_REPLICAS)?.parse().unwrap_or(0);
+        if fence / FENCES == 1 || fence == fence_of(&mut self.to)? {
+            return Ok(());
+        }
+        let (from, to) = (self.from.address.shown(), self.to.address.shown());
+        Err(format!(
+            "{to} has restarted during the takeover, and may lack writes. {from} has all from before the takeover. To begin \
+             again from these, run CONFIG SET {MIN_REPLICAS} 0 there and add --replace"
+        ))
+    }
+
+    /// Repeats REPLICAOF NO ONE on the new server, unless it follows another, and so waits until it takes writes. An
+    /// interrupted earlier run may have left its takeover still in progress.
+    fn confirm(&mut self) -> Result<(), String> {
+        let follows_another = if self.is_deployment {
+            !self.to.setting("ha-follow")?.is_empty()
+        } else {
+            self.to.info("replication")?.get("role").is_some_and(|role| role == "slave")
+        };
+        if follows_another { Ok(()) } else { self.to.order(&["REPLICAOF", "NO", "ONE"]) }
+    }
+
+    /// Makes the new server a replica of the old one.
+    fn follow(&mut self) -> Result<(), String> {
+        if self.is_deployment {
+            return self.to.order(&["CONFIG", "SET", "ha-follow", &self.from.address.to_string()]);
+        }
+        let (host, port) = self.from.host_and_port()?;
+        let login = [("masteruser", &self.from.address.user), ("masterauth", &self.from.address.password)];
+        for (name, value) in login {
+            let before = self.to.setting(name)?;
+            self.login.push((name, before));
+            self.to.order(&["CONFIG", "SET", name, value.as_deref().unwrap_or_default()])?;
+        }
+        if let Some(before) = self.to.encrypt_replication(self.from.address.tls)? {
+            self.login.push((ENCRYPTS, before));
+        }
+        self.to.order(&["REPLICAOF", &host, &port.to_string()])
+    }
+
+    /// Returns the new server's offset in the old one's replication stream; `None` until it has the stream with this id.
+    fn reached(&mut self, id: Option<&String>) -> Result<Option<u64>, String> {
+        let number = |text: Option<&String>| text.and_then(|text| text.parse().ok());
+        if self.is_deployment {
+            let ha = self.to.info("ha")?;
+            // A standby that has lost its link keeps its offset, in a stream that the source may have left.
+            let is_same_stream =
+                ha.get("ha_follows_replid").zip(id).is_none_or(|(followed, id)| followed == id);
+            let reached = number(ha.get("ha_follows_offset")).filter(|_| is_same_stream);
+            if reached.is_none() && self.to.setting("ha-follow")?.is_empty() {
+                return Err(self.follows_no_more());
+            }
+            return Ok(reached);
+        }
+        let info = self.to.info("replication")?;
+        if info.get("role").is_some_and(|role| role == "master") {
+            return Err(self.follows_no_more());
+        }
+        let is_up = info.get("master_link_status").is_some_and(|status| status == "up");
+        Ok(number(info.get("master_repl_offset")).filter(|_| is_up))
+    }
+
+    /// Returns the error for a new server that has stopped following, after a restart or a command.
+    fn follows_no_more(&self) -> String {
+        format!("{} does not follow {} any more", self.to.address.shown(), self.from.address.shown())
+    }
+
+    fn progress(&mut self) -> Result<CatchUpProgress, String> {
+        let (id, end) = self.end()?;
+        let reached = self.reached(id.as_ref())?;
+        if reached.is_none()
+            && let Some(why) = self.to.data_node().info("ha")?.remove("ha_follow_stopped")
+        {
+            return Err(format!("{}: {why}", self.to.address.shown()));
+        }
+        Ok(CatchUpProgress {
+            keys: self.to.keys()?,
+            of: self.from.keys()?,
+            lacks: reached.map(|reached| end.saturating_sub(reached)),
+        })
+    }
+
+    /// Returns the old server's replication id and offset.
+    fn end(&mut self) -> Result<(Option<String>, u64), String> {
+        let info = self.from.info("replication")?;
+        info.get("master_repl_offset")
+            .and_then(|offset| Some((info.get("master_replid").cloned(), offset.parse().ok()?)))
+            .ok_or_else(|| format!("{} does not say how far it is", self.from.address.shown()))
+    }
+
+    /// Waits until the new server has nearly everything, and shows how that goes.
+    pub(super) fn catch_up(&mut self) -> Result<(), String> {
+        let (began, watched) = (Instant::now(), io::stdout().is_terminal());
+        let (mut told, mut trouble): (Option<Instant>, _) = (None, String::new());
+        loop {
+            let progress = self.progress()?;
+            let why = if progress.lacks.is_none() { self.to.link_trouble()? } else { String::new() };
+            if !why.is_empty() && why != trouble {
+                println!("The copy was interrupted, and begins again: {why}");
+            }
+            trouble = why;
+            let is_there = progress.lacks.is_some_and(|lacks| lacks <= LAG_BYTES_MAX);
+            if is_there || watched || told.is_none_or(|told| told.elapsed() >= LINE) {
+                told = Some(Instant::now());
+                let line = describe(&progress, began.elapsed());
+                print!(
+                    "{}{line}{}",
+                    if watched { "\r\x1b[K" } else { "" },
+                    if watched && !is_there { "" } else { "\n" }
+                );
+                // Nobody reads it any more: the work goes on.
+                let _ = io::stdout().flush();
+            }
+            if is_there {
+                return Ok(());
+            }
+            std::thread::sleep(LOOK);
+        }
+    }
+
+    /// Waits until a standby has copied the present users of the old deployment.
+    pub(super) fn await_users(&mut self) -> Result<(), String> {
+        if self.is_forced
+            || !self.to.copies_users_of(&mut self.from)?
+            || self.to.call(&["ACL", "LIST"])? == self.from.call(&["ACL", "LIST"])?
+        {
+            return Ok(());
+        }
+        let (mut primary, began) = (self.to.data_node(), Instant::now());
+        // The copy that ends next may have begun too early.
+        let wanted = number(&primary.info("ha")?, "ha_follow_user_syncs") + 2;
+        while number(&primary.info("ha")?, "ha_follow_user_syncs") < wanted {
+            if began.elapsed() > USERS_TIMEOUT {
+                return Err(format!(
+                    "{} has not copied the users: see 'redoubt-server status' there, or add --force",
+                    primary.address.shown()
+                ));
+            }
+            std::thread::sleep(LOOK);
+        }
+        Ok(())
+    }
+
+    /// Waits for the operator to confirm the cutover. Returns false if it is not to happen now.
+    pub(super) fn await_cutover(cutover: Cutover) -> bool {
+        match cutover {
+            Cutover::Auto => return true,
+            Cutover::Never => return false,
+            Cutover::Ask => {}
+        }
+        println!("\nThe new server follows. Press Enter when it is to take over.");
+        let mut line = String::new();
+        io::stdin().read_line(&mut line).is_ok_and(|bytes| bytes > 0)
+    }
+
+    /// Performs the cutover: stops writes on the old server, waits until the new one has them all, promotes the new
+    /// one, and makes the old one its replica.
+    pub(super) fn switch(&mut self) -> Result<(), String> {
+        // A pause and an offset count only at the primary, which may have changed since the copy began.
+        let primary = self.from.require_primary()?;
+        let began = Instant::now();
+        let is_fenced = self.stage == CutoverStage::LastStep;
+        // Versions before 6.2 cannot hold writes up: they refuse them from the beginning.
+        let waits = !is_fenced && self.from.order(&["CLIENT", "PAUSE", PAUSE_MS, "WRITE"]).is_ok();
+        let mut arrived = if waits { self.arrived() } else { Ok(true) };
+        let mut before = None;
+        if matches!(arrived, Ok(true)) {
+            before = fence(&mut self.from, &mut self.to)?;
+            // The pause may have run out if a node was away meanwhile. The fence does not.
+            arrived = wait_for_running_writes(&mut self.from).and_then(|()| self.arrived());
+            arrived = arrived.and_then(|arrived| Ok(arrived && self.from.primary_id()? == primary));
+        }
+        if is_fenced && !matches!(arrived, Ok(true)) {
+            arrived?;
+            return Err(format!(
+                "the last writes did not arrive in time, and {} takes no more until they have",
+                self.from.address.shown()
+            ));
+        }
+        if !matches!(arrived, Ok(true)) {
+            if before.is_some() {
+                lift_fence(&mut self.from, before.as_deref())?;
+            }
+            // Nothing is paused there if it was refused.
+            let _ = self.from.call(&["CLIENT", "UNPAUSE"]);
+            arrived?;
+            return Err(
+                "the last writes did not arrive in time: the old server serves on, and the new one follows. Try again".into()
+            );
+        }
+        self.to.order(&["REPLICAOF", "NO", "ONE"])?;
+        for (name, before) in std::mem::take(&mut self.login) {
+            self.to.order(&["CONFIG", "SET", name, &before])?;
+        }
+        // It may have a file that says whom it followed. Without one there is nothing to forget.
+        self.to.keep_settings()?;
+        println!(
+            "{} has taken over after {} ms without writes.",
+            self.to.address.shown(),
+            began.elapsed().as_millis()
+        );
+        self.demote(before.as_deref())
+    }
+
+    /// Has the new server store its data. Returns the reason why the old server must not follow it, if there is one.
+    fn secure(&mut self) -> Result<Option<&'static str>, String> {
+        let mut node = self.to.data_node();
+        let method = durability::method(&mut node)?;
+        if let Some(method) = &method {
+            println!("Waiting until {} has its data on disk.", node.address.shown());
+            method.store(&mut node)?;
+        }
+        // INFO comes first: it reconnects if the connection has timed out meanwhile.
+        let is_too_old = !can_follow(self.from.major()?, self.to.major()?);
+        self.refuse_restarted()?;
+        Ok(if is_too_old {
+            Some("is too old to follow it")
+        } else if method.is_none() && !self.is_forced && durability::method(&mut self.from)?.is_some() {
+            Some("has the only copy on disk, and follows a server without persistence only with --force")
+        } else {
+            None
+        })
+    }
+
+    /// Makes the old server a replica of the new one, which has taken over, once that has stored the data.
+    pub(super) fn demote(&mut self, before: Option<&str>) -> Result<(), String> {
+        // On the way back, the new server may still have the mark of the move away from it.
+        if is_fence(&self.to.setting(MIN_REPLICAS)?) {
+            lift_fence(&mut self.to, None)?;
+            self.to.keep_settings()?;
+        }
+        if !self.from.is_deployment()? {
+            self.from.pin()?;
+            sentinels::dismiss(&self.from.address)?;
+        }
+        if let Some(reason) = self.secure()? {
+            // The fence stays.
+            return self.release(&format!(
+                "{reason}. It keeps the data of that moment, and refuses writes ({MIN_REPLICAS})"
+            ));
+        }
+        if self.from.is_deployment()? {
+            // Its nodes have a login of their own in the settings.
+            self.from.order(&["CONFIG", "SET", "ha-follow", &self.to.address.to_string()])?;
+        } else {
+            let (host, port) = self.to.host_and_port()?;
+            let login = &self.to.address;
+            for (name, value) in [("masteruser", &login.user), ("masterauth", &login.password)] {
+                // Old versions have no users, and without a password there need not be such a setting.
+                let _ = self.from.call(&["CONFIG", "SET", name, value.as_deref().unwrap_or_default()]);
+            }
+            self.from.encrypt_replication(self.to.address.tls)?;
+            self.from.order(&["REPLICAOF", &host, &port.to_string()])?;
+        }
+        lift_fence(&mut self.from, before)?;
+        self.release("follows it, so clients that still write there get READONLY, and the way back is open")
+    }
+
+    /// Ends the pause of the old server, prints its `state`, and has it save its settings.
+    fn release(&mut self, state: &str) -> Result<(), String> {
+        // Nothing is paused there if it was refused.
+        let _ = self.from.call(&["CLIENT", "UNPAUSE"]);
+        println!("{} {state}.", self.from.address.shown());
+        if !self.from.keep_settings()? {
+            println!(
+                "Do not restart {}: it cannot save its settings (CONFIG REWRITE), and would take writes again.",
+                self.from.address.shown()
+            );
+        }
+        Ok(())
+    }
+
+    /// Waits until the new server has all earlier writes. False on timeout.
+    fn arrived(&mut self) -> Result<bool, String> {
+        let ((id, end), until) = (self.end()?, Instant::now() + LAST_BYTES);
+        while self.reached(id.as_ref())?.is_none_or(|reached| reached < end) {
+            if Instant::now() > until {
+                return Ok(false);
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(true)
+    }
+}
+
+fn describe(progress: &CatchUpProgress, since: Duration) -> String {
+    let CatchUpProgress { keys, of, lacks } = progress;
+    let share = if *of == 0 { 100 } else { (keys * 100 / of).min(100) };
+    match lacks {
+        Some(lacks) => format!("{keys} of {of} keys, {lacks} bytes of changes to come"),
+        None if *keys > 0 && keys < of => {
+            let left = since.as_secs_f64() * (*of as f64 / *keys as f64 - 1.0);
+            format!("{keys} of {of} keys ({share}%), about {left:.0} seconds left")
+        }
+        None => format!("{keys} of {of} keys ({share}%)"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_is_told_in_words() {
+        let told = |keys, of, lacks| describe(&CatchUpProgress { keys, of, lacks }, Duration::from_secs(10));
+        assert_eq!(told(0, 100, None), "0 of 100 keys (0%)");
+        assert_eq!(told(25, 100, None), "25 of 100 keys (25%), about 30 seconds left");
+        assert_eq!(told(100, 100, Some(7)), "100 of 100 keys, 7 bytes of changes to come");
+        assert_eq!(told(0, 0, None), "0 of 0 keys (100%)");
+    }
+}

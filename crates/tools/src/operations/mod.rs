@@ -1,0 +1,293 @@
+//! `failover`, `remove-node` and `promote`: each checks first, and then waits for its result.
+
+mod checks;
+
+use crate::connection::{NodeConnection, NodeOptions, seconds};
+use crate::error::ToolError;
+use crate::progress::ProgressLine;
+use redoubt_server::config::host_and_port;
+use redoubt_status::{NodeStatus, ServerInfo, verdict};
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::time::{Duration, Instant};
+
+/// Time between two looks at a change that is under way.
+const POLL: Duration = Duration::from_millis(100);
+/// Time for a command that waits for the deployment.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The setting that moves the votes and the slots of nodes away.
+const DRAIN: &str = "cluster-drain";
+
+/// Options of `failover`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FailoverOptions {
+    /// The new primary, by address or id [default: a replica in the shard of the node at -h]
+    #[arg(long, value_name = "NODE")]
+    to: Option<String>,
+    #[command(flatten)]
+    node: NodeOptions,
+}
+
+/// Options of `remove-node`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RemoveOptions {
+    /// The node, by address or id, as status shows them
+    #[arg(value_name = "NODE")]
+    name: String,
+    /// Remove a running node although fewer than three are left
+    #[arg(long)]
+    force: bool,
+    /// The time for each step, such as the move of the node's slots
+    #[arg(long, value_name = "SECONDS", default_value = "3600", value_parser = seconds)]
+    wait: Duration,
+    #[command(flatten)]
+    node: NodeOptions,
+}
+
+/// Options of `promote`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct PromoteOptions {
+    /// Promote the standby although its source answers. Both then take writes
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    node: NodeOptions,
+}
+
+/// Connects to a node that reaches a majority, and returns its INFO ha too.
+fn open(options: &NodeOptions) -> Result<(NodeConnection, ServerInfo), ToolError> {
+    let mut connection = options.connect()?;
+    let info = connection.info("ha")?;
+    match info.get("ha_majority") {
+        "1" => Ok((connection.with_timeout(REPLY_TIMEOUT)?, info)),
+        "0" => {
+            Err(ToolError::Unsafe(format!("{} reaches no majority of its deployment", connection.address)))
+        }
+        _ => Err(ToolError::Usage(format!("{} is no node of a deployment", connection.address))),
+    }
+}
+
+/// Finds the one member with this id, address, host, or first label of its host.
+fn find(info: &ServerInfo, name: &str) -> Result<NodeStatus, ToolError> {
+    let (members, name) = (info.members(), name.to_ascii_lowercase());
+    let is_named = |node: &&NodeStatus| {
+        let host = host_and_port(&node.address).unwrap_or_default().0;
+        let label = host.split('.').next().filter(|label| label.parse::<u8>().is_err()).unwrap_or(&host);
+        name.starts_with(&node.id)
+            || [&*node.address, &host, label].iter().any(|known| known.eq_ignore_ascii_case(&name))
+    };
+    let mut found = Vec::from_iter(members.iter().filter(is_named));
+    if found.is_empty() {
+        let resolve =
+            |address: &str| Vec::<SocketAddr>::from_iter(address.to_socket_addrs().into_iter().flatten());
+        let named = resolve(&name);
+        found.extend(
+            members
+                .iter()
+                .filter(|node| named.iter().any(|address| resolve(&node.address).contains(address))),
+        );
+    }
+    let all = Vec::from_iter(members.iter().map(|node| format!("{} ({})", node.address, node.id))).join(", ");
+    match found[..] {
+        [node] => Ok(node.clone()),
+        [] => Err(ToolError::Usage(format!("{name} is no member. The members are {all}"))),
+        _ => Err(ToolError::Usage(format!("{name} fits several members. Name one by its id: {all}"))),
+    }
+}
+
+fn wait_until<T>(
+    what: &str,
+    limit: Duration,
+    mut look: impl FnMut() -> Result<Option<T>, ToolError>,
+) -> Result<T, ToolError> {
+    let (began, mut progress) = (Instant::now(), ProgressLine::new());
+    while began.elapsed() < limit {
+        if let Some(result) = look()? {
+            return Ok(result);
+        }
+        progress.tell(|| format!("Waiting until {what} ({} s)", began.elapsed().as_secs()));
+        std::thread::sleep(POLL);
+    }
+    Err(ToolError::TimedOut(what.into()))
+}
+
+fn primary_of(info: &ServerInfo, shard: &str) -> Option<NodeStatus> {
+    info.members().into_iter().find(|node| node.leads && !node.down && node.shard == shard)
+}
+
+pub(crate) fn fail_over(options: &FailoverOptions) -> Result<(), ToolError> {
+    let (connection, info) = open(&options.node)?;
+    let to = options.to.as_ref().map(|name| find(&info, name)).transpose()?;
+    let shard = to.clone().map_or_else(|| find(&info, info.get("ha_primary")), Ok)?.shard;
+    match to {
+        Some(to) if to.leads && !to.down => println!("{} is the primary already.", to.address),
+        to => hand_over(&options.node, connection, &shard, to.as_ref())?,
+    }
+    Ok(())
+}
+
+/// Moves the primary of a shard, and waits until the new one serves.
+fn hand_over(
+    options: &NodeOptions,
+    mut connection: NodeConnection,
+    shard: &str,
+    to: Option<&NodeStatus>,
+) -> Result<(), ToolError> {
+    let members = connection.info("ha")?.members();
+    let is_fit = |node: &&NodeStatus| {
+        node.shard == shard && node.in_sync && node.may_lead && !node.down && !node.leads
+    };
+    let Some(fit) = members.iter().filter(is_fit).find(|node| to.is_none_or(|to| to.id == node.id)) else {
+        let subject = to.map_or_else(|| "there is".into(), |to| format!("{} is", to.address));
+        return Err(ToolError::Unsafe(format!(
+            "{subject} no replica that is up, is in sync and has a replica-priority above 0"
+        )));
+    };
+    if connection.info("cluster")?.get("cluster_enabled") == "1" {
+        options.connect_to(fit)?.run(&["CLUSTER", "FAILOVER"])?;
+    } else {
+        let (host, port) = host_and_port(&fit.address).unwrap_or_default();
+        connection.run(&["FAILOVER", "TO", &host, &port.to_string()][..if to.is_some() { 4 } else { 1 }])?;
+    }
+    let is_new = |node: &NodeStatus| {
+        to.map_or(members.iter().any(|old| old.id == node.id && !old.leads), |to| to.id == node.id)
+    };
+    // A node may close its connections when its role changes, so each look has its own.
+    let serving = || {
+        let primary = primary_of(&options.connect().ok()?.info("ha").ok()?, shard).filter(is_new)?;
+        (options.connect_to(&primary).ok()?.info("ha").ok()?.get("ha_serving") == "1").then_some(primary)
+    };
+    println!(
+        "{} is the primary.",
+        wait_until("the new primary serves", REPLY_TIMEOUT, || Ok(serving()))?.address
+    );
+    Ok(())
+}
+
+pub(crate) fn remove_node(options: &RemoveOptions) -> Result<(), ToolError> {
+    let (mut first, info) = open(&options.node)?;
+    let (node, members) = (find(&info, &options.name)?, info.members());
+    let is_cluster = first.info("cluster")?.get("cluster_enabled") == "1";
+    let min_replicas = first.setting("min-replicas-to-write")?.parse().ok();
+    if let Some(why) = checks::removal_obstacle(&node, &members, is_cluster, min_replicas, options.force) {
+        return Err(ToolError::Unsafe(why));
+    }
+    let (draining, others) =
+        (first.setting(DRAIN)?, || members.iter().filter(|other| other.id != node.id && !other.down));
+    if let Some(other) = others().find(|other| draining.contains(&other.id) && !node.down) {
+        return Err(ToolError::Unsafe(format!(
+            "{} is being removed ({DRAIN}). Finish that first",
+            other.address
+        )));
+    }
+    let connect = || {
+        let mut connections = others().map(|other| options.node.connect_to(other));
+        let first = connections.next().expect("the checks leave a running node");
+        first.or_else(|error| connections.flatten().next().ok_or(error))?.with_timeout(REPLY_TIMEOUT)
+    };
+    if !node.down {
+        // A node counts as down only after a timeout, so each has to answer now.
+        members.iter().try_for_each(|member| options.node.connect_to(member).map(drop))?;
+        if node.leads && !is_cluster {
+            hand_over(&options.node, first, &node.shard, None)?;
+        }
+        options
+            .node
+            .connect_to(&node)?
+            .with_timeout(REPLY_TIMEOUT)?
+            .run(&["CONFIG", "SET", DRAIN, &node.id])?;
+        stop_when_drained(options, &node, is_cluster).inspect_err(|_| {
+            eprintln!(
+                "{} is not removed. Repeat the command, or keep the node with CONFIG SET {DRAIN} \"\".",
+                node.address
+            )
+        })?;
+    }
+    wait_until(&format!("{} has stopped", node.address), options.wait, || {
+        let info = connect()?.info("ha")?;
+        let (members, is_drained) =
+            (info.members(), is_cluster && !node.down && info.get("ha_nodes_draining") == "0");
+        // Another node may have failed meanwhile. A drained shard has no slots, and so no writes to lose.
+        let is_spare = |now: &NodeStatus| {
+            now.down
+                && (checks::removal_obstacle(now, &members, is_cluster, None, true).is_none()
+                    || (is_drained && now.leads))
+        };
+        Ok(members.iter().find(|now| now.id == node.id).is_none_or(is_spare).then_some(()))
+    })?;
+    let mut connection = connect()?;
+    connection.run(&["CLUSTER", "FORGET", &node.id])?;
+    if connection.setting(DRAIN)? == node.id {
+        connection.run(&["CONFIG", "SET", DRAIN, ""])?;
+    }
+    println!("{} is removed. Do not start it again, or it joins as a new node.", node.address);
+    println!("{}", verdict(&connection.info("ha")?));
+    Ok(())
+}
+
+/// Waits until nothing depends on a node, and sends it SHUTDOWN.
+fn stop_when_drained(options: &RemoveOptions, node: &NodeStatus, is_cluster: bool) -> Result<(), ToolError> {
+    wait_until(&format!("the other nodes have taken over from {}", node.address), options.wait, || {
+        let mut connection = options.node.connect_to(node)?;
+        if connection.setting(DRAIN)? != node.id {
+            return Err(ToolError::Unhealthy(format!("another client has changed {DRAIN}")));
+        }
+        let info = connection.info("ha")?;
+        if let Ok(bytes @ 1..) = info.get("ha_slots_lacking_bytes").parse::<u64>() {
+            return Err(ToolError::Unhealthy(format!(
+                "the other shards lack {bytes} bytes. Raise maxmemory"
+            )));
+        }
+        let (now, members) = (find(&info, &node.id)?, info.members());
+
+        // The primary of a shard without slots keeps its vote.
+        let is_free = if is_cluster {
+            info.get("ha_nodes_draining") == "0" && (now.leads || !now.is_voter)
+        } else {
+            !now.is_voter
+        };
+        let mut others = members.iter().filter(|other| other.id != node.id);
+        if !is_free || others.clone().any(NodeStatus::is_behind) {
+            return Ok(None);
+        }
+        others.try_for_each(|other| options.node.connect_to(other).map(drop))?;
+        checks::removal_obstacle(&now, &members, is_cluster, None, options.force)
+            .map_or(Ok(Some(())), |why| Err(ToolError::Unhealthy(why)))
+    })?;
+    // SHUTDOWN has no reply unless it fails. The caller waits until the others miss the node.
+    match options.node.connect_to(node)?.with_timeout(options.wait)?.run(&["SHUTDOWN"]) {
+        Err(refusal @ ToolError::Reply(..)) => Err(refusal),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn promote(options: &PromoteOptions) -> Result<(), ToolError> {
+    let primary = {
+        let (_, info) = open(&options.node)?;
+        find(&info, info.get("ha_primary"))?
+    };
+    let mut connection = options.node.connect_to(&primary)?.with_timeout(REPLY_TIMEOUT)?;
+    let info = connection.info("ha")?;
+    let source = info.get("ha_follows");
+    if source.is_empty() {
+        return Err(ToolError::Usage(format!("{} is no standby", primary.address)));
+    }
+    if info.get("ha_follows_offset").is_empty() {
+        return Err(ToolError::Unsafe(format!("this standby has no complete copy of {source}")));
+    }
+    if info.get("ha_follow_source_up") != "0" && info.get("ha_follow_stopped").is_empty() && !options.force {
+        return Err(ToolError::Unsafe(format!(
+            "{source} has not been lost for ten seconds, and may still take writes. Switch with migrate, which loses none, or give --force"
+        )));
+    }
+    connection.run(&["CONFIG", "SET", "ha-follow", ""])?;
+    wait_until("the primary takes writes", REPLY_TIMEOUT, || {
+        Ok((options.node.connect_to(&primary)?.info("replication")?.get("role") == "master").then_some(()))
+    })?;
+    let more = if info.get("ha_follow_lag_known") == "1" { "" } else { ", and any number of earlier ones," };
+    println!(
+        "{} takes writes. Those of the last {} s at {source}{more} may be missing. Keep clients away from there.",
+        primary.address,
+        info.get("ha_follow_lag_seconds")
+    );
+    Ok(())
+}
