@@ -21,7 +21,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("redoubt-ha", &[]),
     ("redoubt-persistence", &["redoubt-store"]),
     ("redoubt-replication", &["redoubt-resp"]),
-    ("redoubt-script", &["redoubt-resp"]),
+    ("redoubt-script", &["redoubt-lua", "redoubt-resp"]),
     ("redoubt-commands", &["redoubt-budget", "redoubt-resp", "redoubt-store", "redoubt-persistence"]),
     ("redoubt-acl", &["redoubt-commands", "redoubt-store"]),
     (
