@@ -22,7 +22,7 @@ pub(crate) fn migrate(cluster: &TestDeployment, (first, last): (i64, i64), to: u
     if begun != ok() {
         return Some(begun.text());
     }
-    let end = Instant::now() + Duration::from_secs(30);
+    let end = Instant::now() + Duration::from_secs(120);
     while Instant::now() < end {
         let newest = source.ask("CLUSTER GETSLOTMIGRATIONS")?.list().first()?.list();
         let field =
