@@ -213,8 +213,10 @@ fn the_npm_package_has_a_command_and_starts_servers() {
 fn the_chart_and_the_sbom_are_among_the_checksums() {
     let Some(sbom) = package(".cdx.json") else { return };
     assert!(
-        run(Command::new("helm").args(["template", "--set", "auth.password=x"]).arg(sbom.with_file_name(CHART)))
-            .contains("kind: StatefulSet")
+        run(Command::new("helm")
+            .args(["template", "--set", "auth.password=x"])
+            .arg(sbom.with_file_name(CHART)))
+        .contains("kind: StatefulSet")
     );
     let sums = fs::read_to_string(sbom.with_file_name("SHA256SUMS")).unwrap();
     assert!(sums.contains(CHART) && sums.contains(".cdx.json"), "{sums}");
