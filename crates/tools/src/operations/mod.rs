@@ -274,7 +274,10 @@ pub(crate) fn promote(options: &PromoteOptions) -> Result<(), ToolError> {
     if info.get("ha_follows_offset").is_empty() {
         return Err(ToolError::Unsafe(format!("this standby has no complete copy of {source}")));
     }
-    if info.get("ha_follow_source_up") != "0" && info.get("ha_follow_stopped").is_empty() && !options.force {
+    // The checks of the source may fail although its stream still arrives.
+    let silence = connection.info("replication")?.get("master_last_io_seconds_ago").parse::<u64>();
+    let is_up = info.get("ha_follow_source_up") != "0" || silence.is_ok_and(|seconds| seconds <= 10);
+    if is_up && info.get("ha_follow_stopped").is_empty() && !options.force {
         return Err(ToolError::Unsafe(format!(
             "{source} has not been lost for ten seconds, and may still take writes. Switch with migrate, which loses none, or give --force"
         )));
