@@ -180,14 +180,14 @@ fn await_copies(shared: &Shared, ha: &Ha, how: Shutdown) -> bool {
     if is_called_off() || !is_last() {
         return !is_called_off();
     }
-    tracing::info!("No other node has all data yet: this one stops when another has copied them");
+    tracing::info!("Waiting for a replica to be in sync before shutting down");
     let mut moved = Instant::now();
     while !ha.wait_for(ASK_EVERY, || !is_last() || is_called_off()) {
         if shared.replication.is_copied() {
             moved = Instant::now();
         }
         if moved.elapsed() >= timeout {
-            tracing::warn!("This node stops, and no other has all data");
+            tracing::warn!("Shutting down without an in-sync replica");
             return false;
         }
     }
@@ -268,7 +268,7 @@ fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<bool, ()> {
         }
     }
     if aborted() {
-        tracing::info!("The shutdown was taken back");
+        tracing::info!("The shutdown was aborted");
         return Err(());
     }
     Ok(is_drained)

@@ -28,7 +28,7 @@ fn fill(deployment: &E2eDeployment, keys: usize) {
 
 /// Number of times that a node had to copy everything.
 fn copies(deployment: &E2eDeployment, node: usize) -> usize {
-    deployment.nodes[node].log().matches("it sends all its data").count()
+    deployment.nodes[node].log().matches("Full resync from").count()
 }
 
 /// More is on its way than the backlog holds when the primary goes, one way or another, and again before the last one has

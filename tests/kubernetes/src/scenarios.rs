@@ -156,13 +156,13 @@ fn upgrade(release: &HelmRelease<'_>) -> Result<()> {
     let wait = || release.wait_ready(3).and_then(|()| release.wait_members(3, 3));
     wait()?;
     eventually(|| release.run_client(NAME, "call SET first 1"))?;
-    release.under_writer("Upgrade from the released version", || {
+    release.under_writer("Upgrade to this version", || {
         release.keeping_endpoints(|| {
             release.upgrade("image.tag=test,config=ha-control-format 1").and_then(|()| wait())
         })
     })?;
     check_service_port(release)?;
-    release.under_writer("Rollback to the released version", || {
+    release.under_writer("Rollback of that upgrade", || {
         release.keeping_endpoints(|| release.helm(&format!("rollback {NAME}")).and_then(|_| wait()))
     })
 }

@@ -8,7 +8,7 @@ use redoubt_ha::NodeId;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
     /// Only the leader changes it; who it is, if known.
-    #[error("another node decides for the deployment, or none does yet")]
+    #[error("this node is not the Raft leader")]
     NotLeader(Option<NodeId>),
     /// Another change is not committed yet, or the leader is too new.
     #[error("another change of the nodes is under way")]

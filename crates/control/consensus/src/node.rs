@@ -298,7 +298,7 @@ impl Node {
             self.net.set_cluster(cluster);
             let addresses: BTreeMap<u64, MemberAddress> =
                 voters.into_iter().map(|(node, address)| (node.0, MemberAddress { address })).collect();
-            tracing::info!("A new deployment of {} nodes begins", addresses.len());
+            tracing::info!("Bootstrapping a new deployment of {} nodes", addresses.len());
             self.raft.initialize(addresses).await.map_err(|error| failed(&error))
         })
     }

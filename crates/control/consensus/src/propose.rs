@@ -17,7 +17,7 @@ const RETRY: Duration = Duration::from_millis(5);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Only the leader proposes; who it is, if known. The entry is not in the log.
-    #[error("another node decides for the deployment, or none does yet")]
+    #[error("this node is not the Raft leader")]
     NotLeader(Option<NodeId>),
     /// The entry may be applied later, or never.
     #[error("the outcome is not known: {0}")]

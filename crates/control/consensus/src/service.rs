@@ -100,7 +100,7 @@ impl RaftService {
                 }
                 if self.net.me().cluster.is_none() {
                     self.net.set_cluster(theirs);
-                    tracing::info!("This node belongs to the deployment of {} now", from.address);
+                    tracing::info!("Joined the Raft group of {}", from.address);
                 }
                 Ok(())
             }

@@ -210,7 +210,7 @@ fn carry_out(context: &Arc<FailoverContext>, task: OrderTask) {
             context.ha.peers.logins().follow(primary.node);
             let Some((host, port)) = address else {
                 return tracing::error!(
-                    "The primary says no address to copy from: see its replica-announce-ip"
+                    "The primary announces no address for replication: see its replica-announce-ip"
                 );
             };
             let membership = Membership { cluster: deployment, shard, epoch, me };

@@ -748,7 +748,7 @@ async fn change_membership(group: HaRaftGroup, step: GroupStep, done: String) {
         Ok(()) => tracing::info!("{done}"),
         // The controller wants it again if it is still needed.
         Err(GroupError::Busy | GroupError::NotLeader(_)) => {}
-        Err(error) => tracing::warn!("Not yet, and tried again: {done} ({error})"),
+        Err(error) => tracing::warn!("Not committed, retrying: {done} ({error})"),
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) fn tell(event: &HaEvent, view: &View) {
         ),
         HaEvent::Leading { epoch } => tracing::info!("This node is the primary of epoch {epoch}"),
         HaEvent::Following { primary, epoch } => {
-            tracing::info!("This node follows {} in epoch {epoch}", name(primary.node));
+            tracing::info!("This node is a replica of {} in epoch {epoch}", name(primary.node));
         }
         HaEvent::Fenced(FenceReason::LeaseLost) => {
             tracing::warn!("Refusing writes: {}", unreachable(view));
@@ -61,7 +61,7 @@ pub(super) fn tell(event: &HaEvent, view: &View) {
         HaEvent::Fenced(FenceReason::HandedOver) => {
             tracing::info!("This node has handed over and takes no more writes")
         }
-        HaEvent::HandoverFailed => tracing::warn!("The handover was given up: this node goes on as primary"),
+        HaEvent::HandoverFailed => tracing::warn!("The handover was aborted: this node stays the primary"),
     }
 }
 
@@ -85,7 +85,7 @@ pub(super) fn log_facts(before: &Topology, after: &Topology) {
 pub(super) fn log_majority(before: &View, is_lost: bool) {
     match is_lost {
         true => tracing::warn!(
-            "No majority: {}. Nothing can be agreed on until they are back",
+            "No majority: {}. No failover is possible until they are back",
             unreachable(before)
         ),
         false => tracing::info!("A majority of the nodes can be reached again"),
@@ -146,10 +146,10 @@ fn reason(cause: FailoverCause) -> Option<String> {
 pub(super) fn log_bootstrap(decision: &BootstrapDecision, values: &HaValues, founders: Founders) {
     match decision {
         BootstrapDecision::Wait(heard) if let Founders::Counted(count) = founders => {
-            tracing::info!("Waiting for the nodes of the deployment: {heard} of {count} are here");
+            tracing::info!("Waiting for the nodes of the deployment: {heard} of {count} are reachable");
         }
         BootstrapDecision::Wait(heard) => tracing::info!("{}", waiting(*heard, values)),
-        BootstrapDecision::Join(_) => tracing::info!("Joining the deployment that is there already"),
+        BootstrapDecision::Join(_) => tracing::info!("Joining an existing deployment"),
         BootstrapDecision::Initialise(_) => {}
     }
 }
@@ -157,7 +157,7 @@ pub(super) fn log_bootstrap(decision: &BootstrapDecision, values: &HaValues, fou
 fn waiting(heard: usize, values: &HaValues) -> String {
     let named = values.peers.iter().filter(|peer| !values.joining.contains(peer)).count();
     let expect = values.bootstrap_expect;
-    let text = format!("Waiting for the nodes of the deployment: {heard} of {expect} are here");
+    let text = format!("Waiting for the nodes of the deployment: {heard} of {expect} are reachable");
     // One name may stand for many nodes, several hardly do.
     if named > 1 && heard >= named && heard < expect {
         return format!("{text}. If there are no more, set 'ha-bootstrap-expect {heard}' on all of them");
@@ -179,7 +179,7 @@ mod tests {
             text("a:1,b:1", 2).ends_with("If there are no more, set 'ha-bootstrap-expect 2' on all of them")
         );
         for (peers, heard) in [("a:1,b:1", 1), ("a:1,b:1,c:1", 2), ("redoubt-nodes:1", 2)] {
-            assert!(text(peers, heard).ends_with("of 3 are here"), "{peers}");
+            assert!(text(peers, heard).ends_with("of 3 are reachable"), "{peers}");
         }
     }
 }

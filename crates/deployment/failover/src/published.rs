@@ -66,7 +66,12 @@ impl LastPublished {
                 continue;
             }
             let (from, to) = (old.map(|old| old.primary.node), shard.primary.node);
-            tracing::info!("{} is the primary of epoch {}: {}", name(after, to), shard.epoch, shard.cause);
+            tracing::info!(
+                "New primary {} in epoch {} (cause: {})",
+                name(after, to),
+                shard.epoch,
+                shard.cause
+            );
             if old.is_some() {
                 self.failovers += 1;
                 self.unplanned += u64::from(shard.cause != FailoverCause::Planned);
@@ -86,7 +91,7 @@ impl LastPublished {
             let took = u64::try_from(unix_ms() - failover.at_ms).unwrap_or(0) + silence_ms(failover.cause);
             failover.took_ms = Some(took);
             tracing::info!(
-                "Failover complete: this node serves, {took} ms after the last sign of the old primary"
+                "Failover complete: this node accepts writes, {took} ms after the last contact with the old primary"
             );
         }
     }

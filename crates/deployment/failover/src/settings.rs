@@ -42,8 +42,8 @@ pub(super) fn take_over(context: &Arc<FailoverContext>, topology: &Topology) {
             continue;
         }
         match change(&context.server, &context.server.control, &[(name, value)], true) {
-            Ok(()) => tracing::info!("The deployment has agreed on {name}"),
-            Err(error) => tracing::warn!("This node cannot do as the deployment has agreed: {error}"),
+            Ok(()) => tracing::info!("Applied the deployment's value of {name}"),
+            Err(error) => tracing::warn!("A setting of the deployment could not be applied: {error}"),
         }
     }
     // Not what this node's own file says: nodes may have different ones.

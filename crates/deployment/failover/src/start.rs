@@ -141,9 +141,7 @@ pub async fn start(context: &Arc<FailoverContext>) -> Result<ReadyNode, String> 
     let followed =
         context.server.config.read().get(&["replicaof"]).into_iter().next().map(|(_, value)| value);
     if let Some(primary) = followed.filter(|primary| !primary.is_empty()) {
-        tracing::warn!(
-            "replicaof {primary} is ignored: with ha-enabled the deployment decides who follows whom"
-        );
+        tracing::warn!("replicaof {primary} is ignored: with ha-enabled the primary is elected");
     }
     super::damage::restore_in_cluster(&context.server.values())?;
     ha.had_record.store(redoubt_consensus::has_record(&context.server.values().dir), Relaxed);

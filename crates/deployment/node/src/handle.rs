@@ -400,7 +400,7 @@ impl Ha {
         };
         let (goes_alone, was_primary) = (outcome.is_err(), matches!(view.role, Role::Primary { .. }));
         if let Err(why) = outcome {
-            tracing::warn!("This node leaves without the others having agreed: {why}");
+            tracing::warn!("Shutting down without a handover: {why}");
         }
         let is_missed = |now: &View| {
             now.holds_vote() || (!goes_alone && (now.is_counted_on() || now.awaits_successor(was_primary)))

@@ -55,7 +55,7 @@ pub enum MemberMismatch {
         ours: u64,
     },
     /// No epoch is led here.
-    #[error("no epoch is led here")]
+    #[error("this node is not the primary")]
     NobodyLeads,
     /// The peer is not a member of a deployment.
     #[error("no member of a deployment")]

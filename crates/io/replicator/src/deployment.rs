@@ -420,7 +420,7 @@ impl Replication {
     /// Fails if this node is not the primary, or if the two nodes do not share a replication stream.
     pub fn greet(&self, client: &Client, peer: &MemberIdentity) -> Result<MemberIdentity, MemberMismatch> {
         self.deployment.role().greet(peer).inspect_err(|stranger| {
-            tracing::warn!("{} cannot copy from this node yet: {stranger}", client.addr);
+            tracing::info!("Replica {} cannot sync yet: {stranger}", client.addr);
         })
     }
 
@@ -449,7 +449,7 @@ impl Replication {
                 "The stream of this node has branched from its primary's at offset {}",
                 point.offset
             ),
-            None => tracing::warn!("This node has to copy all data from its primary: {why}"),
+            None => tracing::info!("This node needs a full sync: {why}"),
         }
         state.set_rewind_offer(offer);
         // First: whoever is told may have the link go on.

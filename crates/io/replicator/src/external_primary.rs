@@ -148,7 +148,7 @@ impl Replication {
         let _change = self.change.lock();
         self.end_link();
         shared.while_all_held(|txn| self.own_outside_data(shared, txn));
-        tracing::info!("This deployment follows nobody outside of it any more");
+        tracing::info!("This deployment no longer replicates an external primary");
         self.take_writes(shared);
         self.changes.send_replace(());
         shared.renew();

@@ -379,7 +379,7 @@ impl Replication {
             role.greet(member).map_err(|stranger| CommandError::owned(format!("ERR {stranger}")))?;
             if self.copy.bounded.lock().contains(&redoubt_ha::NodeId(member.node)) {
                 return Err(CommandError::text(
-                    "NOMASTERLINK the primary has yet to note that this node is back",
+                    "NOMASTERLINK the restart of this replica is not committed yet",
                 ));
             }
         }
@@ -415,7 +415,7 @@ impl Replication {
                 let unasked = psync.is_some_and(|(id, _)| id != b"?");
                 self.refused.fetch_add(u64::from(unasked), Relaxed);
                 if member.is_some() && unasked {
-                    tracing::info!("replica {name} cannot resume its stream: {why}");
+                    tracing::info!("Partial resynchronization of replica {name} not accepted: {why}");
                     let offer = self
                         .rewind_point(&feed.peer().history)
                         .map(|point| format!("; {point}"))

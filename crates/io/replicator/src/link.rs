@@ -295,7 +295,7 @@ impl PrimaryLink {
                     && !own.is_over()
                 {
                     let (host, port) = own.address();
-                    tracing::warn!("link to primary {host}:{port}: {error}");
+                    tracing::warn!("The link to the primary {host}:{port} is down: {error}");
                     *own.down_reason.lock() = error.to_string().replace(['\r', '\n'], " ");
                     if error.is_lasting() {
                         if begun.elapsed() > REFUSED_MOST {

@@ -186,7 +186,7 @@ fn run(database: &Database, queue: &Receiver<DiskJob>, meter: &DiskMeter, direct
                 .err()
                 .map(|error| (error.kind(), error.to_string()));
             if let Some((_, text)) = &failure {
-                tracing::error!("What the nodes agree on could not be written to raft.redb: {text}");
+                tracing::error!("The Raft state could not be written to raft.redb: {text}");
             }
         }
         let is_quiet = writes.is_empty();

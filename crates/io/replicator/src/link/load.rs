@@ -185,7 +185,7 @@ pub(crate) fn begin_empty(shared: &Arc<Replicated>) {
         && redoubt_durability::snapshot::save(shared).is_err()
     {
         // Its data would be taken for this node's after a restart: they are told apart by their shard then.
-        tracing::warn!("{} has the data of before still", values.snapshot.dbfilename);
+        tracing::warn!("{} still has the data from before the full sync", values.snapshot.dbfilename);
     }
 }
 

@@ -199,9 +199,7 @@ impl PrimarySocket {
             let history = *shared.replication.history.lock();
             handshake = handshake.with_rewind(offer.and_then(|point| {
                 crate::rewind::request(shared, point)
-                    .inspect_err(|why| {
-                        tracing::warn!("This node has to copy all data from its primary: {why}")
-                    })
+                    .inspect_err(|why| tracing::info!("This node needs a full sync: {why}"))
                     .ok()
             }));
             for capability in shared_settings::capabilities(shared)
@@ -233,7 +231,7 @@ impl PrimarySocket {
                         tracing::info!("Rewind from {host}:{port}: it sends only what differs")
                     }
                     SyncOutcome::Full { .. } | SyncOutcome::FullWithoutOffset => {
-                        tracing::info!("Full resync from {host}:{port}: it sends all its data");
+                        tracing::info!("Full resync from {host}:{port}");
                     }
                 }
                 return Ok(outcome);
