@@ -647,10 +647,9 @@ fn without_a_majority_requests_are_refused() {
         "it says so",
         || matches!(answer(), ReadResult::Reply(reply) if reply.text().starts_with("CLUSTERDOWN")),
     );
-    let started = std::time::Instant::now();
     let ReadResult::Reply(reply) = answer() else { panic!("no answer") };
     assert!(reply.text().starts_with("CLUSTERDOWN"), "{reply}");
-    assert!(started.elapsed() < Duration::from_millis(500), "it took {:?}", started.elapsed());
+    assert!(!reply.text().contains("in time"), "the call has waited for a primary: {reply}");
     assert_eq!(field(&deployment.nodes[0], "ha", "ha_majority"), "0");
 }
 

@@ -19,6 +19,8 @@ enum E2eCommand {
     Machines(FailoverBenchOptions),
     /// Measures the waits of clients while one replica is slow, beside Valkey. Needs root
     SlowReplica(FailoverBenchOptions),
+    /// Measures how soon a node without a majority refuses writes
+    NoMajority(FailoverBenchOptions),
 }
 
 fn main() -> ExitCode {
@@ -26,6 +28,7 @@ fn main() -> ExitCode {
         E2eCommand::Torture(options) => torture::run(&options),
         E2eCommand::Failover(options) => failover::run(&options),
         E2eCommand::SlowReplica(options) => failover::slow_replica::run(&options),
+        E2eCommand::NoMajority(options) => failover::no_majority::run(&options),
         E2eCommand::Machines(options) => failover::machines::run(&options),
     };
     outcome.inspect_err(|error| eprintln!("{error:#}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)

@@ -239,7 +239,7 @@ fn the_empty_never_lead() {
     }
 }
 
-/// Two of three are gone: every write is refused, quickly, and it heals by itself.
+/// Two of three are gone: every write is refused without a wait for a primary, and the deployment heals by itself.
 #[test]
 fn no_majority() {
     let options = LoadOptions { clients: vec![ClientTarget::Any; 4], ..LoadOptions::default() };
@@ -251,16 +251,14 @@ fn no_majority() {
         }
         let address = deployment.nodes[primary].address();
         let write = || {
-            let begun = Instant::now();
             let mut link = TestClient::connect_within(address, CALL).expect("it listens");
-            (link.call_within(&["SET", "e2e:x", "1"], CALL), begun.elapsed())
+            link.call_within(&["SET", "e2e:x", "1"], CALL)
         };
-        let refused = |_: &E2eDeployment| write().0.is_ok_and(|reply| reply.is_error()).then_some(());
+        let refused = |_: &E2eDeployment| write().is_ok_and(|reply| reply.is_error()).then_some(());
         deployment.until("writes are refused", Duration::from_secs(10), refused).expect("refused");
         for _ in 0..20 {
-            let (reply, took) = write();
-            let reply = reply.expect("an answer");
-            assert!(reply.is_error() && took < Duration::from_millis(500), "{reply} after {took:?}");
+            let reply = write().expect("an answer");
+            assert!(reply.is_error() && !reply.text().contains("in time"), "{reply}");
         }
         for node in others {
             deployment.start_node(node);

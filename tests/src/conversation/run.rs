@@ -3,6 +3,7 @@
 use super::{Conversation, ConversationStep, Expectation, StepAction};
 use crate::client::{ReadResult, TestClient};
 use crate::notation::{self, Expected};
+use crate::poll::PATIENCE;
 use crate::reply::TestReply;
 use crate::server::{ServerKind, TestServer};
 use crate::wait::until;
@@ -10,9 +11,6 @@ use anyhow::Result;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-
-/// Timeout for an expected reply, and for a call sent with `>!` to be answered or counted as blocked.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Result of a run.
 #[derive(Debug, Default)]
@@ -145,11 +143,12 @@ impl ConversationRun<'_> {
     fn send_blocking(&mut self, words: &[Vec<u8>]) -> Result<()> {
         let before = self.blocked_clients();
         self.client().send(words)?;
-        let deadline = Instant::now() + REPLY_TIMEOUT;
-        while Instant::now() < deadline {
-            if self.client().has_data(Duration::from_millis(2))? || self.blocked_clients() > before {
-                break;
-            }
+        let deadline = Instant::now() + PATIENCE;
+        while !self.client().has_data(Duration::from_millis(2))? && self.blocked_clients() <= before {
+            anyhow::ensure!(
+                Instant::now() < deadline,
+                "the call was neither answered nor blocked in {PATIENCE:?}"
+            );
         }
         Ok(())
     }
@@ -170,7 +169,7 @@ impl ConversationRun<'_> {
         let ask = || -> Result<u64> {
             let mut client = TestClient::connect(self.target.primary)?;
             client.send(&["INFO", "clients"])?;
-            let ReadResult::Reply(reply) = client.receive(REPLY_TIMEOUT)? else { return Ok(0) };
+            let ReadResult::Reply(reply) = client.receive(PATIENCE)? else { return Ok(0) };
             let text = reply.text();
             let line = text.lines().find_map(|line| line.strip_prefix("blocked_clients:"));
             Ok(line.and_then(|count| count.trim().parse().ok()).unwrap_or(0))
@@ -187,7 +186,7 @@ impl ConversationRun<'_> {
             return Ok(ReadResult::Reply(self.early.remove(at).1));
         }
         loop {
-            match self.client().receive(REPLY_TIMEOUT)? {
+            match self.client().receive(PATIENCE)? {
                 ReadResult::Reply(push @ TestReply::Push(_))
                     if self.target.clients.len() > 1 && !fits(&push) =>
                 {
@@ -214,7 +213,7 @@ impl ConversationRun<'_> {
         }
         // What follows on a connection that lost its place would only repeat the failure.
         if received == ReadResult::Nothing {
-            anyhow::bail!("no reply within {REPLY_TIMEOUT:?}");
+            anyhow::bail!("no reply within {PATIENCE:?}");
         }
         if received == ReadResult::Closed {
             anyhow::ensure!(fits, "the server closed the connection");

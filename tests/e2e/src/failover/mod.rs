@@ -2,6 +2,7 @@
 
 pub mod machines;
 mod measure;
+pub mod no_majority;
 pub mod slow_replica;
 
 use crate::deployment::E2eOptions;
