@@ -49,6 +49,17 @@ pub enum ErrorKind {
     /// A value of a module.
     #[error("value of module type \"{0}\", which is not supported")]
     Module(String),
+    /// A value of a known module type, in an encoding version that is not known.
+    #[error("encoding version {version} of the module type \"{name}\"")]
+    #[expect(missing_docs, reason = "the message says it")]
+    ModuleVersion { name: String, version: u64 },
+    /// A key with such a value.
+    #[error(
+        "the key '{key}' of database {db} has {what}, a version that this server does not know; use a server that \
+         knows it, or leave such keys out (--skip-unknown, or the setting load-skip-unknown)"
+    )]
+    #[expect(missing_docs, reason = "the message says it")]
+    UnknownEncoding { key: String, db: u64, what: String },
     /// A collection without elements, read to its end.
     #[error("empty collection")]
     Empty,

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 const BLOOM: TypeFormat = TypeFormat::module("MBbloom--", &[4]);
 const CUCKOO: TypeFormat = TypeFormat::module("MBbloomCF", &[4]);
-const COUNT_MIN: TypeFormat = TypeFormat::module("CMSk-TYPE", &[0]);
+const COUNT_MIN: TypeFormat = TypeFormat::module("CMSk-TYPE", &[0, 1]);
 const TOP_K: TypeFormat = TypeFormat::module("TopK-TYPE", &[0]);
 const T_DIGEST: TypeFormat = TypeFormat::module("TDIS-TYPE", &[0]);
 const VALKEY_BLOOM: TypeFormat = TypeFormat::module("bloomfltr", &[1]);
@@ -55,12 +55,12 @@ impl DataType for Sketch {
         sketch.visit_bytes_of(items, prefetch);
     }
 
-    fn read(input: &mut impl RdbRead, format: &TypeFormat, _version: u64) -> RdbResult<Sketch> {
+    fn read(input: &mut impl RdbRead, format: &TypeFormat, version: u64) -> RdbResult<Sketch> {
         Ok(match *format {
             BLOOM => bloom(input)?.into(),
             VALKEY_BLOOM => valkey_bloom(input)?.into(),
             CUCKOO => cuckoo(input)?.into(),
-            COUNT_MIN => count_min(input)?.into(),
+            COUNT_MIN => count_min(input, version)?.into(),
             TOP_K => top_k(input)?.into(),
             _ => t_digest(input)?.into(),
         })
@@ -295,11 +295,41 @@ fn cuckoo(input: &mut impl RdbRead) -> RdbResult<Cuckoo> {
     located(offset, Cuckoo::from_layers(shape, items, deleted, layers))
 }
 
-fn count_min(input: &mut impl RdbRead) -> RdbResult<CountMin> {
+fn count_min(input: &mut impl RdbRead, version: u64) -> RdbResult<CountMin> {
     let offset = input.position();
-    let (width, depth, count) = (input.number()?, input.number()?, input.number()?);
-    let sketch = CountMin::from_bytes(width, depth, count, &input.text()?);
+    let (width, depth) = (input.number()?, input.number()?);
+    let (count, counters) = match version {
+        0 => (input.number()?, input.text()?),
+        _ => sized_counters(input, width.saturating_mul(depth))?,
+    };
+    let sketch = CountMin::from_bytes(width, depth, count, &counters);
     located(offset, sketch.ok_or("a count-min sketch whose sizes differ"))
+}
+
+/// Reads the total, the size of a counter and the counters of version 1, and converts the counters to 32 bits. Redis does
+/// not document the order of these fields, so their marks and the length of the counters tell them apart.
+fn sized_counters(input: &mut impl RdbRead, cells: u64) -> RdbResult<(u64, Vec<u8>)> {
+    let (mut numbers, mut bytes) = (Vec::new(), Vec::new());
+    for _ in 0..3 {
+        match input.length()? {
+            mark::UNSIGNED | mark::SIGNED => numbers.push(input.length()?),
+            mark::STRING => bytes = input.string()?,
+            _ => break,
+        }
+    }
+    let is_size =
+        |size: u64| matches!(size, 1 | 2 | 4 | 8) && cells.checked_mul(size) == Some(bytes.len() as u64);
+    let (count, size) = match numbers[..] {
+        [count, size] | [size, count] if is_size(size) => (count, size as usize),
+        _ => return input.corrupt("a count-min sketch without a valid size of its counters"),
+    };
+    if bytes.chunks(size).any(|counter| counter.iter().skip(4).any(|byte| *byte != 0)) {
+        return input.corrupt("a count-min sketch with a counter beyond 32 bits, which is not supported");
+    }
+    Ok((
+        count,
+        bytes.chunks(size).flat_map(|counter| counter.iter().copied().chain([0; 3]).take(4)).collect(),
+    ))
 }
 
 fn top_k(input: &mut impl RdbRead) -> RdbResult<TopK> {

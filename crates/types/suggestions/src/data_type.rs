@@ -21,8 +21,8 @@ impl DataType for Box<Suggestions> {
     /// The last entry that was written.
     type Progress = Option<EntryKey>;
 
-    /// Version 0 has no payloads.
-    const FORMATS: &'static [TypeFormat] = &[TypeFormat::module("trietype0", &[1, 0])];
+    /// Version 0 has no payloads. Version 2 adds a count of documents to each entry, which suggestions do not use.
+    const FORMATS: &'static [TypeFormat] = &[TypeFormat::module("trietype0", &[1, 0, 2])];
 
     fn view(&self) -> &Suggestions {
         self
@@ -41,6 +41,9 @@ impl DataType for Box<Suggestions> {
         for _ in 0..input.number()? {
             let (text, score) = (read_string(input)?, input.float()? as f32);
             let payload = if version > 0 { read_string(input)? } else { Vec::new() };
+            if version > 1 {
+                input.number()?;
+            }
             match str::from_utf8(&text) {
                 Ok(text) if !score.is_nan() => list.set(text, score, &payload),
                 _ => input.note_repair("a suggestion that is not UTF-8, or whose score is NaN, was left out"),

@@ -64,12 +64,12 @@ pub(super) fn read_extension<R: Read>(input: &mut RdbInput<R>, kind: u8) -> RdbR
     }
     let id = input.length()?;
     let (name, version) = (name_of(id), id & 0x3FF);
-    let format = Extension::formats().find(|format| {
-        format.name == name && matches!(format.tag, RdbTag::Module(versions) if versions.contains(&version))
-    });
-    let Some(format) = format.filter(|_| kind == kind::MODULE) else {
+    let Some(format) = Extension::formats().find(|format| format.name == name && kind == kind::MODULE) else {
         return input.fail(ErrorKind::Module(name));
     };
+    if !matches!(format.tag, RdbTag::Module(versions) if versions.contains(&version)) {
+        return input.fail(ErrorKind::ModuleVersion { name, version });
+    }
     let value = Extension::read(input, format, version)?;
     match input.length()? {
         mark::END => Ok(value),

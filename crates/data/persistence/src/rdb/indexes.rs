@@ -203,19 +203,19 @@ impl DefinitionReader<'_> {
 
     fn vector(&mut self) -> Option<()> {
         let (_bytes, algorithm) = (self.number()?, self.number()?);
-        // A graph stands behind a buffer of new vectors, which has one number of its own.
-        let is_graph = algorithm == 2 && (self.number()?, self.number()?).0 == 1;
+        // Since Redis Stack 7.2 a graph stands behind a buffer of new vectors, which has one number of its own.
+        let is_graph = algorithm == 1 || algorithm == 2 && (self.number()?, self.number()?).0 == 1;
         let float =
             ["FLOAT32", "FLOAT64", "BFLOAT16", "FLOAT16", "INT8", "UINT8"].get(self.number()? as usize)?;
         let (dimensions, metric) = (self.number()?, ["L2", "IP", "COSINE"].get(self.number()? as usize)?);
         let format = format!("TYPE {float} DIM {dimensions} DISTANCE_METRIC {metric}");
-        // Sizes of allocations come first among the numbers that are left, and the parameters of a graph last.
+        // Sizes of allocations come first among the numbers that are left, and the parameters of a graph last, before its EPSILON.
         let count = self.items.iter().take_while(|item| !matches!(item, ModuleItem::Text(_))).count();
         let rest = self
             .items
             .split_off(..count)?
             .iter()
-            .filter_map(|item| if let ModuleItem::Number(number) = item { Some(number) } else { None });
+            .map_while(|item| if let ModuleItem::Number(number) = item { Some(number) } else { None });
         match rest.collect::<Vec<_>>()[..] {
             [_, .., links, effort, runtime] if is_graph => self.push(&format!(
                 "VECTOR HNSW 12 {format} M {links} EF_CONSTRUCTION {effort} EF_RUNTIME {runtime}"

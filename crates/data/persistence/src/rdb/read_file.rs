@@ -251,6 +251,14 @@ impl<R: Read> Reader<R> {
                 self.empty += 1;
                 Ok(ParsedKey::Nothing)
             }
+            Err(Error { offset, kind: kind @ ErrorKind::ModuleVersion { .. } }) => {
+                let what = kind.to_string();
+                if self.skips_unknown {
+                    return self.skip_module_data().map(|()| ParsedKey::Unknown(key, what));
+                }
+                let key = key.escape_ascii().to_string();
+                Err(Error { offset, kind: ErrorKind::UnknownEncoding { key, db: self.db, what } })
+            }
             Err(Error { offset, kind: kind @ (ErrorKind::UnknownType(_) | ErrorKind::Module(_)) }) => {
                 let mut what = match &kind {
                     ErrorKind::Module(name) => format!("the module type \"{name}\""),

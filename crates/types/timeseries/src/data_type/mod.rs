@@ -1,7 +1,8 @@
-//! A time series as a value of the store, and in files as version 8 of `TSDB-TYPE`: its key, options, source, labels, rules and chunks.
+//! A time series as a value of the store, and in files as `TSDB-TYPE`: its key, options, source, labels, rules and chunks.
 
 mod chunks;
 mod rules;
+mod since;
 
 use crate::chunk::{ChunkEncoding, SampleChunk, TIME_MAX};
 use crate::labels::SeriesLabels;
@@ -54,7 +55,7 @@ fn write_head(series: &TimeSeries, out: &mut impl RdbWrite) -> RdbResult<()> {
     out.field(&Field::Number(series.samples.chunks.len().max(1) as u64))
 }
 
-fn read_head(input: &mut impl RdbRead) -> RdbResult<TimeSeries> {
+fn read_head(input: &mut impl RdbRead, version: u64) -> RdbResult<TimeSeries> {
     let (key, retention) = (input.text()?.into(), read_millis(input)?);
     // Older modules allowed other sizes.
     let chunk_size =
@@ -63,16 +64,18 @@ fn read_head(input: &mut impl RdbRead) -> RdbResult<TimeSeries> {
     let encoding = if is_uncompressed { ChunkEncoding::Uncompressed } else { ChunkEncoding::Compressed };
     // The newest sample and the count follow from the chunks.
     let _ = (input.number()?, input.float()?, input.number()?);
-    let policy = DuplicatePolicy::with_number(input.number()?);
+    let policy = if version >= since::POLICY { DuplicatePolicy::with_number(input.number()?) } else { None };
     let source = if input.number()? == 0 { None } else { Some(input.text()?.into()) };
-    let (ignore_time, ignore_value) = (read_millis(input)?, input.float()?);
+    let (ignore_time, ignore_value) =
+        if version >= since::IGNORE { (read_millis(input)?, input.float()?) } else { (0, 0.0) };
     if ignore_value.is_nan() || ignore_value < 0.0 {
         return input.corrupt("a time series with a negative IGNORE");
     }
     let labels = (0..input.number()?)
         .map(|_| Ok((input.text()?, input.text()?)))
         .collect::<RdbResult<SeriesLabels>>()?;
-    let mut rules = (0..input.number()?).map(|_| rules::read(input)).collect::<RdbResult<Vec<_>>>()?;
+    let mut rules =
+        (0..input.number()?).map(|_| rules::read(input, version)).collect::<RdbResult<Vec<_>>>()?;
     rules.shrink_to_fit();
     let links = (source.is_some() || !rules.is_empty()).then(|| Box::new(SeriesLinks { source, rules }));
     let options = SeriesOptions { retention, chunk_size, encoding, policy, ignore_time, ignore_value };
@@ -84,7 +87,8 @@ impl DataType for Box<TimeSeries> {
     /// The number of chunks that were written.
     type Progress = usize;
 
-    const FORMATS: &'static [TypeFormat] = &[TypeFormat::module("TSDB-TYPE", &[8])];
+    /// Version 8 is written, since Redis Stack 7.4 and all of Redis 8 read it.
+    const FORMATS: &'static [TypeFormat] = &[TypeFormat::module("TSDB-TYPE", &[8, 2, 3, 4, 5, 6, 7, 9])];
 
     fn view(&self) -> &TimeSeries {
         self
@@ -138,8 +142,8 @@ impl DataType for Box<TimeSeries> {
         Some(cursor + CHUNKS_MOVED as u64).filter(|next| *next < self.samples.chunks.len() as u64)
     }
 
-    fn read(input: &mut impl RdbRead, _: &TypeFormat, _: u64) -> RdbResult<Self> {
-        let mut series = Box::new(read_head(input)?);
+    fn read(input: &mut impl RdbRead, _: &TypeFormat, version: u64) -> RdbResult<Self> {
+        let mut series = Box::new(read_head(input, version)?);
         for _ in 0..input.number()? {
             let chunk = chunks::read(input, series.options.encoding, series.newest())?;
             series.samples.count += chunk.count();

@@ -1,6 +1,6 @@
 //! Compaction rules in files, each with the state of its open bucket.
 
-use super::{read_millis, text, write_fields};
+use super::{read_millis, since, text, write_fields};
 use crate::aggregator::{Accumulator, Aggregator, BucketGrid, LineArea};
 use crate::chunk::{TIME_MAX, TimeSample};
 use crate::rule::CompactionRule;
@@ -34,14 +34,28 @@ pub(super) fn write(rule: &CompactionRule, out: &mut impl RdbWrite) -> RdbResult
     }
 }
 
-pub(super) fn read(input: &mut impl RdbRead) -> RdbResult<CompactionRule> {
+pub(super) fn read(input: &mut impl RdbRead, version: u64) -> RdbResult<CompactionRule> {
     let destination = input.text()?.into();
-    let grid = BucketGrid { duration: read_millis(input)?, align: read_millis(input)? };
+    let duration = read_millis(input)?;
+    let grid =
+        BucketGrid { duration, align: if version >= since::ALIGNMENT { read_millis(input)? } else { 0 } };
     let Some(aggregator) = Aggregator::with_number(input.number()?).filter(|_| grid.duration > 0) else {
         return input.corrupt("a compaction rule with an unknown aggregator or without a duration");
     };
     let start = input.number()?;
-    let state = read_state(input, aggregator, start)?;
+    let is_empty = version >= since::NAN && input.number()? == 0;
+    let state = read_state(input, aggregator, start, version)?;
+    // Redis ignores these flags too: in their versions an open bucket always has a sample.
+    match state {
+        Accumulator::Extremes { .. } if version < since::ALIGNMENT => _ = input.text()?,
+        Accumulator::Total(_) | Accumulator::Chosen(_)
+            if aggregator != Aggregator::First && (since::POLICY..since::FEWER_FLAGS).contains(&version) =>
+        {
+            _ = input.number()?
+        }
+        _ => {}
+    }
+    let state = if is_empty { Accumulator::new(aggregator, start, state.previous()) } else { state };
     Ok(CompactionRule {
         destination,
         aggregator,
@@ -50,7 +64,12 @@ pub(super) fn read(input: &mut impl RdbRead) -> RdbResult<CompactionRule> {
     })
 }
 
-fn read_state(input: &mut impl RdbRead, aggregator: Aggregator, start: u64) -> RdbResult<Accumulator> {
+fn read_state(
+    input: &mut impl RdbRead,
+    aggregator: Aggregator,
+    start: u64,
+    version: u64,
+) -> RdbResult<Accumulator> {
     Ok(match Accumulator::new(aggregator, 0, None) {
         // For `min` and `max` Redis leaves the other bound at the farthest finite number.
         Accumulator::Extremes { .. } => match (input.float()?, input.float()?) {
@@ -65,16 +84,13 @@ fn read_state(input: &mut impl RdbRead, aggregator: Aggregator, start: u64) -> R
         Accumulator::Total(_) => Accumulator::Total(input.float()?),
         Accumulator::Chosen(none) => {
             let value = input.float()?;
-            Accumulator::Chosen(if aggregator == Aggregator::First && input.number()? != 0 {
-                none
-            } else {
-                value
-            })
+            let has_flag = aggregator == Aggregator::First && version >= since::POLICY;
+            Accumulator::Chosen(if has_flag && input.number()? != 0 { none } else { value })
         }
         Accumulator::Mean { .. } => Accumulator::Mean {
             sum: input.float()?,
             count: input.float()?,
-            has_overflowed: input.number()? != 0,
+            has_overflowed: version >= since::OVERFLOW && input.number()? != 0,
         },
         Accumulator::Moments { .. } => {
             Accumulator::Moments { sum: input.float()?, squares: input.float()?, count: input.number()? }

@@ -79,6 +79,9 @@ pub fn restore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
         match error.kind {
             // What is inside has its own errors, and an end that comes early among them.
             ErrorKind::Version(_) | ErrorKind::Checksum { .. } | ErrorKind::Frame => CommandError::BAD_DUMP,
+            kind @ ErrorKind::ModuleVersion { .. } => {
+                CommandError::owned(format!("ERR Bad data format: unknown {kind}"))
+            }
             _ => CommandError::text("ERR Bad data format"),
         }
     })?;
