@@ -1,7 +1,7 @@
 //! The arguments of queries by labels.
 
 use super::arguments::{CallWords, after, is, position, wrong_arity};
-use super::range_arguments::{parse_ends, parse_range};
+use super::range_arguments::{parse_ends, parse_range, refuse_unsupported};
 use crate::budget::{CallBudget, READ_NS};
 use crate::error::CommandError;
 use redoubt_store::time_series::{Aggregator, LabelFilter, SeriesQuery};
@@ -117,6 +117,7 @@ impl<'a> LabelQuery<'a> {
                 if position(options, "GROUPBY").is_some() {
                     return Err(tsdb!("GROUPBY should always come after filter"));
                 }
+                refuse_unsupported(rest)?;
                 let filters;
                 (filters, group) = rest.split_at(position(rest, "GROUPBY").unwrap_or(rest.len()));
                 if filters.is_empty() {

@@ -71,6 +71,11 @@ fn parse_count(words: CallWords<'_>) -> Result<Option<usize>, CommandError> {
     }
 }
 
+/// Refuses the option of Redis 8.10 that is missing here. Other unknown words are ignored, as in Redis.
+pub(super) fn refuse_unsupported(words: CallWords<'_>) -> Result<(), CommandError> {
+    position(words, "EXCLUDEEMPTY").map_or(Ok(()), |_| Err(tsdb!("EXCLUDEEMPTY is not supported")))
+}
+
 /// Parses `from to [options]`.
 pub(super) fn parse_range(
     command: &'static str,
@@ -78,6 +83,7 @@ pub(super) fn parse_range(
     is_reversed: bool,
 ) -> Result<SeriesQuery, CommandError> {
     let ((from, to), options) = (parse_ends(words[0], words[1])?, &words[2..]);
+    refuse_unsupported(options)?;
     let (count, mut aggregation) = (parse_count(options)?, parse_aggregation(command, options)?);
     if let Some(rest) = after(options, "ALIGN") {
         let word = rest.first().ok_or(wrong_arity(command))?;
