@@ -1,6 +1,7 @@
 //! Reads documents in CBOR, as files of Redis 8.8 and later have them: <https://www.rfc-editor.org/rfc/rfc8949>, and arrays of numbers
 //! as in <https://www.rfc-editor.org/rfc/rfc8746>.
 
+use crate::float::Float;
 use crate::number::Number;
 use crate::packer::Packer;
 use crate::{BYTES_MAX, Document, NESTING_MAX};
@@ -132,9 +133,11 @@ impl<'a> CborReader<'a> {
             let bits = if little { number.iter().rev().fold(0, add) } else { number.iter().fold(0, add) };
             let unused = 64 - 8 * width as u32;
             self.packer.number(match width {
-                _ if tag == BFLOAT16_ARRAY => finite(f32::from_bits((bits as u32) << 16).into())?,
-                2 if float => finite_half(bits as u16)?,
-                4 if float => finite(f32::from_bits(bits as u32).into())?,
+                _ if tag == BFLOAT16_ARRAY => {
+                    decimal(Float::Bf16, f32::from_bits((bits as u32) << 16).into())?
+                }
+                2 if float => decimal(Float::Fp16, finite_half(bits as u16)?.as_f64())?,
+                4 if float => decimal(Float::Fp32, f32::from_bits(bits as u32).into())?,
                 _ if float => finite(f64::from_bits(bits))?,
                 _ if signed => Number::Int((bits << unused) as i64 >> unused),
                 _ => unsigned(bits),
@@ -147,6 +150,11 @@ impl<'a> CborReader<'a> {
 
 fn unsigned(number: u64) -> Number {
     i64::try_from(number).map_or(Number::Large(number), Number::Int)
+}
+
+/// Returns an element of an array of floats as Redis shows it; `None` unless it is finite.
+fn decimal(float: Float, number: f64) -> Option<Number> {
+    float.shortest(number).map(Number::Float)
 }
 
 fn finite_half(bits: u16) -> Option<Number> {

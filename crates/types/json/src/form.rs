@@ -35,7 +35,7 @@ pub(crate) mod tag {
     pub(crate) const OBJECT8: u8 = 0x50;
     pub(crate) const OBJECT32: u8 = 0x52;
     pub(crate) const NUMBERS: u8 = 0x58;
-    pub(crate) const NUMBERS_LAST: u8 = 0x5F;
+    pub(crate) const NUMBERS_LAST: u8 = 0x62;
     pub(crate) const SHORT: u8 = 0x80;
 }
 

@@ -48,19 +48,19 @@ pub struct Document {
 }
 
 impl Document {
-    /// Reads a text. As Redis does, it ignores what follows the first value.
+    /// Reads a text, and ignores what follows the first value, as Redis Stack does.
     pub fn parse(text: &[u8]) -> Result<Document, ParseError> {
-        parse::parse(text, None)
+        parse::read(text, None, false)
     }
 
     /// Reads a text that has nothing but blanks behind the value.
     pub fn parse_whole(text: &[u8]) -> Result<Document, ParseError> {
-        parse::parse_whole(text)
+        parse::read(text, None, true)
     }
 
-    /// Reads a text, with all arrays of numbers as floats of this type.
+    /// As `parse_whole`, with all arrays of numbers rounded to floats of this type.
     pub fn parse_floats(text: &[u8], float: Float) -> Result<Document, ParseError> {
-        parse::parse(text, Some(float))
+        parse::read(text, Some(float), true)
     }
 
     /// A document that `into_bytes` or `Node::packed` gave.

@@ -1,5 +1,6 @@
 //! Number formats of packed arrays: all elements are integers of 8 to 64 bits, or floats of 16 to 64.
 
+use crate::float::Float;
 use crate::number::Number;
 use redoubt_datatype::half;
 
@@ -14,9 +15,13 @@ pub(crate) enum NumberFormat {
     Brain,
     Float32,
     Float64,
+    /// In these three, each float stands for its shortest decimal (`Float::shortest`).
+    DecimalHalf,
+    DecimalBrain,
+    Decimal32,
 }
 
-const LANES: [NumberFormat; 8] = [
+const LANES: [NumberFormat; 11] = [
     NumberFormat::Int8,
     NumberFormat::Int16,
     NumberFormat::Int32,
@@ -25,6 +30,9 @@ const LANES: [NumberFormat; 8] = [
     NumberFormat::Brain,
     NumberFormat::Float32,
     NumberFormat::Float64,
+    NumberFormat::DecimalHalf,
+    NumberFormat::DecimalBrain,
+    NumberFormat::Decimal32,
 ];
 
 impl NumberFormat {
@@ -38,8 +46,19 @@ impl NumberFormat {
         match self {
             NumberFormat::Int8 => 1,
             NumberFormat::Int16 | NumberFormat::Half | NumberFormat::Brain => 2,
-            NumberFormat::Int32 | NumberFormat::Float32 => 4,
+            NumberFormat::DecimalHalf | NumberFormat::DecimalBrain => 2,
+            NumberFormat::Int32 | NumberFormat::Float32 | NumberFormat::Decimal32 => 4,
             NumberFormat::Int64 | NumberFormat::Float64 => 8,
+        }
+    }
+
+    /// For a format of decimals, returns the type of its floats and the format that stores them.
+    fn of_decimals(self) -> Option<(Float, NumberFormat)> {
+        match self {
+            NumberFormat::DecimalHalf => Some((Float::Fp16, NumberFormat::Half)),
+            NumberFormat::DecimalBrain => Some((Float::Bf16, NumberFormat::Brain)),
+            NumberFormat::Decimal32 => Some((Float::Fp32, NumberFormat::Float32)),
+            _ => None,
         }
     }
 
@@ -73,18 +92,26 @@ impl NumberFormat {
     }
 
     /// Returns the narrowest format that holds all the numbers. A `None` item stands for a value that is not a number.
-    pub(crate) fn common(numbers: impl Iterator<Item = Option<Number>>) -> Option<NumberFormat> {
+    pub(crate) fn common(numbers: impl Iterator<Item = Option<Number>> + Clone) -> Option<NumberFormat> {
         let mut common = None;
-        for number in numbers {
+        for number in numbers.clone() {
             let lane = NumberFormat::of(number?)?;
             common = Some(common.map_or(Some(lane), |common| lane.join(common))?);
         }
-        common
+        let exact = common?;
+        let mut narrower =
+            LANES.into_iter().filter(|lane| lane.of_decimals().is_some() && lane.width() < exact.width());
+        narrower.find(|lane| numbers.clone().flatten().all(|number| lane.has(number))).or(common)
     }
 
     /// True if the format represents this number exactly.
     pub(crate) fn has(self, number: Number) -> bool {
-        NumberFormat::of(number).and_then(|lane| lane.join(self)) == Some(self)
+        match self.of_decimals() {
+            Some((float, _)) => {
+                matches!(number, Number::Float(value) if float.shortest(value) == Some(value))
+            }
+            None => NumberFormat::of(number).and_then(|lane| lane.join(self)) == Some(self),
+        }
     }
 
     /// Appends a number, which this format must be able to hold.
@@ -105,6 +132,10 @@ impl NumberFormat {
             }
             NumberFormat::Float32 => out.extend_from_slice(&(float as f32).to_le_bytes()),
             NumberFormat::Float64 => out.extend_from_slice(&float.to_le_bytes()),
+            NumberFormat::DecimalHalf | NumberFormat::DecimalBrain | NumberFormat::Decimal32 => {
+                let (kind, stored) = self.of_decimals().expect("these are the formats of decimals");
+                stored.write(Number::Float(kind.round(float).expect("the format holds the number")), out);
+            }
         }
     }
 
@@ -122,7 +153,17 @@ impl NumberFormat {
             }
             NumberFormat::Float32 => Number::Float(f32::from_le_bytes(first(bytes)).into()),
             NumberFormat::Float64 => Number::Float(f64::from_le_bytes(first(bytes))),
+            NumberFormat::DecimalHalf | NumberFormat::DecimalBrain | NumberFormat::Decimal32 => {
+                self.read_decimal(bytes)
+            }
         }
+    }
+
+    #[inline(never)]
+    fn read_decimal(self, bytes: &[u8]) -> Number {
+        let decimal =
+            self.of_decimals().and_then(|(float, stored)| float.shortest(stored.read(bytes).as_f64()));
+        Number::Float(decimal.expect("a format of decimals stores finite floats"))
     }
 }
 
@@ -160,7 +201,9 @@ mod tests {
         assert_eq!(floats(&[65536.0, 3.0e38_f32.into()]), Some(NumberFormat::Float32));
         assert_eq!(floats(&[65536.0]), Some(NumberFormat::Brain));
         assert_eq!(floats(&[65536.0, 1.0009765625]), Some(NumberFormat::Float32));
-        assert_eq!(floats(&[0.5, 0.1]), Some(NumberFormat::Float64));
+        assert_eq!(floats(&[0.5, 0.1]), Some(NumberFormat::DecimalHalf));
+        assert_eq!(floats(&[0.5, 0.123456]), Some(NumberFormat::Decimal32));
+        assert_eq!(floats(&[0.1f32.into(), 0.1]), Some(NumberFormat::Float64));
         assert_eq!(NumberFormat::common([Some(Number::Int(1)), Some(Number::Float(1.0))].into_iter()), None);
         assert_eq!(NumberFormat::common([Some(Number::Int(1)), None].into_iter()), None);
         assert_eq!(NumberFormat::common([Some(Number::Large(u64::MAX))].into_iter()), None);

@@ -165,7 +165,7 @@ impl Packer {
         let Some(numbers) = elements.map(Node::number).collect::<Option<Vec<_>>>() else { return Some(()) };
         self.out.truncate(from);
         for number in numbers {
-            write_number(&mut self.out, Number::Float(float.round(number.as_f64())?));
+            write_number(&mut self.out, Number::Float(float.shortest(number.as_f64())?));
         }
         Some(())
     }

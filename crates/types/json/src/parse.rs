@@ -44,15 +44,12 @@ const END_IN_VALUE: &str = "EOF while parsing a value";
 const END_IN_STRING: &str = "EOF while parsing a string";
 const BAD_NUMBER: &str = "invalid number";
 
-pub(crate) fn parse(text: &[u8], float: Option<Float>) -> std::result::Result<Document, ParseError> {
-    read(text, float, false)
-}
-
-pub(crate) fn parse_whole(text: &[u8]) -> std::result::Result<Document, ParseError> {
-    read(text, None, true)
-}
-
-fn read(text: &[u8], float: Option<Float>, whole: bool) -> std::result::Result<Document, ParseError> {
+/// Parses a text. With `whole`, only blanks may follow the value.
+pub(crate) fn read(
+    text: &[u8],
+    float: Option<Float>,
+    whole: bool,
+) -> std::result::Result<Document, ParseError> {
     if std::str::from_utf8(text).is_err() {
         return Err(ParseError::NotUtf8);
     }
