@@ -128,6 +128,21 @@ pub(crate) fn listed<'a>(
     Ok(parts)
 }
 
+/// Returns the words of a call with `WORD count part ...` moved to their end, or `None` if nothing follows that list. Redis 8.4 and
+/// later take options on both sides of it. A part has `width` words.
+pub(crate) fn with_list_last<'a>(args: &Args<'a>, word: &str, width: usize) -> Option<Vec<&'a [u8]>> {
+    const FLAGS: [&str; 6] = ["FNX", "FXX", "MNX", "MXX", "KEEPTTL", "PERSIST"];
+    let at = (2..args.len() - 1).find(|at| args.is(*at, word))?;
+    let count = usize::try_from(args.int(at + 1).ok()?).ok()?;
+    let end = count.checked_mul(width)?.checked_add(at + 2)?;
+    let (words, next) = (args.words(), args.words().get(end)?);
+    // Any other word is taken for a part, so that a wrong count is reported as such.
+    let is_option = FieldTtlUnit::named(next).is_some()
+        || FieldTtlCondition::named(next).is_some()
+        || FLAGS.iter().any(|flag| args.is(end, flag));
+    is_option.then(|| [&words[..at], &words[end..], &words[at..end]].concat())
+}
+
 /// Logs `head WORD count part [part ...]`.
 pub(crate) fn log_listed(ctx: &mut Context<'_>, head: &[&[u8]], word: &[u8], parts: &[&[u8]]) {
     if ctx.txn.effects.is_enabled() {
@@ -161,6 +176,8 @@ pub(crate) struct SetexSyntax {
     pub(crate) only_existing: &'static str,
     /// The error for more than one of these two.
     pub(crate) two_conditions: CommandError,
+    /// True if the command has Valkey's NX and XX, which are conditions on the key.
+    pub(crate) has_key_condition: bool,
 }
 
 /// Parsed options of HSETEX and SADDEX: the condition that fields or members exist or are new, and their expiry.
@@ -168,6 +185,8 @@ pub(crate) struct SetexSyntax {
 pub(crate) struct SetexOptions {
     /// True if all parts must exist, false if all must be new.
     pub(crate) must_exist: Option<bool>,
+    /// True if the key must exist, false if it must be new.
+    pub(crate) key_must_exist: Option<bool>,
     /// KEEPTTL.
     pub(crate) keep: bool,
     /// The new expiry, Unix ms.
@@ -187,6 +206,10 @@ impl SetexOptions {
             if args.is(at, syntax.only_new) || args.is(at, syntax.only_existing) {
                 if options.must_exist.replace(args.is(at, syntax.only_existing)).is_some() {
                     return Err(syntax.two_conditions);
+                }
+            } else if syntax.has_key_condition && (args.is(at, "NX") || args.is(at, "XX")) {
+                if options.key_must_exist.replace(args.is(at, "XX")).is_some() {
+                    return Err(CommandError::Syntax);
                 }
             } else if unit.is_some() || args.is(at, "KEEPTTL") {
                 if options.keep || options.at.is_some() {

@@ -3,7 +3,7 @@
 
 use super::part_expiry::{
     FieldListSyntax, FieldTtlCondition, FieldTtlUnit, SetexOptions, SetexSyntax, code, listed, log_listed,
-    to_seconds, ttl_reply,
+    to_seconds, ttl_reply, with_list_last,
 };
 use crate::args::Args;
 use crate::context::Context;
@@ -58,6 +58,8 @@ fn expire(
 ) -> HandlerResult {
     let key = ctx.key(args.get(1));
     ctx.set_mut(&key)?;
+    let ordered = with_list_last(args, "MEMBERS", 1);
+    let args = &Args::new(ordered.as_deref().unwrap_or(args.words()));
     let at = unit.read(ctx, args, 2, command)?;
     let condition = FieldTtlCondition::named(args.get(3));
     let names = members(args, if condition.is_some() { 4 } else { 3 }, command)?;
@@ -190,6 +192,7 @@ const SADDEX: SetexSyntax = SetexSyntax {
     list: "MEMBERS",
     only_new: "MNX",
     only_existing: "MXX",
+    has_key_condition: false,
     two_conditions: CommandError::text("ERR Only one of MXX or MNX arguments can be specified"),
 };
 
@@ -234,6 +237,8 @@ fn add_members(
 /// SADDEX key [MNX | MXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]
 /// MEMBERS count member [member ...]
 pub fn saddex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let ordered = with_list_last(args, "MEMBERS", 1);
+    let args = &Args::new(ordered.as_deref().unwrap_or(args.words()));
     let (options, first) = SetexOptions::parse(ctx, args, SADDEX)?;
     let names = members(args, first, "saddex")?;
     let key = ctx.key(args.get(1));

@@ -70,6 +70,8 @@ pub const HASH_FIELDS: &[CommandSpec] = &[
         .complexity("O(N), N = fields given")
         .args(&[
             KEY,
+            Arg::one_of("key-condition", &[Arg::pure_token("nx", "NX"), Arg::pure_token("xx", "XX")])
+                .optional(),
             Arg::one_of("condition", &[Arg::pure_token("fnx", "FNX"), Arg::pure_token("fxx", "FXX")])
                 .optional(),
             EXPIRY_OR_KEEPTTL,

@@ -4,7 +4,7 @@ use super::apply_expiry::{self, FieldTtlUnit};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
-use crate::families::part_expiry::{FieldTtlCondition, to_seconds, ttl_reply};
+use crate::families::part_expiry::{FieldTtlCondition, to_seconds, ttl_reply, with_list_last};
 use redoubt_resp::Reply;
 
 /// HEXPIRE key seconds [NX | XX | GT | LT] FIELDS count field [field ...]
@@ -35,6 +35,8 @@ fn expire(
     unit: FieldTtlUnit,
 ) -> HandlerResult {
     let key = ctx.key(args.get(1));
+    let ordered = with_list_last(args, "FIELDS", 1);
+    let args = &Args::new(ordered.as_deref().unwrap_or(args.words()));
     let (at, condition, fields) = match parse(ctx, args, command, unit) {
         Ok(parsed) => parsed,
         Err(error) => {

@@ -6,7 +6,7 @@ use crate::args::Args;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
 use crate::families::members::bulk;
-use crate::families::part_expiry::{SetexOptions, SetexSyntax};
+use crate::families::part_expiry::{SetexOptions, SetexSyntax, with_list_last};
 use redoubt_resp::Reply;
 use redoubt_store::{Class, EncodingLimits, Hash, Key, ValueRef};
 use smallvec::SmallVec;
@@ -70,6 +70,8 @@ enum HgetexExpiry {
 pub(crate) fn hgetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
     ctx.hash_mut(&key)?;
+    let ordered = with_list_last(args, "FIELDS", 1);
+    let args = &Args::new(ordered.as_deref().unwrap_or(args.words()));
     let (change, first) = match FieldTtlUnit::named(args.get(2)) {
         Some(unit) => (HgetexExpiry::At(unit.read(ctx, args, 3, "hgetex")?), 4),
         None if args.is(2, "PERSIST") => (HgetexExpiry::Persist, 3),
@@ -117,16 +119,20 @@ const HSETEX: SetexSyntax = SetexSyntax {
     list: "FIELDS",
     only_new: "FNX",
     only_existing: "FXX",
+    has_key_condition: true,
     two_conditions: CommandError::text("ERR Only one of FXX or FNX arguments can be specified"),
 };
 
-/// Returns true if the existing fields satisfy the FNX or FXX condition.
+/// Returns true if the key satisfies NX or XX, and its fields FNX or FXX.
 fn condition_holds(
     options: &SetexOptions,
     ctx: &mut Context<'_>,
     key: &Key<'_>,
     fields: &[&[u8]],
 ) -> Result<bool, CommandError> {
+    if options.key_must_exist.is_some_and(|must_exist| must_exist != ctx.txn.contains(key)) {
+        return Ok(false);
+    }
     let Some(must_exist) = options.must_exist else { return Ok(true) };
     expire_due(ctx, key, fields)?;
     let now_ms = ctx.judged_ms();
@@ -194,9 +200,11 @@ fn pairs<'a>(args: &Args<'a>, at: usize) -> Result<&'a [&'a [u8]], CommandError>
     if pairs.len() as u64 != 2 * count.unsigned_abs() as u64 { Err(ARITY) } else { Ok(pairs) }
 }
 
-/// HSETEX key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]
+/// HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]
 /// FIELDS count field value [field value ...]
 pub(crate) fn hsetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let ordered = with_list_last(args, "FIELDS", 2);
+    let args = &Args::new(ordered.as_deref().unwrap_or(args.words()));
     let (options, first) = SetexOptions::parse(ctx, args, HSETEX)?;
     let pairs = pairs(args, first)?;
     let key = ctx.key(args.get(1));

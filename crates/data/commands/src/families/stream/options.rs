@@ -73,7 +73,8 @@ impl TrimOptions {
                 )),
             };
         };
-        if self.limit.is_some() && !self.approximate {
+        // Redis and Valkey log an approximate trim as an exact one, and leave its LIMIT in the call. Their replicas ignore it.
+        if self.limit.is_some() && !self.approximate && !ctx.applies() {
             return Err(CommandError::text(
                 "ERR syntax error, LIMIT cannot be used without the special ~ option",
             ));
@@ -82,10 +83,7 @@ impl TrimOptions {
             0 => LIMIT_OF_UNBOUNDED,
             entries => entries.saturating_mul(100).min(LIMIT_MAX),
         };
-        let limit = match self.limit {
-            None if self.approximate => of_blocks,
-            limit => limit.unwrap_or(0),
-        };
+        let limit = if self.approximate { self.limit.unwrap_or(of_blocks) } else { 0 };
         let references = self.references.unwrap_or_default();
         Ok(Some(Trim { to, approximate: self.approximate, limit, references }))
     }

@@ -104,16 +104,14 @@ impl XnackArgs {
         } else {
             return Err(CommandError::text("ERR mode must be SILENT, FAIL, or FATAL"));
         };
-        if !words.token("ids") {
-            return Err(CommandError::Syntax);
-        }
-        let count = usize::try_from(words.int()?).ok().filter(|count| *count > 0);
-        let count = count.ok_or(CommandError::text("ERR numids must be a positive integer"))?;
-        let listed =
-            words.take(count).map_err(|_| CommandError::text("ERR number of IDs doesn't match numids"))?;
-        let mut force = false;
+        let (mut listed, mut force) = (None, false);
         while !words.is_done() {
-            if words.token("force") {
+            if words.remaining() > 1 && words.token("ids") {
+                let count = usize::try_from(words.int()?).ok().filter(|count| *count > 0);
+                let count = count.ok_or(CommandError::text("ERR numids must be a positive integer"))?;
+                let mismatch = CommandError::text("ERR number of IDs doesn't match numids");
+                listed = Some(words.take(count).map_err(|_| mismatch)?);
+            } else if words.token("force") {
                 force = true;
             } else if words.remaining() > 1 && words.token("retrycount") {
                 let negative = CommandError::text("ERR Invalid RETRYCOUNT value, must be >= 0");
@@ -123,6 +121,7 @@ impl XnackArgs {
                 return Err(CommandError::owned(format!("ERR Unrecognized XNACK option '{word}'")));
             }
         }
+        let listed = listed.ok_or(CommandError::text("ERR syntax error, expected IDS keyword"))?;
         let ids = listed.iter().map(|word| id::parse(word, 0)).collect::<Result<Vec<_>, _>>()?;
         Ok(XnackArgs { deliveries, silent, ids, force })
     }
