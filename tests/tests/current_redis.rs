@@ -7,8 +7,8 @@ use redoubt_tests::process::printed;
 use redoubt_tests::random::current::CURRENT;
 use redoubt_tests::random::state;
 use redoubt_tests::replication::{calls_of, follow, run, settle};
-use redoubt_tests::server::our_program;
-use redoubt_tests::wait::{number, until};
+use redoubt_tests::server::{on_ours_and, our_program};
+use redoubt_tests::wait::{number, until, until_some};
 use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::process::Command;
 
@@ -145,4 +145,90 @@ fn tools_name_a_value_of_an_unknown_kind_or_leave_it_out() {
             );
         }
     }
+}
+
+#[test]
+fn errors_in_scripts_are_counted_as_in_redis() {
+    let Some(redis) = TestServer::start(ServerKind::Redis88, &[]) else { return };
+    let ours = TestServer::ours(&[]);
+    for script in [
+        "return redis.error_reply('QUOTA used up')",
+        "return redis.error_reply('odd:code#1 text')",
+        "return redis.error_reply(string.rep('A', 99) .. ' text')",
+        "return {1, redis.error_reply('A x'), redis.error_reply('B x')}",
+        "for i = 1, 1e6 do end return {err = 'LATE x'}",
+        "return redis.call('INCR', 'list')",
+        "return redis.pcall('INCR', 'list')",
+        "redis.pcall('INCR', 'list') return 1",
+        "error(redis.pcall('INCR', 'list'))",
+        "return redis.call('NOPE')",
+        "redis.pcall('GET') return 1",
+        "return redis.pcall('SUBSCRIBE', 'a')",
+        "return redis.pcall()",
+        "error('x')",
+    ] {
+        let [left, right] = [&ours, &redis].map(|server| {
+            let mut client = server.client();
+            client.run_all(&["RPUSH list a", "CONFIG RESETSTAT"]);
+            client.call(&["EVAL", script, "0"]);
+            let info = client.run("INFO errorstats commandstats").text();
+            let counts = |line: &str| {
+                line.split(',').filter(|part| part.contains("calls=") || part.contains(":count=")).collect()
+            };
+            info.lines().map(counts).collect::<std::collections::BTreeSet<String>>()
+        });
+        assert_eq!(left, right, "{script}");
+    }
+}
+
+#[test]
+fn function_stats_names_the_function_that_runs() {
+    on_ours_and(ServerKind::Redis88, &[("busy-reply-threshold", "10")], |server| {
+        let (mut caller, mut client) = (server.client(), server.client());
+        client.call(&[
+            "FUNCTION",
+            "LOAD",
+            "#!lua name=l\nredis.register_function('spin', function() repeat until false end)",
+        ]);
+        caller.send(&["FCALL", "spin", "0", "word"]).unwrap();
+        let mut running = || client.run("FUNCTION STATS").get("running_script").filter(|call| !call.is_nil());
+        let call = until_some("the function runs", &mut running);
+        assert_eq!(call.get("name").unwrap().text(), "spin");
+        assert_eq!(
+            Vec::from_iter(call.get("command").unwrap().list().iter().map(TestReply::text)),
+            ["FCALL", "spin", "0", "word"]
+        );
+        until("its duration grows", || running().unwrap().get("duration_ms") != call.get("duration_ms"));
+        server.client().run("FUNCTION KILL");
+        assert!(caller.read().unwrap().is_error());
+        assert_eq!(running(), None);
+    });
+}
+
+#[test]
+fn time_stands_still_within_a_script_and_a_transaction() {
+    on_ours_and(ServerKind::Redis88, &[], |server| {
+        let mut client = server.client();
+        let script =
+            r#"EVAL "local t = redis.call('TIME') for i = 1, 1e6 do end return {t, redis.call('TIME')}" 0"#;
+        let alone = client.run(script).list();
+        assert_eq!(alone[0], alone[1]);
+        client.run_all(&["MULTI", "TIME", script, "TIME"]);
+        let replies = client.run("EXEC").list();
+        assert_eq!(replies[1].list(), [replies[0].clone(), replies[2].clone()]);
+        assert_eq!(replies[0], replies[2]);
+        assert_ne!(replies[0], alone[0]);
+    });
+}
+
+#[test]
+fn an_idle_stream_stops_counting_old_messages() {
+    on_ours_and(ServerKind::Redis88, &[], |server| {
+        answers(server, &["XADD s 1 f v", "XCFGSET s IDMP-DURATION 1", "XADD s IDMP p m * f v"]);
+        until("the message is forgotten", || {
+            let info = server.client().run("XINFO STREAM s");
+            ["pids-tracked", "iids-tracked", "iids-added"].map(|name| info.get(name).unwrap().int())
+                == [0, 0, 1]
+        });
+    });
 }

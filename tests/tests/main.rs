@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod alerts;
+mod announced;
 mod aof_exchange;
 mod backup;
 mod backup_checks;
@@ -64,14 +65,17 @@ mod migrate;
 mod migrate_checks;
 mod migrate_keys;
 mod migrate_killed;
+mod module_versions;
 mod new_shards;
 mod node_passwords;
 mod node_rights;
 mod notifications;
 mod object_stores;
 mod one_server;
+mod option_orders;
 mod outside;
 mod packages;
+mod peer_settings;
 mod procedures;
 mod protocol;
 mod push;

@@ -79,7 +79,7 @@ fn run(shared: &Arc<Shared>) {
         let period = Duration::from_millis(1000 / u64::from(values.hz.max(1)));
         let is_quiet = quiet.is_idle(shared, values.hz);
         if !is_quiet {
-            shared.memory.calibrate();
+            shared.measure_memory();
         }
         if redoubt_store::free_replaced_arrays() {
             redoubt_engine::data::memory::flush_thread_cache();

@@ -276,9 +276,10 @@ const STREAM: &[&str] = &[
 
 /// Left out: what shows times, and consumers that were made by a call that failed.
 const GROUPS: &[&str] = &[
-    "XGROUP CREATE {k} {cg} ({id}|0|0|$) [MKSTREAM] [ENTRIESREAD {i}]",
+    // Redis 8.0 keeps an ENTRIESREAD beyond the entries added. `xgroup.lag.txt` compares such values with Redis 8.8.
+    "XGROUP CREATE {k} {cg} ({id}|0|0|$) [MKSTREAM] [ENTRIESREAD (0|-1|-2|x)]",
     "XGROUP CREATE {k} {cg} 0 MKSTREAM",
-    "XGROUP SETID {k} {cg} ({id}|$) [ENTRIESREAD {i}]",
+    "XGROUP SETID {k} {cg} ({id}|$) [ENTRIESREAD (0|-1|-2|x)]",
     "XGROUP CREATECONSUMER {k} {cg} {cg}",
     "XGROUP DELCONSUMER {k} {cg} {cg}",
     "XGROUP DESTROY {k} {cg}",

@@ -121,6 +121,10 @@ pub fn calls() -> BoxedStrategy<CallWords> {
 
 /// A reply in which nothing depends on the order of members.
 pub fn canonical(reply: &TestReply, call: &CallWords) -> String {
+    // The module of Redis Stack 7.4 answers OK also if it could not set a value.
+    if call[0] == b"JSON.MSET" && reply.is_nil() {
+        return describe(&crate::reply::ok(), true);
+    }
     // Names and numbers alone lead to values that have an order.
     let path = if call[0] == b"JSON.MGET" { call.last() } else { call.get(2) };
     let is_ordered = path.is_none_or(|path| {

@@ -1,6 +1,7 @@
 //! One budget bounds the memory that a call builds.
 
 use super::{DEBUG, call, many, peak_mb};
+use redoubt_tests::wait::{number, until};
 use redoubt_tests::{TestClient, TestServer};
 
 const MB: usize = 1 << 20;
@@ -138,6 +139,30 @@ fn by_default_a_client_can_read_all_data_and_a_small_call_takes_little() {
     client.run("DEL list");
     call(&mut client, &format!("SET string {}", "x".repeat(MB)));
     assert!(call(&mut client, &format!("MGET {}", many("string", 2000, " "))).is_error());
+}
+
+#[test]
+fn neither_a_refused_reply_nor_an_unread_one_raises_the_default_budget() {
+    // The memory is measured many times while a reply grows.
+    let server = TestServer::ours(&[("hz", "500")]);
+    let (mut client, mut idle) = (server.client(), server.client());
+    client.call(&["SADD", "set", &"x".repeat(MB)]);
+    let mut assert_refused = |attempt: &str| {
+        client.send(&["SRANDMEMBER", "set", "-800"]).unwrap();
+        let mut first = [0];
+        until("the reply begins", || client.stream().peek(&mut first).is_ok());
+        assert_eq!(first, *b"-", "{attempt}");
+        assert!(client.read().unwrap().text().contains("maxmemory-per-call"));
+    };
+    ["first", "second", "third"].into_iter().for_each(&mut assert_refused);
+    idle.send(&["SRANDMEMBER", "set", "-200"]).unwrap();
+    until("the reply waits", || number(&server, "memory", "mem_clients_normal") > 100 << 20);
+    // Only the periodic task removes these keys, and it measures the memory between two of them.
+    for expired in 1..=2 {
+        server.client().run("SET brief v PX 1");
+        until("the key has expired", || number(&server, "stats", "expired_keys") == expired);
+    }
+    assert_refused("beside an unread reply");
 }
 
 #[test]

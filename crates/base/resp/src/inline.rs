@@ -21,6 +21,14 @@ pub(crate) fn split(buf: &mut [u8], from: usize, to: usize, spans: &mut Vec<Word
     true
 }
 
+/// Returns the words of a line, by the quoting rules of an inline request; `None` if quotes do not match.
+pub fn split_line(line: &[u8]) -> Option<Vec<String>> {
+    let (mut decoded, mut spans) = (line.to_vec(), Vec::new());
+    let is_split = split(&mut decoded, 0, line.len(), &mut spans);
+    let word = |span: &WordSpan| String::from_utf8_lossy(&decoded[span.start..][..span.len]).into_owned();
+    is_split.then(|| spans.iter().map(word).collect())
+}
+
 /// Splits an inline request into words and decodes their quoting in place. It reads at `read` and writes decoded bytes
 /// at `write`, which never overtakes it.
 struct Splitter<'a> {

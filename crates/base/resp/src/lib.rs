@@ -8,6 +8,7 @@ mod scan;
 mod span;
 
 pub use double::{DoubleBuffer, general};
+pub use inline::split_line;
 pub use parser::{ParseStatus, ProtocolError, RequestLimits, RequestParser};
 pub use reply::{DeferredHeader, Reply, write_request};
 pub use scan::{BrokenReply, ReplyScanner};

@@ -4,6 +4,7 @@ use crate::budget::{CallBudget, READ_NS};
 use crate::error::CommandError;
 use crate::fieldsets::Fieldsets;
 use crate::search_call::SearchCall;
+use redoubt_store::types::stream::Producers;
 use redoubt_store::{
     ExtensionSettings, Hash, Key, List, PartitionSet, Set, SortedSet, Str, StrMut, Stream, Txn, ValueRef,
 };
@@ -32,8 +33,12 @@ pub struct Settings {
     pub lfu: bool,
     /// True if only changes count as accesses (`maxmemory-policy` is an LRM one).
     pub lrm: bool,
+    /// True if `announce-version` names Redis 8.0 or later. Replayed calls must not depend on it.
+    pub as_redis_8: bool,
     /// True if `announce-version` names Redis 8.6 or later: replies have what came with it.
     pub as_redis_8_6: bool,
+    /// An empty table with the limits `stream-idmp-duration` and `stream-idmp-maxsize`.
+    pub producers: Producers,
     /// `rdb-version`: what DUMP answers in.
     pub rdb_version: u32,
     /// Hard limit of `client-output-buffer-limit normal`, bytes; 0 = none. A reply that outgrows it ends the connection,
@@ -54,7 +59,9 @@ impl Default for Settings {
             in_cluster: false,
             lfu: false,
             lrm: false,
+            as_redis_8: false,
             as_redis_8_6: false,
+            producers: Producers::default(),
             rdb_version: redoubt_persistence::rdb::VERSION_DEFAULT,
             reply_bytes_max: 0,
             extensions: ExtensionSettings::default(),
@@ -95,6 +102,8 @@ pub struct Context<'t> {
     pub rng: &'t mut fastrand::Rng,
     /// False inside MULTI and scripts: a blocking command then answers as if its timeout had passed.
     pub may_block: bool,
+    /// True if a script makes the call.
+    pub in_script: bool,
     /// True while a call that may block can still leave for the pool of long calls.
     pub on_worker: bool,
     /// For a read in that pool: a flag that is set when its client has left.
@@ -121,6 +130,7 @@ impl<'t> Context<'t> {
             settings,
             rng,
             may_block: false,
+            in_script: false,
             on_worker: false,
             cancelled: None,
             call_bytes: usize::MAX,

@@ -29,7 +29,7 @@ Where failover is built in (`ha-enabled`), CONFIG SET on any node changes a sett
 on it, all apply it, and it survives restarts and overrides their files. Settings marked *by node* stay that
 node's own.
 
-Every setting of Redis and Valkey is known. Those marked *no effect* are accepted, kept and printed by CONFIG GET, so that
+Every setting of Redis 8.8 and Valkey 9.1 is known. Those marked *no effect* are accepted, kept and printed by CONFIG GET, so that
 existing files work, but nothing here reads them: one line of the log names those that were given another value than their
 default. Where that would mislead, other values than the default are refused.
 

@@ -247,7 +247,10 @@ fn wrong_lines_are_named() {
         ("port a", "argument couldn't be parsed into an integer"),
         ("maxmemory \"1", "Unbalanced quotes in configuration line"),
         ("save 1", "Invalid save parameters"),
-        ("shutdown-on-sigint", "argument(s) must be one of the following: default, save, nosave, now, force"),
+        (
+            "shutdown-on-sigint",
+            "argument(s) must be one of the following: default, save, nosave, now, force, failover",
+        ),
         ("rename-command FLUSHAL \"\"", "No such command in rename-command: 'FLUSHAL'"),
         ("rename-command a", "Bad directive or wrong number of arguments"),
         ("unixsocketperm 8", "argument couldn't be parsed as an octal number"),

@@ -8,6 +8,7 @@ use super::value::{OutputLimit, Value};
 use redoubt_commands::Settings;
 use redoubt_persistence::rdb;
 use redoubt_store::search::SearchDefaults;
+use redoubt_store::types::stream::Producers;
 use redoubt_store::{EncodingLimits, Lazy};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -132,7 +133,7 @@ pub struct Values {
     pub maxmemory: u64,
     /// Bytes that one call may build; 0: as the data and the free memory allow.
     pub maxmemory_per_call: u64,
-    /// `search-default-dialect` and `search-timeout`.
+    /// The settings `search-*`.
     pub search_defaults: SearchDefaults,
     pub maxmemory_policy: &'static str,
     pub maxmemory_samples: usize,
@@ -170,6 +171,10 @@ pub struct Values {
     /// Microseconds; negative: nothing is kept.
     pub slowlog_log_slower_than: i64,
     pub slowlog_max_len: usize,
+    /// `slowlog-entry-max-argc`.
+    pub slowlog_args_max: usize,
+    /// `slowlog-entry-max-string-len`, bytes.
+    pub slowlog_arg_bytes_max: usize,
     /// Milliseconds; 0: off.
     pub latency_monitor_threshold: u64,
     pub latency_tracking: bool,
@@ -333,10 +338,7 @@ impl Config {
             announce_version: Some(self.text("announce-version")).filter(|version| !version.is_empty()),
             maxmemory_clients: self.share("maxmemory-clients", self.bytes("maxmemory") as u64),
             maxmemory: self.bytes("maxmemory") as u64,
-            search_defaults: SearchDefaults {
-                dialect: self.number("search-default-dialect"),
-                timeout_ms: self.number("search-timeout"),
-            },
+            search_defaults: self.search_defaults(),
             maxmemory_per_call: self.bytes("maxmemory-per-call") as u64,
             maxmemory_policy: self.choice("maxmemory-policy"),
             maxmemory_samples: self.number("maxmemory-samples"),
@@ -373,6 +375,8 @@ impl Config {
             always_show_logo: self.flag("always-show-logo"),
             slowlog_log_slower_than: self.integer("slowlog-log-slower-than"),
             slowlog_max_len: self.number("slowlog-max-len"),
+            slowlog_args_max: self.number("slowlog-entry-max-argc"),
+            slowlog_arg_bytes_max: self.number("slowlog-entry-max-string-len"),
             latency_monitor_threshold: self.number("latency-monitor-threshold"),
             latency_tracking: self.flag("latency-tracking"),
             latency_tracking_info_percentiles: self.percentiles(),
@@ -468,6 +472,15 @@ impl Config {
         }
     }
 
+    fn search_defaults(&self) -> SearchDefaults {
+        SearchDefaults {
+            dialect: self.number("search-default-dialect"),
+            timeout_ms: self.number("search-timeout"),
+            scorer: self.choice("search-default-scorer"),
+            as_redis_8: self.announces([8, 0]),
+        }
+    }
+
     fn lazyfree(&self) -> Lazy {
         Lazy {
             expire: self.flag("lazyfree-lazy-expire"),
@@ -498,7 +511,12 @@ impl Config {
             in_cluster: self.flag("cluster-enabled"),
             lfu: self.choice("maxmemory-policy").ends_with("-lfu"),
             lrm: self.choice("maxmemory-policy").ends_with("-lrm"),
-            as_redis_8_6: is_at_least(&self.text("announce-version"), [8, 6]),
+            as_redis_8: self.announces([8, 0]),
+            as_redis_8_6: self.announces([8, 6]),
+            producers: Producers::new(
+                self.number("stream-idmp-duration"),
+                self.number("stream-idmp-maxsize"),
+            ),
             rdb_version: self.number("rdb-version"),
             reply_bytes_max: self.output_limits().normal.hard_bytes as usize,
             extensions: redoubt_store::ExtensionSettings::read(&|name| self.printed(name)),
@@ -514,6 +532,11 @@ impl Config {
             "nothing" => LogLevel::Nothing,
             _ => LogLevel::Notice,
         }
+    }
+
+    /// True if `announce-version` names this version of Redis or a later one.
+    fn announces(&self, version: [u32; 2]) -> bool {
+        is_at_least(&self.text("announce-version"), version)
     }
 
     fn printed(&self, name: &str) -> String {

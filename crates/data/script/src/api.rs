@@ -181,6 +181,9 @@ pub(crate) fn native(
     let own = Rc::clone(state);
     let failed = lua.create_function(move |lua, value: Value| {
         own.fail(lua, &RaisedError::of_value(&value));
+        if crate::fault::is_counted(&value) {
+            own.host.borrow(|host| host.note_error(None));
+        }
         Ok(())
     })?;
     native.raw_set("failed", failed)?;

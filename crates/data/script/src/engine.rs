@@ -325,7 +325,8 @@ impl Engine {
             let mut answer = Vec::new();
             if ok {
                 let reply = &mut Reply::new(&mut answer, resp3);
-                ReturnValueWriter { lua: &lua, reply, resp3: state.resp3.get() }.value(&value, 0)?;
+                ReturnValueWriter { lua: &lua, host: &state.host, reply, resp3: state.resp3.get() }
+                    .value(&value, 0)?;
                 state.failure.take();
             } else if state.failure.borrow().is_none() {
                 // Without memory nobody is told where it happened.

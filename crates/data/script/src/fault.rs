@@ -3,6 +3,9 @@
 use crate::number::{self, general, to_int};
 use mlua::{Error, LightUserData, Lua, MultiValue, Table, Value};
 
+/// The field of an error table that says that a command has answered the error, so that it is counted already.
+pub(crate) const COUNTED_MARK: &str = "ignore_error_stats_update";
+
 /// An error raised from Rust into Lua, which ends a script or a call in it: an error reply, a message, or an abort.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RaisedError {
@@ -102,9 +105,18 @@ impl RaisedError {
         let table = lua.create_table()?;
         table.raw_set("err", lua.create_string(self.text())?)?;
         if matches!(self, RaisedError::Reply(_)) {
-            table.raw_set("ignore_error_stats_update", true)?;
+            table.raw_set(COUNTED_MARK, true)?;
         }
         Ok(table)
+    }
+}
+
+/// True if a value that a script has raised is the error reply of a command.
+pub(crate) fn is_counted(value: &Value) -> bool {
+    match value {
+        Value::Error(error) => matches!(RaisedError::of(error), RaisedError::Reply(_)),
+        Value::Table(table) => table.raw_get(COUNTED_MARK).unwrap_or(false),
+        _ => false,
     }
 }
 

@@ -13,6 +13,9 @@ pub trait ScriptHost {
     /// Writes to the server's log: 0 is debug, 3 is a warning.
     fn log(&mut self, level: u8, text: &[u8]);
 
+    /// Notes an error in the script's reply, for statistics. `text` is `None` for an error that `call` has answered before.
+    fn note_error(&mut self, _text: Option<&[u8]>) {}
+
     /// Returns the reason if the script has to end now. Called every few microseconds, and before each command.
     fn look(&mut self) -> Option<AbortReason> {
         None

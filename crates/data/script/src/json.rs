@@ -9,6 +9,8 @@ use std::rc::Rc;
 
 /// Tables and arrays deeper than this are refused, whatever a script sets: the stack of a thread has to hold them.
 const NESTING_MAX: i32 = 1000;
+/// The field of a metatable that makes `cjson.encode` write its table as an array, even an empty one.
+const ARRAY_MARK: &str = "__is_cjson_array";
 
 /// The way `cjson` encodes NaN and infinity, which JSON cannot represent: refused, written as they are, or as null.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +33,8 @@ pub(crate) struct CjsonSettings {
     encode_nesting: i32,
     decode_nesting: i32,
     keep_buffer: bool,
+    /// Decoded arrays get a metatable with `ARRAY_MARK`.
+    marks_arrays: bool,
 }
 
 impl Default for CjsonSettings {
@@ -45,6 +49,7 @@ impl Default for CjsonSettings {
             encode_nesting: NESTING_MAX,
             decode_nesting: NESTING_MAX,
             keep_buffer: true,
+            marks_arrays: false,
         }
     }
 }
@@ -103,6 +108,11 @@ impl CjsonEncoder<'_> {
 
     /// Returns the length of the table as an array; `None` if it is an object.
     fn array_len(&self, table: &Table) -> mlua::Result<Option<i64>> {
+        if let Some(metatable) = table.metatable()
+            && metatable.raw_get::<bool>(ARRAY_MARK)?
+        {
+            return Ok(Some(table.raw_len() as i64));
+        }
         let (mut max, mut count) = (0i32, 0i64);
         for pair in table.pairs::<Value, Value>() {
             match pair?.0 {
@@ -228,6 +238,7 @@ struct CjsonDecoder<'l> {
     at: usize,
     /// Offset of the start of the last token.
     began: usize,
+    array_metatable: Option<Table>,
     settings: CjsonSettings,
 }
 
@@ -384,6 +395,9 @@ impl CjsonDecoder<'_> {
 
     fn array(&mut self, depth: i32) -> mlua::Result<Value> {
         let table = self.lua.create_table()?;
+        if self.array_metatable.is_some() {
+            table.set_metatable(self.array_metatable.clone())?;
+        }
         let mut token = self.token();
         if token == CjsonToken::ArrayEnd {
             return Ok(Value::Table(table));
@@ -468,7 +482,9 @@ fn decode(lua: &Lua, text: &[u8], settings: CjsonSettings) -> mlua::Result<Value
     if matches!(text, [0, _, ..] | [_, 0, ..]) {
         return Err(RaisedError::at_call(lua, "JSON parser does not support UTF-16 or UTF-32").raised());
     }
-    let mut decoder = CjsonDecoder { lua, data: text, at: 0, began: 0, settings };
+    let array_metatable =
+        settings.marks_arrays.then(|| lua.create_table_from([(ARRAY_MARK, true)])).transpose()?;
+    let mut decoder = CjsonDecoder { lua, data: text, at: 0, began: 0, array_metatable, settings };
     let first = decoder.token();
     let value = decoder.value(first, 0)?;
     match decoder.token() {
@@ -567,6 +583,8 @@ fn add_settings(lua: &Lua, table: &Table, settings: &Rc<Cell<CjsonSettings>>) ->
     let invalid =
         |now: &mut CjsonSettings, arguments: &Arguments<'_>| flag(arguments, &mut now.decode_invalid);
     setting(lua, table, "decode_invalid_numbers", settings, (1, invalid))?;
+    let marks = |now: &mut CjsonSettings, arguments: &Arguments<'_>| flag(arguments, &mut now.marks_arrays);
+    setting(lua, table, "decode_array_with_array_mt", settings, (1, marks))?;
     // Changes nothing that a script could see.
     let keep = |now: &mut CjsonSettings, arguments: &Arguments<'_>| flag(arguments, &mut now.keep_buffer);
     setting(lua, table, "encode_keep_buffer", settings, (1, keep))

@@ -61,6 +61,6 @@ pub use declared::{ArgumentRole, keeps_to_declared_keys};
 pub use function::FunctionInfo;
 pub use host::{AbortReason, ScriptHost};
 pub use libraries::Libraries;
-pub use library::{Library, read_name};
+pub use library::{Library, declared_name, read_name};
 pub use sha::sha1_hex;
 pub use shebang::{ScriptFlags, read as read_flags};

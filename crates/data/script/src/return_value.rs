@@ -1,6 +1,7 @@
 //! Converts the return value of a script to a RESP reply.
 
-use crate::fault::line;
+use crate::fault::{COUNTED_MARK, line};
+use crate::host::HostCell;
 use crate::number::{self, to_int};
 use crate::state::converts;
 use mlua::{Lua, Table, Value};
@@ -12,6 +13,7 @@ const NESTING_MAX: usize = 1000;
 /// Writes the return value of a script as a RESP reply.
 pub(crate) struct ReturnValueWriter<'a, 'r> {
     pub(crate) lua: &'a Lua,
+    pub(crate) host: &'a HostCell,
     pub(crate) reply: &'a mut Reply<'r>,
     /// The script asked for RESP3 itself.
     pub(crate) resp3: bool,
@@ -38,7 +40,9 @@ impl ReturnValueWriter<'_, '_> {
         if let Value::String(text) = field("err") {
             let text = text.as_bytes();
             let end = text.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n')).map_or(0, |at| at + 1);
-            self.line(b'-', &line(&text[..end]));
+            let (text, is_counted) = (line(&text[..end]), table.raw_get::<bool>(COUNTED_MARK)?);
+            self.host.borrow(|host| host.note_error((!is_counted).then_some(&text)));
+            self.line(b'-', &text);
         } else if let Value::String(text) = field("ok") {
             self.line(b'+', &line(&text.as_bytes()));
         } else if let Some(value) = number::of(&field("double")) {

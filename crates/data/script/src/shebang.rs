@@ -1,5 +1,7 @@
 //! The first line of a script, where it says how it is to be run: `#!lua flags=no-writes,allow-stale`.
 
+use redoubt_resp::split_line;
+
 /// Flags that a script declares in its shebang line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScriptFlags {
@@ -26,8 +28,8 @@ pub fn read(body: &[u8]) -> Result<(ScriptFlags, usize), String> {
         return Ok((ScriptFlags::default(), 0));
     }
     let end = body.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid script shebang")?;
-    let line = String::from_utf8_lossy(&body[..end]);
-    let mut words = line.split_ascii_whitespace();
+    let words = split_line(&body[..end]).ok_or("ERR Invalid engine in script shebang")?;
+    let mut words = words.iter().map(String::as_str);
     let engine = words.next().unwrap_or_default();
     if engine != "#!lua" {
         return Err(format!("ERR Unexpected engine in script shebang: {engine}"));

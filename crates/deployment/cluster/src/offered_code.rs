@@ -35,10 +35,10 @@ impl OfferedCode {
         // An error of an earlier command must not be taken for that of a library.
         link.settle()?;
         for code in functions.all() {
-            let offered = self.libraries.get(library_name(&code));
+            let offered = self.libraries.get(&library_name(&code));
             if offered != Some(&code) {
                 load_library(link, &code, !has_slots || offered.is_some())?;
-                self.libraries.insert(library_name(&code).to_vec(), code);
+                self.libraries.insert(library_name(&code), code);
             }
         }
         self.version = version;

@@ -144,7 +144,8 @@ pub(super) fn error_stats(context: &InfoContext<'_>, page: &mut InfoPage) {
         context.shared.stats.errors.iter().map(|error| (error.key().clone(), *error.value())).collect();
     errors.sort();
     for (code, count) in errors {
-        page.field(&format!("errorstat_{code}"), format_args!("count={count}"));
+        // A script chooses its own codes.
+        page.field(&format!("errorstat_{}", code.replace([':', '#'], "_")), format_args!("count={count}"));
     }
 }
 

@@ -14,7 +14,7 @@ use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_engine::version::announced;
 use redoubt_replicator::ReportedRole;
 use redoubt_resp::Reply;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 const WRONGPASS: CommandError =
     CommandError::text("WRONGPASS invalid username-password pair or user is disabled.");
@@ -233,8 +233,7 @@ fn reset(call: &mut ServerCall<'_, '_>) {
     call.reply().simple("RESET");
 }
 
-pub(super) fn time(reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+pub(super) fn time(now: Duration, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     reply.array(2);
     reply.bulk_int(now.as_secs() as i64);
     reply.bulk_int(i64::from(now.subsec_micros()));

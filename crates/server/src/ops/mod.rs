@@ -103,7 +103,7 @@ pub(crate) fn run(op: ServerOp, call: &mut ServerCall<'_, '_>) -> OpResult {
         ServerOp::Replication(op) => return replication::run(call, op),
         ServerOp::Sentinel(op) => return sentinel::run(call, op),
         ServerOp::Slowlog(op) => slowlog::run(&shared.slowlog, op, args, &mut call.reply()),
-        ServerOp::Time => connection::time(&mut call.reply()),
+        ServerOp::Time => connection::time(call.permit.time(), &mut call.reply()),
     };
     outcome.map(|()| RunStatus::Done)
 }

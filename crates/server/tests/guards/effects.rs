@@ -108,6 +108,10 @@ fn other_than(primary: &Settings) -> Settings {
             ("ts-ignore-max-val-diff", "1000"),
             ("ts-compaction-policy", "max:1s:1h"),
             ("ts-encoding", "uncompressed"),
+            ("bf-error-rate", "0.3"),
+            ("bf-expansion-factor", "0"),
+            ("cf-bucket-size", "9"),
+            ("cf-max-expansions", "1"),
         ];
         config_of(&[&settings]).command_settings()
     });
@@ -122,7 +126,9 @@ fn other_than(primary: &Settings) -> Settings {
         lazy_user_flush: !primary.lazy_user_flush,
         lfu: !primary.lfu,
         lrm: !primary.lrm,
+        as_redis_8: !primary.as_redis_8,
         as_redis_8_6: !primary.as_redis_8_6,
+        producers: redoubt_store::types::stream::Producers::new(7, 1),
         in_cluster: primary.in_cluster,
         // As in Redis, it decides the bytes of a HyperLogLog, though not its registers.
         hll_sparse_bytes_max: primary.hll_sparse_bytes_max,

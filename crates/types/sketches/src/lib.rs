@@ -7,6 +7,7 @@ pub mod count_min;
 pub mod cuckoo;
 mod data_type;
 mod hash;
+mod settings;
 pub mod t_digest;
 pub mod top_k;
 
@@ -15,6 +16,7 @@ pub use chunks::CHUNK_MAX;
 pub use count_min::CountMin;
 pub use cuckoo::Cuckoo;
 pub use hash::murmur_64;
+pub use settings::FilterSettings;
 pub use t_digest::TDigest;
 pub use top_k::TopK;
 

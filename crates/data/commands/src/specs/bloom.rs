@@ -75,13 +75,16 @@ pub const BLOOM: &[CommandSpec] = &[
         .doc("8.0.0", "Checks which items are in a Bloom filter.")
         .complexity("O(k * N), k = hashes of an item, N = items")
         .args(&[KEY, ITEM.multiple()]),
-    data("bf.reserve", -4, bloom::reserve, WRITE.fast()).doc("8.0.0", "Makes a Bloom filter.").args(&[
-        KEY,
-        Arg::double("error_rate"),
-        Arg::integer("capacity"),
-        Arg::integer("expansion").token("EXPANSION").optional(),
-        Arg::pure_token("nonscaling", "NONSCALING").optional(),
-    ]),
+    data("bf.reserve", -4, bloom::reserve, WRITE.fast())
+        .propagate(Propagate::Effects)
+        .doc("8.0.0", "Makes a Bloom filter.")
+        .args(&[
+            KEY,
+            Arg::double("error_rate"),
+            Arg::integer("capacity"),
+            Arg::integer("expansion").token("EXPANSION").optional(),
+            Arg::pure_token("nonscaling", "NONSCALING").optional(),
+        ]),
     data("bf.scandump", 3, bloom::scandump, READ)
         .doc("8.0.0", "Answers a part of a Bloom filter, to restore it elsewhere.")
         .complexity("O(N), N = bytes of the part")

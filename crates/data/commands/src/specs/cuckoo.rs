@@ -72,13 +72,16 @@ pub const CUCKOO: &[CommandSpec] = &[
         .doc("8.0.0", "Checks which items are in a cuckoo filter.")
         .complexity("O(N * L), N = items, L = layers")
         .args(&[KEY, ITEM.multiple()]),
-    data("cf.reserve", -3, cuckoo::reserve, WRITE.fast()).doc("8.0.0", "Makes a cuckoo filter.").args(&[
-        KEY,
-        Arg::integer("capacity"),
-        Arg::integer("bucketsize").token("BUCKETSIZE").optional(),
-        Arg::integer("maxiterations").token("MAXITERATIONS").optional(),
-        Arg::integer("expansion").token("EXPANSION").optional(),
-    ]),
+    data("cf.reserve", -3, cuckoo::reserve, WRITE.fast())
+        .propagate(Propagate::Effects)
+        .doc("8.0.0", "Makes a cuckoo filter.")
+        .args(&[
+            KEY,
+            Arg::integer("capacity"),
+            Arg::integer("bucketsize").token("BUCKETSIZE").optional(),
+            Arg::integer("maxiterations").token("MAXITERATIONS").optional(),
+            Arg::integer("expansion").token("EXPANSION").optional(),
+        ]),
     data("cf.scandump", 3, cuckoo::scandump, READ)
         .doc("8.0.0", "Answers a part of a cuckoo filter, to restore it elsewhere.")
         .complexity("O(N), N = bytes of the part")

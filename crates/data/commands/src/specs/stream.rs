@@ -281,6 +281,7 @@ pub const STREAM: &[CommandSpec] = &[
 const XGROUP: CommandSpec =
     container("xgroup", -2).doc("5.0.0", "Groups the commands that manage consumer groups.").subcommands(&[
         data("create", -5, stream::xgroup_create, WRITE)
+            .propagate(Propagate::Effects)
             .keys(&[KeySpec::range(RW_INSERT, 2, 0, 1)])
             .doc("5.0.0", "Makes a consumer group.")
             .history(&[("7.0.0", "takes `ENTRIESREAD`")])
@@ -301,6 +302,7 @@ const XGROUP: CommandSpec =
             .args(&[KEY, GROUP]),
         CommandSpec::help("xgroup", "Lists the XGROUP subcommands.", "5.0.0").categories(Categories::STREAM),
         data("setid", -5, stream::xgroup_setid, MODIFY)
+            .propagate(Propagate::Effects)
             .keys(&[KeySpec::range(RW_UPDATE, 2, 0, 1)])
             .doc("5.0.0", "Sets what a group counts as delivered.")
             .history(&[("7.0.0", "takes `ENTRIESREAD`")])

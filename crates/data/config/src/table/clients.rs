@@ -21,7 +21,7 @@ const ROWS: &[Setting] = &[
     Setting::new("tracking-table-max-keys", int(0, i64::MAX), "1000000").about("how many keys client-side caching tracks before it invalidates some; 0: no limit"),
     Setting::new("announce-version", ValueKind::Text, "").verified(version).about(
         "the version of Redis that INFO and HELLO name, such as 8.8.0, for clients that use newer commands only if it is high \
-         enough; empty: 7.4.2",
+         enough; [some replies](clients.md#the-announced-version) follow it; empty: 7.4.2",
     ),
 ];
 

@@ -93,4 +93,15 @@ const ROWS: &[Setting] = &[
     Setting::new("cluster-link-sendbuf-limit", memory(0, u64::MAX), "0").no_effect(LINKS),
     Setting::new("cluster-compatibility-sample-ratio", int(0, 100), "0")
         .no_effect("in a cluster, commands are refused that do not fit"),
+    Setting::new("cluster-slot-migration-handoff-max-lag-bytes", memory(0, I64), "1048576")
+        .no_effect("slots change their owner when everything has been sent"),
+    Setting::new("cluster-slot-migration-write-pause-timeout", int(0, i64::MAX), "10000")
+        .no_effect("a move of slots has fixed time limits"),
+    Setting::new("cluster-ping-interval", int(0, i64::MAX), "0").hidden().no_effect("nodes do not gossip"),
+    Setting::new("cluster-slot-migration-max-archived-tasks", int(0, i64::MAX), "32")
+        .hidden()
+        .no_effect("the last 1000 moves of slots are remembered"),
+    Setting::new("cluster-slot-migration-sync-buffer-drain-timeout", int(0, i64::MAX), "60000")
+        .hidden()
+        .no_effect("a move of slots has fixed time limits"),
 ];

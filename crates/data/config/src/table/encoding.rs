@@ -6,6 +6,8 @@ use super::*;
 
 pub(super) const GROUP: Group = Group { title: "Encodings", rows: ROWS };
 
+const ARRAYS: &str = "arrays have a fixed layout of their own";
+
 const ROWS: &[Setting] = &[
     Setting::new("list-max-listpack-size", int(-I32 - 1, I32), "-2")
         .aliases(&["list-max-ziplist-size"])
@@ -41,4 +43,11 @@ const ROWS: &[Setting] = &[
     Setting::new("sanitize-dump-payload", ValueKind::Choice(&["no", "yes", "clients"]), "no")
         .no_effect("a payload is always checked in full")
         .holds(&["yes", "clients"]),
+    Setting::new("stream-idmp-duration", int(1, 86_400), "100")
+        .about("the `IDMP-DURATION` that a stream takes with its first idempotent message, seconds"),
+    Setting::new("stream-idmp-maxsize", int(1, 10_000), "100")
+        .about("the `IDMP-MAXSIZE` that a stream takes with its first idempotent message"),
+    Setting::new("array-slice-size", int(256, 65536), "4096").no_effect(ARRAYS),
+    Setting::new("array-sparse-kmax", int(0, 256), "10").no_effect(ARRAYS),
+    Setting::new("array-sparse-kmin", int(0, 256), "5").no_effect(ARRAYS),
 ];

@@ -41,6 +41,10 @@ const ROWS: &[Setting] = &[
     Setting::new("slowlog-max-len", int(0, i64::MAX), "128")
         .aliases(&["commandlog-slow-execution-max-len"])
         .about("how many entries the slow log keeps"),
+    Setting::new("slowlog-entry-max-argc", int(2, I32), "32")
+        .about("how many words of a call the slow log keeps"),
+    Setting::new("slowlog-entry-max-string-len", int(1, i64::MAX), "128")
+        .about("how many bytes of each word the slow log keeps"),
     Setting::new("latency-monitor-threshold", int(0, i64::MAX), "0")
         .about("milliseconds from which LATENCY records an event; 0: none"),
     Setting::new("latency-tracking", ValueKind::Bool, "yes")
@@ -48,5 +52,7 @@ const ROWS: &[Setting] = &[
     Setting::new("latency-tracking-info-percentiles", ValueKind::Percentiles, "50 99 99.9")
         .about("the percentiles that `INFO latencystats` shows"),
     Setting::new("notify-keyspace-events", ValueKind::KeyspaceEvents, "")
-        .about("the classes of keyspace events that are published"),
+        .about("the classes of keyspace events that are published; the subkey events of Redis 8.8 (`STIV`) are refused"),
+    Setting::new("key-memory-histograms", ValueKind::Bool, "no")
+        .no_effect("INFO has no histograms of the memory of keys"),
 ];

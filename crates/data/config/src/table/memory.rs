@@ -75,4 +75,7 @@ const ROWS: &[Setting] = &[
     Setting::new("disable-thp", ValueKind::Bool, "no")
         .at_start()
         .about("turns transparent huge pages off for this process"),
+    Setting::new("lazyexpire-nested-arbitrary-keys", ValueKind::Bool, "yes")
+        .hidden()
+        .no_effect("SCAN removes the expired keys that it meets, also in a transaction"),
 ];

@@ -5,6 +5,7 @@
 mod clients;
 mod cluster;
 mod encoding;
+mod filters;
 mod ha;
 mod http;
 mod logging;
@@ -112,6 +113,7 @@ pub static GROUPS: &[Group] = &[
     scripting::GROUP,
     search::GROUP,
     time_series::GROUP,
+    filters::GROUP,
     persistence::GROUP,
     replication::GROUP,
     ha::GROUP,
@@ -254,7 +256,7 @@ pub(super) fn find(name: &str) -> Option<(usize, &'static str)> {
 const I32: i64 = i32::MAX as i64;
 const I64: u64 = i64::MAX as u64;
 
-const SHUTDOWN_FLAGS: &[&str] = &["default", "save", "nosave", "now", "force"];
+const SHUTDOWN_FLAGS: &[&str] = &["default", "save", "nosave", "now", "force", "failover"];
 
 const TLS: &str = "TLS works without it";
 const DATABASES: i64 = redoubt_store::DATABASES_MAX as i64;

@@ -35,7 +35,7 @@ const ROWS: &[Setting] = &[
     Setting::new("shutdown-on-sigint", ValueKind::Flags(SHUTDOWN_FLAGS), "default")
         .about("the options of the SHUTDOWN that SIGINT causes"),
     Setting::new("shutdown-on-sigterm", ValueKind::Flags(SHUTDOWN_FLAGS), "default")
-        .about("the options of the SHUTDOWN that SIGTERM causes"),
+        .about("the options of the SHUTDOWN that SIGTERM causes; the primary of a deployment hands over also without `failover`"),
     Setting::new("oom-score-adj", ValueKind::Choice(&["no", "yes", "relative", "absolute"]), "no").about(
         "whether the server sets its score for the kernel's OOM killer, relative to its first score or \
          absolutely",
@@ -71,4 +71,10 @@ const ROWS: &[Setting] = &[
         .at_start()
         .no_effect("modules are not supported"),
     Setting::new("watchdog-period", int(0, I32), "0").hidden().no_effect("there is no software watchdog"),
+    Setting::new("lookahead", int(1, I32), "16").no_effect("a connection parses up to 32 requests at once"),
+    Setting::new("vset-force-single-threaded-execution", ValueKind::Bool, "no")
+        .no_effect("calls on vector sets run like all others"),
+    Setting::new("use-exit-on-panic", ValueKind::Bool, "no")
+        .hidden()
+        .no_effect("a panic that may have damaged data aborts the process"),
 ];

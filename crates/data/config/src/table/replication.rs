@@ -38,7 +38,7 @@ const ROWS: &[Setting] = &[
     Setting::new("repl-diskless-sync", ValueKind::Bool, "yes").about("the snapshot of a full sync goes straight to the replica, without a file"),
     Setting::new("repl-diskless-sync-delay", int(0, I32), "5").about("above 0, a full sync waits 100 ms for more replicas to share it"),
     Setting::new("repl-diskless-sync-max-replicas", int(0, I32), "0").about("the number of waiting replicas that ends that wait; 0: none does"),
-    Setting::new("repl-diskless-load", ValueKind::Choice(&["disabled", "on-empty-db", "swapdb"]), "disabled")
+    Setting::new("repl-diskless-load", ValueKind::Choice(&["disabled", "on-empty-db", "swapdb", "flushdb", "flush-before-load"]), "disabled")
         .no_effect("a replica keeps its data until it has received and checked the whole snapshot"),
     Setting::new(
         "propagation-error-behavior",
@@ -46,4 +46,7 @@ const ROWS: &[Setting] = &[
         "ignore",
     )
     .no_effect("errors in the stream are logged and counted, and a read-only replica copies all data again"),
+    Setting::new("repl-rdb-channel", ValueKind::Bool, "yes")
+        .hidden()
+        .no_effect("a full sync uses one connection"),
 ];

@@ -6,6 +6,12 @@ use super::*;
 
 pub(super) const GROUP: Group = Group { title: "Scripting", rows: ROWS };
 
-const ROWS: &[Setting] = &[Setting::new("busy-reply-threshold", int(0, i64::MAX), "5000")
-    .aliases(&["lua-time-limit"])
-    .about("milliseconds after which calls that wait for a script get `-BUSY`")];
+const ROWS: &[Setting] = &[
+    Setting::new("busy-reply-threshold", int(0, i64::MAX), "5000")
+        .aliases(&["lua-time-limit"])
+        .about("milliseconds after which calls that wait for a script get `-BUSY`"),
+    Setting::new("lua-enable-deprecated-api", ValueKind::Bool, "no")
+        .hidden()
+        .aliases(&["lua-enable-insecure-api"])
+        .refused("scripts have no getfenv, setfenv or newproxy"),
+];

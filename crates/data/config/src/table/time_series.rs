@@ -5,6 +5,8 @@ use redoubt_store::time_series::{DefaultRule, DuplicatePolicy, parse_chunk_size}
 
 pub(super) const GROUP: Group = Group { title: "Time series", rows: ROWS };
 
+const SHARDS: &str = "queries follow the topology that the nodes have agreed on";
+
 const ROWS: &[Setting] = &[
     Setting::new("ts-retention-policy", int(0, i64::MAX), "0")
         .about("the `RETENTION` of a new series that names none, in milliseconds; 0 is for ever"),
@@ -26,6 +28,8 @@ const ROWS: &[Setting] = &[
     Setting::new("ts-num-threads", int(1, 16), "3")
         .at_start()
         .no_effect("queries over all shards run in the pool of long calls"),
+    Setting::new("ts-libmr-protocol", ValueKind::Text, "INTERNAL").hidden().no_effect(SHARDS),
+    Setting::new("ts-topology-events", ValueKind::Bool, "yes").hidden().no_effect(SHARDS),
 ];
 
 fn check_chunk_size(text: &str) -> Result<(), String> {

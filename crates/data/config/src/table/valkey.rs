@@ -7,6 +7,8 @@ use super::*;
 pub(super) const GROUP: Group = Group { title: "Settings of Valkey", rows: ROWS };
 
 const MPTCP: &str = "connections use TCP";
+const TESTS: &str = "only the tests of Valkey use it";
+const WORKERS: &str = "each worker reads, runs and answers its own requests";
 const RDMA: &str = "there is no RDMA";
 const ONE_ADDRESS: &str = "clients and nodes are told the same address";
 
@@ -45,7 +47,12 @@ const ROWS: &[Setting] = &[
         "1000",
         "the last 1000 moves of slots are remembered",
     ),
-    of_valkey("cluster-slot-stats-enabled", ValueKind::Bool, "no", "CLUSTER SLOT-STATS counts keys only"),
+    of_valkey(
+        "cluster-slot-stats-enabled",
+        ValueKind::Flags(&["yes", "no", "cpu", "net", "mem"]),
+        "no",
+        "CLUSTER SLOT-STATS counts keys only",
+    ),
     Setting::new("commandlog-request-larger-than", int(-1, i64::MAX), "1048576")
         .hidden()
         .about("bytes beyond which a request enters COMMANDLOG; -1: none does"),
@@ -105,6 +112,13 @@ const ROWS: &[Setting] = &[
         .about("the field of a client's certificate that names its user, who then needs no password"),
     of_valkey("tls-auto-reload-interval", int(0, I32), "0", TLS),
     of_valkey("unixsocketgroup", ValueKind::Text, "", "the socket belongs to the group of the process"),
+    of_valkey("cluster-message-gossip-perc", int(1, 100), "10", "nodes do not gossip"),
+    of_valkey("debug-context", ValueKind::Text, "", TESTS),
+    of_valkey("enable-debug-assert", ValueKind::Bool, "no", TESTS),
+    of_valkey("io-threads-always-active", ValueKind::Bool, "no", WORKERS),
+    of_valkey("min-io-threads-avoid-copy-reply", int(0, i64::MAX), "7", WORKERS),
+    of_valkey("min-string-size-avoid-copy-reply", int(0, i64::MAX), "16384", WORKERS),
+    of_valkey("min-string-size-avoid-copy-reply-threaded", int(0, i64::MAX), "65536", WORKERS),
 ];
 
 const fn of_valkey(name: &'static str, kind: ValueKind, default: &'static str, why: &'static str) -> Setting {

@@ -9,7 +9,8 @@ use crate::pool::PoolTicket;
 use redoubt_clock::unix_ms;
 use redoubt_commands::needs::Needs;
 use redoubt_store::{CallKind, PartitionSet, Txn};
-use std::time::Duration;
+use std::cell::Cell;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Calls with any of these needs change data or show them, so their replies wait for the log and the lease.
 pub(crate) const ON_DATA: Needs = Needs::WRITE.union(Needs::READ).union(Needs::LOG);
@@ -36,6 +37,8 @@ pub struct Permit {
     tenure: Option<PermitTenure>,
     /// The instant that the whole call sees, Unix ms.
     now_ms: i64,
+    /// The reply of TIME, Unix microseconds; 0 until the call asks for it.
+    time_us: Cell<u64>,
     situation: Situation,
     needs: Needs,
     has_written: bool,
@@ -54,7 +57,8 @@ impl Permit {
         let verdict = if situation.is_empty() { &AdmissionVerdict::Run } else { decide(needs, situation) };
         match verdict {
             AdmissionVerdict::Run => {
-                Ok(Permit { tenure, now_ms, situation, needs, has_written: false, shows_log: false })
+                let time_us = Cell::new(0);
+                Ok(Permit { tenure, now_ms, time_us, situation, needs, has_written: false, shows_log: false })
             }
             verdict => Err(verdict),
         }
@@ -74,6 +78,15 @@ impl Permit {
 
     pub(crate) fn now_ms(&self) -> i64 {
         self.now_ms
+    }
+
+    /// Returns the Unix time for TIME, which stands still within a script or a transaction. The clock is read at the first use,
+    /// when the keys are locked, so the scripts on one key see times in the order in which they run.
+    pub fn time(&self) -> Duration {
+        if self.time_us.get() == 0 {
+            self.time_us.set(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64);
+        }
+        Duration::from_micros(self.time_us.get())
     }
 
     /// Returns the conditions at the admission.

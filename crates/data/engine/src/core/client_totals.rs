@@ -1,4 +1,4 @@
-//! Sums over all clients, for INFO.
+//! Sums over all clients, for INFO and the budget of a call.
 
 use crate::client::{ClientTotals, flag};
 use crate::core::Core;
@@ -16,6 +16,12 @@ impl Core {
         } else {
             self.count_clients()
         }
+    }
+
+    /// Calibrates the memory in use, of which the buffers of clients are no data.
+    pub fn measure_memory(&self) {
+        self.memory.note_clients(self.client_totals().memory);
+        self.memory.calibrate();
     }
 
     /// Visits all clients, and keeps the sums for `client_totals`.

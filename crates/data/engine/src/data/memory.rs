@@ -48,10 +48,13 @@ const CALL_BYTES: (u64, u64) = (128 << 20, 512 << 20);
 const CALL_BYTES_MIN: u64 = 16 << 20;
 
 /// Returns the default of `maxmemory-per-call`. It grows with the data, so that a client can read all of them, but not beyond a
-/// third of the free memory, since a growing buffer is copied.
-fn default_per_call(used: Option<u64>, limit: u64, available: u64) -> u64 {
+/// third of the free memory, since a growing buffer is copied. The buffers of clients are no data: each large reply would
+/// allow a larger one.
+fn default_per_call(used: Option<u64>, of_clients: u64, limit: u64, available: u64) -> u64 {
     let [limit, available] = [limit, available].map(|bytes| if bytes == 0 { u64::MAX } else { bytes });
-    let usual = used.map_or(u64::MAX, |used| limit.clamp(CALL_BYTES.0, CALL_BYTES.1) + 4 * used.min(limit));
+    let usual = used.map_or(u64::MAX, |used| {
+        limit.clamp(CALL_BYTES.0, CALL_BYTES.1) + 4 * used.saturating_sub(of_clients).min(limit)
+    });
     usual.min(available.saturating_sub(used.unwrap_or(0)) / 3)
 }
 
@@ -73,6 +76,8 @@ pub struct Memory {
     available: AtomicU64,
     /// `default_per_call` at the last calibration.
     per_call: AtomicU64,
+    /// Bytes of the buffers of clients, at their last count.
+    of_clients: AtomicU64,
     /// Bytes that were in use when this server took over from one with a higher limit: nothing is removed for those.
     taken_over: AtomicU64,
     /// The fewest bytes that have counted against `maxmemory` at its last change, or after an eviction since.
@@ -191,7 +196,7 @@ impl Memory {
         self.used.store(measured as i64, Relaxed);
         // What the start has freed since must not be taken for room under a small limit.
         self.startup.fetch_min(measured, Relaxed);
-        self.follow_use();
+        self.follow_use(self.used());
     }
 
     /// Corrects the sum toward the allocator's own figure. That figure includes unreported allocations and both copies
@@ -204,12 +209,24 @@ impl Memory {
         let off = self.measured() as i64 - self.used.load(Relaxed);
         let before = self.off.swap(off, Relaxed);
         self.used.fetch_add(lasting(before, off), Relaxed);
-        self.follow_use();
+        self.follow_use(self.used());
     }
 
-    fn follow_use(&self) {
-        let (used, limit) = (is_measured().then(|| self.used()), self.limit.load(Relaxed));
-        self.per_call.store(default_per_call(used, limit, self.available.load(Relaxed)), Relaxed);
+    fn follow_use(&self, used: u64) {
+        let [of_clients, limit, available] =
+            [&self.of_clients, &self.limit, &self.available].map(|bytes| bytes.load(Relaxed));
+        self.per_call
+            .store(default_per_call(is_measured().then_some(used), of_clients, limit, available), Relaxed);
+    }
+
+    /// Notes the bytes of all buffers of clients, for the next calibration.
+    pub(crate) fn note_clients(&self, bytes: usize) {
+        self.of_clients.store(bytes as u64, Relaxed);
+    }
+
+    /// Computes the default budget again after a call has exceeded it. A calibration during that call has taken its memory for data.
+    pub(crate) fn forget_refused_call(&self) {
+        self.follow_use(self.measured());
     }
 
     /// Returns the bytes that one call may build, given the value of `maxmemory-per-call`.
@@ -263,7 +280,7 @@ impl Memory {
             self.recalibrate();
             self.lowest.store(self.counted(), Relaxed);
         }
-        self.follow_use();
+        self.follow_use(self.used());
         before
     }
 
@@ -420,7 +437,7 @@ mod tests {
             (Some(4000), 0, 4000, 0),
             (None, 0, 4000, 1333),
         ] {
-            let bytes = default_per_call(used.map(|mb: u64| mb << 20), limit << 20, available << 20);
+            let bytes = default_per_call(used.map(|mb: u64| mb << 20), 0, limit << 20, available << 20);
             assert_eq!(bytes >> 20, expected, "{used:?} of {limit} and {available}");
         }
         assert_eq!(Memory::default().per_call(0), 16 << 20, "before the first measurement");

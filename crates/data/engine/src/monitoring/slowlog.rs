@@ -5,10 +5,22 @@ use redoubt_locks::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Arguments kept of a call; of a longer one the last says how many more there were.
-const ARGS_MAX: usize = 32;
-/// Bytes kept of an argument.
-const ARG_LEN_MAX: usize = 128;
+/// The limits of a log and of its entries.
+#[derive(Clone, Copy, Debug)]
+pub struct SlowLogLimits {
+    pub(crate) entries: usize,
+    /// Arguments kept of a call; of a longer one the last says how many more there were.
+    pub(crate) args: usize,
+    /// Bytes kept of an argument.
+    pub(crate) arg_bytes: usize,
+}
+
+impl From<usize> for SlowLogLimits {
+    /// So many entries, each of the default size.
+    fn from(entries: usize) -> SlowLogLimits {
+        SlowLogLimits { entries, args: 32, arg_bytes: 128 }
+    }
+}
 
 /// One entry of the slow log.
 #[derive(Debug, PartialEq, Eq)]
@@ -48,17 +60,26 @@ impl SlowLog {
         slower_than >= 0 && micros >= slower_than as u64
     }
 
-    /// Logs a call, and forgets the oldest ones beyond `len_max` (`slowlog-max-len`).
-    pub fn push(&self, time: i64, micros: u64, args: &[&[u8]], addr: &str, name: &[u8], len_max: usize) {
-        if len_max == 0 {
+    /// Logs a call, and forgets the oldest ones beyond the limit.
+    pub fn push(
+        &self,
+        time: i64,
+        micros: u64,
+        args: &[&[u8]],
+        addr: &str,
+        name: &[u8],
+        limits: impl Into<SlowLogLimits>,
+    ) {
+        let limits = limits.into();
+        if limits.entries == 0 {
             return;
         }
-        let (args, addr, name) = (shorten(args), addr.to_owned(), name.to_vec());
+        let (args, addr, name) = (shorten(args, limits), addr.to_owned(), name.to_vec());
         let mut ring = self.ring.lock();
         let id = ring.next_id;
         ring.next_id += 1;
         ring.entries.push_front(Arc::new(Entry { id, time, micros, args, addr, name }));
-        ring.entries.truncate(len_max);
+        ring.entries.truncate(limits.entries);
     }
 
     /// The newest `count` entries, newest first.
@@ -82,19 +103,19 @@ impl SlowLog {
     }
 }
 
-fn shorten(args: &[&[u8]]) -> Vec<Vec<u8>> {
-    let kept = if args.len() > ARGS_MAX { ARGS_MAX - 1 } else { args.len() };
-    let mut short: Vec<Vec<u8>> = args[..kept].iter().map(|arg| shorten_arg(arg)).collect();
+fn shorten(args: &[&[u8]], limits: SlowLogLimits) -> Vec<Vec<u8>> {
+    let kept = if args.len() > limits.args { limits.args - 1 } else { args.len() };
+    let mut short: Vec<Vec<u8>> = args[..kept].iter().map(|arg| shorten_arg(arg, limits.arg_bytes)).collect();
     if kept < args.len() {
         short.push(format!("... ({} more arguments)", args.len() - kept).into_bytes());
     }
     short
 }
 
-fn shorten_arg(arg: &[u8]) -> Vec<u8> {
-    match arg.len().checked_sub(ARG_LEN_MAX) {
+fn shorten_arg(arg: &[u8], bytes_max: usize) -> Vec<u8> {
+    match arg.len().checked_sub(bytes_max) {
         None | Some(0) => arg.to_vec(),
-        Some(more) => [&arg[..ARG_LEN_MAX], format!("... ({more} more bytes)").as_bytes()].concat(),
+        Some(more) => [&arg[..bytes_max], format!("... ({more} more bytes)").as_bytes()].concat(),
     }
 }
 
@@ -140,6 +161,10 @@ pub fn without_secrets<'a>(full_name: &str, words: &[&'a [u8]]) -> Vec<&'a [u8]>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn shorten(args: &[&[u8]]) -> Vec<Vec<u8>> {
+        super::shorten(args, 1.into())
+    }
 
     #[test]
     fn keeps_the_newest() {

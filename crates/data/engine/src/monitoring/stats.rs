@@ -201,14 +201,20 @@ impl Stats {
 
     /// Counts an error reply: its error code, and the failed calls of the command.
     pub fn failed(&self, worker: usize, command: usize, text: &str) {
-        self.write(worker, |stats| add(&stats.commands[command].failed, 1));
+        self.failed_call(worker, command);
         self.error(text);
+    }
+
+    /// Counts a failed call of a command, without its error code.
+    pub(crate) fn failed_call(&self, worker: usize, command: usize) {
+        self.write(worker, |stats| add(&stats.commands[command].failed, 1));
     }
 
     /// Counts an error by its code: the first word, or ERR if it has no other.
     #[cold]
-    fn error(&self, text: &str) {
-        let code = text.split_once(' ').map_or("ERR", |(code, _)| code);
+    pub(crate) fn error(&self, text: &str) {
+        // Scripts choose their codes, and Redis looks for one in the first 32 bytes of the reply.
+        let code = text.split_once(' ').map(|(code, _)| code).filter(|code| code.len() < 31).unwrap_or("ERR");
         if let Some(mut count) = self.errors.get_mut(code) {
             *count += 1;
             return;

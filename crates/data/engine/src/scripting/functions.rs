@@ -42,16 +42,17 @@ pub(crate) struct LibraryChanges {
     pub(crate) came: Vec<Arc<[u8]>>,
 }
 
-/// The name that the first line of a library gives it: `#!lua name=...`.
-pub fn library_name(library: &[u8]) -> &[u8] {
+/// Returns the name that the first line of a library gives it: `#!lua name=...`. The line need not be valid, since a file may
+/// have libraries of other engines.
+pub fn library_name(library: &[u8]) -> Vec<u8> {
     let first = library.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let mut words = first.split(u8::is_ascii_whitespace);
-    words.find_map(|word| word.strip_prefix(b"name=")).unwrap_or_default()
+    let words = redoubt_resp::split_line(first).unwrap_or_default();
+    words.iter().find_map(|word| redoubt_script::declared_name(word)).unwrap_or_default().into()
 }
 
 impl LibrarySources {
     fn add(&mut self, version: u64, code: Vec<u8>) {
-        let replaced = self.names.insert(library_name(&code).to_vec(), version);
+        let replaced = self.names.insert(library_name(&code), version);
         replaced.map(|version| self.codes.remove(&version));
         self.codes.insert(version, code.into());
     }
@@ -136,7 +137,7 @@ mod tests {
     }
 
     fn names(codes: &[Arc<[u8]>]) -> Vec<String> {
-        codes.iter().map(|code| String::from_utf8_lossy(library_name(code)).into_owned()).collect()
+        codes.iter().map(|code| String::from_utf8_lossy(&library_name(code)).into_owned()).collect()
     }
 
     #[test]

@@ -44,10 +44,16 @@ pub(crate) struct Interpreter {
     pub(crate) generation: u64,
 }
 
-/// The atomic state of a Lua interpreter, as other threads see it: one of the constants below, and the start of its last
-/// script by `steady_ms`.
-#[derive(Debug, Default)]
-pub(crate) struct InterpreterActivity(AtomicU8, AtomicI64);
+/// The state of a Lua interpreter, as other threads see it.
+#[derive(Default)]
+pub(crate) struct InterpreterActivity {
+    /// One of the constants below.
+    state: AtomicU8,
+    /// The start of its last script, by `steady_ms`.
+    since_ms: AtomicI64,
+    /// The words of the FCALL that it runs, or none.
+    function: Mutex<Vec<Vec<u8>>>,
+}
 
 const IDLE: u8 = 0;
 const READS: u8 = 1;
@@ -63,28 +69,33 @@ pub(crate) const ABANDONED: u8 = 5;
 impl InterpreterActivity {
     /// Marks a script as running. `has_written`: the transaction that it is part of has.
     pub(crate) fn begin(&self, has_written: bool) {
-        self.1.store(steady_ms(), Relaxed);
-        self.0.store(if has_written { WRITES } else { READS }, std::sync::atomic::Ordering::Release);
+        self.since_ms.store(steady_ms(), Relaxed);
+        self.state.store(if has_written { WRITES } else { READS }, std::sync::atomic::Ordering::Release);
+    }
+
+    /// Sets the call that FUNCTION STATS shows.
+    pub(crate) fn show_function(&self, words: &[&[u8]]) {
+        *self.function.lock() = words.iter().map(|word| word.to_vec()).collect();
     }
 
     /// Marks the script as ended, and returns the state that it had.
     pub(crate) fn end(&self) -> u8 {
-        self.0.swap(IDLE, Relaxed)
+        self.state.swap(IDLE, Relaxed)
     }
 
     /// Asks the running script to abort. Returns whether it will (not if it has written), or `None` if no script runs.
     pub(crate) fn kill(&self, how: u8) -> Option<bool> {
-        let before = self.0.compare_exchange(READS, how, AcqRel, Acquire).unwrap_or_else(|state| state);
+        let before = self.state.compare_exchange(READS, how, AcqRel, Acquire).unwrap_or_else(|state| state);
         (before != IDLE).then_some(before != WRITES)
     }
 
     /// Marks the script as writing, after which it cannot be killed. Returns false if it has been.
     pub(crate) fn may_write(&self) -> bool {
-        !matches!(self.0.compare_exchange(READS, WRITES, AcqRel, Acquire), Err(KILLED..))
+        !matches!(self.state.compare_exchange(READS, WRITES, AcqRel, Acquire), Err(KILLED..))
     }
 
     pub(crate) fn is_killed(&self) -> bool {
-        self.0.load(Relaxed) >= KILLED
+        self.state.load(Relaxed) >= KILLED
     }
 }
 
@@ -198,16 +209,26 @@ impl Scripts {
         let running = interpreters
             .iter()
             .filter_map(|one| one.upgrade())
-            .filter(|one| states.contains(&one.0.load(Acquire)));
+            .filter(|one| states.contains(&one.state.load(Acquire)));
         Duration::from_millis(
-            running.map(|one| (steady_ms() - one.1.load(Relaxed)).max(0) as u64).max().unwrap_or(0),
+            running.map(|one| (steady_ms() - one.since_ms.load(Relaxed)).max(0) as u64).max().unwrap_or(0),
         )
+    }
+
+    /// Returns the words of the FCALL that runs, and its milliseconds so far. Functions run one at a time.
+    pub(crate) fn running_function(&self) -> Option<(Vec<Vec<u8>>, i64)> {
+        let interpreters = self.interpreters.lock();
+        let mut calls = interpreters
+            .iter()
+            .filter_map(Weak::upgrade)
+            .map(|one| (one.function.lock().clone(), steady_ms() - one.since_ms.load(Relaxed)));
+        calls.find(|(words, _)| !words.is_empty())
     }
 
     /// Ends the scripts that have written. Their writes so far enter the log, so no other node may follow this one any more.
     pub fn abandon_writing(&self) {
         for one in self.interpreters.lock().iter().filter_map(|one| one.upgrade()) {
-            _ = one.0.compare_exchange(WRITES, ABANDONED, AcqRel, Acquire);
+            _ = one.state.compare_exchange(WRITES, ABANDONED, AcqRel, Acquire);
         }
     }
 

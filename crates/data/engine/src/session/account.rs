@@ -5,7 +5,7 @@ use crate::admission::situation::Situation;
 use crate::client::flag;
 use crate::commit::parked::ParkedCall;
 use crate::monitoring::hotkeys::CallCost;
-use crate::monitoring::slowlog::{SlowLog, without_secrets};
+use crate::monitoring::slowlog::{SlowLog, SlowLogLimits, without_secrets};
 use crate::pubsub::Caller;
 use crate::session::local::PlannedRequest;
 use redoubt_clock::unix_ms;
@@ -238,9 +238,13 @@ impl Session {
         let logged = !command.spec.flags.has(Flags::SKIP_SLOWLOG) && !self.client.has(flag::INTERNAL);
         if logged && SlowLog::is_slow(values.slowlog_log_slower_than, nanos / 1000) {
             let name = self.client.name.lock().clone();
-            let len_max = values.slowlog_max_len;
+            let limits = SlowLogLimits {
+                entries: values.slowlog_max_len,
+                args: values.slowlog_args_max,
+                arg_bytes: values.slowlog_arg_bytes_max,
+            };
             let words = without_secrets(command.full_name, args.words());
-            self.core.slowlog.push(now, nanos / 1000, &words, &self.client.addr, &name, len_max);
+            self.core.slowlog.push(now, nanos / 1000, &words, &self.client.addr, &name, limits);
         }
     }
 

@@ -241,6 +241,10 @@ impl Session {
                 std::process::abort();
             }
         }
+        if error == CommandError::over_memory() {
+            out.shrink_to_fit();
+            self.core.memory.forget_refused_call();
+        }
         Reply::new(out, resp3).error(&error.to_string());
         Ok(Some(error))
     }
@@ -311,7 +315,12 @@ impl Session {
         let position = batch.output.buffer.len();
         let touched = std::mem::take(&mut batch.ctx.txn.touched);
         let step = match self.operate(command, args, permit, batch) {
-            Ok(Ok(step)) => step,
+            Ok(Ok(step)) => {
+                if self.script.take_failure() {
+                    self.core.stats.failed_call(batch.worker, command.id);
+                }
+                step
+            }
             Ok(Err(error)) => {
                 let text = error.to_string();
                 batch.output.buffer.truncate(position);

@@ -67,7 +67,7 @@ impl Session {
                 let mut reply = self.reply(batch);
                 reply.map(2);
                 reply.bulk(b"running_script");
-                reply.null();
+                show_running(&mut reply, core.scripts.running_function());
                 reply.bulk(b"engines");
                 reply.map(1);
                 reply.bulk(b"LUA");
@@ -216,6 +216,16 @@ impl Session {
         }
         Ok(())
     }
+}
+
+fn show_running(reply: &mut Reply<'_>, running: Option<(Vec<Vec<u8>>, i64)>) {
+    let Some((words, duration_ms)) = running else { return reply.null() };
+    reply.map(3);
+    reply.bulk_field("name", &words[1]);
+    reply.bulk(b"command");
+    reply.array(words.len());
+    words.iter().for_each(|word| reply.bulk(word));
+    reply.int_field("duration_ms", duration_ms);
 }
 
 fn show(reply: &mut Reply<'_>, library: &Library, code: Option<&[u8]>) {

@@ -108,9 +108,8 @@ fn update_libraries(engine: &mut Engine, changes: &LibraryChanges) {
         engine.remove_libraries();
     }
     // All go before any comes: a function may have moved from one to another.
-    let old =
-        changes.gone.iter().map(Vec::as_slice).chain(changes.came.iter().map(|code| library_name(code)));
-    old.for_each(|name| engine.remove_library(&String::from_utf8_lossy(name)));
+    let old = changes.gone.iter().cloned().chain(changes.came.iter().map(|code| library_name(code)));
+    old.for_each(|name| engine.remove_library(&String::from_utf8_lossy(&name)));
     for code in &changes.came {
         if let Err(error) = engine.add_library(code, &mut LibraryLoadHost { is_first: false }) {
             tracing::warn!("a library of functions cannot be used: {error}");

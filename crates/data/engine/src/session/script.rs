@@ -30,6 +30,8 @@ struct RunningScript {
     limits: ScriptLimits,
     /// The database that the client has selected. The script may select others.
     client_db: usize,
+    /// True once its reply has an error whose code is counted.
+    has_failed: bool,
 }
 
 /// The limits on the commands of a script, fixed at its beginning.
@@ -45,6 +47,7 @@ struct ScriptLimits {
 pub(super) struct ScriptProgress {
     suspended: Option<Box<RunningScript>>,
     is_discarded: bool,
+    has_failed: bool,
 }
 
 impl ScriptProgress {
@@ -61,6 +64,11 @@ impl ScriptProgress {
     /// True if the server has ended a script of the running transaction, so that the commands behind it must not run.
     pub(super) fn is_discarded(&self) -> bool {
         self.is_discarded
+    }
+
+    /// True once after a script has written a reply with an error.
+    pub(super) fn take_failure(&mut self) -> bool {
+        std::mem::take(&mut self.has_failed)
     }
 
     pub(super) fn discard_transaction(&mut self) {
@@ -107,7 +115,13 @@ impl Session {
         interpreter.activity.begin(permit.has_written());
         // A function is known by its name, and has no body of its own.
         let call = ScriptCall { body: Some(&*script.body).filter(|body| !body.is_empty()), name, keys, args };
-        self.run_slice(RunningScript { interpreter, limits, client_db: self.db }, Some(&call), permit, batch)
+        let running = RunningScript { interpreter, limits, client_db: self.db, has_failed: false };
+        let status = self.run_slice(running, Some(&call), permit, batch);
+        // Only a function that outlasts its first slice pays for the copy of its call.
+        if let Some(running) = self.script.suspended.as_ref().filter(|_| call.body.is_none()) {
+            running.interpreter.activity.show_function(words.words());
+        }
+        status
     }
 
     /// Runs the next slice of a suspended script; `None` if there is none.
@@ -134,18 +148,23 @@ impl Session {
         let may_block = std::mem::replace(&mut batch.ctx.may_block, false);
         let slice = batch.millisecond * WORKER_BUDGET_NS / 1_000_000;
         let until = if self.may_leave { batch.clock.raw() + slice } else { u64::MAX };
-        let limits = &running.limits;
-        let mut host = SessionScriptHost { session: self, batch, permit, limits, activity, until, stops };
+        batch.ctx.in_script = true;
+        let (limits, has_failed) = (&running.limits, &mut running.has_failed);
+        let mut host =
+            SessionScriptHost { session: self, batch, permit, limits, activity, until, stops, has_failed };
         engine.limit_memory(host.batch.ctx.call_bytes);
         let outcome = match call {
             Some(call) => engine.run(call, &mut host, &mut Reply::new(&mut answer, resp3)),
             None => engine.resume(&mut host, &mut Reply::new(&mut answer, resp3)),
         };
-        (self.resp3, self.ran, batch.ctx.may_block) = (resp3, ran, may_block);
+        (self.resp3, self.ran, batch.ctx.may_block, batch.ctx.in_script) = (resp3, ran, may_block, false);
         if outcome == Err(ScriptError::Suspended) {
             self.leave(CallKind::Holder, batch.ctx.txn.held());
             self.script.suspended = Some(Box::new(running));
             return Ok(RunStatus::Long);
+        }
+        if call.is_none() {
+            activity.show_function(&[]);
         }
         let state = activity.end();
         self.db = running.client_db;
@@ -169,10 +188,25 @@ impl Session {
             answer.insert(answer.len() - b"\r\n".len(), b' ');
         }
         batch.output.buffer.extend_from_slice(&answer);
+        self.end_script(outcome, running.has_failed, batch)
+    }
+
+    /// Answers the error that a script has raised. `has_failed`: the code of the error is counted already.
+    fn end_script(
+        &mut self,
+        outcome: Result<(), ScriptError>,
+        has_failed: bool,
+        batch: &mut Batch<'_>,
+    ) -> OpResult {
         match outcome {
-            Err(ScriptError::Error(text)) => Err(CommandError::owned(text)),
-            _ => Ok(RunStatus::Done),
+            Err(ScriptError::Error(text)) if has_failed && self.stream.is_none() => {
+                self.reply(batch).error(&text)
+            }
+            Err(ScriptError::Error(text)) => return Err(CommandError::owned(text)),
+            _ => {}
         }
+        self.script.has_failed = has_failed;
+        Ok(RunStatus::Done)
     }
 
     /// Checks a command of a script against the conditions at its admission. After its first write only a flush
@@ -214,6 +248,7 @@ fn check_flags(flags: ScriptFlags, read_only: bool, permit: &Permit) -> Result<(
     }
 }
 
+const ARITY: CommandError = CommandError::text("ERR Wrong number of args calling Redis command from script");
 const WAS_KILLED: &str = "ERR Script killed by user with SCRIPT KILL.";
 
 /// Script host that runs a script's commands in the client's session, for one slice.
@@ -227,20 +262,23 @@ struct SessionScriptHost<'r, 'b> {
     until: u64,
     /// The server stops, so the script ends whatever it has done.
     stops: bool,
+    has_failed: &'r mut bool,
 }
 
 impl SessionScriptHost<'_, '_> {
-    /// Looks up the command of a script's call and returns it, or an error if the script may not call it now.
-    fn admit(&mut self, args: &Args<'_>) -> Result<&'static Command, CommandError> {
+    /// Looks up the command of a script's call.
+    fn find(&self, args: &Args<'_>) -> Result<&'static Command, CommandError> {
         const UNKNOWN: CommandError = CommandError::text("ERR Unknown Redis command called from script");
-        const ARITY: CommandError =
-            CommandError::text("ERR Wrong number of args calling Redis command from script");
-        let session = &*self.session;
-        let mut command = session.lookup(args.get(0)).ok_or(UNKNOWN)?;
-        if !command.subcommands.is_empty() {
-            let Some(name) = args.words().get(1) else { return Err(ARITY) };
-            command = command.subcommand(name).ok_or(UNKNOWN)?;
+        let command = self.session.lookup(args.get(0)).ok_or(UNKNOWN)?;
+        if command.subcommands.is_empty() {
+            return Ok(command);
         }
+        command.subcommand(args.words().get(1).ok_or(ARITY)?).ok_or(UNKNOWN)
+    }
+
+    /// Returns the command of a script's call, or an error if the script may not call it now.
+    fn admit(&mut self, args: &Args<'_>) -> Result<&'static Command, CommandError> {
+        let (command, session) = (self.find(args)?, &*self.session);
         command.check_arity(args.len()).map_err(|_| ARITY)?;
         let flags = command.spec.flags;
         if let Err(denial) = session.check_rights(&mut self.batch.ctx, command, args) {
@@ -312,10 +350,21 @@ impl ScriptHost for SessionScriptHost<'_, '_> {
                 }
                 self.run_command(command, &args);
             }
-            Err(error) => Reply::new(&mut self.batch.output.buffer, resp3).error(&error.to_string()),
+            Err(error) => {
+                let (command, text) = (self.find(&args).ok().map(|command| command.id), error.to_string());
+                self.session.core.stats.rejected(self.batch.worker, command, &text);
+                Reply::new(&mut self.batch.output.buffer, resp3).error(&text);
+            }
         }
         answer.extend_from_slice(&self.batch.output.buffer[position..]);
         self.batch.output.buffer.truncate(position);
+    }
+
+    fn note_error(&mut self, text: Option<&[u8]>) {
+        *self.has_failed = true;
+        if let Some(text) = text {
+            self.session.core.stats.error(&String::from_utf8_lossy(text));
+        }
     }
 
     fn suspends(&mut self) -> bool {

@@ -24,12 +24,17 @@ register! {
 pub struct ExtensionSettings {
     /// The settings `ts-*`.
     pub time_series: time_series::SeriesSettings,
+    /// The settings `bf-*` and `cf-*`.
+    pub filters: sketches::FilterSettings,
 }
 
 impl ExtensionSettings {
     /// Reads the settings. `text` returns the value of one as CONFIG GET prints it.
     pub fn read(text: &dyn Fn(&str) -> String) -> ExtensionSettings {
-        ExtensionSettings { time_series: time_series::SeriesSettings::read(text) }
+        ExtensionSettings {
+            time_series: time_series::SeriesSettings::read(text),
+            filters: sketches::FilterSettings::read(text),
+        }
     }
 }
 

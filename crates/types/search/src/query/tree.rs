@@ -18,6 +18,8 @@ pub(crate) struct SearchQuery {
     pub(crate) vectors: Vec<VectorClause>,
     /// `K` of a KNN query, to which `root` is the filter.
     pub(crate) nearest: Option<usize>,
+    /// True if tags add nothing to a score, as in FT.HYBRID.
+    pub(crate) has_unscored_tags: bool,
 }
 
 /// A node in the tree of a parsed query: a condition on documents, or a combination of other clauses.

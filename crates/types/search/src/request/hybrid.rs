@@ -6,7 +6,7 @@ use crate::error::{Result, refusal};
 use crate::pipeline::{AggregatePipeline, ColumnSource};
 use crate::query::{Clause, Proximity, vector_clause};
 use crate::schema::Schema;
-use crate::select::{Hit, HitSelection, Hits, RankBy, Scorer};
+use crate::select::{Hit, HitSelection, Hits, RankBy};
 use crate::words::ArgumentReader;
 use redoubt_vectors::Metric;
 use std::collections::BTreeMap;
@@ -139,7 +139,7 @@ pub(super) fn parse<'a>(
         window: 20,
         aliases: [None; 3],
     };
-    (options.scorer, options.query.dialect) = (Scorer::Bm25, 2);
+    options.query.dialect = 2;
     if !reader.accept("SEARCH") {
         return Err(refusal!("SEARCH argument is required"));
     }
@@ -171,8 +171,9 @@ pub(super) fn parse<'a>(
     }
     let loaded = pipeline.fields.len();
     let sources = [ColumnSource::Loaded(loaded), ColumnSource::Loaded(loaded + 1), ColumnSource::Score];
+    let shows_score = !has_load && hybrid.aliases[2].is_none();
     let mut yielded =
-        vec![("__key", ColumnSource::Key, !has_load), ("__score", ColumnSource::Score, !has_load)];
+        vec![("__key", ColumnSource::Key, !has_load), ("__score", ColumnSource::Score, shows_score)];
     yielded.extend(
         hybrid.aliases.into_iter().zip(sources).filter_map(|(alias, source)| Some((alias?, source, true))),
     );
@@ -186,6 +187,7 @@ pub(super) fn parse<'a>(
     };
     let (mut by_text, mut by_vector) = (select(text)?, select(hybrid.filter)?);
     (by_text.scorer, by_text.order.by) = (Some(options.scorer), RankBy::Score);
+    by_text.query.has_unscored_tags = true;
     hybrid.add_vector(&mut by_vector, (field, parameter), schema, options)?;
     Ok((hybrid.fusion, vec![by_text, by_vector]))
 }

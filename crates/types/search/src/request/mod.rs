@@ -15,10 +15,10 @@ use crate::index::SearchIndex;
 use crate::meter::{ResultMeter, SearchScope};
 use crate::pipeline::{AggregatePipeline, ColumnSource};
 use crate::schema::Schema;
-use crate::select::{DocumentReader, HitSelection, Hits, RankBy};
+use crate::select::{DocumentReader, HitSelection, Hits, RankBy, SCORERS, Scorer};
 use crate::text::TermKind;
 use crate::vocabulary::Synonyms;
-use crate::words::ArgumentReader;
+use crate::words::{ArgumentReader, by_name};
 use cursor::CursorOptions;
 use hybrid::Fusion;
 use options::{CommonOptions, reply_aggregate, reply_values};
@@ -42,6 +42,10 @@ pub struct SearchDefaults {
     pub dialect: u8,
     /// `search-timeout`; 0 for none.
     pub timeout_ms: u64,
+    /// `search-default-scorer`. Any other text than the name of a scorer leaves the choice to `as_redis_8`.
+    pub scorer: &'static str,
+    /// True if `announce-version` names Redis 8, whose default scorer is BM25STD instead of TFIDF.
+    pub as_redis_8: bool,
 }
 
 /// The processing that turns hits into the reply: the layout of FT.SEARCH, the pipeline of FT.AGGREGATE, or the fusion
@@ -86,6 +90,9 @@ impl<'a> SearchRequest<'a> {
         let (reader, mut options, mut pipeline) =
             (ArgumentReader(arguments), CommonOptions::default(), AggregatePipeline::default());
         (options.query.dialect, options.timeout_ms) = (defaults.dialect, defaults.timeout_ms);
+        let usual =
+            if defaults.as_redis_8 || kind == SearchKind::Hybrid { Scorer::Bm25 } else { Scorer::TfIdf };
+        options.scorer = by_name(SCORERS, defaults.scorer).unwrap_or(usual);
         let (selections, form) = match kind {
             SearchKind::Search => {
                 let (layout, selection) = SearchLayout::parse(reader, schema, &mut options)?;

@@ -58,9 +58,7 @@ impl DocumentMatcher<'_> {
             Clause::Nothing | Clause::Not(_) | Clause::Keys(_) | Clause::Within { .. } => 0.0,
             Clause::Everything => self.term(scorer, 1.0, (1.0, 1.0)),
             Clause::Range { .. } | Clause::Circle { .. } => self.term(scorer, 1.0, (1.0, 0.0)),
-            Clause::Terms(group) if matches!(self.plan.query.groups[*group].kind, TermKind::Missing(_)) => {
-                0.0
-            }
+            Clause::Terms(group) if !self.is_scored(*group) => 0.0,
             // A document has a tag once, so there is no need to look it up.
             Clause::Terms(group) if self.plan.is_uniform(clause) => {
                 let term = self.plan.terms[*group][0];
@@ -91,6 +89,14 @@ impl DocumentMatcher<'_> {
             Clause::Or(clauses) => clauses.iter().map(if_matching).fold(0.0, either),
             Clause::Optional(clause) => if_matching(clause),
             Clause::Weighted(weight, clause) => weight * self.sum(clause, scorer),
+        }
+    }
+
+    fn is_scored(&self, group: usize) -> bool {
+        match self.plan.query.groups[group].kind {
+            TermKind::Word | TermKind::Stem => true,
+            TermKind::Tag(_) => !self.plan.query.has_unscored_tags,
+            TermKind::Missing(_) => false,
         }
     }
 

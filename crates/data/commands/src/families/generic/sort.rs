@@ -164,7 +164,7 @@ fn elements(
     name: &[u8],
     options: &SortOptions<'_>,
 ) -> Result<Vec<Vec<u8>>, CommandError> {
-    let key = ctx.key(name);
+    let (key, needs_order) = (ctx.key(name), options.store.is_some() || ctx.in_script);
     let mut elements: Vec<Vec<u8>> = match ctx.txn.get(&key) {
         None => Vec::new(),
         Some(ValueRef::List(list)) => {
@@ -174,8 +174,8 @@ fn elements(
         Some(ValueRef::SortedSet(zset)) => {
             zset.range(options.positions(zset.len()), false).map(|(member, _)| member.to_vec()).collect()
         }
-        // A set has no order of its own; what is stored must not depend on the one it happens to have here.
-        Some(ValueRef::Set(set)) if options.unsorted() && options.store.is_some() => {
+        // A set has no order of its own; what is stored or given to a script must not depend on the one it happens to have here.
+        Some(ValueRef::Set(set)) if options.unsorted() && needs_order => {
             let mut members: Vec<Vec<u8>> = set.iter().map(|member| member.to_vec()).collect();
             members.sort_unstable();
             members.drain(options.positions(set.len())).collect()

@@ -31,7 +31,7 @@ pub fn arrappend(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
     let added: Vec<Document> = args.rest(3).iter().map(|word| value(ctx, word)).collect::<Result<_, _>>()?;
     let call =
         PathUpdate { key, path: &path, event: "json.arrappend", words: Some(args.words()), budget: &budget };
-    let outcome = call.run(ctx, |node| {
+    let outcome = call.run_inner_first(ctx, |node| {
         let change = |from| Change::Splice { from, removed: 0, added: &added };
         Ok(node.array().map(|array| (change(array.len()), (array.len() + added.len()) as i64)))
     })?;
@@ -47,7 +47,7 @@ pub fn arrinsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
     let added: Vec<Document> = args.rest(4).iter().map(|word| value(ctx, word)).collect::<Result<_, _>>()?;
     let call =
         PathUpdate { key, path: &path, event: "json.arrinsert", words: Some(args.words()), budget: &budget };
-    let outcome = call.run(ctx, |node| {
+    let outcome = call.run_inner_first(ctx, |node| {
         let Some(array) = node.array() else { return Ok(None) };
         let len = array.len() as i64;
         if !(-len..=len).contains(&index) {
@@ -66,7 +66,7 @@ pub fn arrtrim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     let (start, stop) = (integer(args.get(3))?, integer(args.get(4))?);
     let call =
         PathUpdate { key, path: &path, event: "json.arrtrim", words: Some(args.words()), budget: &budget };
-    let outcome = call.run(ctx, |node| {
+    let outcome = call.run_inner_first(ctx, |node| {
         let Some(array) = node.array() else { return Ok(None) };
         let last = array.len().saturating_sub(1);
         let end = if array.is_empty() { 0 } else { clamp(stop, array.len()).min(last) + 1 };

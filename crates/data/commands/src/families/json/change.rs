@@ -12,7 +12,9 @@ use crate::error::CommandError;
 use redoubt_resp::Reply;
 use redoubt_store::json::{Change, Document, JsonBudget, Kind, Node, Path, Place, View};
 use redoubt_store::{Class, Key};
+use smallvec::SmallVec;
 use std::borrow::Cow;
+use std::cmp::Reverse;
 
 /// The reply values of a JSON write command, one for each value that its path matches.
 pub(super) struct PathResults<T> {
@@ -61,18 +63,43 @@ impl PathUpdate<'_, '_> {
     pub(super) fn run<'v, T>(
         &self,
         ctx: &mut Context<'_>,
+        decide: impl FnMut(Node<'_>) -> Result<Option<(Change<'v>, T)>, CommandError>,
+    ) -> Result<PathResults<T>, CommandError> {
+        self.run_in_order(false, ctx, decide)
+    }
+
+    /// As `run`, for a change that keeps parts of a value. A match is changed before the match that contains it, whose new value
+    /// would otherwise have the old parts.
+    pub(super) fn run_inner_first<'v, T>(
+        &self,
+        ctx: &mut Context<'_>,
+        decide: impl FnMut(Node<'_>) -> Result<Option<(Change<'v>, T)>, CommandError>,
+    ) -> Result<PathResults<T>, CommandError> {
+        self.run_in_order(true, ctx, decide)
+    }
+
+    fn run_in_order<'v, T>(
+        &self,
+        is_inner_first: bool,
+        ctx: &mut Context<'_>,
         mut decide: impl FnMut(Node<'_>) -> Result<Option<(Change<'v>, T)>, CommandError>,
     ) -> Result<PathResults<T>, CommandError> {
         let is_logged = ctx.txn.effects.is_enabled();
         let document = document_mut(ctx, &self.key)?.ok_or(NO_KEY)?;
-        let places = find(self.path, document.root(), self.budget)?;
+        let mut places = find(self.path, document.root(), self.budget)?;
         let verbatim = self.words.filter(|_| self.path.is_definite());
         let routes = ChangedPaths::new(is_logged && verbatim.is_none(), document.root(), &places);
-        let mut values = Vec::with_capacity(places.len());
+        // For each change, the position of its result in the reply.
+        let mut order: SmallVec<[usize; 4]> = (0..places.len()).collect();
+        if is_inner_first {
+            order.sort_by_key(|at| Reverse(places[*at]));
+            places = order.iter().map(|at| places[*at]).collect();
+        }
+        let (mut values, mut order) = (places.iter().map(|_| None).collect::<Vec<_>>(), order.into_iter());
         let changed = change_all(document, &places, self.budget, |node| {
             let decided = node.map(&mut decide).transpose()?.flatten();
             let (change, value) = decided.unzip();
-            values.push(value);
+            values[order.next().expect("each place is decided once")] = value;
             Ok(change.unwrap_or(Change::Keep))
         });
         if changed? {
@@ -125,21 +152,23 @@ pub fn del(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
     if places.is_empty() {
         return Ok(());
     }
-    let mut routes = None;
-    if places[0].is_root() {
+    // Redis 8 deletes a document that has become empty. The log names the result, so its readers need not agree on that.
+    let is_emptied = root.children().map(|child| child.place()).eq(places.iter().copied());
+    if places[0].is_root() || is_emptied && ctx.settings.as_redis_8 && !ctx.applies() {
         ctx.txn.remove(&key);
+        ctx.txn.effect(&[b"JSON.DEL", key.bytes, b"$"]);
     } else {
-        let is_logged = ctx.txn.effects.is_enabled() && !path.is_definite();
+        let has_routes = ctx.txn.effects.is_enabled() && !path.is_definite() && !is_emptied;
         let document = document_mut(ctx, &key)?.ok_or(NO_KEY)?;
-        routes = is_logged.then(|| ChangedPaths::new(true, document.root(), &places));
+        let routes = ChangedPaths::new(has_routes, document.root(), &places);
         change_all(document, &places, &budget, |_| Ok(Change::Remove))?;
+        if path.is_definite() && !is_emptied {
+            ctx.txn.effect(args.words());
+        } else {
+            routes.tell_removed(ctx, &key);
+        }
     }
     ctx.txn.changed(&key, Class::Module, "json.del");
-    match routes {
-        Some(routes) => routes.tell_removed(ctx, &key),
-        None if path.is_definite() => ctx.txn.effect(args.words()),
-        None => ctx.txn.effect(&[b"JSON.DEL", key.bytes, b"$"]),
-    }
     Ok(())
 }
 

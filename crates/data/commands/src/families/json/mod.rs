@@ -104,12 +104,9 @@ fn find(path: &Path<'_>, root: Node<'_>, budget: &JsonBudget) -> Result<Places, 
     Ok(PathFinder::new(root, budget).find(path)?)
 }
 
-/// Parses an argument as JSON, ignoring any text after the first value. Earlier versions have logged texts that are not UTF-8.
+/// Parses an argument as JSON. Files and streams may have text behind the value, which Redis Stack ignores, and bytes that are not UTF-8.
 fn value(ctx: &Context<'_>, word: &[u8]) -> Result<Document, CommandError> {
-    let parsed = match Document::parse(word) {
-        Err(ParseError::NotUtf8) if ctx.applies() => Document::parse(&as_utf8(word)),
-        parsed => parsed,
-    };
+    let parsed = if ctx.applies() { Document::parse(&as_utf8(word)) } else { Document::parse_whole(word) };
     parsed.map_err(|error| CommandError::owned(error.to_string()))
 }
 

@@ -55,7 +55,16 @@ pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
             read.map_err(|error| CommandError::owned(error.to_string()))?
         }
     };
-    // Not everybody knows all options: the log has what came of them.
+    // Redis logs only calls that have set a value, so this key did not exist there: Redis 8 had deleted the emptied document.
+    if only == JsonSetCondition::Missing
+        && path.is_root()
+        && ctx.applies()
+        && document(ctx, &key)?.is_some_and(is_empty)
+    {
+        ctx.txn.remove(&key);
+        ctx.txn.effect(&[b"DEL", key.bytes]);
+    }
+    // Older servers lack some of the options, so the log has their result.
     let rounded = float.map(|_| value.root().to_text());
     let words = [args.get(0), args.get(1), args.get(2), rounded.as_deref().unwrap_or(args.get(3))];
     let call = PathUpdate { key, path: &path, event: "json.set", words: Some(&words), budget: &budget };
@@ -64,6 +73,12 @@ pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
         false => reply.null(),
     }
     Ok(())
+}
+
+/// True for an empty object or array.
+fn is_empty(node: Node<'_>) -> bool {
+    node.object().is_some_and(|object| object.is_empty())
+        || node.array().is_some_and(|array| array.is_empty())
 }
 
 /// Sets the value at every match of the path, or creates it if nothing matches. Returns false if nothing was set,
@@ -172,6 +187,7 @@ pub fn mset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
     }
     // No change may be refused after the first.
     let budget = if triples.len() > 1 { JsonBudget::new(CallBudget::unlimited()) } else { budget };
+    let mut has_set_all = true;
     for ([name, word, text], value) in triples.iter().zip(&values) {
         let (words, path): ([&[u8]; 4], _) = ([b"JSON.SET", name, word, text], parsed_again(word));
         let call = PathUpdate {
@@ -181,9 +197,13 @@ pub fn mset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
             words: Some(&words),
             budget: &budget,
         };
-        put(ctx, &call, value, JsonSetCondition::Any)?;
+        has_set_all &= put(ctx, &call, value, JsonSetCondition::Any)?;
     }
-    reply.ok();
+    if has_set_all {
+        reply.ok()
+    } else {
+        reply.null()
+    }
     Ok(())
 }
 
@@ -236,7 +256,7 @@ pub fn merge(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
         add(ctx, &call, Cow::Borrowed(patch.root().document_bytes()))?
     } else {
         let merged = |node: Node<'_>| redoubt_store::json::merge(Some(node), patch.root()).into_bytes();
-        call.run(ctx, |node| {
+        call.run_inner_first(ctx, |node| {
             // Members of the patch that are null cost time, and add nothing to the result.
             budget.scan(4 * patch.root().size())?;
             Ok(Some((Change::Put(merged(node).into()), ())))

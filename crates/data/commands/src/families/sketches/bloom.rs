@@ -1,16 +1,17 @@
 //! Commands on Bloom filters.
 
-use super::wrong_arity;
 use super::{
     EXISTS, NOT_FOUND, TOO_LARGE, announce_items, at_most, change, change_or_create, items, put, read,
 };
+use super::{changed_settings, log_reserve, wrong_arity};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::number;
 use redoubt_resp::Reply;
+use redoubt_store::Key;
 use redoubt_store::sketches::bloom::ValkeyHashing;
-use redoubt_store::sketches::{Bloom, Refusal};
+use redoubt_store::sketches::{Bloom, FilterSettings, Refusal};
 
 /// Fields of BF.INFO: the word that asks for one alone, and its name.
 const FIELDS: [(&str, &str); 5] = [
@@ -32,13 +33,31 @@ struct BloomOptions {
     fixed: bool,
 }
 
-impl Default for BloomOptions {
-    fn default() -> BloomOptions {
-        BloomOptions { capacity: 100, error: 0.01, expansion: 2, fixed: false }
-    }
-}
-
 impl BloomOptions {
+    fn new(settings: Option<FilterSettings>) -> BloomOptions {
+        let FilterSettings { bloom_capacity, bloom_error, bloom_expansion, .. } =
+            settings.unwrap_or_default();
+        BloomOptions {
+            capacity: bloom_capacity,
+            error: bloom_error,
+            expansion: bloom_expansion,
+            fixed: false,
+        }
+    }
+
+    /// Stores a new filter, and logs a BF.RESERVE that makes the same one.
+    fn reserve(mut self, ctx: &mut Context<'_>, key: &Key<'_>) -> Result<(), CommandError> {
+        if self.fixed || self.expansion == 0 {
+            // BF.RESERVE takes no expansion with NONSCALING.
+            (self.fixed, self.expansion) = (true, BloomOptions::new(None).expansion);
+        }
+        let filter = self.make(ctx.value_bytes_max())?;
+        put(ctx, key, filter);
+        let growth = if self.fixed { "NONSCALING".into() } else { format!("EXPANSION {}", self.expansion) };
+        log_reserve(ctx, "BF.RESERVE", key, &format!("{:?} {} {growth}", self.error, self.capacity));
+        Ok(())
+    }
+
     fn make(&self, limit: usize) -> Result<Bloom, CommandError> {
         Bloom::new(self.capacity, self.error, self.expansion, self.fixed, limit).map_err(|_| TOO_LARGE)
     }
@@ -73,9 +92,14 @@ fn refusal(refusal: Refusal) -> CommandError {
     })
 }
 
-/// The filter at a key; one with the default settings is made if there is none.
-fn filter<'c>(ctx: &'c mut Context<'_>, key: &redoubt_store::Key<'_>) -> Result<&'c mut Bloom, CommandError> {
-    let new = || BloomOptions::default().make(usize::MAX).expect("the default settings make a small filter");
+/// Returns the filter at a key. A missing one is made as the settings say.
+fn filter<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<&'c mut Bloom, CommandError> {
+    if let Some(settings) = changed_settings(ctx)
+        && !ctx.txn.contains(key)
+    {
+        BloomOptions::new(Some(settings)).reserve(ctx, key)?;
+    }
+    let new = || BloomOptions::new(None).make(usize::MAX).expect("the default settings make a small filter");
     change_or_create(ctx, key, new)
 }
 
@@ -135,7 +159,7 @@ fn add_all(
 /// <https://redis.io/docs/latest/commands/bf.insert/>
 pub fn insert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     announce_items(ctx, args)?;
-    let (mut plan, mut creates, applies) = (BloomOptions::default(), true, ctx.applies());
+    let (mut plan, mut creates, applies) = (BloomOptions::new(changed_settings(ctx)), true, ctx.applies());
     let (mut tightening, mut seed) = (0.5, None);
     let first = items(args, |words| {
         if words.token("NOCREATE") {
@@ -155,7 +179,9 @@ pub fn insert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     }
     let key = ctx.key(args.get(1));
     let is_new = !ctx.txn.contains(&key);
-    if is_new {
+    if is_new && creates && changed_settings(ctx).is_some() {
+        plan.reserve(ctx, &key)?;
+    } else if is_new {
         let limit = ctx.value_bytes_max();
         let filter = match seed {
             _ if !creates => return Err(NOT_FOUND),
@@ -185,7 +211,7 @@ pub fn reserve(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     let fixed = (4..args.len()).any(|at| args.is(at, "NONSCALING"));
     let expansion = (4..args.len()).find(|at| args.is(*at, "EXPANSION"));
     let expansion = match expansion {
-        None => BloomOptions::default().expansion,
+        None => BloomOptions::new(changed_settings(ctx)).expansion,
         Some(at) if at + 1 == args.len() => return Err(CommandError::text("ERR no expansion")),
         Some(_) if fixed => return Err(CommandError::text("Nonscaling filters cannot expand")),
         Some(at) => {
@@ -201,9 +227,7 @@ pub fn reserve(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     if read::<Bloom>(ctx, &key)?.is_some() {
         return Err(EXISTS);
     }
-    let filter =
-        BloomOptions { capacity: capacity as u64, error, expansion, fixed }.make(ctx.value_bytes_max())?;
-    put(ctx, &key, filter);
+    BloomOptions { capacity: capacity as u64, error, expansion, fixed }.reserve(ctx, &key)?;
     reply.ok();
     Ok(())
 }

@@ -4,6 +4,7 @@ use super::{
     EXISTS, NOT_FOUND, TOO_LARGE, announce_items, announce_passes, at_most, change, change_or_create, items,
     put, read,
 };
+use super::{changed_settings, log_reserve};
 use super::{reply_info, wrong_arity};
 use crate::args::Args;
 use crate::context::Context;
@@ -11,46 +12,63 @@ use crate::error::CommandError;
 use redoubt_resp::Reply;
 use redoubt_store::Key;
 use redoubt_store::sketches::cuckoo::Shape;
-use redoubt_store::sketches::{Cuckoo, Refusal};
+use redoubt_store::sketches::{Cuckoo, FilterSettings, Refusal};
 
-/// Default capacity of a filter, in items.
-const CAPACITY: i64 = 1024;
-/// Default number of fingerprints per bucket.
-const BUCKET_SIZE: u16 = 2;
-/// Default limit on relocations per insertion.
-const ITERATIONS: u16 = 20;
-/// Default size of a new layer, as a multiple of the previous one.
-const EXPANSION: u16 = 1;
-/// A filter with so many layers takes no more items: every call looks into each.
-const LAYERS_MAX: usize = 32;
 /// Most layers in a header: Redis counts them in 16 bits.
 const LOADED_LAYERS_MAX: u64 = u16::MAX as u64;
 
 const FULL: CommandError = CommandError::text("Filter is full");
 const TOO_MANY_LAYERS: CommandError = CommandError::text("Maximum expansions reached");
 
-/// Returns the parameters of a cuckoo filter for `capacity` items. Fails if that is less than twice the bucket size.
-fn shape(capacity: i64, bucket_size: u16, iterations: u16, expansion: u16) -> Result<Shape, CommandError> {
-    let capacity = u64::try_from(capacity).ok().filter(|capacity| *capacity >= 2 * u64::from(bucket_size));
+/// Returns the options of a new filter that its command does not name.
+fn defaults(ctx: &Context<'_>) -> FilterSettings {
+    let settings = changed_settings(ctx).unwrap_or_default();
+    FilterSettings {
+        cuckoo_capacity: settings.cuckoo_capacity.max(2 * i64::from(settings.bucket_size)),
+        ..settings
+    }
+}
+
+/// Returns the parameters of a cuckoo filter. Fails if its capacity is less than twice the bucket size.
+fn shape(options: &FilterSettings) -> Result<Shape, CommandError> {
+    let capacity = u64::try_from(options.cuckoo_capacity)
+        .ok()
+        .filter(|capacity| *capacity >= 2 * u64::from(options.bucket_size));
     let capacity = capacity.ok_or(CommandError::text("Capacity must be at least (BucketSize * 2)"))?;
-    Ok(Shape::new(capacity, bucket_size, iterations, expansion))
+    Ok(Shape::new(capacity, options.bucket_size, options.iterations, options.cuckoo_expansion))
 }
 
-/// Like `shape`, with the default settings.
-fn default_shape(capacity: i64) -> Result<Shape, CommandError> {
-    shape(capacity, BUCKET_SIZE, ITERATIONS, EXPANSION)
+/// Stores a new filter, and logs a CF.RESERVE that makes the same one.
+fn create(ctx: &mut Context<'_>, key: &Key<'_>, options: &FilterSettings) -> Result<(), CommandError> {
+    let filter = Cuckoo::new(shape(options)?, ctx.value_bytes_max()).map_err(refusal)?;
+    put(ctx, key, filter);
+    let FilterSettings {
+        cuckoo_capacity: capacity,
+        bucket_size,
+        iterations,
+        cuckoo_expansion: expansion,
+        ..
+    } = options;
+    let words =
+        format!("{capacity} BUCKETSIZE {bucket_size} MAXITERATIONS {iterations} EXPANSION {expansion}");
+    log_reserve(ctx, "CF.RESERVE", key, &words);
+    Ok(())
 }
 
-/// Returns the cuckoo filter at a key for adding items, created with the default settings if the key is missing. Fails
-/// if it has the maximum number of layers, unless the call is replayed.
+/// Returns the cuckoo filter at a key for adding items. A missing one is made as the settings say. Fails if the filter has grown
+/// to `cf-max-expansions` layers, unless the call is replayed.
 fn filter<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<&'c mut Cuckoo, CommandError> {
-    let applies = ctx.applies();
+    if changed_settings(ctx).is_some() && !ctx.txn.contains(key) {
+        create(ctx, key, &defaults(ctx))?;
+    }
+    let layers_max =
+        if ctx.applies() { usize::MAX } else { ctx.settings.extensions.filters.layers_max.max(2) };
     let default = || {
-        let shape = default_shape(CAPACITY).ok();
+        let shape = shape(&FilterSettings::default()).ok();
         shape.and_then(|shape| Cuckoo::new(shape, usize::MAX).ok()).expect("by default it is small")
     };
     let filter = change_or_create(ctx, key, default)?;
-    if filter.layers().len() < LAYERS_MAX || applies { Ok(filter) } else { Err(TOO_MANY_LAYERS) }
+    if filter.layers().len() < layers_max { Ok(filter) } else { Err(TOO_MANY_LAYERS) }
 }
 
 fn refusal(refusal: Refusal) -> CommandError {
@@ -104,10 +122,10 @@ fn add_all(
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
     announce_items(ctx, args)?;
-    let (mut capacity, mut creates) = (CAPACITY, true);
+    let (mut options, mut creates) = (defaults(ctx), true);
     let first = items(args, |words| {
         if words.token("CAPACITY") {
-            capacity = words.int().map_err(|_| CommandError::text("Bad capacity"))?;
+            options.cuckoo_capacity = words.int().map_err(|_| CommandError::text("Bad capacity"))?;
         } else if words.token("NOCREATE") {
             creates = false;
         } else {
@@ -119,13 +137,12 @@ fn add_all(
         return Err(wrong_arity(args));
     }
     let (key, limit) = (ctx.key(args.get(1)), ctx.value_bytes_max());
-    let shape = default_shape(capacity)?;
+    shape(&options)?;
     if !ctx.txn.contains(&key) {
         if !creates {
             return Err(NOT_FOUND);
         }
-        let filter = Cuckoo::new(shape, limit).map_err(refusal)?;
-        put(ctx, &key, filter);
+        create(ctx, &key, &options)?;
     }
     let filter = filter(ctx, &key)?;
     let (mut changed, mut end, mut has_room) = (false, first, true);
@@ -147,8 +164,8 @@ fn add_all(
     }
     if changed {
         ctx.txn.modified(&key);
-        // Not those that found no room: elsewhere there might be some.
-        ctx.txn.effect(&args.words()[..end]);
+        // The log has neither the options, since the filter exists, nor the items that found no room, which they might elsewhere.
+        ctx.txn.effect(&[&args.words()[..2], &args.words()[first - 1..end]].concat());
     }
     Ok(())
 }
@@ -211,16 +228,20 @@ pub fn reserve(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
         let range = || format!("{name}: value must be an integer between {least} and {most}, inclusive.");
         value.ok_or_else(|| CommandError::owned(range()))
     };
-    let iterations = option("MAXITERATIONS", 1, u16::MAX, ITERATIONS)?;
-    let bucket_size = option("BUCKETSIZE", 1, 255, BUCKET_SIZE)?;
-    let expansion = option("EXPANSION", 0, 32768, EXPANSION)?;
-    let shape = shape(capacity, bucket_size, iterations, expansion)?;
+    let usual = defaults(ctx);
+    let options = FilterSettings {
+        cuckoo_capacity: capacity,
+        iterations: option("MAXITERATIONS", 1, u16::MAX, usual.iterations)?,
+        bucket_size: option("BUCKETSIZE", 1, 255, usual.bucket_size)?,
+        cuckoo_expansion: option("EXPANSION", 0, 32768, usual.cuckoo_expansion)?,
+        ..usual
+    };
+    shape(&options)?;
     let key = ctx.key(args.get(1));
     if read::<Cuckoo>(ctx, &key)?.is_some() {
         return Err(EXISTS);
     }
-    let filter = Cuckoo::new(shape, ctx.value_bytes_max()).map_err(refusal)?;
-    put(ctx, &key, filter);
+    create(ctx, &key, &options)?;
     reply.ok();
     Ok(())
 }

@@ -11,7 +11,7 @@ use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
-use redoubt_store::sketches::Family;
+use redoubt_store::sketches::{Family, FilterSettings};
 use redoubt_store::{Extension, ExtensionRef, Key, Value, ValueMut, ValueRef};
 use std::borrow::Cow;
 
@@ -69,6 +69,21 @@ fn of_family_mut<S: Family>(value: ValueMut<'_>) -> Result<&mut S, CommandError>
 fn put(ctx: &mut Context<'_>, key: &Key<'_>, sketch: impl Family) {
     ctx.txn.insert(key, Value::Extension(Extension::Sketch(sketch.into())), None);
     ctx.txn.modified(key);
+}
+
+/// Returns the settings for a client's new filter, if they are not the defaults. A replayed call always takes the defaults, so
+/// the log needs a RESERVE for such a filter.
+#[inline]
+fn changed_settings(ctx: &Context<'_>) -> Option<FilterSettings> {
+    Some(ctx.settings.extensions.filters)
+        .filter(|settings| *settings != FilterSettings::default() && !ctx.applies())
+}
+
+/// Logs `command key`, followed by the words of `options`.
+fn log_reserve(ctx: &mut Context<'_>, command: &str, key: &Key<'_>, options: &str) {
+    let words: Vec<&[u8]> =
+        [command.as_bytes(), key.bytes].into_iter().chain(options.split(' ').map(str::as_bytes)).collect();
+    ctx.txn.effect(&words);
 }
 
 /// Announces the work on the items of a call, which are its words behind the key, before the sketch is looked up.

@@ -40,6 +40,23 @@ impl XgroupOptions {
         }
         Ok(options)
     }
+
+    /// Lowers a client's ENTRIESREAD to the number of entries that were ever added. More would make the lag negative.
+    fn limit(&mut self, ctx: &Context<'_>, key: &Key<'_>) -> HandlerResult {
+        let added = ctx.stream_view(key)?.map_or(0, Stream::entries_added);
+        self.entries_read = self.entries_read.map(|read| if ctx.applies() { read } else { read.min(added) });
+        Ok(())
+    }
+
+    /// Logs the call with the options as they took effect.
+    fn log(&self, ctx: &mut Context<'_>, args: &Args<'_>) {
+        let (mut digits, mut words) = (itoa::Buffer::new(), args.words()[..5].to_vec());
+        words.extend(self.make.then_some(&b"MKSTREAM"[..]));
+        if let Some(read) = self.entries_read {
+            words.extend([b"ENTRIESREAD", digits.format(read).as_bytes()]);
+        }
+        ctx.txn.effect(&words);
+    }
 }
 
 /// A function that parses a stream ID. Its second argument is the sequence number for an ID that has none.
@@ -75,16 +92,18 @@ pub(super) fn missing(args: &Args<'_>) -> CommandError {
 
 /// XGROUP CREATE key group id | $ [MKSTREAM] [ENTRIESREAD entries-read]
 pub(crate) fn xgroup_create(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let options = XgroupOptions::parse(args, true)?;
+    let mut options = XgroupOptions::parse(args, true)?;
     let key = ctx.key(args.get(2));
     let exists = match ctx.stream_mut(&key)? {
         None if !options.make => return Err(KEY_MISSING),
         stream => stream.is_some(),
     };
     let last_id = position(args, ctx.stream_view(&key)?, id::parse)?;
+    options.limit(ctx, &key)?;
     if !ctx.stream_or_create(&key)?.create_group(args.get(3), last_id, options.entries_read) {
         return Err(CommandError::text("BUSYGROUP Consumer Group name already exists"));
     }
+    options.log(ctx, args);
     reply.ok();
     if exists {
         noted(ctx, &key, "xgroup-create");
@@ -96,14 +115,16 @@ pub(crate) fn xgroup_create(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut 
 
 /// XGROUP SETID key group id | $ [ENTRIESREAD entries-read]
 pub(crate) fn xgroup_setid(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let options = XgroupOptions::parse(args, false)?;
+    let mut options = XgroupOptions::parse(args, false)?;
     let key = ctx.key(args.get(2));
     group(ctx, args, &key)?;
     // Unlike CREATE it takes `-` and `+` too.
     let last_id = position(args, ctx.stream_view(&key)?, id::parse_end_point)?;
+    options.limit(ctx, &key)?;
     let group = group(ctx, args, &key)?;
     group.set_last_id(last_id);
     group.set_entries_read(options.entries_read);
+    options.log(ctx, args);
     reply.ok();
     noted(ctx, &key, "xgroup-setid");
     Ok(())

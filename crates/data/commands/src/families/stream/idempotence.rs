@@ -93,6 +93,12 @@ impl<'a> IdempotencyKey<'a> {
 
     /// Records in the stream that this message was added as entry `id`, and logs that as a special XACK.
     pub(super) fn note(&self, ctx: &mut Context<'_>, key: &Key<'_>, id: StreamId) -> HandlerResult {
+        let limits = first_limits(ctx);
+        if limits != Producers::default().limits()
+            && ctx.stream_view(key)?.and_then(Stream::producers).is_none()
+        {
+            set_limits(ctx, key, limits)?;
+        }
         if let Some(stream) = ctx.stream_mut(key)? {
             let producers = stream.producers_mut();
             producers.note(self.producer, self.name(), id);
@@ -124,7 +130,7 @@ pub(super) fn apply(stream: &mut Stream, record: &[u8], id: &[u8]) -> bool {
     if let Some((duration_s, rest)) = record.strip_prefix(LIMITS).and_then(split)
         && let Some(max) = number(&rest)
     {
-        limit(stream, Some(duration_s as u64), Some(max));
+        limit(stream, (duration_s as u64, max));
         return true;
     }
     if let Some((len, rest)) = record.strip_prefix(ACTIVE_RECORD).and_then(split)
@@ -138,18 +144,31 @@ pub(super) fn apply(stream: &mut Stream, record: &[u8], id: &[u8]) -> bool {
     false
 }
 
-/// Sets the given limits of a stream's idempotence tracking, and forgets all recorded messages.
-fn limit(stream: &mut Stream, duration_s: Option<u64>, max: Option<usize>) {
+/// Sets the limits of a stream's idempotence tracking, and forgets all recorded messages.
+fn limit(stream: &mut Stream, (duration_s, max): (u64, usize)) {
     let known = stream.producers_mut();
     let (added, repeated) = (known.added, known.repeated);
-    *known = Producers::new(duration_s.unwrap_or(known.duration_s), max.unwrap_or(known.max));
+    *known = Producers::new(duration_s, max);
     (known.added, known.repeated) = (added, repeated);
+}
+
+/// As `limit`, and logs the limits.
+fn set_limits(ctx: &mut Context<'_>, key: &Key<'_>, (duration_s, max): (u64, usize)) -> HandlerResult {
+    limit(ctx.stream_mut(key)?.ok_or(CommandError::NoSuchKey)?, (duration_s, max));
+    let record = [LIMITS, format!("{duration_s}:{max}").as_bytes()].concat();
+    ctx.txn.effect(&[b"XACK", key.bytes, &record, b"0-0"]);
+    Ok(())
+}
+
+/// Returns the limits for a stream that has none yet. A replayed call does not depend on this server's settings.
+fn first_limits(ctx: &Context<'_>) -> (u64, usize) {
+    if ctx.applies() { Producers::default().limits() } else { ctx.settings.producers.limits() }
 }
 
 /// XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]. <https://redis.io/docs/latest/commands/xcfgset/>
 pub(crate) fn xcfgset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
-    let stream = ctx.stream_mut(&key)?.ok_or(CommandError::NoSuchKey)?;
+    let known = ctx.stream_mut(&key)?.ok_or(CommandError::NoSuchKey)?.producers().map(Producers::limits);
     let (mut duration_s, mut max) = (None, None);
     let mut words = args.cursor(2);
     while !words.is_done() {
@@ -173,18 +192,13 @@ pub(crate) fn xcfgset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
         return Err(CommandError::text("ERR At least one parameter must be specified"));
     }
     reply.ok();
+    let before = known.unwrap_or_else(|| first_limits(ctx));
+    let limits = (duration_s.unwrap_or(before.0), max.unwrap_or(before.1));
     // A producer that sets the same limits whenever it starts must not lose what it has sent.
-    let is_same = |known: &Producers| {
-        duration_s.is_none_or(|new| new == known.duration_s) && max.is_none_or(|new| new == known.max)
-    };
-    if stream.producers().is_some_and(is_same) {
-        return Ok(());
+    if known != Some(limits) {
+        set_limits(ctx, &key, limits)?;
+        noted(ctx, &key, "xcfgset");
     }
-    limit(stream, duration_s, max);
-    let Producers { duration_s, max, .. } = *stream.producers_mut();
-    let record = [LIMITS, format!("{duration_s}:{max}").as_bytes()].concat();
-    ctx.txn.effect(&[b"XACK", key.bytes, &record, b"0-0"]);
-    noted(ctx, &key, "xcfgset");
     Ok(())
 }
 

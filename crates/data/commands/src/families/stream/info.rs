@@ -15,10 +15,11 @@ const FULL_COUNT: usize = 10;
 /// XINFO STREAM key [FULL [COUNT count]]
 pub(crate) fn xinfo_stream(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(2));
-    let as_redis_8_6 = ctx.settings.as_redis_8_6;
+    let (settings, now_ms) = (ctx.settings, ctx.now_ms());
     let stream = ctx.stream(&key)?.ok_or(CommandError::NoSuchKey)?;
-    let unused = Producers::default();
-    let producers = stream.producers().or(as_redis_8_6.then_some(&unused));
+    let producers = stream.producers().or(settings.as_redis_8_6.then_some(&settings.producers));
+    let producers = producers.map(|known| producer_fields(known, now_ms));
+    let producers = producers.as_slice().as_flattened();
     match full_count(args)? {
         None => brief(stream, producers, reply),
         Some(count) => full(stream, producers, count, reply),
@@ -47,7 +48,7 @@ fn full_count(args: &Args<'_>) -> Result<Option<usize>, CommandError> {
 }
 
 /// Writes the fields that both forms of XINFO STREAM begin with.
-fn figures(stream: &Stream, producers: Option<&Producers>, reply: &mut Reply<'_>) {
+fn figures(stream: &Stream, producers: &[(&str, u64)], reply: &mut Reply<'_>) {
     reply.int_field("length", stream.len() as i64);
     // One node of a radix tree per block, and its root.
     reply.int_field("radix-tree-keys", stream.blocks() as i64);
@@ -56,23 +57,24 @@ fn figures(stream: &Stream, producers: Option<&Producers>, reply: &mut Reply<'_>
     id_field(reply, "max-deleted-entry-id", stream.max_deleted_id());
     reply.int_field("entries-added", stream.entries_added() as i64);
     id_field(reply, "recorded-first-entry-id", stream.first_id());
-    if let Some(known) = producers {
-        reply.int_field("idmp-duration", known.duration_s as i64);
-        reply.int_field("idmp-maxsize", known.max as i64);
-        reply.int_field("pids-tracked", known.len() as i64);
-        reply.int_field("iids-tracked", known.messages() as i64);
-        reply.int_field("iids-added", known.added as i64);
-        reply.int_field("iids-duplicates", known.repeated as i64);
-    }
+    producers.iter().for_each(|(name, value)| reply.int_field(name, *value as i64));
 }
 
-/// Returns the number of XINFO STREAM fields about idempotent producers: 6, or 0 for a stream that tracks none.
-fn producers_len(producers: Option<&Producers>) -> usize {
-    if producers.is_some() { 6 } else { 0 }
+/// Returns the fields of XINFO STREAM about idempotent producers.
+fn producer_fields(known: &Producers, now_ms: i64) -> [(&'static str, u64); 6] {
+    let (producers, messages) = known.remembered(now_ms);
+    [
+        ("idmp-duration", known.duration_s),
+        ("idmp-maxsize", known.max as u64),
+        ("pids-tracked", producers as u64),
+        ("iids-tracked", messages as u64),
+        ("iids-added", known.added),
+        ("iids-duplicates", known.repeated),
+    ]
 }
 
-fn brief(stream: &Stream, producers: Option<&Producers>, reply: &mut Reply<'_>) {
-    reply.map(10 + producers_len(producers));
+fn brief(stream: &Stream, producers: &[(&str, u64)], reply: &mut Reply<'_>) {
+    reply.map(10 + producers.len());
     figures(stream, producers, reply);
     reply.int_field("groups", stream.groups().len() as i64);
     let mut edge = |name: &str, entry: Option<Entry<'_>>| {
@@ -86,8 +88,8 @@ fn brief(stream: &Stream, producers: Option<&Producers>, reply: &mut Reply<'_>) 
     edge("last-entry", stream.rev_range(StreamId::MIN, StreamId::MAX).next());
 }
 
-fn full(stream: &Stream, producers: Option<&Producers>, count: usize, reply: &mut Reply<'_>) {
-    reply.map(9 + producers_len(producers));
+fn full(stream: &Stream, producers: &[(&str, u64)], count: usize, reply: &mut Reply<'_>) {
+    reply.map(9 + producers.len());
     figures(stream, producers, reply);
     reply.bulk(b"entries");
     reply.array(count.min(stream.len() as usize));
@@ -147,8 +149,9 @@ fn progress(stream: &Stream, group: &Group, reply: &mut Reply<'_>) {
             None => reply.null(),
         }
     };
-    known("entries-read", group.entries_read().map(|read| read as i64));
-    known("lag", stream.lag(group));
+    // Files, other servers and XSETID can leave a group that has read more than was added.
+    known("entries-read", group.entries_read().map(|read| read.min(stream.entries_added()) as i64));
+    known("lag", stream.lag(group).map(|lag| lag.max(0)));
 }
 
 /// XINFO GROUPS key

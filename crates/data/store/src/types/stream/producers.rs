@@ -117,6 +117,21 @@ impl Producers {
         self.sent.values().map(|sent| sent.order.len()).sum()
     }
 
+    /// Returns the numbers of producers and of messages that are within the duration. Older ones are dropped only by later messages.
+    pub fn remembered(&self, now_ms: i64) -> (usize, usize) {
+        let since_ms = self.since_ms(now_ms as u64);
+        let counts = self
+            .sent
+            .values()
+            .map(|sent| sent.order.len() - sent.order.partition_point(|(_, id)| id.ms < since_ms));
+        (counts.clone().filter(|count| *count > 0).count(), counts.sum())
+    }
+
+    /// Returns `duration_s` and `max`.
+    pub fn limits(&self) -> (u64, usize) {
+        (self.duration_s, self.max)
+    }
+
     /// Producers with their messages, the oldest first.
     pub fn iter(
         &self,
