@@ -38,15 +38,15 @@ impl Float {
         };
         let exponent = ((value.to_bits() >> 52 & 0x7FF) as i32 - 1023).max(lowest);
         let unit = f64::from_bits(((1023 + exponent - digits) as u64) << 52);
-        let rounded = (value / unit).round_ties_even() * unit;
+        let rounded = nearest_whole(value / unit) * unit;
         (rounded.abs() <= largest).then_some(rounded)
     }
 
     /// Rounds a number to this type, and returns the decimal with the fewest digits that rounds to the same: 0.2 and not
-    /// 0.20000000298023224. Redis shows its floats so.
+    /// 0.20000000298023224. Redis shows its floats so, except the whole numbers of 16 bits.
     pub(crate) fn shortest(self, value: f64) -> Option<f64> {
         let rounded = self.round(value)?;
-        if rounded == 0.0 || self == Float::Fp64 {
+        if rounded == 0.0 || self == Float::Fp64 || self != Float::Fp32 && rounded.fract() == 0.0 {
             return Some(rounded);
         }
         // The decimal exponent, without a logarithm, which may differ between machines. 1233 / 4096 is that of 2.
@@ -55,9 +55,15 @@ impl Float {
         // Decimals of up to six digits survive 32 bits, so the nearest one with six is also the shortest.
         let fewest = if self == Float::Fp32 && (rounded as f32).is_normal() { 5 } else { 0 };
         let mut decimals = (fewest - magnitude..9 - magnitude)
-            .map(|places| scaled(scaled(rounded, places).round_ties_even(), -places));
+            .map(|places| scaled(nearest_whole(scaled(rounded, places)), -places));
         decimals.find(|decimal| self.round(*decimal) == Some(rounded)).or(Some(rounded))
     }
+}
+
+/// Rounds a number below 2^52, with ties to even. `round_ties_even` is a library call on plain x86-64.
+fn nearest_whole(value: f64) -> f64 {
+    const UNITS_ONLY: f64 = (1u64 << 52) as f64;
+    (value.abs() + UNITS_ONLY - UNITS_ONLY).copysign(value)
 }
 
 /// Returns a number times ten to the power of `exponent`. For a whole number that is the double which its decimal text gives.
@@ -70,7 +76,10 @@ fn scaled(value: f64, exponent: i32) -> f64 {
     match POWERS.get(exponent.unsigned_abs() as usize) {
         Some(power) if exponent >= 0 => value * power,
         Some(power) => value / power,
-        None => format!("{value}e{exponent}").parse().unwrap_or(value),
+        None if value.fract() == 0.0 && value.abs() < 1e15 => {
+            format!("{}e{exponent}", value as i64).parse().unwrap_or(value)
+        }
+        None => scaled(scaled(value, exponent / 2), exponent - exponent / 2),
     }
 }
 
@@ -86,7 +95,10 @@ mod tests {
             for float in [Float::Bf16, Float::Fp16, Float::Fp32] {
                 let mut printed =
                     (0..17).filter_map(|digits| format!("{:.digits$e}", float.round(value)?).parse().ok());
-                let expected = printed.find(|decimal| float.round(*decimal) == float.round(value));
+                let whole =
+                    float.round(value).filter(|rounded| float != Float::Fp32 && rounded.fract() == 0.0);
+                let expected =
+                    whole.or_else(|| printed.find(|decimal| float.round(*decimal) == float.round(value)));
                 assert_eq!(float.shortest(value), expected, "{value:e} as {float:?}");
             }
         }

@@ -246,7 +246,7 @@ fn floats_are_rounded_to_the_type_that_was_asked_for() {
     let read = |given: &str, float| Document::parse_floats(given.as_bytes(), float);
     let written = |given, float| text(&read(given, float).expect("in range"));
     assert_eq!(written("[[1,2,3,4e3],[5,6.0,7,8]]", Float::Fp16), "[[1.0,2.0,3.0,4000.0],[5.0,6.0,7.0,8.0]]");
-    assert_eq!(written("[0.1,65504,1e-7]", Float::Fp16), "[0.1,65500.0,1e-7]");
+    assert_eq!(written("[0.1,65504,1e-7]", Float::Fp16), "[0.1,65504.0,1e-7]");
     assert_eq!(written("[0.123456789]", Float::Bf16), "[0.1235]");
     assert_eq!(written("[0.123456789]", Float::Fp32), "[0.12345679]");
     assert_eq!(written("[0.1]", Float::Fp64), "[0.1]");
