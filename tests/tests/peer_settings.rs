@@ -1,5 +1,7 @@
 //! The settings of Redis 8.8 and Valkey 9 are known, and those that shape new values reach replicas as results.
 
+use redoubt_tests::client::encode_lines;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::server::on_ours_and;
 use redoubt_tests::{ServerKind, TestServer};
@@ -75,6 +77,24 @@ fn new_filters_follow_the_settings_of_the_primary_on_every_replica() {
         ];
         assert_eq!(fields.map(|field| info(field).int()), figures);
         assert!(info(("BF.INFO fixed", "Expansion rate")).is_nil());
+    }
+}
+
+#[test]
+fn an_expansion_of_zero_in_a_file_of_redis_makes_a_fixed_filter() {
+    let file = encode_lines(&[
+        "BF.RESERVE a 0.1 9 EXPANSION 0",
+        "BF.ADD a item",
+        "BF.INSERT b EXPANSION 0 ITEMS item",
+    ]);
+    let folder = TestDir::with("appendonly.aof", &file);
+    let server =
+        TestServer::ours(&[("dir", folder.path()), ("appendonly", "yes"), ("enable-debug-command", "yes")]);
+    let mut client = server.client();
+    client.run("DEBUG RELOAD");
+    for key in ["a", "b"] {
+        assert_eq!(client.call(&["BF.EXISTS", key, "item"]).int(), 1);
+        assert!(client.call(&["BF.INFO", key]).get("Expansion rate").unwrap().is_nil());
     }
 }
 

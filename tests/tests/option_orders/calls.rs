@@ -142,8 +142,9 @@ impl CallWriter<'_> {
     }
 }
 
-/// Returns up to `count` calls for each command on data that has options, the same ones each time.
-pub(super) fn generate(client: &mut TestClient, count: usize) -> BTreeSet<PermutedCall> {
+/// Returns up to `count` calls for each command on data that has options, the same ones each time. With `repeats`, a call
+/// may have one of its options twice.
+pub(super) fn generate(client: &mut TestClient, count: usize, repeats: bool) -> BTreeSet<PermutedCall> {
     let (mut docs, mut calls) = (client.run("COMMAND DOCS").list(), BTreeSet::new());
     while let (Some(doc), Some(name)) = (docs.pop(), docs.pop()) {
         docs.extend(list(&doc, "subcommands"));
@@ -153,6 +154,13 @@ pub(super) fn generate(client: &mut TestClient, count: usize) -> BTreeSet<Permut
         for _ in 0..count {
             let mut writer = CallWriter { command: &command, rng: &mut rng, phrases: Vec::new(), keys: 0 };
             arguments.iter().for_each(|argument| writer.write(argument, false));
+            let options: Vec<_> = arguments
+                .iter()
+                .filter(|one| one.get("token").is_some() || field(one, "type") == "oneof")
+                .collect();
+            if let Some(again) = writer.rng.choice(options).filter(|_| repeats) {
+                writer.write(again, false);
+            }
             calls.extend(writer.permuted(fill));
         }
     }

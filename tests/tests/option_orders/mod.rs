@@ -79,8 +79,8 @@ fn a_call_is_accepted_if_redis_or_valkey_accepts_it_and_has_the_same_result() {
         return;
     };
     let mut clients = [&ours, &redis, &valkey].map(|server| server.client());
-    let mut calls = generate(&mut clients[1], count());
-    calls.extend(generate(&mut clients[2], count()));
+    let mut calls = generate(&mut clients[1], count(), false);
+    calls.extend(generate(&mut clients[2], count(), false));
     let (mut wrong, mut accepted) = (Vec::new(), 0);
     for call in &calls {
         let [own, peers @ ..] = clients.each_mut().map(|client| {
@@ -126,7 +126,13 @@ fn check_stream_and_file(kind: ServerKind) {
     let mut client = primary.client();
     // The name of a key tells which call has made it differ.
     let prefix = |call: &PermutedCall| call.line.replace(' ', "_") + ":";
-    let calls = generate(&mut client, count());
+    let mut calls = generate(&mut client, count(), false);
+    // The peers log MSETEX or HSETEX with two times in a form that their own replicas refuse.
+    let has_two_times =
+        |line: &str| line.contains("setex ") && line.matches(" EX").chain(line.matches(" PX")).count() > 1;
+    calls.extend(
+        generate(&mut client, 2 * count(), true).into_iter().filter(|call| !has_two_times(&call.line)),
+    );
     calls.iter().for_each(|call| drop(run(&mut client, call, &prefix(call))));
     until("both replicas have acknowledged", || client.run("WAIT 2 100").int() == 2);
     assert_eq!(number(&primary, "stats", "sync_full"), 2, "{}", replica.log());

@@ -65,11 +65,13 @@ pub(crate) enum FieldTtlCondition {
     IfSome,
     IfLater,
     IfSooner,
+    /// XX together with LT.
+    IfSomeAndSooner,
 }
 
 impl FieldTtlCondition {
     /// The condition that a word names.
-    pub(crate) fn named(word: &[u8]) -> Option<FieldTtlCondition> {
+    fn named(word: &[u8]) -> Option<FieldTtlCondition> {
         const NAMES: [(&[u8], FieldTtlCondition); 4] = [
             (b"NX", FieldTtlCondition::IfNone),
             (b"XX", FieldTtlCondition::IfSome),
@@ -77,6 +79,23 @@ impl FieldTtlCondition {
             (b"LT", FieldTtlCondition::IfSooner),
         ];
         NAMES.iter().find(|(name, _)| word.eq_ignore_ascii_case(name)).map(|(_, condition)| *condition)
+    }
+
+    /// Reads the conditions from position `at` on, and returns the position behind them. Redis and Valkey take a repeated one, and
+    /// Valkey takes XX with GT or LT.
+    pub(crate) fn read(args: &Args<'_>, mut at: usize) -> (FieldTtlCondition, usize) {
+        use FieldTtlCondition::{Always, IfLater, IfSome, IfSomeAndSooner, IfSooner};
+        let mut all = Always;
+        for next in args.rest(at).iter().map_while(|word| FieldTtlCondition::named(word)) {
+            all = match (all, next) {
+                _ if all == Always || all == next => next,
+                (IfSome | IfLater, IfSome | IfLater) => IfLater,
+                (IfSome | IfSooner | IfSomeAndSooner, IfSome | IfSooner) => IfSomeAndSooner,
+                _ => break,
+            };
+            at += 1;
+        }
+        (all, at)
     }
 
     /// True if the NX, XX, GT or LT option allows `at` to replace the present expiry.
@@ -87,6 +106,7 @@ impl FieldTtlCondition {
             FieldTtlCondition::IfSome => before.is_some(),
             FieldTtlCondition::IfLater => before.is_some_and(|before| at > before),
             FieldTtlCondition::IfSooner => before.is_none_or(|before| at < before),
+            FieldTtlCondition::IfSomeAndSooner => before.is_some_and(|before| at < before),
         }
     }
 }
@@ -208,11 +228,12 @@ impl SetexOptions {
                     return Err(syntax.two_conditions);
                 }
             } else if syntax.has_key_condition && (args.is(at, "NX") || args.is(at, "XX")) {
-                if options.key_must_exist.replace(args.is(at, "XX")).is_some() {
+                if options.key_must_exist.replace(args.is(at, "XX")) == Some(args.is(at, "NX")) {
                     return Err(CommandError::Syntax);
                 }
             } else if unit.is_some() || args.is(at, "KEEPTTL") {
-                if options.keep || options.at.is_some() {
+                // Valkey logs a repeated KEEPTTL.
+                if options.keep && (unit.is_some() || !ctx.applies()) || options.at.is_some() {
                     return Err(CommandError::TWO_EXPIRIES);
                 }
                 options.keep = unit.is_none();

@@ -61,9 +61,8 @@ fn expire(
     let ordered = with_list_last(args, "MEMBERS", 1);
     let args = &Args::new(ordered.as_deref().unwrap_or(args.words()));
     let at = unit.read(ctx, args, 2, command)?;
-    let condition = FieldTtlCondition::named(args.get(3));
-    let names = members(args, if condition.is_some() { 4 } else { 3 }, command)?;
-    let condition = condition.unwrap_or(FieldTtlCondition::Always);
+    let (condition, first) = FieldTtlCondition::read(args, 3);
+    let names = members(args, first, command)?;
     let past = at <= ctx.judged_ms();
     reply.array(names.len());
     let Some(set) = ctx.set_mut(&key)? else {

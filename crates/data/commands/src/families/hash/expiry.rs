@@ -59,10 +59,9 @@ fn parse<'a>(
 ) -> Result<(i64, FieldTtlCondition, &'a [&'a [u8]]), CommandError> {
     const BAD_COUNT: CommandError = CommandError::text("ERR Parameter `numFields` should be greater than 0");
     let at = unit.read(ctx, args, 2, command)?;
-    let condition = FieldTtlCondition::named(args.get(3));
-    let first = if condition.is_some() { 4 } else { 3 };
+    let (condition, first) = FieldTtlCondition::read(args, 3);
     let fields = apply_expiry::fields_or(args, first, command, BAD_COUNT)?;
-    Ok((at, condition.unwrap_or(FieldTtlCondition::Always), fields))
+    Ok((at, condition, fields))
 }
 
 /// HTTL key FIELDS count field [field ...]: seconds left, rounded up; -1 without expiry, -2 without field.

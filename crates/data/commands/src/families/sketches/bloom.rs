@@ -59,7 +59,8 @@ impl BloomOptions {
     }
 
     fn make(&self, limit: usize) -> Result<Bloom, CommandError> {
-        Bloom::new(self.capacity, self.error, self.expansion, self.fixed, limit).map_err(|_| TOO_LARGE)
+        Bloom::new(self.capacity, self.error, self.expansion, self.fixed || self.expansion == 0, limit)
+            .map_err(|_| TOO_LARGE)
     }
 
     /// Takes an option of BF.INSERT. Returns false if there is none of that name.
@@ -164,6 +165,9 @@ pub fn insert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     let first = items(args, |words| {
         if words.token("NOCREATE") {
             creates = false;
+        } else if applies && words.token("EXPANSION") {
+            // Redis 8 logs 0 for a filter that does not grow.
+            plan.expansion = u32::try_from(words.int()?).map_err(|_| BAD_VALUE)?;
         } else if applies && words.token("TIGHTENING") {
             tightening = words.double()?;
         } else if applies && words.token("SEED") {
@@ -213,11 +217,13 @@ pub fn reserve(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     let expansion = match expansion {
         None => BloomOptions::new(changed_settings(ctx)).expansion,
         Some(at) if at + 1 == args.len() => return Err(CommandError::text("ERR no expansion")),
-        Some(_) if fixed => return Err(CommandError::text("Nonscaling filters cannot expand")),
+        Some(_) if fixed && !ctx.applies() => {
+            return Err(CommandError::text("Nonscaling filters cannot expand"));
+        }
         Some(at) => {
             let bad = CommandError::text("ERR bad expansion");
             let expansion = args.int(at + 1).map_err(|_| bad.clone())?;
-            if expansion < 1 {
+            if expansion < i64::from(!ctx.applies()) {
                 return Err(CommandError::text("ERR expansion should be greater or equal to 1"));
             }
             u32::try_from(expansion).map_err(|_| bad)?

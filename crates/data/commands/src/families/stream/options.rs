@@ -113,7 +113,7 @@ fn take_references(words: &mut Cursor<'_>) -> Option<References> {
     }
 }
 
-/// Reads `[KEEPREF | DELREF | ACKED] IDS numids id [id ...]`, in any order.
+/// Reads `[KEEPREF | DELREF | ACKED] IDS numids id [id ...]`, in any order. Of several lists the last counts, as in Redis.
 pub(super) fn references_and_ids(mut words: Cursor<'_>) -> Result<(References, Vec<StreamId>), CommandError> {
     let (mut references, mut ids) = (None, None);
     while !words.is_done() {
@@ -121,7 +121,7 @@ pub(super) fn references_and_ids(mut words: Cursor<'_>) -> Result<(References, V
             if references.replace(found).is_some() {
                 return Err(CommandError::Syntax);
             }
-        } else if ids.is_none() && words.token("ids") {
+        } else if words.token("ids") {
             let count =
                 words.int().ok().and_then(|count| usize::try_from(count).ok()).filter(|count| *count > 0);
             let count = count.ok_or(CommandError::NO_IDS)?;
