@@ -143,8 +143,8 @@ fn by_default_a_client_can_read_all_data_and_a_small_call_takes_little() {
 
 #[test]
 fn neither_a_refused_reply_nor_an_unread_one_raises_the_default_budget() {
-    // The memory is measured many times while a reply grows.
-    let server = TestServer::ours(&[("hz", "500")]);
+    // The memory is measured while a reply grows, and not again before the next call.
+    let server = TestServer::ours(&[("hz", "20")]);
     let (mut client, mut idle) = (server.client(), server.client());
     client.call(&["SADD", "set", &"x".repeat(MB)]);
     let mut assert_refused = |attempt: &str| {
@@ -154,7 +154,7 @@ fn neither_a_refused_reply_nor_an_unread_one_raises_the_default_budget() {
         assert_eq!(first, *b"-", "{attempt}");
         assert!(client.read().unwrap().text().contains("maxmemory-per-call"));
     };
-    ["first", "second", "third"].into_iter().for_each(&mut assert_refused);
+    (1..=6).for_each(|attempt| assert_refused(&format!("attempt {attempt}")));
     idle.send(&["SRANDMEMBER", "set", "-200"]).unwrap();
     until("the reply waits", || number(&server, "memory", "mem_clients_normal") > 100 << 20);
     // Only the periodic task removes these keys, and it measures the memory between two of them.

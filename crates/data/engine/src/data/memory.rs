@@ -4,6 +4,7 @@
 //! since its last report, so that the sum is exact up to what workers did since. Without one nobody reports: the sum is what the
 //! allocator said last, and a thread that reports again must not add what that had in it (`readings`).
 
+use redoubt_locks::Mutex;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock};
@@ -78,6 +79,8 @@ pub struct Memory {
     per_call: AtomicU64,
     /// Bytes of the buffers of clients, at their last count.
     of_clients: AtomicU64,
+    /// Held from a measurement until its budget is stored, so that an older one never replaces a newer one.
+    measuring: Mutex<()>,
     /// Bytes that were in use when this server took over from one with a higher limit: nothing is removed for those.
     taken_over: AtomicU64,
     /// The fewest bytes that have counted against `maxmemory` at its last change, or after an eviction since.
@@ -203,6 +206,7 @@ impl Memory {
     /// of a growing buffer. Such spikes must not evict keys, so only a difference seen by two consecutive calls is
     /// applied.
     pub fn calibrate(&self) {
+        let _measuring = self.measuring.lock();
         if self.limit.load(Relaxed) == 0 {
             return self.recalibrate();
         }
@@ -226,6 +230,7 @@ impl Memory {
 
     /// Computes the default budget again after a call has exceeded it. A calibration during that call has taken its memory for data.
     pub(crate) fn forget_refused_call(&self) {
+        let _measuring = self.measuring.lock();
         self.follow_use(self.measured());
     }
 
