@@ -66,7 +66,7 @@ fn empty_nodes_wait_unready_for_a_peer_that_does_not_answer() {
     }
     last.signal("CONT");
     until("they ask to join", || {
-        [first, second].iter().all(|node| node.log().contains("Joining the deployment that"))
+        [first, second].iter().all(|node| node.log().contains("Joining an existing deployment"))
     });
     until("it says that it misses the majority", || last.log().contains("No majority"));
     for node in [first, second] {
