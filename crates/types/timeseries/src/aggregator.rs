@@ -204,7 +204,7 @@ impl Accumulator {
                 // Adding 0 turns a value of -0 into 0.
                 Sum => values.for_each(|value| *total += value + 0.0),
                 Count => values.for_each(|_| *total += 1.0),
-                CountNan => (values.count()..samples.len()).for_each(|_| *total += 1.0),
+                CountNan => *total += (samples.len() - values.count()) as f64,
                 _ => *total += samples.len() as f64,
             },
             Accumulator::Chosen(chosen) if aggregator == Last => {

@@ -200,7 +200,10 @@ impl<'a> BucketWalk<'a> {
         let (Aggregation { aggregators, grid, time, reports_empty }, edges) =
             (self.aggregation, self.edges(bucket));
         self.budget.spend(aggregators.len(), VALUE_NS)?;
-        let mut values = self.accumulators.iter().map(|(kind, state)| state.value(*kind, edges.1, next));
+        // For `countNaN` a bucket without NaN is empty. A rule writes its 0, since files and older replicas compute rules from the source.
+        let mut values = self.accumulators.iter().map(|(kind, state)| {
+            state.value(*kind, edges.1, next).filter(|value| *kind != Aggregator::CountNan || *value > 0.0)
+        });
         if !reports_empty && values.clone().all(|value| value.is_none()) {
             return Ok(());
         }

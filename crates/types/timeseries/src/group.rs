@@ -38,12 +38,11 @@ pub fn reduce(
     // The sort is stable, so values are added in the order of the keys.
     samples.sort_by_key(|sample| if query.is_reversed { !sample.time } else { sample.time });
     // A gap in all series is a gap of the group, also for `sum` and `count`.
-    let of_nothing = if reducer == Aggregator::CountNan { 0.0 } else { f64::NAN };
     let joined = samples.chunk_by(|a, b| a.time == b.time).map(|run| {
         let mut accumulator = Accumulator::new(reducer, 0, None);
         accumulator.add(reducer, run);
         let value = accumulator.value(reducer, 0, None);
-        TimeSample { time: run[0].time, value: value.unwrap_or(of_nothing) }
+        TimeSample { time: run[0].time, value: value.unwrap_or(f64::NAN) }
     });
     Ok(joined.take(query.count.unwrap_or(usize::MAX)).collect())
 }

@@ -98,6 +98,12 @@ fn a_destination_with_its_open_bucket_is_the_aggregation_of_its_source() {
         let (mut source, mut destination) =
             (series(48, ChunkEncoding::Compressed), series(48, ChunkEncoding::Compressed));
         source.add_rule(b"destination", aggregator, BucketGrid { duration: 10, align: 0 });
+        // A rule stores the zeros of `countNaN`, which a range reports only beside another value.
+        let queried: &[_] = if aggregator == Aggregator::CountNan {
+            &[aggregator, Aggregator::CountAll]
+        } else {
+            &[aggregator]
+        };
         for step in 0..60 {
             let time = rng.u64(..20 + 3 * step);
             let changes = match rng.u8(..6) {
@@ -107,7 +113,7 @@ fn a_destination_with_its_open_bucket_is_the_aggregation_of_its_source() {
             changes.into_iter().for_each(|(_, change)| destination.apply(change));
             let mut compacted = rows(&destination, &everything());
             compacted.extend(source.rules()[0].latest().map(|sample| (sample.time, vec![sample.value])));
-            let query = SeriesQuery { aggregation: buckets(&[aggregator], 10, false), ..everything() };
+            let query = SeriesQuery { aggregation: buckets(queried, 10, false), ..everything() };
             assert_close(&compacted, &rows(&source, &query), &(seed, step, aggregator));
         }
     }
