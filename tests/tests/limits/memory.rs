@@ -166,6 +166,15 @@ fn neither_a_refused_reply_nor_an_unread_one_raises_the_default_budget() {
 }
 
 #[test]
+fn the_words_in_the_first_line_of_a_script_do_not_multiply_its_memory() {
+    let server = TestServer::ours(&[]);
+    let code = format!("#!lua{}\nreturn 1", " a".repeat(10 * MB));
+    assert!(server.client().call(&["EVAL", &code, "0"]).is_error());
+    assert!(server.client().call(&["FUNCTION", "LOAD", &code]).is_error());
+    assert!(peak_mb(&server) < 300, "{} MB", peak_mb(&server));
+}
+
+#[test]
 fn a_document_that_an_index_would_multiply_is_stored_and_not_indexed() {
     let server = TestServer::ours(&[]);
     let mut client = server.client();

@@ -21,8 +21,12 @@ pub(crate) fn split(buf: &mut [u8], from: usize, to: usize, spans: &mut Vec<Word
     true
 }
 
-/// Returns the words of a line, by the quoting rules of an inline request; `None` if quotes do not match.
+/// Returns the words of a line, by the quoting rules of an inline request; `None` if quotes do not match, or if the line has
+/// more than 65,536 words, whose list would take many times its memory.
 pub fn split_line(line: &[u8]) -> Option<Vec<String>> {
+    if line.split(|byte| is_blank(*byte)).filter(|word| !word.is_empty()).nth(1 << 16).is_some() {
+        return None;
+    }
     let (mut decoded, mut spans) = (line.to_vec(), Vec::new());
     let is_split = split(&mut decoded, 0, line.len(), &mut spans);
     let word = |span: &WordSpan| String::from_utf8_lossy(&decoded[span.start..][..span.len]).into_owned();
