@@ -419,8 +419,12 @@ impl Replication {
     /// # Errors
     /// Fails if this node is not the primary, or if the two nodes do not share a replication stream.
     pub fn greet(&self, client: &Client, peer: &MemberIdentity) -> Result<MemberIdentity, MemberMismatch> {
-        self.deployment.role().greet(peer).inspect_err(|stranger| {
-            tracing::info!("Replica {} cannot sync yet: {stranger}", client.addr);
+        self.deployment.role().greet(peer).inspect_err(|stranger| match stranger {
+            // A replica may hear of a failover before the new primary does.
+            MemberMismatch::NobodyLeads => {
+                tracing::info!("Replica {} cannot sync yet: {stranger}", client.addr)
+            }
+            _ => tracing::warn!("Replica {} is refused: {stranger}", client.addr),
         })
     }
 
