@@ -43,16 +43,25 @@ fn run(client: &mut TestClient, call: &PermutedCall, prefix: &str) -> TestReply 
     client.call(&line.split(' ').map(word).collect::<Vec<_>>())
 }
 
-/// Returns the parts of a value that `state` does not read: the days until its fields expire, or its pending entries.
+/// Returns the parts of a value that `state` does not read: the expiries of its fields, or its pending entries.
 fn details(client: &mut TestClient, key: &str) -> Vec<String> {
-    let expiries = client.line(&format!("HTTL {key} FIELDS 4 1 2 3 9")).elements().unwrap_or_default();
-    let pending = client.line(&format!("XPENDING {key} g - + 9")).elements().unwrap_or_default();
-    let pending = pending.iter().map(|entry| format!("{:?}", [0, 1, 3].map(|at| entry.list()[at].text())));
-    expiries
-        .iter()
-        .map(|seconds| seconds.int().div_euclid(86_400).min(9).to_string())
-        .chain(pending)
-        .collect()
+    match &*client.call(&["TYPE", key]).text() {
+        "hash" => {
+            let [times, left] = ["HEXPIRETIME", "HTTL"]
+                .map(|name| client.run(&format!("{name} {key} FIELDS 4 1 2 3 9")).list());
+            // A relative expiry depends on the moment of the call, so only its days count.
+            let shown = |(time, left): (&TestReply, TestReply)| match left.int() {
+                seconds @ 0..1_000_000 => format!("{} days", seconds / 86_400),
+                _ => time.text(),
+            };
+            times.iter().zip(left).map(shown).collect()
+        }
+        "stream" => {
+            let pending = client.run(&format!("XPENDING {key} g - + 9")).list();
+            pending.iter().map(|entry| format!("{:?}", [0, 1, 3].map(|at| entry.list()[at].text()))).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// True for an HSETEX with Valkey's NX or XX and with options behind its fields, which only Redis takes. Redoubt takes both.
