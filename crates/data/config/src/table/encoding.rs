@@ -3,6 +3,7 @@
 //! Meaning of each: <https://redis.io/docs/latest/operate/oss_and_stack/management/config/>
 
 use super::*;
+use redoubt_store::types::stream::Producers;
 
 pub(super) const GROUP: Group = Group { title: "Encodings", rows: ROWS };
 
@@ -43,9 +44,9 @@ const ROWS: &[Setting] = &[
     Setting::new("sanitize-dump-payload", ValueKind::Choice(&["no", "yes", "clients"]), "no")
         .no_effect("a payload is always checked in full")
         .holds(&["yes", "clients"]),
-    Setting::new("stream-idmp-duration", int(1, 86_400), "100")
+    Setting::new("stream-idmp-duration", int(1, Producers::DURATION_MAX_S as i64), "100")
         .about("the `IDMP-DURATION` that a stream takes with its first idempotent message, seconds"),
-    Setting::new("stream-idmp-maxsize", int(1, 10_000), "100")
+    Setting::new("stream-idmp-maxsize", int(1, Producers::COUNT_MAX as i64), "100")
         .about("the `IDMP-MAXSIZE` that a stream takes with its first idempotent message"),
     Setting::new("array-slice-size", int(256, 65536), "4096").no_effect(ARRAYS),
     Setting::new("array-sparse-kmax", int(0, 256), "10").no_effect(ARRAYS),

@@ -20,7 +20,12 @@ impl Core {
 
     /// Calibrates the memory in use, of which the buffers of clients are no data.
     pub fn measure_memory(&self) {
-        self.memory.note_clients(self.client_totals().memory);
+        // Not `client_totals`, which also visits the keys of all blocked calls.
+        self.memory.note_clients(if self.clients.len() > COUNTED_BY_INFO_MAX {
+            self.counted_clients.lock().memory
+        } else {
+            self.clients.iter().map(|client| client.memory_bytes()).sum()
+        });
         self.memory.calibrate();
     }
 

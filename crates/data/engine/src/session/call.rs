@@ -226,6 +226,7 @@ impl Session {
             reach(CallStage::Written, command.full_name);
             return Ok(None);
         }
+        let written = out.len() - position;
         out.truncate(position);
         let Ok(Err(error)) = called else {
             self.panicked(ctx.txn.touched && command.spec.is_write(), command);
@@ -242,7 +243,10 @@ impl Session {
             }
         }
         if error == CommandError::over_memory() {
-            out.shrink_to_fit();
+            // Otherwise each refused read of a transaction could copy all the replies before it.
+            if written > position {
+                out.shrink_to_fit();
+            }
             self.core.memory.forget_refused_call();
         }
         Reply::new(out, resp3).error(&error.to_string());

@@ -106,7 +106,11 @@ fn find(path: &Path<'_>, root: Node<'_>, budget: &JsonBudget) -> Result<Places, 
 
 /// Parses an argument as JSON. Files and streams may have text behind the value, which Redis Stack ignores, and bytes that are not UTF-8.
 fn value(ctx: &Context<'_>, word: &[u8]) -> Result<Document, CommandError> {
-    let parsed = if ctx.applies() { Document::parse(&as_utf8(word)) } else { Document::parse_whole(word) };
+    let parse = if ctx.applies() { Document::parse } else { Document::parse_whole };
+    let parsed = match parse(word) {
+        Err(ParseError::NotUtf8) if ctx.applies() => parse(&as_utf8(word)),
+        parsed => parsed,
+    };
     parsed.map_err(|error| CommandError::owned(error.to_string()))
 }
 

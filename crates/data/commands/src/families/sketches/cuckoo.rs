@@ -164,6 +164,8 @@ fn add_all(
     }
     if changed {
         ctx.txn.modified(&key);
+    }
+    if changed && ctx.txn.effects.is_enabled() {
         // The log has neither the options, since the filter exists, nor the items that found no room, which they might elsewhere.
         ctx.txn.effect(&[&args.words()[..2], &args.words()[first - 1..end]].concat());
     }

@@ -43,13 +43,17 @@ impl XgroupOptions {
 
     /// Lowers a client's ENTRIESREAD to the number of entries that were ever added. More would make the lag negative.
     fn limit(&mut self, ctx: &Context<'_>, key: &Key<'_>) -> HandlerResult {
-        let added = ctx.stream_view(key)?.map_or(0, Stream::entries_added);
-        self.entries_read = self.entries_read.map(|read| if ctx.applies() { read } else { read.min(added) });
+        if let Some(read) = self.entries_read.filter(|_| !ctx.applies()) {
+            self.entries_read = Some(read.min(ctx.stream_view(key)?.map_or(0, Stream::entries_added)));
+        }
         Ok(())
     }
 
     /// Logs the call with the options as they took effect.
     fn log(&self, ctx: &mut Context<'_>, args: &Args<'_>) {
+        if !ctx.txn.effects.is_enabled() {
+            return;
+        }
         let (mut digits, mut words) = (itoa::Buffer::new(), args.words()[..5].to_vec());
         words.extend(self.make.then_some(&b"MKSTREAM"[..]));
         if let Some(read) = self.entries_read {
