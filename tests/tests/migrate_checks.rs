@@ -81,6 +81,48 @@ fn a_replica_without_a_link_has_not_moved() {
     assert_same_data(&new, &url(&old), &format!("redis://localhost:{}", new.port));
 }
 
+/// Starts a deployment that takes up to a second to check a new source.
+fn slow_standby() -> TestDeployment {
+    TestDeployment::start(1, &[("hz", "1")])
+}
+
+#[test]
+fn a_finished_move_is_recognized_by_any_node_before_the_first_check_of_the_source() {
+    let (old, new) = (slow_standby(), TestDeployment::start(3, &[]));
+    for (followed, named) in [(0, 1), (1, 2), (2, 0)] {
+        old.nodes[0].client().run(&format!("CONFIG SET ha-follow {}", url(&new.nodes[followed])));
+        let output = migrate("", &url(&old.nodes[0]), &url(&new.nodes[named])).unwrap();
+        assert!(output.contains("nothing is left to do"), "{output}");
+    }
+}
+
+#[test]
+fn a_standby_does_not_report_the_checks_of_its_former_source() {
+    let (standby, sources) = (slow_standby(), [(); 2].map(|()| TestDeployment::start(1, &[])));
+    for source in sources.iter().map(|source| &source.nodes[0]) {
+        standby.nodes[0].client().run(&format!("CONFIG SET ha-follow {}", url(source)));
+        let followed = || standby.nodes[0].field("ha", "ha_follows_deployment");
+        until("the source is checked", || !followed().is_empty());
+        assert_eq!(followed(), source.field("ha", "ha_cluster_id"));
+    }
+}
+
+#[test]
+fn a_target_that_follows_another_address_of_the_source_has_not_taken_over() {
+    let (single, deployment) = (server_with(&[], &[]), TestDeployment::start(1, &[("save", "")]));
+    for new in [&*single, &deployment.nodes[0]] {
+        // The state of a move that was interrupted in its last step: the fence stays, because the target has no persistence.
+        let old = server_with(&[SAVES], &["SET k v"]);
+        migrate("--replace", &url(&old), &url(new)).unwrap();
+        new.client().run(&format!("REPLICAOF 127.0.0.1 {}", old.port));
+        let alias = format!("redis://localhost:{}", old.port);
+        assert_fails(migrate("--force", &alias, &url(new)), "may lack the last writes");
+        assert_eq!(old.field("replication", "role"), "master");
+        migrate("--force", &url(&old), &url(new)).unwrap();
+        assert_eq!(new.client().run("GETSET k w").text(), "v");
+    }
+}
+
 #[test]
 fn a_replica_is_no_target_of_a_copy() {
     let (old, new) = (server_with(&[], &["SET k v"]), server_with(&[("replica-read-only", "no")], &[]));

@@ -83,7 +83,7 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
 
 fn print_source(shared: &Shared, page: &mut InfoPage) {
     let Some(source) = shared.replication.shown_outside() else { return };
-    page.field("ha_follows", source);
+    page.field("ha_follows", &source);
     if let Some(why) = shared.replication.follow_stopped() {
         page.field("ha_follow_stopped", why);
     }
@@ -91,7 +91,7 @@ fn print_source(shared: &Shared, page: &mut InfoPage) {
         page.field("ha_follows_replid", id);
         page.field("ha_follows_offset", offset);
     }
-    shared.node.iter().for_each(|node| redoubt_failover::standby::print(&node.failover, page));
+    shared.node.iter().for_each(|node| redoubt_failover::standby::print(&node.failover, &source, page));
 }
 
 /// Prints the changes of a primary that this process has seen, newest first.

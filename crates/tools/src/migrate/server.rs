@@ -185,12 +185,44 @@ impl RemoteServer {
         Ok(self.is_deployment()? && source.is_deployment()? && self.setting("ha-follow-users")? == "yes")
     }
 
-    /// True if this server follows `other`, or is a standby of its deployment by the address of any node.
+    /// True if this server follows `other`, or is a standby of its deployment by the address of any node. False also for
+    /// another address of `other` that cannot be recognized.
     pub(super) fn follows(&mut self, other: &RemoteServer) -> Result<bool, String> {
-        let followed =
-            self.data_node().info("ha")?.remove("ha_follows_deployment").filter(|id| !id.is_empty());
-        Ok(self.is_set_to_follow(other)?
-            || (followed.is_some() && other.reopened().belongs_to(followed.as_ref())))
+        if self.is_set_to_follow(other)? {
+            return Ok(true);
+        }
+        match self.data_node().followed_deployment()? {
+            Some(id) => Ok(has(&other.reopened().info("ha")?, "ha_cluster_id", &id)),
+            None => Ok(false),
+        }
+    }
+
+    /// Returns the id of the deployment that this standby follows. Waits for the standby's first check of its source, which
+    /// finds the id.
+    fn followed_deployment(&mut self) -> Result<Option<String>, String> {
+        let end = Instant::now() + ABSENCE;
+        loop {
+            let mut ha = self.info("ha")?;
+            let is_checked = has(&ha, "ha_follow_ok", "1") || ha.contains_key("ha_follow_error");
+            // Versions without this setting never check their source.
+            if is_checked || !ha.contains_key("ha_follows") || self.setting("ha-follow-users")?.is_empty() {
+                return Ok(ha.remove("ha_follows_deployment").filter(|id| !id.is_empty()));
+            }
+            if Instant::now() > end {
+                return Err(format!("{} does not report which deployment it follows", self.address.shown()));
+            }
+            std::thread::sleep(RETRY);
+        }
+    }
+
+    /// Returns the address that the settings of this server or its deployment name as their source.
+    pub(super) fn followed_address(&mut self) -> Result<Option<String>, String> {
+        if self.is_deployment()? {
+            return Ok(self.setting("ha-follow")?.parse().ok().as_ref().map(Source::shown));
+        }
+        let info = self.info("replication")?;
+        let field = |name| info.get(name).map_or("", String::as_str);
+        Ok((field("role") == "slave").then(|| format!("{}:{}", field("master_host"), field("master_port"))))
     }
 
     /// True if the settings of this server or its deployment name the address of `other` as their source.

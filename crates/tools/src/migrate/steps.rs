@@ -111,6 +111,7 @@ impl ServerMigration {
         }
         let follows = all.to.follows(&all.from)?;
         if is_fenced && !follows {
+            all.refuse_unknown_source()?;
             all.refuse_restarted()?;
             println!("{} has taken over already.", all.to.address.shown());
             if all.to.data_node().keys()? == 0 && all.from.keys()? > 0 {
@@ -120,7 +121,8 @@ impl ServerMigration {
                     all.from.address.shown()
                 ));
             }
-            all.confirm()?;
+            // The takeover of the interrupted run may still be in progress. The reply comes when writes are accepted.
+            all.to.order(&["REPLICAOF", "NO", "ONE"])?;
             all.stage = CutoverStage::TakenOver;
         } else if is_fenced {
             all.stage = CutoverStage::LastStep;
@@ -167,15 +169,15 @@ impl ServerMigration {
         ))
     }
 
-    /// Repeats REPLICAOF NO ONE on the new server, unless it follows another, and so waits until it takes writes. An
-    /// interrupted earlier run may have left its takeover still in progress.
-    fn confirm(&mut self) -> Result<(), String> {
-        let follows_another = if self.is_deployment {
-            !self.to.setting("ha-follow")?.is_empty()
-        } else {
-            self.to.info("replication")?.get("role").is_some_and(|role| role == "slave")
-        };
-        if follows_another { Ok(()) } else { self.to.order(&["REPLICAOF", "NO", "ONE"]) }
+    /// Fails if the new server still follows a server. That may be the old one under another address, and the last writes may
+    /// not have arrived.
+    fn refuse_unknown_source(&mut self) -> Result<(), String> {
+        let Some(source) = self.to.followed_address()? else { return Ok(()) };
+        let (from, to) = (self.from.address.shown(), self.to.address.shown());
+        Err(format!(
+            "{to} follows {source}, and may lack the last writes of {from}. If both addresses lead to the same data, repeat \
+             the command with the --from of the interrupted run"
+        ))
     }
 
     /// Makes the new server a replica of the old one.

@@ -201,9 +201,11 @@ fn copy_users(context: &FailoverContext, source: &Source, node: &mut SourceNode)
     Ok(())
 }
 
-/// Prints the results of the checks into INFO ha.
-pub fn print(context: &FailoverContext, page: &mut InfoPage) {
-    let Some(status) = &*context.standby.lock() else { return };
+/// Prints the results of the checks of `source` into INFO ha.
+pub fn print(context: &FailoverContext, source: &str, page: &mut InfoPage) {
+    let locked = context.standby.lock();
+    // The results for a former source stay until the next check starts.
+    let Some(status) = locked.as_ref().filter(|status| status.source.shown() == source) else { return };
     page.field("ha_follows_deployment", &status.deployment);
     page.field(
         "ha_follow_source_up",
