@@ -77,7 +77,7 @@ impl TestNode {
     }
 
     /// Gives it a configuration file, which CONFIG REWRITE needs.
-    pub(crate) fn keep_settings(&mut self) {
+    pub fn keep_settings(&mut self) {
         let path = self.dir.join("redis.conf");
         fs::write(&path, "").expect("a file");
         self.arguments.insert(0, path.display().to_string());

@@ -141,6 +141,7 @@ fn a_witness_does_not_hide_the_keys_of_its_deployment() {
     for options in ["--copy", ""] {
         assert_fails(migrate(options, &url(&old), &url(&new.nodes[2])), "would be lost");
     }
+    assert_fails(migrate("--replace", &url(&old), &url(&new.nodes[2])), "is a witness");
 }
 
 #[test]
@@ -278,4 +279,40 @@ fn a_server_with_persistence_does_not_follow_one_without() {
     assert_eq!(old.client().run("GETSET k w").text(), "v", "the way back is open");
     migrate("--force", &url(&old), &url(&new)).unwrap();
     assert_eq!(field(&old, "replication", "role"), "slave");
+}
+
+#[test]
+fn the_fence_outlasts_a_restart_of_the_old_server() {
+    let (mut old, new) = (server_with(&[("appendonly", "yes")], &[]), server_with(&[SAVES], &[]));
+    old.keep_settings();
+    restart(&mut old);
+    migrate("--cutover never", &url(&old), &url(&new)).unwrap();
+    // A failed save interrupts the move after the takeover.
+    let dump = new.dir.join("dump.rdb");
+    new.client().run("SAVE");
+    fs::remove_file(&dump).and_then(|()| fs::create_dir(&dump)).unwrap();
+    assert_fails(migrate("--replace", &url(&old), &url(&new)), "could not store");
+    fs::remove_dir(&dump).unwrap();
+    new.client().run_all(&["SAVE", "SET k new"]);
+    restart(&mut old);
+    migrate("--replace", &url(&old), &url(&new)).unwrap();
+    assert_eq!(new.client().run("GET k").text(), "new");
+}
+
+#[test]
+fn a_move_goes_on_after_a_failover_of_the_fenced_deployment() {
+    let (mut old, new) = (TestDeployment::start(3, &[("appendonly", "yes")]), server_with(&[], &[]));
+    old.nodes[0].client().run("SET k v");
+    // The fence stays, because the target has no persistence.
+    migrate("", &url(&old.nodes[0]), &url(&new)).unwrap();
+    let former = old.primary();
+    old.nodes[former].kill();
+    let primary = old.primary();
+    old.nodes[former].start();
+    old.settle();
+    migrate("--force", &url(&old.nodes[primary]), &url(&new)).unwrap();
+    assert_eq!(new.client().run("GETSET k w").text(), "v");
+    until("the old deployment follows", || {
+        old.nodes[primary].ask("GET k").is_some_and(|value| value.text() == "w")
+    });
 }

@@ -45,7 +45,7 @@ pub(crate) struct MigrateOptions {
     /// The old server: redis://user:password@host:port, rediss:// with TLS, or sentinel://host:port/name
     #[arg(long, value_name = "URL")]
     from: Source,
-    /// The new server, or any node of the new deployment
+    /// The new server, or any node of the new deployment that holds data
     #[arg(long, value_name = "URL", required_unless_present = "check")]
     to: Option<Source>,
     /// Only report what a move would take

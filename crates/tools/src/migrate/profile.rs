@@ -1,5 +1,7 @@
 //! Asks a running server about itself. Only commands that read, and none that takes long there.
 
+use super::fence::{MIN_REPLICAS, is_fence};
+use super::info::has;
 use super::server::RemoteServer;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::{Config, Source};
@@ -107,6 +109,11 @@ fn ask(client: &mut Client, profile: &mut ServerProfile) -> io::Result<()> {
     // A command that was renamed or forbidden has no entry.
     if let OwnedFrame::Array(found) = client.call(&["COMMAND", "INFO", "psync"])? {
         profile.feeds_replicas = matches!(found.first(), Some(OwnedFrame::Array(_)));
+    }
+    // After a failover, a fenced deployment cannot commit, and holds the replies to reads.
+    let min_replicas = profile.settings.as_ref().and_then(|settings| settings.get(MIN_REPLICAS));
+    if has(&profile.info, "ha_enabled", "1") && min_replicas.is_some_and(|value| is_fence(value)) {
+        return Ok(());
     }
     sample_types(client, profile)
 }

@@ -1,7 +1,7 @@
 //! Moving: the new server follows the old one, takes over when told, and the old one follows it then.
 
 use super::fence::{FENCES, MIN_REPLICAS, fence, fence_of, is_fence, lift_fence, wait_for_running_writes};
-use super::info::{can_follow, keys, number};
+use super::info::{can_follow, has, keys, number};
 use super::plan::CheckedMigration;
 use super::profile::ServerProfile;
 use super::sentinels;
@@ -136,6 +136,9 @@ impl ServerMigration {
             }
             plan.allow_full_sync()?;
         }
+        if has(&all.to.info("ha")?, "ha_role", "witness") {
+            return Err(format!("{} is a witness: name a node that holds data", all.to.address.shown()));
+        }
         if durability::method(&mut all.to.data_node())?.is_none() {
             println!(
                 "{} has no persistence (appendonly, save): after a restart it is empty, and so is each server that follows it.",
@@ -165,7 +168,7 @@ impl ServerMigration {
         let (from, to) = (self.from.address.shown(), self.to.address.shown());
         Err(format!(
             "{to} has restarted during the takeover, and may lack writes. {from} has all from before the takeover. To begin \
-             again from these, run CONFIG SET {MIN_REPLICAS} 0 there and add --replace"
+             again from these and discard the later writes at {to}, run CONFIG SET {MIN_REPLICAS} 0 at {from} and add --replace"
         ))
     }
 
@@ -176,7 +179,7 @@ impl ServerMigration {
         let (from, to) = (self.from.address.shown(), self.to.address.shown());
         Err(format!(
             "{to} follows {source}, and may lack the last writes of {from}. If both addresses lead to the same data, repeat \
-             the command with the --from of the interrupted run"
+             the command with the --from of the interrupted run, or first make {to} follow {from}"
         ))
     }
 
@@ -348,6 +351,8 @@ impl ServerMigration {
                 "the last writes did not arrive in time: the old server serves on, and the new one follows. Try again".into()
             );
         }
+        // The fence has to outlast a restart of the old server, or both servers would take writes.
+        self.from.keep_settings()?;
         self.to.order(&["REPLICAOF", "NO", "ONE"])?;
         for (name, before) in std::mem::take(&mut self.login) {
             self.to.order(&["CONFIG", "SET", name, &before])?;
