@@ -1,7 +1,7 @@
 //! A deployment that follows a source keeps its data when the source loses its own.
 
 use super::*;
-use redoubt_tests::TestServer;
+use redoubt_tests::{TestReply, TestServer};
 
 fn follow(standby: &TestNode, source: &TestNode) {
     standby.client().run(&format!("REPLICAOF {} {}", source.ip, source.port));
@@ -129,4 +129,35 @@ fn another_deployment_at_the_same_address_is_not_followed() {
     standby.nodes[0].client().run("REPLICAOF NO ONE");
     write(&standby.nodes[0], 1000..1001);
     assert_eq!(keys(&standby.nodes[0]), 1001);
+}
+
+#[test]
+fn no_read_misses_a_key_when_a_full_sync_begins() {
+    const PIPELINE: usize = 1000;
+    let sources = [(); 2].map(|()| TestServer::ours(&[("repl-diskless-sync-delay", "0")]));
+    let (replica, standby) = (TestServer::ours(&[]), TestDeployment::start(1, &[]));
+    for node in [&*replica, &standby.nodes[0]] {
+        node.client().run("SET k v");
+        std::thread::scope(|scope| {
+            let syncs = scope.spawn(|| {
+                for (round, source) in sources.iter().cycle().take(100).enumerate() {
+                    source.client().run(&format!("MSET k v round {round}"));
+                    follow(node, source);
+                    let copied = Some(TestReply::Bulk(round.to_string().into()));
+                    until("the source is copied", || node.ask("GET round") == copied);
+                }
+            });
+            let mut readers = [(); 4].map(|()| node.client());
+            while !syncs.is_finished() {
+                for reader in &mut readers {
+                    reader.send_raw(&b"GET k\r\n".repeat(PIPELINE)).unwrap();
+                }
+                for reader in &mut readers {
+                    for reply in (0..PIPELINE).map(|_| reader.read().unwrap()) {
+                        assert!(reply.is_error() || reply == TestReply::Bulk("v".into()), "{reply}");
+                    }
+                }
+            }
+        });
+    }
 }

@@ -1,6 +1,7 @@
 //! The full sync of a deployment from a primary outside of it. The snapshot is stored and checked first. Then it goes into the
 //! log as commands, so the other nodes get it as they get every write.
 
+use super::load::stop_reads;
 use super::transfer::{self, Keepalive, Spool};
 use super::wire::{PrimarySocket, SessionError};
 use super::{PrimaryLinkState, new_id};
@@ -10,6 +11,7 @@ use crate::import_file::IMPORT_FILE;
 use crate::{Origin, Replicated};
 use redoubt_clock::unix_ms;
 use redoubt_durability::received::SnapshotDestination;
+use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::background::indexes;
 use redoubt_engine::data::loading::{Loaded, tell_repaired};
 use redoubt_engine::log::frame;
@@ -163,6 +165,7 @@ impl<'a> SnapshotImporter<'a> {
     fn run(mut self, source: impl Read, position: Option<(ReplId, u64)>) -> Result<(), SessionError> {
         let (shared, replication) = (self.shared, &self.shared.replication);
         replication.drop_external_replicas(shared);
+        stop_reads(shared, Situation::PARTIAL);
         shared.while_all_held(|txn| replication.empty_for(shared, txn, OutsideStream::Partial));
         let origin = self.import(source);
         indexes::finish_loading(shared);

@@ -18,6 +18,7 @@ use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 use std::sync::atomic::Ordering::{Relaxed, Release};
+use std::time::Duration;
 
 /// Replaces all data with the primary's snapshot. `position` is its replication id and offset; if the primary gave none, a
 /// new id is used with offset 0.
@@ -204,9 +205,18 @@ pub(crate) fn empty(shared: &Replicated, offset: u64) {
     txn.release();
 }
 
+/// Sets a condition that refuses reads, and waits for the admitted ones, which would otherwise find the data emptied.
+pub(super) fn stop_reads(shared: &Replicated, condition: Situation) {
+    // The wait needs a limit: REPLICAOF in a transaction keeps its worker until this sync has ended.
+    const LIMIT: Duration = Duration::from_secs(5);
+    shared.situation.set(condition, true);
+    // A call that runs longer holds its partitions, and the flush waits for those.
+    let _ = shared.drain(shared.keyspace.all_partitions(), Some(LIMIT));
+}
+
 /// Ends all that reads the old data. A snapshot of them would replace the new file.
 pub(super) fn stop_using_data(shared: &Replicated) {
-    shared.situation.set(Situation::LOADING, true);
+    stop_reads(shared, Situation::LOADING);
     shared.replication.drop_feeds(shared);
     shared.snapshots.cancel();
     shared.snapshots.wait_for_running();
