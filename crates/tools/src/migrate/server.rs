@@ -218,7 +218,10 @@ impl RemoteServer {
     /// Returns the address that the settings of this server or its deployment name as their source.
     pub(super) fn followed_address(&mut self) -> Result<Option<String>, String> {
         if self.is_deployment()? {
-            return Ok(self.setting("ha-follow")?.parse().ok().as_ref().map(Source::shown));
+            return match self.setting("ha-follow")?.as_str() {
+                "" => Ok(None),
+                source => Ok(Some(source.parse::<Source>()?.shown())),
+            };
         }
         let info = self.info("replication")?;
         let field = |name| info.get(name).map_or("", String::as_str);
