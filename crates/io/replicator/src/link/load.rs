@@ -210,8 +210,10 @@ pub(super) fn stop_reads(shared: &Replicated, condition: Situation) {
     // The wait needs a limit: REPLICAOF in a transaction keeps its worker until this sync has ended.
     const LIMIT: Duration = Duration::from_secs(5);
     shared.situation.set(condition, true);
-    // A call that runs longer holds its partitions, and the flush waits for those.
-    let _ = shared.drain(shared.keyspace.all_partitions(), Some(LIMIT));
+    if let Err(error) = shared.drain(shared.keyspace.all_partitions(), Some(LIMIT)) {
+        // The flush still waits for each call that has locked its partitions.
+        tracing::info!("The sync with the primary continues although a call has not ended: {error}");
+    }
 }
 
 /// Ends all that reads the old data. A snapshot of them would replace the new file.
