@@ -4,7 +4,6 @@ use crate::FOLLOW;
 use crate::FailoverContext;
 use crate::settings::FOLLOWED_NODES;
 use crate::standby::{COPIED_USERS, check_login};
-use redoubt_config::Source;
 use redoubt_ha::Fact;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_node::Request;
@@ -22,9 +21,8 @@ pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>
                     'redoubt-server migrate --copy' writes those of another server into it"
             .into());
     }
-    let followed = source.as_ref().and_then(|source| source.parse::<Source>().ok());
-    if let Some(followed) = &followed {
-        check_login(context, followed)?;
+    if let Some(source) = source.as_ref().and_then(|source| source.parse().ok()) {
+        check_login(context, &source)?;
     }
     if source.as_ref().is_some_and(String::is_empty) {
         let recorded = [FOLLOWED_NODES, COPIED_USERS]
@@ -43,8 +41,8 @@ pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>
     ha.await_applied(is_applied)?;
     if let Some(source) = source {
         // Replication learns of the source after the setting has changed.
-        let shown = followed.as_ref().map(Source::shown);
-        ha.wait_for(ha.apply_timeout(), || context.server.replication.shown_outside() == shown);
+        let index = ha.received();
+        ha.wait_for(ha.apply_timeout(), || ha.in_effect() >= index);
         await_primary(context, || context.server.follows() != source.is_empty());
         // The primary says so in the log once the other nodes have everything.
         let is_left = || context.server.replication.outside_stream().is_none();
