@@ -375,6 +375,10 @@ impl Replication {
         let feed = Arc::new(Feed::new(Arc::clone(client), peer, Arc::clone(&self.backlog), self.now_ms()));
         // Streams belong to an epoch: it does not change before the feed is among those that are closed with it.
         let role = self.deployment.settled_role();
+        // The replication id changes with the epoch's record. A replica that resumed before it would keep the old id.
+        if matches!(*role, deployment::StreamRole::Leads(own) if shared.log.position().0 < own.epoch.0) {
+            return Err(CommandError::text("NOMASTERLINK this node is still being promoted"));
+        }
         if let Some(member) = &member {
             role.greet(member).map_err(|stranger| CommandError::owned(format!("ERR {stranger}")))?;
             if self.copy.bounded.lock().contains(&redoubt_ha::NodeId(member.node)) {

@@ -24,6 +24,30 @@ fn a_node_that_was_told_nothing_takes_no_writes() {
 }
 
 #[test]
+fn no_replica_resumes_with_the_old_id_during_a_promotion() {
+    let node = MemberNode::new(1, &[]);
+    let id = || redoubt_tests::wait::info_field(&mut node.client(), "replication", "master_replid");
+    node.lead(1);
+    node.rest();
+    let (shared, psync) = (node.server.shared(), format!("PSYNC {} {}", id(), node.end() + 1));
+    let resume = || {
+        let mut replica = node.client();
+        replica.run("REPLCONF capa psync2");
+        text(replica.line(&psync))
+    };
+    // The promotion needs the partitions to change the id.
+    let early = std::thread::scope(|scope| {
+        shared.while_all_held(|_| {
+            scope.spawn(|| node.lead(2));
+            eventually("the role has changed", || !shared.replication.has_no_stream(true));
+            resume()
+        })
+    });
+    assert!(early.contains("NOMASTERLINK"), "{early}");
+    assert_eq!(resume(), format!("CONTINUE {}", id()));
+}
+
+#[test]
 fn everything_is_sent_only_when_that_was_agreed_on() {
     let (primary, mut follower) = (MemberNode::new(1, &[]), MemberNode::new(2, &[]));
     primary.lead(3);
