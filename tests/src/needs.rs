@@ -9,6 +9,12 @@ use std::process::Command;
 const SKIPS_FILE: &str = "REDOUBT_SKIPS";
 /// Lists, with commas, what `cargo xtask test` has no way to install on this machine.
 const UNAVAILABLE: &str = "REDOUBT_UNAVAILABLE";
+/// Lists, with commas, what `cargo xtask test NAME` installs if a test asks for it. It then starts that test again.
+const DEFERRED: &str = "REDOUBT_DEFERRED";
+
+fn is_listed(name: &str, variable: &str) -> bool {
+    std::env::var(variable).is_ok_and(|list| list.split(',').any(|item| item == name))
+}
 
 /// The kind of thing that a test needs.
 #[derive(Clone, Copy, Debug)]
@@ -24,14 +30,14 @@ pub enum TestNeed<'a> {
 /// # Panics
 /// When `CI` is set and the missing thing could have been installed.
 pub fn require<T>(found: Option<T>, need: TestNeed<'_>) -> Option<T> {
-    if found.is_some() {
+    // The machine may have a program of that name in another version.
+    let is_deferred = matches!(need, TestNeed::Installed(name) if is_listed(name, DEFERRED));
+    if found.is_some() && !is_deferred {
         return found;
     }
     let reason = match need {
         TestNeed::Installed(name) => {
-            let unavailable = std::env::var(UNAVAILABLE).unwrap_or_default();
-            let is_excused =
-                std::env::var_os("CI").is_none() || unavailable.split(',').any(|item| item == name);
+            let is_excused = is_deferred || std::env::var_os("CI").is_none() || is_listed(name, UNAVAILABLE);
             assert!(is_excused, "{name} is missing, and CI is set: `cargo xtask test` installs it");
             format!("{name} is missing\n")
         }
@@ -61,6 +67,21 @@ pub fn program(name: &str) -> Option<PathBuf> {
 /// Requires a variable in which `cargo xtask test` names a program or a folder.
 pub fn variable(name: &str) -> Option<PathBuf> {
     require(std::env::var_os(name).map(PathBuf::from), TestNeed::Installed(name))
+}
+
+/// The server of an earlier release of Redoubt.
+pub struct EarlierRelease {
+    /// The path of the program.
+    pub program: PathBuf,
+    /// The latest control format that it reads.
+    pub format: u8,
+}
+
+/// Requires a release from which a rolling upgrade works. The suite takes the latest, and the soak each in turn.
+pub fn earlier_release() -> Option<EarlierRelease> {
+    let releases = [("REDOUBT_RELEASED", 2), ("REDOUBT_OLDEST_RELEASE", 1)];
+    let (name, format) = redoubt_effort::sample_of(releases, 1)[0];
+    Some(EarlierRelease { program: variable(name)?, format })
 }
 
 /// Requires a file of a reference server, by its path in `REDOUBT_PEERS` or `target/peers`.

@@ -99,9 +99,9 @@ impl TestNode {
         self.spawn(command);
     }
 
-    /// Starts the node so that its deployment can go back to the released version.
-    pub fn start_with_format_1(&mut self) {
-        self.set("ha-control-format", "1");
+    /// Starts the node so that its deployment can go back to a release that reads this control format.
+    pub fn start_with_format(&mut self, format: u8) {
+        self.set("ha-control-format", &format.to_string());
         self.start();
         self.unset("ha-control-format");
     }

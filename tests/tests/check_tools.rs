@@ -66,7 +66,7 @@ fn rdb_files_are_judged_as_by_the_reference() {
     let path = path.to_str().expect("a path in ASCII");
     let (good, text) = tools.judge(&[path], "whole");
     assert!(good && text.contains("\\o/ RDB looks OK! \\o/") && text.contains(" keys read"), "{text}");
-    let mut rng = fastrand::Rng::with_seed(17);
+    let mut rng = fastrand::Rng::with_seed(redoubt_effort::varied(17));
     for round in 0..60 {
         let mut damaged = file.clone();
         if round % 3 == 0 {
@@ -137,7 +137,7 @@ fn append_only_files_are_judged_as_by_the_reference() {
         let (good, text) = tools.judge(&[file], file);
         assert!(good && text.contains("valid"), "{text}");
     }
-    let mut rng = fastrand::Rng::with_seed(23);
+    let mut rng = fastrand::Rng::with_seed(redoubt_effort::varied(23));
     for round in 0..60 {
         let mut damaged = appended.whole.clone();
         if round % 2 == 0 {

@@ -503,13 +503,12 @@ fn blocked_consumers_get_each_job_once_while_their_slot_moves() {
     assert!(jobs.iter().copied().eq(0..300), "{jobs:?}");
 }
 
-/// `REDOUBT_RELEASED` names the server of an earlier version.
 #[test]
 fn slots_move_to_and_from_a_released_node() {
-    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
+    let Some(released) = needs::earlier_release() else { return };
     let options = [("cluster-enabled", "yes"), ("cluster-shards", "2"), ("cluster-replicas-per-shard", "0")];
     let mut cluster = TestDeployment::new(2, &[&options[..], &[("cluster-auto-rebalance", "no")]].concat());
-    cluster.nodes[0].start_program(&released);
+    cluster.nodes[0].start_program(&released.program);
     cluster.nodes[1].start();
     cluster.wait_cluster();
     let first = cluster.primary_of(3300);

@@ -51,13 +51,10 @@ fn make_and_change_a_cluster() {
     filling.check(&nodes);
 }
 
-/// `REDOUBT_ROUNDS` says how often.
 #[test]
 fn redis_cli_works_on_nodes_that_have_just_started() {
     let Some(_) = redoubt_tests::needs::program("redis-cli") else { return };
-    let rounds = std::env::var("REDOUBT_ROUNDS").map_or(2, |rounds| rounds.parse().unwrap());
-    for round in 1..=rounds {
-        eprintln!("round {round}");
+    for _ in redoubt_effort::seeds(1) {
         make_and_change_a_cluster();
     }
 }

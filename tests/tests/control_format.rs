@@ -24,15 +24,15 @@ fn assert_whole(all: &TestDeployment) {
 
 #[test]
 fn an_upgrade_can_be_rolled_back_until_every_node_accepts_format_2() {
-    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
+    let Some(released) = needs::earlier_release() else { return };
     let mut all = TestDeployment::new(3, &[]);
-    all.nodes.iter_mut().for_each(|node| node.start_program(&released));
+    all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
     all.nodes[all.wait_ready()].client().run("SET k v");
     compact_log(&all);
     for number in 0..3 {
         all.nodes[number].stop();
         if number == 0 {
-            all.nodes[number].start_with_format_1()
+            all.nodes[number].start_with_format(released.format)
         } else {
             all.nodes[number].start()
         }
@@ -41,7 +41,7 @@ fn an_upgrade_can_be_rolled_back_until_every_node_accepts_format_2() {
     compact_log(&all);
     assert_eq!(formats(&all), ["1"; 3]);
     all.nodes[1].stop();
-    all.nodes[1].start_program(&released);
+    all.nodes[1].start_program(&released.program);
     assert_whole(&all);
 
     all.nodes[0].client().run("CONFIG SET ha-control-format 2");
@@ -52,7 +52,7 @@ fn an_upgrade_can_be_rolled_back_until_every_node_accepts_format_2() {
     assert_whole(&all);
 
     all.nodes[1].stop();
-    all.nodes[1].start_program(&released);
+    all.nodes[1].start_program(&released.program);
     until("the released program gives up", || all.nodes[1].has_ended());
     assert!(all.nodes[1].log().contains("Start the version that the others have"));
     all.nodes[1].start();
@@ -61,14 +61,14 @@ fn an_upgrade_can_be_rolled_back_until_every_node_accepts_format_2() {
 
 #[test]
 fn a_new_deployment_switches_refuses_a_released_node_and_restarts_from_its_snapshots() {
-    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
+    let Some(released) = needs::earlier_release() else { return };
     let mut all = TestDeployment::start(3, &[("appendonly", "yes")]);
     until("all have switched", || formats(&all) == ["2"; 3]);
     all.nodes[0].client().run("SET k v");
     compact_log(&all);
     all.nodes[2].stop();
     all.nodes[2].empty();
-    all.nodes[2].start_program(&released);
+    all.nodes[2].start_program(&released.program);
     until("it is refused", || all.nodes[2].log().contains("upgrade the older one"));
     all.nodes[2].kill();
     all.nodes[2].start();

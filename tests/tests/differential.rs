@@ -1,6 +1,4 @@
 //! Random command sequences on ours and on the reference, compared reply by reply and by the final keyspace.
-//!
-//! `REDOUBT_CASES` sets how many sequences each family runs, `REDOUBT_SEED` where the generator starts (a number).
 
 use proptest::collection::vec;
 use proptest::test_runner::{Config, TestCaseError, TestError};
@@ -15,7 +13,7 @@ use redoubt_tests::server::{ServerKind, TestServer};
 use redoubt_tests::words;
 use std::cell::RefCell;
 
-/// Sequences per family when `REDOUBT_CASES` does not say.
+/// Sequences per family in one sample.
 const CASES: u32 = 150;
 /// Time limit for shrinking a failing sequence, in milliseconds. Each attempt waits if a server does not answer.
 const SHRINK_MS_MAX: u32 = 60_000;

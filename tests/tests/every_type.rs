@@ -1,6 +1,4 @@
 //! A random value of every type, small and large, is the same after each way in which data get from one server to another.
-//!
-//! `REDOUBT_SEED=7` draws other values.
 
 use crate::cluster_slots::migrate;
 use fastrand::Rng;
@@ -148,7 +146,7 @@ impl ValueMaker {
 
 /// Creates two values of each type and size, all in one slot.
 fn fill(client: &mut TestClient) {
-    let seed = std::env::var("REDOUBT_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = redoubt_effort::seed();
     let mut rng = Rng::with_seed(seed);
     for kind in ValueRef::type_names() {
         let sizes = SIZES.iter().map(|size| (size, "")).chain(SIZES[..2].iter().map(|size| (size, "again")));

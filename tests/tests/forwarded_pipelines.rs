@@ -87,7 +87,7 @@ fn random_pipelines_with_transactions_get_the_replies_of_the_primary() {
     ];
     let all = TestDeployment::start(3, &[]);
     all.other().client().run("ACL SETUSER app on nopass +@all ~n ~large");
-    for seed in 0..30 {
+    for seed in redoubt_effort::seeds(30) {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut lines = vec!["AUTH app x", "FLUSHALL", "SETRANGE large 600000 x", "SET n 0"];
         for _ in 0..12 {

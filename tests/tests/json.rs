@@ -2,17 +2,17 @@
 //! server to the other.
 
 use proptest::collection::vec;
-use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
+use proptest::test_runner::{Config, TestCaseError};
 use redoubt_tests::data::{TestDir, copy_folder};
 use redoubt_tests::random::json::{calls, canonical};
-use redoubt_tests::random::{cases, state};
+use redoubt_tests::random::{cases, seeded_runner, state};
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::wait::{number, until_rewritten};
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer, words};
 use std::cell::RefCell;
 use std::fs;
 
-/// Sequences when `REDOUBT_CASES` does not say.
+/// Sequences in one sample.
 const CASES: u32 = 300;
 const CALLS_MAX: usize = 25;
 const KEYS: [&str; 3] = ["k1", "k2", "k3"];
@@ -22,9 +22,7 @@ fn random_documents_and_paths_are_as_in_redis() {
     let Some(redis) = TestServer::start(ServerKind::Redis8Modules, &[]) else { return };
     let ours = TestServer::ours(&[]);
     let clients = RefCell::new([ours.client(), redis.client()]);
-    let cases = cases(CASES);
-    let config = Config { cases, failure_persistence: None, ..Config::default() };
-    let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &[49; 32]));
+    let (mut runner, _) = seeded_runner(Config { cases: cases(CASES), ..Config::default() });
     let result = runner.run(&vec(calls(), 1..=CALLS_MAX), |calls| {
         let clients = &mut *clients.borrow_mut();
         clients.iter_mut().for_each(|client| assert_eq!(client.line("FLUSHALL").text(), "OK"));

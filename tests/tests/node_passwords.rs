@@ -7,7 +7,6 @@ use redoubt_tests::needs;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{field_in, until, until_some};
-use std::path::Path;
 
 /// The log of a node that the others have refused.
 const REFUSED: &str = "it refuses this node: the nodes have different passwords";
@@ -211,12 +210,11 @@ fn a_stolen_disk_admits_no_node_after_forget() {
     assert_refused(&mut all, 4, &[0, 1]);
 }
 
-/// `REDOUBT_RELEASED` names the server of an earlier version.
 #[test]
 fn released_nodes_get_through_an_upgrade_and_back() {
-    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
+    let Some(released) = needs::earlier_release() else { return };
     let mut all = prepare("old");
-    all.nodes[..3].iter_mut().for_each(|node| node.start_program(Path::new(&released)));
+    all.nodes[..3].iter_mut().for_each(|node| node.start_program(&released.program));
     add_admin(&all, "old");
     run(&all.nodes[0], &["ACL", "SETUSER", "app", "on", ">pw", "~*", "+@read", "+@write"]);
     run(&all.nodes[0], &["CONFIG", "SET", "requirepass", "new"]);
@@ -226,9 +224,9 @@ fn released_nodes_get_through_an_upgrade_and_back() {
         until("the node has ended", || node.has_ended());
         set_password(node, "new");
         if is_new {
-            node.start_with_format_1()
+            node.start_with_format(released.format)
         } else {
-            node.start_program(Path::new(&released))
+            node.start_program(&released.program)
         }
         // With each kind of node as the primary, a restricted user writes through all.
         for _ in 0..3 {

@@ -256,9 +256,8 @@ fn a_call_gets_the_same_verdict_through_every_node() {
     let addresses: Vec<_> = std::iter::once(single.address()).chain(nodes).collect();
     let mut admins = [single.client(), three.nodes[0].client(), cluster.nodes[0].client()];
     admins.iter_mut().for_each(|admin| drop(admin.run("FT.CREATE i PREFIX 1 a SCHEMA t TAG")));
-    let cases = std::env::var("REDOUBT_CASES").map_or(40, |cases| cases.parse().unwrap());
     let mut verdicts = [0, 0];
-    for seed in 0..cases {
+    for seed in redoubt_effort::seeds(40) {
         let (rng, name) = (&mut Rng::with_seed(seed), format!("user{seed}"));
         let mut rules = vec!["ACL", "SETUSER", &name, "on", ">pw"];
         rules.extend(["+@all", "~*"].into_iter().filter(|_| rng.u8(..3) > 0));

@@ -2,8 +2,8 @@
 //! the choice between them.
 
 use proptest::collection::vec;
-use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
-use redoubt_tests::random::cases;
+use proptest::test_runner::{Config, TestCaseError};
+use redoubt_tests::random::{cases, seeded_runner};
 use redoubt_tests::random::families::{FAMILIES, NEWER};
 use redoubt_tests::random::template::{self, CallWords};
 use redoubt_tests::server::{ServerKind, TestServer};
@@ -12,7 +12,7 @@ use std::cell::RefCell;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Sequences per family when `REDOUBT_CASES` does not say.
+/// Sequences per family in one sample.
 const CASES: u32 = 60;
 const CALLS_MAX: usize = 30;
 
@@ -96,8 +96,7 @@ fn same_events(families: &[(&str, &[&[&str]])], kind: ServerKind) {
     for (family, lists) in families {
         let templates: Vec<&str> =
             lists.concat().into_iter().filter(|template| is_comparable(template)).collect();
-        let config = Config { cases, failure_persistence: None, ..Config::default() };
-        let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &[7; 32]));
+        let (mut runner, _) = seeded_runner(Config { cases, ..Config::default() });
         let sequences = vec(template::calls(&templates), 1..=CALLS_MAX);
         let result = runner.run(&sequences, |calls| {
             let (ours, reference) = &mut *servers.borrow_mut();

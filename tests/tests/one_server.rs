@@ -218,9 +218,9 @@ fn replicas_keep_as_few_evaluated_scripts_as_the_primary() {
 
 #[test]
 fn a_released_replica_knows_the_scripts_that_a_newer_primary_has_evaluated() {
-    let Some(released) = needs::variable("REDOUBT_RELEASED") else { return };
+    let Some(released) = needs::earlier_release() else { return };
     let mut all = TestDeployment::new(3, &[]);
-    all.nodes.iter_mut().for_each(|node| node.start_program(released.as_ref()));
+    all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
     let old = all.wait_ready();
     let new = (old + 1) % 3;
     all.nodes[new].kill();

@@ -1,6 +1,4 @@
 //! Random Lua scripts on ours and on the reference, compared by reply, error, the keys they leave and what reaches replicas.
-//!
-//! `REDOUBT_CASES` sets how many scripts each test runs, `REDOUBT_SEED` where the generator starts (a number).
 
 use proptest::test_runner::{Config, TestCaseError, TestError};
 use redoubt_tests::node::TestNode;
@@ -10,7 +8,7 @@ use redoubt_tests::random::{cases, seeded_runner};
 use redoubt_tests::server::{ServerKind, TestServer};
 use std::cell::RefCell;
 
-/// Scripts of a test when `REDOUBT_CASES` does not say.
+/// Scripts of a test in one sample.
 const CASES: u32 = 1000;
 /// Time limit for shrinking a failing script, in milliseconds.
 const SHRINK_MS_MAX: u32 = 60_000;

@@ -197,13 +197,13 @@ fn flaps(kinds: [ServerKind; 3], seed: u64) {
 
 #[test]
 fn three_of_its_kind_flap() {
-    (0..3).for_each(|seed| flaps([ServerKind::Ours; 3], seed));
+    redoubt_effort::seeds(1).for_each(|seed| flaps([ServerKind::Ours; 3], seed));
 }
 
 #[test]
 fn three_flap_with_the_reference_among_them() {
-    flaps([ServerKind::Ours, ServerKind::Redis7, ServerKind::Ours], 11);
-    flaps([ServerKind::Redis7, ServerKind::Ours, ServerKind::Redis7], 12);
+    flaps([ServerKind::Ours, ServerKind::Redis7, ServerKind::Ours], redoubt_effort::varied(11));
+    flaps([ServerKind::Redis7, ServerKind::Ours, ServerKind::Redis7], redoubt_effort::varied(12));
 }
 
 /// Blocked clients are notified and closed: the new primary's writes must not serve them.

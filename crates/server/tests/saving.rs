@@ -80,7 +80,7 @@ fn a_crash_in_any_step_leaves_the_old_file_or_the_new_one() {
     let steps = steps_of_a_save();
     assert!(steps >= 6, "{steps} steps: creating, writing more than once, two syncs, renaming");
     let (mut old, mut new) = (0, 0);
-    for seed in 0..40 * steps {
+    for seed in redoubt_effort::seeds(20 * steps as u32) {
         let disk = Disk::new(seed);
         let server = start(&disk);
         let mut client = connect(&server);

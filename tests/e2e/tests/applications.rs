@@ -9,7 +9,7 @@ use redoubt_e2e::torture::{RoundPlan, Trouble, run_applications};
 #[track_caller]
 fn go_through(options: E2eOptions, troubles: &[Trouble]) {
     let applications = ALL.iter().filter(|kind| !kind.is_foreign).collect();
-    let done = run_applications(&RoundPlan { options, applications, troubles: troubles.to_vec(), seed: 7 });
+    let done = run_applications(&RoundPlan { options, applications, troubles: troubles.to_vec(), seed: redoubt_effort::varied(7) });
     println!("{}", done.unwrap_or_else(|error| panic!("{error:#}")));
 }
 
@@ -32,7 +32,7 @@ fn forwarded_pipelines_and_blocked_workers_while_slots_move() {
         options: E2eOptions::cluster(3).with("ha-route", "forward"),
         applications: ["tallies", "pops"].map(|name| find(name).unwrap()).into(),
         troubles: vec![TargetIsFlushed, PrimaryDies, HandOver, TargetIsFlushed],
-        seed: 7,
+        seed: redoubt_effort::varied(7),
     };
     println!("{}", run_applications(&plan).unwrap_or_else(|error| panic!("{error:#}")));
 }

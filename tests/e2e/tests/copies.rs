@@ -11,7 +11,7 @@ fn interrupt(shape: Shape, persistence: Persistence, repairs: &[Repair]) {
         persistence,
         repairs: repairs.to_vec(),
         delay: Duration::from_secs(2),
-        seed: 7,
+        seed: redoubt_effort::varied(7),
     };
     println!("{}", run_copies(&plan).unwrap_or_else(|error| panic!("{error:#}")));
 }

@@ -55,15 +55,14 @@ fn strike(deployment: &mut E2eDeployment, load: &ClientLoad, node: usize, fault:
 
 #[test]
 fn faults_meet_machines_of_random_slowness() {
-    let seed = std::env::var("REDOUBT_SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
-    let mut rng = fastrand::Rng::with_seed(seed);
+    let mut rng = fastrand::Rng::with_seed(redoubt_effort::seed());
     under_load(
         &E2eOptions::default().slow(Slowness::default()),
         &LoadOptions::default(),
         |deployment, load| {
             for fault in 0..3 {
                 let (primary, slowness) = (primary_that_leads(deployment), Slowness::choose(&mut rng));
-                println!("REDOUBT_SEED={seed}: fault {fault} with {slowness:?}");
+                println!("fault {fault} with {slowness:?}");
                 deployment.slow_down(slowness);
                 strike(deployment, load, primary, fault);
                 deployment.slow_down(Slowness::default());

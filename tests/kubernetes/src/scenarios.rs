@@ -152,13 +152,12 @@ fn upgrade(release: &HelmRelease<'_>) -> Result<()> {
     let released = release.cluster.options.released.as_ref().context("--released is missing")?;
     release.cluster.load("redoubt:released", &released.join("redoubt-server"))?;
     release.install_from(released, "--set=image.tag=released")?;
-    // Pods of that version are ready before they have met.
     let wait = || release.wait_ready(3).and_then(|()| release.wait_members(3, 3));
     wait()?;
     eventually(|| release.run_client(NAME, "call SET first 1"))?;
     release.under_writer("Upgrade to this version", || {
         release.keeping_endpoints(|| {
-            release.upgrade("image.tag=test,config=ha-control-format 1").and_then(|()| wait())
+            release.upgrade("image.tag=test,config=ha-control-format 2").and_then(|()| wait())
         })
     })?;
     check_service_port(release)?;

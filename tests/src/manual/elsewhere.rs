@@ -126,6 +126,7 @@ fn xtask(words: &[&str]) -> Result<(), String> {
         "bench" => &["benches/servers/src/options.rs"],
         "dist" => &["crates/dev/xtask/src/dist/mod.rs"],
         "sim" => &["crates/dev/sim/src/main.rs"],
+        "soak" => &["crates/dev/xtask/src/soak.rs"],
         "test" => &["crates/dev/xtask/src/test.rs"],
         "test-kubernetes" => &["crates/dev/xtask/src/kubernetes.rs"],
         "torture" => &["tests/e2e/src/main.rs", "tests/e2e/src/torture/mod.rs"],

@@ -1,7 +1,6 @@
 //! One node's file is damaged: no wrong data are served, and no operator is needed.
 
 use super::*;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 const FILES: [&str; 7] =
     [".incr.aof", ".base.rdb", ".manifest", "dump.rdb", "raft.redb", "raft.backup", "recovery.state"];
@@ -95,7 +94,7 @@ fn run_cell(number: usize) {
             all.nodes.iter_mut().for_each(TestNode::kill);
         }
     }
-    harm(&all.nodes[damaged], file, how, &mut fastrand::Rng::with_seed(number as u64));
+    harm(&all.nodes[damaged], file, how, &mut fastrand::Rng::with_seed(redoubt_effort::varied(number as u64)));
     start_without(&mut all, usize::MAX);
     let count = copies.len().to_string();
     for node in copies.iter().map(|node| &all.nodes[*node]) {
@@ -109,29 +108,11 @@ fn run_cell(number: usize) {
     assert!(!all.nodes[damaged].log().contains("panicked"));
 }
 
-/// `REDOUBT_DAMAGE_CELLS=504` runs the whole matrix.
 #[test]
 fn a_sample_of_the_matrix_is_repaired() {
-    let (count, next) = (
-        std::env::var("REDOUBT_DAMAGE_CELLS").map_or(14, |count| count.parse().unwrap()),
-        AtomicUsize::new(0),
-    );
-    // The step has no factor in common with the number of cells.
-    let cells = || {
-        std::iter::repeat_with(|| next.fetch_add(1, Relaxed))
-            .take_while(|at| *at < count)
-            .map(|at| at * 187 % CELLS)
-    };
-    let failed =
-        || Vec::from_iter(cells().filter(|cell| std::panic::catch_unwind(|| run_cell(*cell)).is_err()));
-    std::thread::scope(|scope| {
-        let threads = Vec::from_iter((0..2 + count / 100).map(|_| scope.spawn(failed)));
-        assert_eq!(
-            Vec::from_iter(threads.into_iter().flat_map(|thread| thread.join().unwrap())),
-            [0_usize; 0],
-            "these cells have failed"
-        );
-    });
+    let mut cells = redoubt_effort::sample_of(0..CELLS, 8);
+    cells.retain(|cell| std::panic::catch_unwind(|| run_cell(*cell)).is_err());
+    assert_eq!(cells, [0_usize; 0], "these cells have failed");
 }
 
 fn change_value(node: &TestNode) {

@@ -91,8 +91,7 @@ fn assert_equal(deployment: &mut TestDeployment) {
 
 /// Rewinds a random tail for each way of returning: `wakes`, `restarts`, or a step at which the node crashes.
 fn check_random_tails(persistence: Settings<'_>, ways: &[&str]) {
-    let (mut runner, seed) = random::seeded_runner(Config::default());
-    println!("REDOUBT_SEED={seed}");
+    let (mut runner, _) = random::seeded_runner(Config::default());
     let (mut deployment, order) = deploy(3, &[persistence, PATIENT, &[("databases", "64")]].concat());
     redoubt_tests::data::fill(&mut deployment.nodes[order[0]].client(), true);
     deployment.nodes[order[0]].client().run("FT.CREATE docs PREFIX 1 doc: SCHEMA n NUMERIC");

@@ -1,7 +1,5 @@
 //! Batches of calls with edge values. No call may end the server, a refused write changes nothing, and after each batch a
 //! snapshot and a replica have the same data.
-//!
-//! `REDOUBT_SEED` draws other calls, and `REDOUBT_CASES` is the number of batches.
 
 use super::edge_values::{CallMaker, mutate};
 use super::{DEBUG, peak_mb};
@@ -205,7 +203,7 @@ impl Servers {
 
 /// Runs batches, each of which `batch` makes.
 fn run_batches(batches: u32, mut batch: impl FnMut(&mut Servers, &mut Rng)) {
-    let seed = std::env::var("REDOUBT_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = redoubt_effort::seed();
     let (mut servers, mut rng) = (Servers::start(), Rng::with_seed(seed));
     for _ in 0..cases(batches) {
         batch(&mut servers, &mut rng);

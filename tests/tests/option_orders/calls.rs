@@ -142,13 +142,13 @@ impl CallWriter<'_> {
     }
 }
 
-/// Returns up to `count` calls for each command on data that has options, the same ones each time. With `repeats`, a call
+/// Returns up to `count` calls for each command on data that has options, drawn from the seed of this run. With `repeats`, a call
 /// may have one of its options twice.
 pub(super) fn generate(client: &mut TestClient, count: usize, repeats: bool) -> BTreeSet<PermutedCall> {
     let (mut docs, mut calls) = (client.run("COMMAND DOCS").list(), BTreeSet::new());
     while let (Some(doc), Some(name)) = (docs.pop(), docs.pop()) {
         docs.extend(list(&doc, "subcommands"));
-        let (command, arguments, mut rng) = (name.text(), list(&doc, "arguments"), Rng::with_seed(1));
+        let (command, arguments, mut rng) = (name.text(), list(&doc, "arguments"), Rng::with_seed(redoubt_effort::seed()));
         let values = VALUES.iter().find(|(group, _)| *group == field(&doc, "group"));
         let Some((_, fill)) = values.filter(|_| !LEFT_OUT.contains(&&*command)) else { continue };
         for _ in 0..count {

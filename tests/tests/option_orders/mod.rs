@@ -26,7 +26,7 @@ const UNSTABLE: &[&str] = &[
 ];
 
 fn count() -> usize {
-    std::env::var("REDOUBT_CASES").map_or(60, |count| count.parse().expect("a number"))
+    redoubt_effort::cases(60) as usize
 }
 
 /// Fills the keys of a call, whose names begin with `prefix`, and returns its reply.

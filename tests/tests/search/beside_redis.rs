@@ -19,7 +19,7 @@ fn pair() -> Option<([TestServer; 2], [TestClient; 2])> {
 #[test]
 fn the_same_documents_are_found_in_the_same_order() {
     let Some((_servers, [mut peer, mut ours])) = pair() else { return };
-    let rng = &mut Rng::with_seed(50);
+    let rng = &mut Rng::with_seed(redoubt_effort::varied(50));
     for round in 0..20 {
         compare(&mut peer, &mut ours, rng, 100);
         for _ in 0..30 {
@@ -55,7 +55,7 @@ fn three_nodes_and_six_find_the_same_documents() {
         create(client, "FLAT");
         fill(client, 0..300);
     };
-    let (peer, rng) = (&mut redis.client(), &mut Rng::with_seed(52));
+    let (peer, rng) = (&mut redis.client(), &mut Rng::with_seed(redoubt_effort::varied(52)));
     prepare(peer);
     let mut check = |deployment: TestDeployment| {
         prepare(&mut deployment.nodes[0].client());
@@ -70,7 +70,7 @@ fn three_nodes_and_six_find_the_same_documents() {
 #[test]
 fn scores_agree_to_four_digits() {
     let Some((_servers, mut clients)) = pair() else { return };
-    let (rng, mut compared) = (&mut Rng::with_seed(51), 0);
+    let (rng, mut compared) = (&mut Rng::with_seed(redoubt_effort::varied(51)), 0);
     // With alternatives inside an intersection, stems among them, Redis gives equal documents unequal scores. Of the terms
     // that fit a pattern it scores any one.
     let forms = [

@@ -39,7 +39,7 @@ fn dump(client: &mut TestClient, key: &str) -> Vec<u8> {
 fn dumps_have_the_same_bits() {
     let Some(redis) = TestServer::start(ServerKind::Redis8Modules, &[]) else { return };
     let ours = TestServer::ours(&[]);
-    let (mut theirs, mut own, mut rng, mut time) = (redis.client(), ours.client(), Rng::with_seed(1), 0);
+    let (mut theirs, mut own, mut rng, mut time) = (redis.client(), ours.client(), Rng::with_seed(redoubt_effort::seed()), 0);
     for _ in 0..3000 {
         time += if rng.bool() { 1000 } else { 1 + (rng.u64(..) >> rng.u32(20..64)) };
         let value = match rng.u8(..4) {
@@ -177,8 +177,7 @@ fn random_changes_of_a_source_reach_its_destinations_as_in_redis() {
     let Some(redis) = TestServer::start(ServerKind::Redis8Modules, &[]) else { return };
     let ours = TestServer::ours(&[]);
     let (mut theirs, mut own) = (redis.client(), ours.client());
-    let first = std::env::var("REDOUBT_SEED").map_or(1, |seed| seed.parse().unwrap());
-    for seed in first..first + 12 {
+    for seed in redoubt_effort::seeds(12).map(|seed| seed + 1) {
         let (mut rng, mut newest, deletes) = (Rng::with_seed(seed), 10, seed % 2 == 0);
         for client in [&mut theirs, &mut own] {
             client.run("FLUSHALL");

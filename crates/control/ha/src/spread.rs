@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn moves_end_with_every_shard_in_several_zones_and_the_primaries_spread() {
-        for seed in 0..3000 {
+        for seed in redoubt_effort::seeds(3000) {
             let mut rng = fastrand::Rng::with_seed(seed);
             let shards = rng.u64(3..9);
             let mut topology = dealt(shards, rng.u64(2 * shards..=3 * shards), &mut rng);

@@ -32,10 +32,9 @@ pub(crate) struct ScenarioOptions {
 /// # Errors
 /// When one of them fails.
 pub(crate) fn run(options: ScenarioOptions) -> Result<()> {
-    let set_up = SetUp::all();
-    set_up.install()?;
+    SetUp::all().install()?;
     let mut command = build_own("redoubt-kubernetes")?;
-    command.envs(set_up.variables()).args(["--jobs", &options.jobs.to_string()]);
+    command.envs(crate::needs::variables()).args(["--jobs", &options.jobs.to_string()]);
     command.arg("--server").arg(options.server.map_or_else(|| e2e::build(true), Ok)?);
     if let Some(file) = options.kubeconfig {
         command.arg("--kubeconfig").arg(file);

@@ -4,9 +4,11 @@ mod apt;
 mod bench;
 mod dist;
 mod e2e;
+mod fuzz;
 mod kubernetes;
 mod needs;
 mod process;
+mod soak;
 mod suite;
 mod test;
 mod tidy;
@@ -23,6 +25,8 @@ use std::process::ExitCode;
 enum XtaskCommand {
     /// Runs everything that CI checks: all tests, the linters and cargo-deny. First says what it installs
     Test(test::TestOptions),
+    /// Runs the simulator, the generated tests, the fuzzers and the torture with fresh seeds
+    Soak(soak::SoakOptions),
     /// Runs the chart on a real Kubernetes, which it starts unless it is given one. Needs root
     TestKubernetes(kubernetes::ScenarioOptions),
     /// Checks the house rules that the compiler does not
@@ -76,6 +80,7 @@ fn main() -> ExitCode {
 fn run(command: XtaskCommand) -> Result<ExitCode> {
     match command {
         XtaskCommand::Test(options) => return test::run(&options),
+        XtaskCommand::Soak(options) => return soak::run(&options),
         XtaskCommand::TestKubernetes(options) => kubernetes::run(options),
         XtaskCommand::Tidy => tidy::run(),
         XtaskCommand::Sim(passed) => process::run(process::build_own("redoubt-sim")?.args(passed.arguments)),

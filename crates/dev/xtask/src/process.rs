@@ -28,6 +28,14 @@ pub(crate) fn cargo() -> Command {
     in_workspace(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
 }
 
+/// A command of cargo for the whole workspace. All of them name the same packages: with others, cargo would choose other features for the
+/// dependencies, and compile them again.
+pub(crate) fn whole(subcommand: &str) -> Command {
+    let mut command = cargo();
+    command.args([subcommand, "--workspace"]);
+    command
+}
+
 /// Returns a command that runs in the workspace's folder, and may itself run cargo.
 pub(crate) fn in_workspace(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
@@ -49,7 +57,7 @@ pub(crate) fn in_workspace(program: impl AsRef<OsStr>) -> Command {
 /// # Errors
 /// When it cannot be built.
 pub(crate) fn build_own(program: &str) -> Result<Command> {
-    run(cargo().args(["build", "--quiet", "--workspace", "--bin", program]))?;
+    run(whole("build").args(["--quiet", "--bin", program]))?;
     Ok(in_workspace(target_dir().join("debug").join(program)))
 }
 

@@ -1,30 +1,20 @@
 //! `cargo xtask test`: everything CI checks, on a machine that may have nothing but Rust.
 
 use crate::needs::{self, SetUp};
-use crate::process::{cargo, root, run as run_program, target_dir};
-use crate::suite::programs::{self, TestProgram};
-use crate::suite::runner::{self, RunLimits};
-use crate::suite::{TestGroup, TestJob, is_quick, unmatched_names};
+use crate::process::{root, run as run_program, target_dir, whole};
+use crate::suite::{self, NeedsPolicy, TestGroup, TestJob, is_quick};
 use crate::times::StepTimer;
-use anyhow::{Result, ensure};
-use std::ffi::OsString;
+use anyhow::{Context, Result};
 use std::process::{Command, ExitCode};
-use std::time::Duration;
-
-/// The time after which a test counts as hanging.
-const TIME_LIMIT: Duration = Duration::from_secs(420);
-
-/// Variables of the environment that tell the tests where things are.
-type Variables = Vec<(&'static str, OsString)>;
 
 /// Options of `cargo xtask test`.
 #[derive(clap::Args)]
 pub(crate) struct TestOptions {
     /// Runs only the short unit tests, and conversations with our server. Installs nothing
-    #[arg(long, conflicts_with = "arguments")]
+    #[arg(long)]
     quick: bool,
-    /// Parts of the names of the tests to run, such as cluster_slots::, store/unit or clippy. With any option, such as --test, all
-    /// arguments go to `cargo test`
+    /// Parts of the names of the tests to run, such as cluster_slots::, store/unit or clippy. Only what these tests ask for is
+    /// installed. With any option, such as --test, all arguments go to `cargo test`, and everything is installed
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
@@ -33,45 +23,50 @@ pub(crate) struct TestOptions {
 ///
 /// # Errors
 /// When the tests cannot be built or started.
-pub(crate) fn run(TestOptions { quick, arguments }: &TestOptions) -> Result<ExitCode> {
-    let times = StepTimer::new();
-    if *quick {
-        let mut jobs = jobs(&times.take("build", || programs::build(&mut whole("test")))?)?;
-        jobs.retain(|job| is_quick(&job.name));
-        return run_jobs(jobs, needs::installed_variables(), &times);
-    }
-    let (programs, variables) = build_and_set_up(&times)?;
-    if arguments.iter().any(|argument| argument.starts_with('-')) {
-        run_program(whole("test").envs(variables).arg("--no-fail-fast").args(arguments))?;
+pub(crate) fn run(options: &TestOptions) -> Result<ExitCode> {
+    let (times, seed) = (StepTimer::new(), seed()?);
+    let quick = options.quick || options.arguments.iter().any(|argument| argument == "--quick");
+    let names = Vec::from_iter(options.arguments.iter().filter(|argument| *argument != "--quick").cloned());
+    let is_for_cargo = names.iter().any(|argument| argument.starts_with('-'));
+    let installs_all = is_for_cargo || (names.is_empty() && !quick);
+    let mut jobs = build(&times, installs_all.then(SetUp::all))?;
+    if is_for_cargo {
+        run_program(whole("test").envs(needs::variables()).arg("--no-fail-fast").args(names))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let mut jobs: Vec<TestJob> = checks().into_iter().chain(jobs(&programs)?).collect();
-    jobs.retain(|job| arguments.is_empty() || arguments.iter().any(|part| job.name.contains(part)));
-    ensure!(!jobs.is_empty(), "no test has {} in its name", arguments.join(" or "));
-    run_jobs(jobs, variables, &times)
+    let again = suite::with_failed_seeds(&jobs);
+    jobs.iter_mut().for_each(|job| job.set_seed(seed));
+    let jobs = checks().into_iter().filter(|_| !quick).chain(jobs).chain(again);
+    let jobs = suite::named(jobs.filter(|job| !quick || is_quick(&job.name)).collect(), &names)?;
+    // Another seed may choose another release.
+    let policy =
+        if quick || (installs_all && seed == 1) { NeedsPolicy::AsTheyAre } else { NeedsPolicy::Install };
+    let report = times.take("tests", || suite::run(jobs, policy, None))?;
+    let table = target_dir().join("tests.txt");
+    std::fs::write(&table, report.table())?;
+    times.print();
+    println!("\nThe verdict and time of each test are in {}\n{}", table.display(), report.summary());
+    Ok(if report.failed().is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Builds the tests, and meanwhile installs what they need.
-fn build_and_set_up(times: &StepTimer) -> Result<(Vec<TestProgram>, Variables)> {
-    let set_up = SetUp::all();
-    let (programs, installed) = std::thread::scope(|scope| {
-        let installing = scope.spawn(|| times.take("set-up", || set_up.install()));
-        let programs = times.take("build", || programs::build(&mut whole("test")));
-        (programs, installing.join().expect("installing does not panic"))
-    });
-    if let Err(error) = installed {
-        // The tests that need it say so: they are skipped, and with `CI` they fail.
-        eprintln!("{error:#}");
-    }
-    Ok((programs?, set_up.variables()))
+/// Returns the seed that the caller has set, or that of the suite.
+fn seed() -> Result<u32> {
+    let Ok(text) = std::env::var("REDOUBT_SEED") else { return Ok(1) };
+    let seed = text.parse().ok().filter(|seed| *seed > 0);
+    seed.with_context(|| format!("REDOUBT_SEED is '{text}', and must be a number from 1 to {}", u32::MAX))
 }
 
-fn jobs(programs: &[TestProgram]) -> Result<Vec<TestJob>> {
-    let jobs: Vec<TestJob> =
-        programs.iter().map(TestProgram::jobs).collect::<Result<Vec<_>>>()?.into_iter().flatten().collect();
-    let unmatched = unmatched_names(&Vec::from_iter(jobs.iter().map(|job| job.name.as_str())));
-    ensure!(unmatched.is_empty(), "xtask/src/suite/groups.rs names tests that do not exist: {unmatched:?}");
-    Ok(jobs)
+/// Builds the tests, and meanwhile installs what was planned.
+fn build(times: &StepTimer, set_up: Option<SetUp>) -> Result<Vec<TestJob>> {
+    std::thread::scope(|scope| {
+        let installing = set_up.map(|set_up| scope.spawn(move || times.take("set-up", || set_up.install())));
+        let jobs = times.take("build", suite::build);
+        if let Some(Err(error)) = installing.map(|thread| thread.join().expect("installing does not panic")) {
+            // The tests that need it say so: they are skipped, and with `CI` they fail.
+            eprintln!("{error:#}");
+        }
+        jobs
+    })
 }
 
 /// Returns the checks that compile, and so cannot be tests themselves.
@@ -82,35 +77,6 @@ fn checks() -> Vec<TestJob> {
     clippy.args(["--all-targets", "--", "-D", "warnings"]);
     let mut examples = whole("test");
     examples.arg("--doc");
-    let job = |(name, command): (&str, Command)| TestJob {
-        name: name.to_owned(),
-        command,
-        group: TestGroup::Computing,
-        is_single_test: false,
-    };
+    let job = |(name, command): (&str, Command)| TestJob::program(name, command, TestGroup::Computing);
     [("examples in the documentation", examples), ("clippy", clippy)].map(job).into()
-}
-
-fn run_jobs(mut jobs: Vec<TestJob>, variables: Variables, times: &StepTimer) -> Result<ExitCode> {
-    for job in jobs.iter_mut().filter(|job| job.is_single_test) {
-        job.command.envs(variables.clone()).env("REDOUBT_SERVER", target_dir().join("debug/redoubt-server"));
-    }
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let servers = std::env::var("RUST_TEST_THREADS").ok().and_then(|count| count.parse().ok());
-    let limits = RunLimits { servers: servers.unwrap_or(2 * cores), computing: cores, time: TIME_LIMIT };
-    let output = target_dir().join(format!("tmp/output-{}", std::process::id()));
-    let report = times.take("tests", || runner::run(jobs, &limits, &output))?;
-    let table = target_dir().join("tests.txt");
-    std::fs::write(&table, report.table())?;
-    times.print();
-    println!("\nThe verdict and time of each test are in {}\n{}", table.display(), report.summary());
-    Ok(if report.failed().is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// A command of cargo for the whole workspace. All of them name the same packages: with others, cargo would choose other features for the
-/// dependencies, and compile them again.
-fn whole(subcommand: &str) -> Command {
-    let mut command = cargo();
-    command.args([subcommand, "--workspace"]);
-    command
 }

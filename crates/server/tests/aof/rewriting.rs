@@ -18,12 +18,13 @@ fn rewrite_until_crash(server: &Handle, disk: &Disk) {
     }
 }
 
-fn crashes(policy: &str, preamble: &str, seeds: std::ops::Range<u64>) {
+fn crashes(policy: &str, preamble: &str, steps: std::ops::Range<u64>) {
     let mut total = 0;
-    for seed in seeds {
+    for step in redoubt_effort::sample_of(steps, 30) {
+        let seed = redoubt_effort::varied(step);
         let disk = Disk::new(seed);
         let server = start(&disk, &[("appendfsync", policy), ("aof-use-rdb-preamble", preamble)]);
-        disk.crash_at(disk.steps() + 1 + seed);
+        disk.crash_at(disk.steps() + 1 + step);
         let acknowledged = crash_while(&server, &disk, rewrite_until_crash);
         drop(server);
         total += acknowledged.iter().map(|(_, count)| count).sum::<u64>();

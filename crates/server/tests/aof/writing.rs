@@ -20,7 +20,7 @@ fn crash(seed: u64, policy: &str) -> (Disk, Vec<(String, u64)>) {
 #[test]
 fn with_always_nothing_acknowledged_is_lost() {
     let mut total = 0;
-    for seed in 0..200 {
+    for seed in redoubt_effort::seeds(100) {
         let (disk, acknowledged) = crash(seed, "always");
         total += acknowledged.iter().map(|(_, count)| count).sum::<u64>();
         check(&disk.after_crash(), &acknowledged, seed);
@@ -31,7 +31,7 @@ fn with_always_nothing_acknowledged_is_lost() {
 /// Without `always` a crash of the machine leaves a beginning of what was written.
 #[test]
 fn with_everysec_a_beginning_is_left() {
-    for seed in 0..40 {
+    for seed in redoubt_effort::seeds(40) {
         let (disk, acknowledged) = crash(seed, "everysec");
         let nothing: Vec<_> = acknowledged.into_iter().map(|(key, _)| (key, 0)).collect();
         check(&disk.after_crash(), &nothing, seed);
@@ -107,7 +107,7 @@ fn a_full_disk_refuses_writes_until_there_is_room() {
 /// Bytes whose sync failed are written again: the system may have forgotten them.
 #[test]
 fn failed_syncs_lose_nothing() {
-    for seed in 0..30 {
+    for seed in redoubt_effort::seeds(9) {
         let disk = Disk::new(seed);
         let server = start(&disk, &[("appendfsync", "always")]);
         let mut client = connect(&server);

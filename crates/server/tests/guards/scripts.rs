@@ -13,7 +13,7 @@ use redoubt_tests::words;
 
 /// Calls per random sequence.
 const CALLS_MAX: usize = 30;
-/// Sequences a guard runs when `REDOUBT_CASES` does not say.
+/// Sequences a guard runs in one sample.
 const CASES: u32 = 300;
 
 /// Calls that the families' own sequences omit because Redis would answer differently: random choices, short expiries.

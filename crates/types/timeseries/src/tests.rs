@@ -49,7 +49,7 @@ fn all_aggregators() -> Vec<Aggregator> {
 
 #[test]
 fn every_bit_of_a_sample_survives_inserts_and_deletions() {
-    for seed in 0..60 {
+    for seed in redoubt_effort::seeds(60) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let encoding = if seed % 3 == 0 { ChunkEncoding::Uncompressed } else { ChunkEncoding::Compressed };
         let (mut series, mut model) = (series(48 + 8 * rng.u32(..20), encoding), BTreeMap::new());
@@ -74,7 +74,7 @@ fn every_bit_of_a_sample_survives_inserts_and_deletions() {
 
 #[test]
 fn a_reversed_query_has_the_same_buckets() {
-    for seed in 0..2000 {
+    for seed in redoubt_effort::seeds(2000) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut series = series(48, ChunkEncoding::Uncompressed);
         (0..rng.u8(..25)).for_each(|_| drop(store(&mut series, rng.u64(..200), small_value(&mut rng))));

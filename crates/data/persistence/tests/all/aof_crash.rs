@@ -177,7 +177,7 @@ fn check(disk: &Disk, least: u64, most: u64) -> u64 {
 
 #[test]
 fn a_crash_at_any_step_loses_nothing_that_was_synced() {
-    for seed in 0..120 {
+    for seed in redoubt_effort::seeds(20) {
         let rehearsal = Disk::new(seed);
         work(&rehearsal, seed);
         for step in 1..=rehearsal.steps() {
@@ -197,7 +197,7 @@ fn a_crash_at_any_step_loses_nothing_that_was_synced() {
 
 #[test]
 fn a_killed_process_loses_nothing_that_was_written() {
-    for seed in 0..150 {
+    for seed in redoubt_effort::seeds(150) {
         let disk = Disk::new(seed);
         disk.crash_at(10 + seed % 70);
         let (_, written) = work(&disk, seed);
@@ -246,9 +246,9 @@ fn files_that_no_manifest_came_to_name_are_set_aside() {
 /// A full disk at any point fails a step, and never the folder.
 #[test]
 fn a_full_disk_leaves_a_folder_that_can_be_read() {
-    for seed in 0..300 {
+    for seed in redoubt_effort::seeds(300) {
         let disk = Disk::new(seed);
-        disk.limit(Some(20 + seed * 7));
+        disk.limit(Some(20 + seed % 300 * 7));
         let (synced, written) = work(&disk, seed);
         check(&disk.after_crash(), synced, written);
         let disk = disk.after_kill();
@@ -260,11 +260,11 @@ fn a_full_disk_leaves_a_folder_that_can_be_read() {
 
 #[test]
 fn single_failures_of_names_and_syncs() {
-    for seed in 0..300 {
+    for seed in redoubt_effort::seeds(300) {
         let disk = Disk::new(seed);
         let operations =
             [Operation::Rename, Operation::SyncFolder, Operation::Create, Operation::Remove, Operation::Sync];
-        disk.fail(operations[seed as usize % 5], io::ErrorKind::Other, 1 + seed / 60);
+        disk.fail(operations[seed as usize % 5], io::ErrorKind::Other, 1 + seed % 300 / 60);
         let (synced, written) = work(&disk, seed);
         check(&disk.after_crash(), synced, written);
         let disk = disk.after_kill();
@@ -276,7 +276,7 @@ fn single_failures_of_names_and_syncs() {
 /// The single file of old versions is there, whole, at every moment of its move into the folder.
 #[test]
 fn upgrading_an_old_file() {
-    for seed in 0..200 {
+    for seed in redoubt_effort::seeds(200) {
         let disk = Disk::new(seed);
         let mut old = disk.root().create(FILE).expect("no faults");
         (1..=5).for_each(|number| old.write_all(&command(number)).expect("room"));

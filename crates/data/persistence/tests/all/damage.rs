@@ -42,10 +42,10 @@ fn cut_anywhere() {
 
 #[test]
 fn bytes_changed() {
-    let mut rng = fastrand::Rng::with_seed(7);
+    let mut rng = fastrand::Rng::with_seed(redoubt_effort::varied(7));
     let (mut failed, mut tried) = (0, 0);
     for file in files() {
-        for round in 0..1500 {
+        for round in 0..redoubt_effort::cases(300) {
             let mut damaged = file.clone();
             for _ in 0..=round % 3 {
                 let at = rng.usize(..damaged.len());

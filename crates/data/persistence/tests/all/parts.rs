@@ -124,9 +124,9 @@ fn whole_files() {
 
 #[test]
 fn damaged_files() {
-    let mut rng = fastrand::Rng::with_seed(3);
+    let mut rng = fastrand::Rng::with_seed(redoubt_effort::varied(3));
     for file in files() {
-        for round in 0..300 {
+        for round in 0..redoubt_effort::cases(90) {
             let mut damaged = file.clone();
             if round % 3 == 0 {
                 damaged.truncate(rng.usize(..file.len()));

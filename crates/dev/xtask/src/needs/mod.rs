@@ -13,14 +13,18 @@ mod table;
 use crate::apt;
 use crate::process::{find_program, peers_dir, run, target_dir};
 use anyhow::{Context, Result, ensure};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use table::{KUBERNETES, LIBRARIES, Need, NeedSource, PEERS, RELEASED, TOOLS};
+use table::{KUBERNETES, LIBRARIES, Need, NeedSource, OLDEST_RELEASE, PEERS, RELEASED, TOOLS};
 
 /// The file that marks a finished installation, and says what was installed.
 const STAMP: &str = "installed.txt";
+
+/// Variables of the environment that tell the tests where things are.
+pub(crate) type TestVariables = Vec<(&'static str, OsString)>;
 
 /// A set of needs: what is to be installed, and what cannot be on this machine.
 pub(crate) struct SetUp {
@@ -30,19 +34,31 @@ pub(crate) struct SetUp {
 }
 
 impl SetUp {
-    /// Plans everything that the tests need.
+    /// Plans everything that the suite needs.
     pub(crate) fn all() -> SetUp {
-        let kubernetes = if nix::unistd::geteuid().is_root() { KUBERNETES } else { &[] };
-        SetUp::plan(&[PEERS, LIBRARIES, TOOLS, kubernetes], system::missing_packages())
+        SetUp::plan(suite_needs(), system::missing_packages())
     }
 
     /// Plans the clients and job queues of other languages.
     pub(crate) fn libraries() -> SetUp {
-        SetUp::plan(&[LIBRARIES], Vec::new())
+        SetUp::plan(LIBRARIES, Vec::new())
+    }
+
+    /// Plans the needs that provide one of these names.
+    pub(crate) fn providing(names: &BTreeSet<String>) -> SetUp {
+        let is_wanted = |need: &&Need| need.provides.iter().any(|name| names.contains(*name));
+        let needs = Vec::from_iter(suite_needs().chain(OLDEST_RELEASE).filter(is_wanted));
+        let uses_python = needs.iter().any(|need| need.source.uses_python());
+        let mut packages = system::missing_packages();
+        packages.retain(|package| {
+            let mut programs = table::SYSTEM_PACKAGES.iter().filter(|(_, other)| other == package);
+            programs.any(|(program, _)| names.contains(*program) || (uses_python && *program == "python3"))
+        });
+        SetUp::plan(needs, packages)
     }
 
     /// Finds out what is missing, and prints what will be installed and where.
-    fn plan(needs: &[&'static [Need]], mut system_packages: Vec<&'static str>) -> SetUp {
+    fn plan(needs: impl IntoIterator<Item = &'static Need>, mut system_packages: Vec<&'static str>) -> SetUp {
         if !system_packages.is_empty() {
             let packages = system_packages.join(", ");
             if system::can_install() {
@@ -53,7 +69,7 @@ impl SetUp {
             }
         }
         let gets_python = system_packages.contains(&"python3-venv");
-        let missing = needs.iter().copied().flatten().filter(|need| !need.is_installed());
+        let missing = needs.into_iter().filter(|need| !need.is_installed());
         let missing: Vec<_> = missing.map(|need| (need, need.source.obstacle(gets_python))).collect();
         for (need, obstacle) in &missing {
             match obstacle {
@@ -80,17 +96,32 @@ impl SetUp {
         ensure!(failures.is_empty(), "not installed:\n  {}", failures.join("\n  "));
         Ok(())
     }
+}
 
-    /// Returns the variables that tell the tests where the installed things are, and what this machine cannot have.
-    pub(crate) fn variables(&self) -> Vec<(&'static str, OsString)> {
-        let impossible = self.missing.iter().filter(|(_, obstacle)| obstacle.is_some());
-        let mut unavailable: Vec<&str> = impossible.flat_map(|(need, _)| need.provides).copied().collect();
-        if !system::can_install() {
-            unavailable.extend(table::SYSTEM_PACKAGES.map(|(program, _)| program));
-            unavailable.push("dpkg-deb");
-        }
-        [installed_variables(), vec![("REDOUBT_UNAVAILABLE", unavailable.join(",").into())]].concat()
+fn suite_needs() -> impl Iterator<Item = &'static Need> {
+    let kubernetes = if nix::unistd::geteuid().is_root() { KUBERNETES } else { &[] };
+    [PEERS, LIBRARIES, kubernetes, TOOLS].into_iter().flatten()
+}
+
+/// Returns the names of what is not installed: first those that this machine can have, then the others.
+pub(crate) fn missing_names() -> (Vec<&'static str>, Vec<&'static str>) {
+    let (mut possible, mut impossible) = (Vec::new(), Vec::new());
+    for need in suite_needs().chain(OLDEST_RELEASE).filter(|need| !need.is_installed()) {
+        let is_possible = need.source.obstacle(system::can_install()).is_none();
+        (if is_possible { &mut possible } else { &mut impossible }).extend(need.provides);
     }
+    let packages = system::missing_packages();
+    let programs = table::SYSTEM_PACKAGES.iter().filter(|(_, package)| packages.contains(package));
+    match system::can_install() {
+        true => possible.extend(programs.map(|(program, _)| program)),
+        false => impossible.extend(programs.map(|(program, _)| program).chain(&["dpkg-deb"])),
+    }
+    (possible, impossible)
+}
+
+/// Returns the variables that tell the tests where the installed things are, and what this machine cannot have.
+pub(crate) fn variables() -> TestVariables {
+    [installed_variables(), vec![("REDOUBT_UNAVAILABLE", missing_names().1.join(",").into())]].concat()
 }
 
 /// `cargo xtask peers`: installs the reference servers, into the given folder or the usual one.
@@ -102,7 +133,7 @@ pub(crate) fn peers(folder: Option<PathBuf>) -> Result<()> {
         Some(folder) if folder != peers_dir() => {
             run(Command::new(std::env::current_exe()?).arg("peers").env("REDOUBT_PEERS", folder))
         }
-        _ => SetUp::plan(&[PEERS], Vec::new()).install(),
+        _ => SetUp::plan(PEERS, Vec::new()).install(),
     }
 }
 
@@ -112,14 +143,14 @@ pub(crate) fn released_folder() -> PathBuf {
 }
 
 /// Returns the variables that tell the tests where the things are that are installed already.
-pub(crate) fn installed_variables() -> Vec<(&'static str, OsString)> {
+pub(crate) fn installed_variables() -> TestVariables {
     let mut variables = vec![
         ("HF_HOME", target_dir().join("tools/models")),
         ("PYTHONPYCACHEPREFIX", target_dir().join("tools/pycache")),
     ];
     let mut folders = Vec::new();
-    for need in [PEERS, LIBRARIES, TOOLS, KUBERNETES].into_iter().flatten().filter(|need| need.is_installed())
-    {
+    let needs = [PEERS, LIBRARIES, TOOLS, KUBERNETES, OLDEST_RELEASE].into_iter().flatten();
+    for need in needs.filter(|need| need.is_installed()) {
         let path = need.path();
         let values = match need.source {
             NeedSource::Language(..) => vec![languages::launcher(&path)],
@@ -183,6 +214,10 @@ impl Need {
 }
 
 impl NeedSource {
+    fn uses_python(&self) -> bool {
+        matches!(self, NeedSource::Python(_) | NeedSource::PythonWithSource(_) | NeedSource::Modules)
+    }
+
     /// Returns the reason why this machine cannot install from here. `gets_python`: Python is about to be installed.
     fn obstacle(&self, gets_python: bool) -> Option<String> {
         let debian = || apt::mirror().err().map(|error| error.to_string());

@@ -138,9 +138,16 @@ pub(super) const KUBERNETES: &[Need] = &[
 /// The released version, which must form one deployment with this one.
 pub(super) const RELEASED: Need = Need {
     folder: "tools/released",
-    source: NeedSource::Commit("ac13d391"),
+    source: NeedSource::Commit("bfea3006"),
     provides: &["REDOUBT_RELEASED"],
 };
+
+/// The oldest version from which a rolling upgrade works. Only the soak asks for it.
+pub(super) const OLDEST_RELEASE: &[Need] = &[Need {
+    folder: "tools/oldest-release",
+    source: NeedSource::Commit("ac13d391"),
+    provides: &["REDOUBT_OLDEST_RELEASE"],
+}];
 
 /// All other needs.
 pub(super) const TOOLS: &[Need] = &[

@@ -72,7 +72,7 @@ pub(crate) fn is_quick(name: &str) -> bool {
 }
 
 /// Returns the entries of the lists above that match none of these tests. A renamed test would otherwise leave its group unnoticed.
-pub(crate) fn unmatched_names(tests: &[&str]) -> Vec<&'static str> {
+pub(super) fn unmatched_names(tests: &[&str]) -> Vec<&'static str> {
     let alone = ALONE.iter().filter(|name| !tests.contains(name));
     let slow = SLOW.iter().filter(|part| !tests.iter().any(|test| test.contains(**part)));
     alone.chain(slow).copied().collect()

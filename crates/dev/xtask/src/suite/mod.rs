@@ -1,20 +1,97 @@
 //! The test suite: each test runs once, in a process of its own.
 
+mod generated;
 mod groups;
-pub(crate) mod programs;
+mod job;
+mod programs;
 pub(crate) mod report;
-pub(crate) mod runner;
+mod runner;
 
-pub(crate) use groups::{TestGroup, is_quick, unmatched_names};
+pub(crate) use generated::{generated_tests, with_failed_seeds};
+pub(crate) use groups::{TestGroup, is_quick};
+pub(crate) use job::TestJob;
 
-use std::process::Command;
+use crate::needs::{self, SetUp};
+use crate::process::{target_dir, whole};
+use anyhow::{Result, ensure};
+use report::TestReport;
+use runner::RunLimits;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
-/// One test or check, ready to run.
-pub(crate) struct TestJob {
-    /// The program and the test, such as `tests/servers cluster::slots_move`.
-    pub(crate) name: String,
-    pub(crate) command: Command,
-    pub(crate) group: TestGroup,
-    /// True if libtest runs it, and must say that exactly one test has passed.
-    pub(crate) is_single_test: bool,
+/// The time after which a test counts as hanging.
+const TIME_LIMIT: Duration = Duration::from_secs(420);
+
+/// The treatment of programs and libraries that a test asks for and that are not installed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NeedsPolicy {
+    AsTheyAre,
+    /// They are installed, and the test starts again.
+    Install,
+}
+
+/// Builds the tests, and returns a job for each.
+///
+/// # Errors
+/// When they cannot be built, or a list of this module names a test that does not exist.
+pub(crate) fn build() -> Result<Vec<TestJob>> {
+    let mut jobs = Vec::new();
+    for program in programs::build(&mut whole("test"))? {
+        jobs.extend(program.jobs()?);
+    }
+    let names = Vec::from_iter(jobs.iter().map(|job| job.name.as_str()));
+    let unmatched = [groups::unmatched_names(&names), generated::unmatched_names(&names)].concat();
+    ensure!(unmatched.is_empty(), "xtask/src/suite names tests that do not exist: {unmatched:?}");
+    Ok(jobs)
+}
+
+/// True if no part is given, or the name has one of them.
+pub(crate) fn is_named(name: &str, parts: &[String]) -> bool {
+    parts.is_empty() || parts.iter().any(|part| name.contains(part))
+}
+
+/// Returns the jobs that `is_named` chooses.
+///
+/// # Errors
+/// When there is none.
+pub(crate) fn named(mut jobs: Vec<TestJob>, parts: &[String]) -> Result<Vec<TestJob>> {
+    jobs.retain(|job| is_named(&job.name, parts));
+    ensure!(!jobs.is_empty(), "none of these tests has {} in its name", parts.join(" or "));
+    Ok(jobs)
+}
+
+/// Runs the jobs, and starts none after `until`.
+///
+/// # Errors
+/// When a process cannot be started or waited for.
+pub(crate) fn run(mut jobs: Vec<TestJob>, policy: NeedsPolicy, until: Option<Instant>) -> Result<TestReport> {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u32>().ok());
+    let servers = number("RUST_TEST_THREADS").map_or(2 * cores, |count| count as usize);
+    let time = TIME_LIMIT.saturating_mul(number("REDOUBT_EFFORT").unwrap_or(1));
+    let mut limits = RunLimits { servers, computing: cores, time, until };
+    let output = target_dir().join(format!("tmp/output-{}", std::process::id()));
+    let (mut report, mut tried) = (TestReport::default(), BTreeSet::new());
+    loop {
+        let mut deferred = if policy == NeedsPolicy::Install { needs::missing_names().0 } else { Vec::new() };
+        deferred.retain(|name| !tried.contains(*name));
+        let mut variables = needs::variables();
+        variables.push(("REDOUBT_DEFERRED", deferred.join(",").into()));
+        variables.push(("REDOUBT_SERVER", target_dir().join("debug/redoubt-server").into()));
+        let mut pass =
+            runner::run(jobs.iter().map(|job| job.with_variables(&variables)).collect(), &limits, &output)?;
+        let (waiting, wanted) = pass.take_waiting(&deferred);
+        report.extend(pass);
+        if wanted.is_empty() {
+            return Ok(report);
+        }
+        let began = Instant::now();
+        if let Err(error) = SetUp::providing(&wanted).install() {
+            // The tests that need it say so: they are skipped, and with `CI` they fail.
+            eprintln!("{error:#}");
+        }
+        limits.until = limits.until.map(|until| until + began.elapsed());
+        tried.extend(wanted);
+        jobs.retain(|job| waiting.contains(&job.name));
+    }
 }

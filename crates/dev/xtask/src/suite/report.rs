@@ -39,6 +39,30 @@ impl TestReport {
         self.results.push(result);
     }
 
+    /// Adds the results of another run.
+    pub(crate) fn extend(&mut self, other: TestReport) {
+        self.results.extend(other.results);
+    }
+
+    /// Removes the tests that were skipped for lack of something in `deferred`. Returns their names, and what they lack.
+    pub(super) fn take_waiting(&mut self, deferred: &[&str]) -> (BTreeSet<String>, BTreeSet<String>) {
+        let (mut waiting, mut wanted) = (BTreeSet::new(), BTreeSet::new());
+        self.results.retain(|result| {
+            let TestOutcome::Skipped(reasons) = &result.outcome else { return true };
+            let missing = reasons.iter().filter_map(|reason| reason.strip_suffix(" is missing"));
+            let missing = Vec::from_iter(missing.filter(|name| deferred.contains(name)).map(str::to_owned));
+            waiting.extend(missing.first().map(|_| result.name.clone()));
+            wanted.extend(missing.iter().cloned());
+            missing.is_empty()
+        });
+        (waiting, wanted)
+    }
+
+    /// Returns the names of the tests that have run.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.results.iter().map(|result| result.name.as_str())
+    }
+
     pub(super) fn len(&self) -> usize {
         self.results.len()
     }
@@ -87,5 +111,29 @@ impl TestReport {
             self.len() - failed.len() - skipped,
             failed.len()
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_test_that_lacks_something_deferred_waits() {
+        let skipped = |reason: &str| TestOutcome::Skipped(vec!["needs root".into(), reason.into()]);
+        let outcomes = [
+            ("waits", skipped("helm is missing")),
+            ("cannot run", skipped("chromium is missing")),
+            ("has failed", TestOutcome::Failed("helm is missing".into())),
+        ];
+        let (time, processor_time) = Default::default();
+        let results =
+            outcomes.map(|(name, outcome)| TestResult { name: name.into(), outcome, time, processor_time });
+        let mut report = TestReport { results: results.into() };
+        assert_eq!(
+            report.take_waiting(&["helm", "rclone"]),
+            (["waits".into()].into(), ["helm".into()].into())
+        );
+        assert_eq!(Vec::from_iter(report.names()), ["cannot run", "has failed"]);
     }
 }

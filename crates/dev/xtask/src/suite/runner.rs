@@ -1,7 +1,7 @@
 //! Runs each test once, several at a time, each within a time limit.
 
 use super::report::{TestOutcome, TestReport, TestResult};
-use super::{TestGroup, TestJob};
+use super::{TestGroup, TestJob, generated};
 use crate::process::show;
 use anyhow::{Context, Result};
 use nix::sys::resource::{UsageWho, getrusage};
@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 /// The interval of the lines that show progress.
@@ -25,6 +25,8 @@ pub(crate) struct RunLimits {
     pub(crate) computing: usize,
     /// A test that takes longer is killed, and has failed. One with the lowest priority gets ten times as long.
     pub(crate) time: Duration,
+    /// No test starts after this.
+    pub(crate) until: Option<Instant>,
 }
 
 /// A test whose process has been started.
@@ -49,12 +51,16 @@ struct RunningTest {
 pub(crate) fn run(mut jobs: Vec<TestJob>, limits: &RunLimits, folder: &Path) -> Result<TestReport> {
     fs::create_dir_all(folder)?;
     let (total, began, mut shown) = (jobs.len(), Instant::now(), Instant::now());
-    jobs.sort_by_key(|job| job.group);
+    // A run that may be cut short keeps its order, so that every group gets its share.
+    jobs.sort_by_key(|job| if limits.until.is_some() { None } else { Some(job.group) });
     let (computing, others): (VecDeque<_>, _) =
         jobs.into_iter().partition(|job| job.group == TestGroup::Computing);
     let (mut queues, mut running, mut report) = ([computing, others], Vec::new(), TestReport::default());
-    while report.len() < total {
+    while !running.is_empty() || queues.iter().any(|queue| !queue.is_empty()) {
         for queue in &mut queues {
+            if limits.until.is_some_and(|until| Instant::now() > until) {
+                queue.clear();
+            }
             while let Some(job) = queue.pop_front_if(|job| has_room(job.group, &running, limits)) {
                 let files = folder.join((report.len() + running.len()).to_string());
                 running.push(RunningTest::start(job, &files)?);
@@ -101,11 +107,13 @@ impl RunningTest {
         let (output, skips) = (files.with_extension("output"), files.with_extension("skips"));
         let (file, _) = (File::create(&output)?, File::create(&skips)?);
         if job.group == TestGroup::Computing {
-            job.command = with_lowest_priority(&job.command);
+            job.command = job.command_behind(&["nice", "-n", "19"]);
         }
         let inversions = files.with_extension("inversions");
         File::create(&inversions)?;
-        job.command.env("REDOUBT_LOCK_ORDER", &inversions);
+        job.command
+            .env("REDOUBT_LOCK_ORDER", &inversions)
+            .env("REDOUBT_SEED_MARK", output.with_extension("seed"));
         job.command.env("REDOUBT_SKIPS", &skips).stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
         let child = job.command.spawn().with_context(|| format!("starting {}", show(&job.command)))?;
         Ok(RunningTest { job, child, began: Instant::now(), output, skips, inversions, killed: None })
@@ -129,6 +137,9 @@ impl RunningTest {
                 TestOutcome::Failed(format!("{output}\nkilled after {limit:?}:\n{killed}"))
             }
             () if !status.success() => TestOutcome::Failed(format!("{output}\n{status}")),
+            () if self.output.with_extension("seed").exists() && !generated::is_listed(&self.job.name) => {
+                TestOutcome::Failed("it draws from the seed, and the soak leaves it out: add it to xtask/src/suite/generated.rs".into())
+            }
             () if !reasons.is_empty() => TestOutcome::Skipped(reasons),
             () if !self.job.is_single_test || output.contains("test result: ok. 1 passed") => {
                 TestOutcome::Passed
@@ -149,21 +160,6 @@ impl RunningTest {
 fn processor_time_of_children() -> Result<Duration> {
     let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
     Ok(Duration::from_micros((usage.user_time() + usage.system_time()).num_microseconds().unsigned_abs()))
-}
-
-fn with_lowest_priority(command: &Command) -> Command {
-    let mut nice = Command::new("nice");
-    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
-    for (name, value) in command.get_envs() {
-        match value {
-            Some(value) => nice.env(name, value),
-            None => nice.env_remove(name),
-        };
-    }
-    if let Some(folder) = command.get_current_dir() {
-        nice.current_dir(folder);
-    }
-    nice
 }
 
 /// Kills a process and all that it has started, and returns their command lines. Tests get no process group of their own, because
@@ -187,6 +183,7 @@ fn kill_with_descendants(pid: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::process::Command;
 
     /// Runs shell scripts as tests, in a folder of their own, and returns the closing lines and the file `marks` of that folder.
     fn run_scripts(test: &str, time: Duration, scripts: &[(TestGroup, &str)]) -> (String, String) {
@@ -197,7 +194,7 @@ mod tests {
             command.args(["-c", script]).current_dir(&folder);
             TestJob { name: (*script).to_owned(), command, group: *group, is_single_test: true }
         };
-        let limits = RunLimits { servers: 4, computing: 2, time };
+        let limits = RunLimits { servers: 4, computing: 2, time, until: None };
         let report =
             run(scripts.iter().map(job).collect(), &limits, &folder.join("output")).expect("they run");
         let marks = fs::read_to_string(folder.join("marks")).expect("a script has written it");
@@ -221,6 +218,14 @@ mod tests {
             "sh -c 'echo inversion >> $REDOUBT_LOCK_ORDER'; echo test result: ok. 1 passed | tee marks";
         let (summary, _) = run_scripts("locks", LONG, &[(TestGroup::Servers, script)]);
         assert!(summary.ends_with("0 passed, 1 failed, 0 skipped"), "{summary}");
+    }
+
+    #[test]
+    fn a_generated_test_that_the_soak_leaves_out_has_failed() {
+        let script = "touch $REDOUBT_SEED_MARK; echo test result: ok. 1 passed | tee marks";
+        let listed = format!("{script} # tests/servers matrix::");
+        let (summary, _) = run_scripts("seed", LONG, &[script, &listed].map(|one| (TestGroup::Servers, one)));
+        assert!(summary.ends_with("tee marks\n1 passed, 1 failed, 0 skipped"), "{summary}");
     }
 
     #[test]

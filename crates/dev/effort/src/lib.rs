@@ -1,0 +1,75 @@
+//! The seed and the size of the sample that a generator, a matrix or a sweep runs.
+//!
+//! The suite runs the samples of seed 1. `cargo xtask soak` runs those of other seeds, which it passes in `REDOUBT_SEED`.
+//! `REDOUBT_EFFORT` makes each sample so many times as large.
+
+use std::ops::Range;
+
+/// Names a file that a test creates when it asks for its seed, so that `cargo xtask test` notices one that the soak leaves out.
+const MARK_FILE: &str = "REDOUBT_SEED_MARK";
+
+fn number(variable: &str) -> u64 {
+    let Ok(text) = std::env::var(variable) else { return 1 };
+    let number = text.parse::<u32>().ok().filter(|number| *number > 0);
+    number
+        .unwrap_or_else(|| panic!("{variable} is '{text}', and must be a number from 1 to {}", u32::MAX))
+        .into()
+}
+
+/// Returns the seed of this run, which is 1 in the suite.
+///
+/// # Panics
+/// When a variable is malformed. So do the other functions.
+pub fn seed() -> u64 {
+    if let Some(path) = std::env::var_os(MARK_FILE) {
+        std::fs::write(path, "").expect("the runner's folder takes a file");
+    }
+    number("REDOUBT_SEED")
+}
+
+/// Returns the seed for one of several generators of a test. In the suite that is `own`.
+pub fn varied(own: u64) -> u64 {
+    own ^ ((seed() - 1) << 32)
+}
+
+/// Returns the number of cases to run, of which the suite runs `sample`.
+pub fn cases(sample: u32) -> u32 {
+    sample.saturating_mul(number("REDOUBT_EFFORT") as u32)
+}
+
+/// Returns a seed for each case. The suite has `0..sample`, and each further run the next ones.
+pub fn seeds(sample: u32) -> Range<u64> {
+    let (count, seed) = (u64::from(cases(sample)), seed());
+    (seed - 1) * count..seed * count
+}
+
+/// Returns `sample` cells of a matrix, from all its parts. Runs with consecutive seeds cover it before they repeat a cell.
+pub fn sample_of<T>(cells: impl IntoIterator<Item = T>, sample: u32) -> Vec<T> {
+    pick(cells.into_iter().collect(), seeds(sample))
+}
+
+fn pick<T>(cells: Vec<T>, turns: Range<u64>) -> Vec<T> {
+    let count = cells.len() as u64;
+    // A step near the golden section spreads any run of turns evenly. It visits every cell if it shares no factor with their number.
+    let is_coprime =
+        |step: &u64| (2..=*step).all(|factor| step % factor != 0 || !count.is_multiple_of(factor));
+    let step = ((count * 382 / 1000).max(1)..count).find(is_coprime).unwrap_or(1);
+    let chosen = Vec::from_iter(turns.take(cells.len()).map(|turn| turn % count * step % count));
+    (0..).zip(cells).filter(|(at, _)| chosen.contains(at)).map(|(_, cell)| cell).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::pick;
+
+    #[test]
+    fn consecutive_samples_cover_a_matrix() {
+        for (count, sample) in [(0, 3), (1, 1), (2, 1), (84, 14), (504, 14), (10, 3), (5, 9)] {
+            let runs = 1000..1000 + u64::div_ceil(count, sample);
+            let samples = runs.map(|run| pick(Vec::from_iter(0..count), run * sample..(run + 1) * sample));
+            let samples = samples.inspect(|cells| assert_eq!(cells.len() as u64, sample.min(count)));
+            let covered = std::collections::BTreeSet::from_iter(samples.flatten());
+            assert_eq!(covered.len() as u64, count, "samples of {sample}");
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! `cargo xtask soak`: rounds of the generated tests, the fuzzers and the torture, each round with the next seed.
+
+use crate::fuzz::{self, FuzzTarget};
+use crate::needs::SetUp;
+use crate::process::{build_own, in_workspace, target_dir};
+use crate::suite::report::TestReport;
+use crate::suite::{self, NeedsPolicy, TestGroup, TestJob};
+use anyhow::{Result, ensure};
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+/// The subjects of the torture, each of which is a job.
+const TORTURES: [&str; 4] = ["torture/nodes", "torture/deployment", "torture/cluster", "torture/copies"];
+
+/// Options of `cargo xtask soak`.
+#[derive(clap::Args)]
+pub(crate) struct SoakOptions {
+    /// Starts jobs for so many minutes after the build, or until a round has failed
+    #[arg(long, value_parser = minutes)]
+    minutes: Duration,
+    /// The seed of the first round; each further round has the next [default: random]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1 << 31))]
+    seed: Option<u32>,
+    /// Parts of the names of the jobs to run, such as sim/, matrix::, fuzz/rdb or torture
+    names: Vec<String>,
+}
+
+fn minutes(text: &str) -> Result<Duration, &'static str> {
+    let minutes = text.parse::<f64>().ok().filter(|minutes| *minutes > 0.0 && *minutes < 1e6);
+    minutes.map(|minutes| Duration::from_secs_f64(minutes * 60.0)).ok_or("expected a number above 0")
+}
+
+/// The chosen jobs of all kinds, built.
+struct SoakJobs {
+    tests: Vec<TestJob>,
+    fuzzers: Vec<FuzzTarget>,
+    tortures: Vec<&'static str>,
+}
+
+impl SoakJobs {
+    fn build(parts: &[String]) -> Result<SoakJobs> {
+        let (mut tests, mut fuzzers) = (suite::generated_tests(suite::build()?)?, fuzz::names()?);
+        tests.retain(|job| suite::is_named(&job.name, parts));
+        fuzzers.retain(|name| suite::is_named(name, parts));
+        let tortures = Vec::from_iter(TORTURES.into_iter().filter(|name| suite::is_named(name, parts)));
+        let count = tests.len() + fuzzers.len() + tortures.len();
+        ensure!(count > 0, "no job of the soak has {} in its name", parts.join(" or "));
+        if !tortures.is_empty() {
+            build_own("redoubt-e2e")?;
+            SetUp::libraries().install()?;
+        }
+        Ok(SoakJobs { tests, fuzzers: fuzz::build(&fuzzers)?, tortures })
+    }
+
+    /// Returns the jobs of one round in random order, each with the command that repeats it.
+    fn round(&self, seed: u32) -> Result<Vec<(TestJob, String)>> {
+        let test = |job: &TestJob| {
+            let mut job = job.clone();
+            job.set_seed(seed);
+            let again = format!("REDOUBT_SEED={seed} cargo xtask test '{}'", job.name);
+            (job, again)
+        };
+        let torture = |name: &&str| {
+            let subject = name.trim_start_matches("torture/");
+            let arguments = format!("torture --on {subject} --seed {seed} --minutes 0");
+            let mut command = in_workspace(target_dir().join("debug/redoubt-e2e"));
+            command.args(arguments.split(' '));
+            (TestJob::program(name, command, TestGroup::Faults), format!("cargo xtask {arguments}"))
+        };
+        let mut jobs = self.fuzzers.iter().map(|target| target.job(seed)).collect::<Result<Vec<_>>>()?;
+        jobs.extend(self.tests.iter().map(test).chain(self.tortures.iter().map(torture)));
+        let order = RandomState::new();
+        jobs.sort_by_key(|(job, _)| order.hash_one(&job.name));
+        Ok(jobs)
+    }
+}
+
+/// Runs rounds until one fails or the time is over, and prints how to repeat each failure.
+///
+/// # Errors
+/// When the jobs cannot be built or started.
+pub(crate) fn run(options: &SoakOptions) -> Result<ExitCode> {
+    let chosen = SoakJobs::build(&options.names)?;
+    let first = options.seed.unwrap_or_else(|| 2 + (RandomState::new().hash_one(()) % (1 << 30)) as u32);
+    let (until, mut report, mut count) = (Instant::now() + options.minutes, TestReport::default(), 0);
+    for seed in (first..).take_while(|_| Instant::now() < until) {
+        let (jobs, commands): (Vec<TestJob>, Vec<String>) = chosen.round(seed)?.into_iter().unzip();
+        count = jobs.len();
+        println!("Seed {seed}: {count} jobs");
+        let round = suite::run(jobs.clone(), NeedsPolicy::Install, Some(until))?;
+        for (job, again) in jobs.iter().zip(commands).filter(|(job, _)| round.failed().contains(&&*job.name))
+        {
+            println!("{} has failed. To repeat it:\n    {again}", job.name);
+        }
+        report.extend(round);
+        if !report.failed().is_empty() {
+            break;
+        }
+    }
+    let ran = BTreeSet::from_iter(report.names()).len();
+    println!("\n{ran} of {count} jobs have run at least once\n{}", report.summary());
+    Ok(if report.failed().is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}

@@ -1,0 +1,133 @@
+//! The tests that draw their cases from a seed, and the seeds with which they have failed.
+
+use super::TestJob;
+use crate::process::root;
+use anyhow::Result;
+use proc_macro2::{TokenStream, TokenTree};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// Parts of the names of the tests that ask `redoubt_effort` for their seed. A test that asks and is not here fails. Those
+/// in a `proptest!` block need no line.
+const GENERATED: &[&str] = &[
+    "e2e/deployments applications::",
+    "e2e/deployments copies::",
+    "e2e/deployments machines::faults_meet_machines_of_random_slowness",
+    "ha/unit spread::tests::moves_end",
+    "persistence/all aof_crash::",
+    "persistence/all damage::bytes_changed",
+    "persistence/all parts::damaged_files",
+    "server/inside aof::rewriting::with_",
+    "server/inside aof::writing::failed_syncs_lose_nothing",
+    "server/inside aof::writing::with_",
+    "server/inside guards::",
+    "server/inside load::damaged_files_are_refused",
+    "server/inside saving::a_crash_in_any_step",
+    "sim/seeds fresh::",
+    "tests/servers check_tools::",
+    "tests/servers cluster_slots::slots_move_to_and_from_a_released_node",
+    "tests/servers cluster_tools::redis_cli_works_on_nodes_that_have_just_started",
+    "tests/servers control_format::",
+    "tests/servers copies::addresses::",
+    "tests/servers copies::damage::a_sample_of_the_matrix",
+    "tests/servers copies::power_cut::released_and_new_nodes",
+    "tests/servers copies::rewind::a_crash_at_any_step",
+    "tests/servers copies::rewind::random_tails",
+    "tests/servers differential::",
+    "tests/servers every_type::",
+    "tests/servers forwarded_pipelines::",
+    "tests/servers json::random_documents",
+    "tests/servers limits::edge_calls::",
+    "tests/servers matrix::",
+    "tests/servers node_passwords::released_nodes",
+    "tests/servers node_rights::",
+    "tests/servers notifications::",
+    "tests/servers one_server::a_released_replica",
+    "tests/servers option_orders::",
+    "tests/servers random_scripts::",
+    "tests/servers role_changes::three_",
+    "tests/servers search::beside_redis::",
+    "tests/servers time_series::exchange::",
+    "tests/servers witness::a_witness_joins_released_servers",
+    "timeseries/unit tests::",
+];
+
+/// Tests that have failed with another seed than the suite's, each with that seed. The suite runs them too.
+const FAILED_SEEDS: &[(&str, u32)] = &[];
+
+/// True if `GENERATED` has the test of this full name.
+pub(super) fn is_listed(name: &str) -> bool {
+    GENERATED.iter().any(|part| name.contains(part))
+}
+
+/// Returns the entries of the lists above that match none of these tests.
+pub(super) fn unmatched_names(tests: &[&str]) -> Vec<&'static str> {
+    let generated = GENERATED.iter().filter(|part| !tests.iter().any(|test| test.contains(**part)));
+    let failed = FAILED_SEEDS.iter().map(|(name, _)| name).filter(|name| !tests.contains(name));
+    generated.chain(failed).copied().collect()
+}
+
+/// Returns a job for each row of `FAILED_SEEDS`.
+pub(crate) fn with_failed_seeds(jobs: &[TestJob]) -> Vec<TestJob> {
+    let job = |(name, seed): &(&str, u32)| {
+        let mut job = jobs.iter().find(|job| job.name == *name)?.clone();
+        job.name += &format!(" with seed {seed}");
+        job.set_seed(*seed);
+        Some(job)
+    };
+    FAILED_SEEDS.iter().filter_map(job).collect()
+}
+
+/// Returns the jobs whose cases depend on the seed.
+///
+/// # Errors
+/// When the sources cannot be read.
+pub(crate) fn generated_tests(mut jobs: Vec<TestJob>) -> Result<Vec<TestJob>> {
+    let mut properties = BTreeSet::new();
+    for folder in ["crates", "tests"] {
+        find_properties(&root().join(folder), &mut properties)?;
+    }
+    let is_property =
+        |name: &str| name.rsplit([' ', ':']).next().is_some_and(|last| properties.contains(last));
+    jobs.retain(|job| is_listed(&job.name) || is_property(&job.name));
+    Ok(jobs)
+}
+
+fn find_properties(path: &Path, names: &mut BTreeSet<String>) -> Result<()> {
+    if path.is_dir() {
+        return std::fs::read_dir(path)?.try_for_each(|entry| find_properties(&entry?.path(), names));
+    }
+    if path.extension().is_some_and(|end| end == "rs") {
+        let tokens = std::fs::read_to_string(path)?.parse();
+        add_properties(tokens.map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?, false, names);
+    }
+    Ok(())
+}
+
+/// Adds the names of the functions in `proptest!` blocks. `is_block`: the tokens are those of one.
+fn add_properties(tokens: TokenStream, is_block: bool, names: &mut BTreeSet<String>) {
+    let mut last_word = String::new();
+    for token in tokens {
+        match token {
+            TokenTree::Group(group) => add_properties(group.stream(), last_word == "proptest", names),
+            TokenTree::Ident(word) => {
+                names.extend((is_block && last_word == "fn").then(|| word.to_string()));
+                last_word = word.to_string();
+            }
+            TokenTree::Punct(_) | TokenTree::Literal(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_functions_in_proptest_blocks_are_properties() {
+        let source = "mod tests { fn plain() {} proptest::proptest! { #[test] fn one(a in 0..9) { fn inner() {} } fn two() {} } }";
+        let mut names = BTreeSet::new();
+        add_properties(source.parse().expect("tokens"), false, &mut names);
+        assert_eq!(Vec::from_iter(names), ["one", "two"]);
+    }
+}
