@@ -86,6 +86,20 @@ impl TestDeployment {
         self.nodes.iter_mut().zip(free_addresses(count)).for_each(|(node, ip)| node.move_to(ip));
     }
 
+    /// Deals the addresses of the nodes anew, none of which runs. As among containers, the first in `order` gets the lowest.
+    pub fn deal_addresses(&mut self, order: &[usize]) {
+        let mut addresses = Vec::from_iter(self.nodes.iter().map(|node| node.ip));
+        addresses.sort_unstable();
+        order.iter().zip(addresses).for_each(|(node, ip)| self.nodes[*node].move_to(ip));
+    }
+
+    /// Waits until all nodes use the newest control format.
+    #[track_caller]
+    pub fn wait_newest_format(&self) {
+        let has_switched = |node: &TestNode| !node.is_up() || node.field("ha", "ha_control_format") == "3";
+        until("all nodes use the newest control format", || self.nodes.iter().all(has_switched));
+    }
+
     /// Waits until one node serves and all nodes say that all are in sync.
     #[track_caller]
     pub fn settle(&self) {

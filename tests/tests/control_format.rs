@@ -1,4 +1,4 @@
-//! The switch from control format 1 to 2, with nodes of the released version.
+//! The switch to the newest control format, with nodes of a released version.
 
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::needs;
@@ -23,7 +23,7 @@ fn assert_whole(all: &TestDeployment) {
 }
 
 #[test]
-fn an_upgrade_can_be_rolled_back_until_every_node_accepts_format_2() {
+fn an_upgrade_can_be_rolled_back_until_every_node_accepts_the_newest_format() {
     let Some(released) = needs::earlier_release() else { return };
     let mut all = TestDeployment::new(3, &[]);
     all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
@@ -39,16 +39,17 @@ fn an_upgrade_can_be_rolled_back_until_every_node_accepts_format_2() {
         assert_whole(&all);
     }
     compact_log(&all);
-    assert_eq!(formats(&all), ["1"; 3]);
+    let earlier = released.format.to_string();
+    assert_eq!(formats(&all), [&*earlier; 3]);
     all.nodes[1].stop();
     all.nodes[1].start_program(&released.program);
     assert_whole(&all);
 
-    all.nodes[0].client().run("CONFIG SET ha-control-format 2");
+    all.nodes[0].client().run("CONFIG SET ha-control-format 3");
     all.nodes[1].stop();
-    assert_eq!(formats(&all)[0], "1");
+    assert_eq!(formats(&all)[0], earlier);
     all.nodes[1].start();
-    until("all have switched", || formats(&all) == ["2"; 3]);
+    all.wait_newest_format();
     assert_whole(&all);
 
     all.nodes[1].stop();
@@ -63,7 +64,7 @@ fn an_upgrade_can_be_rolled_back_until_every_node_accepts_format_2() {
 fn a_new_deployment_switches_refuses_a_released_node_and_restarts_from_its_snapshots() {
     let Some(released) = needs::earlier_release() else { return };
     let mut all = TestDeployment::start(3, &[("appendonly", "yes")]);
-    until("all have switched", || formats(&all) == ["2"; 3]);
+    all.wait_newest_format();
     all.nodes[0].client().run("SET k v");
     compact_log(&all);
     all.nodes[2].stop();
@@ -76,5 +77,5 @@ fn a_new_deployment_switches_refuses_a_released_node_and_restarts_from_its_snaps
     all.nodes.iter_mut().for_each(|node| node.kill());
     all.nodes.iter_mut().for_each(|node| node.start());
     assert_whole(&all);
-    assert_eq!(formats(&all), ["2"; 3]);
+    assert_eq!(formats(&all), ["3"; 3]);
 }

@@ -37,9 +37,7 @@ fn an_empty_node_joins_only_the_deployment_that_its_settings_mean() {
 fn copied(options: &[(&str, &str)]) -> (TestDeployment, TestDeployment) {
     let options = [options, &[("appendonly", "yes"), ("appendfsync", "always")]].concat();
     let (original, copy) = (TestDeployment::start(3, &options), TestDeployment::new(3, &options));
-    until("the last entry is applied", || {
-        original.nodes.iter().all(|node| node.field("ha", "ha_control_format") == "2")
-    });
+    original.wait_newest_format();
     original.nodes[0].client().run("SET k original");
     original.nodes.iter().for_each(|node| node.signal("STOP"));
     for (from, to) in original.nodes.iter().zip(&copy.nodes) {
@@ -172,8 +170,8 @@ fn each_zone_is_lost_and_restored_twice() {
 }
 
 #[test]
-fn shards_that_each_sit_in_one_zone_exchange_replicas() {
-    let mut all = in_zones("aaaaaa", "3");
+fn shards_that_each_sit_in_one_zone_exchange_replicas_through_a_spare() {
+    let mut all = in_zones("aaaaaaa", "3");
     all.nodes.iter_mut().for_each(TestNode::start);
     all.wait_cluster();
     write_round(&all.nodes[0], 0);

@@ -285,5 +285,8 @@ fn a_call_gets_the_same_verdict_through_every_node() {
             );
         }
     }
-    assert!(verdicts.iter().all(|count| *count > 5 * cases), "allowed and denied: {verdicts:?}");
+    assert!(
+        verdicts.iter().all(|count| *count > 5 * redoubt_effort::cases(40)),
+        "allowed and denied: {verdicts:?}"
+    );
 }

@@ -3,9 +3,9 @@
 
 use proptest::collection::vec;
 use proptest::test_runner::{Config, TestCaseError};
-use redoubt_tests::random::{cases, seeded_runner};
 use redoubt_tests::random::families::{FAMILIES, NEWER};
 use redoubt_tests::random::template::{self, CallWords};
+use redoubt_tests::random::{cases, seeded_runner};
 use redoubt_tests::server::{ServerKind, TestServer};
 use redoubt_tests::{TestClient, TestReply, words};
 use std::cell::RefCell;

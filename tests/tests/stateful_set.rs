@@ -369,7 +369,7 @@ fn a_new_pod_deletes_the_users_whose_lines_are_gone() {
     }
     pods.grow(1);
     let mut client = pods.all.nodes[0].client();
-    until("format 2 is in use", || pods.all.nodes[0].field("ha", "ha_control_format") == "2");
+    pods.all.wait_newest_format();
     // The node has told the names of one file before it reads the next.
     for name in ["second", "third"] {
         pods.put("users0", &format!("user app on >a\nuser {name}\n"));

@@ -3,7 +3,7 @@
 
 use crate::drain::ShownRoles;
 use crate::state::Shared;
-use redoubt_cluster::{LibraryFetcher, announce_name, clean, rebalance, reconcile_indexes, use_spares};
+use redoubt_cluster::{LibraryFetcher, announce_name, clean, rebalance, reconcile_indexes};
 use redoubt_config::Values;
 use redoubt_engine::background::defrag::Defragmenter;
 use redoubt_engine::background::eviction::{evict_clients, make_room_idle};
@@ -149,7 +149,6 @@ fn each_second(shared: &Arc<Shared>, values: &Values) {
     clean(&node.cluster);
     redoubt_forwarding::subscribers::follow_members(&node.forwarding);
     rebalance(&node.cluster);
-    use_spares(&node.cluster);
     announce_name(&node.cluster);
 }
 

@@ -9,7 +9,12 @@ use redoubt_e2e::torture::{RoundPlan, Trouble, run_applications};
 #[track_caller]
 fn go_through(options: E2eOptions, troubles: &[Trouble]) {
     let applications = ALL.iter().filter(|kind| !kind.is_foreign).collect();
-    let done = run_applications(&RoundPlan { options, applications, troubles: troubles.to_vec(), seed: redoubt_effort::varied(7) });
+    let done = run_applications(&RoundPlan {
+        options,
+        applications,
+        troubles: troubles.to_vec(),
+        seed: redoubt_effort::varied(7),
+    });
     println!("{}", done.unwrap_or_else(|error| panic!("{error:#}")));
 }
 

@@ -1,11 +1,15 @@
 //! Disks that are full or hang: nothing acknowledged is lost, and writes go on where there is a disk that works.
 
 use redoubt_e2e::deployment::PATIENCE;
+use redoubt_e2e::disk::SmallDisk;
 use redoubt_e2e::facts::InfoHa;
 use redoubt_e2e::scenario::{others_go_on, under_load};
 use redoubt_e2e::{ClientLoad, E2eDeployment, E2eOptions, LoadOptions};
 use redoubt_tests::TestClient;
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::filling::SpreadKeys;
 use redoubt_tests::node::TestNode;
+use redoubt_tests::wait::until;
 use std::time::{Duration, Instant};
 
 fn facts(deployment: &E2eDeployment, node: usize) -> InfoHa {
@@ -274,4 +278,45 @@ fn a_hung_disk_does_not_fill_the_memory() {
         load.wait_acked(200, PATIENCE).expect("writes go on");
         deployment.disks[primary].thaw();
     });
+}
+
+/// Moves slots of keys that all disks have, and cuts the power as soon as the move has ended.
+fn moved_keys_outlast_a_power_cut(persistence: &[(&str, &str)]) {
+    let own = [("cluster-enabled", "yes"), ("cluster-shards", "2"), ("cluster-auto-rebalance", "no")];
+    let mut cluster = TestDeployment::new(4, &[&own, persistence].concat());
+    let disks = cluster.nodes.iter().map(|node| SmallDisk::mount(&node.dir, 32));
+    let Some(disks) = disks.collect::<Option<Vec<_>>>() else { return };
+    cluster.nodes.iter_mut().for_each(TestNode::start);
+    cluster.wait_cluster();
+    let filling = SpreadKeys::write(&cluster);
+    // A clean stop stores everything.
+    cluster.nodes.iter_mut().for_each(TestNode::stop);
+    cluster.nodes.iter_mut().for_each(TestNode::start);
+    cluster.wait_cluster();
+    let (source, target) = (cluster.primary_of(0), cluster.primary_of(16383));
+    let id = cluster.nodes[target].client().line("CLUSTER MYID").text();
+    cluster.nodes[source].client().run(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 2047 NODE {id}"));
+    until("the slots have moved", || cluster.try_primary_of(2047) == Some(target));
+    cluster.nodes.iter().for_each(|node| node.signal("KILL"));
+    cluster.nodes.iter_mut().for_each(TestNode::kill);
+    disks.iter().for_each(|disk| disk.cut_power().expect("the disk is mounted again"));
+    cluster.nodes.iter_mut().for_each(TestNode::start);
+    cluster.wait_cluster();
+    filling.check(&cluster);
+    cluster.nodes.iter_mut().for_each(TestNode::kill);
+}
+
+#[test]
+fn moved_keys_outlast_a_power_cut_with_everysec() {
+    moved_keys_outlast_a_power_cut(&[("appendonly", "yes")]);
+}
+
+#[test]
+fn moved_keys_outlast_a_power_cut_without_syncs() {
+    moved_keys_outlast_a_power_cut(&[("appendonly", "yes"), ("appendfsync", "no")]);
+}
+
+#[test]
+fn moved_keys_outlast_a_power_cut_with_snapshots() {
+    moved_keys_outlast_a_power_cut(&[("appendonly", "no"), ("save", "3600 1")]);
 }

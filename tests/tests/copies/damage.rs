@@ -94,7 +94,12 @@ fn run_cell(number: usize) {
             all.nodes.iter_mut().for_each(TestNode::kill);
         }
     }
-    harm(&all.nodes[damaged], file, how, &mut fastrand::Rng::with_seed(redoubt_effort::varied(number as u64)));
+    harm(
+        &all.nodes[damaged],
+        file,
+        how,
+        &mut fastrand::Rng::with_seed(redoubt_effort::varied(number as u64)),
+    );
     start_without(&mut all, usize::MAX);
     let count = copies.len().to_string();
     for node in copies.iter().map(|node| &all.nodes[*node]) {

@@ -1,5 +1,7 @@
 //! A good copy of the data is never thrown away: not by a full sync, a recovery, a standby or a start.
 
+mod addresses;
+mod automatic_steps;
 mod comparison;
 mod damage;
 mod former_singles;

@@ -37,11 +37,21 @@ fn an_empty_primary_waits_for_the_replica_with_the_snapshot() {
 }
 
 #[test]
-fn the_wait_ends_when_the_member_is_replaced() {
+fn a_new_node_at_the_members_address_does_not_end_the_wait() {
     let (mut deployment, order) = restart_empty();
-    deployment.nodes[order[1]].empty();
-    start_all(&mut deployment);
-    assert_eq!(keys(&deployment.nodes[0]), 0);
+    let (aside, replica) = (TestDir::empty(), &mut deployment.nodes[order[1]]);
+    std::fs::rename(&replica.dir, aside.0.join("disk")).unwrap();
+    std::fs::create_dir(&replica.dir).unwrap();
+    replica.start();
+    let has_joined = |node: &TestNode| node.ask("INFO ha").unwrap().text().matches("voter=").count() == 4;
+    until("the new node has joined", || has_joined(&deployment.nodes[order[0]]));
+    assert_waits_for(&deployment.nodes[order[0]], &deployment.nodes[order[1]]);
+    let replica = &mut deployment.nodes[order[1]];
+    replica.kill();
+    std::fs::remove_dir_all(&replica.dir).unwrap();
+    std::fs::rename(aside.0.join("disk"), &replica.dir).unwrap();
+    replica.start();
+    assert_eq!(keys(replica), 500);
 }
 
 #[test]

@@ -12,7 +12,7 @@ fn three(settings: Settings<'_>) -> TestDeployment {
         &[&[("ha-node-timeout", "6000"), ("ha-replica-timeout", "0")], settings].concat(),
     );
     start_all(&mut all);
-    until("format 2 is in use", || all.nodes.iter().all(|node| node.field("ha", "ha_control_format") == "2"));
+    all.wait_newest_format();
     all.nodes.sort_by_cached_key(|node| {
         (node.field("ha", "ha_serving") != "1", node.field("ha", "ha_raft_role") != "leader")
     });

@@ -148,7 +148,8 @@ pub(super) fn generate(client: &mut TestClient, count: usize, repeats: bool) -> 
     let (mut docs, mut calls) = (client.run("COMMAND DOCS").list(), BTreeSet::new());
     while let (Some(doc), Some(name)) = (docs.pop(), docs.pop()) {
         docs.extend(list(&doc, "subcommands"));
-        let (command, arguments, mut rng) = (name.text(), list(&doc, "arguments"), Rng::with_seed(redoubt_effort::seed()));
+        let (command, arguments, mut rng) =
+            (name.text(), list(&doc, "arguments"), Rng::with_seed(redoubt_effort::seed()));
         let values = VALUES.iter().find(|(group, _)| *group == field(&doc, "group"));
         let Some((_, fill)) = values.filter(|_| !LEFT_OUT.contains(&&*command)) else { continue };
         for _ in 0..count {

@@ -39,7 +39,8 @@ fn dump(client: &mut TestClient, key: &str) -> Vec<u8> {
 fn dumps_have_the_same_bits() {
     let Some(redis) = TestServer::start(ServerKind::Redis8Modules, &[]) else { return };
     let ours = TestServer::ours(&[]);
-    let (mut theirs, mut own, mut rng, mut time) = (redis.client(), ours.client(), Rng::with_seed(redoubt_effort::seed()), 0);
+    let (mut theirs, mut own, mut rng, mut time) =
+        (redis.client(), ours.client(), Rng::with_seed(redoubt_effort::seed()), 0);
     for _ in 0..3000 {
         time += if rng.bool() { 1000 } else { 1 + (rng.u64(..) >> rng.u32(20..64)) };
         let value = match rng.u8(..4) {

@@ -62,6 +62,11 @@ impl DrainPlan {
         DrainPlan { nodes, shards, copies: copies.min(left / kept).max(1), kept }
     }
 
+    /// Returns the number of copies that a shard should have: `wanted`, unless this drain keeps more shards for lack of memory.
+    pub(crate) fn copies_to_keep(&self, topology: &Topology, wanted: usize) -> usize {
+        if topology.kept_shards > 0 && !self.nodes.is_empty() { self.copies } else { wanted }
+    }
+
     /// Returns the nodes that a shard's primary should hand over to. A leaving primary hands over to a staying node. In
     /// a shard that has given up its slots it is the reverse, so that the staying node can join another shard.
     #[must_use]
@@ -73,7 +78,7 @@ impl DrainPlan {
             return Vec::new();
         }
         let others = topology.current_in_sync(shard).map(|process| process.node);
-        others.filter(|node| leaves(node) == is_empty).collect()
+        others.filter(|node| leaves(node) == is_empty && topology.may_lead(*node)).collect()
     }
 
     /// Number of draining nodes that cannot be stopped yet without losing keys or copies.

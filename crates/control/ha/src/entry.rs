@@ -5,7 +5,10 @@ use crate::event::{FailoverCause, LeaveReason};
 use crate::fact::Fact;
 use crate::ids::{Epoch, Mandate, NodeId, Process, SetVersion, ShardId};
 use crate::rules::{SafetyRule, SafetyRules};
-use crate::topology::{Announcement, MandateHolder, SHARDS, Shard, SlotAssignment, Topology, TopologyMember};
+use crate::steps::{AutomaticStep, SlotMove};
+use crate::topology::{
+    Announcement, ControlFormat, MandateHolder, SHARDS, Shard, SlotAssignment, Topology, TopologyMember,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -91,6 +94,15 @@ pub enum TopologyEntry {
     },
     /// One further fact changes.
     Fact(Fact),
+    /// A step that no operator has asked for. Void if it would cost a copy or stop writes.
+    Automatic {
+        /// The step.
+        step: AutomaticStep,
+        /// The number of copies that a shard should have.
+        copies: usize,
+    },
+    /// An operator moves slots, and they are to stay although the cluster evens its slots out.
+    PinnedMove(SlotMove),
 }
 
 /// A change to one shard that a Raft entry carries, such as a new primary or a change of its in-sync set.
@@ -203,6 +215,15 @@ pub enum VoidReason {
     /// The shard would be left without a copy, and it has slots.
     #[error("it is the last copy of a shard that has slots")]
     LastCopy,
+    /// An automatic step would leave slots with too few copies.
+    #[error("it would leave slots with too few copies")]
+    CostsCopy,
+    /// An automatic step would stop writes, or leave no node to fail over to.
+    #[error("it would stop writes")]
+    StopsWrites,
+    /// An automatic step would move what an operator has placed.
+    #[error("an operator has placed it")]
+    Pinned,
 }
 
 impl Topology {
@@ -225,7 +246,11 @@ impl Topology {
         outcome
     }
 
-    fn resolve(&mut self, entry: &TopologyEntry, rules: SafetyRules) -> Result<TopologyChange, VoidReason> {
+    pub(crate) fn resolve(
+        &mut self,
+        entry: &TopologyEntry,
+        rules: SafetyRules,
+    ) -> Result<TopologyChange, VoidReason> {
         match entry {
             TopologyEntry::Mandate { holder } => {
                 (self.mandate, self.controller) = (self.mandate.next(), Some(*holder));
@@ -258,6 +283,7 @@ impl Topology {
             }
             TopologyEntry::Fact(fact) => self.set_fact(fact).map(|()| TopologyChange::Settings),
             TopologyEntry::Set { name, value } => {
+                self.pins.release_for(name);
                 set_or_remove(&mut self.settings, name.clone(), value.clone());
                 Ok(TopologyChange::Settings)
             }
@@ -266,10 +292,17 @@ impl Topology {
                 Ok(TopologyChange::Settings)
             }
             TopologyEntry::MoveSlots { ranges, from, to, epochs } => {
-                let epochs = if rules.hold(SafetyRule::MoveInEpochs) { &epochs[..] } else { &[] };
-                self.move_slots(ranges, *from, *to, epochs)
+                self.move_slots(ranges, (*from, *to), epochs, rules)?;
+                ranges.iter().for_each(|range| self.pins.release_slots(*range));
+                Ok(TopologyChange::Slots)
             }
-            TopologyEntry::Resettle { process, shard } => self.resettle(*process, *shard),
+            TopologyEntry::PinnedMove(SlotMove { slots, from, to }) => {
+                self.move_slots(&[*slots], (Some(from.0), Some(to.0)), &[*from, *to], rules)?;
+                self.pins.pin_slots(*slots, from.0, to.0);
+                Ok(TopologyChange::Slots)
+            }
+            TopologyEntry::Resettle { process, shard } => self.resettle(*process, *shard, rules),
+            TopologyEntry::Automatic { step, copies } => self.take_step(step, *copies, rules),
         }
     }
 
@@ -278,6 +311,13 @@ impl Topology {
             Fact::Nothing => {}
             Fact::FileUsers(names) => self.file_users = names,
             Fact::KeptShards(count) => self.kept_shards = count,
+            Fact::Caches(nodes) => self.caches = nodes,
+            Fact::ReplacesNobody(node) => self.replacements.retain(|_, new| *new != node),
+            Fact::ChosenPrimary(node) | Fact::ChosenReplica(node) if self.shard_of(node).is_none() => {
+                return Err(VoidReason::Unknown);
+            }
+            Fact::ChosenPrimary(node) => _ = self.pins.primaries.insert(node),
+            Fact::ChosenReplica(node) => _ = self.pins.replicas.insert(node),
             Fact::WrongClocks(nodes) => self.wrong_clocks = nodes,
             Fact::Format(format) if format <= self.format => return Err(VoidReason::NoChange),
             Fact::Format(format) => self.format = format,
@@ -321,6 +361,7 @@ impl Topology {
             }
             _ => {}
         }
+        self.note_address(process.node, &announcement.peers);
         let member = TopologyMember { incarnation: process.incarnation, announcement: announcement.clone() };
         self.members.insert(process.node, member);
         Ok(TopologyChange::Member(self.leave_sets(process, rules)))
@@ -413,7 +454,7 @@ impl Topology {
                 if self.shard_of(*node).is_some() {
                     return Err(VoidReason::NoChange);
                 }
-                self.shard_mut(id).replicas.insert(*node);
+                self.add_replica(id, *node, rules);
                 Ok(TopologyChange::Shard(id))
             }
             ShardChange::TakeSlots { first, last } => {
@@ -423,7 +464,7 @@ impl Topology {
         }
     }
 
-    fn shard_mut(&mut self, id: ShardId) -> &mut Shard {
+    pub(crate) fn shard_mut(&mut self, id: ShardId) -> &mut Shard {
         self.shards.get_mut(&id).expect("the caller has looked it up")
     }
 
@@ -483,6 +524,9 @@ impl Topology {
         shard.primary = primary;
         shard.in_sync = in_sync.into_iter().map(|process| (process.node, process.incarnation)).collect();
         shard.cause = cause;
+        let others = &self.shards[&id].replicas;
+        self.pins.primaries.retain(|node| *node == primary.node || !others.contains(node));
+        self.count_as_copy(id, primary.node);
     }
 
     /// Adds a replica to the in-sync set (rule 4). `version` is that of the primary's offer; the primary treats the
@@ -507,6 +551,7 @@ impl Topology {
             return Err(VoidReason::NoChange);
         }
         shard.version = shard.version.next();
+        self.count_as_copy(id, member.node);
         Ok(TopologyChange::Set(id))
     }
 
@@ -550,28 +595,21 @@ impl Topology {
         if self.shards.values().any(leads) {
             return Err(VoidReason::IsPrimary);
         }
-        self.members.remove(&process.node);
-        self.forgotten.insert(process.node);
-        for shard in self.shards.values_mut() {
-            shard.replicas.remove(&process.node);
-            if shard.in_sync.remove(&process.node).is_some() {
-                shard.version = shard.version.next();
-            }
-        }
+        self.remove_member(process.node);
         Ok(TopologyChange::Forgotten)
     }
 
     fn move_slots(
         &mut self,
         ranges: &[(u16, u16)],
-        from: Option<ShardId>,
-        to: Option<ShardId>,
+        (from, to): (Option<ShardId>, Option<ShardId>),
         epochs: &[(ShardId, Epoch)],
-    ) -> Result<TopologyChange, VoidReason> {
+        rules: SafetyRules,
+    ) -> Result<(), VoidReason> {
         let is_current = |(id, epoch): &(ShardId, Epoch)| {
             self.shards.get(id).is_some_and(|shard| shard.epoch == *epoch && !shard.replicas.is_empty())
         };
-        if !epochs.iter().all(is_current) {
+        if !epochs.iter().all(is_current) && rules.hold(SafetyRule::MoveInEpochs) {
             return Err(VoidReason::OldEpoch);
         }
         if to.is_some_and(|to| !self.shards.contains_key(&to)) {
@@ -587,11 +625,16 @@ impl Topology {
                 self.take_slots(SlotAssignment { first, last, shard });
             }
         }
-        Ok(TopologyChange::Slots)
+        Ok(())
     }
 
     /// Moves a node to another shard under a new incarnation, so that its earlier positions do not count there.
-    fn resettle(&mut self, process: Process, to: ShardId) -> Result<TopologyChange, VoidReason> {
+    fn resettle(
+        &mut self,
+        process: Process,
+        to: ShardId,
+        rules: SafetyRules,
+    ) -> Result<TopologyChange, VoidReason> {
         if !self.is_current(process) {
             return Err(VoidReason::OldProcess);
         }
@@ -611,14 +654,14 @@ impl Topology {
             if shard.primary.node == process.node && !is_last {
                 return Err(VoidReason::IsPrimary);
             }
-            if is_last && self.slots.iter().any(|range| range.shard == old) {
+            if is_last && self.has_slots(old) {
                 return Err(VoidReason::LastCopy);
             }
-            let shard = self.shard_mut(old);
-            shard.replicas.remove(&process.node);
-            if shard.in_sync.remove(&process.node).is_some() {
-                shard.version = shard.version.next();
-            }
+        }
+        self.remove_replica(process.node);
+        // In a cluster that is made by hand every replica was placed so, and as in Redis it may still move.
+        if self.format >= ControlFormat::V3 && self.shard_count() != 0 {
+            self.pins.replicas.insert(process.node);
         }
         let next = Process { incarnation: process.incarnation.next(), ..process };
         if let Some(member) = self.members.get_mut(&process.node) {
@@ -627,7 +670,7 @@ impl Topology {
         if is_new {
             return self.create_shard(to, next, &BTreeSet::new(), &[]);
         }
-        self.shard_mut(to).replicas.insert(process.node);
+        self.add_replica(to, process.node, rules);
         Ok(TopologyChange::Member(vec![to]))
     }
 

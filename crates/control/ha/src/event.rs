@@ -104,6 +104,8 @@ pub enum HaEvent {
     FailoverTimedOut,
     /// A node is asked to move to this shard, or to lead it, for a better spread over the zones.
     Spreading(NodeId, ShardId),
+    /// A spare replica is asked to move to this shard, or to begin it.
+    UsingSpare(NodeId, ShardId),
 }
 
 /// The condition that keeps a shard from getting a primary.

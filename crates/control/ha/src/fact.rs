@@ -31,4 +31,12 @@ pub enum Fact {
     FileUsers(std::collections::BTreeSet<String>),
     /// The present drain is to keep at least so many shards.
     KeptShards(u64),
+    /// These members run without persistence, and no others.
+    Caches(std::collections::BTreeSet<NodeId>),
+    /// This new node has come with data, so it replaces no member at its address.
+    ReplacesNobody(NodeId),
+    /// An operator wants this node to lead its shard.
+    ChosenPrimary(NodeId),
+    /// An operator wants this replica to stay in its shard.
+    ChosenReplica(NodeId),
 }

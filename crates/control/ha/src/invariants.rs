@@ -20,6 +20,9 @@ impl Topology {
         if self.members.keys().any(|node| self.forgotten.contains(node)) {
             return Some("a forgotten node is a member");
         }
+        if !self.uncounted.iter().all(|node| self.shard_of(*node).is_some()) {
+            return Some("a node without a shard is listed as not counting in it");
+        }
         if !self.slots.is_sorted_by(|range, next| range.last < next.first) {
             return Some("slot ranges overlap or are out of order");
         }

@@ -2,6 +2,7 @@
 //! acknowledged.
 //!
 //! - [`topology`]: the facts all nodes agree on, and [`entry`]: how one entry of the Raft log changes them.
+//! - [`automatic`]: the rule for the steps that no operator has asked for, which is checked when their entries are applied.
 //! - [`agent`]: runs on every node. Topology and leases in; lead, follow, fence and the rule for commits out.
 //! - [`controller`]: runs on every node, acts on the Raft leader. Heartbeats in; leases and proposals out.
 //! - [`node`]: both of them, and all else that is decided between them, the Raft group, the data and the other nodes. This
@@ -28,11 +29,14 @@
 
 pub mod admission;
 pub mod agent;
+#[doc(hidden)]
+pub mod automatic;
 pub mod bootstrap;
 pub mod claims;
 mod clocks;
 pub mod commit;
 pub mod controller;
+mod copies;
 pub mod departure;
 pub mod differences;
 pub mod draining;
@@ -48,6 +52,8 @@ pub mod lease;
 pub mod membership;
 pub mod message;
 pub mod node;
+#[doc(hidden)]
+pub mod pins;
 pub mod placement;
 pub mod quorum_loss;
 pub mod ranking;
@@ -55,7 +61,9 @@ mod record;
 pub mod release;
 pub mod rules;
 pub mod slot_move;
+mod spares;
 pub mod spread;
+mod steps;
 pub mod stored_copy;
 pub mod time;
 pub mod topology;

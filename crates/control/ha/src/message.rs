@@ -4,7 +4,7 @@
 use crate::bootstrap::Hello;
 use crate::ids::{Epoch, NodeId, Process, SetVersion, ShardId, ShardPosition};
 use crate::record::record;
-use crate::stored_copy::{LostCopy, StoredCopy};
+use crate::stored_copy::{LostCopy, StorageReport, StoredCopy};
 use crate::time::{Time, TimeSpan};
 use crate::topology::{Announcement, ControlFormat};
 use serde::{Deserialize, Serialize};
@@ -38,11 +38,13 @@ pub struct Heartbeat {
     pub lost: Option<LostCopy>,
     /// From a primary: its slow replicas. Those in the in-sync set are to leave it, and the others could return at once.
     pub slow: Vec<Process>,
+    /// The sender's persistence and data.
+    pub storage: Option<StorageReport>,
 }
 
 record!(Heartbeat {
     required: 1 from, 2 seq, 3 sent, 4 announcement, 5 position, 6 stalled_for, 7 writable, 8 leading;
-    optional: 9 max_format, 10 unix_ms, 11 lost, 12 slow
+    optional: 9 max_format, 10 unix_ms, 11 lost, 12 slow, 13 storage
 });
 
 /// The part of a heartbeat that only a primary sends: its shard and epoch, replicas that have caught up or lag, and its

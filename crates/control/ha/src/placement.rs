@@ -1,7 +1,8 @@
 //! Replica placement: shards get equally many copies, and the copies of one shard are in different zones.
 
 use crate::draining::DrainPlan;
-use crate::ids::{NodeId, SetVersion, ShardId};
+use crate::ids::{NodeId, ShardId};
+pub use crate::spares::{replica_for_orphan, use_spare};
 use crate::topology::{Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,7 @@ pub fn slots(shard: ShardId, shards: u64) -> (u16, u16) {
 pub type SlotTransfer = (Vec<(u16, u16)>, ShardId, ShardId);
 
 /// Returns the moves that give all shards equally many slots, and the `leaving` ones none. Small differences are left
-/// alone, because moves are costly.
+/// alone, because moves are costly. A slot that an operator has moved stays, and counts for the shard that it came from.
 #[must_use]
 pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<SlotTransfer> {
     // The last node of a shard may have gone to another.
@@ -32,6 +33,13 @@ pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<SlotTra
     }
     let all = counts.values().sum::<u64>();
     let given_up: Vec<(ShardId, u64)> = counts.extract_if(.., |id, _| leaving.contains(id)).collect();
+    for (slot, origin) in &topology.pins.slots {
+        let owner = topology.owner_of(*slot).filter(|_| counts.contains_key(origin));
+        if let Some(count) = owner.and_then(|owner| counts.get_mut(&owner)) {
+            *count -= 1;
+            counts.entry(*origin).and_modify(|count| *count += 1);
+        }
+    }
     let shards = counts.len() as u64;
     let Some(share) = all.checked_div(shards) else { return Vec::new() };
     let is_even = |count: &u64| count.abs_diff(share) <= (share * UNEVEN_PERCENT / 100).max(1);
@@ -48,13 +56,15 @@ pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<SlotTra
     let mut wanted = poor.into_iter().map(|(id, count, aim)| (id, aim - count)).filter(|(_, lack)| *lack > 0);
     let (mut transfers, mut next) = (Vec::new(), wanted.next());
     for (from, count, aim) in rich {
-        let mut surplus = count - aim;
-        let mut own: Vec<(u16, u16)> = topology
+        let own = topology
             .slots
             .iter()
             .filter(|range| range.shard == from)
-            .map(|range| (range.first, range.last))
-            .collect();
+            .flat_map(|range| range.first..=range.last);
+        let free = Vec::from_iter(
+            own.filter(|slot| leaving.contains(&from) || !topology.pins.slots.contains_key(slot)),
+        );
+        let (mut surplus, mut own) = ((count - aim).min(free.len() as u64), crate::claims::ranges(free));
         while let Some((to, lack)) = next.filter(|_| surplus > 0) {
             let moved = surplus.min(lack);
             transfers.push((take_last(&mut own, moved), from, to));
@@ -63,6 +73,25 @@ pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<SlotTra
         }
     }
     transfers
+}
+
+/// Returns the automatic moves out of a shard whose targets are ready for them: enough slots to even out the shards if the cluster
+/// `rebalances`, and all if the shard is drained. `wanted` is the desired number of copies per shard.
+#[doc(hidden)]
+#[must_use]
+pub fn transfers_from(
+    topology: &Topology,
+    from: ShardId,
+    wanted: usize,
+    rebalances: bool,
+) -> Vec<SlotTransfer> {
+    let draining = DrainPlan::new(topology, wanted);
+    if !rebalances && !draining.shards.contains(&from) {
+        return Vec::new();
+    }
+    let (copies, mut all) = (draining.copies_to_keep(topology, wanted), even_out(topology, &draining.shards));
+    all.retain(|(_, source, to)| *source == from && topology.check_target(from, *to, copies).is_ok());
+    all
 }
 
 /// Removes and returns the last `count` slots of `ranges`.
@@ -92,7 +121,9 @@ pub fn primaries(topology: &Topology, nodes: &[NodeId], shards: &[ShardId]) -> V
     }
     let mut chosen = Vec::new();
     for &shard in shards {
-        let load = |node: &NodeId| (led.get(topology.zone_of(*node)).copied().unwrap_or(0), *node);
+        let load = |node: &NodeId| {
+            (!topology.may_lead(*node), led.get(topology.zone_of(*node)).copied().unwrap_or(0), *node)
+        };
         let Some(node) = free.iter().copied().min_by_key(load) else { break };
         free.retain(|other| *other != node);
         *led.entry(topology.zone_of(node)).or_default() += 1;
@@ -101,20 +132,35 @@ pub fn primaries(topology: &Topology, nodes: &[NodeId], shards: &[ShardId]) -> V
     chosen
 }
 
-/// Chooses a shard for each unassigned member. A member with the address of another node, which must have lost its
-/// disk, gets that node's shard. Copies on nodes that are not `live` count for less.
+/// Chooses a shard for each unassigned member. A member with the address of another node gets that node's shard. Copies on nodes that
+/// are not `live` count for less.
 #[must_use]
 pub fn newcomers(topology: &Topology, live: impl Fn(NodeId) -> bool) -> Vec<(ShardId, NodeId)> {
-    let is_new = |node: &NodeId| topology.shard_of(*node).is_none() && !topology.is_witness(*node);
-    let new = || topology.members.keys().copied().filter(is_new);
-    if new().next().is_none() {
+    let arrivals = unplaced(topology).map(|node| (node, shard_at_address(topology, node)));
+    place(topology, arrivals.collect(), live)
+}
+
+/// Returns the members that are to hold a copy, and have no shard.
+pub(crate) fn unplaced(topology: &Topology) -> impl Iterator<Item = NodeId> {
+    topology
+        .members
+        .keys()
+        .copied()
+        .filter(|node| topology.shard_of(*node).is_none() && !topology.is_witness(*node))
+}
+
+/// Chooses a shard for each of these nodes, unless it comes with the shard that it belongs in.
+pub(crate) fn place(
+    topology: &Topology,
+    arrivals: Vec<(NodeId, Option<ShardId>)>,
+    live: impl Fn(NodeId) -> bool,
+) -> Vec<(ShardId, NodeId)> {
+    if arrivals.is_empty() {
         // As nearly always, and the controller asks at every step.
         return Vec::new();
     }
     // A shard that has lost its slots and its last node has ended.
-    let exists = |(id, shard): &(&ShardId, &Shard)| {
-        !shard.replicas.is_empty() || topology.slots.iter().any(|range| range.shard == **id)
-    };
+    let exists = |(id, shard): &(&ShardId, &Shard)| !shard.replicas.is_empty() || topology.has_slots(**id);
     let mut copies: BTreeMap<ShardId, Vec<NodeId>> = topology
         .shards
         .iter()
@@ -122,8 +168,8 @@ pub fn newcomers(topology: &Topology, live: impl Fn(NodeId) -> bool) -> Vec<(Sha
         .map(|(&id, shard)| (id, shard.replicas.iter().copied().collect()))
         .collect();
     let (mut inherited, mut chosen) = (Vec::new(), Vec::new());
-    for node in new() {
-        if let Some(home) = shard_at_address(topology, node) {
+    for (node, home) in arrivals {
+        if let Some(home) = home.filter(|home| copies.contains_key(home)) {
             copies.entry(home).or_default().push(node);
             inherited.push((home, node));
             continue;
@@ -141,74 +187,8 @@ pub fn newcomers(topology: &Topology, live: impl Fn(NodeId) -> bool) -> Vec<(Sha
     inherited
 }
 
-/// Chooses a spare replica and its new shard. Live copies beyond `wanted` go to a shard that lacks one, or start a
-/// shard if there are enough for all its copies. Draining nodes do not count, and a drained shard needs no copies.
-#[must_use]
-pub fn use_spare(
-    topology: &Topology,
-    live: impl Fn(NodeId) -> bool,
-    wanted: usize,
-    draining: &DrainPlan,
-) -> Option<(NodeId, ShardId)> {
-    let mut spare: Vec<(usize, usize, NodeId)> = Vec::new();
-    let mut poorest: Option<(usize, ShardId)> = None;
-    let keeps_shards = topology.kept_shards > 0 && !draining.nodes.is_empty();
-    let wanted = if keeps_shards { draining.copies } else { wanted };
-    for (&id, shard) in &topology.shards {
-        let counts = |node: &NodeId| live(*node) && !draining.nodes.contains(node);
-        let there: Vec<NodeId> = shard.replicas.iter().copied().filter(counts).collect();
-        if draining.shards.contains(&id) {
-            let is_empty = topology.slots.iter().all(|range| range.shard != id);
-            // Its primary goes last.
-            let may_go =
-                |node: &&NodeId| is_empty && (**node != shard.primary.node || shard.replicas.len() == 1);
-            spare.extend(there.iter().filter(may_go).map(|node| (usize::MAX, 0, *node)));
-            continue;
-        }
-        if !there.is_empty() || (keeps_shards && live(shard.primary.node)) {
-            poorest = Some(poorest.map_or((there.len(), id), |least| least.min((there.len(), id))));
-        }
-        let mut free: Vec<(usize, usize, NodeId)> = there
-            .iter()
-            .filter(|node| **node != shard.primary.node)
-            .map(|node| (there.len(), clashes(topology, &there, *node, *node), *node))
-            .collect();
-        free.sort_unstable();
-        spare.extend(free.into_iter().rev().take(there.len().saturating_sub(wanted)));
-    }
-    let (surplus, _, node) = spare.iter().copied().max()?;
-    match poorest {
-        Some((copies, shard)) if copies < wanted || surplus == usize::MAX => Some((node, shard)),
-        _ if !draining.nodes.is_empty() => None,
-        _ => (spare.len() >= wanted).then(|| (node, topology.next_shard())),
-    }
-}
-
-/// In a manually managed cluster, chooses a replica for a primary that has lost its own. It comes from the shard with
-/// most replicas, if that has more than `barrier`. As in Redis, a primary that never had one gets none.
-#[must_use]
-pub fn replica_for_orphan(
-    topology: &Topology,
-    live: impl Fn(NodeId) -> bool,
-    barrier: usize,
-) -> Option<(NodeId, ShardId)> {
-    let replicas = |shard: &Shard| {
-        let others = shard.replicas.iter().copied().filter(|node| *node != shard.primary.node);
-        others.filter(|node| live(*node)).collect::<Vec<_>>()
-    };
-    // The version counts from 1, and moves with each replica that comes.
-    let is_orphan = |(id, shard): &(&ShardId, &Shard)| {
-        let has_slots = topology.slots.iter().any(|range| range.shard == **id);
-        has_slots && shard.version > SetVersion(1) && live(shard.primary.node) && replicas(shard).is_empty()
-    };
-    let (orphan, _) = topology.shards.iter().find(is_orphan)?;
-    let spare =
-        topology.shards.values().map(replicas).max_by_key(Vec::len).filter(|all| all.len() > barrier)?;
-    spare.into_iter().min().map(|node| (node, *orphan))
-}
-
 /// Returns the shard of another member that has the same peer address as `node`, if any.
-fn shard_at_address(topology: &Topology, node: NodeId) -> Option<ShardId> {
+pub(crate) fn shard_at_address(topology: &Topology, node: NodeId) -> Option<ShardId> {
     let address = |node: &NodeId| &topology.members[node].announcement.peers;
     let mut others =
         topology.members.keys().filter(|other| **other != node && address(other) == address(&node));
@@ -216,7 +196,7 @@ fn shard_at_address(topology: &Topology, node: NodeId) -> Option<ShardId> {
 }
 
 /// Number of copies in the zone of `node`, not counting `node` and `other`.
-fn clashes(topology: &Topology, copies: &[NodeId], node: NodeId, other: NodeId) -> usize {
+pub(crate) fn clashes(topology: &Topology, copies: &[NodeId], node: NodeId, other: NodeId) -> usize {
     let is_alike =
         |one: &&NodeId| **one != node && **one != other && topology.zone_of(**one) == topology.zone_of(node);
     copies.iter().filter(is_alike).count()
@@ -253,7 +233,7 @@ fn spread(
 mod tests {
     use super::*;
     use crate::entry::{ShardChange, TopologyEntry};
-    use crate::ids::{Epoch, Incarnation, Mandate, Process};
+    use crate::ids::{Epoch, Incarnation, Mandate, Process, SetVersion};
     use crate::rules::SafetyRules;
     use crate::topology::Announcement;
 
@@ -289,6 +269,14 @@ mod tests {
         topology.apply(&entry, SafetyRules::default()).unwrap();
     }
 
+    /// Puts every replica into its in-sync set.
+    fn sync_all(topology: &mut Topology) {
+        for shard in topology.shards.values_mut() {
+            shard.in_sync =
+                shard.replicas.iter().map(|node| (*node, topology.members[node].incarnation)).collect();
+        }
+    }
+
     #[test]
     fn slots_are_dealt_as_redis_cli_does() {
         let all = |shards| (0..shards).map(|shard| slots(ShardId(shard), shards)).collect::<Vec<_>>();
@@ -322,8 +310,10 @@ mod tests {
         };
         assert_eq!(moves(&topology, 0, 1), None, "none has ever had one");
         topology.shards.get_mut(&ShardId(1)).unwrap().version = SetVersion(3);
-        assert_eq!(moves(&topology, 0, 1), Some((4, 1)));
-        assert_eq!(moves(&topology, 4, 1), Some((5, 1)));
+        assert_eq!(moves(&topology, 0, 1), None, "none is in sync");
+        sync_all(&mut topology);
+        assert_eq!(moves(&topology, 0, 1), Some((5, 1)));
+        assert_eq!(moves(&topology, 5, 1), Some((6, 1)));
         assert_eq!(moves(&topology, 2, 1), None, "nobody follows the dead");
         assert_eq!(moves(&topology, 0, 3), None);
     }
@@ -393,12 +383,15 @@ mod tests {
         let chosen = |topology: &Topology, dead: u64| {
             use_spare(topology, |node| node.0 != dead, 2, &DrainPlan::default())
         };
+        assert_eq!(chosen(&topology, 4), None, "none is in sync");
+        sync_all(&mut topology);
         assert_eq!(chosen(&topology, 0), None, "one is not enough for a shard");
         assert_eq!(chosen(&topology, 4), Some((NodeId(5), ShardId(1))));
         assert_eq!(chosen(&topology, 3), None, "the dead one was the spare");
         let change = ShardChange::AddReplica(NodeId(6));
         let entry = TopologyEntry::Change { mandate: Mandate(0), shard: ShardId(1), epoch: Epoch(1), change };
         topology.apply(&entry, SafetyRules::default()).unwrap();
+        sync_all(&mut topology);
         let mut moved = Vec::new();
         while let Some((node, shard)) = chosen(&topology, 0) {
             moved.push((node.0, shard.0));

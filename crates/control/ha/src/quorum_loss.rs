@@ -52,16 +52,7 @@ impl Topology {
     pub fn keep_only(&mut self, left: &Survivors) {
         let lost: Vec<NodeId> =
             self.members.keys().copied().filter(|node| !left.contains_key(node)).collect();
-        for node in lost {
-            self.members.remove(&node);
-            self.forgotten.insert(node);
-            for shard in self.shards.values_mut() {
-                shard.replicas.remove(&node);
-                if shard.in_sync.remove(&node).is_some() {
-                    shard.version = shard.version.next();
-                }
-            }
-        }
+        lost.into_iter().for_each(|node| self.remove_member(node));
         let mut counts: BTreeMap<ShardId, usize> = BTreeMap::new();
         for (id, _) in self.shards.iter().filter(|(_, shard)| !shard.replicas.is_empty()) {
             let own = self.slots.iter().filter(|range| range.shard == *id);

@@ -29,6 +29,8 @@
 //! Slots that move are served by nobody from before the last of their data is sent until the outcome is certain, the outcome counts only
 //! between the two primaries that did the copying, and of several that fill the same slots only the last is heard (`slot_move`). What it
 //! has sent is kept until its entry can no longer count.
+//!
+//! No automatic step costs a stored copy or stops writes (`automatic`, decision 0049).
 
 /// A safety rule of the control plane: the ten of the design, the additions that the simulator showed to be needed
 /// (decision 0010), and those for slot migration.
@@ -87,6 +89,16 @@ pub enum SafetyRule {
     LastFills,
     /// Imported data is kept until it is certain that its slots have not moved.
     OpenMoves,
+    /// An address is no identity: only a new, empty node replaces a member, and only where that costs no stored data.
+    NewNodesReplace,
+    /// A replica counts for `min-replicas-to-write auto` only once it has been in sync.
+    CountInSync,
+    /// An automatic step takes no replica and moves no slot if too few copies would be in sync.
+    KeepCopies,
+    /// The target of a move has stored the keys before it owns their slots.
+    StoreMoved,
+    /// A node sets aside stored data that it cannot show to exist elsewhere.
+    SetAside,
 }
 
 impl SafetyRule {
@@ -123,6 +135,15 @@ impl SafetyRule {
     /// The rules that keep slots consistent during a migration.
     pub const SLOTS: [SafetyRule; 4] =
         [SafetyRule::MoveInEpochs, SafetyRule::MoveHolds, SafetyRule::LastFills, SafetyRule::OpenMoves];
+
+    /// The rules that keep copies and writes while a cluster changes by itself.
+    pub const PLACEMENT: [SafetyRule; 5] = [
+        SafetyRule::NewNodesReplace,
+        SafetyRule::CountInSync,
+        SafetyRule::KeepCopies,
+        SafetyRule::StoreMoved,
+        SafetyRule::SetAside,
+    ];
 }
 
 /// The set of enforced safety rules: all of them, outside of tests.

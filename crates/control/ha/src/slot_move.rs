@@ -1,19 +1,13 @@
 //! Slot migration between shards: the Raft entry that commits it, and its outcome.
 
-use crate::entry::TopologyEntry;
+use crate::draining::DrainPlan;
+use crate::entry::{TopologyEntry, VoidReason};
 use crate::ids::{Epoch, ShardId};
+use crate::rules::SafetyRules;
+use crate::steps::AutomaticStep;
 use crate::topology::Topology;
 
-/// Transfer of a slot range from one shard to another, decided by the source's primary.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SlotMove {
-    /// First and last slot.
-    pub slots: (u16, u16),
-    /// The shard that has them, and the epoch of the primary that copies them.
-    pub from: (ShardId, Epoch),
-    /// The shard that gets them, and the epoch of the primary that has the copy.
-    pub to: (ShardId, Epoch),
-}
+pub use crate::steps::SlotMove;
 
 /// The outcome of a slot migration: undecided, moved or void.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,5 +51,67 @@ impl SlotMove {
             return MoveOutcome::Void("some of the slots were taken away meanwhile");
         }
         MoveOutcome::Open
+    }
+}
+
+/// The reason for a move, which decides on its entry.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MoveCause {
+    /// An operator has asked for it, and nothing would move the slots back.
+    Operator,
+    /// An operator has asked for it in a cluster that evens its slots out. Needs control format 3.
+    Pinned,
+    /// The cluster evens its slots out, or drains nodes. A shard should have this many copies.
+    Automatic(usize),
+}
+
+/// A move with the entry that commits it.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MoveProposal {
+    plan: SlotMove,
+    /// The entry. It may be proposed again: only one can count.
+    pub entry: TopologyEntry,
+}
+
+impl MoveProposal {
+    /// Returns the proposal of a move whose keys the present in-sync set of its target stores.
+    ///
+    /// # Errors
+    /// When an automatic move would be void.
+    pub fn new(
+        plan: SlotMove,
+        cause: MoveCause,
+        topology: &Topology,
+        rules: SafetyRules,
+    ) -> Result<MoveProposal, VoidReason> {
+        let entry = match cause {
+            MoveCause::Operator => plan.entry(),
+            MoveCause::Pinned => TopologyEntry::PinnedMove(plan),
+            MoveCause::Automatic(wanted) => {
+                let copies = DrainPlan::new(topology, wanted).copies_to_keep(topology, wanted);
+                topology.entry_for(
+                    AutomaticStep::MoveSlots(plan, topology.versions_of(&plan)),
+                    copies,
+                    rules,
+                )?
+            }
+        };
+        Ok(MoveProposal { plan, entry })
+    }
+
+    /// Returns the outcome of the move according to `topology`.
+    #[must_use]
+    pub fn verdict(&self, topology: &Topology) -> MoveOutcome {
+        match (self.plan.verdict(topology), &self.entry) {
+            (
+                MoveOutcome::Open,
+                TopologyEntry::Automatic { step: AutomaticStep::MoveSlots(plan, versions), .. },
+            ) if topology.versions_of(plan) != *versions => {
+                MoveOutcome::Void("the copies of one of the two shards have changed")
+            }
+            (outcome, _) => outcome,
+        }
     }
 }

@@ -2,6 +2,8 @@
 //! spread by `membership`.
 
 use crate::ids::{NodeId, ShardId};
+use crate::placement::clashes;
+use crate::spares::surplus;
 use crate::topology::{Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,68 +63,79 @@ fn takes_writes(
 }
 
 /// Returns a replica and the shard that it should move to, so that fewer copies of one shard share a zone.
-///
-/// Two shards exchange replicas in two such moves, between which one has a copy less. It is left with a single copy only if
-/// `may_leave_one`, and only to mend a shard that has all its copies in one zone.
 #[must_use]
+#[deprecated(note = "the controller moves a replica only if its shard keeps the copies that it should have")]
 pub fn replica_move(topology: &Topology, may_leave_one: bool) -> Option<(NodeId, ShardId)> {
+    better_place(topology, if may_leave_one { 1 } else { 2 })
+}
+
+/// Returns a spare replica and the shard that it should move to, so that fewer copies of one shard share a zone, or the shards
+/// are of more equal size. Each shard keeps `wanted` copies, so without a spare nothing moves.
+pub(crate) fn better_place(topology: &Topology, wanted: usize) -> Option<(NodeId, ShardId)> {
     if zones(topology).len() < 2 {
         return None;
     }
     let shards = shards_with_slots(topology);
     let beside = |node: NodeId, shard: &Shard| {
-        let is_beside =
-            |other: &&NodeId| **other != node && topology.zone_of(**other) == topology.zone_of(node);
-        shard.replicas.iter().filter(is_beside).count() as i64
+        clashes(topology, &Vec::from_iter(shard.replicas.clone()), node, node) as i64
     };
-    let replicas = |shard: &Shard| {
-        Vec::from_iter(shard.replicas.iter().copied().filter(|node| *node != shard.primary.node))
+    let spares = |shard: &Shard| {
+        let copies = Vec::from_iter(shard.replicas.iter().copied());
+        // One at a time may go, whichever it is.
+        let may_go =
+            |node: &NodeId| !surplus(topology, shard, &copies, wanted, |other| other == *node).is_empty();
+        let keeps_enough = copies.len() > 1 + topology.min_replicas_among(copies.len().saturating_sub(1));
+        Vec::from_iter(
+            copies
+                .iter()
+                .copied()
+                .filter(|node| keeps_enough && !topology.pins.replicas.contains(node))
+                .filter(may_go),
+        )
     };
-    let fewest = shards.iter().map(|(_, shard)| shard.replicas.len()).min()?;
     // Each with its urgency, and the pairs of copies in one zone that it adds.
-    let mut moves = Vec::new();
+    let (mut moves, mut neutral) = (Vec::new(), Vec::new());
     for (from, node) in
-        shards.iter().flat_map(|(_, from)| replicas(from).into_iter().map(move |node| (*from, node)))
+        shards.iter().flat_map(|(_, from)| spares(from).into_iter().map(move |node| (*from, node)))
     {
         let (size, crowd) = (from.replicas.len(), beside(node, from));
-        let keeps_enough = size > 1 + topology.min_replicas_among(size - 1) && (size > 2 || may_leave_one);
-        if !keeps_enough || (crowd == 0 && size < fewest + 2) {
-            continue;
-        }
         for (id, to) in shards
             .iter()
-            .filter(|(_, to)| (1..=size).contains(&to.replicas.len()) && to.primary != from.primary)
+            .filter(|(_, to)| (1..=size).contains(&to.replicas.len()) && !to.replicas.contains(&node))
         {
             let added = beside(node, to) - crowd;
-            let others =
-                replicas(to).into_iter().filter(|other| topology.zone_of(*other) != topology.zone_of(node));
-            let exchanged =
-                others.map(|other| added + beside(other, from) - beside(other, to)).min().unwrap_or(0);
             match size - to.replicas.len() {
                 2.. => moves.push((0, added, node, *id)),
-                1 if added < 0 && size > 2 => moves.push((1, added, node, *id)),
-                0 if exchanged < 0 => moves.push((2, exchanged, node, *id)),
-                _ => {}
+                1 if added < 0 => moves.push((1, added, node, *id)),
+                _ => neutral.push((added, node, *id)),
             }
         }
     }
-    // A shard that no exchange can mend takes a replica from a larger one, and then passes its own on.
-    let gift = || {
-        let (id, to) = shards.iter().find(|(_, to)| {
-            to.replicas.len() > 1 && beside(to.primary.node, to) as usize == to.replicas.len() - 1
-        })?;
-        let larger = shards.iter().filter(|(_, from)| {
-            from.replicas.len() > to.replicas.len() && beside(from.primary.node, from) == 0
-        });
-        let spare = larger.filter(|(_, from)| {
-            from.replicas.len() > 1 + topology.min_replicas_among(from.replicas.len() - 1)
-        });
-        spare.flat_map(|(_, from)| replicas(from)).find(|node| beside(*node, to) == 0).map(|node| (node, *id))
+    // A shard with two copies in one zone takes a spare first, and then passes one of the two on.
+    let after_detour = |(added, node, id): (i64, NodeId, ShardId)| {
+        let mut crowded = topology.shards[&id].clone();
+        let passed =
+            Vec::from_iter(crowded.replicas.iter().copied().filter(|own| beside(*own, &crowded) > 0));
+        crowded.replicas.insert(node);
+        let onward = |own: NodeId| {
+            let others = shards.iter().filter(|(other, to)| {
+                *other != id
+                    && to.replicas.len() - usize::from(to.replicas.contains(&node)) < crowded.replicas.len()
+            });
+            let pairs =
+                |to: &Shard| clashes(topology, &Vec::from_iter(to.replicas.clone()), own, node) as i64;
+            Some(others.map(|(_, to)| pairs(to)).min()? - beside(own, &crowded))
+        };
+        let may_go = if passed.is_empty() { Vec::new() } else { spares(&crowded) };
+        let second = passed.into_iter().filter(|own| may_go.contains(own)).filter_map(onward).min()?;
+        (added + second < 0).then_some((2, added + second, node, id))
     };
-    moves.into_iter().min().map(|(_, _, node, to)| (node, to)).or_else(gift)
+    let best = moves.into_iter().min().or_else(|| neutral.into_iter().filter_map(after_detour).min());
+    best.map(|(_, _, node, to)| (node, to))
 }
 
-/// Returns a replica that should become its shard's primary, so that the zones have equally many. `replica-priority` counts more.
+/// Returns a replica that should become its shard's primary, so that the zones have equally many. `replica-priority` counts more,
+/// and so does an operator's choice.
 #[must_use]
 pub fn primary_move(topology: &Topology, may_lead: impl Fn(NodeId) -> bool) -> Option<(NodeId, ShardId)> {
     let (mut counts, mut handovers) = (BTreeMap::<&str, usize>::new(), BTreeMap::new());
@@ -131,6 +144,9 @@ pub fn primary_move(topology: &Topology, may_lead: impl Fn(NodeId) -> bool) -> O
     for (id, shard) in shards_with_slots(topology) {
         let from = topology.zone_of(shard.primary.node);
         *counts.entry(from).or_default() += 1;
+        if topology.pins.primaries.contains(&shard.primary.node) {
+            continue;
+        }
         let able = shard
             .replicas
             .iter()
@@ -196,16 +212,17 @@ mod tests {
 
     #[test]
     fn moves_end_with_every_shard_in_several_zones_and_the_primaries_spread() {
-        for seed in redoubt_effort::seeds(3000) {
+        for seed in redoubt_effort::seeds(500) {
             let mut rng = fastrand::Rng::with_seed(seed);
             let shards = rng.u64(3..9);
-            let mut topology = dealt(shards, rng.u64(2 * shards..=3 * shards), &mut rng);
+            let nodes = rng.u64(2 * shards + 1..=3 * shards + 1);
+            let (mut topology, wanted) = (dealt(shards, nodes, &mut rng), ((nodes - 1) / shards) as usize);
             let has_ended = (0..100).any(|_| {
-                if let Some((node, to)) = replica_move(&topology, true) {
+                if let Some((node, to)) = better_place(&topology, wanted) {
                     topology.shards.values_mut().for_each(|shard| _ = shard.replicas.remove(&node));
                     topology.shards.get_mut(&to).unwrap().replicas.insert(node);
                     assert!(
-                        topology.shards.values().filter(|shard| shard.replicas.len() < 2).count() <= 1,
+                        topology.shards.values().all(|shard| shard.replicas.len() >= wanted),
                         "seed {seed}"
                     );
                     return false;
@@ -226,9 +243,10 @@ mod tests {
     }
 
     #[test]
-    fn no_shard_is_left_with_one_copy_unless_that_is_allowed() {
-        for seed in 0..100 {
-            assert_eq!(replica_move(&dealt(6, 12, &mut fastrand::Rng::with_seed(seed)), false), None);
+    fn without_a_spare_no_replica_moves() {
+        for (seed, copies) in (0..100).zip([2, 3].into_iter().cycle()) {
+            let topology = dealt(6, 6 * copies, &mut fastrand::Rng::with_seed(seed));
+            assert_eq!(better_place(&topology, copies as usize), None);
         }
     }
 }

@@ -2,7 +2,7 @@
 //! (docs/decisions/0042-copies.md).
 
 use crate::event::FailoverCause;
-use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardPosition};
+use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use crate::topology::Shard;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +37,42 @@ pub struct LostCopy {
     pub at_least: ShardPosition,
     /// A position beyond which it had no write, if it has stopped cleanly.
     pub at_most: Option<ShardPosition>,
+}
+
+/// The way in which a node's settings have it store its data.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PersistenceKind {
+    /// No persistence.
+    Off,
+    /// Snapshots, which may be of any age.
+    Snapshots,
+    /// The append-only file.
+    AppendOnly,
+}
+
+/// The data that a node has, as far as they matter for its place.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HeldData {
+    /// No data.
+    Nothing,
+    /// Data of this shard.
+    Shard(ShardId),
+    /// Data that name no shard.
+    Other,
+}
+
+/// The part of a heartbeat that says what a node stores and holds.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StorageReport {
+    /// Its persistence.
+    pub persistence: PersistenceKind,
+    /// True if its orchestrator says that the disk of a node ends with that node.
+    pub is_ephemeral: bool,
+    /// Its data; `None` while they load.
+    pub holds: Option<HeldData>,
 }
 
 /// Upper bounds on the data of the replicas that are away. A primary sends such a replica nothing until it has removed the

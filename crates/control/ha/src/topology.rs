@@ -3,6 +3,7 @@
 
 use crate::event::FailoverCause;
 use crate::ids::{Epoch, Incarnation, Mandate, NodeId, Process, SetVersion, ShardId};
+use crate::pins::OperatorPins;
 use crate::record::record;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +28,11 @@ pub struct ControlFormat(pub u8);
 impl ControlFormat {
     /// The version in which every deployment begins.
     pub const V1: ControlFormat = ControlFormat(1);
+    /// The first version that checks automatic steps, and that knows which nodes count as copies.
+    #[doc(hidden)]
+    pub const V3: ControlFormat = ControlFormat(3);
     /// The latest version that this program reads.
-    pub const NEWEST: ControlFormat = ControlFormat(2);
+    pub const NEWEST: ControlFormat = ControlFormat::V3;
 }
 
 impl Default for ControlFormat {
@@ -176,12 +180,20 @@ pub struct Topology {
     pub file_users: BTreeSet<String>,
     /// The least number of shards that the present drain keeps, because fewer would lack memory.
     pub kept_shards: u64,
+    /// The replicas that do not count as copies: they have never been in sync, or another has taken their place since.
+    pub uncounted: BTreeSet<NodeId>,
+    /// For a member, the new node that has come with its address since it last started.
+    pub replacements: BTreeMap<NodeId, NodeId>,
+    /// The members that run without persistence.
+    pub caches: BTreeSet<NodeId>,
+    /// The slots, replicas and primaries that operators have placed.
+    pub pins: OperatorPins,
 }
 
 record!(Topology {
     required: 1 mandate, 2 controller, 3 members, 4 forgotten, 5 shards, 6 slots, 7 settings, 8 users, 9 format;
     optional: 10 keys, 11 shared_key, 12 hostnames, 13 departures, 14 search_indexes, 15 follow_repeated, 16 wrong_clocks,
-        17 file_users, 18 kept_shards
+        17 file_users, 18 kept_shards, 19 uncounted, 20 replacements, 21 caches, 22 pins
 });
 
 /// Up to so many nodes, each hears every other.
@@ -224,7 +236,7 @@ impl Topology {
     /// Rule 7: how many replicas beside the primary must be in sync for writes to be acknowledged.
     #[must_use]
     pub fn min_replicas(&self, shard: &Shard) -> usize {
-        self.min_replicas_among(shard.replicas.len())
+        self.min_replicas_among(self.counted(shard).count())
     }
 
     /// Returns the zone of a member; empty if it is unknown.
@@ -268,6 +280,16 @@ impl Topology {
     pub fn owner_of(&self, slot: u16) -> Option<ShardId> {
         let at = self.slots.partition_point(|range| range.last < slot);
         self.slots.get(at).filter(|range| range.first <= slot).map(|range| range.shard)
+    }
+
+    /// True if the shard owns a slot.
+    pub(crate) fn has_slots(&self, id: ShardId) -> bool {
+        self.slots.iter().any(|range| range.shard == id)
+    }
+
+    /// True if the node is a member whose `replica-priority` lets it take writes.
+    pub(crate) fn may_lead(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|member| member.announcement.priority != 0)
     }
 
     /// True if the process is the primary of this shard in this epoch.

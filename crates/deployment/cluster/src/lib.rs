@@ -25,9 +25,11 @@ pub use describe::{ClusterDescription, shard_id};
 pub use index_reconciler::reconcile_indexes;
 pub use libraries::{LibraryFetcher, fetch_libraries, fetch_libraries_later};
 pub use moving::Migrations;
+#[doc(hidden)]
+pub use moving::StoreRequest;
 pub use moving::{
     ComparedKeys, MigrationPlan, VOID, clean, compare_import, empty, new_name, rebalance, room_report,
-    seal_import, use_spares,
+    seal_import,
 };
 pub use names::announce_name;
 pub use shard_calls::AllShards;
@@ -45,20 +47,17 @@ pub struct ClusterContext {
     ha: Ha,
     migrations: Arc<Migrations>,
     broadcast: broadcast::Broadcast,
-    spares: moving::ReplicaMigration,
 }
 
 impl ClusterContext {
     /// Creates the context of a node that has not started.
     pub fn new(replicated: Arc<Replicated>, ha: Ha, migrations: Arc<Migrations>) -> Arc<ClusterContext> {
-        let (broadcast, spares) = Default::default();
         Arc::new(ClusterContext {
             core: Arc::clone(&replicated),
             replicated,
             ha,
             migrations,
-            broadcast,
-            spares,
+            broadcast: Default::default(),
         })
     }
 
@@ -67,3 +66,7 @@ impl ClusterContext {
         self.broadcast.send(self, channel, message);
     }
 }
+
+#[doc(hidden)]
+#[deprecated(note = "the controller moves spare replicas by itself")]
+pub fn use_spares(_: &ClusterContext) {}

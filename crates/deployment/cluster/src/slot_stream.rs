@@ -28,6 +28,8 @@ pub(crate) struct SlotStream {
     pings: VecDeque<usize>,
     /// Bytes since the last PING.
     unpinged: usize,
+    /// Counts the additions of commands on data.
+    writes: u64,
 }
 
 impl SlotStream {
@@ -39,6 +41,7 @@ impl SlotStream {
             db: 0,
             pings: VecDeque::new(),
             unpinged: 0,
+            writes: 0,
         })
     }
 
@@ -96,10 +99,16 @@ impl SlotStream {
 
     /// The buffer of what is sent next, for commands on this database.
     pub(crate) fn select(&mut self, db: usize) -> &mut Vec<u8> {
+        self.writes += 1;
         if std::mem::replace(&mut self.db, db) != db {
             self.client.write(&mut self.out, &[b"SELECT", db.to_string().as_bytes()]);
         }
         &mut self.out
+    }
+
+    /// Returns a number that changes whenever a command on data is added.
+    pub(crate) fn writes(&self) -> u64 {
+        self.writes
     }
 
     /// Sends what was added, which may end within a command.

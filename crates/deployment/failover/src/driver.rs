@@ -250,6 +250,7 @@ impl HaDriver {
         self.departure.map(|departure| {
             let asked = self.node.asked() + 1;
             self.orders.give_own(asked - 1, DataOrder::OnlyCopy(false));
+            self.orders.give_own(asked - 1, DataOrder::SetAside(false));
             self.orders.give_own(asked, DataOrder::Rest);
             (PreviousNode { orders: self.orders, data_events: self.data_events, asked }, departure)
         })

@@ -23,6 +23,12 @@ pub(super) fn tell(event: &HaEvent, view: &View) {
                 if leads { "lead" } else { "move to" }
             );
         }
+        HaEvent::UsingSpare(node, shard) if *shard == view.topology.next_shard() => {
+            tracing::info!("{} begins another shard: there are enough replicas for one", name(*node));
+        }
+        HaEvent::UsingSpare(node, _) => {
+            tracing::info!("{} is to hold a copy of another shard, which has too few", name(*node));
+        }
         HaEvent::TookOffice => tracing::info!("This node is the Raft leader"),
         HaEvent::FailingOver { to, cause, .. } => {
             let to = name(to.node);

@@ -3,8 +3,10 @@
 
 use super::driver::HaDriver;
 use super::outage::{OutageCause, OutageFacts};
+use redoubt_ha::ControlFormat;
+use redoubt_ha::controller::{SparePolicy, SpreadPolicy};
+use redoubt_ha::stored_copy::PersistenceKind;
 use redoubt_ha::topology::Shard;
-use redoubt_ha::{ControlFormat, controller::SpreadPolicy};
 use redoubt_ha::{Time, TimeSpan};
 use redoubt_node::NodeMeasures;
 use redoubt_node::{Founders, Route, View};
@@ -31,8 +33,23 @@ impl HaDriver {
         self.node.set_spread_policy(SpreadPolicy {
             moves_replicas: values.ha.cluster.moves_replicas,
             moves_primaries: values.ha.cluster.rebalances && are_names_fresh,
-            may_leave_one: values.appendonly,
+            may_leave_one: false,
         });
+        let cluster = &values.ha.cluster;
+        self.node.set_spare_policy(cluster.enabled.then(|| SparePolicy {
+            copies: cluster.copies(),
+            barrier: cluster.migration_barrier,
+            begins_shards: cluster.rebalances,
+            patience: cluster.node_timeout,
+        }));
+        let persistence = match self.context.server.is_persistent() {
+            true if values.appendonly => PersistenceKind::AppendOnly,
+            true => PersistenceKind::Snapshots,
+            false => PersistenceKind::Off,
+        };
+        let is_ephemeral =
+            self.context.workload.lock().answer.as_ref().is_some_and(|(_, workload)| !workload.keeps_disks);
+        self.node.set_storage(persistence, is_ephemeral);
         self.group.maintain_links();
     }
 

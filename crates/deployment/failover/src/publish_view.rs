@@ -27,11 +27,12 @@ impl HaDriver {
 
     /// Publishes a new view if anything has changed.
     pub(super) fn publish(&mut self) {
-        let role = self.role();
-        if !std::mem::take(&mut self.shown.may_differ) && self.shown.role == role {
+        let (role, awaits_first_sync) = (self.role(), self.node.awaits_first_sync());
+        let has_changed = self.shown.role != role || self.shown.awaits_first_sync != awaits_first_sync;
+        if !std::mem::take(&mut self.shown.may_differ) && !has_changed {
             return;
         }
-        self.shown.role = role;
+        (self.shown.role, self.shown.awaits_first_sync) = (role, awaits_first_sync);
         let me = self.node.me();
         self.shown.note_recovery(me.node, role);
         let (cluster, is_cut_off) = (self.group.cluster(), self.node.is_lonely());
@@ -42,7 +43,7 @@ impl HaDriver {
         let old = self.ha().view();
         let same = Arc::ptr_eq(&old.topology, topology)
             && (old.role, old.is_cut_off, old.me) == (role, is_cut_off, me)
-            && (old.cluster, old.failover) == (cluster, failover)
+            && (old.cluster, old.failover, old.awaits_first_sync) == (cluster, failover, awaits_first_sync)
             && old.cannot_follow == cannot_follow && old.slow == slow
             && old.standing.is_like(standing)
             && is_heard_alike(&old.heard, heard)
@@ -70,6 +71,7 @@ impl HaDriver {
             heard: heard.clone(),
             cannot_follow,
             slow,
+            awaits_first_sync,
             failover,
             failovers,
             unplanned,

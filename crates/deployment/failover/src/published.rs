@@ -12,6 +12,7 @@ use redoubt_node::view::{Failover, Role};
 #[derive(Debug)]
 pub(super) struct LastPublished {
     pub(super) role: Role,
+    pub(super) awaits_first_sync: bool,
     /// Time of the last publication.
     pub(super) at: Option<Time>,
     /// True if something other than the role may need to be published again.
@@ -30,6 +31,7 @@ impl Default for LastPublished {
     fn default() -> LastPublished {
         LastPublished {
             role: Role::Nobody,
+            awaits_first_sync: true,
             at: None,
             may_differ: true,
             failover: None,

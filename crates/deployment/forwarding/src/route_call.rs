@@ -73,7 +73,9 @@ impl<'p> CallRouter<'p> {
     fn traits_of_client(&self, session: &Session) -> ClientTraits {
         ClientTraits {
             is_forwarded: self.state.is_forwarded,
-            reads_replicas: self.state.reads_here && !self.values.ha.is_witness,
+            reads_replicas: self.state.reads_here
+                && !self.values.ha.is_witness
+                && !self.view.awaits_first_sync,
             tracks: session.client().has(flag::TRACKING),
             knows_redirect: session.client().has(flag::CAPA_REDIRECT),
         }

@@ -70,7 +70,7 @@ pub(crate) fn slot_route(
         // A message to a shard's channel goes the way of its writes.
         writes: call.needs.intersects(Needs::WRITE)
             || matches!(command.spec.run, Run::Engine(EngineOp::Spublish)),
-        reads_here: state.reads_here,
+        reads_here: state.reads_here && !view.awaits_first_sync,
         has_channel: command.spec.flags.has(Flags::PUBSUB),
     };
     if !keeps_to_watched(state, session, call, (view, slot)) {
@@ -125,7 +125,7 @@ fn direct(view: &View, values: &ClusterValues, serves: bool, slot: u16, intent: 
             SlotAccess { has_channel: true, .. } => Route::Down(DOWN),
             _ if !values.allow_reads_when_down => Route::Down(DOWN),
             SlotAccess { writes: true, .. } => Route::Down(ONLY_READS),
-            _ if is_ours => Route::Local,
+            _ if is_ours && !view.awaits_first_sync => Route::Local,
             _ => lead_to(view, shard.primary.node),
         };
     }

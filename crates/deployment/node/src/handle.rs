@@ -374,7 +374,12 @@ impl Ha {
             // Tools tell every node: by now the node would be gone if another had been told before.
             asked?;
             if Instant::now() > end {
-                return Err("the deployment has not agreed to it yet".into());
+                let view = self.view();
+                let led = view.topology.shards.values().filter(|shard| shard.primary.node == node);
+                let replica = led.flat_map(|shard| shard.in_sync.keys()).find(|other| **other != node);
+                let advice = replica
+                    .map(|other| format!(". If its replica {:016x} is gone too, forget that first", other.0));
+                return Err(format!("the deployment has not agreed to it yet{}", advice.unwrap_or_default()));
             }
         }
     }

@@ -116,6 +116,9 @@ pub struct View {
     pub cannot_follow: BTreeSet<NodeId>,
     /// Replicas that are outside of their in-sync set only because they are slow.
     pub slow: BTreeSet<NodeId>,
+    /// True while this node is a replica without data of its shard.
+    #[doc(hidden)]
+    pub awaits_first_sync: bool,
     /// The last change of primary.
     pub failover: Option<Failover>,
     /// Changes of primary seen since the start.
@@ -147,6 +150,7 @@ impl View {
             heard: BTreeMap::new(),
             cannot_follow: BTreeSet::new(),
             slow: BTreeSet::new(),
+            awaits_first_sync: true,
             failover: None,
             failovers: 0,
             unplanned: 0,
@@ -264,15 +268,17 @@ impl View {
     /// then the stop of another node may cost the majority.
     pub(super) fn has_all_votes(&self) -> bool {
         let (members, me) = (&self.topology.members, self.me.node);
-        let Some(own) = members.get(&me) else { return false };
-        let is_replaced = |(node, member): (&NodeId, &TopologyMember)| {
-            *node != me && member.announcement.peers == own.announcement.peers
+        let home = |node| self.topology.shard_of(node).map(|(id, _)| id);
+        // One with a copy of another shard stays a member, until that shard can do without it.
+        let is_leaving = |old: NodeId| {
+            self.standing.voters.contains(&old) || home(old).is_none_or(|id| home(me) == Some(id))
         };
         let without_vote = self.topology.without_vote();
         let staying = || members.keys().filter(|node| !without_vote.contains(node));
         let voting = staying().filter(|node| self.standing.voters.contains(node));
         self.standing.settled
-            && !members.iter().any(is_replaced)
+            && members.contains_key(&me)
+            && !self.topology.replaced_by(me).any(is_leaving)
             && voting.count() >= voters_for_zones(staying().map(|node| self.topology.zone_of(*node)))
     }
 

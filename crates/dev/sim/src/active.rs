@@ -5,6 +5,7 @@
 //! other, so both may come late; what guards replies (lease, fence, hold) counts at once.
 
 use crate::data::{DataMessage, DataOutbox, SimReply, SimRequest};
+use crate::files::SimFiles;
 use crate::process::{Recipient, RunningNode, SimDisk, SimMessage, SimSetup, StepResult};
 use crate::raft::{PayloadKind, RaftEffect};
 use fastrand::Rng;
@@ -64,6 +65,7 @@ impl ActiveProcess<'_> {
             // What nobody acknowledges is noticed all the same.
             self.news();
         }
+        self.running.node.set_lost(self.disk.damaged.as_ref().map(SimFiles::as_lost));
         let raft = &self.running.raft;
         let is_due =
             !self.running.node.is_idle() || self.running.ticks.is_multiple_of(TICKS_PER_IDLE_HEARTBEAT);
@@ -221,7 +223,7 @@ impl ActiveProcess<'_> {
     fn tell(&mut self, to: Recipient, message: message::ControlMessage) {
         let Process { node, .. } = self.running.node.me();
         let deployment = self.running.raft.group.map(u128::from);
-        let from = MessageSender { node, address: self.setup.address(self.running.machine), deployment };
+        let from = MessageSender { node, address: self.setup.address(self.running.address), deployment };
         self.send(to, SimMessage::Node(from, message));
     }
 
@@ -414,6 +416,7 @@ impl ActiveProcess<'_> {
                     data.sync();
                     self.step.discarded = true;
                 }
+                DataOrder::SetAside(on) => data.sets_aside = on,
                 DataOrder::BoundAbsent(nodes) => data.bound_absent(nodes),
                 // Every crash here is one of the machine, which unsynced writes do not survive.
                 DataOrder::OnlyCopy(_) | DataOrder::Settings(_) => {}
@@ -457,7 +460,9 @@ impl ActiveProcess<'_> {
             done: running.orders_done,
             drained: running.drained,
             resync: running.resync.take(),
-            position: (self.now >= running.loaded_at && !running.data.is_half_rewound())
+            position: (self.now >= running.loaded_at
+                && !running.data.is_half_rewound()
+                && !running.data.is_damaged)
                 .then(|| running.data.position()),
             shard: running.data.holds,
             writer: DataWriter::Own,

@@ -34,6 +34,9 @@ const KEEP_ALIVE: TimeSpan = TimeSpan::millis(60);
 /// Time for which a follower waits for a snapshot.
 const SNAPSHOT_TIMEOUT: TimeSpan = TimeSpan::millis(700);
 
+/// A position from which no primary can go on.
+const NO_POSITION: ShardPosition = ShardPosition { epoch: Epoch(u64::MAX), offset: u64::MAX };
+
 /// The most shards that there are at the beginning.
 pub(crate) const SHARDS: usize = 3;
 
@@ -139,6 +142,12 @@ pub(crate) struct DataPlane {
     /// True from the permission for a full resync until its snapshot has arrived.
     pub(crate) resyncs: bool,
     rewind: Option<SimRewind>,
+    /// True until a full sync if the files could not be loaded.
+    pub(crate) is_damaged: bool,
+    /// True if the files are set aside when the data are replaced.
+    pub(crate) sets_aside: bool,
+    /// The time that a snapshot takes beyond the usual.
+    pub(crate) sync_time: u64,
     pub(crate) files: SimFiles,
     /// The incarnations of this process.
     incarnations: Vec<Incarnation>,
@@ -186,6 +195,9 @@ impl DataPlane {
             latest: [(0, 0); KEYS * SHARDS],
             resyncs: false,
             rewind: None,
+            is_damaged: false,
+            sets_aside: false,
+            sync_time: 0,
             files,
             incarnations: Vec::new(),
             fsync,
@@ -358,6 +370,10 @@ impl DataPlane {
     }
 
     pub(crate) fn clear(&mut self) {
+        if self.sets_aside {
+            self.files.aside.extend_from_slice(&self.files.records);
+        }
+        self.is_damaged = false;
         self.log.clear();
         self.first = 0;
         self.latest = [(0, 0); KEYS * SHARDS];
@@ -486,13 +502,15 @@ impl DataPlane {
         match self.role {
             DataRole::Rest => {}
             DataRole::Follow { primary, epoch } => {
-                let timeout = if self.resyncs { SNAPSHOT_TIMEOUT } else { STREAM_TIMEOUT };
+                let timeout =
+                    if self.resyncs { TimeSpan(SNAPSHOT_TIMEOUT.0 + self.sync_time) } else { STREAM_TIMEOUT };
                 let is_due = now.since(self.heard) > timeout || self.heard == Time(0);
                 if is_due && !self.silent && !self.is_half_rewound() {
                     self.end_session();
                     self.heard = now;
+                    let position = if self.is_damaged { NO_POSITION } else { self.position() };
                     let (from, session, position, holds) =
-                        (self.me, self.session, (!self.resyncs).then(|| self.position()), self.holds);
+                        (self.me, self.session, (!self.resyncs).then_some(position), self.holds);
                     let sync = DataMessage::Sync {
                         from,
                         epoch,
@@ -554,7 +572,7 @@ impl DataPlane {
                     }
                     None => DataMessage::Snapshot { session, records: self.log[..].into() },
                 };
-                out.push((from.node, payload, rng.u64(20_000..200_000)));
+                out.push((from.node, payload, rng.u64(20_000..200_000) + self.sync_time));
                 self.log.len()
             }
         };
@@ -575,7 +593,8 @@ impl DataPlane {
         if session != self.session {
             return self.on_former(&message);
         }
-        if !self.resyncs {
+        // After a slow snapshot the primary's backlog may not reach back to it, so the link must not look silent.
+        if !self.resyncs || (self.sync_time > 0 && matches!(message, DataMessage::Snapshot { .. })) {
             self.heard = now;
         }
         self.streaming = true;

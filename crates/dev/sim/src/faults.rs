@@ -40,6 +40,8 @@ pub(crate) enum SimFault {
     PowerCut,
     /// SIGKILL, and the disk is gone.
     Wipe { machine: usize, length: u64 },
+    /// SIGKILL, and the data files cannot be loaded any more.
+    Damage { machine: usize, length: u64 },
     /// SIGSTOP, then SIGCONT.
     Pause { machine: usize, length: u64 },
     /// The data threads make no progress: a slow script, or hung for good.
@@ -67,6 +69,10 @@ pub(crate) enum OperatorAction {
     Set { name: &'static str, value: Option<&'static str> },
     /// CLUSTER REPLICATE.
     Resettle { machine: usize, shard: u64 },
+    /// CLUSTER FORGET for a node that is down, and alone has the latest writes.
+    GiveUp { machine: usize },
+    /// `cluster-drain`, and CLUSTER FORGET once the node is not needed. The machine is set up anew later.
+    Drain { machine: usize },
 }
 
 /// Parameters of one simulation run: the deployment's size and the mix of faults.
@@ -118,6 +124,21 @@ pub(crate) struct SimPlan {
     pub(crate) operated: u32,
     /// True if every fault cuts the Raft leader off from its voters, one by one, within a lease.
     pub(crate) only_elections: bool,
+    /// Set if the deployment changes by itself.
+    pub(crate) changes: Option<ChangePlan>,
+    /// False if the deployment stays with control format 1, as during an upgrade.
+    pub(crate) is_upgraded: bool,
+}
+
+/// The parameters that only a changing deployment has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ChangePlan {
+    /// The copies that a shard should have.
+    pub(crate) copies: usize,
+    /// The time that a snapshot takes beyond the usual.
+    pub(crate) sync_time: u64,
+    /// A late machine with `replica-priority 0`.
+    pub(crate) reader: Option<usize>,
 }
 
 impl SimPlan {
@@ -155,6 +176,8 @@ impl SimPlan {
             sly: [0, 20, 80][rng.usize(0..3)],
             operated: [0, 20, 60][rng.usize(0..3)],
             only_elections: false,
+            changes: None,
+            is_upgraded: false,
         }
     }
 
@@ -174,7 +197,7 @@ impl SimPlan {
     pub(crate) fn with_readers(rng: &mut Rng) -> SimPlan {
         let machines = rng.usize(3..=5);
         let readers = rng.usize(1..machines);
-        SimPlan { machines, expect: machines, late: 0, readers, ..SimPlan::new(rng) }
+        SimPlan { machines, expect: machines, late: 0, readers, is_upgraded: true, ..SimPlan::new(rng) }
     }
 
     /// Two servers and a witness.
@@ -184,7 +207,7 @@ impl SimPlan {
 
     /// Returns a plan for a healthy deployment whose Raft leader is cut off step by step every few seconds. Bugs that depend
     /// on one lease and one election show only when nothing else is wrong.
-    fn patient(rng: &mut Rng) -> SimPlan {
+    pub(crate) fn patient(rng: &mut Rng) -> SimPlan {
         let machines = [3, 3, 5][rng.usize(0..3)];
         SimPlan {
             machines,
@@ -213,6 +236,8 @@ impl SimPlan {
             sly: 100,
             operated: 0,
             only_elections: false,
+            changes: None,
+            is_upgraded: false,
         }
     }
 
@@ -264,6 +289,9 @@ impl SimPlan {
 
     /// The next fault.
     pub(crate) fn fault(&self, rng: &mut Rng) -> SimFault {
+        if let Some(changes) = &self.changes {
+            return changes.fault(self, rng);
+        }
         if self.only_elections {
             return SimFault::Creep { machine: LEADER, pace: rng.u64(100_000..450_000), length: 1_200_000 };
         }

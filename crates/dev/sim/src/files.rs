@@ -1,7 +1,7 @@
 //! The files of a simulated node, and the settings that decide when they are written.
 
-use redoubt_ha::stored_copy::StoredCopy;
-use redoubt_ha::{Epoch, ShardId};
+use redoubt_ha::stored_copy::{LostCopy, PersistenceKind, StoredCopy};
+use redoubt_ha::{Epoch, ShardId, ShardPosition};
 
 /// One write in the simulated replication log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +30,14 @@ impl Fsync {
     pub(crate) const ALL: [Fsync; 5] =
         [Fsync::Off, Fsync::Snapshots, Fsync::No, Fsync::EverySecond, Fsync::Always];
 
+    pub(crate) fn kind(self) -> PersistenceKind {
+        match self {
+            Fsync::Off => PersistenceKind::Off,
+            Fsync::Snapshots => PersistenceKind::Snapshots,
+            Fsync::No | Fsync::EverySecond | Fsync::Always => PersistenceKind::AppendOnly,
+        }
+    }
+
     /// Returns the ticks between two syncs, saves or rewrites. Each replaces the files in one step.
     pub(crate) fn period(self) -> u64 {
         if matches!(self, Fsync::Snapshots | Fsync::No) { 280 } else { 40 }
@@ -43,4 +51,15 @@ pub(crate) struct SimFiles {
     /// The shard that the records belong to.
     pub(crate) shard: Option<ShardId>,
     pub(crate) stored: StoredCopy,
+    /// The records of files that were set aside.
+    pub(crate) aside: Vec<WriteRecord>,
+}
+
+impl SimFiles {
+    /// Returns what `recovery.state` says of these files if they cannot be loaded.
+    pub(crate) fn as_lost(&self) -> LostCopy {
+        let epoch = self.records.last().map_or(Epoch(0), |record| record.epoch);
+        let at_least = ShardPosition { epoch, offset: self.records.len() as u64 };
+        LostCopy { incarnation: self.stored.complete.last().copied(), at_least, at_most: None }
+    }
 }

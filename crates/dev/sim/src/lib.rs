@@ -6,9 +6,10 @@
 //! the rules cover; every member of the in-sync set has what was acknowledged, and so have as many machines as
 //! `min-replicas-to-write` asks for; epochs only grow; who is named primary has everything, and after a recovery as much as the best
 //! copy that any member has kept; there is one Raft group and one
-//! log, and snapshots of it say the same. At the end: the history is linearizable, and once the faults are over all is well within [`LIVENESS_BOUND`].
+//! log, and snapshots of it say the same; no automatic step costs a stored copy or stops writes. At the end: the history is linearizable, and once the faults are over all is well within [`LIVENESS_BOUND`].
 
 mod active;
+mod changes;
 mod client;
 mod data;
 mod faults;
@@ -51,6 +52,8 @@ pub enum SimKind {
     Outage,
     /// Three zones that are lost in turn, a wrong clock, copied folders and a second deployment.
     Zones,
+    /// Any shape that grows, shrinks and replaces nodes by itself, with slow full syncs, damaged files and addresses that are dealt anew.
+    Changes,
 }
 
 /// Runs one seed.

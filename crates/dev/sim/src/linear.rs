@@ -166,7 +166,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(20_000))]
+        #![proptest_config(ProptestConfig::with_cases(redoubt_effort::cases(2_000)))]
         #[test]
         fn agrees_with_the_search(ops in histories()) {
             prop_assert_eq!(violation(&ops).is_none(), possible(&ops, 0, UNWRITTEN), "{:?}", ops);

@@ -2,6 +2,7 @@
 
 use crate::active::ActiveProcess;
 use crate::data::DataPlane;
+use crate::faults::ChangePlan;
 use crate::files::{Fsync, SimFiles, WriteRecord};
 use crate::moves::KeyMoves;
 use crate::process::{RunningNode, SimDisk, SimMessage, SimSetup, StepResult};
@@ -31,6 +32,8 @@ pub(crate) struct GracefulStop {
 #[derive(Debug)]
 pub(crate) struct SimMachine {
     pub(crate) index: usize,
+    /// The number of the peer address that its last process has had.
+    pub(crate) address: usize,
     /// Microseconds the clock is ahead, and by how many millionths it runs fast.
     pub(crate) clock: (u64, i64),
     pub(crate) disk: SimDisk,
@@ -52,6 +55,7 @@ impl SimMachine {
     pub(crate) fn new(index: usize, clock: (u64, i64), setup: SimSetup) -> SimMachine {
         SimMachine {
             index,
+            address: index,
             clock,
             disk: SimDisk::default(),
             place: None,
@@ -71,19 +75,25 @@ impl SimMachine {
         Time((now as i64 + drift) as u64 + self.clock.0)
     }
 
-    fn new_node(&self, now: u64, setup: NodeSetup) -> HaNode {
+    fn new_node(&self, now: u64, setup: NodeSetup, fsync: Fsync) -> HaNode {
         let mut node = HaNode::new(self.local(now), setup);
-        // The other kinds of deployment stay with format 1, as during an upgrade.
-        if self.place.is_some() || self.setup.readers > 0 {
+        node.set_storage(fsync.kind(), false);
+        if self.place.is_some() || self.setup.is_upgraded {
             node.set_max_format(ControlFormat::NEWEST);
         }
         if let Some((_, offset)) = self.place {
             node.set_clock(self.local(now), (now / 1000) as i64 + offset);
+        }
+        let copies = self.setup.machines / self.setup.shards as usize;
+        let plan =
+            self.setup.changes.or(self.place.map(|_| ChangePlan { copies, sync_time: 0, reader: None }));
+        if let Some(plan) = plan {
             node.set_spread_policy(SpreadPolicy {
                 moves_replicas: true,
                 moves_primaries: true,
-                may_leave_one: true,
+                ..SpreadPolicy::default()
             });
+            node.set_spare_policy(Some(plan.policy()));
         }
         node
     }
@@ -111,7 +121,7 @@ impl SimMachine {
         let SimSetup { timing, rules, fsync, expect, shards, .. } = self.setup.clone();
         let announcement = Announcement {
             clients: format!("m{}:6379", self.index),
-            peers: self.setup.address(self.index),
+            peers: self.setup.address(self.address),
             zone: self.place.map(|(zone, _)| zone.to_string()).unwrap_or_default(),
             priority: self.setup.priority(self.index),
             witness: self.index >= self.setup.servers(),
@@ -123,7 +133,10 @@ impl SimMachine {
         self.disk.sessions += 1 << 20;
         let stored = Arc::new(self.disk.files.stored.clone());
         let fsync = fsync.unwrap_or_else(|| Fsync::ALL[rng.usize(..Fsync::ALL.len())]);
-        let data = DataPlane::new(me, std::mem::take(&mut self.disk.files), fsync, rules, self.disk.sessions);
+        let mut data =
+            DataPlane::new(me, std::mem::take(&mut self.disk.files), fsync, rules, self.disk.sessions);
+        (data.is_damaged, data.sync_time) =
+            (self.disk.damaged.is_some(), self.setup.changes.map_or(0, |plan| plan.sync_time));
         let setup = NodeSetup {
             me,
             announcement,
@@ -139,7 +152,8 @@ impl SimMachine {
         let addresses = (0..self.setup.machines).map(|machine| self.setup.address(machine)).collect();
         self.running = Some(RunningNode {
             machine: self.index,
-            node: self.new_node(now, setup),
+            address: self.address,
+            node: self.new_node(now, setup, fsync),
             inputs: [NodeInput::Addresses(addresses)].into(),
             raft,
             data,
@@ -183,22 +197,53 @@ impl SimMachine {
         self.crash(rng);
     }
 
-    /// Returns the data in this machine's memory as files, if it runs.
+    /// Returns the data that a node which begins anew here would have, as files.
     pub(crate) fn held(&self) -> Option<SimFiles> {
-        let data = &self.running.as_ref()?.data;
-        Some(SimFiles { records: data.log.clone(), shard: data.holds, ..SimFiles::default() })
+        let (records, shard) = match &self.running {
+            Some(running) => (&running.data.log, running.data.holds),
+            None if self.setup.changes.is_some() => (&self.disk.files.records, self.disk.files.shard),
+            None => return None,
+        };
+        Some(SimFiles {
+            records: records.clone(),
+            shard,
+            aside: self.files().aside.clone(),
+            ..SimFiles::default()
+        })
     }
 
-    /// Returns the data that this machine has of a shard, in memory and on its disk.
+    /// Returns the files that a start would load.
+    pub(crate) fn files(&self) -> &SimFiles {
+        self.running.as_ref().map_or(&self.disk.files, |running| &running.data.files)
+    }
+
+    /// Returns the data that this machine has of a shard, in memory and on its disk, also in damaged files.
     pub(crate) fn copies(&self, shard: ShardId) -> impl Iterator<Item = &[WriteRecord]> {
-        let data = self.running.as_ref().map(|running| &running.data);
-        let files = data.map_or(&self.disk.files, |data| &data.files);
-        let all = data.map(|data| (&data.log, data.holds)).into_iter().chain([(&files.records, files.shard)]);
+        let files = self.disk.damaged.iter().chain([self.files()]).map(|files| (&files.records, files.shard));
+        let all = self.running.iter().map(|running| (&running.data.log, running.data.holds)).chain(files);
         all.filter(move |(_, held)| *held == Some(shard)).map(|(records, _)| &records[..])
     }
 
+    /// Returns the shard that this machine's node leads, as far as it knows.
+    pub(crate) fn led_shard(&self) -> Option<ShardId> {
+        self.running.as_ref().and_then(|running| running.data.leads().map(|_| running.data.shard))
+    }
+
     pub(crate) fn wipe(&mut self) {
-        self.disk = SimDisk { sessions: self.disk.sessions, ..SimDisk::default() };
+        let joins = self.disk.joins && self.setup.changes.is_some();
+        self.disk = SimDisk { sessions: self.disk.sessions, joins, ..SimDisk::default() };
+    }
+
+    /// Makes the data files of a machine that is down unreadable, if it has any.
+    pub(crate) fn damage(&mut self) {
+        if !self.disk.files.records.is_empty() {
+            self.disk.damaged = Some(std::mem::take(&mut self.disk.files));
+        }
+    }
+
+    /// Undoes `damage` on a machine that is down.
+    pub(crate) fn repair(&mut self) {
+        self.disk.files = self.disk.damaged.take().unwrap_or_default();
     }
 
     /// Runs `work` on the running process.
@@ -216,6 +261,7 @@ impl SimMachine {
             ActiveProcess { running, disk: &mut self.disk, setup: &self.setup, now, local, hung, rng, step };
         let outcome = work(&mut active);
         active.settle();
+        self.disk.damaged.take_if(|_| !running.data.is_damaged);
         Some(outcome)
     }
 
@@ -265,7 +311,7 @@ impl SimMachine {
         rng: &mut Rng,
         step: &mut StepResult,
     ) {
-        self.with(now, rng, step, |active| active.begin_move(key, to));
+        self.with(now, rng, step, |active| active.move_by_hand(key, to));
     }
 
     /// Tells the process that `agreed` Raft entries were committed when it asked, so that it can settle its imports.

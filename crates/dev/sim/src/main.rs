@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const PROGRESS: Duration = Duration::from_secs(10);
 
 /// The values of `--shards`, each with its help text.
-const KINDS: [(&str, SimKind, &str); 9] = [
+const KINDS: [(&str, SimKind, &str); 10] = [
     ("one", SimKind::Single, "one shard"),
     ("many", SimKind::Sharded, "several shards"),
     ("moving", SimKind::Moving, "several shards, and keys that move between them"),
@@ -22,6 +22,7 @@ const KINDS: [(&str, SimKind, &str); 9] = [
     ("repairs", SimKind::Repairs, "second faults during full syncs, loads and recoveries"),
     ("zones", SimKind::Zones, "lost zones, a wrong clock, copied folders and a second deployment"),
     ("outage", SimKind::Outage, "a power cut after which a minority stays off"),
+    ("changes", SimKind::Changes, "growth, shrinking and new nodes, with slow syncs and shuffled addresses"),
 ];
 
 /// Simulates whole deployments under faults, on virtual time.
@@ -89,7 +90,11 @@ fn kinds() -> impl TypedValueParser<Value = SimKind> {
 }
 
 fn rule(name: &str) -> Result<SafetyRule, &'static str> {
-    let mut rules = SafetyRule::DESIGN.into_iter().chain(SafetyRule::MENDED).chain(SafetyRule::SLOTS);
+    let mut rules = SafetyRule::DESIGN
+        .into_iter()
+        .chain(SafetyRule::MENDED)
+        .chain(SafetyRule::SLOTS)
+        .chain(SafetyRule::PLACEMENT);
     rules.find(|rule| format!("{rule:?}") == name).ok_or("there is no such rule")
 }
 

@@ -2,8 +2,9 @@
 
 use crate::data::{KEYS, shard_of};
 use redoubt_ha::release::ReplyWait;
-use redoubt_ha::slot_move::SlotMove;
+use redoubt_ha::slot_move::{MoveProposal, SlotMove};
 use redoubt_ha::{NodeId, Time, placement};
+use std::collections::BTreeSet;
 
 /// A message between the two primaries of a migration. Duplicates are ignored, as on a connection.
 #[derive(Debug, Clone)]
@@ -14,6 +15,10 @@ pub(crate) enum MoveMessage {
     Value { token: u64, number: u32, value: u32 },
     /// The source knows whether the key has moved.
     End { token: u64, moved: bool },
+    /// A node of the target is to have its log in its files.
+    Store { source: NodeId, token: u64, number: u32 },
+    /// That node has done so.
+    Stored { node: NodeId, token: u64, number: u32 },
     /// All copies have what was sent, or it was refused.
     Answer { token: u64, number: u32, done: bool },
 }
@@ -36,7 +41,12 @@ pub(crate) struct KeyExport {
     pub(crate) token: u64,
     pub(crate) target: NodeId,
     pub(crate) plan: SlotMove,
+    pub(crate) proposal: MoveProposal,
     pub(crate) stage: KeyMoveStage,
+    /// The value that was sent first.
+    pub(crate) copied: u32,
+    /// The last message whose value the target was asked to store, and its nodes that have not done so yet.
+    pub(crate) storing: (u32, BTreeSet<NodeId>),
     /// Sequence number of the last message.
     pub(crate) number: u32,
     /// Time of the last request.
@@ -81,7 +91,8 @@ impl KeyMoves {
     }
 }
 
-/// The slot that a key stands for.
+/// The slot that a key stands for. The keys of a shard are spread over its slots, so that any share of these has some.
 pub(crate) fn slot_of(key: u8, shards: u64) -> u16 {
-    placement::slots(shard_of(key), shards).0 + u16::from(key) % KEYS as u16
+    let (first, last) = placement::slots(shard_of(key), shards);
+    last - (last - first) / KEYS as u16 * (u16::from(key) % KEYS as u16)
 }

@@ -6,8 +6,11 @@ use crate::data::{KEYS, SimReply};
 use crate::moves::{KeyExport, KeyImport, KeyMoveStage, MoveMessage, slot_of};
 use crate::process::{Recipient, SimMessage};
 use crate::raft::PayloadKind;
-use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
-use redoubt_ha::{NodeId, SafetyRule, ShardId, TimeSpan};
+use redoubt_ha::draining::DrainPlan;
+use redoubt_ha::node::OperatorRequest;
+use redoubt_ha::slot_move::{MoveCause, MoveOutcome, MoveProposal, SlotMove};
+use redoubt_ha::stored_copy::PersistenceKind;
+use redoubt_ha::{ControlFormat, NodeId, SafetyRule, ShardId, TimeSpan, placement};
 use std::sync::Arc;
 
 /// The source's timeout for an answer, after which the connection counts as broken.
@@ -28,8 +31,47 @@ impl ActiveProcess<'_> {
         self.send(Recipient::Node(to), SimMessage::Move(message));
     }
 
+    /// Starts a move that an operator has asked for. A cluster that evens its slots out refuses it until it can pin them.
+    pub(crate) fn move_by_hand(&mut self, key: u8, to: ShardId) {
+        if self.setup.changes.is_none() {
+            self.begin_move(key, to, MoveCause::Operator);
+        } else if self.running.topology.format >= ControlFormat::V3 {
+            self.begin_move(key, to, MoveCause::Pinned);
+        }
+    }
+
+    /// Takes the next step that the cluster takes by itself: a handover for a drain, or a move of one key's slot or of slots without keys.
+    fn rebalance(&mut self, copies: usize) {
+        let (facts, from) = (Arc::clone(&self.running.topology), self.running.data.shard);
+        if !self.serves() || !self.running.moves.are_over() {
+            return;
+        }
+        if let Some(to) = DrainPlan::new(&facts, copies).successors(&facts, from).pop() {
+            self.request(OperatorRequest::FailOver { to: Some(to), leaving: false });
+        }
+        let Some((ranges, _, to)) = placement::transfers_from(&facts, from, copies, true).pop() else {
+            return;
+        };
+        let ((first, last), cause, shards) = (ranges[0], MoveCause::Automatic(copies), self.setup.shards);
+        let keys = (0..(shards * KEYS as u64) as u8).map(|key| (slot_of(key, shards), key));
+        match keys.filter(|(slot, _)| (first..=last).contains(slot)).min() {
+            Some((slot, key)) if slot == first => self.begin_move(key, to, cause),
+            next => {
+                let slots = (first, next.map_or(last, |(slot, _)| slot - 1));
+                let plan = SlotMove {
+                    slots,
+                    from: (from, facts.shards[&from].epoch),
+                    to: (to, facts.shards[&to].epoch),
+                };
+                MoveProposal::new(plan, cause, &facts, self.setup.rules)
+                    .into_iter()
+                    .for_each(|one| self.propose_anywhere(one.entry));
+            }
+        }
+    }
+
     /// Starts migrating the key to shard `to`, if this node serves it and no other migration is running.
-    pub(crate) fn begin_move(&mut self, key: u8, to: ShardId) {
+    fn begin_move(&mut self, key: u8, to: ShardId, cause: MoveCause) {
         let (facts, me) = (Arc::clone(&self.running.topology), self.running.node.me());
         let from = self.running.data.shard;
         let (Some(source), Some(target)) = (facts.shards.get(&from), facts.shards.get(&to)) else { return };
@@ -39,10 +81,12 @@ impl ActiveProcess<'_> {
         }
         let slot = slot_of(key, self.setup.shards);
         let plan = SlotMove { slots: (slot, slot), from: (from, source.epoch), to: (to, target.epoch) };
+        let Ok(proposal) = MoveProposal::new(plan, cause, &facts, self.setup.rules) else { return };
         let (token, target) = (self.rng.u64(..), target.primary.node);
         self.note(|| format!("moves key {key}: {plan:?}"));
-        let (stage, asked) = (KeyMoveStage::Copying, self.local);
-        let leaving = KeyExport { key, token, target, plan, stage, number: 0, asked };
+        let (stage, asked, storing) = (KeyMoveStage::Copying, self.local, Default::default());
+        let leaving =
+            KeyExport { key, token, target, plan, proposal, stage, copied: 0, storing, number: 0, asked };
         self.running.moves.leaving = Some(leaving);
         self.tell_other(target, MoveMessage::Begin { source: me.node, token, key, plan });
     }
@@ -57,6 +101,24 @@ impl ActiveProcess<'_> {
                 fills.retain(|fill| fill.token != token || moved);
                 let ended = fills.iter_mut().filter(|fill| fill.token == token);
                 ended.for_each(|fill| fill.left = fill.left.or(Some(now)));
+            }
+            MoveMessage::Store { source, token, number } => {
+                self.running.data.sync();
+                self.tell_other(
+                    source,
+                    MoveMessage::Stored { node: self.running.node.me().node, token, number },
+                );
+            }
+            MoveMessage::Stored { node, token, number } => {
+                let leaving = self
+                    .running
+                    .moves
+                    .leaving
+                    .as_mut()
+                    .filter(|one| one.token == token && one.storing.0 == number);
+                if leaving.is_some_and(|leaving| leaving.storing.1.remove(&node)) {
+                    self.on_answer(token, number, true);
+                }
             }
             MoveMessage::Answer { token, number, done } => self.on_answer(token, number, done),
         }
@@ -129,6 +191,26 @@ impl ActiveProcess<'_> {
         if !done || !serves {
             return self.give_up("refused");
         }
+        // The copy is stored while clients go on, and the last value only if the source has an append-only file.
+        let must_store = match self.running.data.fsync.kind() {
+            PersistenceKind::Off => false,
+            PersistenceKind::Snapshots => number == 1,
+            PersistenceKind::AppendOnly => number > 0,
+        };
+        if must_store
+            && leaving.storing.0 != number
+            && self.setup.is_upgraded
+            && self.setup.rules.hold(SafetyRule::StoreMoved)
+        {
+            let target = &self.running.topology.shards[&leaving.plan.to.0];
+            (leaving.storing, leaving.asked) =
+                ((number, target.in_sync.keys().copied().collect()), self.local);
+            let ask = MoveMessage::Store { source: self.running.node.me().node, token, number };
+            return leaving.storing.1.clone().into_iter().for_each(|node| self.tell_other(node, ask.clone()));
+        }
+        if !leaving.storing.1.is_empty() {
+            return;
+        }
         if leaving.stage == KeyMoveStage::Last {
             leaving.stage = KeyMoveStage::Agreeing;
             return self.propose_move();
@@ -140,6 +222,7 @@ impl ActiveProcess<'_> {
         leaving.asked = self.local;
         let (value, _) = self.running.data.latest(leaving.key);
         let (target, number) = (leaving.target, leaving.number);
+        leaving.copied = if number == 1 { value } else { leaving.copied };
         self.tell_other(target, MoveMessage::Value { token, number, value });
     }
 
@@ -153,7 +236,11 @@ impl ActiveProcess<'_> {
     fn propose_move(&mut self) {
         let Some(leaving) = &mut self.running.moves.leaving else { return };
         leaving.asked = self.local;
-        let entry = leaving.plan.entry();
+        let entry = leaving.proposal.entry.clone();
+        self.propose_anywhere(entry);
+    }
+
+    fn propose_anywhere(&mut self, entry: redoubt_ha::entry::TopologyEntry) {
         match self.running.raft.leader {
             Some(leader) if leader == self.running.raft.me => self.propose(PayloadKind::Entry(entry)),
             Some(leader) => self.send(Recipient::Node(leader), SimMessage::Propose(entry)),
@@ -178,6 +265,9 @@ impl ActiveProcess<'_> {
         self.go_on_moving();
         self.end_fills();
         self.clean();
+        if let Some(changes) = self.setup.changes.filter(|_| self.running.ticks.is_multiple_of(8)) {
+            self.rebalance(changes.copies);
+        }
     }
 
     fn go_on_moving(&mut self) {
@@ -190,7 +280,7 @@ impl ActiveProcess<'_> {
             }
             return;
         }
-        match leaving.plan.verdict(&self.running.topology) {
+        match leaving.proposal.verdict(&self.running.topology) {
             MoveOutcome::Moved => {
                 self.note(|| format!("key {key} has moved"));
                 self.running.moves.leaving = None;

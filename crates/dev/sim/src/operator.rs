@@ -2,8 +2,9 @@
 
 use crate::faults::{OperatorAction, SimFault};
 use crate::machine::{GracefulStop, SimMachine};
-use crate::world::{SimEvent, Simulation};
+use crate::world::{OPERATOR_AFTER, SimEvent, Simulation};
 use redoubt_ha::controller::ControllerRequest;
+use redoubt_ha::draining::DRAIN;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::SHARDS;
 use redoubt_ha::{NodeId, ShardId};
@@ -43,6 +44,8 @@ impl Simulation {
             OperatorAction::Forget { machine } => self.forget(machine),
             OperatorAction::Set { name, value } => self.set(name, value),
             OperatorAction::Resettle { machine, shard } => self.resettle(machine, ShardId(shard)),
+            OperatorAction::GiveUp { machine } => self.give_up_last_copy(machine),
+            OperatorAction::Drain { machine } => self.drain(machine),
         }
     }
 
@@ -133,7 +136,7 @@ impl Simulation {
         self.ask(&ControllerRequest::Set { name: name.into(), value: value.map(Into::into) });
     }
 
-    fn ask(&mut self, request: &ControllerRequest) {
+    pub(crate) fn ask(&mut self, request: &ControllerRequest) {
         for index in 0..self.machines.len() {
             if self.machines[index].paused_until <= self.now {
                 let request = request.clone();
@@ -148,12 +151,15 @@ impl Simulation {
         for name in &names {
             self.set(name, None);
         }
+        if self.now > self.plan.calm_at + OPERATOR_AFTER {
+            self.mend_by_hand();
+        }
         self.schedule(self.now + AGAIN, SimEvent::Reset);
     }
 
     /// Settings that operators have changed.
     pub(crate) fn settings(&self) -> impl Iterator<Item = &String> {
-        self.oracle.topology.settings.keys().filter(|name| *name != SHARDS)
+        self.oracle.topology.settings.keys().filter(|name| *name != SHARDS && *name != DRAIN)
     }
 
     pub(crate) fn is_forgotten(&self, machine: &SimMachine) -> bool {
@@ -176,7 +182,7 @@ impl Simulation {
         }
         if self.may_replace(machine) {
             // It joins by itself on the data it has, or with nothing.
-            let keeps_data = self.rng.bool();
+            let keeps_data = self.rng.bool() || !self.oracle.is_given_up(&self.machines[machine]);
             self.note(|| format!("m{machine} was forgotten and begins anew, with its data: {keeps_data}"));
             let data = self.machines[machine].held().filter(|_| keeps_data);
             self.crash(machine, true, 50_000);

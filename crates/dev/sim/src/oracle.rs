@@ -1,5 +1,7 @@
 //! The invariants that must hold at every instant, checked with a view of all machines.
 
+mod automatic;
+
 use crate::data::{DataPlane, SimHeldReply, shard_of};
 use crate::files::WriteRecord;
 use crate::linear::RegisterOp;
@@ -21,6 +23,9 @@ pub(crate) struct Oracle {
     pub(crate) topology: Topology,
     /// Nodes that operators wanted to be forgotten.
     pub(crate) asked_to_forget: BTreeSet<NodeId>,
+    /// The node that an operator is draining.
+    pub(crate) drained: Option<NodeId>,
+    changes: automatic::ChangeRecord,
     /// The committed history of each shard.
     shards: BTreeMap<ShardId, ShardRecord>,
     /// For each value, a bit mask of the nodes that ever held its record. A machine that has lost its disk is another
@@ -296,11 +301,13 @@ impl Oracle {
     ) -> Result<(), String> {
         let epochs: BTreeMap<ShardId, Epoch> =
             self.topology.shards.iter().map(|(&id, shard)| (id, shard.epoch)).collect();
-        let was_in_sync = matches!(entry, TopologyEntry::Forget { process, .. } if self.topology.counts_as_copy(process.node));
+        let before = self.topology.clone();
         let applied = self.topology.apply(entry, setup.rules);
+        if applied.is_ok() {
+            self.check_change(entry, &before, machines, setup)?;
+        }
         let id = match applied {
             Ok(TopologyChange::Primary(id)) => id,
-            Ok(TopologyChange::Forgotten) if was_in_sync => return self.on_forgotten(entry, machines),
             // What was there when it was decided may be gone when it counts.
             Ok(TopologyChange::Set(_) | TopologyChange::Member(_) | TopologyChange::Forgotten) => {
                 self.on_loss(machines);
@@ -380,19 +387,6 @@ impl Oracle {
     pub(crate) fn holding(&self, machine: &SimMachine) -> (Option<(ShardId, usize)>, bool) {
         let Some(data) = machine.running.as_ref().map(|running| &running.data) else { return (None, false) };
         (data.holds.and_then(|id| Some((id, self.shards.get(&id)?.held(&data.log)))), data.resyncs)
-    }
-
-    /// Fails if an in-sync node with the only copy of acknowledged writes was forgotten while its disk still exists. Operators may
-    /// give up the last copy; silence alone may not.
-    fn on_forgotten(&mut self, entry: &TopologyEntry, machines: &[SimMachine]) -> Result<(), String> {
-        let TopologyEntry::Forget { process, .. } = entry else { return Ok(()) };
-        let was_lossy = self.is_lossy();
-        self.on_loss(machines);
-        let is_there = machines.iter().any(|machine| machine.id() == Some(process.node));
-        if self.is_lossy() && !was_lossy && is_there && !self.asked_to_forget.contains(&process.node) {
-            return Err(format!("{process} was forgotten, and it alone had what was acknowledged"));
-        }
-        Ok(())
     }
 
     /// True if all copies of each shard are equal and complete.

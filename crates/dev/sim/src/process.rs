@@ -1,6 +1,7 @@
 //! The state of a simulated process, its disk, and the output of one step.
 
 use crate::data::{DataMessage, DataPlane, SimHeldReply, SimReply, SimRequest, shard_of};
+use crate::faults::ChangePlan;
 use crate::files::{Fsync, SimFiles};
 use crate::moves::{KeyMoves, MoveMessage, slot_of};
 use crate::raft::{Raft, RaftMessage, SimMembership};
@@ -92,6 +93,9 @@ pub(crate) struct SimSetup {
     pub(crate) readers: usize,
     /// Number of machines, the last ones, that vote and hold no data.
     pub(crate) witnesses: usize,
+    pub(crate) changes: Option<ChangePlan>,
+    /// False if the deployment stays with control format 1.
+    pub(crate) is_upgraded: bool,
 }
 
 impl SimSetup {
@@ -99,7 +103,7 @@ impl SimSetup {
     pub(crate) fn priority(&self, machine: usize) -> u32 {
         match machine {
             _ if machine >= self.servers() => 0,
-            _ if machine < self.readers => 0,
+            _ if machine < self.readers || self.changes.is_some_and(|plan| plan.reader == Some(machine)) => 0,
             _ => 100,
         }
     }
@@ -109,9 +113,9 @@ impl SimSetup {
         self.machines - self.witnesses
     }
 
-    /// Returns the peer address of a machine's node.
-    pub(crate) fn address(&self, machine: usize) -> String {
-        format!("m{machine}:16379")
+    /// Returns the peer address of this number. Unless addresses are dealt, a machine's is its index.
+    pub(crate) fn address(&self, number: usize) -> String {
+        format!("m{number}:16379")
     }
 }
 
@@ -122,6 +126,8 @@ pub(crate) struct SimDisk {
     pub(crate) incarnation: u64,
     pub(crate) raft: Option<Raft>,
     pub(crate) files: SimFiles,
+    /// The files that cannot be loaded, as an operator could repair them.
+    pub(crate) damaged: Option<SimFiles>,
     pub(crate) tries: u64,
     pub(crate) promised: Option<BootstrapAttempt>,
     pub(crate) sessions: u64,
@@ -133,6 +139,7 @@ pub(crate) struct SimDisk {
 #[derive(Debug)]
 pub(crate) struct RunningNode {
     pub(crate) machine: usize,
+    pub(crate) address: usize,
     pub(crate) node: HaNode,
     /// Queued inputs for the node.
     pub(crate) inputs: VecDeque<NodeInput>,

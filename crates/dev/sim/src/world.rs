@@ -9,7 +9,7 @@ pub(crate) use event::SimEvent;
 use crate::SimKind;
 use crate::client::{PATIENCE, SimClient};
 use crate::data::{KEYS, SHARDS, SimReply, SimRequest};
-use crate::faults::{FOR_GOOD, LEADER, OperatorAction, PRIMARY, SimFault, SimPlan};
+use crate::faults::{ChangePlan, FOR_GOOD, LEADER, OperatorAction, PRIMARY, SimFault, SimPlan};
 use crate::linear;
 use crate::machine::SimMachine;
 use crate::network::{NetworkQuality, SimNetwork};
@@ -26,8 +26,8 @@ use std::rc::Rc;
 /// times `ha-node-timeout`, mostly for consecutive replica timeouts and full resyncs.
 pub const LIVENESS_BOUND: u64 = 8_000_000;
 
-/// Delay after the last fault before permanently hung processes are restarted, if no other is in sync.
-const OPERATOR_AFTER: u64 = 3_500_000;
+/// Delay after the last fault before an operator steps in, for example to restart a hung process that alone is in sync.
+pub(crate) const OPERATOR_AFTER: u64 = 3_500_000;
 
 /// Time for which a minority stays off after a power cut. It is longer than every timeout of the control plane.
 pub(crate) const OUTAGE: u64 = 4_000_000;
@@ -74,7 +74,7 @@ pub(crate) struct Simulation {
 impl Simulation {
     pub(crate) fn new(seed: u64, rules: SafetyRules, tracing: bool, kind: SimKind) -> Simulation {
         let mut rng = Rng::with_seed(seed);
-        let plan = match kind {
+        let mut plan = match kind {
             SimKind::Single => SimPlan::new(&mut rng),
             SimKind::Sharded => SimPlan::sharded(&mut rng),
             SimKind::Moving => SimPlan::moving(&mut rng),
@@ -84,7 +84,9 @@ impl Simulation {
             SimKind::Outage => SimPlan::outage(OUTAGE, &mut rng),
             SimKind::Readers => SimPlan::with_readers(&mut rng),
             SimKind::Zones => zones::plan([6, 9, 12, 18][rng.usize(..4)], &mut rng),
+            SimKind::Changes => ChangePlan::draw(&mut rng),
         };
+        plan.is_upgraded |= seed % 2 == 1;
         Simulation::of_plan(plan, rng, rules, tracing)
     }
 
@@ -108,6 +110,8 @@ impl Simulation {
             moves: plan.moves.is_some(),
             readers: plan.readers,
             witnesses: plan.witnesses,
+            changes: plan.changes,
+            is_upgraded: plan.is_upgraded,
         };
         let clock = |rng: &mut Rng| (rng.u64(0..1_000_000_000), rng.i64(-2000..2000));
         let machines =
@@ -141,7 +145,9 @@ impl Simulation {
         self.note(|| format!("{plan:?}"));
         for machine in 0..self.plan.machines {
             let is_late = machine >= self.plan.machines - self.plan.late;
-            let at = if is_late { self.rng.u64(1_000_000..5_000_000) } else { self.rng.u64(0..300_000) };
+            let latest = if self.plan.changes.is_some() { self.plan.calm_at } else { 5_000_000 };
+            self.machines[machine].disk.joins = is_late && self.plan.changes.is_some();
+            let at = if is_late { self.rng.u64(1_000_000..latest) } else { self.rng.u64(0..300_000) };
             self.schedule(at, SimEvent::Start { machine });
             for other in 0..self.plan.machines {
                 if self.plan.rough_start && self.rng.bool() {
@@ -178,6 +184,7 @@ impl Simulation {
     pub(crate) fn run(mut self) -> SimOutcome {
         let mut healed = None;
         let (mut calm, mut operated) = (false, false);
+        let bound = self.plan.changes.map_or(LIVENESS_BOUND, |changes| changes.time_to_heal());
         while self.violation.is_none() && healed.is_none() {
             let Some(Reverse(next)) = self.queue.pop() else { break };
             self.now = next.at;
@@ -192,12 +199,8 @@ impl Simulation {
             }
             if calm && self.is_well() {
                 healed = Some(self.now - self.plan.calm_at);
-            } else if self.now > self.plan.calm_at + LIVENESS_BOUND {
-                let why = format!(
-                    "not well {} s after the last fault: {}",
-                    LIVENESS_BOUND / 1_000_000,
-                    self.state()
-                );
+            } else if self.now > self.plan.calm_at + bound {
+                let why = format!("not well {} s after the last fault: {}", bound / 1_000_000, self.state());
                 self.violation.get_or_insert(why);
             }
         }
@@ -253,6 +256,7 @@ impl Simulation {
             SimEvent::Leaving { machine, life } => self.go_on_leaving(machine, life),
             SimEvent::Readmit { machine } => self.readmit(machine),
             SimEvent::Reset => self.reset(),
+            SimEvent::Draining => self.go_on_draining(),
             SimEvent::Resume { machine } => {
                 if self.machines[machine].paused_until <= self.now {
                     for (from, message) in std::mem::take(&mut self.machines[machine].inbox) {
@@ -310,7 +314,9 @@ impl Simulation {
     ) {
         let mut step = StepResult::default();
         let before = self.oracle.holding(&self.machines[index]);
+        let had = self.oracle.last_copies_on(&self.machines[index]);
         work(&mut self.machines[index], self.now, &mut self.rng, &mut step);
+        self.check(Oracle::has_kept(&had, &self.machines));
         self.check(self.oracle.on_step(&self.machines[index], before));
         for note in std::mem::take(&mut step.notes) {
             let process = self.machines[index].process();
@@ -373,7 +379,13 @@ impl Simulation {
                 let Some(&owner) = self.owners.get(node.0 as usize) else { return };
                 self.send_one(from, owner, Some(node), message, delay);
             }
-            Recipient::Machine(machine) => self.send_one(from, machine, None, message, delay),
+            Recipient::Machine(address) => {
+                let has_it = |one: &SimMachine| one.address == address && one.running.is_some();
+                let machine = self.machines.iter().position(has_it);
+                if let Some(machine) = machine.or(self.plan.changes.is_none().then_some(address)) {
+                    self.send_one(from, machine, None, message, delay);
+                }
+            }
         }
     }
 
@@ -434,6 +446,9 @@ impl Simulation {
         if self.machines[index].running.is_some() {
             return;
         }
+        if self.plan.changes.is_some() {
+            self.deal_address(index);
+        }
         let owners = &mut self.owners;
         let fresh = || {
             owners.push(index);
@@ -441,8 +456,9 @@ impl Simulation {
         };
         self.machines[index].start(self.now, fresh, &mut self.rng);
         let (machine, life) = (index, self.machines[index].life);
-        let process = self.machines[index].process();
-        self.note(|| format!("m{index} starts as {process:?}"));
+        let (process, address) = (self.machines[index].process(), self.machines[index].address);
+        self.note(|| format!("m{index} starts as {process:?} at address {address}"));
+        self.oracle.on_start(&self.machines[index]);
         self.step(index, |machine, now, rng, step| machine.tick(now, rng, step));
         self.disturb_repair(index);
         let at = self.now + self.rng.u64(1..TICK);
@@ -511,16 +527,15 @@ impl Simulation {
             }
             SimFault::Heal => self.network.heal(),
             SimFault::Crash { machine, length } => self.crash(machine, false, length),
-            SimFault::PowerCut => {
-                for machine in 0..self.machines.len() {
-                    let length = self.rng.u64(20_000..1_500_000);
-                    self.crash(machine, false, length);
-                }
-            }
+            SimFault::PowerCut => self.cut_all_power(),
             SimFault::Wipe { machine, length } => {
                 if self.may_wipe(machine) && self.keeps_quorum_once_forgotten(machine) {
                     self.crash(machine, true, length);
                 }
+            }
+            SimFault::Damage { machine, length } => {
+                self.crash(machine, false, length);
+                self.machines[machine].damage();
             }
             SimFault::Pause { machine, length } => {
                 if self.machines[machine].running.is_some() {
@@ -531,6 +546,14 @@ impl Simulation {
             SimFault::Hang { machine, length } => self.hang(machine, length),
             SimFault::Weather(quality) => self.network.quality = quality,
             SimFault::Operator(order) => self.operate(order),
+        }
+    }
+
+    fn cut_all_power(&mut self) {
+        let latest = if self.plan.changes.is_some() { 6_000_000 } else { 1_500_000 };
+        for machine in 0..self.machines.len() {
+            let length = self.rng.u64(20_000..latest);
+            self.crash(machine, false, length);
         }
     }
 
@@ -667,7 +690,8 @@ impl Simulation {
         let settled = self.settings().next().is_none() && self.is_group_well();
         let is_still =
             |machine: &SimMachine| machine.running.as_ref().is_some_and(|running| running.moves.are_over());
-        all_up && sound.clone().all(is_still) && are_in && settled && is_led && self.oracle.equal_data(sound)
+        let is_whole = all_up && sound.clone().all(is_still) && are_in && settled && is_led;
+        is_whole && self.oracle.equal_data(sound) && self.has_come_to_rest()
     }
 
     fn state(&self) -> String {

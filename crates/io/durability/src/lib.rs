@@ -146,6 +146,34 @@ impl Storage {
         }
     }
 
+    /// Makes the files have the log up to `offset`, whatever `appendfsync` says, for a server with persistence. Blocks for a sync, but
+    /// not for a save. Returns false while the log is shorter or a save runs.
+    ///
+    /// # Errors
+    /// When the disk refuses, or the append-only file has no base yet.
+    #[doc(hidden)]
+    pub fn store_up_to(self: &Arc<Self>, offset: u64) -> Result<bool, &'static str> {
+        let (values, saves) = (self.values(), &self.snapshots.saves);
+        if self.log.end() < offset {
+            return Ok(false);
+        }
+        if values.appendonly {
+            return self
+                .aof
+                .sync_now()
+                .then_some(true)
+                .ok_or("its append-only file is not complete, or cannot be synced");
+        }
+        if saves.reaches(self, offset) {
+            return Ok(true);
+        }
+        if self.snapshots.running().is_none() && !saves.reaches(self, offset) {
+            saves.schedule();
+            saves.look(self, &values);
+        }
+        if saves.has_failed() { Err("its last save has failed") } else { Ok(false) }
+    }
+
     /// Offset up to which the log is safe in our append-only file; none without such a file.
     pub fn fsynced_offset(&self) -> Option<u64> {
         self.aof.synced_offset(self.log.run())

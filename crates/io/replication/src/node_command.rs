@@ -63,10 +63,13 @@ pub enum NodeCommand {
     Room,
     /// `<deployment>`: answered with whether the receiver stops, and with what its orchestrator has last said.
     Workload,
+    /// `<deployment> <shard> <epoch> [<offset>]`: the receiver, a node of that shard in that epoch, is to have its log in its files up
+    /// to there, or up to its present end. Answered with `stored`, `pending` or `volatile`, and the offset.
+    Store,
 }
 
 /// Each verb with its option in version 0.
-const VERBS: [(NodeCommand, &str); 21] = [
+const VERBS: [(NodeCommand, &str); 22] = [
     (NodeCommand::Member, "redoubt-member"),
     (NodeCommand::Forward, "redoubt-relay"),
     (NodeCommand::User, "redoubt-user"),
@@ -88,6 +91,7 @@ const VERBS: [(NodeCommand, &str); 21] = [
     (NodeCommand::Verify, "redoubt-verify"),
     (NodeCommand::Room, "redoubt-room"),
     (NodeCommand::Workload, "redoubt-workload"),
+    (NodeCommand::Store, "redoubt-store"),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.

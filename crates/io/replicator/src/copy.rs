@@ -42,6 +42,8 @@ pub(crate) struct MemberCopy {
     pub(crate) damage: Mutex<Option<(String, LostCopy)>>,
     /// True if the majority of the copies has other data. The link to the primary then asks for a full sync.
     pub(crate) is_outvoted: AtomicBool,
+    /// True while the control plane cannot show that the data exist elsewhere.
+    pub(crate) may_be_last: AtomicBool,
     /// The replicas that must not be fed, because the disk may have bounds for them.
     pub(crate) bounded: Mutex<BTreeSet<NodeId>>,
 }
@@ -144,10 +146,17 @@ impl Replication {
         }
     }
 
+    /// Sets whether the files are set aside when their data are replaced or given up.
+    #[doc(hidden)]
+    pub fn set_files_aside(&self, on: bool) {
+        self.copy.may_be_last.store(on, Release);
+    }
+
     /// True if this replica may have data of which its primary has no better copy.
     pub(crate) fn has_foreign_data(&self) -> bool {
         let has_other_writes = self.copy.caveats.lock().has_other_writes;
         has_other_writes
+            || self.copy.may_be_last.load(Acquire)
             || matches!(self.deployment.role(), StreamRole::Follows(own) if self.data_writer(Some(own.cluster)) == DataWriter::Other)
     }
 

@@ -5,7 +5,7 @@ use super::failover::fail_over_to;
 use crate::ha::{FOLLOW, Ha};
 use crate::role::reported_role;
 use crate::role::shows_sole_primary;
-use crate::state::Shared;
+use crate::state::{NodeContexts, Shared};
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_commands::operation::ReplicationOp;
 use redoubt_commands::{Args, CommandError};
@@ -16,7 +16,7 @@ use redoubt_engine::client::flag;
 use redoubt_engine::commit::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
 use redoubt_failover::agreed_settings::agree;
-use redoubt_failover::{FailoverContext, verification};
+use redoubt_failover::verification;
 use redoubt_ha::NodeId;
 use redoubt_replication::NodeCommand;
 use redoubt_replication::ReplconfAction;
@@ -129,9 +129,18 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         return Some(Err(refusal));
     }
     Some(match (command, arguments) {
-        (NodeCommand::Verify, []) => verify(call, "verify-all", verification::verify_all),
-        (NodeCommand::Verify, [deployment]) => check_deployment(call, deployment)
-            .and_then(|()| verify(call, "verify", verification::verify_shard)),
+        (NodeCommand::Verify, []) => {
+            answer_later(call, "verify-all", |node| Ok(verification::verify_all(&node.failover)))
+        }
+        (NodeCommand::Verify, [deployment]) => check_deployment(call, deployment).and_then(|()| {
+            answer_later(call, "verify", |node| Ok(verification::verify_shard(&node.failover)))
+        }),
+        (NodeCommand::Store, [deployment, numbers @ ..]) => {
+            check_deployment(call, deployment).and_then(|()| {
+                let request = redoubt_cluster::StoreRequest::parse(numbers).ok_or(CommandError::Syntax)?;
+                answer_later(call, "slots-store", move |node| request.answer(&node.cluster))
+            })
+        }
         (NodeCommand::Compare, [deployment, request]) => check_deployment(call, deployment).and_then(|()| {
             let answer = verification::answer(&call.shared.node()?.failover, request);
             call.reply().bulk(&answer.map_err(|why| CommandError::owned(format!("ERR {why}")))?);
@@ -142,10 +151,10 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
 }
 
 /// Answers with the text that `work` returns on another thread.
-fn verify(
+fn answer_later(
     call: &mut ServerCall<'_, '_>,
     kind: &'static str,
-    work: fn(&FailoverContext) -> String,
+    work: impl FnOnce(&NodeContexts) -> Result<String, CommandError> + Send + 'static,
 ) -> OpResult {
     if let Some(outcome) = call.session.job_done() {
         let text = call.forwarding.answers.take().map(|answers| answers.lock().concat());
@@ -154,12 +163,10 @@ fn verify(
     if !call.batch.ctx.may_block {
         return Err(redoubt_engine::admission::errors::NO_MULTI);
     }
-    let (context, answers) = (
-        Arc::clone(&call.shared.node()?.failover),
-        Arc::clone(call.forwarding.answers.insert(Arc::default())),
-    );
+    let (shared, answers) =
+        (Arc::clone(call.shared), Arc::clone(call.forwarding.answers.insert(Arc::default())));
     Ok(call.session.wait_for(kind, move || {
-        let text = work(&context);
+        let text = work(shared.node()?)?;
         answers.lock().push(text.into_bytes());
         Ok(())
     }))

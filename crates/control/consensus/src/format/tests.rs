@@ -1,9 +1,11 @@
 //! The same records in each format. `v1.hex` comes from the code that had only format 1.
 
 use super::*;
+use redoubt_ha::automatic::{AutomaticStep, GiveUpReason};
 use redoubt_ha::message::Heartbeat;
+use redoubt_ha::slot_move::SlotMove;
 use redoubt_ha::topology::{Announcement, Departure, SearchDefinitions};
-use redoubt_ha::{Incarnation, NodeId, Process, ShardId, Time, TimeSpan};
+use redoubt_ha::{Epoch, Incarnation, Mandate, NodeId, Process, ShardId, Time, TimeSpan};
 
 const PROCESS: Process = Process { node: NodeId(1), incarnation: Incarnation(2) };
 
@@ -38,6 +40,21 @@ fn entries() -> impl Iterator<Item = TopologyEntry> {
     others.into_iter().chain(facts.map(TopologyEntry::Fact))
 }
 
+/// The entries that exist from format 3 on.
+fn entries_of_format_3() -> impl Iterator<Item = TopologyEntry> {
+    let plan = SlotMove { slots: (1, 2), from: (ShardId(0), Epoch(1)), to: (ShardId(1), Epoch(3)) };
+    let steps = [
+        AutomaticStep::Resettle(PROCESS, ShardId(4)),
+        AutomaticStep::MoveSlots(plan, Default::default()),
+        AutomaticStep::Forget(Mandate(5), PROCESS),
+        AutomaticStep::GiveUp(Mandate(5), PROCESS, GiveUpReason::StoredBy(NodeId(6))),
+    ];
+    let facts =
+        [Fact::Caches([NodeId(1)].into()), Fact::ReplacesNobody(NodeId(1)), Fact::ChosenPrimary(NodeId(1))];
+    let steps = steps.map(|step| TopologyEntry::Automatic { step, copies: 2 });
+    steps.into_iter().chain(facts.map(TopologyEntry::Fact)).chain([TopologyEntry::PinnedMove(plan)])
+}
+
 fn heartbeat(max_format: ControlFormat) -> ControlMessage {
     ControlMessage::Heartbeat(Box::new(Heartbeat {
         from: PROCESS,
@@ -50,6 +67,7 @@ fn heartbeat(max_format: ControlFormat) -> ControlMessage {
         leading: None,
         unix_ms: None,
         lost: None,
+        storage: None,
         slow: Vec::new(),
         max_format,
     }))
@@ -85,6 +103,20 @@ fn stored_records_of_each_format_are_read_and_format_1_is_written_as_before() {
         check(&heartbeat(format), format, lines.next());
         check(&ControlMessage::Forgotten(NodeId(7), 8), format, lines.next());
     }
+}
+
+#[test]
+fn stored_records_of_format_3_are_read() {
+    let (format, mut lines) = (ControlFormat::V3, include_str!("v3.hex").lines());
+    entries_of_format_3().for_each(|entry| check(&entry, format, lines.next()));
+    let mut topology = Topology { format, ..Topology::default() };
+    topology.uncounted.insert(NodeId(1));
+    topology.caches.insert(NodeId(2));
+    topology.replacements.insert(NodeId(3), NodeId(4));
+    topology.pins.slots.insert(5, ShardId(6));
+    topology.pins.replicas.insert(NodeId(7));
+    topology.pins.primaries.insert(NodeId(8));
+    check(&topology, format, lines.next());
 }
 
 #[test]

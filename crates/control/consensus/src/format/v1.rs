@@ -67,6 +67,9 @@ fn announcement_from_v1((clients, peers, zone, priority): V1Announcement) -> Ann
 fn disguise(fact: &Fact) -> Option<TopologyEntry> {
     let (name, value) = match fact {
         Fact::Format(_) | Fact::WrongClocks(_) | Fact::FileUsers(_) | Fact::KeptShards(_) => return None,
+        Fact::Caches(_) | Fact::ReplacesNobody(_) | Fact::ChosenPrimary(_) | Fact::ChosenReplica(_) => {
+            return None;
+        }
         Fact::AddKey(node, key) | Fact::RemoveKey(node, key) => {
             let digits: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
             let rules = matches!(fact, Fact::AddKey(..)).then(String::new);
@@ -162,6 +165,7 @@ impl V1Record for ControlMessage {
             max_format,
             unix_ms: None,
             lost: None,
+            storage: None,
             slow: Vec::new(),
         };
         Ok(ControlMessage::Heartbeat(Box::new(heartbeat)))

@@ -397,6 +397,7 @@ impl Agent {
             max_format: crate::ControlFormat::V1,
             unix_ms: None,
             lost: None,
+            storage: None,
             slow,
         })));
     }

@@ -2,13 +2,15 @@
 //! on every node, but acts only on the Raft leader.
 
 mod balance;
+mod members;
 mod recovery;
 mod shards;
 #[cfg(test)]
 mod tests;
 
-pub use balance::SpreadPolicy;
+pub use balance::{SparePolicy, SpreadPolicy};
 
+use crate::automatic::AutomaticStep;
 use crate::clocks::NodeClocks;
 use crate::entry::TopologyEntry;
 use crate::event::HaEvent;
@@ -165,6 +167,9 @@ pub struct Controller {
     wrong_clocks: BTreeSet<NodeId>,
     pub(crate) policy: SpreadPolicy,
     spreading: balance::SpreadTimer,
+    /// `None` outside of a cluster.
+    pub(crate) spare_policy: Option<SparePolicy>,
+    spares: balance::SpareTimer,
 }
 
 impl Controller {
@@ -203,6 +208,8 @@ impl Controller {
             wrong_clocks: BTreeSet::new(),
             policy: SpreadPolicy::default(),
             spreading: Default::default(),
+            spare_policy: None,
+            spares: Default::default(),
         }
     }
 
@@ -436,6 +443,7 @@ impl Controller {
         }
         self.announce_members(now, effects);
         self.decide_clocks(now, effects);
+        self.decide_caches(now, effects);
         if (self.topology.shards.len() as u64) < self.topology.shard_count() {
             self.create_shards(now, effects);
         } else if self.topology.shard_count() == 0 {
@@ -450,6 +458,7 @@ impl Controller {
         }
         self.forget_members(now, effects);
         self.decide_voters(now, effects);
+        self.decide_spares(now, effects);
         self.decide_spread(now, effects);
     }
 
@@ -479,59 +488,6 @@ impl Controller {
         for entry in entries {
             self.once(now, ControllerEffect::Propose(entry), effects);
         }
-    }
-
-    /// Removes members whose address another node has taken, or that were silent for `ha-forget-timeout`. Silence alone
-    /// removes no member of an in-sync set here (rule 7).
-    fn forget_members(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
-        let topology = self.topology.clone();
-        let me = self.me.node;
-        for &node in topology.members.keys().filter(|node| **node != me) {
-            let silent_for = self.silent_for(now, node);
-            // The replacement holds a copy first: what counts as copies must not drop in between.
-            let has_copies = |other: NodeId| {
-                topology.shards.is_empty() || topology.shard_of(other).is_some() || topology.is_witness(other)
-            };
-            let replaced = silent_for > self.timing.replica_timeout
-                && self.replacement(now, node).is_some_and(has_copies);
-            let timed_out = self.timing.forget_timeout.is_some_and(|timeout| silent_for > timeout)
-                && !topology.counts_as_copy(node)
-                && !self.is_being_forgotten();
-            // A server that was started as a witness joins again as a new node.
-            let replaced = replaced || (topology.is_witness(node) && topology.shard_of(node).is_some());
-            if replaced || timed_out {
-                self.forget(now, node, !replaced, effects);
-            }
-        }
-    }
-
-    /// True if this node is removed, or about to be. If it removed the silent ones too, no member might be left.
-    fn is_being_forgotten(&self) -> bool {
-        let me = self.me.node;
-        let names_me = |effect: &ControllerEffect| matches!(effect, ControllerEffect::Propose(TopologyEntry::Forget { process, .. }) if process.node == me);
-        self.topology.forgotten.contains(&me) || self.proposed.iter().any(|(effect, _)| names_me(effect))
-    }
-
-    /// The member that has the node's address now: the node has lost its disk and will not be heard again.
-    fn replacement(&self, now: Time, node: NodeId) -> Option<NodeId> {
-        let member = self.topology.members.get(&node)?;
-        let silent_for = self.silent_for(now, node);
-        if self.topology.is_large() && silent_for < self.timing.reachable {
-            return None;
-        }
-        let has_its_address = |(other, seen): (&NodeId, &LastHeartbeat)| {
-            let is_live = now.since(seen.heard) < self.timing.reachable.min(silent_for);
-            let same = seen.heartbeat.announcement.peers == member.announcement.peers;
-            (*other != node && is_live && same && self.topology.members.contains_key(other)).then_some(*other)
-        };
-        self.seen.iter().find_map(has_its_address)
-    }
-
-    fn forget(&mut self, now: Time, node: NodeId, spares_copies: bool, effects: &mut Vec<ControllerEffect>) {
-        let Some(member) = self.topology.members.get(&node) else { return };
-        let process = Process { node, incarnation: member.incarnation };
-        let entry = TopologyEntry::Forget { mandate: self.topology.mandate, process, spares_copies };
-        self.once(now, ControllerEffect::Propose(entry), effects);
     }
 
     fn decide_voters(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
@@ -593,6 +549,23 @@ impl Controller {
                 effects.push(ControllerEffect::Propose(TopologyEntry::User { name, rules }))
             }
         }
+    }
+
+    /// Returns the latest process of a member.
+    fn process_of(&self, node: NodeId) -> Process {
+        Process { node, incarnation: self.topology.members[&node].incarnation }
+    }
+
+    /// Proposes an automatic step, unless it would be void or is under way. Returns true if it did.
+    fn take_step(
+        &mut self,
+        now: Time,
+        step: AutomaticStep,
+        copies: usize,
+        effects: &mut Vec<ControllerEffect>,
+    ) -> bool {
+        let entry = self.topology.entry_for(step, copies, self.rules);
+        entry.is_ok_and(|entry| self.once(now, ControllerEffect::Propose(entry), effects))
     }
 
     /// Emits the effect unless it was emitted lately and may still be under way; says whether it did.

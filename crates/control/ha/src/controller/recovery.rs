@@ -76,7 +76,7 @@ impl Controller {
     }
 
     /// Returns the members without which a shard that has no successor cannot get a primary.
-    fn awaited(&self, now: Time, shard: &Shard) -> Vec<NodeId> {
+    pub(super) fn awaited(&self, now: Time, shard: &Shard) -> Vec<NodeId> {
         let has_all = self.complete_position(now, shard).is_some();
         let fit = self.present(now, shard).filter(|copy| self.is_fit(now, copy.process));
         let most = fit.filter_map(|copy| copy.position).max();

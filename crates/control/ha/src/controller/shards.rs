@@ -12,9 +12,6 @@ use crate::time::{Time, TimeSpan};
 use crate::topology::{ONLY_SHARD, SHARDS, Shard, Topology};
 use std::collections::BTreeSet;
 
-/// Multiple of `Timing::replace` for which a third node waits for the second, which may never get the data: ten minutes by default.
-const DEFER_MAX: u64 = 60;
-
 /// The reason why a primary must be replaced, and the conditions for replacing it.
 #[derive(Debug)]
 struct PrimaryFailure {
@@ -354,48 +351,6 @@ impl Controller {
             let order = HandoverRequest { primary: shard.primary, epoch: shard.epoch, to };
             self.once(now, ControllerEffect::HandOver(order), effects);
         }
-    }
-
-    /// Assigns each member without a shard to one. In HA mode there is only one shard.
-    pub(super) fn place_newcomers(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
-        let topology = self.topology.clone();
-        let is_live = |node: NodeId| self.silent_for(now, node) < self.timing.replica_timeout;
-        let mut is_deferred = false;
-        for (id, node) in placement::newcomers(&topology, is_live) {
-            let shard = &topology.shards[&id];
-            if topology.shard_count() == 1 && self.would_stop_writes(now, shard, node) {
-                is_deferred = true;
-                if now.since(*self.deferring_since.get_or_insert(now)) < self.timing.replace.times(DEFER_MAX)
-                {
-                    continue;
-                }
-            }
-            self.change(now, id, shard, ShardChange::AddReplica(node), effects);
-        }
-        self.deferring_since.take_if(|_| !is_deferred);
-    }
-
-    /// True if one more replica would raise the minimum of rule 7 before another, which copies the data now, can meet it.
-    fn would_stop_writes(&self, now: Time, shard: &Shard, node: NodeId) -> bool {
-        let mut grown = shard.clone();
-        grown.replicas.extend(self.proposed.iter().filter_map(|(effect, _)| match effect {
-            ControllerEffect::Propose(TopologyEntry::Change {
-                change: ShardChange::AddReplica(other),
-                ..
-            }) => Some(*other),
-            _ => None,
-        }));
-        let copies = |other: &NodeId| {
-            let hangs = |seen: &LastHeartbeat| seen.heartbeat.stalled_for >= self.timing.replica_timeout;
-            !self.seen.get(other).is_some_and(hangs)
-                && !shard.in_sync.contains_key(other)
-                && self.silent_for(now, *other) < self.timing.replica_timeout
-        };
-        grown.replicas.insert(node)
-            && self.is_heard(now, shard.primary)
-            && grown.replicas.iter().filter(|other| **other != node).any(copies)
-            && self.topology.has_enough_copies(shard)
-            && !self.topology.has_enough_copies(&grown)
     }
 
     /// Creates the initial shards once the founding members have met.

@@ -132,6 +132,7 @@ impl ControllerFixture {
             max_format: crate::ControlFormat::V1,
             unix_ms: None,
             lost: None,
+            storage: None,
             slow: Vec::new(),
             from,
             seq: self.seq,

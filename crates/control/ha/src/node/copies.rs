@@ -3,10 +3,11 @@
 use super::{DataOrder, HaNode, NodeEffect};
 use crate::agent::AgentInput;
 use crate::ids::{Epoch, NodeId, ShardId, ShardPosition};
-use crate::stored_copy::{DataWriter, LostCopy, StoredCopy};
+use crate::rules::SafetyRule;
+use crate::stored_copy::{DataWriter, HeldData, LostCopy, PersistenceKind, StorageReport, StoredCopy};
 use crate::time::Time;
 use crate::topology::Shard;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The last orders about missing copies.
 #[derive(Debug, Default)]
@@ -17,7 +18,67 @@ pub(super) struct MissingCopies {
     absent_ordered: Time,
 }
 
+/// The facts from which a node judges whether its data exist elsewhere.
+#[derive(Debug, Default)]
+pub(super) struct DataGuard {
+    /// The last position that the data threads have reported. They report none during a full sync.
+    position: Option<ShardPosition>,
+    /// The number of recoveries that each shard had had when this node last counted as its copy. Those have waited for this node.
+    recoveries: BTreeMap<ShardId, u64>,
+    sets_aside: bool,
+}
+
 impl HaNode {
+    /// Sets this node's persistence, and whether its orchestrator says that the disk of a node ends with that node.
+    #[doc(hidden)]
+    pub fn set_storage(&mut self, persistence: PersistenceKind, is_ephemeral: bool) {
+        self.storage = Some(StorageReport { persistence, is_ephemeral, holds: None });
+    }
+
+    /// Returns the data that this node has; `None` while they load.
+    pub(super) fn held_data(&self) -> Option<HeldData> {
+        Some(match self.held {
+            _ if self.lost.is_some() => HeldData::Other,
+            _ if self.reported? == ShardPosition::default() => HeldData::Nothing,
+            Some(shard) => HeldData::Shard(shard),
+            None => HeldData::Other,
+        })
+    }
+
+    /// True if this node is a replica that has yet to get its shard's data, so that it must not answer reads.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_first_sync(&self) -> bool {
+        let me = self.me();
+        let has_none = self.is_of_other_shard(self.held)
+            || self.guard.position.unwrap_or_default() == ShardPosition::default();
+        has_none && self.topology.shard_of(me.node).is_none_or(|(_, shard)| !shard.is_in_sync(me))
+    }
+
+    /// Tells the data threads whether to set the files aside if they are replaced.
+    fn guard_data(&mut self, effects: &mut Vec<NodeEffect>) {
+        let (topology, me) = (&self.topology, self.me().node);
+        let own = topology.shard_of(me).filter(|_| !topology.uncounted.contains(&me));
+        self.guard.recoveries.extend(own.map(|(id, shard)| (id, shard.recoveries)));
+        self.guard.position = self.reported.or(self.guard.position);
+        let only = topology.shards.keys().next().filter(|_| topology.shard_count() == 1);
+        let Some((id, shard)) =
+            self.held.or(only.copied()).and_then(|id| Some((id, topology.shards.get(&id)?)))
+        else {
+            return;
+        };
+        let known = self.guard.recoveries.get(&id).copied();
+        // Without a recovery, each primary has had all acknowledged writes of the one before.
+        let has_all = shard.recoveries == known.unwrap_or(0)
+            && if topology.has_slots(id) { topology.is_current(shard.primary) } else { known.is_some() };
+        let is_elsewhere = has_all || own.is_some_and(|(own, _)| own == id);
+        let has_data = self.guard.position.is_some_and(|position| position.epoch > Epoch(0));
+        let sets_aside = has_data && !is_elsewhere && self.rules.hold(SafetyRule::SetAside);
+        if std::mem::replace(&mut self.guard.sets_aside, sets_aside) != sets_aside {
+            self.order(DataOrder::SetAside(sets_aside), effects);
+        }
+    }
+
     /// Returns the silent members without which a shard cannot get a primary. Empty if this node does not get their heartbeats.
     #[must_use]
     pub fn missing_members(&self, now: Time, shard: &Shard) -> Vec<NodeId> {
@@ -50,6 +111,7 @@ impl HaNode {
         if self.emptying.take_if(|order| self.done >= *order).is_some() {
             self.told.log_has_begun();
         }
+        self.guard_data(effects);
         // A process is sure of its shard only once it sees itself as a member.
         let is_known = self.emptying.is_none() && self.topology.is_current(self.me());
         let mut position = self.reported.filter(|_| is_known).and_then(|reported| self.counted(reported));

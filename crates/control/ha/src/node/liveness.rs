@@ -4,6 +4,7 @@ use super::{HaNode, Heard, NodeEffect, NodeInput};
 use crate::controller;
 use crate::ids::{NodeId, Process};
 use crate::message::{ControlMessage, Heartbeat};
+use crate::stored_copy::StorageReport;
 use crate::time::{Time, TimeSpan};
 use crate::topology::ControlFormat;
 use crate::topology::FANOUT;
@@ -105,6 +106,7 @@ impl HaNode {
         effects: &mut Vec<NodeEffect>,
     ) {
         (heartbeat.max_format, heartbeat.lost) = (self.max_format, self.lost);
+        heartbeat.storage = self.storage.map(|storage| StorageReport { holds: self.held_data(), ..storage });
         heartbeat.unix_ms = self.clock_origin.map(|origin| origin + (now.0 / 1000) as i64);
         if self.roll_calls.contains_key(&self.me().node) {
             effects.extend(self.tell_members(ControlMessage::RollCall));

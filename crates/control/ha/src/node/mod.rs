@@ -26,12 +26,12 @@ use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use crate::message::ControlMessage;
 use crate::quorum_loss::Survivors;
 use crate::rules::SafetyRules;
-use crate::stored_copy::{DataWriter, LostCopy, StoredCopy};
+use crate::stored_copy::{DataWriter, LostCopy, StorageReport, StoredCopy};
 use crate::time::{Latency, Time, TimeSpan, Timing};
 use crate::topology::ControlFormat;
 use crate::topology::{Announcement, Topology};
 use backlog::BacklogNeeds;
-use copies::MissingCopies;
+use copies::{DataGuard, MissingCopies};
 use discovery::Discovery;
 use plans::{PlannedFailover, WriteDrain};
 use quorum_recovery::QuorumRecovery;
@@ -151,6 +151,8 @@ pub enum DataOrder {
     BoundAbsent(BTreeSet<NodeId>),
     /// A full resync from the present primary may replace the data.
     Discard,
+    /// Sets whether the files are set aside when their data are replaced or given up.
+    SetAside(bool),
     /// The data are given up, and there are none instead.
     Empty,
     /// The settings and search indexes of this topology hold.
@@ -281,6 +283,8 @@ pub struct HaNode {
     stored: Option<Arc<StoredCopy>>,
     lost: Option<LostCopy>,
     missing: MissingCopies,
+    guard: DataGuard,
+    storage: Option<StorageReport>,
     /// The last number of an order or a drain.
     asked: u64,
     done: u64,
@@ -360,6 +364,8 @@ impl HaNode {
             stored: None,
             lost: None,
             missing: MissingCopies::default(),
+            guard: DataGuard::default(),
+            storage: None,
             transferred_at: None,
             leaves_until: None,
             ticked: now,
@@ -395,6 +401,12 @@ impl HaNode {
     /// Sets the moves that this node makes as the Raft leader.
     pub fn set_spread_policy(&mut self, policy: controller::SpreadPolicy) {
         self.controller.policy = policy;
+    }
+
+    /// Sets how this node, as the Raft leader of a cluster, uses spare replicas.
+    #[doc(hidden)]
+    pub fn set_spare_policy(&mut self, policy: Option<controller::SparePolicy>) {
+        self.controller.spare_policy = policy;
     }
 
     /// Returns the durations, as `set_latency` has left them.

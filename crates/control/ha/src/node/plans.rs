@@ -231,9 +231,7 @@ impl HaNode {
     /// Hands over as soon as one that may lead has everything, if this node only stands in for it.
     pub(super) fn hand_data_on(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let topology = &self.topology;
-        let may_lead = |process: Process| {
-            topology.members.get(&process.node).is_some_and(|member| member.announcement.priority != 0)
-        };
+        let may_lead = |process: Process| topology.may_lead(process.node);
         let shard = topology.shard_of(self.me().node).map(|(_, shard)| shard);
         let has_successor = shard.is_some_and(|shard| topology.current_in_sync(shard).any(may_lead));
         if has_successor && self.agent.stands_in() {

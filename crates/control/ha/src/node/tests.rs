@@ -278,6 +278,7 @@ fn says(fixture: &mut NodeFixture, node: u64, incarnation: u64, offset: u64) {
         max_format: crate::ControlFormat::V1,
         unix_ms: None,
         lost: None,
+        storage: None,
         slow: Vec::new(),
     };
     fixture.tell(NodeInput::Message(sender(node, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
@@ -388,6 +389,7 @@ fn who_is_left_goes_on_under_another_name() {
             max_format: crate::ControlFormat::V1,
             unix_ms: None,
             lost: None,
+            storage: None,
             slow: Vec::new(),
         };
         let message = ControlMessage::Heartbeat(Box::new(heartbeat));
@@ -506,6 +508,7 @@ impl NodeFixture {
                 max_format: crate::ControlFormat(format),
                 unix_ms: None,
                 lost: None,
+                storage: None,
                 slow: Vec::new(),
             };
             effects.extend(self.tell(NodeInput::Message(

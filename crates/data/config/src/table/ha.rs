@@ -67,8 +67,8 @@ const ROWS: &[Setting] = &[
         .about("milliseconds after which a primary is replaced whose script has written and still runs; -1: 6 times `busy-reply-threshold`, at least 30000; 0: never"),
     Setting::new("ha-verify-interval", int(0, 31_536_000), "3600")
         .about("seconds between two [comparisons](repair.md#copies-that-differ) of a shard's copies; 0: only on request"),
-    Setting::new("ha-control-format", int(1, 2), "2")
-        .about("the latest format that this node lets its deployment switch to; 1 keeps a [rollback](operations.md#rolling-back) possible"),
+    Setting::new("ha-control-format", int(1, 3), "3")
+        .about("the latest format that this node lets its deployment switch to; an earlier one keeps a [rollback](operations.md#rolling-back) possible"),
     Setting::new("ha-drain-delay", int(-1, 3_600_000), "-1")
         .about("milliseconds that a [stopping node](operations.md#stopping-a-node) serves while unready; -1: 3000 with an `http-port`, else 0"),
     Setting::new("ha-dns-cache", int(0, 3_600_000), "0").about("milliseconds after the start of a node before a [stopping primary](operations.md#stopping-a-node) hands over"),

@@ -75,11 +75,7 @@ impl<'m> SlotCopy<'m> {
     /// # Errors
     /// Returns why it cannot go on.
     pub(super) fn step(&mut self, link: &mut SlotStream) -> Result<Duration, String> {
-        while self.changes.lag() > TAIL_BYTES {
-            self.check()?;
-            self.changes.read(PIECE_BYTES, &mut self.coverage, link)?;
-            link.flow().map_err(|error| error.to_string())?;
-        }
+        self.follow(link)?;
         let space = &self.context.core.keyspace;
         let (partition, mut txn) =
             (space.partition_of(self.slots.0), Txn::new(space, unix_ms(), fastrand::Rng::new()));
@@ -106,6 +102,19 @@ impl<'m> SlotCopy<'m> {
         link.flow().map_err(|error| error.to_string())?;
         copied.into_iter().try_for_each(|copied| self.send(copied, link))?;
         Ok(waited)
+    }
+
+    /// Sends most of what has changed, without a lock and without copying any key.
+    ///
+    /// # Errors
+    /// Returns why it cannot go on.
+    pub(super) fn follow(&mut self, link: &mut SlotStream) -> Result<(), String> {
+        while self.changes.lag() > TAIL_BYTES {
+            self.check()?;
+            self.changes.read(PIECE_BYTES, &mut self.coverage, link)?;
+            link.flow().map_err(|error| error.to_string())?;
+        }
+        Ok(())
     }
 
     /// Adds the next keys to what is sent, those of many slots if there are few.

@@ -3,6 +3,7 @@
 use super::catch_up::{CatchUp, CatchUpStep};
 use super::copy::SlotCopy;
 use super::imports::VOID;
+use super::storing::{MigrationRoute, TargetFiles};
 use super::task::MigrationTask;
 use crate::ClusterContext;
 use crate::offered_code::OfferedCode;
@@ -10,8 +11,9 @@ use crate::slot_stream::SlotStream;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::client::Mail;
 use redoubt_engine::commit::stages::{CallStage, reach};
-use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
-use redoubt_ha::{Epoch, ShardId};
+use redoubt_ha::SafetyRules;
+use redoubt_ha::slot_move::{MoveCause, MoveOutcome, MoveProposal, SlotMove};
+use redoubt_ha::topology::Topology;
 use redoubt_node::{Ha, Request};
 use redoubt_replication::NodeCommand;
 use redoubt_store::PartitionSet;
@@ -23,13 +25,6 @@ use std::time::{Duration, Instant};
 /// Between two tries to have the nodes agree.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Source and target shard of a slot migration, with their epochs at the time of the decision.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct MigrationRoute {
-    pub(super) from: (ShardId, Epoch),
-    pub(super) to: (ShardId, Epoch),
-}
-
 /// Moves one group of slots, all in one partition, from this node to another shard as a step of a `MigrationTask`.
 pub(super) struct GroupMigration<'m> {
     pub(super) context: &'m Arc<ClusterContext>,
@@ -37,6 +32,7 @@ pub(super) struct GroupMigration<'m> {
     pub(super) task: &'m MigrationTask,
     pub(super) route: MigrationRoute,
     pub(super) slots: SlotBounds,
+    pub(super) cause: MoveCause,
     /// Shared by all groups of the task.
     pub(super) offered: &'m RefCell<OfferedCode>,
 }
@@ -61,10 +57,12 @@ impl GroupMigration<'_> {
 
     /// Copies the group and hands it over. False if all data were removed meanwhile.
     fn attempt(&self, link: &mut SlotStream) -> Result<bool, String> {
+        self.proposal(&self.ha.view().topology)?;
         self.begin(link)?;
+        let mut files = TargetFiles::new(self.context, self.route, link.writes());
         let mut copy = SlotCopy::new(self.context, self.task, self.slots)?;
         self.add_indexes(link);
-        let mut catch_up = CatchUp::default();
+        let (mut catch_up, mut is_stored) = (CatchUp::default(), false);
         loop {
             self.check()?;
             let began = Instant::now();
@@ -78,10 +76,16 @@ impl GroupMigration<'_> {
             self.offer_libraries(link)?;
             self.offered.borrow_mut().offer_scripts(self.context, link).map_err(|error| error.to_string())?;
             link.settle().map_err(|error| error.to_string())?;
+            // Most of it is stored while clients go on.
+            if !is_stored && files.lack(&self.ha.view().topology, link.writes()) {
+                files.store(link.writes(), || self.check().and_then(|()| copy.follow(link)))?;
+                is_stored = true;
+                continue;
+            }
             // During the handover no new call competes for the partition.
             match catch_up.after(began.elapsed() - waited, self.pause_limit()) {
                 CatchUpStep::Again => {}
-                CatchUpStep::HandOver => return self.hand_over(&mut copy, link),
+                CatchUpStep::HandOver => return self.hand_over(&mut copy, link, &mut files),
                 CatchUpStep::GiveUp => {
                     return Err("clients change the slots faster than the other node takes it".into());
                 }
@@ -145,7 +149,12 @@ impl GroupMigration<'_> {
 
     /// Pauses the slots' clients, sends the last changes, and commits the new owner through Raft. The clients resume on
     /// the slots' owner. False if the data was flushed meanwhile.
-    fn hand_over(&self, copy: &mut SlotCopy<'_>, link: &mut SlotStream) -> Result<bool, String> {
+    fn hand_over(
+        &self,
+        copy: &mut SlotCopy<'_>,
+        link: &mut SlotStream,
+        files: &mut TargetFiles<'_>,
+    ) -> Result<bool, String> {
         let Some(slots) = &self.context.core.slots else { return Err("this is no cluster".into()) };
         let partition = PartitionSet::of(self.context.core.keyspace.partition_of(self.slots.0));
         let drain = |limit| self.context.core.drain(partition, limit).map_err(|error| error.to_string());
@@ -158,8 +167,9 @@ impl GroupMigration<'_> {
         reach(CallStage::Locked, "handover");
         let outcome = drained.and_then(|()| self.finish(copy, link)).and_then(|is_whole| match is_whole {
             true => {
+                let proposal = self.store_rest(files, link.writes())?;
                 reach(CallStage::Written, "handover");
-                self.agree().map(|()| true)
+                self.agree(&proposal).map(|()| true)
             }
             false => Ok(false),
         });
@@ -197,6 +207,33 @@ impl GroupMigration<'_> {
         }
     }
 
+    /// Returns the proposal of the move, for the copies that source and target have in this topology.
+    fn proposal(&self, topology: &Topology) -> Result<MoveProposal, String> {
+        let plan = SlotMove { slots: self.slots, from: self.route.from, to: self.route.to };
+        MoveProposal::new(plan, self.cause, topology, SafetyRules::default())
+            .map_err(|why| format!("the move is void: {why}"))
+    }
+
+    /// Has the target store the last changes while clients wait, and returns the proposal.
+    fn store_rest(&self, files: &mut TargetFiles<'_>, writes: u64) -> Result<MoveProposal, String> {
+        let end = Instant::now() + 2 * self.pause_limit();
+        let is_in_time = || {
+            (Instant::now() < end)
+                .then_some(())
+                .ok_or("the other node takes too long to store the keys".to_owned())
+        };
+        loop {
+            let view = self.ha.view();
+            if !files.lack(&view.topology, writes) {
+                return self.proposal(&view.topology);
+            }
+            if files.saves_too_slowly(self.pause_limit()) {
+                return Err("the keys keep changing, and their target takes too long for a snapshot: give it appendonly".into());
+            }
+            is_in_time().and_then(|()| files.store(writes, is_in_time))?;
+        }
+    }
+
     /// Tells the target node that the migration of these slots is over. `more` is empty if the slots have moved, and
     /// holds `VOID` if the migration was given up.
     fn end(&self, link: &mut SlotStream, more: &[&[u8]]) -> io::Result<()> {
@@ -206,13 +243,12 @@ impl GroupMigration<'_> {
 
     /// Proposes the change of owner until its outcome is certain. A lost proposal may still arrive, but retries are
     /// identical and only one can take effect.
-    fn agree(&self) -> Result<(), String> {
-        let MigrationRoute { from, to } = self.route;
-        let plan = SlotMove { slots: self.slots, from, to };
+    fn agree(&self, proposal: &MoveProposal) -> Result<(), String> {
         loop {
-            let outcome = self.ha.request_blocking(|done| Request::Decide { entry: plan.entry(), done });
+            let outcome =
+                self.ha.request_blocking(|done| Request::Decide { entry: proposal.entry.clone(), done });
             reach(CallStage::Committed, "handover");
-            let verdict = || plan.verdict(&self.ha.view().topology);
+            let verdict = || proposal.verdict(&self.ha.view().topology);
             self.ha.wait_for(AGAIN, || verdict() != MoveOutcome::Open);
             match verdict() {
                 MoveOutcome::Moved => return Ok(()),

@@ -1,13 +1,16 @@
 //! Requested slot migrations and their progress.
 
-use super::group::{GroupMigration, MigrationRoute};
+use super::group::GroupMigration;
 use super::imports::SlotImports;
 use super::queue::SlotMoveQueue;
+use super::storing::MigrationRoute;
 use super::task::{MigrationDirection, MigrationPlan, MigrationState, MigrationTask, new_name};
 use crate::ClusterContext;
 use crate::slot_stream::SlotStream;
 use redoubt_engine::admission::slots::SlotBounds;
-use redoubt_ha::NodeId;
+use redoubt_ha::pins::REBALANCE;
+use redoubt_ha::slot_move::MoveCause;
+use redoubt_ha::{ControlFormat, NodeId};
 use redoubt_locks::Mutex;
 use redoubt_node::run_id;
 use redoubt_node::{Ha, View};
@@ -15,12 +18,14 @@ use redoubt_resp::Reply;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Slots that change their owner at once: their clients wait a moment for it.
 const GROUP: u16 = 64;
 /// Ended moves that are remembered.
 const REMEMBERED: usize = 1000;
+/// The pause after an automatic move has failed. The next one would copy the same keys, and mostly fail alike.
+const AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 /// All slot migration state of this node: the tasks from and to it (newest first), the queue of slots that tools move
 /// one by one, and the running imports.
@@ -55,7 +60,7 @@ impl Migrations {
         task
     }
 
-    /// Starts migrating slots on another thread, one plan at a time. With `is_gentle` it pauses half of the time.
+    /// Starts migrating slots on another thread, one plan at a time. With `is_gentle` the move is automatic, and pauses half of the time.
     /// `name`: the migration's name on the other node.
     pub fn start(
         &self,
@@ -214,6 +219,7 @@ fn run(context: &Arc<ClusterContext>, task: &MigrationTask, is_gentle: bool) -> 
         Err(_) if task.is_cancelled() => task.enter(MigrationState::Cancelled, String::new()),
         Err(why) => {
             tracing::warn!("slots did not move: {why}");
+            context.ha.wait_for(AFTER_FAILURE, || !is_gentle || *context.core.stop.borrow());
             task.enter(MigrationState::Failed, why.clone());
         }
     }
@@ -230,12 +236,28 @@ fn route_of(view: &View, task: &MigrationTask) -> Result<MigrationRoute, String>
     Ok(MigrationRoute { from, to: led(task.target).ok_or("the other node is not the primary any more")? })
 }
 
+/// Returns the cause of a move, for its entries. That of an operator is refused if the cluster would undo it.
+fn cause_of(context: &ClusterContext, is_automatic: bool) -> Result<MoveCause, String> {
+    let (ha, values) = (&context.ha, context.core.values());
+    // A new cluster switches its format a moment after it has formed.
+    let can_pin = || ha.wait_for(ha.apply_timeout(), || ha.view().topology.format >= ControlFormat::V3);
+    match () {
+        () if is_automatic => Ok(MoveCause::Automatic(values.ha.cluster.copies())),
+        () if !values.ha.cluster.rebalances => Ok(MoveCause::Operator),
+        () if can_pin() => Ok(MoveCause::Pinned),
+        () => Err(format!(
+            "the cluster would move as many slots back: set {REBALANCE} to no, or finish the upgrade to control format 3"
+        )),
+    }
+}
+
 fn move_all(
     context: &Arc<ClusterContext>,
     ha: &Ha,
     task: &MigrationTask,
     is_gentle: bool,
 ) -> Result<(), String> {
+    let cause = cause_of(context, is_gentle)?;
     let view = ha.view();
     let route = route_of(&view, task)?;
     let endpoint = view.endpoint(task.target).ok_or("the other node has no address")?;
@@ -262,7 +284,7 @@ fn move_all(
             {
                 return Err("their target is close to its maxmemory, or does not say how close".into());
             }
-            GroupMigration { context, ha, task, route, slots: (slot, end), offered: &offered }
+            GroupMigration { context, ha, task, route, slots: (slot, end), cause, offered: &offered }
                 .run(&mut link)?;
             slot = end + 1;
             task.has_moved(u64::from(slot - begin));

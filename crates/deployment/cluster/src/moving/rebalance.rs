@@ -6,7 +6,7 @@ use crate::ClusterContext;
 use redoubt_ha::draining::DrainPlan;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::placement::{self, SlotTransfer};
-use redoubt_ha::{ControlFormat, Fact, ShardId};
+use redoubt_ha::{ControlFormat, Fact};
 use redoubt_node::{Ha, Request, View};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -29,7 +29,10 @@ pub fn rebalance(context: &Arc<ClusterContext>) {
     let mut own = Vec::new();
     if ha.gate.is_serving() {
         hand_over_if_draining(ha, &view, &draining);
-        own = own_transfers(&view, &draining, values.ha.cluster.rebalances);
+        let (shard, cluster) = (view.topology.shard_of(view.me.node), &values.ha.cluster);
+        own = shard.map_or(own, |(id, _)| {
+            placement::transfers_from(&view.topology, id, cluster.copies(), cluster.rebalances)
+        });
     }
     if own.is_empty() {
         return context.migrations.lacking.store(0, Relaxed);
@@ -99,21 +102,4 @@ fn hand_over_if_draining(ha: &Ha, view: &View, draining: &DrainPlan) {
         // If nothing comes of it, it is asked for again.
         let _ = ha.fail_over(Some(successor));
     }
-}
-
-/// Returns the migrations out of this shard: enough slots to even out the shards, or all if it is being drained.
-fn own_transfers(view: &View, draining: &DrainPlan, rebalances: bool) -> Vec<SlotTransfer> {
-    let topology = &view.topology;
-    let Some((own_shard, _)) = topology.shard_of(view.me.node) else { return Vec::new() };
-    let ends = draining.shards.contains(&own_shard);
-    if !rebalances && !ends {
-        return Vec::new();
-    }
-    // Slots are to be as safe as before: a new shard gets its replicas first.
-    let copies = |id: ShardId| topology.shards[&id].in_sync.len();
-    let is_ready = |to: ShardId| ends || copies(to) >= copies(own_shard).min(2);
-    let own = placement::even_out(topology, &draining.shards)
-        .into_iter()
-        .filter(|(_, from, to)| *from == own_shard && is_ready(*to));
-    own.collect()
 }

@@ -29,7 +29,8 @@ impl DataPlane {
 
     pub(super) fn rewind_request(&mut self) -> Option<(usize, BTreeSet<u8>)> {
         let SimRewind::Offered(branch) = self.rewind.take()? else { return None };
-        let tail = self.log.get(branch..).filter(|_| self.resyncs && branch >= self.first)?;
+        let tail =
+            self.log.get(branch..).filter(|_| self.resyncs && branch >= self.first && !self.sets_aside)?;
         Some((branch, tail.iter().map(|record| record.key).collect()))
     }
 

@@ -36,6 +36,8 @@ pub(crate) enum SimEvent {
     },
     /// Settings get their defaults again.
     Reset,
+    /// An operator looks whether a drained node may go.
+    Draining,
     Resume {
         machine: usize,
     },

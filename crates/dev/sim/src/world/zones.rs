@@ -16,6 +16,8 @@ const SECOND: u64 = 1_000_000;
 /// Returns the plan of a cluster without random faults, whose disks lose nothing.
 pub(super) fn plan(machines: usize, rng: &mut Rng) -> SimPlan {
     let shards = machines as u64 / rng.u64(2..=3);
+    // Replicas change their places only with the help of a spare.
+    let machines = machines + usize::from(machines.is_multiple_of(shards as usize));
     SimPlan {
         machines,
         shards,
@@ -184,7 +186,14 @@ pub fn run_zones(seed: u64, rules: SafetyRules, tracing: bool, checks_admission:
 /// The first thing that went wrong.
 pub fn measure_size(nodes: usize) -> Result<String, String> {
     let (mut rng, nodes) = (Rng::with_seed(1), nodes.max(6));
-    let plan = SimPlan { shards: nodes as u64 / 2, clients: 0, rough_start: false, ..plan(nodes, &mut rng) };
+    let plan = SimPlan {
+        machines: nodes,
+        expect: nodes,
+        shards: nodes as u64 / 2,
+        clients: 0,
+        rough_start: false,
+        ..plan(nodes, &mut rng)
+    };
     let mut world = Simulation::of_plan(plan, rng, SafetyRules::default(), false);
     world.deal_zones(0);
     let formed = world.expect("formed", 120, Simulation::has_best_spread);

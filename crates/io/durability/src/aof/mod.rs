@@ -216,6 +216,17 @@ impl Aof {
         }
     }
 
+    /// Writes and syncs all that the log has. Returns false if the file may lack any of it.
+    pub(crate) fn sync_now(&self) -> bool {
+        let running = self.running.lock();
+        let Some(ActiveAof { appender: Some(appender), awaits_base: false, .. }) = &*running else {
+            return false;
+        };
+        let writer = Arc::clone(&appender.writer);
+        drop(running);
+        writer.lock().sync_queued()
+    }
+
     /// Bytes that are not in the file yet.
     pub fn waiting_bytes(&self) -> u64 {
         let running = self.running.lock();

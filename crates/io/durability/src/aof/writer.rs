@@ -177,7 +177,7 @@ impl AofWriter {
     fn due(&self) -> Option<Instant> {
         match self.policy() {
             _ if self.running.is_some() => Some(Instant::now() + Duration::from_millis(100)),
-            Policy::Everysec if self.size > self.synced || self.sync_failed.is_some() => {
+            _ if self.syncs_beside() && self.has_unsynced() => {
                 Some((self.last_sync + SYNC_EVERY).max(Instant::now() + Duration::from_millis(10)))
             }
             // What was written while syncs were spared.
@@ -194,11 +194,11 @@ impl AofWriter {
             self.shared.aof.figures.pending_bytes.store(self.queue.len() as u64, Relaxed);
             let Some(batch) = self.queue.take(&mut self.spare) else { break };
             self.begin(batch)?;
-            if self.policy() == Policy::Everysec {
+            if self.syncs_beside() {
                 self.sync_beside()?;
             }
         }
-        if self.policy() == Policy::Everysec {
+        if self.syncs_beside() {
             self.sync_beside()?;
         }
         Ok(())
@@ -329,51 +329,79 @@ impl AofWriter {
         Ok(())
     }
 
-    /// Collects the result of the background sync and starts the next one when it is due (`appendfsync everysec`).
-    fn sync_beside(&mut self) -> io::Result<()> {
-        let figures = &self.shared.aof.figures;
-        if let Some(running) = &self.running {
-            match running.outcome.try_recv() {
-                Ok(Ok(())) => {
-                    self.synced = self.synced.max(running.upto);
-                    self.note_synced(running.end);
-                    self.running = None;
-                    figures.syncing.store(false, Relaxed);
-                    if self.sync_failed.take().is_some() {
-                        // The system may have dropped what it could not write; a rewrite does not need it.
-                        self.shared.aof.schedule_rewrite();
-                    }
-                }
-                Ok(Err(error)) => {
-                    self.running = None;
-                    figures.syncing.store(false, Relaxed);
-                    figures.doubted.store(figures.files.load(Relaxed), Relaxed);
-                    self.sync_failed = Some(os_reason(&error));
-                }
-                Err(_) => {
-                    if running.started.elapsed() > 2 * SYNC_EVERY && self.last_sync.elapsed() > SYNC_EVERY {
-                        figures.delayed_syncs.fetch_add(1, Relaxed);
-                        self.last_sync = Instant::now();
-                    }
-                    return Ok(());
-                }
+    /// Writes and syncs everything that is queued, whatever the policy. Returns false if the file may lack any of it.
+    pub(super) fn sync_queued(&mut self) -> bool {
+        let outcome = self.drain().and_then(|()| {
+            self.collect_sync(true);
+            if self.has_unsynced() {
+                self.start_sync()?;
             }
+            self.collect_sync(true);
+            Ok(())
+        });
+        self.report(&outcome);
+        // Its thread has to try again after a failure.
+        self.queue.nudge();
+        outcome.is_ok() && !self.has_unsynced() && self.shared.aof.figures.doubted.load(Relaxed) == 0
+    }
+
+    fn has_unsynced(&self) -> bool {
+        self.size > self.synced || self.sync_failed.is_some()
+    }
+
+    /// True if syncs run beside the writer: with `appendfsync everysec`, and with any policy until a failed one is made up for.
+    fn syncs_beside(&self) -> bool {
+        self.policy() == Policy::Everysec || self.sync_failed.is_some()
+    }
+
+    /// Collects the result of the background sync and starts the next one when it is due.
+    fn sync_beside(&mut self) -> io::Result<()> {
+        self.collect_sync(false);
+        if self.running.is_some() {
+            return Ok(());
         }
-        let unsafe_bytes = self.size > self.synced || self.sync_failed.is_some();
-        let is_behind = *figures.synced.lock() < self.end;
-        if !unsafe_bytes && is_behind {
+        if !self.has_unsynced() && *self.shared.aof.figures.synced.lock() < self.end {
             // What the last file had was synced when this one began; and not all of the log is in a file.
             self.note_synced(self.end);
         }
-        if !unsafe_bytes || self.last_sync.elapsed() < SYNC_EVERY || self.shared.aof.spares_sync(&self.shared)
-        {
-            return Ok(());
+        let is_due = self.last_sync.elapsed() >= SYNC_EVERY && !self.shared.aof.spares_sync(&self.shared);
+        if self.has_unsynced() && is_due { self.start_sync() } else { Ok(()) }
+    }
+
+    /// Takes the result of the background sync if it has ended, or with `waits` when it ends.
+    fn collect_sync(&mut self, waits: bool) {
+        let (Some(running), figures) = (&self.running, &self.shared.aof.figures) else { return };
+        match if waits { running.outcome.recv().ok() } else { running.outcome.try_recv().ok() } {
+            Some(Ok(())) => {
+                self.synced = self.synced.max(running.upto);
+                self.note_synced(running.end);
+                if self.sync_failed.take().is_some() {
+                    // The system may have dropped what it could not write; a rewrite does not need it.
+                    self.shared.aof.schedule_rewrite();
+                }
+            }
+            Some(Err(error)) => {
+                figures.doubted.store(figures.files.load(Relaxed), Relaxed);
+                self.sync_failed = Some(os_reason(&error));
+            }
+            None => {
+                if running.started.elapsed() > 2 * SYNC_EVERY && self.last_sync.elapsed() > SYNC_EVERY {
+                    figures.delayed_syncs.fetch_add(1, Relaxed);
+                    self.last_sync = Instant::now();
+                }
+                return;
+            }
         }
+        self.running = None;
+        figures.syncing.store(false, Relaxed);
+    }
+
+    fn start_sync(&mut self) -> io::Result<()> {
         self.directory.lock().settle()?;
         let (done, outcome) = channel();
         if self.syncs.send(FsyncJob { file: self.file.syncer()?, done }).is_ok() {
             self.last_sync = Instant::now();
-            figures.syncing.store(true, Relaxed);
+            self.shared.aof.figures.syncing.store(true, Relaxed);
             self.running =
                 Some(RunningSync { started: self.last_sync, upto: self.size, end: self.end, outcome });
         }

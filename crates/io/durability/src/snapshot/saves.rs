@@ -36,8 +36,8 @@ pub struct Saves {
     successes: AtomicU64,
     /// Changes the last save has in it, of those counted since the start.
     saved_changes: AtomicU64,
-    /// The offset of the log at the last save.
-    saved_offset: AtomicU64,
+    /// The run and the offset of the log at the last save.
+    saved_at: Mutex<(u64, u64)>,
     /// End of the last successful save (at first, the server's start) and start of the last attempt, by `steady_ms`.
     last_ms: AtomicI64,
     tried_ms: AtomicI64,
@@ -54,7 +54,7 @@ impl Default for Saves {
             count: AtomicU64::new(0),
             successes: AtomicU64::new(0),
             saved_changes: AtomicU64::new(0),
-            saved_offset: AtomicU64::new(0),
+            saved_at: Mutex::default(),
             last_ms: AtomicI64::new(steady_ms()),
             tried_ms: AtomicI64::new(0),
             scheduled: AtomicBool::new(false),
@@ -84,7 +84,13 @@ impl Saves {
     }
 
     pub(crate) fn saved_offset(&self) -> u64 {
-        self.saved_offset.load(Relaxed)
+        self.saved_at.lock().1
+    }
+
+    /// True if the last save has the present run of the log up to this offset.
+    pub(crate) fn reaches(&self, shared: &Storage, offset: u64) -> bool {
+        let (run, saved) = *self.saved_at.lock();
+        run == shared.log.run() && saved >= offset
     }
 
     pub(super) fn succeeded(&self) -> u64 {
@@ -124,7 +130,7 @@ impl Saves {
                 self.last.store(unix_ms() / 1000, Relaxed);
                 self.last_ms.store(steady_ms(), Relaxed);
                 self.saved_changes.store(dirty, Relaxed);
-                self.saved_offset.store(offset, Relaxed);
+                *self.saved_at.lock() = (shared.log.run(), offset);
                 self.successes.fetch_add(1, Relaxed);
                 if background {
                     tracing::info!("Background saving terminated with success");

@@ -159,7 +159,8 @@ pub(crate) fn begin_empty(shared: &Arc<Replicated>) {
     {
         return shared.fail(&format!("the damaged files cannot be set aside: {error}"));
     }
-    let is_misplaced = shared.replication.copy.caveats.lock().loaded_from.is_some();
+    let copy = &shared.replication.copy;
+    let is_misplaced = copy.may_be_last.load(Acquire) || copy.caveats.lock().loaded_from.is_some();
     // Data that a start has loaded in vain may be the only copy of another shard. Files are set aside while loading.
     let keeps_files = is_misplaced && transfer::has_data(shared);
     if keeps_files {

@@ -23,7 +23,7 @@ use std::io;
 use std::net::TcpStream;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::sync::atomic::{Ordering::AcqRel, Ordering::Relaxed, Ordering::Release};
+use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
 use std::time::{Duration, Instant};
 
 /// Time between two acknowledgements that nobody asked for.
@@ -191,7 +191,9 @@ impl PrimarySocket {
     ) -> Result<SyncOutcome, SessionError> {
         let mut out = Vec::new();
         let resume = shared.replication.resume(shared, state);
-        let offer = state.rewind_offer.lock().take().filter(|_| resume == ResumePoint::Nothing);
+        // Unlike a full sync, a rewind cannot set the files aside.
+        let may_rewind = resume == ResumePoint::Nothing && !shared.replication.copy.may_be_last.load(Acquire);
+        let offer = state.rewind_offer.lock().take().filter(|_| may_rewind);
         let takes_over = shared.replication.failover.takes_over();
         let mut handshake =
             Handshake::new(identity(shared, state, values, member), resume, takes_over, &mut out);

@@ -6,8 +6,10 @@ use crate::ha::{Ha, Request, View, new_name};
 use crate::state::Shared;
 use redoubt_commands::CommandError;
 use redoubt_engine::session::{OpResult, RunStatus};
+use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::quorum_loss::{LossExtent, ShardLoss, Survivors};
 use redoubt_ha::topology::Shard;
+use redoubt_ha::{ControlFormat, Fact};
 use redoubt_replicator::HISTORY_BITS;
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,7 +78,7 @@ fn is_replica(view: &View) -> bool {
 fn force_takeover(ha: &Ha) -> Result<(), String> {
     let (before, epoch) = (ha.view(), |view: &View| view.shard().map(|shard| shard.epoch));
     let (me, limit) = (before.me.node, before.timing.handover.times(3).into());
-    ha.fail_over(Some(me))?;
+    take_over(ha)?;
     ha.request_blocking(|done| Request::Force { done })?;
     ha.await_view(|view| epoch(view) != epoch(&before), limit)
         .map_err(|_| "the primary was not replaced in time")?;
@@ -84,11 +86,25 @@ fn force_takeover(ha: &Ha) -> Result<(), String> {
     if ha.view().leads(me) { Ok(()) } else { ha.fail_over_blocking(Some(me)) }
 }
 
+/// Begins a handover to this replica, which the spread over the zones is not to undo.
+fn take_over(ha: &Ha) -> Result<(), String> {
+    let view = ha.view();
+    ha.fail_over(Some(view.me.node))?;
+    if view.topology.format >= ControlFormat::V3 && view.topology.shard_count() > 1 {
+        // Like the handover, it is only begun here. Without a majority neither happens.
+        let _ = ha.ask(|done| Request::Decide {
+            entry: TopologyEntry::Fact(Fact::ChosenPrimary(view.me.node)),
+            done,
+        });
+    }
+    Ok(())
+}
+
 fn plan(call: &mut ServerCall<'_, '_>, ha: &Ha, view: &View) -> OpResult {
     if !is_replica(view) {
         return Err(CommandError::text("ERR You should send CLUSTER FAILOVER to a replica"));
     }
-    ha.fail_over(Some(view.me.node)).map_err(|why| CommandError::owned(format!("ERR {why}")))?;
+    take_over(ha).map_err(|why| CommandError::owned(format!("ERR {why}")))?;
     call.reply().ok();
     Ok(RunStatus::Done)
 }

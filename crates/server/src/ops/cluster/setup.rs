@@ -220,7 +220,9 @@ fn plan_copy(
     let shard = topology.shard_of(primary).filter(|(_, shard)| shard.primary.node == primary);
     let (shard, _) = shard.ok_or(NO_PRIMARY)?;
     if own_shard == Some(shard) {
-        return Ok(None);
+        let pin = TopologyEntry::Fact(redoubt_ha::Fact::ChosenReplica(view.me.node));
+        let may_move = topology.format >= redoubt_ha::ControlFormat::V3 && topology.shard_count() != 0;
+        return Ok(may_move.then(|| ClusterAction::Decide(vec![pin])));
     }
     if leads(view, own_shard) && (own_slots(topology, own_shard).next().is_some() || count_keys(call) > 0) {
         return Err(CommandError::text(
