@@ -99,6 +99,7 @@ mod sentinel_clients;
 mod sentinel_libraries;
 mod service_port;
 mod service_port_tools;
+mod sessions;
 mod settings;
 mod sketches;
 mod snapshot;

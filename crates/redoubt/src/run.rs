@@ -192,8 +192,7 @@ fn fit_open_files(config: Config, clients: u64) -> Result<Config, String> {
     let is_node = config.values().ha.enabled;
     let reserved = process::files_reserved(is_node);
     let wanted = clients + reserved;
-    // A node opens a connection of its own for each client that waits at the primary, which has those of all nodes. Without room
-    // for that they share a socket.
+    // Links between nodes grow with workers and members, and nodes of bfea3006 open a connection for each blocked client.
     let open = process::raise_open_files(if is_node { wanted + 4 * clients } else { wanted });
     if open >= wanted {
         return Ok(config);

@@ -37,6 +37,7 @@ impl ClientState {
         self.forwarding.leave(&self.shared.forward);
         if self.shared.ha.is_some() {
             self.shared.peers.logins().leave(session.client().id);
+            redoubt_forwarding::redirects::close_targets(&self.shared, &self.forwarding);
             self.shared.hub.remove_tap(session.client().id);
             self.shared.hub.others().forget(session.client().id);
         }

@@ -123,6 +123,7 @@ pub mod ha {
 /// Forwarding of calls to the primary.
 #[doc(hidden)]
 pub mod forward {
+    #[allow(deprecated)]
     pub use redoubt_forwarding::{
         ClientSide, Figures, Forwarder, ForwardingState, Steering, UpstreamEvent, WorkerLinks, linger,
         may_split, serve_channels, traits_of, unblock_request, watch,

@@ -61,6 +61,9 @@ pub fn verdict(status: &ServerInfo) -> String {
         _ if members.iter().any(|node| node.down) => {
             "The deployment may not survive another failure. Start or replace the nodes that do not answer."
         }
+        _ if status.has_faulty_contact() => {
+            "The deployment may not survive a failure. Let all nodes reach both ports of each other."
+        }
         _ if members.iter().any(NodeStatus::is_behind) => {
             "The deployment may not survive a failure. Stop no node until all are in sync."
         }
@@ -98,6 +101,12 @@ fn of_standby(status: &ServerInfo) -> Option<String> {
 pub fn of_this_node(status: &ServerInfo) -> Vec<HealthFinding> {
     let is = |name: &str, value: &str| status.get(name) == value;
     let mut found = Vec::from_iter(of_standby(status).map(|text| (HealthLevel::Warning, text)));
+    found.extend(status.blocked_members().map(|(address, port)| {
+        (
+            HealthLevel::Warning,
+            format!("This node does not reach the {port} of {address}. Check the firewall."),
+        )
+    }));
     if is("ha_copy_lost", "1") {
         found.push((HealthLevel::Warning, "The files of this node are damaged: see the log.".into()));
     }

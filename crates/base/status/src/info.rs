@@ -124,6 +124,23 @@ impl ServerInfo {
         };
         self.numbered("ha_failover").filter_map(read).collect()
     }
+
+    /// True if connections between this node and another fail in any direction.
+    pub(crate) fn has_faulty_contact(&self) -> bool {
+        self.numbered("ha_node").any(|fields| fields.get("contact").is_some_and(|contact| *contact != "ok"))
+    }
+
+    /// Returns the addresses of the members that are heard but take no connection of this node, each with the kind of port.
+    pub(crate) fn blocked_members(&self) -> impl Iterator<Item = (String, &'static str)> {
+        self.numbered("ha_node").filter_map(|fields| {
+            let port = match *fields.get("contact")? {
+                "unheard" => "ha-port",
+                "port-blocked" => "client port",
+                _ => return None,
+            };
+            Some(((*fields.get("address")?).to_owned(), port))
+        })
+    }
 }
 
 fn member(fields: &BTreeMap<&str, &str>) -> NodeStatus {

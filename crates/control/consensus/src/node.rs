@@ -389,6 +389,12 @@ impl Node {
         self.net.keyring.send_modify(|keyring| (keyring.members, keyring.forgotten) = (members, forgotten));
     }
 
+    /// Replaces a silent connection to a node, which would wait for TCP's backoff when the network works again.
+    #[doc(hidden)]
+    pub fn redial(&self, node: NodeId) {
+        self.net.redial(node.0);
+    }
+
     /// Closes unused links, and opens all again if the setting for encryption has changed. Call it a few times a second.
     pub fn maintain_links(&self) {
         self.net.close_unused_links();

@@ -35,6 +35,8 @@ pub mod bootstrap;
 pub mod claims;
 mod clocks;
 pub mod commit;
+#[doc(hidden)]
+pub mod contact;
 pub mod controller;
 mod copies;
 pub mod departure;

@@ -2,6 +2,7 @@
 //! delay, duplicate and reorder.
 
 use crate::bootstrap::Hello;
+use crate::contact::ContactReport;
 use crate::ids::{Epoch, NodeId, Process, SetVersion, ShardId, ShardPosition};
 use crate::record::record;
 use crate::stored_copy::{LostCopy, StorageReport, StoredCopy};
@@ -40,11 +41,14 @@ pub struct Heartbeat {
     pub slow: Vec<Process>,
     /// The sender's persistence and data.
     pub storage: Option<StorageReport>,
+    /// The nodes that the sender misses.
+    #[doc(hidden)]
+    pub contacts: ContactReport,
 }
 
 record!(Heartbeat {
     required: 1 from, 2 seq, 3 sent, 4 announcement, 5 position, 6 stalled_for, 7 writable, 8 leading;
-    optional: 9 max_format, 10 unix_ms, 11 lost, 12 slow, 13 storage
+    optional: 9 max_format, 10 unix_ms, 11 lost, 12 slow, 13 storage, 14 contacts
 });
 
 /// The part of a heartbeat that only a primary sends: its shard and epoch, replicas that have caught up or lag, and its

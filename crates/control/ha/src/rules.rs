@@ -99,6 +99,8 @@ pub enum SafetyRule {
     StoreMoved,
     /// A node sets aside stored data that it cannot show to exist elsewhere.
     SetAside,
+    /// Leadership and failover follow the verdict on each pair of nodes, which covers both directions and both ports.
+    Contact,
 }
 
 impl SafetyRule {

@@ -21,7 +21,8 @@ fn size(name: &[u8], fields: &[Box<[u8]>]) -> usize {
 impl Fieldsets {
     /// Stores the field names of a fieldset, replacing any of that name. Returns false, and changes nothing, if the
     /// connection's memory limit for fieldsets would be exceeded.
-    pub(crate) fn add(&mut self, name: &[u8], fields: Vec<Box<[u8]>>) -> bool {
+    #[doc(hidden)]
+    pub fn add(&mut self, name: &[u8], fields: Vec<Box<[u8]>>) -> bool {
         let before = self.sets.get(name).map_or(0, |fields| size(name, fields));
         let bytes = self.bytes - before + size(name, &fields);
         if bytes > BYTES_MAX {

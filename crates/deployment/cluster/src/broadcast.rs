@@ -1,24 +1,27 @@
 //! PUBLISH in a cluster: subscribers of a channel may be on any node, so each node is told of what was published on another.
 //!
 //! A task does that, with one connection to each node. Like all messages, these are for who is there: what cannot be
-//! sent now is not sent later.
+//! sent now is not sent later. The node is told of such a gap, and closes its subscribers.
 
 use crate::ClusterContext;
 use bytes::Bytes;
 use redoubt_ha::NodeId;
+use redoubt_ha::contact::Severed;
 use redoubt_node::Endpoint;
-use redoubt_os::socket::Socket;
 use redoubt_replication::NodeCommand;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// Bytes that may wait for a node. It gets nothing more until there are fewer.
 const UNSENT_MAX: usize = 32 * 1024 * 1024;
+/// The pause after a connection has failed.
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// Queue to the task that broadcasts PUBLISH messages. The task starts with the first message.
 #[derive(Default)]
@@ -63,74 +66,90 @@ struct BroadcastLink {
     is_encrypted: bool,
     to: Endpoint,
     queue: UnboundedSender<Bytes>,
+    progress: Rc<BroadcastProgress>,
+}
+
+/// The state that a link's queue shares with its task.
+#[derive(Default)]
+struct BroadcastProgress {
     /// Bytes in the queue.
-    unsent: Rc<Cell<usize>>,
+    unsent: Cell<usize>,
+    /// The time of the last message that the node may have missed, until it has been told.
+    missed: Cell<Option<Instant>>,
+    /// The time of the last message, or gap, that was written to the present connection.
+    written: Cell<Option<Instant>>,
 }
 
 impl BroadcastLink {
     fn new(context: &Arc<ClusterContext>, to: &Endpoint) -> BroadcastLink {
-        let (queue, messages) = unbounded_channel();
-        let unsent = Rc::new(Cell::new(0));
-        let task = deliver(Arc::clone(context), to.clone(), messages, Rc::clone(&unsent));
-        tokio::task::spawn_local(task);
-        BroadcastLink { to: to.clone(), is_encrypted: context.ha.peers.encrypts(), queue, unsent }
+        let ((queue, messages), progress) = (unbounded_channel(), Rc::default());
+        tokio::task::spawn_local(deliver(Arc::clone(context), to.clone(), messages, Rc::clone(&progress)));
+        BroadcastLink { to: to.clone(), is_encrypted: context.ha.peers.encrypts(), queue, progress }
     }
 
     fn offer(&self, message: &Bytes) {
-        if self.unsent.get() + message.len() <= UNSENT_MAX && self.queue.send(message.clone()).is_ok() {
-            self.unsent.set(self.unsent.get() + message.len());
+        let BroadcastProgress { unsent, missed, .. } = &*self.progress;
+        if unsent.get() <= UNSENT_MAX && self.queue.send(message.clone()).is_ok() {
+            unsent.set(unsent.get() + message.len());
+        } else {
+            missed.set(Some(Instant::now()));
         }
     }
 }
 
-/// Sends queued messages to a node, connecting whenever there is one to send.
+/// Keeps a connection to a node, and sends it the queued messages.
 async fn deliver(
     context: Arc<ClusterContext>,
     to: Endpoint,
     mut messages: UnboundedReceiver<Bytes>,
-    unsent: Rc<Cell<usize>>,
+    progress: Rc<BroadcastProgress>,
 ) {
-    while let Some(first) = messages.recv().await {
-        unsent.set(unsent.get() - first.len());
-        let ha = &context.ha;
-        let first = [&ha.peers.request(&[b"CLIENT", b"REPLY", b"OFF"])[..], &first].concat();
-        let outcome = match ha.peers.connect(&to, Some(ha.node_request(NodeCommand::Messages, &[]))).await {
-            Ok((stream, _)) => pass_on(stream, &first, &mut messages, &unsent).await,
-            Err(error) => Err(error.into()),
-        };
-        if let Err(error) = outcome {
-            tracing::debug!("messages did not get to {}:{}: {error}", to.host, to.port);
-        }
+    loop {
+        let work = pass_on(&context, &to, &mut messages, &progress);
+        let Err(error) = context.ha.while_in_contact((to.node, Severed::Streams), work).await else { return };
+        tracing::debug!("messages did not get to {}:{}: {error}", to.host, to.port);
+        progress.missed.set(progress.missed.get().max(progress.written.take()));
         // What came meanwhile was for those who were there.
         while let Ok(late) = messages.try_recv() {
-            unsent.set(unsent.get() - late.len());
+            progress.unsent.set(progress.unsent.get() - late.len());
+            progress.missed.set(Some(Instant::now()));
         }
+        if messages.is_closed() || context.ha.view().endpoint(to.node).is_none() {
+            return;
+        }
+        tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// Writes queued messages until the connection is lost.
+/// Connects, and writes queued messages until their queue is dropped.
 async fn pass_on(
-    mut stream: Socket,
-    first: &[u8],
+    context: &ClusterContext,
+    to: &Endpoint,
     messages: &mut UnboundedReceiver<Bytes>,
-    unsent: &Cell<usize>,
+    progress: &BroadcastProgress,
 ) -> io::Result<()> {
-    stream.write_all(first).await?;
-    let (mut reader, mut writer) = tokio::io::split(stream);
-    let mut unasked = [0; 64];
+    let ha = &context.ha;
+    let (mut socket, _) = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Messages, &[]))).await?;
+    socket.limit_silence(ha.view().timing.replace.into())?;
+    socket.write_all(&ha.peers.request(&[b"CLIENT", b"REPLY", b"OFF"])).await?;
     loop {
+        if let Some(at) = progress.missed.take() {
+            progress.written.set(progress.written.get().max(Some(at)));
+            socket
+                .write_all(
+                    &ha.node_request(NodeCommand::Gap, &[at.elapsed().as_millis().to_string().as_bytes()]),
+                )
+                .await?;
+        }
         tokio::select! {
             message = messages.recv() => {
                 let Some(message) = message else { return Ok(()) };
-                unsent.set(unsent.get() - message.len());
-                writer.write_all(&message).await?;
+                progress.unsent.set(progress.unsent.get() - message.len());
+                progress.written.set(Some(Instant::now()));
+                socket.write_all(&message).await?;
             }
-            // Nothing is answered: this is the end.
-            read = reader.read(&mut unasked) => {
-                if read? == 0 {
-                    return Ok(());
-                }
-            }
+            // Nothing is answered, so this is the end of the connection.
+            _ = socket.read_u8() => return Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
 }

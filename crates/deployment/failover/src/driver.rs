@@ -9,6 +9,7 @@ use super::logins::NodeLogins;
 use super::outage::LoggedOutage;
 use super::own_address::OwnAddress;
 use super::peers::HaRaftGroup;
+use super::port_probes::PortProbes;
 use super::published::LastPublished;
 use super::seeking::PeerSearch;
 use super::watchdog::Watchdog;
@@ -44,6 +45,7 @@ pub(crate) struct HaDriver {
     orders: OrderQueue,
     data_events: Arc<DataPlaneEvents>,
     watchdog: Watchdog,
+    probes: PortProbes,
     promise: peers::StoredPromise,
     pub(super) search: PeerSearch,
     pub(super) outage: LoggedOutage,
@@ -168,6 +170,7 @@ impl HaDriver {
             orders,
             data_events,
             watchdog: Watchdog::default(),
+            probes: PortProbes::default(),
             promise,
             search: PeerSearch::new(&values.ha, Arc::clone(group.addresses().lookups())),
             outage: None,
@@ -330,7 +333,10 @@ impl HaDriver {
             leader_heard: heard.map(|heard| TimeSpan(u64::try_from(heard.as_micros()).unwrap_or(u64::MAX))),
             regrouping: self.regrouping.as_ref().is_some_and(|step| !step.is_finished()),
         };
+        let blocked = self.probes.follow(&self.context.ha, &Vec::from_iter(self.node.probed_members()));
+        self.node.set_blocked_ports(blocked);
         self.step(NodeInput::Tick(status)).await;
+        self.follow_contacts();
     }
 
     /// Does periodic housekeeping.

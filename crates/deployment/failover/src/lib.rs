@@ -7,6 +7,7 @@
 //! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
 //! - `seeking` finds the other nodes, `settings` applies the settings that they have agreed on.
 //! - `measures` follows the times of disks and links, and `outage` names the cause of a time without a primary.
+//! - `port_probes` checks the client ports of other members, and `contacts` closes what the verdicts on them end.
 //! - `standby` watches the source of a deployment that follows another.
 //! - `orchestration`: a node whose orchestrator says how many nodes there are to be.
 //! - `agreed_settings` and `users` commit changes for clients, and `key_use` keeps the replicas ready to evict.
@@ -14,6 +15,7 @@
 mod address;
 pub mod agreed_settings;
 mod commit;
+mod contacts;
 mod damage;
 mod data;
 mod default_persistence;
@@ -33,6 +35,7 @@ mod outage;
 mod own_address;
 mod password;
 mod peers;
+mod port_probes;
 mod publish_view;
 mod published;
 mod seeking;

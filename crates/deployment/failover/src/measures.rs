@@ -9,20 +9,11 @@ use redoubt_ha::stored_copy::PersistenceKind;
 use redoubt_ha::topology::Shard;
 use redoubt_ha::{Time, TimeSpan};
 use redoubt_node::NodeMeasures;
-use redoubt_node::{Founders, Route, View};
+use redoubt_node::{Founders, View};
 use std::mem::discriminant;
 
 /// Time without a primary after which the node names the cause.
 const EXPLAIN_AFTER: TimeSpan = TimeSpan::millis(5000);
-
-fn has_primary(view: &View, now: Time) -> bool {
-    match view.route() {
-        _ if view.shard().is_none() => !view.is_cut_off && !view.topology.shards.is_empty(),
-        Route::Local => true,
-        Route::To(primary) => !view.is_down(primary.node, now),
-        Route::Wait | Route::Down(_) => false,
-    }
-}
 
 impl HaDriver {
     /// Passes on the settings that may change while the node runs.
@@ -75,7 +66,7 @@ impl HaDriver {
         measures.awaited = (!awaited.is_empty())
             .then(|| OutageCause::Awaited(awaited).to_string().replace(char::is_control, " "));
         let outage = self.outage.take().unwrap_or((now, Vec::new()));
-        if !has_primary(&view, now) {
+        if !view.has_primary() {
             let (since, mut logged) = outage;
             if now.since(since) >= EXPLAIN_AFTER {
                 let cause = OutageFacts { lookup, ..self.outage_facts(&view, &measures, now) }.cause();
@@ -115,6 +106,11 @@ impl HaDriver {
         OutageFacts {
             node_timeout: self.timing.node_timeout.into(),
             outdated: outdated.filter(|_| view.is_cut_off).map(|node| self.name(node)).collect(),
+            blocked_primary: view
+                .shard()
+                .map(|shard| shard.primary.node)
+                .filter(|node| !view.reaches(*node) && !view.is_down(*node, now))
+                .map(|node| self.name(node)),
             lacks_space: self.group.lacks_space(),
             hears_enough,
             is_new: view.topology.shards.is_empty(),

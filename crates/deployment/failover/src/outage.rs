@@ -16,6 +16,8 @@ pub(super) struct OutageFacts {
     /// The nodes that run from older copies of their folders, while no majority is left without them.
     pub(super) outdated: Vec<String>,
     pub(super) lacks_space: bool,
+    /// The primary, if it is heard but connections to it do not work.
+    pub(super) blocked_primary: Option<String>,
     /// True if this node hears a majority of the voters, or as many nodes as begin a deployment.
     pub(super) hears_enough: bool,
     /// True until the deployment has had a primary.
@@ -37,6 +39,7 @@ pub(super) struct OutageFacts {
 pub(super) enum OutageCause {
     OutdatedFolders(Vec<String>),
     FullDisk,
+    BlockedPrimary(String),
     SlowLookup(String, Duration),
     /// The addresses with their errors, and true if the deployment has not begun.
     Unreachable(BTreeMap<String, String>, bool),
@@ -68,7 +71,7 @@ impl OutageFacts {
             _ if self.sync > self.node_timeout / 2 && self.hears_enough => OutageCause::SlowDisk(self.sync),
             _ if self.is_new => OutageCause::Founders,
             _ if !self.hears_enough => OutageCause::NoMajority,
-            _ => OutageCause::NoCandidate,
+            _ => self.blocked_primary.map_or(OutageCause::NoCandidate, OutageCause::BlockedPrimary),
         }
     }
 }
@@ -83,6 +86,9 @@ impl fmt::Display for OutageCause {
                 nodes.join(", ")
             ),
             OutageCause::FullDisk => f.write_str("the disk of this node is full. Make room in 'dir'"),
+            OutageCause::BlockedPrimary(node) => {
+                write!(f, "{node} leads, but this node cannot connect to it. Open its port and its ha-port")
+            }
             OutageCause::SlowLookup(name, took) => write!(
                 f,
                 "the DNS lookup of {name} takes {} ms. Mend the resolver, or put IP addresses into ha-peers and ha-announce-peers",

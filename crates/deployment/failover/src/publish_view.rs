@@ -45,6 +45,7 @@ impl HaDriver {
             && (old.role, old.is_cut_off, old.me) == (role, is_cut_off, me)
             && (old.cluster, old.failover, old.awaits_first_sync) == (cluster, failover, awaits_first_sync)
             && old.cannot_follow == cannot_follow && old.slow == slow
+            && old.faulty_contacts == *self.node.faulty_contacts()
             && old.standing.is_like(standing)
             && is_heard_alike(&old.heard, heard)
             // When nodes were heard is looked at in lengths of a lease.
@@ -69,6 +70,7 @@ impl HaDriver {
             is_cut_off,
             began: self.began,
             heard: heard.clone(),
+            faulty_contacts: self.node.faulty_contacts().clone(),
             cannot_follow,
             slow,
             awaits_first_sync,

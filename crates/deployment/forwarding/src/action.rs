@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Interval of polling for a primary when no change of the view signals one.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Inputs from which the next `ForwardAction` for a forwarded client is chosen: the current route, the state of its
 /// connection to the primary, and how long its requests have waited.
@@ -22,25 +22,14 @@ pub(super) struct ForwardInputs<'a> {
     pub(super) in_flight: bool,
     /// True if any request is unanswered.
     pub(super) unanswered: bool,
-    /// Time that requests have waited to be sent, or that connecting has taken so far.
+    /// Time that requests have waited to be sent.
     pub(super) waited: Duration,
-    /// Time since the connected node stopped being the primary.
+    /// Time for which the connected node has not been the primary, and its link has been silent.
     pub(super) strayed: Duration,
     /// A connection has just failed, and the next attempt comes later.
     pub(super) rests: bool,
-    pub(super) limits: ForwardTimeouts,
-}
-
-/// The time limits for forwarding a client's requests: for a primary to become available, for a former primary to
-/// answer, and for connecting.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ForwardTimeouts {
-    /// Timeout for requests that wait for a primary.
+    /// The limit for both of these times.
     pub(super) max_wait: Duration,
-    /// Time that a former primary may take to answer requests it has received.
-    pub(super) grace: Duration,
-    /// Timeout for connecting.
-    pub(super) connect: Duration,
 }
 
 /// The start times and the backoff deadline from which a forwarded client's next timeout is computed.
@@ -56,21 +45,18 @@ pub(super) struct ForwardTimers {
     pub(super) waits_since: Option<Instant>,
     /// Time since which the node with requests in flight is no longer the primary.
     pub(super) misrouted_since: Option<Instant>,
-    /// Start of the present attempt to connect.
-    pub(super) connects_since: Option<Instant>,
 }
 
 impl ForwardTimers {
     /// Returns the earliest deadline, which is in the past if it is overdue.
-    pub(super) fn first(&self, now: Instant, limits: &ForwardTimeouts) -> Option<Instant> {
-        let ends = |at: Option<Instant>, limit: Duration| at.map(|at| at + limit);
+    pub(super) fn first(&self, now: Instant, max_wait: Duration) -> Option<Instant> {
+        let ends = |at: Option<Instant>| at.map(|at| at + max_wait);
         let is_undecided = |at: &Instant| *at > self.decided_at;
         [
             self.backoff_until.filter(is_undecided),
             self.looks_again.then(|| now + LOOK_AGAIN),
-            ends(self.misrouted_since, limits.grace).filter(is_undecided),
-            ends(self.waits_since, limits.max_wait),
-            ends(self.connects_since, limits.connect),
+            ends(self.misrouted_since).filter(is_undecided),
+            ends(self.waits_since),
         ]
         .into_iter()
         .flatten()
@@ -102,25 +88,15 @@ pub(super) fn next_action(inputs: &ForwardInputs<'_>) -> ForwardAction {
 }
 
 fn with_upstream(inputs: &ForwardInputs<'_>, upstream: &Endpoint) -> ForwardAction {
-    let leads = matches!(inputs.route, Route::To(primary) if primary == upstream);
-    if leads {
-        let late = !inputs.is_ready && inputs.waited >= inputs.limits.connect;
-        return if late { ForwardAction::Disconnect } else { ForwardAction::Keep };
-    }
-    let limit = match inputs.route {
+    let stays = match inputs.route {
+        Route::To(primary) if primary == upstream => inputs.is_ready || inputs.waited < inputs.max_wait,
+        // It answers or refuses them, unless its link ends first.
+        _ if inputs.in_flight => inputs.strayed < inputs.max_wait,
         // It may well lead again.
-        Route::Wait if inputs.in_flight || !inputs.unanswered => inputs.limits.max_wait,
-        Route::Wait => {
-            return if inputs.waited >= inputs.limits.max_wait {
-                ForwardAction::Disconnect
-            } else {
-                ForwardAction::Keep
-            };
-        }
-        _ if inputs.in_flight => inputs.limits.grace,
-        _ => return ForwardAction::Disconnect,
+        Route::Wait => inputs.waited < inputs.max_wait,
+        _ => false,
     };
-    if inputs.in_flight && inputs.strayed >= limit { ForwardAction::Disconnect } else { ForwardAction::Keep }
+    if stays { ForwardAction::Keep } else { ForwardAction::Disconnect }
 }
 
 fn without(inputs: &ForwardInputs<'_>) -> ForwardAction {
@@ -128,7 +104,7 @@ fn without(inputs: &ForwardInputs<'_>) -> ForwardAction {
         Route::Local => ForwardAction::ExecuteLocally,
         _ if !inputs.unanswered => ForwardAction::Keep,
         Route::Down(why) => ForwardAction::Fail(why),
-        _ if inputs.waited >= inputs.limits.max_wait => ForwardAction::Fail(LATE),
+        _ if inputs.waited >= inputs.max_wait => ForwardAction::Fail(LATE),
         Route::To(primary) if !inputs.rests => ForwardAction::Connect(primary.clone()),
         Route::To(_) | Route::Wait => ForwardAction::Keep,
     }
@@ -139,11 +115,7 @@ mod tests {
     use super::*;
     use redoubt_ha::NodeId;
 
-    const LIMITS: ForwardTimeouts = ForwardTimeouts {
-        max_wait: Duration::from_millis(4000),
-        grace: Duration::from_millis(250),
-        connect: Duration::from_millis(500),
-    };
+    const MAX_WAIT: Duration = Duration::from_millis(4000);
 
     fn node(number: u64) -> Endpoint {
         Endpoint { node: NodeId(number), host: "127.0.0.1".into(), port: 7000 + number as u16 }
@@ -159,7 +131,7 @@ mod tests {
             waited: Duration::ZERO,
             strayed: Duration::ZERO,
             rests: false,
-            limits: LIMITS,
+            max_wait: MAX_WAIT,
         }
     }
 
@@ -176,7 +148,7 @@ mod tests {
         assert_eq!(next_action(&inputs(&Route::Down("why"), None)), ForwardAction::Fail("why"));
         assert_eq!(next_action(&inputs(&Route::Wait, None)), ForwardAction::Keep);
         for route in [&Route::Wait, &to] {
-            let late = ForwardInputs { waited: LIMITS.max_wait, ..inputs(route, None) };
+            let late = ForwardInputs { waited: MAX_WAIT, ..inputs(route, None) };
             assert_eq!(next_action(&late), ForwardAction::Fail(LATE));
         }
     }
@@ -185,7 +157,7 @@ mod tests {
     fn a_connection_to_the_primary_stays_unless_it_is_not_made() {
         let (to, one) = (Route::To(node(1)), node(1));
         assert_eq!(next_action(&inputs(&to, Some(&one))), ForwardAction::Keep);
-        let slow = ForwardInputs { is_ready: false, waited: LIMITS.connect, ..inputs(&to, Some(&one)) };
+        let slow = ForwardInputs { is_ready: false, waited: MAX_WAIT, ..inputs(&to, Some(&one)) };
         assert_eq!(next_action(&slow), ForwardAction::Disconnect);
     }
 
@@ -196,12 +168,12 @@ mod tests {
             assert_eq!(next_action(&inputs(route, Some(&one))), ForwardAction::Disconnect);
             let flying = |strayed| ForwardInputs { in_flight: true, strayed, ..inputs(route, Some(&one)) };
             assert_eq!(next_action(&flying(Duration::ZERO)), ForwardAction::Keep);
-            assert_eq!(next_action(&flying(LIMITS.grace)), ForwardAction::Disconnect);
+            assert_eq!(next_action(&flying(MAX_WAIT)), ForwardAction::Disconnect);
         }
         let wait = |strayed| ForwardInputs { in_flight: true, strayed, ..inputs(&Route::Wait, Some(&one)) };
-        assert_eq!(next_action(&wait(LIMITS.grace)), ForwardAction::Keep);
-        assert_eq!(next_action(&wait(LIMITS.max_wait)), ForwardAction::Disconnect);
-        let unsent = ForwardInputs { waited: LIMITS.max_wait, ..inputs(&Route::Wait, Some(&one)) };
+        assert_eq!(next_action(&wait(MAX_WAIT / 2)), ForwardAction::Keep);
+        assert_eq!(next_action(&wait(MAX_WAIT)), ForwardAction::Disconnect);
+        let unsent = ForwardInputs { waited: MAX_WAIT, ..inputs(&Route::Wait, Some(&one)) };
         assert_eq!(next_action(&unsent), ForwardAction::Disconnect);
         let idle = ForwardInputs { unanswered: false, ..inputs(&Route::Wait, Some(&one)) };
         assert_eq!(next_action(&idle), ForwardAction::Keep);
@@ -217,14 +189,13 @@ mod tests {
             looks_again: false,
             waits_since: Some(decided_at),
             misrouted_since: None,
-            connects_since: None,
         };
-        assert_eq!(none.first(now, &LIMITS), Some(decided_at + LIMITS.max_wait));
-        assert_eq!(ForwardTimers { backoff_until: Some(soon), ..none }.first(now, &LIMITS), Some(soon));
-        let misrouted = ForwardTimers { misrouted_since: Some(soon - LIMITS.grace), ..none };
-        assert_eq!(misrouted.first(now, &LIMITS), Some(soon));
+        assert_eq!(none.first(now, MAX_WAIT), Some(decided_at + MAX_WAIT));
+        assert_eq!(ForwardTimers { backoff_until: Some(soon), ..none }.first(now, MAX_WAIT), Some(soon));
+        let misrouted = ForwardTimers { misrouted_since: Some(soon - MAX_WAIT), ..none };
+        assert_eq!(misrouted.first(now, MAX_WAIT), Some(soon));
         // Once it was decided on, it wakes nobody again and again.
         let decided = ForwardTimers { decided_at: now, backoff_until: Some(soon), ..misrouted };
-        assert_eq!(decided.first(now, &LIMITS), Some(decided_at + LIMITS.max_wait));
+        assert_eq!(decided.first(now, MAX_WAIT), Some(decided_at + MAX_WAIT));
     }
 }

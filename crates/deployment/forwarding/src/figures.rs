@@ -20,8 +20,9 @@ pub struct Figures {
     pub failed: AtomicU64,
     /// Times a node said that it is not the primary, and requests went to another.
     pub rerouted: AtomicU64,
-    /// Connections here on which other nodes forward their clients.
+    /// Sessions here in which other nodes forward their clients.
     pub serves: AtomicUsize,
-    /// Has one more reference for each socket that a client has for itself.
+    #[doc(hidden)]
+    #[deprecated(note = "no client has a socket for itself")]
     pub sockets: Arc<()>,
 }

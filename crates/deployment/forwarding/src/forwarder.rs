@@ -2,15 +2,16 @@
 //! and `sending` how they get there.
 
 use super::action::ForwardAction;
+use super::links::WorkerLinks;
 use super::queue::{ForwardQueue, ReceiveStatus};
 use super::split::SplitCall;
 use super::state::{exec_request, unblock_request};
-use super::upstream::{Upstreams, WorkerLinks};
+use super::upstream::Upstreams;
 use super::upstream_event::UpstreamEvent;
 use crate::forwarding_state::ForwardingState;
 use crate::routing::LATE;
 use crate::{ForwardingContext, down};
-use redoubt_client::PeerError;
+use redoubt_engine::client::flag;
 use redoubt_engine::client::output::Output;
 use redoubt_engine::session::{Multi, ReplyMode, Session};
 use redoubt_resp::Reply;
@@ -40,7 +41,7 @@ pub enum Steering {
     Stay,
     /// Drop the forwarder, and run these unanswered requests on this node.
     Home(Vec<u8>),
-    /// Close the connection, because the client has a part of a reply whose rest will not come.
+    /// Close the connection, because the rest of a reply will not come, or so that the client tries another node.
     Close,
 }
 
@@ -76,6 +77,7 @@ impl Forwarder {
         if session.transaction().has_watches() && context.core.slots.is_none() {
             session.lose_watches();
         }
+        session.client().set(flag::NEEDS_PRIMARY, true);
         context.figures.clients.fetch_add(1, Relaxed);
         context.figures.total.fetch_add(1, Relaxed);
         Box::new(Forwarder { context: Arc::clone(context), upstreams, exclusive: None, is_muted: false })
@@ -152,12 +154,26 @@ impl Forwarder {
         self.upstreams.poll(cx, room)
     }
 
-    /// Writes what the other node takes at once. Returns true if `steer` is due; `None` if the client must be disconnected.
-    pub fn flush(&mut self, cx: &mut Context<'_>, client: &mut ClientSide<'_>) -> Option<bool> {
-        match self.upstreams.poll_write(cx) {
-            Poll::Ready(UpstreamEvent::Lost) => self.handle(UpstreamEvent::Lost, client).then_some(true),
-            _ => Some(self.upstreams.is_moving()),
-        }
+    /// Writes what the link takes at once.
+    #[inline]
+    #[doc(hidden)]
+    pub fn write(&mut self, cx: &mut Context<'_>) {
+        self.upstreams.write(cx);
+        self.upstreams.queue.note_time(Instant::now);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "only `poll` reports a lost link")]
+    pub fn flush(&mut self, cx: &mut Context<'_>, _: &mut ClientSide<'_>) -> Option<bool> {
+        self.write(cx);
+        Some(false)
+    }
+
+    /// True if the client is closed where others get an error because no primary can be reached.
+    fn closes_instead(&self, session: &Session) -> bool {
+        self.context.outage.closes_instead(session.client(), || self.may_block())
+            && self.upstreams.queue.is_repeatable()
+            && !self.is_split()
     }
 
     fn is_split(&self) -> bool {
@@ -177,16 +193,17 @@ impl Forwarder {
                 return Steering::Stay;
             }
             let now = Instant::now();
-            match self.upstreams.next_action(self.context.ha.gate.is_serving(), self.is_split(), now) {
+            let closes = self.closes_instead(client.session);
+            match self.upstreams.next_action(self.context.ha.gate.is_serving(), self.is_split(), closes, now)
+            {
                 ForwardAction::Keep => {
                     self.upstreams.adjust(client.session);
-                    if !self.upstreams.is_moving() {
-                        return Steering::Stay;
-                    }
+                    return Steering::Stay;
                 }
                 ForwardAction::Disconnect if self.leave(client) => {}
                 ForwardAction::Disconnect => return Steering::Close,
-                ForwardAction::Connect(endpoint) => self.upstreams.connect(endpoint, now, client.session),
+                ForwardAction::Connect(endpoint) => self.upstreams.connect(endpoint),
+                ForwardAction::Fail(LATE) if closes => return Steering::Close,
                 ForwardAction::Fail(why) => self.fail(why, client),
                 ForwardAction::ExecuteLocally => return Steering::Home(self.take_back(client)),
             }
@@ -201,9 +218,6 @@ impl Forwarder {
             UpstreamEvent::Read => return self.take_replies(client),
             UpstreamEvent::Lost | UpstreamEvent::Refused => {
                 self.upstreams.rest(Instant::now());
-                if matches!(event, UpstreamEvent::Refused) {
-                    self.upstreams.note_refused_login();
-                }
                 return self.leave(client);
             }
         }
@@ -240,9 +254,7 @@ impl Forwarder {
             }
             ReceiveStatus::Refused(why) => {
                 tracing::debug!("the primary takes no forwarded calls: {why}");
-                let is_login = matches!(PeerError::from_reply(why.as_bytes()), PeerError::Login(_));
-                return self
-                    .handle(if is_login { UpstreamEvent::Refused } else { UpstreamEvent::Lost }, client);
+                return self.handle(UpstreamEvent::Refused, client);
             }
             ReceiveStatus::Broken => return self.leave(client),
         }
@@ -251,7 +263,7 @@ impl Forwarder {
 
     /// Answers all requests with errors, as if the other node were lost. False if the client must be disconnected.
     pub fn give_up(&mut self, client: &mut ClientSide<'_>) -> bool {
-        let goes_on = self.leave(client);
+        let goes_on = self.leave(client) && (self.is_idle() || !self.closes_instead(client.session));
         if goes_on && !self.is_idle() {
             self.fail(LATE, client);
         }
@@ -271,6 +283,13 @@ impl Forwarder {
     /// client's connection must end too.
     fn leave(&mut self, client: &mut ClientSide<'_>) -> bool {
         let (queue, output) = self.answering(client.output);
+        // Workers exit at an error, and recover from a closed connection, which is what a crash of Redis gives them.
+        if queue.would_fail_blocked()
+            && queue.is_repeatable()
+            && !client.session.client().has(flag::EMBEDDING)
+        {
+            return false;
+        }
         let Some(unknown) = queue.lost(output) else { return false };
         self.context.figures.unknown.fetch_add(unknown as u64, Relaxed);
         self.hang_up(client);
@@ -298,6 +317,7 @@ impl Forwarder {
 
     /// Returns the unanswered requests, and gives the session back the state that it had before them.
     fn take_back(&mut self, client: &mut ClientSide<'_>) -> Vec<u8> {
+        self.upstreams.resume_blocked(client.session);
         let mut requests = self.upstreams.queue.take_back(client.output);
         if let Some(exclusive) = self.exclusive.take().filter(|_| !requests.is_empty()) {
             if let ExclusiveRequest::Transaction(multi) = exclusive {
@@ -318,7 +338,13 @@ impl Forwarder {
             None => return,
             Some(ExclusiveRequest::Split(split)) => return self.send_parts(split, client),
             Some(ExclusiveRequest::Call) => {}
-            Some(ExclusiveRequest::Watch) => self.upstreams.note_watch(),
+            // Only its reply says where the keys are watched: until then it may go to any primary.
+            Some(ExclusiveRequest::Watch) => {
+                client.session.watch_remotely();
+                if !self.upstreams.note_watch() {
+                    client.session.lose_watches();
+                }
+            }
             Some(ExclusiveRequest::Transaction(multi)) => {
                 self.upstreams.note_transaction(multi.selects(usize::MAX).is_some());
                 client.session.unwatch_all();

@@ -8,6 +8,7 @@ use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::session::Session;
 use redoubt_locks::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -25,8 +26,14 @@ pub struct ForwardingState {
     pub is_forwarded: bool,
     /// Another node of the cluster tells of messages that were published there.
     pub tells_messages: bool,
-    /// The rest of the connection has channels, each of which is a connection of another node.
+    /// The rest of the connection is a link of another node.
     pub has_channels: bool,
+    /// That node has an earlier version.
+    #[doc(hidden)]
+    pub is_legacy_link: bool,
+    /// The clients of this node to which the other redirects invalidations, each with the number of tracking clients.
+    #[doc(hidden)]
+    pub redirect_targets: BTreeMap<u64, usize>,
     /// The client's subscriptions have changed, and the other nodes may not know yet.
     pub has_unreported: bool,
     /// The answers of the other nodes to the CLIENT command in progress.

@@ -4,24 +4,29 @@
 //! - `routing` (pure), `route_call`, `slot_route`: which node runs a call.
 //! - `subscribers`, `witness`: messages and their counts on all nodes.
 //! - `forwarder`, `sending`: what becomes of one client's requests and replies.
-//! - `upstream`: its connections to other nodes, with the session's `state` on them.
+//! - `upstream`: its sessions on other nodes, with the session's `state` on them.
 //! - `queue`: requests and replies on their way, and what a lost primary means for them; pure.
 //! - `action`: where requests go now; pure.
 //! - `split`: a call on keys of several hash slots, in a cluster; pure.
-//! - `shared_connection`, `sharing`: one connection for many clients whose calls do not block.
-//! - `channels`: many connections in one socket, where open files are short.
+//! - `link`, `links`: the sessions of a worker's clients in one socket. `legacy` has what nodes of bfea3006 need.
+//! - `blocked`: the deadline of a call that moves. `outage`: the clients of a node without a primary.
+//! - `redirects`: invalidations for a client of another node.
 
 mod action;
-mod channels;
+mod blocked;
 mod figures;
 mod forwarder;
 mod forwarding_state;
+mod legacy;
+mod link;
+mod links;
+mod outage;
 mod queue;
+#[doc(hidden)]
+pub mod redirects;
 mod route_call;
 mod routing;
 mod sending;
-mod shared_connection;
-mod sharing;
 mod slot_route;
 mod split;
 mod state;
@@ -32,22 +37,24 @@ mod upstream_event;
 pub mod witness;
 
 pub use crate::forwarding_state::ForwardingState;
-pub use channels::serve_channels;
 pub use figures::Figures;
 pub use forwarder::{ClientSide, Forwarder, Steering};
+#[allow(deprecated)]
+pub use legacy::serve_channels;
+pub use links::WorkerLinks;
 pub use route_call::{down, route_call};
 pub use slot_route::moved;
 pub use split::may_split;
 pub use state::unblock_request;
 pub use traits::traits_of;
-pub use upstream::WorkerLinks;
 pub use upstream_event::UpstreamEvent;
+#[doc(hidden)]
+pub use {link::LinkSession, links::may_forward, links::serve_link, state::adopt_state};
 
 use redoubt_config::{Routing, Values};
 use redoubt_engine::core::Core;
-use redoubt_ha::Process;
 use redoubt_node::Ha;
-use redoubt_node::{Route, View};
+use redoubt_node::View;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -57,6 +64,8 @@ pub struct ForwardingContext {
     ha: Ha,
     figures: Arc<Figures>,
     reports: subscribers::SubscriberReports,
+    outage: outage::PrimaryOutage,
+    redirects: redirects::RedirectRelays,
 }
 
 impl ForwardingContext {
@@ -68,7 +77,8 @@ impl ForwardingContext {
         };
         follow(&core.values());
         core.on_settings(follow);
-        Arc::new(ForwardingContext { core, ha, figures, reports: subscribers::SubscriberReports::default() })
+        let (reports, outage, redirects) = Default::default();
+        Arc::new(ForwardingContext { core, ha, figures, reports, outage, redirects })
     }
 }
 
@@ -77,26 +87,36 @@ pub fn is_one_server(values: &Values) -> bool {
     values.ha.enabled && values.ha.route == Routing::Forward
 }
 
-/// Before a node that no longer leads stops, waits briefly until no other node forwards clients to it, so that they learn that
+/// Before a node that no longer leads stops, waits for as long as the sessions of other nodes become fewer, so that they learn that
 /// their last requests were not executed.
 pub fn linger(context: &ForwardingContext) {
     let ha = &context.ha;
-    ha.wait_for(ha.view().timing.reachable.into(), || {
-        ha.gate.is_serving() || context.figures.serves.load(Relaxed) == 0
-    });
+    let sessions = || if ha.gate.is_serving() { 0 } else { context.figures.serves.load(Relaxed) };
+    let mut before = usize::MAX;
+    while (1..before).contains(&sessions()) {
+        before = sessions();
+        ha.wait_for(ha.view().timing.reachable.into(), || sessions() == 0);
+    }
 }
 
-/// Wakes connections when commands on data go another way. Until the server stops.
+/// Wakes connections when commands on data go another way, and closes those that find none. Until the server stops.
 pub async fn watch(context: Arc<ForwardingContext>) {
     let ha = &context.ha;
     let mut views = ha.watch();
     let routes = |view: &View| {
-        let primaries: Vec<_> = view.topology.shards.values().map(|shard| shard.primary).collect();
+        let primaries: Vec<_> = view
+            .topology
+            .shards
+            .values()
+            .map(|shard| (shard.primary, view.reaches(shard.primary.node)))
+            .collect();
         (view.route(), primaries)
     };
-    let mut last: Option<(Route, Vec<Process>)> = None;
+    let (mut last, mut outage_since) = (None, None);
     while views.changed().await.is_ok() {
-        let now = routes(&views.borrow_and_update());
+        let view = Arc::clone(&views.borrow_and_update());
+        context.outage.follow(&context.core, &view, &mut outage_since);
+        let now = routes(&view);
         if last.as_ref() != Some(&now) {
             tracing::debug!("commands on data go: {:?}", now.0);
             context.core.clients.iter().for_each(|client| client.mailbox.wake());

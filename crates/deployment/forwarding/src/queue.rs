@@ -21,6 +21,8 @@ use redoubt_replication::error_text;
 use redoubt_resp::Reply;
 use redoubt_resp::{BrokenReply, ReplyScanner};
 use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The answer to a request whose outcome nobody knows.
 const UNKNOWN: &str = "ERR the primary was lost before it answered: the outcome of this command is unknown";
@@ -58,6 +60,13 @@ pub struct RequestTraits {
     pub blocks: bool,
     /// In a cluster: the hash slot of its keys. A request without one goes where those around it go.
     pub slot: Option<u16>,
+}
+
+impl RequestTraits {
+    /// True for a request that a client must not send again by itself, as libraries do when their connection closes.
+    fn is_plain_write(self) -> bool {
+        !self.reads && !self.blocks
+    }
 }
 
 /// One unanswered request in a `ForwardQueue`: its length in bytes, its traits, and the error that is to answer it, if any.
@@ -149,6 +158,12 @@ pub(crate) struct ForwardQueue {
     listed: bool,
     /// Number of connections lost with requests in flight since the last reply.
     losses: u32,
+    /// The time from which the timeout of the oldest request counts, if that may block.
+    blocked_since: Option<Instant>,
+    /// That request with the ids for which it waits, as the primary has told them.
+    resolved: Option<Vec<u8>>,
+    /// A write may have run since the queue was last empty.
+    has_written: bool,
 }
 
 impl Default for ForwardQueue {
@@ -170,6 +185,9 @@ impl Default for ForwardQueue {
             passing: false,
             listed: false,
             losses: 0,
+            blocked_since: None,
+            resolved: None,
+            has_written: false,
         }
     }
 }
@@ -237,6 +255,7 @@ impl ForwardQueue {
     /// nothing if the queue is empty and they are all of `input`.
     #[inline]
     pub(crate) fn push_run(&mut self, input: &mut Vec<u8>, requests: &[(usize, RequestTraits)]) {
+        self.has_written &= !self.is_idle();
         let end = requests.iter().map(|(len, _)| len).sum();
         if self.queue.is_empty() && end == input.len() {
             std::mem::swap(&mut self.queue, input);
@@ -254,6 +273,7 @@ impl ForwardQueue {
 
     /// Appends one request to the queue.
     pub(crate) fn push(&mut self, request: &[u8], traits: RequestTraits) {
+        self.has_written &= !self.is_idle();
         self.queue.extend_from_slice(request);
         self.entries.push_back(ForwardedRequest { len: request.len(), traits, error: None });
     }
@@ -345,19 +365,63 @@ impl ForwardQueue {
         }
     }
 
-    /// Returns the number of replies expected for the unsent bytes, which are whole requests.
-    pub(crate) fn unsent_replies(&self) -> usize {
-        let (mut start, end) = (self.queue.len(), self.sendable_end());
-        let unsent = self.entries.iter().rev().filter(|entry| entry.error.is_none()).map_while(|entry| {
-            start -= entry.len;
-            (start >= self.sent).then_some(if start < end { 1 + entry.traits.skips } else { 0 })
-        });
-        unsent.sum()
+    /// Starts the timeout of the oldest request, if that may block.
+    #[inline]
+    pub(crate) fn note_time(&mut self, now: impl FnOnce() -> Instant) {
+        if self.entries.front().is_some_and(|entry| entry.traits.blocks) {
+            self.blocked_since.get_or_insert_with(now);
+        }
     }
 
-    /// Marks the last `n` written bytes as unsent again, because they never left the connection and never will.
-    pub(crate) fn unwrote(&mut self, n: usize) {
-        self.sent = self.sent.saturating_sub(n).max(self.front);
+    /// Prepares an unsent blocking request to go on where it has waited so far. `shorten` takes milliseconds off its timeout.
+    pub(crate) fn resume_blocked(&mut self, now: Instant, shorten: impl FnOnce(Vec<u8>, i64) -> Vec<u8>) {
+        let Some(since) = self.blocked_since.filter(|_| !self.is_in_flight()) else { return };
+        let (waited, old) = ((now - since).as_millis() as u64, self.front..self.front + self.entries[0].len);
+        let request =
+            shorten(self.resolved.take().unwrap_or_else(|| self.queue[old.clone()].to_vec()), waited as i64);
+        self.blocked_since = Some(since + Duration::from_millis(waited));
+        self.withheld_from
+            .iter_mut()
+            .filter(|from| **from >= old.end)
+            .for_each(|from| *from = *from - old.len() + request.len());
+        self.entries[0].len = request.len();
+        self.queue.splice(old, request);
+    }
+
+    /// True if a library that sends the client's last requests again would run no write twice, other than a blocking one.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        !self.has_written && !self.sent_requests().any(|entry| entry.traits.is_plain_write())
+    }
+
+    /// True if the loss of the connection would answer a blocking request with an error.
+    pub(crate) fn would_fail_blocked(&self) -> bool {
+        self.sent_requests()
+            .any(|entry| entry.traits.blocks && (!entry.traits.reads || self.losses >= REPEATS_MAX))
+    }
+
+    /// True if the oldest request was sent in part.
+    pub(crate) fn is_within_request(&self) -> bool {
+        self.is_in_flight() && self.sent_requests().next().is_none()
+    }
+
+    /// Returns the requests that were sent to their end.
+    fn sent_requests(&self) -> impl Iterator<Item = &ForwardedRequest> {
+        let mut end = self.front;
+        self.entries.iter().take_while(move |entry| {
+            end += entry.len;
+            end <= self.sent
+        })
+    }
+
+    /// Removes the oldest request.
+    #[inline]
+    fn pop(&mut self) -> Option<ForwardedRequest> {
+        let entry = self.entries.pop_front()?;
+        self.has_written |= entry.traits.is_plain_write();
+        if entry.traits.blocks {
+            (self.blocked_since, self.resolved) = (None, None);
+        }
+        Some(entry)
     }
 
     /// Processes bytes from the primary: moves replies to `out` and leaves an incomplete rest in `buf`. Returns whether the
@@ -430,7 +494,9 @@ impl ForwardQueue {
     #[inline]
     fn answer(&mut self, frame: &[u8], out: &mut Output) -> ReplyDisposition {
         if !self.passing && frame[0] == b'>' {
-            return ReplyDisposition::Pass;
+            // The only push: subscriptions and tracking stay on the client's node.
+            self.resolved = self.is_blocked().then(|| [b"*", &frame[1..]].concat());
+            return ReplyDisposition::Swallow;
         }
         if let UpstreamPhase::Setup(left) = self.phase {
             if frame[0] == b'-' {
@@ -468,7 +534,7 @@ impl ForwardQueue {
     /// Removes the oldest request from the queue, after its reply has arrived.
     #[inline]
     fn answered(&mut self) {
-        let Some(entry) = self.entries.pop_front() else { return };
+        let Some(entry) = self.pop() else { return };
         if self.interruption_sent == 0 && !self.interruption.is_empty() {
             // It was about this request.
             self.clear_interruption();
@@ -530,11 +596,10 @@ impl ForwardQueue {
 
     /// Returns the queue index of the last write request that was fully sent, and so may have been executed.
     fn last_sent_write(&self) -> Option<usize> {
-        let mut end = self.front;
-        let writes = self.entries.iter().enumerate().filter(|(_, entry)| {
-            end += entry.len;
-            end <= self.sent && !entry.traits.reads && entry.error.is_none()
-        });
+        let writes = self
+            .sent_requests()
+            .enumerate()
+            .filter(|(_, entry)| !entry.traits.reads && entry.error.is_none());
         writes.map(|(number, _)| number).last()
     }
 
@@ -560,15 +625,15 @@ impl ForwardQueue {
 
     /// Answers the requests at the front of the queue that are marked with an error.
     fn answer_failed(&mut self, out: &mut Output) {
-        while let Some(entry) = self.entries.pop_front_if(|entry| entry.error.is_some()) {
-            entry.fail(UNKNOWN, out);
+        while self.entries.front().is_some_and(|entry| entry.error.is_some()) {
+            self.pop().inspect(|entry| entry.fail(UNKNOWN, out));
         }
     }
 
     /// Answers all queued requests with an error and empties the queue. There must be no connection.
     #[inline]
     pub(crate) fn fail(&mut self, text: &str, out: &mut Output) {
-        self.entries.drain(..).for_each(|entry| entry.fail(text, out));
+        std::iter::from_fn(|| self.pop()).for_each(|entry| entry.fail(text, out));
         output::empty(&mut self.queue);
         self.rewind(0);
     }
@@ -583,6 +648,7 @@ impl ForwardQueue {
             entry.fail(if entry.traits.reads { OVERTAKEN } else { UNKNOWN }, out);
         }
         self.entries.clear();
+        (self.blocked_since, self.resolved) = (None, None);
         let mut requests = std::mem::take(&mut self.queue);
         requests.drain(..self.front);
         self.rewind(0);

@@ -2,7 +2,7 @@
 
 use super::forwarding_state::{ForwardingState, routing_of};
 use super::routing::{CallTraits, ClientTraits, LATE, Placement, place, place_in_cluster};
-use super::{ForwardingContext, slot_route};
+use super::{ForwardingContext, slot_route, traits_of};
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;
@@ -57,6 +57,14 @@ impl<'p> CallRouter<'p> {
         let (call, client) = (traits_of_call(session, command, slot), self.traits_of_client(session));
         let routing = routing_of(session.client(), values);
         let Some(slot) = slot else {
+            if command.needs.intersects(Needs::HEALTH) && self.asks_primary_for_health(session) {
+                // A subscriber's reply has another form, and this node's disk does not concern it.
+                return Ok(if session.subscriber().is_restricted() {
+                    Placement::Ends
+                } else {
+                    Placement::Forward
+                });
+            }
             // A primary that got a published message from its replica would send it to all nodes again.
             if session.subscriber().is_restricted() || state.tells_messages {
                 return Ok(Placement::Here);
@@ -68,6 +76,14 @@ impl<'p> CallRouter<'p> {
         }
         let route = slot_route::slot_route(context, state, session, (command, call), (view, slot), values)?;
         Ok(place_in_cluster(call, client, route, routing))
+    }
+
+    /// True if the client's PING is to say whether its commands would work, which only the primary knows.
+    fn asks_primary_for_health(&self, session: &Session) -> bool {
+        session.client().has(flag::SERVICE)
+            && session.multi().is_none()
+            && !self.traits_of_client(session).reads_replicas
+            && (self.view.shard().is_some() || !self.view.has_primary())
     }
 
     fn traits_of_client(&self, session: &Session) -> ClientTraits {
@@ -124,7 +140,17 @@ fn admit_in_view(
     if slot.is_some() {
         reach(CallStage::Admitted, "route");
     }
-    match CallRouter::new(context, view, state, values).place(session, command, slot)? {
+    let placement = CallRouter::new(context, view, state, values).place(session, command, slot)?;
+    if matches!(placement, Placement::Down(_) | Placement::Wait) && state.forwards(session.client(), values) {
+        session.client().set(flag::NEEDS_PRIMARY, true);
+        if !view.has_primary()
+            && context.outage.closes_instead(session.client(), || traits_of(command).blocks)
+        {
+            // The outage ends this wait, one way or the other.
+            return await_route(session, 4 * patience_ms, CommandError::text(LATE));
+        }
+    }
+    match placement {
         Placement::Here => Ok(None),
         Placement::Ends => Ok(Some(Admission::Run)),
         Placement::Queue => Ok(Some(Admission::Queue)),

@@ -7,11 +7,12 @@ use super::forwarder::{ClientSide, ExclusiveRequest, Forwarder};
 use super::queue::RequestTraits;
 use super::split::SplitCall;
 use super::state::SetupCommands;
-use super::traits::{bound_in, is_accepted, is_plainly_queued, is_same_everywhere, may_share, traits_of};
+use super::traits::{bound_in, is_accepted, is_plainly_queued, is_same_everywhere, traits_of};
+use crate::blocked::with_timeout;
 use crate::forwarding_state::ForwardingState;
 use crate::route_call::CallRouter;
 use crate::routing::Placement;
-use redoubt_clock::unix_ms;
+use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_commands::Args;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
@@ -23,6 +24,7 @@ use redoubt_resp::write_request;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tokio::time::Instant;
 
 /// The answer to EXEC where the queue holds what only the client's own node can run.
 const BOUND: &str = "EXECABORT Transaction discarded because of: cannot be carried to the primary: ";
@@ -32,7 +34,6 @@ const BOUND: &str = "EXECABORT Transaction discarded because of: cannot be carri
 pub struct RequestRun {
     /// Length and traits of each.
     requests: SmallVec<[(usize, RequestTraits); BATCH]>,
-    needs_own_connection: bool,
     last: Option<&'static Command>,
 }
 
@@ -58,11 +59,11 @@ impl Forwarder {
                 if *shard.get_or_insert(shard_of(traits.slot)) != shard_of(traits.slot) {
                     break;
                 }
-                (len, command, run.needs_own_connection) = (whole, exec, true);
+                (len, command) = (whole, exec);
                 traits
             } else if is_same_everywhere(command) && shard.is_some() {
                 // Otherwise it would wait until everything before it is answered.
-                RequestTraits { reads: true, ..RequestTraits::default() }
+                traits_of(command)
             } else {
                 let Some(slot) = self.slot_if_unchanged(session, command, words) else { break };
                 let is_forwarded = matches!(placer.place(session, command, slot), Ok(Placement::Forward));
@@ -71,7 +72,6 @@ impl Forwarder {
                 }
                 RequestTraits { slot, ..traits_of(command) }
             };
-            run.needs_own_connection |= !may_share(command);
             run.requests.push((len, traits));
             run.last = Some(command);
         }
@@ -145,9 +145,6 @@ impl Forwarder {
         if self.is_idle() {
             self.upstreams.aim(first.slot);
         }
-        if run.needs_own_connection {
-            self.upstreams.keep_apart();
-        }
         self.upstreams.queue.push_run(input, &run.requests);
         let calls = run.requests.iter().map(|(_, traits)| 1 + traits.skips).sum();
         self.count(calls, Some(last), session);
@@ -172,9 +169,16 @@ impl Forwarder {
                 self.send_transaction(client);
             }
             Run::Engine(EngineOp::Watch) => {
-                client.session.watch_remotely();
                 client.state.watched = slot;
-                self.send_exclusive(words, slot, traits, ExclusiveRequest::Watch);
+                self.send_exclusive(
+                    words,
+                    slot,
+                    RequestTraits { reads: true, ..traits },
+                    ExclusiveRequest::Watch,
+                );
+                if client.session.transaction().has_remote_watches() && !self.upstreams.watches() {
+                    client.session.lose_watches();
+                }
             }
             _ => {
                 // Each shard has its own script cache, so another shard gets the text of a script.
@@ -198,8 +202,17 @@ impl Forwarder {
     pub fn send_parked(&mut self, words: &[&[u8]], slot: Option<u16>, session: &Session) {
         self.is_muted = false;
         self.count(1, None, session);
-        let traits = RequestTraits { blocks: true, ..RequestTraits::default() };
+        let traits =
+            RequestTraits { blocks: true, ..session.lookup(words[0]).map(traits_of).unwrap_or_default() };
         self.send_exclusive(words, slot, traits, ExclusiveRequest::Call);
+    }
+
+    /// Gives the call of `send_parked` the deadline that it had here, by `steady_ms`.
+    #[doc(hidden)]
+    pub fn keep_deadline(&mut self, deadline_ms: i64, session: &Session) {
+        let (queue, now) = (&mut self.upstreams.queue, Instant::now());
+        queue.note_time(|| now);
+        queue.resume_blocked(now, |request, _| with_timeout(request, session, |_| deadline_ms - steady_ms()));
     }
 
     fn send_exclusive(
@@ -212,7 +225,6 @@ impl Forwarder {
         let mut request = Vec::new();
         write_request(&mut request, words);
         self.upstreams.aim(slot);
-        self.upstreams.keep_apart();
         self.upstreams.queue.push(&request, traits);
         self.exclusive = Some(kind);
     }
@@ -221,8 +233,7 @@ impl Forwarder {
     fn send_transaction(&mut self, client: &mut ClientSide<'_>) {
         let Some(multi) = client.session.take_multi() else { return };
         let watches = client.session.transaction();
-        let has_lost_watches =
-            self.context.core.slots.is_some() && watches.has_remote_watches() && !self.upstreams.watches();
+        let has_lost_watches = watches.has_remote_watches() && !self.upstreams.watches();
         // Keys that were watched here, or on a connection that is gone, cannot be compared there.
         let is_aborted = watches.has_watches() || has_lost_watches;
         let bound = bound_in(&multi).filter(|_| !is_aborted);
@@ -243,7 +254,6 @@ impl Forwarder {
             muted: self.is_muted,
             ..RequestTraits::default()
         };
-        self.upstreams.keep_apart();
         self.upstreams.queue.push(&request.bytes, traits);
         self.exclusive = Some(ExclusiveRequest::Transaction(multi));
     }

@@ -1,13 +1,14 @@
-//! Client state that a connection to the primary must mirror. It is compared before requests are sent, and set by
-//! commands whose replies are discarded.
+//! The state of a client that its session on another node mirrors. The client's own session is its owner: the two are compared
+//! before requests are sent.
 
-use crate::ForwardingContext;
 use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_engine::admission::renames::Renames;
 use redoubt_engine::client::flag;
+use redoubt_engine::client::output::Output;
 use redoubt_engine::session::Session;
-use redoubt_ha::NodeId;
 use redoubt_replication::NodeCommand;
+use redoubt_resp::{ParseStatus, RequestLimits, RequestParser, write_request};
+use std::sync::Arc;
 
 /// The session state that a forwarding connection mirrors from its client, because replies or the primary's CLIENT LIST
 /// depend on it: database, protocol, user, names, flags, fieldsets and whether keys are watched.
@@ -16,18 +17,20 @@ pub(super) struct UpstreamState {
     pub(super) db: usize,
     pub(super) resp3: bool,
     /// The client's user, whose rights its calls have there too; `None` for a client that may do everything.
-    user: Option<Vec<u8>>,
-    name: Vec<u8>,
-    library: [Vec<u8>; 2],
+    pub(super) user: Option<Vec<u8>>,
+    pub(super) name: Vec<u8>,
+    pub(super) library: [Vec<u8>; 2],
     /// CLIENT NO-EVICT and NO-TOUCH.
-    flags: [bool; 2],
+    pub(super) flags: [bool; 2],
     /// Names of fields for HIMPORT SET.
-    fieldsets: Fieldsets,
-    /// Keys are watched.
+    pub(super) fieldsets: Fieldsets,
+    /// Keys are watched, and the other node has said so.
     pub(super) watches: bool,
+    /// The client's id if it has CLIENT TRACKING NOLOOP, and 0 otherwise.
+    pub(super) no_loop: u64,
 }
 
-/// The encoded commands that set a client's session state on a forwarding connection, and their count. The target node
+/// Encoded commands that this node adds to those of a client, and their count. The target node
 /// is assumed to have the same `rename-command` settings.
 pub(super) struct SetupCommands<'n> {
     pub(super) bytes: Vec<u8>,
@@ -77,138 +80,120 @@ impl UpstreamState {
             flags: [client.has(flag::NO_EVICT), client.has(flag::NO_TOUCH)],
             fieldsets: session.fieldsets().cloned().unwrap_or_default(),
             watches: session.transaction().has_remote_watches(),
+            no_loop: if session.tracking().options().is_some_and(|options| options.no_loop) {
+                client.id
+            } else {
+                0
+            },
         }
     }
 
-    /// Reduces a client's state to that of an upstream connection that it can share; `None` if it needs its own.
-    pub(super) fn common(mut self) -> Option<UpstreamState> {
-        let own = self.watches || self.flags != [false; 2] || !self.fieldsets.is_empty();
-        self.name.clear();
-        self.library = Default::default();
-        (!own).then_some(self)
+    /// Returns the body of a `STATE` frame: a request for each field, of which a reader skips those that it does not know.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let mut add = |words: &[&[u8]]| write_request(&mut bytes, words);
+        let switches = [self.resp3, self.flags[0], self.flags[1], self.watches].map(u8::from);
+        add(&[b"session", &(self.db as u64).to_be_bytes(), &self.no_loop.to_be_bytes(), &switches]);
+        add(&[b"names", &self.name, &self.library[0], &self.library[1]]);
+        self.user.iter().for_each(|user| add(&[b"user", user]));
+        for (name, fields) in self.fieldsets.iter() {
+            add(&Vec::from_iter([b"fieldset", name].into_iter().chain(fields.iter().map(|field| &**field))));
+        }
+        bytes
     }
 
-    /// Returns the handshake that gives a new connection to the node `to` this state, and marks it as a forwarder.
-    pub(super) fn greeting<'s>(&self, context: &'s ForwardingContext, to: NodeId) -> SetupCommands<'s> {
-        let cluster = context.ha.view().cluster;
-        let cluster = cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
-        self.as_node(context, to, |commands| {
-            UpstreamState::default().add_changes(self, commands);
-            commands.add(b"REPLCONF", &NodeCommand::Forward.request(&[cluster.as_bytes()])[1..]);
-        })
-    }
-
-    /// Returns the commands that change a connection to the node `to` from this state to `wanted`.
-    pub(super) fn changes<'s>(
-        &self,
-        wanted: &UpstreamState,
-        context: &'s ForwardingContext,
-        to: NodeId,
-    ) -> SetupCommands<'s> {
-        let mut needed = SetupCommands::new(None);
-        self.add_changes(wanted, &mut needed);
-        if needed.count == 0 && self.user == wanted.user {
-            return needed;
-        }
-        wanted.as_node(context, to, |commands| self.add_changes(wanted, commands))
-    }
-
-    /// Puts commands between this node's own login and the switch to the client's user. So the state is set with the
-    /// rights of a node, and every call of the client runs with the rights of its user.
-    fn as_node<'s>(
-        &self,
-        context: &'s ForwardingContext,
-        to: NodeId,
-        add: impl FnOnce(&mut SetupCommands<'s>),
-    ) -> SetupCommands<'s> {
-        let mut commands = SetupCommands::new(context.core.renamed.as_ref());
-        if let Some(login) = context.ha.peers.login_request(Some(to)) {
-            (commands.bytes, commands.count) = (login, 1);
-        }
-        add(&mut commands);
-        if let Some(user) = &self.user {
-            commands.add(b"REPLCONF", &NodeCommand::User.request(&[user])[1..]);
-        }
-        commands
-    }
-
-    /// Adds the commands that change everything but the user from this state to `wanted`.
-    fn add_changes(&self, wanted: &UpstreamState, commands: &mut SetupCommands<'_>) {
-        if self.resp3 != wanted.resp3 {
-            commands.add(b"HELLO", &[if wanted.resp3 { b"3" } else { b"2" }]);
-        }
-        if self.name != wanted.name {
-            commands.add(b"CLIENT", &[b"SETNAME", &wanted.name]);
-        }
-        for (at, option) in [&b"LIB-NAME"[..], b"LIB-VER"].into_iter().enumerate() {
-            if self.library[at] != wanted.library[at] {
-                commands.add(b"CLIENT", &[b"SETINFO", option, &wanted.library[at]]);
+    fn decode(mut bytes: Vec<u8>) -> Option<UpstreamState> {
+        let (mut state, mut parser, mut spans) = (UpstreamState::default(), RequestParser::new(), Vec::new());
+        let number = |word: &[u8]| word.try_into().ok().map(u64::from_be_bytes);
+        while parser.consumed() < bytes.len() {
+            let Ok(ParseStatus::Complete { .. }) = parser.parse(&mut bytes, &mut spans, &any_length()) else {
+                return None;
+            };
+            match Vec::from_iter(spans.drain(..).map(|span| span.of(&bytes)))[..] {
+                [b"session", db, no_loop, &[resp3, no_evict, no_touch, watches]] => {
+                    (state.db, state.no_loop) = (number(db)? as usize, number(no_loop)?);
+                    (state.resp3, state.flags, state.watches) =
+                        (resp3 == 1, [no_evict == 1, no_touch == 1], watches == 1);
+                }
+                [b"names", name, library, version] => {
+                    (state.name, state.library) = (name.into(), [library.into(), version.into()])
+                }
+                [b"user", user] => state.user = Some(user.into()),
+                [b"fieldset", name, ref fields @ ..] => state
+                    .fieldsets
+                    .add(name, fields.iter().map(|field| Box::from(*field)).collect())
+                    .then_some(())?,
+                _ => {}
             }
         }
-        for (at, option) in [&b"NO-EVICT"[..], b"NO-TOUCH"].into_iter().enumerate() {
-            if self.flags[at] != wanted.flags[at] {
-                commands.add(b"CLIENT", &[option, if wanted.flags[at] { b"ON" } else { b"OFF" }]);
-            }
-        }
-        for (name, fields) in
-            wanted.fieldsets.iter().filter(|(name, fields)| self.fieldsets.get(name) != Some(*fields))
-        {
-            let words: Vec<&[u8]> =
-                [b"PREPARE", name].into_iter().chain(fields.iter().map(|field| &**field)).collect();
-            commands.add(b"HIMPORT", &words);
-        }
-        for (name, _) in self.fieldsets.iter().filter(|(name, _)| wanted.fieldsets.get(name).is_none()) {
-            commands.add(b"HIMPORT", &[b"DISCARD", name]);
-        }
-        if self.db != wanted.db {
-            commands.add(b"SELECT", &[wanted.db.to_string().as_bytes()]);
-        }
-        if self.watches && !wanted.watches {
-            commands.add(b"UNWATCH", &[]);
-        }
+        Some(state)
     }
+}
+
+/// Returns the limits for requests that another node has already checked.
+pub(crate) fn any_length() -> RequestLimits {
+    RequestLimits { bulk_len_max: isize::MAX as usize / 2, ..RequestLimits::default() }
+}
+
+/// Gives a session of a link the state of its client. `None` if this node lacks the user or the database: no request may run then.
+pub fn adopt_state(frame: Vec<u8>, session: &mut Session, output: &mut Output) -> Option<()> {
+    let UpstreamState {
+        db,
+        resp3,
+        user,
+        name,
+        library: [library, version],
+        flags,
+        fieldsets,
+        watches,
+        no_loop,
+    } = UpstreamState::decode(frame)?;
+    let (core, client) = (Arc::clone(session.core()), Arc::clone(session.client()));
+    (db < core.keyspace.databases()).then_some(())?;
+    match user {
+        // As in Redis, a user that is off keeps the clients it has.
+        Some(name) => session.become_user(core.acl.users().get(&name)?),
+        None => session.become_node(),
+    }
+    session.set_authenticated(true);
+    session.select(db);
+    session.set_resp3(resp3, output);
+    session.mirror(fieldsets, no_loop);
+    if !watches {
+        session.unwatch_all();
+    }
+    for (field, value) in [(&client.name, name), (&client.lib_name, library), (&client.lib_version, version)]
+    {
+        *field.lock() = value;
+    }
+    client.set(flag::NO_EVICT, flags[0]);
+    client.set(flag::NO_TOUCH, flags[1]);
+    Some(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn changes(from: &UpstreamState, to: &UpstreamState, renames: Option<&Renames>) -> String {
-        let mut commands = SetupCommands::new(renames);
-        from.add_changes(to, &mut commands);
-        String::from_utf8(commands.bytes).unwrap().replace("\r\n", " ")
-    }
-
     #[test]
-    fn only_what_differs_is_said() {
-        let new = UpstreamState::default();
-        assert_eq!(changes(&new, &new, None), "");
-        let wanted = UpstreamState {
+    fn a_state_is_read_as_it_is_written() {
+        let mut state = UpstreamState {
             db: 3,
             resp3: true,
-            name: b"n".to_vec(),
-            library: [b"lib".to_vec(), Vec::new()],
+            user: Some(Vec::new()),
+            name: b"name".to_vec(),
+            library: [b"library".to_vec(), b"1".to_vec()],
             flags: [false, true],
+            fieldsets: Fieldsets::default(),
             watches: true,
-            ..UpstreamState::default()
+            no_loop: 1 << 50,
         };
-        assert_eq!(
-            changes(&new, &wanted, None),
-            "*2 $5 HELLO $1 3 *3 $6 CLIENT $7 SETNAME $1 n \
-             *4 $6 CLIENT $7 SETINFO $8 LIB-NAME $3 lib *3 $6 CLIENT $8 NO-TOUCH $2 ON *2 $6 SELECT $1 3 "
-        );
-        let unwatched = UpstreamState { watches: false, ..wanted.clone() };
-        assert_eq!(changes(&wanted, &unwatched, None), "*1 $7 UNWATCH ");
-    }
-
-    #[test]
-    fn commands_go_by_the_names_they_were_given() {
-        let rename = |from: &str, to: &str| redoubt_config::Rename { from: from.into(), to: to.into() };
-        let renames = [rename("select", "choose"), rename("AUTH", ""), rename("hello", "AUTH")];
-        let renames = Renames::new(&renames).unwrap();
-        let wanted = UpstreamState { db: 3, resp3: true, ..UpstreamState::default() };
-        let text = changes(&UpstreamState::default(), &wanted, Some(&renames));
-        assert_eq!(text, "*2 $4 auth $1 3 *2 $6 choose $1 3 ");
-        assert_eq!(renames.name_of(b"AUTH"), None);
+        state.fieldsets.add(b"set", vec![Box::from(&b"field"[..])]);
+        for state in [state, UpstreamState::default()] {
+            let mut bytes = state.encode();
+            assert_eq!(UpstreamState::decode(bytes[..bytes.len() - 1].to_vec()), None);
+            write_request(&mut bytes, &[b"later"]);
+            assert_eq!(UpstreamState::decode(bytes), Some(state));
+        }
     }
 }

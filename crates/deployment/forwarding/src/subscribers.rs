@@ -7,6 +7,7 @@ use crate::ForwardingContext;
 use redoubt_commands::CommandError;
 use redoubt_engine::pubsub::{ChangedName, ChannelKind};
 use redoubt_ha::NodeId;
+use redoubt_ha::contact::Severed;
 use redoubt_node::Endpoint;
 use redoubt_os::socket::Socket;
 use redoubt_replication::NodeCommand;
@@ -142,7 +143,12 @@ async fn distribute(context: Arc<ForwardingContext>) {
 async fn keep_reporting(context: Arc<ForwardingContext>, to: Endpoint, link: Rc<ReportLink>) {
     let mut pause = PAUSE.0;
     loop {
-        let Err(error) = report(&context, &to, &link).await;
+        context
+            .ha
+            .until(|view| view.contact(to.node).outgoing < Severed::Streams || !link.is_lost.get())
+            .await;
+        let Err(error) =
+            context.ha.while_in_contact((to.node, Severed::Streams), report(&context, &to, &link)).await;
         tracing::debug!("{}:{} does not count the subscribers of this node: {error}", to.host, to.port);
         pause = if link.is_lost.replace(true) { (pause * 2).min(PAUSE.1) } else { PAUSE.0 };
         context.core.hub.others().wake();

@@ -4,25 +4,18 @@ use super::queue::RequestTraits;
 use redoubt_commands::Args;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::{ConnectionOp, EngineOp, PubsubOp, ReplicationOp, ServerOp};
-use redoubt_commands::spec::{Categories, Flags, Run};
+use redoubt_commands::spec::{Flags, Run};
 use redoubt_commands::table::Command;
 use redoubt_engine::session::{Multi, QueuedCommand, Session};
 
 /// Returns whether a command only reads, and whether it may block.
 pub fn traits_of(command: &Command) -> RequestTraits {
     RequestTraits {
-        reads: command.needs & Needs::DATA == Needs::READ && !command.spec.moves_cursor(),
+        reads: (command.needs & Needs::DATA == Needs::READ && !command.spec.moves_cursor())
+            || is_same_everywhere(command),
         blocks: command.spec.flags.has(Flags::BLOCKING),
         ..RequestTraits::default()
     }
-}
-
-/// True if a command may use a connection that several clients share: it does not block, does not depend on the
-/// connection, and is neither administrative nor a script, which may run for any time.
-pub(super) fn may_share(command: &Command) -> bool {
-    !command.spec.flags.has(Flags::BLOCKING)
-        && !command.categories.has(Categories::DANGEROUS)
-        && !command.categories.has(Categories::SCRIPTING)
 }
 
 /// True if every node gives the same reply to a command, whatever its state is.

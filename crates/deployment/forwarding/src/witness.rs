@@ -1,11 +1,13 @@
 //! Messages for the subscribers of a witness. It gets no replication stream, so it taps the primary's channels.
 
 use crate::ForwardingContext;
+use crate::state::any_length;
 use redoubt_engine::pubsub::Delivery;
+use redoubt_ha::contact::Severed;
 use redoubt_ha::release::ReplyWait;
-use redoubt_node::{Endpoint, View};
+use redoubt_node::{Endpoint, Route, View};
 use redoubt_replication::NodeCommand;
-use redoubt_resp::{ParseStatus, RequestLimits, RequestParser};
+use redoubt_resp::{ParseStatus, RequestParser};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,30 +18,24 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// A buffer that a large message has grown beyond this is not kept.
 const KEPT_BYTES: usize = 64 * 1024;
 
-/// Passes the messages of whichever node is the primary to this node's subscribers. Returns at once on any other node.
+/// Passes the messages of the primary to this node's subscribers. Returns at once on any other node.
 pub async fn tap_primary(context: Arc<ForwardingContext>) {
     if !context.core.values().ha.is_witness {
         return;
     }
-    let mut views = context.ha.watch();
+    let ha = &context.ha;
     loop {
-        let primary = views.borrow_and_update().primary();
-        let encrypts = context.ha.peers.encrypts();
-        let has_changed = views.wait_for(|view: &Arc<View>| {
-            view.primary() != primary || context.ha.peers.encrypts() != encrypts
-        });
+        let (Route::To(primary), encrypts) = (ha.view().route(), ha.peers.encrypts()) else {
+            ha.until(|view| matches!(view.route(), Route::To(_))).await;
+            continue;
+        };
+        // A former primary has all messages while it is in sync, and a change to the new one would leave a gap.
+        let is_outdated = |view: &View| !view.is_in_sync(primary.node) || ha.peers.encrypts() != encrypts;
         tokio::select! {
-            _ = has_changed => {}
-            () = tap_repeatedly(&context, primary.as_ref()), if primary.is_some() => {}
-        }
-    }
-}
-
-async fn tap_repeatedly(context: &ForwardingContext, primary: Option<&Endpoint>) {
-    let Some(primary) = primary else { return };
-    loop {
-        if let Err(error) = tap(context, primary).await {
-            tracing::debug!("No messages from {}:{}: {error}", primary.host, primary.port);
+            () = ha.until(is_outdated) => {}
+            outcome = ha.while_in_contact((primary.node, Severed::Streams), tap(&context, &primary)) => {
+                tracing::debug!("No messages from {}:{}: {outcome:?}", primary.host, primary.port);
+            }
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -50,10 +46,10 @@ async fn tap(context: &ForwardingContext, primary: &Endpoint) -> io::Result<()> 
     let (mut socket, mut input) =
         ha.peers.connect(primary, Some(ha.node_request(NodeCommand::Messages, &[]))).await?;
     let (mut parser, mut words, mut delivery) = (RequestParser::new(), Vec::new(), Delivery::default());
-    let limits = RequestLimits { bulk_len_max: isize::MAX as usize / 2, ..RequestLimits::default() };
+    context.core.close_listeners();
     loop {
         while let ParseStatus::Complete { .. } =
-            parser.parse(&mut input, &mut words, &limits).map_err(io::Error::other)?
+            parser.parse(&mut input, &mut words, &any_length()).map_err(io::Error::other)?
         {
             if let [kind, channel, message] = words[..] {
                 let [kind, channel, message] = [kind, channel, message].map(|word| word.of(&input));

@@ -16,7 +16,7 @@ use redoubt_os::runtime::TaskQueue;
 use redoubt_os::wait::block_on;
 use redoubt_replicator::Replicated;
 use redoubt_threads::ChangeSignal;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed};
@@ -110,6 +110,8 @@ pub struct HaState {
     pub failovers: Mutex<Vec<Failover>>,
     pub founders: Mutex<Founders>,
     pub measures: Mutex<NodeMeasures>,
+    /// The nodes that have not taken a connection, whose client ports are to be probed anew.
+    pub failed_dials: Mutex<BTreeSet<NodeId>>,
     /// The id of this node, once it has been able to serve writes under it.
     pub has_served: AtomicU64,
     /// True while this node has itself removed before it stops: it must not join again as a new one.
@@ -160,6 +162,7 @@ impl Ha {
             failovers: Mutex::default(),
             founders: Mutex::default(),
             measures: Mutex::default(),
+            failed_dials: Mutex::default(),
             has_served: AtomicU64::new(0),
             leaves_for_good: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),

@@ -1,11 +1,12 @@
 //! Requests to the other nodes of the deployment.
 
 use crate::handle::Ha;
+use crate::view::View;
 use redoubt_client::{Endpoint, PeerError};
 use redoubt_ha::NodeId;
+use redoubt_ha::contact::Severed;
 use redoubt_replication::NodeCommand;
 use std::io;
-use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -23,6 +24,28 @@ impl Ha {
         self.peers.request(&command.request(&[&[id.as_bytes()], more].concat()))
     }
 
+    /// Waits for a view in which a condition holds.
+    pub async fn until(&self, holds: impl Fn(&View) -> bool) {
+        // This handle keeps the sender.
+        let _ = self.watch().wait_for(|view| holds(view)).await;
+    }
+
+    /// Runs `work`, which has a connection to a node, until the verdict ends the connections of this kind.
+    ///
+    /// # Errors
+    /// Those of `work`, and one for that verdict.
+    pub async fn while_in_contact<T, E: From<io::Error>>(
+        &self,
+        (node, kind): (NodeId, Severed),
+        work: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        tokio::select! {
+            biased;
+            () = self.until(|view| view.contact(node).outgoing >= kind) => Err(io::Error::other("the nodes have lost contact").into()),
+            outcome = work => outcome,
+        }
+    }
+
     /// Sends each node its request, all at once, as `PeerClient::ask` does. The iterator blocks for each answer for as long as its
     /// node `is_awaited`.
     pub fn ask_each(
@@ -32,10 +55,10 @@ impl Ha {
     ) -> impl Iterator<Item = Result<Vec<u8>, PeerError>> {
         let send = |(to, request): (Endpoint, Vec<u8>)| {
             let ((sender, answer), (cancel, cancelled)) = (mpsc::channel(), oneshot::channel::<()>());
-            let (peers, node) = (Arc::clone(&self.peers), to.node);
+            let (ha, node) = (self.clone(), to.node);
             self.tasks.spawn(|| async move {
                 tokio::select! {
-                    answer = peers.ask(&to, &request) => drop(sender.send(answer)),
+                    answer = ha.while_in_contact((to.node, Severed::Streams), ha.peers.ask(&to, &request)) => drop(sender.send(answer)),
                     _ = cancelled => {}
                 }
             });

@@ -2,6 +2,7 @@
 
 use super::{Ha, View};
 use redoubt_config::ClusterValues;
+use redoubt_ha::contact::Severed;
 use std::sync::atomic::Ordering::Relaxed;
 
 fn is_in_sync(view: &View) -> Result<(), &'static str> {
@@ -10,6 +11,10 @@ fn is_in_sync(view: &View) -> Result<(), &'static str> {
     }
     if view.is_cut_off {
         return Err("a majority of the deployment's nodes cannot be reached");
+    }
+    // A failover ends sooner.
+    if view.shard().is_some_and(|shard| view.contact(shard.primary.node).outgoing >= Severed::Streams) {
+        return Err("the primary cannot be reached");
     }
     match view.topology.shard_of(view.me.node) {
         None if view.topology.shards.is_empty() => Err("the deployment has no primary yet"),

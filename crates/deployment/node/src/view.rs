@@ -3,6 +3,7 @@
 pub use redoubt_client::Endpoint;
 use redoubt_config::{ClusterValues, HaValues, host_and_port};
 use redoubt_consensus::Standing;
+use redoubt_ha::contact::{Contact, Severed};
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::event::FailoverCause;
 use redoubt_ha::membership::voters_for_zones;
@@ -112,6 +113,9 @@ pub struct View {
     pub began: Time,
     /// By node, this one included.
     pub heard: BTreeMap<NodeId, Heard>,
+    /// The verdicts on other members that have a fault.
+    #[doc(hidden)]
+    pub faulty_contacts: BTreeMap<NodeId, Contact>,
     /// In-sync members that do not get what the primary writes.
     pub cannot_follow: BTreeSet<NodeId>,
     /// Replicas that are outside of their in-sync set only because they are slow.
@@ -148,6 +152,7 @@ impl View {
             is_cut_off: true,
             began: redoubt_consensus::now(),
             heard: BTreeMap::new(),
+            faulty_contacts: BTreeMap::new(),
             cannot_follow: BTreeSet::new(),
             slow: BTreeSet::new(),
             awaits_first_sync: true,
@@ -223,6 +228,27 @@ impl View {
             && self.heard.get(&node).is_none_or(|heard| now.since(heard.at) > self.timing.lease)
     }
 
+    /// Returns the verdict on a node.
+    #[doc(hidden)]
+    pub fn contact(&self, node: NodeId) -> Contact {
+        self.faulty_contacts.get(&node).copied().unwrap_or_default()
+    }
+
+    /// True if connections that this node makes to another work.
+    #[doc(hidden)]
+    pub fn reaches(&self, node: NodeId) -> bool {
+        self.contact(node).outgoing == Severed::Nothing
+    }
+
+    /// True if commands on this node's shard have a primary to go to. A node without a shard needs only a majority.
+    #[doc(hidden)]
+    pub fn has_primary(&self) -> bool {
+        match self.shard() {
+            Some(_) => matches!(self.route(), Route::Local | Route::To(_)),
+            None => !self.is_cut_off && !self.topology.shards.is_empty(),
+        }
+    }
+
     /// Returns the client addresses of all other members.
     #[doc(hidden)]
     pub fn others(&self) -> impl Iterator<Item = Endpoint> {
@@ -257,11 +283,7 @@ impl View {
 
     /// True if clients get answers to reads and writes through this node. A node without a shard redirects or forwards them.
     pub fn is_ready(&self, cluster: &ClusterValues) -> bool {
-        let is_led = match self.shard() {
-            Some(_) => matches!(self.route(), Route::Local | Route::To(_)),
-            None => !self.is_cut_off && !self.topology.shards.is_empty(),
-        };
-        is_led && self.takes_writes(cluster)
+        self.has_primary() && self.takes_writes(cluster)
     }
 
     /// True if the deployment has as many voters as its members allow, and has forgotten the node that this one replaces. Until
@@ -427,7 +449,9 @@ impl View {
                 Route::Down("Hash slot not served")
             }
             Some(shard) => match self.endpoint(shard.primary.node) {
-                Some(endpoint) if self.topology.is_current(shard.primary) => Route::To(endpoint),
+                Some(endpoint) if self.topology.is_current(shard.primary) && self.reaches(endpoint.node) => {
+                    Route::To(endpoint)
+                }
                 _ => Route::Wait,
             },
         }
@@ -447,7 +471,8 @@ impl View {
         };
         // The topology of a copied folder names the primary of its original, which never talks to it.
         let primary = primary
-            .filter(|primary| self.topology.is_current(*primary) && self.heard.contains_key(&primary.node));
+            .filter(|primary| self.topology.is_current(*primary) && self.heard.contains_key(&primary.node))
+            .filter(|primary| self.reaches(primary.node));
         primary.and_then(|primary| self.endpoint(primary.node)).map_or(Route::Wait, Route::To)
     }
 }

@@ -52,7 +52,7 @@ fn pick<T>(cells: Vec<T>, turns: Range<u64>) -> Vec<T> {
     let count = cells.len() as u64;
     // A step near the golden section spreads any run of turns evenly. It visits every cell if it shares no factor with their number.
     let is_coprime =
-        |step: &u64| (2..=*step).all(|factor| step % factor != 0 || !count.is_multiple_of(factor));
+        |step: &u64| (2..=*step).all(|factor| !step.is_multiple_of(factor) || !count.is_multiple_of(factor));
     let step = ((count * 382 / 1000).max(1)..count).find(is_coprime).unwrap_or(1);
     let chosen = Vec::from_iter(turns.take(cells.len()).map(|turn| turn % count * step % count));
     (0..).zip(cells).filter(|(at, _)| chosen.contains(at)).map(|(_, cell)| cell).collect()

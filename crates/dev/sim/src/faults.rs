@@ -98,6 +98,8 @@ pub(crate) struct SimPlan {
     pub(crate) long_crashes: bool,
     /// Time of a power cut after which a minority stays off. There is no other fault then.
     pub(crate) outage_at: Option<u64>,
+    /// A firewall, which is the only fault then.
+    pub(crate) firewall: Option<SimFirewall>,
     /// Time at which the faults end.
     pub(crate) calm_at: u64,
     /// Longest time between two faults.
@@ -128,6 +130,28 @@ pub(crate) struct SimPlan {
     pub(crate) changes: Option<ChangePlan>,
     /// False if the deployment stays with control format 1, as during an upgrade.
     pub(crate) is_upgraded: bool,
+}
+
+/// The rules of a firewall.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SimFirewall {
+    pub(crate) machine: usize,
+    pub(crate) since: u64,
+    /// For the connections to the machine, and for those from it.
+    pub(crate) directions: [bool; 2],
+    /// For the port of the nodes, and for that of clients.
+    pub(crate) ports: [bool; 2],
+    /// The time that a probe takes to notice.
+    pub(crate) probe_time: u64,
+}
+
+/// The moments at which a history with a firewall acts or is checked.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum FirewallStage {
+    Begins,
+    Settled,
+    Lifted,
+    Healed,
 }
 
 /// The parameters that only a changing deployment has.
@@ -162,6 +186,7 @@ impl SimPlan {
             second_faults: 0,
             long_crashes: false,
             outage_at: None,
+            firewall: None,
             calm_at: rng.u64(4_000_000..9_000_000),
             pace: rng.u64(150_000..1_500_000),
             apply_lag: [0, 5_000, 60_000][rng.usize(0..3)],
@@ -222,6 +247,7 @@ impl SimPlan {
             second_faults: 0,
             long_crashes: false,
             outage_at: None,
+            firewall: None,
             calm_at: 10_000_000,
             pace: 3_500_000,
             apply_lag: 0,

@@ -54,6 +54,8 @@ pub enum SimKind {
     Zones,
     /// Any shape that grows, shrinks and replaces nodes by itself, with slow full syncs, damaged files and addresses that are dealt anew.
     Changes,
+    /// Any shape, of which one machine loses the connections that it dials, those that it accepts, or all.
+    Firewalls,
 }
 
 /// Runs one seed.

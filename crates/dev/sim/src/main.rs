@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const PROGRESS: Duration = Duration::from_secs(10);
 
 /// The values of `--shards`, each with its help text.
-const KINDS: [(&str, SimKind, &str); 10] = [
+const KINDS: [(&str, SimKind, &str); 11] = [
     ("one", SimKind::Single, "one shard"),
     ("many", SimKind::Sharded, "several shards"),
     ("moving", SimKind::Moving, "several shards, and keys that move between them"),
@@ -23,6 +23,7 @@ const KINDS: [(&str, SimKind, &str); 10] = [
     ("zones", SimKind::Zones, "lost zones, a wrong clock, copied folders and a second deployment"),
     ("outage", SimKind::Outage, "a power cut after which a minority stays off"),
     ("changes", SimKind::Changes, "growth, shrinking and new nodes, with slow syncs and shuffled addresses"),
+    ("firewalls", SimKind::Firewalls, "silent deaths, and cuts that depend on who has dialled which port"),
 ];
 
 /// Simulates whole deployments under faults, on virtual time.
@@ -94,7 +95,8 @@ fn rule(name: &str) -> Result<SafetyRule, &'static str> {
         .into_iter()
         .chain(SafetyRule::MENDED)
         .chain(SafetyRule::SLOTS)
-        .chain(SafetyRule::PLACEMENT);
+        .chain(SafetyRule::PLACEMENT)
+        .chain([SafetyRule::Contact]);
     rules.find(|rule| format!("{rule:?}") == name).ok_or("there is no such rule")
 }
 

@@ -1,6 +1,7 @@
 //! The world of one seed: virtual time, machines, network, clients, faults. Everything that happens is an event in one queue.
 
 mod event;
+mod firewall;
 pub(crate) mod zones;
 
 use event::Scheduled;
@@ -84,6 +85,7 @@ impl Simulation {
             SimKind::Outage => SimPlan::outage(OUTAGE, &mut rng),
             SimKind::Readers => SimPlan::with_readers(&mut rng),
             SimKind::Zones => zones::plan([6, 9, 12, 18][rng.usize(..4)], &mut rng),
+            SimKind::Firewalls => firewall::plan(&mut rng),
             SimKind::Changes => ChangePlan::draw(&mut rng),
         };
         plan.is_upgraded |= seed % 2 == 1;
@@ -159,9 +161,12 @@ impl Simulation {
         for client in 0..self.plan.clients {
             self.schedule(1_000_000, SimEvent::Invoke { client });
         }
-        match self.plan.outage_at {
-            Some(at) => self.schedule(at, SimEvent::Outage),
-            None => self.schedule(if self.plan.rough_start { 100_000 } else { 1_500_000 }, SimEvent::Fault),
+        match (self.plan.outage_at, self.plan.firewall) {
+            (_, Some(firewall)) => {
+                firewall.events().into_iter().for_each(|(at, event)| self.schedule(at, event))
+            }
+            (Some(at), _) => self.schedule(at, SimEvent::Outage),
+            _ => self.schedule(if self.plan.rough_start { 100_000 } else { 1_500_000 }, SimEvent::Fault),
         }
         if self.plan.moves.is_some() {
             self.schedule(1_000_000, SimEvent::MoveKey);
@@ -242,6 +247,7 @@ impl Simulation {
                 if self.machines[machine].life == life && self.machines[machine].running.is_some() {
                     self.schedule(self.now + TICK, SimEvent::Tick { machine, life });
                     if self.machines[machine].paused_until <= self.now {
+                        self.probe_ports(machine);
                         self.step(machine, |machine, now, rng, step| machine.tick(now, rng, step));
                     }
                 }
@@ -272,6 +278,10 @@ impl Simulation {
                     let next = self.now + self.rng.u64(20_000..self.plan.pace);
                     self.schedule(next, SimEvent::Fault);
                 }
+            }
+            SimEvent::Firewall(stage) => {
+                let outcome = self.reach_stage(stage);
+                self.check(outcome);
             }
             SimEvent::Outage => self.begin_outage(),
             SimEvent::ExpectWrites(shards) => self.check(self.oracle.has_written_since(&shards)),
@@ -390,6 +400,9 @@ impl Simulation {
     }
 
     fn send_one(&mut self, from: usize, to: usize, node: Option<NodeId>, message: SimMessage, delay: u64) {
+        if self.lacks_connection((from, to), &message) {
+            return;
+        }
         let is_stream = matches!(message, SimMessage::Data(_) | SimMessage::Move(_));
         let [first, second] = self.network.arrivals(self.now, (from, to), is_stream, &mut self.rng);
         // A proposal goes over a connection, and is made again only when the first cannot arrive any more.
@@ -664,12 +677,16 @@ impl Simulation {
         machine.running.as_ref().is_some_and(|running| running.data.can_acknowledge(local))
     }
 
-    fn is_well(&self) -> bool {
-        let now = self.now;
+    fn has_written_everywhere(&self) -> bool {
         // One is enough: how soon a client finds the primary is its own luck.
         let is_served = |group: usize| self.clients.iter().any(|client| client.writes[group] > 0);
         let groups = self.clients.first().map_or(0, |client| client.writes.len());
-        if !(0..groups).all(is_served) {
+        (0..groups).all(is_served)
+    }
+
+    fn is_well(&self) -> bool {
+        let now = self.now;
+        if !self.has_written_everywhere() {
             return false;
         }
         let hung = |machine: &SimMachine| machine.hung.is_some_and(|(_, until)| until > now);

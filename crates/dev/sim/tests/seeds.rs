@@ -40,6 +40,7 @@ kinds! {
     elections: Elections, 20, [];
     zones: Zones, 4, [];
     changes: Changes, 30, [21];
+    firewalls: Firewalls, 40, [];
 }
 
 #[test]
@@ -97,6 +98,7 @@ missed! {
     a_replica_counts_once_it_is_in_sync: CountInSync in Changes 0..100;
     automatic_steps_keep_copies: KeepCopies in Changes 18..100;
     moved_keys_are_stored_first: StoreMoved in Changes 0..100;
+    a_firewall_needs_the_verdict_on_pairs: Contact in Firewalls 0..100;
     a_last_copy_is_set_aside: SetAside in Changes 76..300;
 }
 

@@ -86,6 +86,31 @@ impl NodeLogin {
             || self.shared.read().as_ref().is_some_and(|shared| Sha256::digest(shared)[..] == given)
     }
 
+    /// Returns the node as which a client has logged in.
+    #[doc(hidden)]
+    pub fn node_of(&self, client: u64) -> Option<NodeId> {
+        self.clients.lock().get(&client).copied()
+    }
+
+    /// Returns the ids of the clients that have logged in as this node.
+    #[doc(hidden)]
+    pub fn clients_of(&self, node: NodeId) -> Vec<u64> {
+        self.clients.lock().iter().filter(|(_, of)| **of == node).map(|(client, _)| *client).collect()
+    }
+
+    /// Gives a session the login of its link.
+    #[doc(hidden)]
+    pub fn inherit(&self, session: u64, link: u64) {
+        let node = self.node_of(link);
+        self.clients.lock().extend(node.map(|node| (session, node)));
+    }
+
+    /// True if this node knows the key of that one.
+    #[doc(hidden)]
+    pub fn knows(&self, node: NodeId) -> bool {
+        self.pairs.read().contains_key(&node)
+    }
+
     /// Drops the record of a client whose connection has ended.
     pub fn leave(&self, client: u64) {
         self.clients.lock().remove(&client);

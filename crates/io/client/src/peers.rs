@@ -149,6 +149,12 @@ impl PeerClient {
         self.ask_on(self.connect(to, None).await?.0, to, request).await
     }
 
+    /// Closes the connections to a node that are kept for `ask`.
+    #[doc(hidden)]
+    pub fn close_idle(&self, node: NodeId) {
+        self.idle.lock().retain(|(known, _)| known.node != node);
+    }
+
     async fn ask_on(&self, mut socket: Socket, to: &Endpoint, request: &[u8]) -> Result<Vec<u8>, PeerError> {
         socket.write_all(request).await?;
         let answer = read_replies(&mut socket, 1).await;

@@ -232,7 +232,7 @@ pub fn files_reserved(is_node: bool) -> u64 {
     FILES_RESERVED + if is_node { FILES_FOR_NODES } else { 0 }
 }
 
-/// True if a node can spare this descriptor for a client or its forwarded connection. The system hands out the lowest
+/// True if a node can spare this descriptor for a client. The system hands out the lowest
 /// free one, so its number shows how many are in use.
 #[must_use]
 pub fn is_for_clients(fd: i32) -> bool {
@@ -242,6 +242,7 @@ pub fn is_for_clients(fd: i32) -> bool {
 
 /// Returns the number of files that a node may open beyond those for this many clients and its reserve.
 #[must_use]
+#[deprecated(note = "forwarded clients need no files of their own")]
 pub fn spare_files(clients: u64) -> u64 {
     match OPEN_FILES.load(Relaxed) {
         0 => u64::MAX,

@@ -23,7 +23,7 @@ pub enum Socket {
     Tls(Box<TlsSocket>),
     /// Encrypted or not: the first byte will tell.
     Unknown(Box<MaybeTlsSocket>),
-    /// The other end is in this process: the program that the server is part of, or a channel to another node.
+    /// The other end is in this process: the program that the server is part of.
     Memory(DuplexStream),
 }
 
@@ -119,6 +119,16 @@ impl Socket {
         if let Some(Err(error)) = self.tcp().map(|socket| socket.set_tcp_cork(true)) {
             tracing::debug!("A connection ends in a packet of its own: {error}");
         }
+    }
+
+    /// Makes the connection fail when the peer's machine has taken nothing for this long, also while it is idle.
+    #[doc(hidden)]
+    pub fn limit_silence(&self, limit: Duration) -> io::Result<()> {
+        let Some(socket) = self.tcp() else { return Ok(()) };
+        let interval = (limit / 4).clamp(Duration::from_secs(1), Duration::from_secs(60));
+        #[cfg(target_os = "linux")]
+        socket.set_tcp_user_timeout(Some(limit.min(Duration::from_secs(3600))))?;
+        socket.set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(interval).with_interval(interval))
     }
 
     /// Returns the number of written bytes that the peer has not acknowledged; 0 where that is unknown.

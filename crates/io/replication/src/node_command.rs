@@ -66,10 +66,17 @@ pub enum NodeCommand {
     /// `<deployment> <shard> <epoch> [<offset>]`: the receiver, a node of that shard in that epoch, is to have its log in its files up
     /// to there, or up to its present end. Answered with `stored`, `pending` or `volatile`, and the offset.
     Store,
+    /// `<deployment>`: after the reply, the connection is a link. Unlike channels, its sessions share its login.
+    Link,
+    /// `<deployment> <client> find|begin|end|all|keys [<key>...]`: invalidations for a client of the receiver. `find` is answered
+    /// with the receiver's id or an empty string, and the others with 0 if the client has gone.
+    Redirect,
+    /// `<deployment> <milliseconds>`: messages that were published until so long ago may not have reached the receiver.
+    Gap,
 }
 
 /// Each verb with its option in version 0.
-const VERBS: [(NodeCommand, &str); 22] = [
+const VERBS: [(NodeCommand, &str); 25] = [
     (NodeCommand::Member, "redoubt-member"),
     (NodeCommand::Forward, "redoubt-relay"),
     (NodeCommand::User, "redoubt-user"),
@@ -92,6 +99,9 @@ const VERBS: [(NodeCommand, &str); 22] = [
     (NodeCommand::Room, "redoubt-room"),
     (NodeCommand::Workload, "redoubt-workload"),
     (NodeCommand::Store, "redoubt-store"),
+    (NodeCommand::Link, "redoubt-link"),
+    (NodeCommand::Redirect, "redoubt-redirect"),
+    (NodeCommand::Gap, "redoubt-gap"),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.

@@ -19,6 +19,8 @@ use redoubt_config::{Source, Values};
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::{Mail, flag};
 use redoubt_engine::core::vital::VitalThread;
+use redoubt_ha::NodeId;
+use redoubt_ha::contact::Severed;
 use redoubt_locks::{Condvar, Mutex};
 use redoubt_os::page::InfoPage;
 use redoubt_replication::BranchPoint;
@@ -78,6 +80,10 @@ pub(crate) struct PrimaryLinkState {
     stopped: AtomicBool,
     /// The link is paused: it requests nothing and acknowledges nothing.
     rests: AtomicBool,
+    /// The nodes have lost contact, so the link does not dial.
+    is_severed: AtomicBool,
+    /// The contact has returned since the last attempt began.
+    is_due: AtomicBool,
     /// The socket, so that other threads can close it.
     socket: Mutex<Option<TcpStream>>,
     wake: Condvar,
@@ -123,6 +129,8 @@ impl PrimaryLinkState {
             phase: AtomicU8::new(PrimaryLinkPhase::Connect as u8),
             stopped: AtomicBool::new(false),
             rests: AtomicBool::new(false),
+            is_severed: AtomicBool::new(false),
+            is_due: AtomicBool::new(false),
             socket: Mutex::default(),
             wake: Condvar::new(),
             busy: Mutex::new(()),
@@ -232,10 +240,10 @@ impl PrimaryLinkState {
     fn pause(&self, time: Duration) {
         let mut socket = self.socket.lock();
         *socket = None;
-        if !self.is_stopped() && !self.rests.load(Acquire) {
+        if !self.is_stopped() && !self.rests.load(Acquire) && !self.is_due.swap(false, Relaxed) {
             self.wake.wait_for(&mut socket, time);
         }
-        while !self.is_stopped() && self.rests.load(Acquire) {
+        while !self.is_stopped() && (self.rests.load(Acquire) || self.is_severed.load(Relaxed)) {
             self.wake.wait(&mut socket);
         }
     }
@@ -248,6 +256,33 @@ impl super::Replication {
         if self.copy.received.load(Acquire) != 0 {
             self.while_still(|| ());
         }
+    }
+
+    /// Has a member's link follow the verdict on its primary: it ends without contact, and dials as soon as that returns.
+    #[doc(hidden)]
+    pub fn follow_contact(&self, severed: Severed) {
+        // The caller, which must not wait for a change of role, comes again.
+        let Some(link) = self.link.try_lock().and_then(|link| Some(Arc::clone(&link.as_ref()?.state))) else {
+            return;
+        };
+        let is_severed = severed >= Severed::Streams && link.outside().is_none();
+        if link.is_severed.swap(is_severed, Relaxed) && !is_severed {
+            let _socket = link.socket.lock();
+            link.is_due.store(true, Relaxed);
+            link.wake.notify_all();
+        }
+        if is_severed && (severed == Severed::All || link.phase() != PrimaryLinkPhase::Sync) {
+            link.cut();
+        }
+    }
+
+    /// Returns the client id of a member's connection while it gets a snapshot.
+    #[doc(hidden)]
+    pub fn syncing_client(&self, node: NodeId) -> Option<u64> {
+        let mut feeds = self.feeds().into_iter().filter(|feed| !feed.is_online());
+        feeds
+            .rfind(|feed| feed.peer().member.is_some_and(|member| member.node == node.0))
+            .map(|feed| feed.client().id)
     }
 
     /// Runs a function while no change of the primary is applied and the role does not change.

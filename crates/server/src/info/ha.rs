@@ -3,6 +3,7 @@
 use crate::state::Shared;
 use redoubt_clock::unix_ms;
 use redoubt_ha::NodeId;
+use redoubt_ha::contact::ContactFault;
 use redoubt_ha::draining::DrainPlan;
 use redoubt_ha::spread;
 use redoubt_node::{NodeMeasures, Role, View};
@@ -58,7 +59,8 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     }
     let now = redoubt_consensus::now();
     page.field("ha_zones", spread::zones(&view.topology).len());
-    let (voters, is_live) = (&view.standing.voters, |node| !view.is_down(node, now));
+    let (voters, is_live) =
+        (&view.standing.voters, |node| !view.is_down(node, now) && view.contact(node).fault.is_none());
     page.field(
         "ha_survives_node_loss",
         u8::from(spread::survives_node_loss(&view.topology, voters, is_live)),
@@ -176,7 +178,7 @@ fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
         };
         let line = format_args!(
             "id={},address={},role={role},in_sync={},voter={},silent_ms={},offset={offset},priority={priority},zone={},shard={},\
-             shard_role={shard_role},shard_in_sync={},down={},round_trip_ms={},clock_offset_ms={},clock_wrong={},tls={}",
+             shard_role={shard_role},shard_in_sync={},down={},round_trip_ms={},clock_offset_ms={},clock_wrong={},tls={},contact={}",
             name(node),
             member.announcement.clients,
             u8::from(shard.is_some_and(|shard| shard.is_in_sync(process))),
@@ -190,6 +192,7 @@ fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
             measures.clock_offsets.get(&node).map(i64::to_string).unwrap_or_default(),
             u8::from(view.topology.wrong_clocks.contains(&node)),
             measures.encrypted.get(&node).map_or("", |on| if *on { "1" } else { "0" }),
+            view.contact(node).fault.map_or("ok", ContactFault::name),
         );
         page.field(&format!("ha_node{number}"), line);
     }

@@ -21,7 +21,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
     match op {
         ClientOp::Caching => client_tracking::caching(call)?,
         ClientOp::Getredir => client_tracking::redirection(call),
-        ClientOp::Tracking => client_tracking::tracking(call)?,
+        ClientOp::Tracking => return client_tracking::tracking(call),
         ClientOp::Trackinginfo => client_tracking::info(call),
         ClientOp::Capa => capa(call),
         ClientOp::Id => {

@@ -3,7 +3,10 @@
 use super::ServerCall;
 use redoubt_commands::CommandError;
 use redoubt_engine::client::flag;
-use redoubt_engine::session::{TrackingMode, TrackingState};
+use redoubt_engine::session::{OpResult, RunStatus, TrackingMode, TrackingState};
+use redoubt_forwarding::redirects;
+use redoubt_ha::NodeId;
+use std::sync::Arc;
 
 const SWITCH: &str =
     "before disabling tracking for this client, and then re-enabling it with a different mode.";
@@ -24,7 +27,8 @@ struct TrackingOptions {
 }
 
 impl TrackingOptions {
-    fn parse(call: &ServerCall<'_, '_>) -> Result<TrackingOptions, CommandError> {
+    /// Reads the options. With `may_be_remote`, the target of REDIRECT need not be a client of this node.
+    fn parse(call: &ServerCall<'_, '_>, may_be_remote: bool) -> Result<TrackingOptions, CommandError> {
         let mut options = TrackingOptions::default();
         let mut cursor = call.args.cursor(3);
         while !cursor.is_done() {
@@ -33,7 +37,9 @@ impl TrackingOptions {
                     return Err(refused("A client can only redirect to a single other client"));
                 }
                 options.redirect = u64::try_from(cursor.int()?).unwrap_or(0);
-                if !call.shared.clients.contains_key(&options.redirect) {
+                if options.redirect == 0
+                    || !(may_be_remote || call.shared.clients.contains_key(&options.redirect))
+                {
                     return Err(refused("The client ID you want redirect to does not exist"));
                 }
             } else if cursor.remaining() > 1 && cursor.token("PREFIX") {
@@ -110,8 +116,32 @@ fn check_prefixes(known: &[Vec<u8>], new: &[Vec<u8>]) -> Result<(), CommandError
     Ok(())
 }
 
-pub(super) fn tracking(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
-    let options = TrackingOptions::parse(call)?;
+/// Runs CLIENT TRACKING. If other nodes have to be asked for the target of REDIRECT, it runs again with their answers.
+pub(super) fn tracking(call: &mut ServerCall<'_, '_>) -> OpResult {
+    let answers = call.forwarding.answers.take().map(|answers| answers.lock().concat());
+    call.session.job_done().transpose()?;
+    let shared = call.shared;
+    let remote = answers
+        .as_ref()
+        .and_then(|id| shared.ha.as_ref()?.view().endpoint(NodeId(str::from_utf8(id).ok()?.parse().ok()?)));
+    // A transaction cannot wait.
+    let may_ask = answers.is_none()
+        && shared.ha.is_some()
+        && call.batch.ctx.may_block
+        && !call.session.is_sentinel()
+        && call.forwarding.forwards(call.client(), call.batch.values);
+    let options = TrackingOptions::parse(call, may_ask || remote.is_some())?;
+    let target = options.redirect;
+    if may_ask && target != 0 && !shared.clients.contains_key(&target) {
+        let (context, answers) = (
+            Arc::clone(&shared.node()?.forwarding),
+            Arc::clone(call.forwarding.answers.insert(Arc::default())),
+        );
+        return Ok(call.session.wait_for("clients", move || {
+            *answers.lock() = redirects::find_client(&context, target);
+            Ok(())
+        }));
+    }
     if call.args.is(2, "ON") && call.batch.values.ha.is_witness {
         return Err(CommandError::text(
             "ERR a witness does not learn of changed keys: track them on a server",
@@ -119,13 +149,34 @@ pub(super) fn tracking(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError
     } else if call.args.is(2, "ON") {
         let state = options.join(call.session.tracking().options())?;
         call.session.track(Some(state));
+        if let Some(node) = remote {
+            redirects::redirect(&shared.node()?.forwarding, call.client(), (node, target));
+        }
     } else if call.args.is(2, "OFF") {
         call.session.track(None);
     } else {
         return Err(CommandError::Syntax);
     }
     call.reply().ok();
-    Ok(())
+    Ok(RunStatus::Done)
+}
+
+/// Runs `NodeCommand::Redirect`, whose client id is the word at index `at`.
+pub(super) fn run_for_node(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
+    let (shared, args) = (call.shared, call.args);
+    let target = args.int(at)? as u64;
+    if args.is(at + 1, "FIND") {
+        let ha = shared
+            .ha
+            .as_ref()
+            .filter(|_| shared.clients.get(&target).is_some_and(|client| !client.has(flag::NODE)));
+        call.reply().bulk(ha.map(|ha| ha.view().me.node.0.to_string()).unwrap_or_default().as_bytes());
+    } else {
+        let exists =
+            redirects::receive(shared, call.forwarding, target, args.get(at + 1), args.rest(at + 2))?;
+        call.reply().int(exists.into());
+    }
+    Ok(RunStatus::Done)
 }
 
 pub(super) fn caching(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {

@@ -17,6 +17,7 @@ use redoubt_engine::commit::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
 use redoubt_failover::agreed_settings::agree;
 use redoubt_failover::verification;
+use redoubt_forwarding::may_forward;
 use redoubt_ha::NodeId;
 use redoubt_replication::NodeCommand;
 use redoubt_replication::ReplconfAction;
@@ -118,7 +119,7 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
 /// Runs a command of another node, whose arguments begin at index `first`. Returns nothing if it does not apply to this
 /// server or connection, or is part of a replica's handshake.
 fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) -> Option<OpResult> {
-    call.shared.ha.as_ref()?;
+    let ha = call.shared.ha.as_ref()?;
     let arguments = call.args.rest(first);
     let is_allowed = match command {
         NodeCommand::Unblock => call.forwarding.is_forwarded,
@@ -146,6 +147,19 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
             call.reply().bulk(&answer.map_err(|why| CommandError::owned(format!("ERR {why}")))?);
             Ok(RunStatus::Done)
         }),
+        (NodeCommand::Redirect, [deployment, _, _, ..]) => check_deployment(call, deployment)
+            .and_then(|()| super::client_tracking::run_for_node(call, first + 1)),
+        (NodeCommand::Gap, [deployment, _]) => check_deployment(call, deployment).and_then(|()| {
+            let until_ms = unix_ms().saturating_sub(call.args.int(first + 1)?);
+            call.shared.send_away(|client| client.has(flag::PUBSUB) && client.created_ms <= until_ms);
+            call.reply().ok();
+            Ok(RunStatus::Done)
+        }),
+        (NodeCommand::Forward | NodeCommand::Channels | NodeCommand::Link, _)
+            if !may_forward(ha, &ha.view(), call.client().id) =>
+        {
+            Ok(RunStatus::Close)
+        }
         _ => return run_for_node(call, command, first),
     })
 }
@@ -205,11 +219,14 @@ fn run_for_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usiz
         }
         (NodeCommand::SlotsDigest, [_, _, _, ..]) if is_filling => super::cluster::compare_taken(call, first),
         (NodeCommand::SlotsSeal, [_]) if is_filling => super::cluster::seal_taken(call, first),
-        (NodeCommand::Channels, [deployment]) => check_deployment(call, deployment).map(|()| {
-            call.forwarding.has_channels = true;
-            call.reply().ok();
-            RunStatus::Done
-        }),
+        (NodeCommand::Channels | NodeCommand::Link, [deployment]) => {
+            check_deployment(call, deployment).map(|()| {
+                call.forwarding.has_channels = true;
+                call.forwarding.is_legacy_link = command == NodeCommand::Channels;
+                call.reply().ok();
+                RunStatus::Done
+            })
+        }
         (NodeCommand::Subscribers, [deployment, report @ ..]) => check_deployment(call, deployment)
             .and_then(|()| {
                 redoubt_forwarding::subscribers::store_report(

@@ -68,6 +68,7 @@ fn heartbeat(max_format: ControlFormat) -> ControlMessage {
         unix_ms: None,
         lost: None,
         storage: None,
+        contacts: Default::default(),
         slow: Vec::new(),
         max_format,
     }))

@@ -166,6 +166,7 @@ impl V1Record for ControlMessage {
             unix_ms: None,
             lost: None,
             storage: None,
+            contacts: Default::default(),
             slow: Vec::new(),
         };
         Ok(ControlMessage::Heartbeat(Box::new(heartbeat)))

@@ -175,6 +175,15 @@ impl RaftLink {
         if let RaftLinkState::Up(live) = &*self.state.borrow() { Some(live.is_encrypted) } else { None }
     }
 
+    /// Closes the connection if the peer has answered nothing on it for this long.
+    pub(super) fn close_if_silent(&self, limit: Duration) {
+        if let RaftLinkState::Up(live) = &*self.state.borrow()
+            && live.heard.lock().elapsed() > limit
+        {
+            live.close.notify_one();
+        }
+    }
+
     pub(super) fn unused_for(&self) -> Duration {
         self.used.lock().elapsed()
     }

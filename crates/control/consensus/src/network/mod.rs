@@ -269,6 +269,12 @@ impl RaftTransport {
         });
     }
 
+    /// Has the link to a node made anew, unless its last ping was answered.
+    pub(super) fn redial(&self, node: u64) {
+        let link = self.links.lock().get(&(LinkTarget::Node(node), TrafficClass::Main)).cloned();
+        link.inspect(|link| link.close_if_silent(self.times.ping + self.times.silence / 2));
+    }
+
     /// Returns whether the link to a node is encrypted; `None` unless it is up.
     pub(super) fn encrypts_to(&self, node: u64) -> Option<bool> {
         self.links.lock().get(&(LinkTarget::Node(node), TrafficClass::Main))?.is_encrypted()

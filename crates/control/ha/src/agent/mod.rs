@@ -398,6 +398,7 @@ impl Agent {
             unix_ms: None,
             lost: None,
             storage: None,
+            contacts: Default::default(),
             slow,
         })));
     }

@@ -141,6 +141,7 @@ impl Controller {
         let is_well = |process: Process| {
             self.is_fit(now, process)
                 && self.is_writable(process)
+                && self.blocked_for(now, process.node) == 0
                 && topology.shard_of(process.node).is_some_and(|(_, shard)| shard.is_in_sync(process))
         };
         if !topology.members.keys().map(|node| self.process_of(*node)).all(is_well)

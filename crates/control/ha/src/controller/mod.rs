@@ -2,6 +2,7 @@
 //! on every node, but acts only on the Raft leader.
 
 mod balance;
+mod contacts;
 mod members;
 mod recovery;
 mod shards;
@@ -376,6 +377,10 @@ impl Controller {
         let from = heartbeat.from;
         if self.topology.forgotten.contains(&from.node) {
             self.leaving.insert(from.node, now);
+            return None;
+        }
+        // A node that gets neither leases nor entries is as good as silent.
+        if self.leadership.is_some() && heartbeat.contacts.misses_leader(self.me.node) {
             return None;
         }
         let order = |heartbeat: &Heartbeat| (heartbeat.from.incarnation, heartbeat.seq);

@@ -37,7 +37,7 @@ impl Controller {
         shard: &Shard,
         effects: &mut Vec<ControllerEffect>,
     ) {
-        if self.moving.contains_key(&id) {
+        if self.moving.contains_key(&id) || !self.hears_majority(now) {
             return;
         }
         if let Some(failing) = self.failing(now, shard) {
@@ -99,7 +99,19 @@ impl Controller {
         if stalled_for > self.timing.stall_timeout && self.rules.hold(SafetyRule::Stall) {
             return Some(PrimaryFailure::new(FailoverCause::Stalled(stalled_for), true));
         }
-        self.blocked(now, shard, report)
+        self.blocked(now, shard, report).or_else(|| self.unreachable(now, shard))
+    }
+
+    /// Detects a primary whose client port is blocked for all its successors, and for more nodes than that of the best one. The
+    /// report of a single node may be that node's fault.
+    fn unreachable(&self, now: Time, shard: &Shard) -> Option<PrimaryFailure> {
+        let primary = shard.primary.node;
+        if !self.successors(now, shard).all(|one| self.is_blocked(now, one.process.node, primary)) {
+            return None;
+        }
+        let successor = self.successor(now, shard).filter(FailoverCandidate::may_lead)?.process.node;
+        (self.blocked_for(now, primary) > self.blocked_for(now, successor).max(1))
+            .then(|| PrimaryFailure::new(FailoverCause::Blocked(self.timing.node_timeout), true))
     }
 
     /// Detects a primary whose writes reach too few members while an unreached member is healthy and can take over. A
@@ -140,7 +152,7 @@ impl Controller {
     }
 
     /// Returns the healthy in-sync members that receive nothing from their primary, so that a planned failover would wait
-    /// for them in vain.
+    /// for them in vain, or which that primary could not follow.
     #[must_use]
     pub fn cannot_follow(&self, now: Time) -> BTreeSet<NodeId> {
         let limit = self.timing.reachable;
@@ -148,7 +160,12 @@ impl Controller {
         let shards = reports
             .filter(|report| !report.lagging.is_empty())
             .filter_map(|report| self.topology.shards.get(&report.shard));
-        shards.flat_map(|shard| self.unreached(now, shard, limit)).map(|(process, _)| process.node).collect()
+        let unreached =
+            shards.flat_map(|shard| self.unreached(now, shard, limit)).map(|(process, _)| process.node);
+        let blocked = self.topology.shard_for(self.me.node).into_iter().flat_map(|shard| {
+            shard.in_sync.keys().copied().filter(|node| self.is_blocked(now, shard.primary.node, *node))
+        });
+        unreached.chain(blocked).collect()
     }
 
     /// True while a member of the in-sync set of this node's shard works on what it was sent: it will acknowledge that, as long as
@@ -167,10 +184,12 @@ impl Controller {
         })
     }
 
-    /// True if this incarnation of the node was heard recently.
+    /// True if this incarnation of the node was heard recently, and hears this one.
     pub(super) fn is_heard(&self, now: Time, process: Process) -> bool {
         self.seen.get(&process.node).is_some_and(|LastHeartbeat { heartbeat, heard, .. }| {
-            heartbeat.from == process && now.since(*heard) < self.timing.reachable
+            heartbeat.from == process
+                && now.since(*heard) < self.timing.reachable
+                && !heartbeat.contacts.misses_leader(self.me.node)
         })
     }
 
@@ -206,7 +225,17 @@ impl Controller {
             return self.replicas(&self.topology, shard).find(anyone).and_then(|one| self.candidate(one));
         }
         let chosen = best(self.successors(now, shard), self.has_successor(now, shard))?;
-        Some(self.prefer_right_clock(chosen, self.successors(now, shard)))
+        let chosen = self.prefer_right_clock(chosen, self.successors(now, shard));
+        let blocked = self.blocked_for(now, chosen.process.node);
+        let is_better = |other: &FailoverCandidate| {
+            let has_all = !self.topology.acks_local() || other.position >= chosen.position;
+            blocked > 0
+                && has_all
+                && other.writable
+                && other.may_lead()
+                && self.blocked_for(now, other.process.node) < blocked
+        };
+        best(self.successors(now, shard).filter(is_better), false).or(Some(chosen))
     }
 
     /// True if a replica with a priority above 0 is alive. Until it has the data, a node with priority 0 can stand in for it.

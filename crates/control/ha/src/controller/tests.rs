@@ -133,6 +133,7 @@ impl ControllerFixture {
             unix_ms: None,
             lost: None,
             storage: None,
+            contacts: Default::default(),
             slow: Vec::new(),
             from,
             seq: self.seq,

@@ -86,7 +86,7 @@ impl HaNode {
             && !self.has_majority_without(is_silent)
     }
 
-    fn has_majority_without(&self, is_silent: impl Fn(&NodeId) -> bool) -> bool {
+    pub(super) fn has_majority_without(&self, is_silent: impl Fn(&NodeId) -> bool) -> bool {
         let voters = &self.standing.voters;
         voters.iter().filter(|node| !is_silent(node)).count() > voters.len() / 2
     }
@@ -94,6 +94,7 @@ impl HaNode {
     pub(super) fn on_heartbeat(&mut self, now: Time, heartbeat: Box<Heartbeat>) {
         let (process, position) = (heartbeat.from, heartbeat.position);
         self.heard.insert(process.node, Heard { at: now, process, position });
+        self.contacts.take_report(now, (process.node, self.me().node), &heartbeat.contacts);
         self.reported_slow.extend(heartbeat.slow.iter().map(|slow| (*slow, now)));
         self.controller_input(controller::ControllerInput::Heartbeat(heartbeat));
     }
@@ -107,6 +108,7 @@ impl HaNode {
     ) {
         (heartbeat.max_format, heartbeat.lost) = (self.max_format, self.lost);
         heartbeat.storage = self.storage.map(|storage| StorageReport { holds: self.held_data(), ..storage });
+        heartbeat.contacts.clone_from(&self.contacts.report);
         heartbeat.unix_ms = self.clock_origin.map(|origin| origin + (now.0 / 1000) as i64);
         if self.roll_calls.contains_key(&self.me().node) {
             effects.extend(self.tell_members(ControlMessage::RollCall));
@@ -168,6 +170,12 @@ impl HaNode {
         self.exceeds_fanout() && (self.topology.format > ControlFormat::V1 || self.topology.shards.is_empty())
     }
 
+    /// True if all members send their heartbeats to this node, whether it leads or not.
+    pub(super) fn hears_all(&self) -> bool {
+        !self.topology.is_large()
+            || (self.standing.voters.contains(&self.me().node) && !self.reports_to_leader_only())
+    }
+
     /// Asks all members for their heartbeats, for long enough to go on without a lost majority.
     pub fn call_roll(&mut self, now: Time) {
         if self.exceeds_fanout() {
@@ -187,8 +195,8 @@ impl HaNode {
     /// take precedence.
     pub(super) fn on_silent(&mut self, now: Time, silent: &[NodeId]) {
         self.minority_reported = (!self.has_majority_without(|node| silent.contains(node))).then_some(now);
-        let hears_all = self.standing.voters.contains(&self.me().node) && !self.reports_to_leader_only();
-        if !self.topology.is_large() || self.is_headless || hears_all {
+        self.silent_listed = Some(now);
+        if self.is_headless || self.hears_all() {
             return;
         }
         let topology = Arc::clone(&self.topology);

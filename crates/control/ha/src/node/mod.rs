@@ -2,6 +2,7 @@
 //! nodes. The server and the simulator carry out its effects.
 
 mod backlog;
+mod contacts;
 mod copies;
 mod discovery;
 mod liveness;
@@ -18,6 +19,7 @@ pub use plans::{FailoverCheck, OperatorRequest};
 use crate::agent::{self, Agent, WriteAdmission};
 use crate::bootstrap::{BootstrapAttempt, BootstrapDecision, Hello};
 use crate::commit::{CommitProgress, CommitRule};
+use crate::contact::Contacts;
 use crate::controller::{self, Controller};
 use crate::entry::TopologyEntry;
 use crate::event::HaEvent;
@@ -271,6 +273,9 @@ pub struct HaNode {
     standing: Standing,
     status: LocalStatus,
     heard: BTreeMap<NodeId, Heard>,
+    contacts: Contacts,
+    /// Time of the Raft leader's last list of silent members.
+    silent_listed: Option<Time>,
     /// The last time at which each replica was in `Heartbeat::slow`.
     reported_slow: BTreeMap<Process, Time>,
     discovery: Discovery,
@@ -366,6 +371,8 @@ impl HaNode {
             missing: MissingCopies::default(),
             guard: DataGuard::default(),
             storage: None,
+            contacts: Contacts::default(),
+            silent_listed: None,
             transferred_at: None,
             leaves_until: None,
             ticked: now,
@@ -512,6 +519,7 @@ impl HaNode {
         }
         self.leaderless_since = self.is_lonely().then(|| self.leaderless_since.unwrap_or(now));
         self.is_headless = self.leaderless_since.is_some_and(|since| now.since(since) > self.timing.replace);
+        self.review_contacts(now);
         self.review_slow_replicas(now);
         self.transfer_leadership_if_unfit(now, effects);
         // Of what a node announces, what may change while it runs.
@@ -553,6 +561,7 @@ impl HaNode {
 
     fn on_applied(&mut self, topology: Arc<Topology>, effects: &mut Vec<NodeEffect>) {
         let before = std::mem::replace(&mut self.topology, Arc::clone(&topology));
+        self.contacts.retain(|node| topology.members.contains_key(node));
         // This node may be elsewhere than it was when its data were looked at.
         self.accept_data_position(effects);
         self.agent_input(agent::AgentInput::Topology(Arc::clone(&topology)));

@@ -279,6 +279,7 @@ fn says(fixture: &mut NodeFixture, node: u64, incarnation: u64, offset: u64) {
         unix_ms: None,
         lost: None,
         storage: None,
+        contacts: Default::default(),
         slow: Vec::new(),
     };
     fixture.tell(NodeInput::Message(sender(node, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
@@ -390,6 +391,7 @@ fn who_is_left_goes_on_under_another_name() {
             unix_ms: None,
             lost: None,
             storage: None,
+            contacts: Default::default(),
             slow: Vec::new(),
         };
         let message = ControlMessage::Heartbeat(Box::new(heartbeat));
@@ -509,6 +511,7 @@ impl NodeFixture {
                 unix_ms: None,
                 lost: None,
                 storage: None,
+                contacts: Default::default(),
                 slow: Vec::new(),
             };
             effects.extend(self.tell(NodeInput::Message(

@@ -20,6 +20,7 @@ impl HaNode {
 
     fn is_fit_to_lead(&self, node: NodeId) -> bool {
         !self.topology.is_witness(node)
+            && self.contact(node).has_heartbeats()
             && self.topology.departure_of(node).is_none()
             && !self.slow_replicas().contains(&node)
     }
@@ -29,18 +30,20 @@ impl HaNode {
         Time(now.0.saturating_sub(self.timing.reachable.0 + 3 * self.round_trip.min(self.timing.lease).0))
     }
 
-    /// Transfers Raft leadership if this node cannot write its log, since the group would eventually stall. A witness or a
+    /// Transfers Raft leadership if this node cannot write its log, or exchanges no heartbeats with a majority. A witness or a
     /// slow replica leads only until another server has its log.
     pub(super) fn transfer_leadership_if_unfit(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let gives_way =
             self.agent.announcement().is_witness() || self.slow_replicas().contains(&self.me().node);
         let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.retry);
-        if !is_due || !(self.status.lacks_space || gives_way) {
+        let must_go = self.status.lacks_space
+            || !self.has_majority_without(|node| !self.contact(*node).has_heartbeats());
+        if !is_due || !(must_go || gives_way) {
             return;
         }
         let takes_over = |heir: &NodeId| {
             let has_log = self.standing.matched.get(heir) >= Some(&self.standing.last);
-            self.status.lacks_space || (has_log && self.is_fit_to_lead(*heir) && self.standing.settled)
+            must_go || (has_log && self.is_fit_to_lead(*heir) && self.standing.settled)
         };
         if let Some(heir) = self.heir(now).filter(takes_over) {
             self.transferred_at = Some(now);

@@ -207,6 +207,9 @@ pub mod flag {
         DRAINING,
         /// An embedding program has cancelled the requests that are unanswered, so none of them may stay blocked.
         CANCELLED,
+        /// Has sent a command that another node had to run.
+        #[doc(hidden)]
+        NEEDS_PRIMARY,
     }
 }
 

@@ -22,6 +22,8 @@ pub(crate) struct ParkedCall {
     pub(crate) client: Arc<Client>,
     pub(crate) command: &'static Command,
     pub(crate) words: Vec<Box<[u8]>>,
+    /// True if `words` differ from the request, in which some meant "as of now".
+    pub(crate) is_resolved: bool,
     pub(crate) db: usize,
     pub(crate) resp3: bool,
     /// User whose rights apply; none: no limits.

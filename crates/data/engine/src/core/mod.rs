@@ -10,7 +10,7 @@ use crate::admission::refusal::Refusal;
 use crate::admission::renames::Renames;
 use crate::admission::situation::{SharedSituation, Situation};
 use crate::admission::slots::OwnedSlots;
-use crate::client::{Client, ClientTotals, Mail, flag};
+use crate::client::{Client, ClientTotals, DrainLimits, Mail, flag};
 use crate::data::garbage::{LazyFreeQueue, LazyFreed};
 use crate::data::loading::Loading;
 use crate::data::local_expiries::LocalExpiries;
@@ -347,6 +347,32 @@ impl Core {
         if self.clients.remove(&client.id).is_some() {
             self.stats.closed(client);
         }
+    }
+
+    /// Closes the chosen clients without running further requests. Those that have begun get their replies first.
+    #[doc(hidden)]
+    pub fn send_away(&self, is_chosen: impl Fn(&Client) -> bool) {
+        let deadline = std::time::Instant::now();
+        let limits = DrainLimits {
+            deadline,
+            give_up: deadline + std::time::Duration::from(self.values().ha.timing.handover),
+        };
+        let exempt = flag::SENTINEL | flag::REPLICA | flag::INTERNAL | flag::SHUTS_DOWN | flag::DRAINING;
+        for client in self.clients.iter().filter(|client| !client.has(exempt) && is_chosen(client)) {
+            client.set(flag::DRAINING, true);
+            client.mailbox.post(Mail::Drain(limits));
+        }
+    }
+
+    /// Closes the clients that get messages or invalidations, because this node has missed some.
+    #[doc(hidden)]
+    pub fn close_listeners(&self) {
+        let mut delivery = Delivery::default();
+        // The target of a redirection may be no subscriber, or on another node.
+        self.tracking.tell_emptied(&mut delivery, &self.clients);
+        delivery.wake_all();
+        let taps = self.hub.tap_ids();
+        self.send_away(|client| client.has(flag::PUBSUB | flag::TRACKING) || taps.contains(&client.id));
     }
 
     /// Returns the total bytes read from and written to the currently connected clients.

@@ -16,7 +16,7 @@ pub use crate::client::inbox;
 pub use monitor::Caller;
 pub use other_nodes::{ChangedName, OtherSubscribers};
 pub use subscriptions::Subscriptions;
-pub use tracking::{Tracker, Tracking};
+pub use tracking::{RemoteRedirect, Tracker, Tracking};
 
 use crate::client::inbox::Message;
 use crate::client::{Client, flag};

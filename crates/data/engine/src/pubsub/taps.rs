@@ -23,6 +23,10 @@ impl Hub {
         }
     }
 
+    pub(crate) fn tap_ids(&self) -> Vec<u64> {
+        self.taps.0.read().list.iter().map(|(_, client)| client.id).collect()
+    }
+
     #[inline]
     pub(super) fn tell_taps(&self, delivery: &mut Delivery, words: [&[u8]; 3], hold: ReplyWait) {
         if self.is_tapped.load(Relaxed) {

@@ -30,10 +30,18 @@ pub struct Tracker {
     pub told: Arc<AtomicUsize>,
 }
 
+/// The way to a client of another node, to which invalidations are redirected.
+#[doc(hidden)]
+pub trait RemoteRedirect: Send + Sync {
+    /// Sends an invalidation of these keys, or of all. False if that client has gone.
+    fn invalidate(&self, keys: Option<&[&[u8]]>) -> bool;
+}
+
 /// The invalidation table of client-side caching: which clients have read which keys.
 #[derive(Default)]
 pub struct Tracking {
     trackers: DashMap<u64, Tracker>,
+    remote: DashMap<u64, Box<dyn RemoteRedirect>>,
     readers: DashMap<Box<[u8]>, Vec<u64>, foldhash::fast::RandomState>,
     /// `tracking_total_items`.
     items: AtomicUsize,
@@ -62,6 +70,7 @@ impl Tracking {
     /// Stops tracking for a client. Its entries in the table are removed when their keys change.
     pub fn leave(&self, id: u64) {
         self.trackers.remove(&id);
+        self.remote.remove(&id);
         self.prefixes.write().retain(|_, clients| {
             clients.remove(&id);
             !clients.is_empty()
@@ -90,6 +99,16 @@ impl Tracking {
 
     /// Sends invalidations for keys changed by client `by` (0: the server). Their partitions are locked.
     pub(crate) fn tell(&self, delivery: &mut Delivery, clients: &Clients, events: &[Event], by: u64) {
+        self.tell_keeping(delivery, clients, events, (by, false));
+    }
+
+    fn tell_keeping(
+        &self,
+        delivery: &mut Delivery,
+        clients: &Clients,
+        events: &[Event],
+        (by, keeps): (u64, bool),
+    ) {
         let changed = || events.iter().filter(|event| event.class == Class::Changed);
         if changed().any(|event| event.name == Event::EMPTIED) {
             return self.tell_emptied(delivery, clients);
@@ -98,7 +117,7 @@ impl Tracking {
         if keys.is_empty() {
             return;
         }
-        keys.iter().for_each(|key| self.invalidate_readers(delivery, clients, key, by));
+        keys.iter().for_each(|key| self.invalidate_readers(delivery, clients, key, (by, keeps)));
         let prefixes = self.prefixes.read();
         for (prefix, followers) in &*prefixes {
             let names: Vec<&[u8]> = keys.iter().copied().filter(|key| key.starts_with(prefix)).collect();
@@ -110,9 +129,18 @@ impl Tracking {
         }
     }
 
-    fn invalidate_readers(&self, delivery: &mut Delivery, clients: &Clients, key: &[u8], by: u64) {
+    fn invalidate_readers(
+        &self,
+        delivery: &mut Delivery,
+        clients: &Clients,
+        key: &[u8],
+        (by, keeps): (u64, bool),
+    ) {
         let Some((_, readers)) = self.readers.remove(key) else { return };
         self.items.fetch_sub(readers.len(), Relaxed);
+        if keeps && readers.contains(&by) {
+            self.remember(key, by);
+        }
         // A client that has switched to broadcast mode since is told by its prefixes alone.
         let reads =
             |id: &u64| self.trackers.get(id).is_some_and(|tracker| !tracker.client.has(flag::BROADCAST));
@@ -122,7 +150,7 @@ impl Tracking {
     }
 
     /// Invalidates all keys for all tracking clients.
-    fn tell_emptied(&self, delivery: &mut Delivery, clients: &Clients) {
+    pub(crate) fn tell_emptied(&self, delivery: &mut Delivery, clients: &Clients) {
         self.readers.clear();
         self.items.store(0, Relaxed);
         let all: Vec<u64> = self.trackers.iter().map(|tracker| *tracker.key()).collect();
@@ -143,49 +171,47 @@ impl Tracking {
             return;
         }
         tracker.told.fetch_add(1, Relaxed);
-        let is_redirected = tracker.redirect != 0;
-        let to = match clients.get(&tracker.redirect).map(|client| Arc::clone(client.value())) {
-            Some(client) => client,
-            None if !is_redirected => Arc::clone(&tracker.client),
-            None => {
-                if !tracker.client.has(flag::BROKEN_REDIRECT) {
-                    tracker.client.set(flag::BROKEN_REDIRECT, true);
-                    delivery.message.encode(|frame| {
-                        let mut reply = Reply::new(frame, false);
-                        reply.push(2);
-                        reply.bulk(b"tracking-redir-broken");
-                        reply.int(tracker.redirect as i64);
-                    });
-                    if tracker.client.resp.load(Relaxed) == 3 {
-                        delivery.give(&tracker.client, 0, ReplyWait::default());
-                    }
-                }
-                return;
-            }
-        };
-        let resp3 = to.resp.load(Relaxed) == 3;
-        let is_subscribed = is_redirected && to.has(flag::PUBSUB);
-        if !resp3 && !is_subscribed {
-            return;
+        match clients.get(&tracker.redirect).map(|client| Arc::clone(client.value())) {
+            Some(client) => give(delivery, &client, keys, true),
+            None if tracker.redirect == 0 => give(delivery, &tracker.client, keys, false),
+            None if self.remote.get(&id).is_some_and(|remote| remote.invalidate(keys)) => {}
+            None => tell_broken(delivery, &tracker),
         }
-        delivery.message.encode(|frame| {
-            let mut reply = Reply::new(frame, false);
-            if resp3 {
-                reply.push(2);
-                reply.bulk(b"invalidate");
-            } else {
-                reply.push(3);
-                reply.bulk(b"message");
-                reply.bulk(CHANNEL);
-            }
-            match keys {
-                Some(keys) => {
-                    reply.bulk_array(keys);
-                }
-                None => frame.extend_from_slice(if resp3 { b"_\r\n" } else { b"$-1\r\n" }),
-            }
-        });
-        delivery.give(&to, 0, ReplyWait::default());
+    }
+
+    /// Sends the invalidations for a write that the client `by` of this node has made on the primary. With NOLOOP its keys stay
+    /// tracked, because it may have read them again before the write has arrived here.
+    pub(crate) fn tell_replayed(
+        &self,
+        delivery: &mut Delivery,
+        clients: &Clients,
+        events: &[Event],
+        by: u64,
+    ) {
+        let no_loop = self.trackers.get(&by).is_some_and(|tracker| tracker.no_loop);
+        self.tell_keeping(delivery, clients, events, (by, no_loop));
+    }
+
+    /// Has a tracking client's invalidations go to another node.
+    #[doc(hidden)]
+    pub fn redirect_remotely(&self, id: u64, remote: Box<dyn RemoteRedirect>) {
+        self.remote.insert(id, remote);
+    }
+
+    /// Tells a tracking client that its target on another node has gone.
+    #[doc(hidden)]
+    pub fn break_redirect(&self, id: u64) {
+        let mut delivery = Delivery::default();
+        self.trackers.get(&id).into_iter().for_each(|tracker| tell_broken(&mut delivery, &tracker));
+        delivery.wake_all();
+    }
+
+    /// Gives a client an invalidation that another node has redirected to it.
+    #[doc(hidden)]
+    pub fn invalidate_for(&self, client: &Arc<Client>, keys: Option<&[&[u8]]>) {
+        let mut delivery = Delivery::default();
+        give(&mut delivery, client, keys, true);
+        delivery.wake_all();
     }
 
     /// Forgets who has read some keys until there are no more than `limit`. Those clients are told as if the keys had changed.
@@ -196,13 +222,55 @@ impl Tracking {
         }
         let some: Vec<Box<[u8]>> =
             self.readers.iter().take(excess).map(|entry| entry.key().clone()).collect();
-        some.iter().for_each(|key| self.invalidate_readers(delivery, clients, key, 0));
+        some.iter().for_each(|key| self.invalidate_readers(delivery, clients, key, (0, false)));
     }
 
     /// Returns the numbers of tracking clients, tracked keys, pairs of key and reader, and broadcast prefixes.
     pub fn figures(&self) -> [usize; 4] {
         let prefixes = self.prefixes.read().len();
         [self.trackers.len(), self.readers.len(), self.items.load(Relaxed), prefixes]
+    }
+}
+
+fn give(delivery: &mut Delivery, to: &Arc<Client>, keys: Option<&[&[u8]]>, is_redirected: bool) {
+    let resp3 = to.resp.load(Relaxed) == 3;
+    let is_subscribed = is_redirected && to.has(flag::PUBSUB);
+    // A node would take a push for a part of a reply.
+    if !(resp3 || is_subscribed) || to.has(flag::NODE) {
+        return;
+    }
+    delivery.message.encode(|frame| {
+        let mut reply = Reply::new(frame, false);
+        if resp3 {
+            reply.push(2);
+            reply.bulk(b"invalidate");
+        } else {
+            reply.push(3);
+            reply.bulk(b"message");
+            reply.bulk(CHANNEL);
+        }
+        match keys {
+            Some(keys) => {
+                reply.bulk_array(keys);
+            }
+            None => frame.extend_from_slice(if resp3 { b"_\r\n" } else { b"$-1\r\n" }),
+        }
+    });
+    delivery.give(to, 0, ReplyWait::default());
+}
+
+fn tell_broken(delivery: &mut Delivery, tracker: &Tracker) {
+    if !tracker.client.has(flag::BROKEN_REDIRECT) {
+        tracker.client.set(flag::BROKEN_REDIRECT, true);
+        delivery.message.encode(|frame| {
+            let mut reply = Reply::new(frame, false);
+            reply.push(2);
+            reply.bulk(b"tracking-redir-broken");
+            reply.int(tracker.redirect as i64);
+        });
+        if tracker.client.resp.load(Relaxed) == 3 {
+            delivery.give(&tracker.client, 0, ReplyWait::default());
+        }
     }
 }
 

@@ -49,6 +49,10 @@ impl Session {
         let call = Arc::new(ParkedCall {
             client: Arc::clone(&self.client),
             command,
+            is_resolved: park
+                .words
+                .as_ref()
+                .is_some_and(|words| words.iter().map(|word| &**word).ne(args.words().iter().copied())),
             words: park.words.unwrap_or_else(|| args.words().iter().map(|word| Box::from(*word)).collect()),
             db: self.db,
             resp3: self.resp3,
@@ -252,6 +256,18 @@ impl Session {
                 self.hold_reply(output, position, self.core.log.end(), self.core.refusal.append_fails());
             }
         }
+    }
+
+    /// Returns the deadline of the parked call, by `steady_ms`.
+    #[doc(hidden)]
+    pub fn parked_deadline(&self) -> Option<i64> {
+        self.blocked.call()?.deadline_ms
+    }
+
+    /// Returns the words of the parked call, if they differ from its request.
+    #[doc(hidden)]
+    pub fn resolved_words(&self) -> Option<&[Box<[u8]>]> {
+        self.blocked.call().filter(|call| call.is_resolved).map(|call| &call.words[..])
     }
 
     /// Cancels the parked call and returns its words, so that it can be forwarded. Returns `None` if there is none or

@@ -18,6 +18,9 @@ use redoubt_ha::release::{ReleaseSource, ReplyWait};
 use redoubt_locks::MutexGuard;
 use redoubt_store::{Class, Txn};
 
+/// The start of the record that names the client whose writes a commit has. That client's node needs it for NOLOOP.
+const WRITER: &str = "redoubt-writer:";
+
 impl Session {
     /// Commits the changes of a command or transaction, and holds its reply, which begins at `position` of the output,
     /// until the log has released what it could show. Without `call` that is any write in its partitions.
@@ -113,6 +116,10 @@ impl Session {
         if self.client.has(flag::FILLS_SLOTS) {
             ctx.txn.events.retain(|event| event.class == Class::Changed);
         }
+        if self.no_loop != 0 && !ctx.txn.effects.is_empty() && !ctx.txn.held().is_empty() {
+            ctx.txn.effect(&[b"PING", format!("{WRITER}{}", self.no_loop).as_bytes()]);
+            ctx.txn.effects.set_apart(false);
+        }
         let _order = self.record_events(ctx);
         if let Some(end) = commit::append(&self.core, permit, &mut ctx.txn) {
             self.written.set(end);
@@ -140,8 +147,14 @@ impl Session {
     }
 
     /// On a node of a deployment, publishes the events of a record of the primary's stream in place of those that its commands
-    /// have made here. Does nothing for another message.
+    /// have made here, or sends their invalidations if it names their writer. Does nothing for another message.
     pub fn replay_events(&self, message: &[u8], ctx: &mut Context<'_>) {
+        if let Some(by) =
+            message.strip_prefix(WRITER.as_bytes()).and_then(|id| str::from_utf8(id).ok()?.parse().ok())
+        {
+            self.core.tracking.tell_replayed(&mut self.delivery(), &self.core.clients, &ctx.txn.events, by);
+            ctx.txn.events.retain(|event| event.class != Class::Changed);
+        }
         if let Some(events) = event_record::decode(message).filter(|_| self.core.gate.is_some()) {
             ctx.txn.events.retain(|event| event.class == Class::Changed);
             if !self.is_loaded() {

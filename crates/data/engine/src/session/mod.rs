@@ -241,6 +241,8 @@ pub struct Session {
     ran: Option<&'static Command>,
     /// End of the log after the last of its writes.
     written: Cell<u64>,
+    /// The id of the client on the node that forwards it, if it has CLIENT TRACKING NOLOOP there. Otherwise 0.
+    no_loop: u64,
     /// Clients that the running batch has sent messages to.
     delivery: RefCell<Option<Box<Delivery>>>,
 }
@@ -271,6 +273,7 @@ impl Session {
             may_leave: false,
             ran: None,
             written: Cell::new(0),
+            no_loop: 0,
             delivery: RefCell::default(),
         }
     }
@@ -323,6 +326,12 @@ impl Session {
     /// Returns the lists of field names that the client has prepared. They are not available while a batch runs.
     pub fn fieldsets(&self) -> Option<&Fieldsets> {
         self.fieldsets.as_deref()
+    }
+
+    /// Takes over the fieldsets of a client of another node, and its id there if it has CLIENT TRACKING NOLOOP.
+    #[doc(hidden)]
+    pub fn mirror(&mut self, fieldsets: Fieldsets, no_loop: u64) {
+        (self.fieldsets, self.no_loop) = ((!fieldsets.is_empty()).then(|| Box::new(fieldsets)), no_loop);
     }
 
     /// True if the client uses RESP3.

@@ -56,7 +56,6 @@ fn requests_for_another_shard_wait_until_those_before_are_answered() {
         ready(&mut machine);
         assert_eq!(machine.first_slot(), Some(slot));
         machine.withhold(|other| other != slot);
-        assert_eq!(machine.unsent_replies(), numbers.len());
         assert_eq!(write(&mut machine, 7, usize::MAX), numbers.clone().flat_map(request).collect::<Vec<_>>());
         assert_eq!(machine.received(&mut b":1\r\n".repeat(numbers.len()), &mut output), ReceiveStatus::Fine);
     }
@@ -101,7 +100,7 @@ fn what_the_connection_begins_with_is_seen_by_nobody() {
 }
 
 #[test]
-fn pushes_pass_and_muted_replies_do_not() {
+fn neither_pushes_nor_muted_replies_pass() {
     let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
     ready(&mut machine);
     machine.push(b"a", RequestTraits { muted: true, ..RequestTraits::default() });
@@ -110,7 +109,7 @@ fn pushes_pass_and_muted_replies_do_not() {
     write(&mut machine, 1, 3);
     let mut replies = b":1\r\n>1\r\n+push\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n:3\r\n".to_vec();
     assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Fine);
-    assert_eq!(sent(&mut output), ">1\r\n+push\r\n*1\r\n:2\r\n:3\r\n");
+    assert_eq!(sent(&mut output), "*1\r\n:2\r\n:3\r\n");
     let mut replies = b":4\r\n".to_vec();
     assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Broken, "nobody asked for it");
 }
@@ -209,6 +208,25 @@ fn what_comes_home_is_what_has_no_answer() {
     assert_eq!(machine.take_back(&mut output), b"write3");
     assert_eq!(sent(&mut output), format!("-{OVERTAKEN}\r\n-{UNKNOWN}\r\n"));
     assert!(machine.is_idle());
+}
+
+#[test]
+fn a_blocked_request_moves_with_its_resolved_words_and_its_time() {
+    let (mut machine, mut output, began) = (ForwardQueue::default(), Output::default(), Instant::now());
+    machine.push(b"wait", RequestTraits { reads: true, blocks: true, ..RequestTraits::default() });
+    machine.push(b"|read", RequestTraits { reads: true, ..RequestTraits::default() });
+    machine.note_time(|| began);
+    ready(&mut machine);
+    write(&mut machine, 100, 100);
+    machine.received(&mut b">1\r\n+id\r\n".to_vec(), &mut output);
+    for (ms, expected) in [(5, "*1\r\n+id\r\n-5|read"), (7, "*1\r\n+id\r\n-5-2|read")] {
+        assert_eq!(machine.lost(&mut output), Some(0));
+        ready(&mut machine);
+        machine.resume_blocked(began + Duration::from_millis(ms), |request, ms| {
+            [request, format!("-{ms}").into_bytes()].concat()
+        });
+        assert_eq!(write(&mut machine, 100, 100), expected.as_bytes());
+    }
 }
 
 /// A primary of the model: executes whole requests in order, and counts how often each was.

@@ -1,7 +1,7 @@
 //! The events of a simulation, and their order.
 
 use crate::data::SimReply;
-use crate::faults::SimFault;
+use crate::faults::{FirewallStage, SimFault};
 use crate::process::SimMessage;
 use redoubt_ha::{Epoch, NodeId, ShardId};
 
@@ -44,6 +44,7 @@ pub(crate) enum SimEvent {
     Fault,
     /// All machines lose power, and a minority stays off.
     Outage,
+    Firewall(FirewallStage),
     /// Each of these shards must have acknowledged a write in a later epoch.
     ExpectWrites(Vec<(ShardId, Epoch)>),
     /// A key is to move to another shard.

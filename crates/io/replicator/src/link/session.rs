@@ -110,6 +110,20 @@ fn find_source(
     Ok((host, port))
 }
 
+/// Connects to the primary. A member soon tries anew, instead of waiting for TCP's backoff.
+fn dial(
+    shared: &Replicated,
+    state: &PrimaryLinkState,
+    values: &Values,
+) -> std::io::Result<std::net::TcpStream> {
+    let timeout = match shared.gate.is_some() && state.outside().is_none() {
+        true => values.ha.timing.retry.into(),
+        false => values.replication.repl_timeout,
+    };
+    let (host, port) = state.address();
+    shared.peers.dialer().dial((&host, port), &values.replication.bind_source_addr, timeout)
+}
+
 fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(), SessionError> {
     let values = shared.values();
     state.set_phase(PrimaryLinkPhase::Connecting);
@@ -126,8 +140,7 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
         None if shared.gate.is_some() => shared.tls.to_nodes(),
         None => shared.tls.to_primary(),
     };
-    let (source, timeout) = (&values.replication.bind_source_addr, values.replication.repl_timeout);
-    let stream = shared.peers.dialer().dial((&host, port), source, timeout)?;
+    let stream = dial(shared, state, &values)?;
     let mut wire = PrimarySocket::new((stream, tls), state, &values, Arc::clone(&shared.replication.read))?;
     if !state.adopt(wire.stream.socket())? {
         return Ok(());
@@ -148,6 +161,9 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
         Err(SessionError::Handshake(SyncError::ResyncNeeded(why))) => return Err(unasked(&why)),
         outcome => outcome?,
     };
+    if member.is_some() && !matches!(outcome, SyncOutcome::Partial { .. }) {
+        shared.close_listeners();
+    }
     match outcome {
         outcome if state.outside().is_some() => import::begin_outside(shared, state, &mut wire, outcome)?,
         SyncOutcome::Partial { id } => {

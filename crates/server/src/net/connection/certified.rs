@@ -3,6 +3,7 @@
 use super::ClientConnection;
 use redoubt_acl::DenialContext;
 use redoubt_config::CertificateName;
+use redoubt_os::socket::Socket;
 use redoubt_os::tls;
 
 impl ClientConnection {
@@ -12,7 +13,9 @@ impl ClientConnection {
         let shared = &self.state.shared;
         let values = shared.values();
         let kind = values.tls.auth_clients_user;
-        let Some(certificate) = self.socket.certificate().filter(|_| kind != CertificateName::None) else {
+        let Some(certificate) =
+            self.socket.own().and_then(Socket::certificate).filter(|_| kind != CertificateName::None)
+        else {
             return;
         };
         let (names, users) = (tls::names(certificate, kind), shared.acl.users());

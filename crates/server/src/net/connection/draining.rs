@@ -6,7 +6,6 @@ use redoubt_clock::unix_ms;
 use redoubt_engine::client::{DrainLimits, flag};
 use std::future::poll_fn;
 use std::time::{Duration, Instant};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 /// Time between two decisions while nothing happens.
@@ -74,7 +73,8 @@ impl ClientConnection {
             if Instant::now() >= give_up
                 && self.forwarding().is_some_and(|(forwarder, mut client)| !forwarder.give_up(&mut client))
             {
-                return false;
+                self.abandon_forwarded();
+                break;
             }
             held_since = (self.replies.output.pending() > 0).then(|| held_since.unwrap_or_else(Instant::now));
             let transaction = self.session.transaction();
@@ -148,7 +148,7 @@ impl ClientConnection {
     /// Sends the pending output, and the end of the stream in the same packet as its last bytes. False if that fails.
     async fn send_last_replies(&mut self) -> bool {
         (self.closing, self.replies.is_held_back) = (true, false);
-        self.socket.cork();
+        self.socket.own().inspect(|socket| socket.cork());
         let mut sent = LastChange::new(self.delivered());
         while self.replies.output.pending() > 0 {
             let DrainLimits { deadline, give_up } = self.time_limits();

@@ -6,28 +6,17 @@
 use super::ClientConnection;
 use super::reading::ParsedRequest;
 use crate::ha::Route;
-use crate::net::worker_state::{ConnectionGuard, WorkerState};
-use crate::state::Shared;
-use redoubt_clock::unix_ms;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
-use redoubt_engine::client::{Client, Mail, flag};
+use redoubt_engine::client::flag;
 use redoubt_engine::session::Flow;
 use redoubt_engine::session::local::BATCH;
-use redoubt_forwarding::{
-    ClientSide, Forwarder, Steering, UpstreamEvent, serve_channels, traits_of, unblock_request,
-};
-use redoubt_os::socket::Socket;
+use redoubt_forwarding::{ClientSide, Forwarder, Steering, UpstreamEvent, traits_of, unblock_request};
 use redoubt_resp::{ProtocolError, Reply};
 use smallvec::SmallVec;
 use std::future::poll_fn;
-use std::pin::Pin;
-use std::rc::Rc;
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
-use tokio::io::DuplexStream;
 
 /// Calls of the longest transaction that is forwarded without waiting for the replies before it.
 const TRANSACTION_CALLS_MAX: usize = 1024;
@@ -57,40 +46,48 @@ impl ClientConnection {
         state.is_forwarded || state.forwards(&self.client, &self.worker.local.borrow().values)
     }
 
-    /// Has the forwarder follow the deployment. False if the connection must end.
-    pub(super) fn steer(&mut self) -> bool {
+    /// Closes the connection after the replies that it has, and leaves the forwarded requests unanswered.
+    pub(super) fn abandon_forwarded(&mut self) {
+        (self.forwarder, self.closing) = (None, true);
+    }
+
+    /// Has the forwarder follow the deployment.
+    pub(super) fn steer(&mut self) {
         let is_held_up = self.is_held_up();
-        let Some((forwarder, mut client)) = self.forwarding() else { return true };
+        let Some((forwarder, mut client)) = self.forwarding() else { return };
         match forwarder.steer(&mut client, is_held_up) {
             Steering::Stay => {}
-            Steering::Close => return false,
+            Steering::Close => self.abandon_forwarded(),
             Steering::Home(requests) => {
                 self.forwarder = None;
                 self.client.set(flag::BLOCKED, false);
                 self.requests.put_first(requests);
             }
         }
-        true
     }
 
     /// Handles an event of the forwarder. False if the connection must end.
     pub(super) fn on_upstream(&mut self, event: UpstreamEvent) -> bool {
-        let goes_on =
-            self.forwarding().is_none_or(|(forwarder, mut client)| forwarder.handle(event, &mut client));
+        if self.forwarding().is_some_and(|(forwarder, mut client)| !forwarder.handle(event, &mut client)) {
+            self.abandon_forwarded();
+        }
         // Before the reply is written: who has it may be unblocked no more.
         self.show_blocked();
-        goes_on && (!self.session.subscriber().listens() || self.read_inbox())
+        !self.session.subscriber().listens() || self.read_inbox()
     }
 
-    /// One attempt to write to the other node; what does not fit stays for `poll_event`. False if the connection must end.
-    pub(super) async fn push_upstream(&mut self) -> bool {
-        let flushed = poll_fn(|cx| {
-            Poll::Ready(
-                self.forwarding()
-                    .map_or(Some(false), |(forwarder, mut client)| forwarder.flush(cx, &mut client)),
-            )
-        });
-        flushed.await.is_some_and(|is_due| !is_due || self.steer())
+    /// Routes the new requests and writes them; what does not fit stays for `poll_event`.
+    pub(super) async fn push_upstream(&mut self) {
+        self.steer();
+        let Some(forwarder) = &mut self.forwarder else {
+            // The requests may have come back.
+            return self.client.mailbox.wake();
+        };
+        poll_fn(|cx| {
+            forwarder.write(cx);
+            Poll::Ready(())
+        })
+        .await;
     }
 
     /// Parses what has been read and forwards it, or runs it here. False when nothing more can be done now.
@@ -265,6 +262,7 @@ impl ClientConnection {
         if !matches!(ha.view().route_of(slot), Route::To(_)) {
             return;
         }
+        let deadline = self.session.parked_deadline();
         let Some(words) = self.session.take_parked() else { return };
         let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
         if !self.state.forwarding.forwards(&self.client, &self.worker.local.borrow().values) {
@@ -274,41 +272,7 @@ impl ClientConnection {
             && let Some(forwarder) = &mut self.forwarder
         {
             forwarder.send_parked(&words, slot, &self.session);
+            deadline.into_iter().for_each(|at| forwarder.keep_deadline(at, &self.session));
         }
     }
-
-    /// Serves each channel that another node opens on this connection as a connection of that node, until this one ends.
-    pub(super) async fn serve_channels(&mut self) {
-        let (client, shared, worker) = (&self.client, &self.state.shared, &self.worker);
-        let killed = poll_fn(|cx| {
-            client.mailbox.poll(cx.waker());
-            if client.mailbox.take().iter().any(|mail| matches!(mail, Mail::Kill)) {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
-            }
-        });
-        tokio::select! {
-            _ = serve_channels(&mut self.socket, |channel| adopt_channel(channel, client, shared, worker)) => {}
-            () = killed => {}
-        }
-    }
-}
-
-/// Serves a channel of the connection `parent` on the same worker. It logs in by itself, and never counts towards `maxclients`.
-fn adopt_channel(channel: DuplexStream, parent: &Client, shared: &Arc<Shared>, worker: &Rc<WorkerState>) {
-    let (addr, laddr) = (parent.addr.clone(), parent.laddr.clone());
-    let client = Arc::new(Client::new(shared.next_client_id(), addr, laddr, -1, unix_ms()));
-    let counted = ConnectionGuard { core: Arc::clone(shared), id: client.id, load: Arc::new(1.into()) };
-    shared.connected.fetch_add(1, Relaxed);
-    shared.note_node(&client, true);
-    shared.clients.insert(client.id, Arc::clone(&client));
-    let connection =
-        ClientConnection::new(Socket::Memory(channel), Arc::clone(shared), client, Rc::clone(worker));
-    // Boxed as a trait object, because a connection's task starts this one.
-    let task: Pin<Box<dyn Future<Output = _>>> = Box::pin(Box::new(connection).run());
-    tokio::task::spawn_local(async move {
-        let _counted = counted;
-        task.await;
-    });
 }

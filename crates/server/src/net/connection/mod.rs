@@ -8,6 +8,8 @@ mod long_call;
 mod mail;
 mod moving;
 mod reading;
+mod sessions;
+mod transport;
 mod writing;
 
 pub(super) use moving::MovingConnection;
@@ -38,6 +40,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep};
+use transport::ClientTransport;
 use writing::ReplyBuffer;
 
 /// Output beyond which no further request of the client runs before some of it was taken, bytes.
@@ -66,7 +69,7 @@ enum ConnectionEvent {
 /// The state of the task that serves one client: its socket and session, requests that have not run, replies that were
 /// not sent, and its forwarding to the primary.
 pub(crate) struct ClientConnection {
-    socket: Socket,
+    socket: ClientTransport,
     client: Arc<Client>,
     worker: Rc<WorkerState>,
     session: Session,
@@ -101,13 +104,22 @@ impl ClientConnection {
         client: Arc<Client>,
         worker: Rc<WorkerState>,
     ) -> ClientConnection {
+        ClientConnection::over(ClientTransport::Socket(socket), shared, client, worker)
+    }
+
+    fn over(
+        socket: ClientTransport,
+        shared: Arc<Shared>,
+        client: Arc<Client>,
+        worker: Rc<WorkerState>,
+    ) -> ClientConnection {
         let mut session = Session::new(shared.core(), Arc::clone(&client), beginning(&shared, &client));
         session.allow_long_calls();
         ClientConnection::of_session(socket, session, ClientState::new(shared), worker)
     }
 
     fn of_session(
-        socket: Socket,
+        socket: ClientTransport,
         session: Session,
         state: ClientState,
         worker: Rc<WorkerState>,
@@ -149,10 +161,10 @@ impl ClientConnection {
                 return None;
             }
             if let Some(worker) = self.better_worker() {
-                return Some((worker, self.depart()));
+                return Some((worker, self.depart()?));
             }
             if self.state.forwarding.has_channels && self.replies.output.pending() == 0 {
-                Box::pin(self.serve_channels()).await;
+                Box::pin(self.serve_link()).await;
                 return None;
             }
         }
@@ -288,6 +300,7 @@ impl ClientConnection {
                 if self.client.net_in.load(Relaxed) == 0 {
                     self.log_in_certified();
                 }
+                self.follow_state();
                 self.count_read(filled);
                 Poll::Ready(Ok(ConnectionEvent::Read))
             }
@@ -303,8 +316,8 @@ impl ClientConnection {
 
     /// Runs what has been read, then writes once. False when the connection must end at once.
     async fn work(&mut self) -> bool {
-        if self.forwarder.is_some() && !self.steer() {
-            return false;
+        if self.forwarder.is_some() {
+            self.steer();
         }
         if self.is_overdue() {
             give_way().await;
@@ -360,8 +373,8 @@ impl ClientConnection {
                 tokio::task::yield_now().await;
             }
         }
-        if self.forwarder.is_some() && (!self.steer() || !self.push_upstream().await) {
-            return false;
+        if self.forwarder.is_some() {
+            self.push_upstream().await;
         }
         self.finish_work(held_up, requests).await
     }
@@ -373,7 +386,9 @@ impl ClientConnection {
         // Limits hold for what a batch produced, not for what the socket did not take at once. Written right here:
         // waiting for the next poll would cost a pass through the scheduler.
         if !held_up && self.replies.output.pending() > 0 {
-            if requests > 1 || self.worker.turn.borrow().is_waited_for() {
+            // The link of a session writes at the end of the turn anyway.
+            if (requests > 1 || self.worker.turn.borrow().is_waited_for()) && self.socket.session().is_none()
+            {
                 self.wait_for_turn().await;
             }
             if !self.check_limits() || !self.flush_now().await {
@@ -511,7 +526,8 @@ impl ClientConnection {
     #[inline]
     fn conclude(&mut self, (ran, mut flow): (usize, Flow), end: u64) -> (usize, Flow) {
         match flow {
-            Flow::Continue | Flow::Wait | Flow::Flush | Flow::Forward | Flow::Long => {}
+            Flow::Continue | Flow::Flush | Flow::Forward | Flow::Long => {}
+            Flow::Wait => self.report_parked(),
             Flow::Close => self.closing = true,
             Flow::LeaseExpired | Flow::Fenced if self.takes_back(ran, end) => {
                 // The lease is over, and the control thread is yet to say so: a process that wakes up may be that quick.
@@ -631,7 +647,7 @@ impl ClientConnection {
             self.state.shared.stats.query_buffer_limit(&self.client);
             return false;
         }
-        // A forwarding connection serves many clients, whose limits their own node applies.
+        // The client's own node applies its limits.
         let pending =
             if self.state.forwarding.is_forwarded { 0 } else { self.replies.output.pending() as u64 };
         let is_within = self.replies.is_within(pending, &limit, self.session.is_authenticated());

@@ -1,10 +1,11 @@
 //! Requests on their way in: bytes as the client sent them, found to be requests, and dropped once these have run.
 
 use super::super::ahead::ReadAhead;
+use super::transport::ClientTransport;
 use bytes::Bytes;
 use redoubt_engine::client::output;
 use redoubt_engine::session::local::BATCH;
-use redoubt_os::socket::{Socket, poll_fill};
+use redoubt_os::socket::poll_fill;
 use redoubt_resp::{ParseStatus, ProtocolError, RequestLimits, RequestParser, WordSpan, write_request};
 use std::cell::Cell;
 use std::io;
@@ -63,7 +64,7 @@ impl RequestBuffer {
     pub(super) fn poll_read(
         &mut self,
         cx: &mut Context<'_>,
-        socket: &mut Socket,
+        socket: &mut ClientTransport,
         spare: &Cell<Vec<u8>>,
         memory: impl FnOnce() -> u64,
     ) -> Poll<io::Result<usize>> {
@@ -94,7 +95,7 @@ impl RequestBuffer {
     pub(super) fn poll_read_ahead(
         &mut self,
         cx: &mut Context<'_>,
-        socket: &mut Socket,
+        socket: &mut ClientTransport,
     ) -> Poll<io::Result<usize>> {
         let read = self.ahead.fill(|piece| match poll_fill(piece, |buf| socket.poll_read(cx, buf)) {
             Poll::Ready(Ok(filled)) => Ok(filled),

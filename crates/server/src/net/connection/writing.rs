@@ -1,11 +1,11 @@
 //! Replies on their way out: when they may leave, and how much may wait.
 
+use super::transport::ClientTransport;
 use crate::host::ClientState;
 use redoubt_config::OutputLimit;
 use redoubt_engine::client::Client;
 use redoubt_engine::client::output::Output;
 use redoubt_engine::log::ReplyWait;
-use redoubt_os::socket::Socket;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -40,7 +40,7 @@ impl ReplyBuffer {
     pub(super) fn poll_flush(
         &mut self,
         cx: &mut Context<'_>,
-        socket: &mut Socket,
+        socket: &mut ClientTransport,
         client: &Arc<Client>,
         state: &ClientState,
     ) -> Poll<io::Result<bool>> {

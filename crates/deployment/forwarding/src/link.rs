@@ -1,0 +1,389 @@
+//! A link: one socket between two nodes that carries the sessions of many clients (docs/decisions/0012-links.md).
+//!
+//! A frame is the number of its session, a kind and a count, and for `DATA` and `STATE` that many bytes. A session has at most
+//! `WINDOW` bytes under way in each direction, so one whose reader is slow holds up no other.
+
+use redoubt_engine::client::output;
+use redoubt_os::socket::{Socket, poll_fill};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Instant;
+
+const OPEN: u8 = 0;
+const DATA: u8 = 1;
+/// The receiver has read this many more bytes.
+const CREDIT: u8 = 2;
+const CLOSE: u8 = 3;
+/// The client's state for the requests that follow. All earlier ones are answered.
+const STATE: u8 = 4;
+
+const HEADER_BYTES: usize = 9;
+const WINDOW: usize = 1024 * 1024;
+/// Most bytes of a `DATA` frame.
+const FRAME_BYTES: usize = 64 * 1024;
+/// Bytes of one read, and the unsent bytes from which on large writes wait their turn.
+const BUFFER_BYTES: usize = 256 * 1024;
+/// Writes up to this size never wait for other sessions, and an idle session keeps a buffer of it.
+const SMALL_BYTES: usize = 8 * 1024;
+
+/// The phases of a link, in their order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum LinkPhase {
+    #[default]
+    Dialling,
+    Up,
+    Lost,
+}
+
+/// The part of a session that its link changes.
+#[derive(Default)]
+struct SessionBuffers {
+    /// Bytes that have arrived, of which the first `read` are taken.
+    input: Vec<u8>,
+    read: usize,
+    state: Option<Vec<u8>>,
+    /// Bytes that were sent and not credited, and bytes that were read and not credited.
+    sent: usize,
+    owed: usize,
+    /// The other side has closed the session.
+    has_ended: bool,
+    awaits_turn: bool,
+    waker: Option<Waker>,
+}
+
+impl SessionBuffers {
+    fn wake(&self) {
+        self.waker.iter().for_each(Waker::wake_by_ref);
+    }
+
+    fn wait<T>(&mut self, cx: &Context<'_>) -> Poll<T> {
+        self.waker.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
+        Poll::Pending
+    }
+}
+
+/// One end of a link, which its task and its sessions share.
+#[derive(Default)]
+pub(crate) struct NodeLink {
+    phase: Cell<LinkPhase>,
+    sessions: RefCell<BTreeMap<u32, Rc<RefCell<SessionBuffers>>>>,
+    last_number: Cell<u32>,
+    unsent: RefCell<Vec<u8>>,
+    /// The sessions that wait for room in `unsent`.
+    writers: RefCell<VecDeque<Rc<RefCell<SessionBuffers>>>>,
+    heard_at: Cell<Option<Instant>>,
+    waker: Cell<Option<Waker>>,
+    /// True if the other node knows no `STATE` frames.
+    pub(crate) is_legacy: Cell<bool>,
+}
+
+/// The owner of a link. Its sessions fail when this is dropped.
+#[derive(Default)]
+pub(crate) struct LinkDriver(pub(crate) Rc<NodeLink>);
+
+impl Drop for LinkDriver {
+    fn drop(&mut self) {
+        self.0.enter(LinkPhase::Lost);
+    }
+}
+
+impl LinkDriver {
+    /// Exchanges frames until the socket fails. `accept` gets the sessions that the other side opens.
+    pub(crate) async fn run(
+        &self,
+        socket: &mut Socket,
+        mut accept: impl FnMut(LinkSession),
+    ) -> io::Result<()> {
+        let (link, mut input) = (&self.0, Vec::new());
+        link.enter(LinkPhase::Up);
+        std::future::poll_fn(|cx| {
+            link.waker.set(Some(cx.waker().clone()));
+            let written = link.write(cx, socket);
+            let mut turn = 0;
+            // Replies that came before a reset still count.
+            while turn < BUFFER_BYTES || written.is_err() {
+                input.reserve(FRAME_BYTES.max(BUFFER_BYTES.saturating_sub(input.len())));
+                match poll_fill(&mut input, |buf| socket.poll_read(cx, buf))? {
+                    Poll::Pending if written.is_ok() => return Poll::Pending,
+                    Poll::Pending => return Poll::Ready(written),
+                    Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
+                    Poll::Ready(count) => turn += count,
+                }
+                link.heard_at.set(Some(Instant::now()));
+                let taken = link.take_frames(&input, &mut accept)?;
+                input.drain(..taken);
+            }
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await
+    }
+}
+
+impl NodeLink {
+    fn enter(&self, phase: LinkPhase) {
+        self.phase.set(phase);
+        self.sessions.borrow().values().for_each(|session| session.borrow().wake());
+    }
+
+    /// True if further sessions may be opened.
+    pub(crate) fn takes_sessions(&self) -> bool {
+        self.phase.get() != LinkPhase::Lost && self.last_number.get() < u32::MAX
+    }
+
+    pub(crate) fn is_unused(&self) -> bool {
+        self.sessions.borrow().is_empty()
+    }
+
+    /// Opens a session, which needs no answer.
+    pub(crate) fn open(self: &Rc<Self>) -> LinkSession {
+        self.last_number.set(self.last_number.get() + 1);
+        self.send(self.last_number.get(), OPEN, 0, &[]);
+        self.add(self.last_number.get())
+    }
+
+    fn add(self: &Rc<Self>, number: u32) -> LinkSession {
+        let buffers = Rc::default();
+        self.sessions.borrow_mut().insert(number, Rc::clone(&buffers));
+        LinkSession { link: Rc::clone(self), number, buffers, is_closed: false }
+    }
+
+    /// Queues a frame. The link's task runs after those that are ready now, so their frames leave in one write.
+    #[inline]
+    fn send(&self, number: u32, kind: u8, count: usize, bytes: &[u8]) {
+        let ([a, b, c, d], [e, f, g, h]) = (number.to_be_bytes(), (count as u32).to_be_bytes());
+        let mut unsent = self.unsent.borrow_mut();
+        unsent.extend_from_slice(&[a, b, c, d, kind, e, f, g, h]);
+        unsent.extend_from_slice(bytes);
+        self.waker.take().into_iter().for_each(Waker::wake);
+    }
+
+    fn write(&self, cx: &mut Context<'_>, socket: &mut Socket) -> io::Result<()> {
+        let (mut unsent, mut written) = (self.unsent.borrow_mut(), 0);
+        while written < unsent.len() {
+            match socket.poll_write(cx, &unsent[written..])? {
+                Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Poll::Ready(count) => written += count,
+                Poll::Pending => break,
+            }
+        }
+        match written {
+            0 => {}
+            _ if written == unsent.len() => output::empty(&mut unsent),
+            _ => drop(unsent.drain(..written)),
+        }
+        let mut writers = self.writers.borrow_mut();
+        if unsent.len() < BUFFER_BYTES && !writers.is_empty() {
+            for writer in std::iter::from_fn(|| writers.pop_front()).take(BUFFER_BYTES / FRAME_BYTES) {
+                writer.borrow_mut().awaits_turn = false;
+                writer.borrow().wake();
+            }
+            // These may have gone, and write nothing.
+            cx.waker().wake_by_ref();
+        }
+        Ok(())
+    }
+
+    /// Gives the complete frames to their sessions, and returns their length.
+    fn take_frames(self: &Rc<Self>, input: &[u8], accept: &mut impl FnMut(LinkSession)) -> io::Result<usize> {
+        let mut rest = input;
+        while let Some((&[a, b, c, d, kind, e, f, g, h], body)) = rest.split_first_chunk::<HEADER_BYTES>() {
+            let (number, count) =
+                (u32::from_be_bytes([a, b, c, d]), u32::from_be_bytes([e, f, g, h]) as usize);
+            let length = match kind {
+                DATA if count <= FRAME_BYTES => count,
+                STATE => count,
+                OPEN | CREDIT | CLOSE => 0,
+                _ => return Err(io::ErrorKind::InvalidData.into()),
+            };
+            let Some((bytes, behind)) = body.split_at_checked(length) else { break };
+            rest = behind;
+            if kind == OPEN {
+                accept(self.add(number));
+                continue;
+            }
+            // The session may have been closed here meanwhile.
+            let sessions = self.sessions.borrow();
+            let Some(mut session) = sessions.get(&number).map(|session| session.borrow_mut()) else {
+                continue;
+            };
+            match kind {
+                DATA if session.input.len() - session.read + count <= WINDOW => {
+                    session.input.extend_from_slice(bytes)
+                }
+                CREDIT if count <= session.sent => session.sent -= count,
+                STATE => session.state = Some(bytes.to_vec()),
+                CLOSE => session.has_ended = true,
+                _ => return Err(io::ErrorKind::InvalidData.into()),
+            }
+            session.wake();
+        }
+        Ok(input.len() - rest.len())
+    }
+}
+
+/// One end of a client's session on a link: a stream of bytes in each direction, for one task.
+pub struct LinkSession {
+    link: Rc<NodeLink>,
+    number: u32,
+    buffers: Rc<RefCell<SessionBuffers>>,
+    is_closed: bool,
+}
+
+impl LinkSession {
+    /// Waits for the link's login. False if that has failed.
+    pub(crate) fn poll_up(&self, cx: &Context<'_>) -> Poll<bool> {
+        match self.link.phase.get() {
+            LinkPhase::Dialling => self.buffers.borrow_mut().wait(cx),
+            phase => Poll::Ready(phase == LinkPhase::Up),
+        }
+    }
+
+    /// True unless the other side is known to be gone.
+    #[inline]
+    pub(crate) fn is_open(&self) -> bool {
+        self.link.phase.get() != LinkPhase::Lost && !self.buffers.borrow().has_ended
+    }
+
+    /// True if the other node has an earlier version, whose sessions each log in and get their state from commands.
+    pub fn is_legacy(&self) -> bool {
+        self.link.is_legacy.get()
+    }
+
+    /// Returns the time at which anything last arrived on the link.
+    pub(crate) fn heard_at(&self) -> Option<Instant> {
+        self.link.heard_at.get()
+    }
+
+    pub(crate) fn send_state(&self, state: &[u8]) {
+        self.link.send(self.number, STATE, state.len(), state);
+    }
+
+    /// Returns the state that has come for the requests which were just read.
+    #[inline]
+    pub fn take_state(&self) -> Option<Vec<u8>> {
+        self.buffers.borrow_mut().state.take()
+    }
+
+    /// True if bytes have arrived that were not read yet.
+    pub fn has_unread(&self) -> bool {
+        !self.buffers.borrow().input.is_empty()
+    }
+
+    /// Returns the number of bytes that the link has yet to write.
+    pub fn unsent(&self) -> usize {
+        self.link.unsent.borrow().len()
+    }
+
+    /// Appends all that has arrived to `to`, also from a lost link. False at the end of the session.
+    #[inline]
+    pub(crate) fn poll_take(&self, cx: &Context<'_>, to: &mut Vec<u8>) -> Poll<bool> {
+        let (is_open, mut buffers) = (self.is_open(), self.buffers.borrow_mut());
+        let count = buffers.input.len();
+        match count {
+            0 if is_open => return buffers.wait(cx),
+            0 => return Poll::Ready(false),
+            _ if to.is_empty() => std::mem::swap(to, &mut buffers.input),
+            _ => to.append(&mut buffers.input),
+        }
+        self.credit(&mut buffers, count);
+        Poll::Ready(true)
+    }
+
+    #[inline]
+    fn credit(&self, buffers: &mut SessionBuffers, count: usize) {
+        if buffers.input.is_empty() && buffers.input.capacity() > SMALL_BYTES {
+            buffers.input = Vec::new();
+        }
+        buffers.owed += count;
+        if buffers.owed >= WINDOW / 4 {
+            self.link.send(self.number, CREDIT, std::mem::take(&mut buffers.owed), &[]);
+        }
+    }
+
+    /// Fails once the link is lost.
+    #[inline]
+    fn check(&self) -> io::Result<()> {
+        if self.link.phase.get() == LinkPhase::Lost {
+            Err(io::ErrorKind::ConnectionAborted.into())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn close(&mut self) {
+        if !std::mem::replace(&mut self.is_closed, true) {
+            self.link.send(self.number, CLOSE, 0, &[]);
+        }
+    }
+}
+
+/// Requests that are unread when the link is lost do not run any more: their clients have gone on without them.
+impl AsyncRead for LinkSession {
+    #[inline]
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.check()?;
+        let buffers = &mut *self.buffers.borrow_mut();
+        if buffers.input.is_empty() && !buffers.has_ended {
+            return buffers.wait(cx);
+        }
+        let count = buf.remaining().min(buffers.input.len() - buffers.read);
+        buf.put_slice(&buffers.input[buffers.read..][..count]);
+        buffers.read += count;
+        if buffers.read * 2 >= buffers.input.len() {
+            buffers.input.drain(..std::mem::take(&mut buffers.read));
+        }
+        self.credit(buffers, count);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for LinkSession {
+    #[inline]
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.poll_up(cx));
+        self.check()?;
+        let mut buffers = self.buffers.borrow_mut();
+        // The requests of a client that has left still run, as in Redis.
+        if buffers.has_ended {
+            return Poll::Ready(Ok(bytes.len()));
+        }
+        if buffers.sent == WINDOW {
+            return buffers.wait(cx);
+        }
+        if bytes.len() > SMALL_BYTES && self.unsent() >= BUFFER_BYTES {
+            if !std::mem::replace(&mut buffers.awaits_turn, true) {
+                self.link.writers.borrow_mut().push_back(Rc::clone(&self.buffers));
+            }
+            return buffers.wait(cx);
+        }
+        let count = bytes.len().min(FRAME_BYTES).min(WINDOW - buffers.sent);
+        buffers.sent += count;
+        self.link.send(self.number, DATA, count, &bytes[..count]);
+        Poll::Ready(Ok(count))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.close();
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Drop for LinkSession {
+    fn drop(&mut self) {
+        self.close();
+        self.link.sessions.borrow_mut().remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,101 @@
+//! Dials and serves links. Each lasts for as long as the two nodes are in contact.
+
+use crate::link::{LinkDriver, LinkSession, NodeLink};
+use crate::{ForwardingContext, legacy};
+use redoubt_client::PeerError;
+use redoubt_ha::contact::Severed;
+use redoubt_node::{Endpoint, Ha, View};
+use redoubt_os::socket::Socket;
+use redoubt_replication::NodeCommand;
+use std::cell::RefCell;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Time for which a failed attempt to dial stands in for further ones.
+const REDIAL: Duration = Duration::from_millis(10);
+
+/// The links of one worker, each with its node and whether it is encrypted.
+#[derive(Default)]
+pub struct WorkerLinks(RefCell<Vec<(Endpoint, bool, Rc<NodeLink>)>>);
+
+impl WorkerLinks {
+    /// Opens a session to a node, and dials if there is no link yet.
+    pub(crate) fn open(&self, ha: &Ha, to: &Endpoint) -> LinkSession {
+        let (mut links, encrypts) = (self.0.borrow_mut(), ha.peers.encrypts());
+        links.retain(|(_, is_encrypted, link)| *is_encrypted == encrypts && link.takes_sessions());
+        if let Some((.., link)) = links.iter().find(|(known, ..)| known == to) {
+            return link.open();
+        }
+        let (driver, ha, to) = (LinkDriver::default(), ha.clone(), to.clone());
+        let session = driver.0.open();
+        links.push((to.clone(), encrypts, Rc::clone(&driver.0)));
+        tokio::task::spawn_local(async move {
+            let is_wanted = |view: &View| {
+                view.leads(to.node) && ha.peers.encrypts() == encrypts && driver.0.takes_sessions()
+            };
+            tokio::select! {
+                biased;
+                outcome = ha.while_in_contact((to.node, Severed::Forwarding), run(&ha, &to, &driver)) => {
+                    tracing::debug!("the link to {}:{} has ended: {outcome:?}", to.host, to.port);
+                }
+                () = ha.until(|view| driver.0.is_unused() && !is_wanted(view)) => {}
+            }
+        });
+        session
+    }
+}
+
+async fn run(ha: &Ha, to: &Endpoint, driver: &LinkDriver) -> io::Result<()> {
+    let mut connected = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Link, &[]))).await;
+    if connected.as_ref().is_err_and(legacy::knows_no_links) {
+        driver.0.is_legacy.set(true);
+        connected = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Channels, &[]))).await;
+    }
+    match connected {
+        // The other node sends nothing before a session is open.
+        Ok((mut socket, _)) => {
+            socket.limit_silence(silence_max(&ha.view()))?;
+            driver.run(&mut socket, drop).await
+        }
+        Err(error) => {
+            if matches!(error, PeerError::TimedOut)
+                || matches!(&error, PeerError::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused)
+            {
+                ha.failed_dials.lock().insert(to.node);
+            }
+            tokio::time::sleep(REDIAL).await;
+            Err(error.into())
+        }
+    }
+}
+
+/// Returns the time without progress that ends a link between nodes which are in contact. By then its worker counts as hung.
+fn silence_max(view: &View) -> Duration {
+    view.timing.stall_timeout.max(view.timing.replace).into()
+}
+
+/// True if the node that has logged in on the connection `client` may forward calls to this one.
+pub fn may_forward(ha: &Ha, view: &View, client: u64) -> bool {
+    ha.peers.logins().node_of(client).is_none_or(|node| view.contact(node).incoming == Severed::Nothing)
+}
+
+/// Serves the link that another node has opened on the connection `client`, and gives `accept` each of its sessions.
+///
+/// # Errors
+/// When the socket ends.
+pub async fn serve_link(
+    context: &ForwardingContext,
+    (socket, client): (&mut Socket, u64),
+    is_legacy: bool,
+    accept: impl FnMut(LinkSession),
+) -> io::Result<()> {
+    let (ha, driver) = (&context.ha, LinkDriver::default());
+    driver.0.is_legacy.set(is_legacy);
+    socket.limit_silence(silence_max(&ha.view()))?;
+    tokio::select! {
+        biased;
+        () = ha.until(|view| !may_forward(ha, view, client)) => Ok(()),
+        outcome = driver.run(socket, accept) => outcome,
+    }
+}

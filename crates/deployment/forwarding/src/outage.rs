@@ -1,0 +1,44 @@
+//! A node without a primary closes the clients that depend on one. Libraries recover from that, and a balancer sends them to
+//! another node, while an error ends many workers and silence leaves subscribers and caches stale.
+
+use redoubt_engine::client::{Client, flag};
+use redoubt_engine::core::Core;
+use redoubt_node::View;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+/// Returns the time for which requests wait for a primary.
+pub(crate) fn max_wait(view: &View) -> Duration {
+    view.timing.handover.times(2).into()
+}
+
+/// This node's state between having a primary and having given up on one.
+#[derive(Default)]
+pub(crate) struct PrimaryOutage {
+    /// False before the first primary, and from the first closing of clients on. Balancers send none then, so whoever
+    /// connects gets the error with the cause.
+    had_primary_lately: AtomicBool,
+}
+
+impl PrimaryOutage {
+    /// True if the client's requests wait and end with its connection, where others get CLUSTERDOWN.
+    pub(crate) fn closes_instead(&self, client: &Client, blocks: impl FnOnce() -> bool) -> bool {
+        (self.had_primary_lately.load(Relaxed) || client.has(flag::DRAINING))
+            && !client.has(flag::EMBEDDING)
+            && (client.has(flag::SERVICE) || blocks())
+    }
+
+    /// Closes the dependent clients each time that `max_wait` has passed without a primary. `since` is the caller's timer.
+    pub(crate) fn follow(&self, core: &Core, view: &View, since: &mut Option<Instant>) {
+        if view.has_primary() || view.topology.shards.is_empty() {
+            self.had_primary_lately.store(view.has_primary(), Relaxed);
+            *since = None;
+        } else if since.get_or_insert_with(Instant::now).elapsed() >= max_wait(view) {
+            let dependent =
+                flag::SERVICE | flag::NEEDS_PRIMARY | flag::BLOCKED | flag::PUBSUB | flag::TRACKING;
+            core.send_away(|client| client.has(dependent) && !client.has(flag::EMBEDDING | flag::NODE));
+            self.had_primary_lately.store(false, Relaxed);
+            *since = None;
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! A connection that is another node's link. Each session on it is served like a connection of that node's client.
+
+use super::ClientConnection;
+use super::transport::ClientTransport;
+use crate::net::worker_state::{ConnectionGuard, WorkerState};
+use crate::state::Shared;
+use redoubt_clock::unix_ms;
+use redoubt_engine::admission::errors::NOT_PRIMARY;
+use redoubt_engine::client::{Client, Mail};
+use redoubt_forwarding::{LinkSession, adopt_state, serve_link};
+use redoubt_resp::Reply;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
+
+impl ClientConnection {
+    /// Serves the sessions that another node opens on this connection, until it ends.
+    pub(super) async fn serve_link(&mut self) {
+        let (client, shared, worker) = (&self.client, &self.state.shared, &self.worker);
+        let (ClientTransport::Socket(socket), Some(node)) = (&mut self.socket, &shared.node) else { return };
+        let killed = poll_fn(|cx| {
+            let is_killed = client.mailbox.poll(cx.waker())
+                && client.mailbox.take().iter().any(|mail| matches!(mail, Mail::Kill));
+            if is_killed { Poll::Ready(()) } else { Poll::Pending }
+        });
+        let accept = |session| adopt(session, client, shared, worker);
+        tokio::select! {
+            biased;
+            () = killed => {}
+            _ = serve_link(&node.forwarding, (socket, client.id), self.state.forwarding.is_legacy_link, accept) => {}
+        }
+    }
+
+    /// Takes over the state that has come with the requests just read. If that fails they are refused, and the other node
+    /// tries again: a new user may be known here in a moment.
+    #[inline]
+    pub(super) fn follow_state(&mut self) {
+        if let Some(state) = self.socket.session().and_then(LinkSession::take_state)
+            && adopt_state(state, &mut self.session, &mut self.replies.output).is_none()
+        {
+            Reply::new(&mut self.replies.output.buffer, false).error(NOT_PRIMARY);
+            self.closing = true;
+        }
+    }
+
+    /// Tells the forwarding node the ids for which a call waits that was just parked, so that it can move.
+    pub(super) fn report_parked(&mut self) {
+        if let Some(words) = self.session.resolved_words()
+            && self.socket.session().is_some_and(|session| !session.is_legacy())
+        {
+            let mut push = Reply::new(&mut self.replies.output.buffer, true);
+            push.push(words.len());
+            words.iter().for_each(|word| push.bulk(word));
+        }
+    }
+}
+
+/// Serves a session of the connection `link` on the same worker. It never counts towards `maxclients`.
+fn adopt(session: LinkSession, link: &Client, shared: &Arc<Shared>, worker: &Rc<WorkerState>) {
+    let client =
+        Arc::new(Client::new(shared.next_client_id(), link.addr.clone(), link.laddr.clone(), -1, unix_ms()));
+    let counted = ConnectionGuard { core: Arc::clone(shared), id: client.id, load: Arc::new(1.into()) };
+    shared.connected.fetch_add(1, Relaxed);
+    shared.note_node(&client, true);
+    shared.clients.insert(client.id, Arc::clone(&client));
+    shared.peers.logins().inherit(client.id, link.id);
+    let mut connection = Box::new(ClientConnection::over(
+        ClientTransport::Session(session),
+        Arc::clone(shared),
+        client,
+        Rc::clone(worker),
+    ));
+    connection.state.forwarding.begin_forwarded(&connection.client, &shared.forward);
+    // WAIT is also about what the client wrote in an earlier session.
+    connection.session.set_written(shared.log.end());
+    // Boxed as a trait object, because a connection's task starts this one.
+    let task: Pin<Box<dyn Future<Output = _>>> = Box::pin(connection.run());
+    tokio::task::spawn_local(async move {
+        let _counted = counted;
+        task.await;
+    });
+}

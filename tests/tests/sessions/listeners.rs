@@ -1,0 +1,116 @@
+//! Subscribers and caches get everything, through any node, or lose their connection.
+
+use super::*;
+use redoubt_tests::client::ReadResult;
+use std::time::Duration;
+
+fn subscriber(node: &TestNode, channel: &str) -> (i64, TestClient) {
+    let mut client = node.client();
+    let id = client.line("CLIENT ID").int();
+    client.run(&format!("SUBSCRIBE {channel}"));
+    (id, client)
+}
+
+#[test]
+fn invalidations_are_redirected_between_any_nodes_and_leave_out_own_writes() {
+    let all = TestDeployment::start(3, &[]);
+    let mut writer = all.other().client();
+    for (near, far) in all.nodes.iter().flat_map(|near| all.nodes.iter().map(move |far| (near, far))) {
+        let (mut cache, (id, mut target)) = (near.client(), subscriber(far, "__redis__:invalidate"));
+        assert!(
+            cache
+                .line(&format!("CLIENT TRACKING ON REDIRECT {}", id + 1_000_000))
+                .text()
+                .ends_with("does not exist")
+        );
+        cache.run_all(&[
+            &format!("CLIENT TRACKING ON NOLOOP REDIRECT {id}"),
+            "MGET own script queued other",
+            "SET own 1",
+        ]);
+        cache.run_all(&[
+            "EVAL \"return redis.call('INCR', 'script')\" 0",
+            "MULTI",
+            "INCR queued",
+            "EXEC",
+            "GET own",
+        ]);
+        for key in ["other", "own"] {
+            writer.run(&format!("INCR {key}"));
+            assert_eq!(target.read().unwrap().list()[2].list()[0].text(), key);
+        }
+        writer.run("FLUSHALL");
+        assert!(target.read().unwrap().list()[2].is_nil());
+        drop(target);
+        until("the redirection is broken", || {
+            cache.run("GET broken");
+            writer.run("INCR broken");
+            cache.line("CLIENT TRACKINGINFO").to_string().contains("broken_redirect")
+        });
+    }
+}
+
+#[test]
+fn both_ends_of_a_redirection_are_closed_when_the_other_node_is_lost() {
+    let all = TestDeployment::start(3, &[QUICK]);
+    let (frozen, other) = (all.others()[0], all.others()[1]);
+    let [(_frozen_cache, mut target), (mut cache, _frozen_target)] =
+        [(frozen, other), (other, frozen)].map(|(near, far)| {
+            let (mut cache, (id, mut target)) = (near.client(), subscriber(far, "__redis__:invalidate"));
+            cache.run_all(&[
+                &format!("CLIENT TRACKING ON REDIRECT {id}"),
+                &format!("GET {id}"),
+                &format!("INCR {id}"),
+            ]);
+            target.read().unwrap();
+            (cache, target)
+        });
+    frozen.signal("STOP");
+    target.expect_close();
+    cache.expect_close();
+}
+
+#[test]
+fn a_full_sync_closes_subscribers_and_a_partial_one_loses_no_message() {
+    let all = TestDeployment::start(3, &[QUICK, ("repl-backlog-size", "16kb"), ("ha-backlog-max", "16kb")]);
+    let (primary, frozen) = (&all.nodes[all.primary()], all.other());
+    let (_, mut listener) = subscriber(frozen, "news");
+    for bytes in [1, 4 << 20] {
+        all.wait_ready();
+        frozen.signal("STOP");
+        until("its link is closed", || primary.field("replication", "connected_slaves") == "1");
+        let mut client = primary.client();
+        client.run("PUBLISH news missed");
+        (0..4).for_each(|_| drop(client.run(&format!("SET k {}", "v".repeat(bytes)))));
+        until("the backlog is cut", || number(primary, "replication", "repl_backlog_histlen") < 12 << 20);
+        frozen.signal("CONT");
+        match bytes {
+            1 => assert_eq!(listener.read().unwrap().list()[2].text(), "missed"),
+            _ => listener.expect_close(),
+        }
+    }
+}
+
+#[test]
+fn a_node_of_a_cluster_that_has_missed_a_message_closes_its_subscribers() {
+    let cluster = TestDeployment::start_cluster(2, 1, &[QUICK]);
+    let (publisher, frozen) =
+        (&cluster.nodes[cluster.primary_of(0)], &cluster.nodes[cluster.replica_of(16383)]);
+    let (_, mut listener) = subscriber(frozen, "news");
+    publisher.client().run("PUBLISH news first");
+    assert_eq!(listener.read().unwrap().list()[2].text(), "first");
+    frozen.signal("STOP");
+    until("it has been silent for long", || {
+        let info = publisher.client().line("INFO ha").text();
+        info.split(',')
+            .filter_map(|part| part.strip_prefix("silent_ms=")?.parse::<i64>().ok())
+            .any(|ms| ms > 6000)
+    });
+    publisher.client().run("PUBLISH news missed");
+    frozen.signal("CONT");
+    // The message may just make it, but it never is left out silently.
+    while let Ok(ReadResult::Reply(message)) = listener.receive(Duration::from_secs(30)) {
+        assert_eq!(message.list()[2].text(), "missed");
+    }
+    listener.expect_close();
+}

@@ -1,0 +1,115 @@
+//! Forwarded clients as sessions on the links between nodes: their state, and what they notice of a failure.
+
+mod blocked;
+mod listeners;
+mod random;
+
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::reply::ok;
+use redoubt_tests::wait::{number, until};
+use redoubt_tests::{TestClient, TestReply, needs};
+
+const SERVICE: (&str, &str) = ("ha-service-port", "6380");
+/// For tests that wait for failures to be noticed.
+const QUICK: (&str, &str) = ("ha-node-timeout", "1000");
+
+fn service(node: &TestNode) -> TestClient {
+    TestClient::connect((node.ip, 6380).into()).unwrap()
+}
+
+fn send(client: &mut TestClient, line: &str) {
+    client.send(&Vec::from_iter(line.split(' '))).unwrap();
+}
+
+fn await_blocked(all: &TestDeployment, count: usize) {
+    until("the calls wait at the primary", || {
+        number(&all.nodes[all.primary()], "clients", "blocked_clients") == count as i64
+    });
+}
+
+fn begin_handover(all: &TestDeployment) -> usize {
+    let from = all.wait_ready();
+    let to = (from + 1) % all.nodes.len();
+    let line = format!("FAILOVER TO {} 6379", all.nodes[to].ip);
+    until("the handover begins", || all.nodes[from].ask(&line) == Some(ok()));
+    to
+}
+
+fn hand_over(all: &TestDeployment) {
+    let to = begin_handover(all);
+    until("the next node leads", || all.primary() == to);
+}
+
+#[test]
+fn short_connections_scripts_and_transactions_need_no_connection_or_login_between_nodes() {
+    let all = TestDeployment::start(3, &[]);
+    let (primary, replica) = (&all.nodes[all.primary()], all.other());
+    let before = number(primary, "stats", "total_connections_received");
+    for db in 0..200 {
+        replica.client().run_all(&[
+            &format!("SELECT {}", db % 16),
+            "EVAL 'return 1' 0",
+            "WATCH k",
+            "MULTI",
+            "INCR k",
+            "EXEC",
+        ]);
+    }
+    assert!(number(primary, "stats", "total_connections_received") < before + 20);
+    let stats = primary.client().line("INFO commandstats").text();
+    assert!(stats.contains("cmdstat_exec:calls=200,") && !stats.contains("cmdstat_select"), "{stats}");
+    until("the sessions have ended", || number(primary, "ha", "ha_relays_served") == 0);
+}
+
+#[test]
+fn sessions_move_between_released_and_new_primaries() {
+    let Some(released) = needs::earlier_release() else { return };
+    let mut all = TestDeployment::new(3, &[]);
+    all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
+    let new = (all.wait_ready() + 1) % 3;
+    all.nodes[new].kill();
+    all.nodes[new].start();
+    until("it has synced", || all.nodes[new].field("ha", "ha_ready") == "1");
+    all.nodes[new].client().run("ACL SETUSER app on nopass +@all ~own*");
+    let (mut clients, value) = (Vec::from_iter(all.nodes.iter().map(TestNode::client)), "v".repeat(3 << 20));
+    clients.iter_mut().for_each(|client| client.run_all(&["SELECT 3", "AUTH app x"]));
+    for _ in 0..2 {
+        clients.iter_mut().for_each(|client| send(client, "BLPOP own-jobs 0"));
+        await_blocked(&all, 3);
+        hand_over(&all);
+        all.nodes[new].client().run_all(&["SELECT 3", "RPUSH own-jobs job job job"]);
+        for client in &mut clients {
+            assert_eq!(client.read().unwrap().list()[1].text(), "job");
+            assert!(client.line("GET other").text().starts_with("NOPERM"));
+            assert_eq!(client.call(&["SET", "own", &value]), ok());
+            client.run_all(&["WATCH own", "MULTI", "GET own"]);
+            assert!(client.line("EXEC").list()[0].text() == value);
+        }
+    }
+}
+
+#[test]
+fn a_node_without_a_primary_closes_the_clients_that_depend_on_one() {
+    let mut all = TestDeployment::start(3, &[SERVICE, QUICK]);
+    let node = all.nodes.remove((all.primary() + 1) % 3);
+    let start = |line: &str| {
+        let mut client = node.client();
+        client.run(line);
+        client
+    };
+    let [mut operator, mut reader, mut writer] = ["INFO", "READONLY", "SET k v"].map(start);
+    let mut dependent = vec![start("SUBSCRIBE news"), start("CLIENT TRACKING ON"), service(&node)];
+    all.nodes.clear();
+    until("it has no majority", || node.field("ha", "ha_majority") == "0");
+    assert!(writer.line("SET k w").text().starts_with("CLUSTERDOWN"));
+    for (mut client, line) in
+        [(service(&node), "SET k w"), (service(&node), "PING"), (node.client(), "BLPOP jobs 0")]
+    {
+        send(&mut client, line);
+        dependent.push(client);
+    }
+    dependent.iter_mut().chain([&mut writer]).for_each(TestClient::expect_close);
+    assert_eq!([operator.line("PING").text(), reader.line("GET k").text()], ["PONG", "v"]);
+    assert!(service(&node).line("PING").text().starts_with("CLUSTERDOWN"));
+}
