@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 pub const ASK: Duration = Duration::from_millis(500);
 /// The default timeout. Generous, because test machines are busy.
 pub const PATIENCE: Duration = Duration::from_secs(40);
+/// The port for the clients of a balancer, as in `deploy/examples/haproxy.cfg`.
+pub const SERVICE_PORT: u16 = 6380;
 /// More than a load writes, less than is missed in memory.
 pub(crate) const DISK_MEGABYTES: u32 = 48;
 
@@ -142,6 +144,13 @@ impl E2eOptions {
         E2eOptions { slowness: Some(slowness), ..self.cuttable() }
     }
 
+    /// With the ports that a balancer uses, and links that can be cut.
+    #[must_use]
+    pub fn with_service_ports(self) -> E2eOptions {
+        let options = self.cuttable().with("ha-service-port", &SERVICE_PORT.to_string());
+        options.with("http-port", "9121").with("http-bind", "0.0.0.0")
+    }
+
     /// With links that can be cut.
     #[must_use]
     pub fn cuttable(self) -> E2eOptions {
@@ -166,7 +175,7 @@ pub struct E2eDeployment {
     pub away: BTreeSet<usize>,
     folder: Option<TestDir>,
     system: Option<SlowSystem>,
-    witness: Option<usize>,
+    pub(crate) witness: Option<usize>,
     comparer: Option<Comparer>,
 }
 
@@ -312,6 +321,12 @@ impl E2eDeployment {
         all.filter(|(_, facts)| facts.is_serving())
             .max_by_key(|(_, facts)| facts.epoch())
             .map(|(node, _)| node)
+    }
+
+    /// Returns a node that says that it leads the Raft group.
+    pub fn raft_leader(&self) -> Option<usize> {
+        (0..self.nodes.len())
+            .find(|node| self.facts(*node).is_some_and(|facts| facts.get("ha_raft_role") == "leader"))
     }
 
     /// Waits for a condition, which gives a value when it is true.

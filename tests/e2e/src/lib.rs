@@ -17,6 +17,7 @@ pub mod heavy;
 pub mod history;
 pub mod load;
 pub mod network;
+pub mod outage;
 pub mod outcome;
 pub mod probe;
 mod returns;

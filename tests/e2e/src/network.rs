@@ -34,6 +34,9 @@ pub enum PortGroup {
 }
 
 impl PortGroup {
+    /// All ports that nodes dial.
+    pub const BOTH: &[PortGroup] = &[PortGroup::Clients, PortGroup::Nodes];
+
     fn port(self) -> u16 {
         match self {
             PortGroup::Clients => CLIENT_PORT,
@@ -99,9 +102,17 @@ impl E2eNetwork {
     /// When they cannot be made to.
     pub fn cut_wire(&self, from: usize, to: usize, wire: PortGroup) -> Result<()> {
         let spaces = self.spaces()?;
-        let (address, port) = (spaces.address(NetworkSite::Node(to)), wire.port());
-        let rule = |end| format!("rule add to {address} ipproto tcp {end} {port} table {LOST} {RULE}\n");
-        batch(Some(&spaces.space(from)), &(rule("sport") + &rule("dport")))
+        spaces.drop_ports(from, to, &["sport", "dport"], &[wire])
+    }
+
+    /// Cuts, both ways, the connections that one node has dialled or will dial to these ports of the other.
+    ///
+    /// # Errors
+    /// As `cut`.
+    pub fn cut_dialled(&self, from: usize, to: usize, ports: &[PortGroup]) -> Result<()> {
+        let spaces = self.spaces()?;
+        spaces.drop_ports(from, to, &["dport"], ports)?;
+        spaces.drop_ports(to, from, &["sport"], ports)
     }
 
     /// Cuts both ways between any of these places and all others.
@@ -241,6 +252,15 @@ impl Namespaces {
     fn pairs(&self) -> Vec<(NetworkSite, NetworkSite)> {
         let all = self.places();
         all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to))).filter(|(a, b)| a != b).collect()
+    }
+
+    /// Drops the packets from one node to another that have one of these ports at one of these ends.
+    fn drop_ports(&self, from: usize, to: usize, ends: &[&str], ports: &[PortGroup]) -> Result<()> {
+        let address = self.address(NetworkSite::Node(to));
+        let rule =
+            |end, port| format!("rule add to {address} ipproto tcp {end} {port} table {LOST} {RULE}\n");
+        let rules = ends.iter().flat_map(|end| ports.iter().map(move |group| rule(end, group.port())));
+        batch(Some(&self.space(from)), &rules.collect::<String>())
     }
 
     /// Tells each `from` where `to` is, or where nobody is.

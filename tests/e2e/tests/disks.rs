@@ -88,6 +88,24 @@ fn a_replicas_disk_is_full_everysec() {
     });
 }
 
+/// Its clients' commands run at the primary, so those that check a connection with PING must get in.
+#[test]
+fn a_replica_with_a_full_disk_answers_ping_on_its_service_port() {
+    let started = E2eDeployment::start(&appends("everysec").with_service_ports());
+    let Some(mut deployment) = started.expect("a deployment starts") else { return };
+    let primary = deployment.restore().expect("all is well");
+    let full = (primary + 1) % 3;
+    let noticed = |all: &E2eDeployment| {
+        all.nodes[primary].ask(&format!("SET page {}", "x".repeat(8192)));
+        all.nodes[full].field("persistence", "aof_last_write_status") == "err"
+    };
+    deployment.fill(full, noticed).expect("it is noticed");
+    assert_eq!(deployment.service_client(full).expect("it listens").run("PING").text(), "PONG");
+    until("it is ready, and takes writes", || {
+        deployment.is_ready(full) && deployment.write_through(full).is_ok()
+    });
+}
+
 /// The replica with the full disk is ahead, so it leads. It feeds the other although it refuses PING, and hands over.
 #[test]
 fn a_replica_with_a_full_disk_has_the_most_data() {

@@ -3,9 +3,11 @@
 
 use redoubt_e2e::deployment::PATIENCE;
 use redoubt_e2e::network::PortGroup;
+use redoubt_e2e::outage::NodeOutage;
 use redoubt_e2e::waiting::{WaitingWriters, missing};
 use redoubt_e2e::{E2eDeployment, E2eOptions};
 use redoubt_tests::TestClient;
+use redoubt_tests::wait::{field, number, until};
 use std::time::Duration;
 
 const CALL: Duration = Duration::from_secs(2);
@@ -100,4 +102,118 @@ fn the_talk_of_the_primary_is_cut() {
         deployment.network.heal().expect("healed");
         keeps_its_word(&mut deployment, waiting);
     }
+}
+
+/// Starts nodes with service ports, and returns them with their primary. A busy machine does not make them lose contact.
+fn start_serving() -> Option<(E2eDeployment, usize)> {
+    let options = E2eOptions::default().with_service_ports().with("ha-node-timeout", "1000");
+    let mut deployment = E2eDeployment::start(&options).expect("a deployment starts")?;
+    let primary = deployment.restore().expect("all is well");
+    Some((deployment, primary))
+}
+
+#[test]
+fn a_dead_node_takes_no_jobs() {
+    let Some((mut deployment, primary)) = start_serving() else { return };
+    let [dead, living] = others(primary);
+    let block = |deployment: &E2eDeployment, node| {
+        let mut workers = [(); 20].map(|()| deployment.service_client(node).expect("it listens"));
+        workers.iter_mut().for_each(|worker| worker.send(&["BLPOP", "jobs", "0"]).expect("sent"));
+        workers
+    };
+    let _lost = block(&deployment, dead);
+    until("the workers wait", || number(&deployment.nodes[primary], "clients", "blocked_clients") == 20);
+    deployment.begin_outage(dead, NodeOutage::SilentDeath).expect("it dies");
+    let primary = deployment.wait_down(dead).expect("it is missed");
+    let workers = block(&deployment, living);
+    deployment.nodes[primary].client().run(&format!("RPUSH jobs{}", " job".repeat(workers.len())));
+    for mut worker in workers {
+        assert_eq!(worker.read().expect("each living worker gets a job").list()[1].text(), "job");
+    }
+}
+
+#[test]
+fn a_node_that_is_cut_off_closes_its_clients() {
+    let Some((mut deployment, primary)) = start_serving() else { return };
+    let [node, _] = others(primary);
+    let [mut writer, mut worker, mut subscriber, mut cache] =
+        [(); 4].map(|()| deployment.service_client(node).expect("it listens"));
+    writer.run("SET price 1");
+    subscriber.run("SUBSCRIBE news");
+    cache.run_all(&["HELLO 3", "CLIENT TRACKING on", "GET price"]);
+    worker.send(&["BLPOP", "jobs", "0"]).expect("sent");
+    until("the worker waits", || number(&deployment.nodes[primary], "clients", "blocked_clients") == 1);
+    deployment.begin_outage(node, NodeOutage::Partition).expect("cut");
+    until("it is unready", || field(&deployment.nodes[node], "ha", "ha_ready") == "0");
+    writer.send(&["SET", "price", "2"]).expect("sent");
+    for (name, mut client) in
+        [("subscriber", subscriber), ("cache", cache), ("worker", worker), ("writer", writer)]
+    {
+        // A cache may be told to forget everything first, and a late write may be refused.
+        let (said, is_closed) = client.drain(PATIENCE).expect("it is read");
+        let said = String::from_utf8_lossy(&said);
+        assert!(is_closed, "the {name} stays connected, and got {said:?}");
+        let is_expected = match name {
+            "cache" => said.contains("invalidate"),
+            "writer" => said.starts_with("-CLUSTERDOWN"),
+            _ => false,
+        };
+        assert!(said.is_empty() || is_expected, "the {name} got {said:?}");
+    }
+    deployment.restore().expect("all is well again");
+}
+
+/// The connections that the primary dials go on working.
+fn primary_takes_no_connections(leads_raft: bool) {
+    let Some((mut deployment, _)) = start_serving() else { return };
+    for ports in [PortGroup::BOTH, &[PortGroup::Clients]] {
+        let has_roles = |all: &E2eDeployment| {
+            let node = (all.raft_leader()? + usize::from(!leads_raft)) % 3;
+            all.nodes[node].ask("CLUSTER FAILOVER");
+            all.primary().filter(|primary| *primary == node)
+        };
+        deployment.until("the chosen node is the primary", PATIENCE, has_roles).expect("it takes over");
+        let node = deployment.restore().expect("all is well");
+        deployment.begin_outage(node, NodeOutage::Inbound(ports)).expect("cut");
+        let serve = |all: &E2eDeployment| {
+            all.primary().filter(|primary| *primary != node)?;
+            let mut serving = others(node).into_iter().chain(all.is_ready(node).then_some(node));
+            serving.try_for_each(|node| all.write_through(node).ok())
+        };
+        let what = format!("healthy and ready nodes take writes, without {ports:?} of node {node}");
+        deployment.until(&what, PATIENCE, serve).expect("writes go on");
+        deployment.restore().expect("all is well again");
+    }
+}
+
+#[test]
+fn a_raft_leader_that_takes_no_connections_is_replaced_as_primary() {
+    primary_takes_no_connections(true);
+}
+
+#[test]
+fn a_raft_follower_that_takes_no_connections_is_replaced_as_primary() {
+    primary_takes_no_connections(false);
+}
+
+/// The old connection would be silent until TCP's next retransmission.
+#[test]
+fn a_healed_replica_has_a_new_link() {
+    let Some((mut deployment, primary)) = start_serving() else { return };
+    let [replica, _] = others(primary);
+    let address = format!(" addr={}:", deployment.nodes[replica].ip);
+    let links = |all: &E2eDeployment, primary: usize| {
+        let list = all.nodes[primary].client().run("CLIENT LIST TYPE replica").text();
+        Vec::from_iter(list.lines().filter_map(|line| Some(line.split_once(&address)?.0.to_owned())))
+    };
+    let status = |all: &E2eDeployment| field(&all.nodes[replica], "replication", "master_link_status");
+    let old = (primary, links(&deployment, primary));
+    deployment.begin_outage(replica, NodeOutage::Partition).expect("cut");
+    // The wait is shorter than `repl-timeout`.
+    let is_down =
+        |all: &E2eDeployment| (status(all) == "down" && links(all, primary).is_empty()).then_some(());
+    deployment.until("both ends have closed the link", PATIENCE, is_down).expect("it is down");
+    let primary = deployment.restore().expect("all is well again");
+    until("the replica has a link", || status(&deployment) == "up" && links(&deployment, primary).len() == 1);
+    assert_ne!((primary, links(&deployment, primary)), old);
 }

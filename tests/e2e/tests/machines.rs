@@ -11,9 +11,7 @@ const SLOWEST: Slowness = Slowness { sync_ms: 1000, lookup_ms: 5000, round_trip_
 /// Makes the leader of the Raft group the primary, so that its death takes an election too. Returns its number.
 fn primary_that_leads(deployment: &mut E2eDeployment) -> usize {
     let leads = |all: &E2eDeployment| {
-        let is_leader =
-            |node: &usize| all.facts(*node).is_some_and(|facts| facts.get("ha_raft_role") == "leader");
-        let leader = (0..all.nodes.len()).find(is_leader)?;
+        let leader = all.raft_leader()?;
         all.nodes[leader].ask("CLUSTER FAILOVER");
         all.primary().filter(|primary| *primary == leader)
     };

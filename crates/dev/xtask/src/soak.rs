@@ -12,7 +12,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// The subjects of the torture, each of which is a job.
-const TORTURES: [&str; 4] = ["torture/nodes", "torture/deployment", "torture/cluster", "torture/copies"];
+const TORTURES: [&str; 5] =
+    ["torture/nodes", "torture/deployment", "torture/cluster", "torture/copies", "torture/links"];
 
 /// Options of `cargo xtask soak`.
 #[derive(clap::Args)]

@@ -2,6 +2,7 @@
 
 mod copies;
 mod ledger;
+mod links;
 mod nodes;
 mod operator;
 mod rounds;
@@ -61,6 +62,8 @@ pub enum Subject {
     Cluster,
     /// Second faults during repairs, and power cuts, with any persistence. The best copy must survive.
     Copies,
+    /// Silent deaths, partitions and cuts that depend on who dialled, one at a time. The other nodes must serve.
+    Links,
 }
 
 impl Subject {
@@ -84,6 +87,7 @@ pub fn run(settings: &TortureOptions) -> Result<()> {
         let subject = settings.subject.unwrap_or_else(|| Subject::of(seed));
         let done = match subject {
             Subject::Nodes => nodes::round(settings, seed),
+            Subject::Links => links::round(settings, seed),
             Subject::Copies => copies::run(&CopiesPlan::random(settings, seed)),
             _ => rounds::run(&RoundPlan::random(settings, seed, subject == Subject::Cluster)),
         };

@@ -8,6 +8,7 @@ use crate::disk::SmallDisk;
 use crate::heavy::HeavyLoad;
 use crate::load::{ClientLoad, ClientTarget, LoadOptions};
 use crate::network::NetworkSite;
+use crate::outage::NodeOutage;
 use anyhow::{Context, Result, bail};
 use fastrand::Rng;
 use redoubt_tests::TestClient;
@@ -30,8 +31,8 @@ enum NodeFault {
     Read(usize, u64),
     /// Cut off from everybody.
     Silence(usize),
-    /// Cut off from the other nodes; clients reach it.
-    Part(usize),
+    /// Lost to the other nodes in this way.
+    Outage(usize, NodeOutage),
     /// Half the clients' world: this node and the clients on one side.
     PartWithClients(usize),
     /// Packets from the first node to the second are dropped.
@@ -68,7 +69,9 @@ impl NodeFault {
     fn costs_a_copy(self, durable: bool) -> bool {
         match self {
             NodeFault::Lose(_) | NodeFault::Forget(_) => true,
-            NodeFault::Kill(_) | NodeFault::Terminate(_) => !durable,
+            NodeFault::Kill(_) | NodeFault::Terminate(_) | NodeFault::Outage(_, NodeOutage::SilentDeath) => {
+                !durable
+            }
             _ => false,
         }
     }
@@ -98,7 +101,9 @@ impl NodeFault {
         if deployment.network.can_cut() {
             faults.extend([
                 NodeFault::Silence(node),
-                NodeFault::Part(node),
+                NodeFault::Outage(node, NodeOutage::Partition),
+                NodeFault::Outage(node, NodeOutage::SilentDeath),
+                NodeFault::Outage(node, NodeOutage::choose_firewall(rng)),
                 NodeFault::PartWithClients(node),
             ]);
             faults.extend([NodeFault::Deafen(node, other), NodeFault::Deafen(other, node)]);
@@ -273,12 +278,14 @@ impl Round {
             }
             NodeFault::Terminate(_) | NodeFault::Suspend(_) | NodeFault::Throttle(..) => Ok(()),
             NodeFault::Silence(node) => all.network.isolate(&[NetworkSite::Node(node)]),
-            NodeFault::Part(node) => {
-                let cut = |other| {
-                    all.network.cut(NetworkSite::Node(node), other)?;
-                    all.network.cut(other, NetworkSite::Node(node))
-                };
-                others(node).into_iter().try_for_each(cut)
+            NodeFault::Outage(node, outage) => {
+                // A process that waits for its disk does not end.
+                all.disks
+                    .get(node)
+                    .filter(|_| outage == NodeOutage::SilentDeath)
+                    .into_iter()
+                    .for_each(SmallDisk::thaw);
+                all.begin_outage(node, outage)
             }
             NodeFault::PartWithClients(node) => all.network.isolate(&others(node)),
             NodeFault::Deafen(from, to) => all.network.cut(NetworkSite::Node(from), NetworkSite::Node(to)),

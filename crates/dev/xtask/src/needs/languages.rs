@@ -52,7 +52,8 @@ exec "$usr/bin/go""#;
 const PHP: &str = r#"exec "$here"/php[0-9]* -n -d include_path="$usr/share/php" -d display_errors=stderr \
     -d extension=igbinary -d extension=redis"#;
 
-const RUBY: &str = r#"for lib in "$usr"/lib/ruby/[0-9]* "$usr/lib/$arch"/ruby/[0-9]* "$usr"/share/rubygems-integration/all/gems/*/lib; do
+const RUBY: &str = r#"gems="$usr/share/rubygems-integration/all/gems"
+for lib in "$usr"/lib/ruby/[0-9]* "$usr/lib/$arch"/ruby/[0-9]* "$gems"/*/lib "$gems"/*/lib/concurrent-ruby; do
     set -- -I "$lib" "$@"
 done
 exec "$here"/ruby[0-9]* --disable-gems"#;

@@ -188,7 +188,14 @@ pub(super) const TOOLS: &[Need] = &[
         source: NeedSource::Language(
             ClientLanguage::Ruby,
             "trixie",
-            &["ruby3.3", "ruby-redis", "ruby-redis-client", "ruby-connection-pool"],
+            &[
+                "ruby3.3",
+                "ruby-redis",
+                "ruby-redis-client",
+                "ruby-connection-pool",
+                "ruby-concurrent",
+                "ruby-sidekiq",
+            ],
         ),
         provides: &["REDOUBT_RUBY"],
     },
