@@ -95,3 +95,30 @@ fn a_read_waits_for_the_eviction_of_its_key() {
     frozen.signal("CONT");
     assert!(reader.read().unwrap().is_nil());
 }
+
+#[test]
+fn a_read_waits_for_a_transaction_whose_new_script_was_logged_ahead_of_it() {
+    let (all, order) = deploy(3, &[("ha-replica-timeout", "600000")]);
+    let node = &all.nodes[order[0]];
+    let frozen = order[1..]
+        .iter()
+        .map(|at| &all.nodes[*at])
+        .find(|node| node.field("ha", "ha_raft_role") != "leader")
+        .unwrap();
+    let (mut writer, mut other) = (node.client(), node.client());
+    other.run("SET k old");
+    let script = "while redis.call('PUBLISH', 'go', '') == 0 do local t = os.clock() while os.clock() - t < 0.01 do end end";
+    writer.run_all(&["MULTI", "SET k new", &format!("EVAL \"{script}\" 1 k")]);
+    writer.send(&["EXEC"]).unwrap();
+    until("the replicas have the script", || {
+        other.run("PUBLISH other traffic");
+        frozen.field("memory", "number_of_cached_scripts") == "1"
+    });
+    other.run("PUBLISH other traffic");
+    frozen.signal("STOP");
+    other.run("SUBSCRIBE go");
+    let mut reader = send(node, "GET k");
+    assert!(!reader.has_data(Duration::from_millis(50)).unwrap());
+    frozen.signal("CONT");
+    assert_eq!(reader.read().unwrap().text(), "new");
+}

@@ -9,6 +9,7 @@ mod full_sync;
 mod held_reads;
 mod long_reads;
 mod ordinary_starts;
+mod positions;
 mod power_cut;
 mod recovery;
 mod returns;

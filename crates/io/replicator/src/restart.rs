@@ -173,8 +173,8 @@ impl Replication {
     /// Returns the auxiliary fields that give the replication position of a snapshot at this offset. All partitions are
     /// locked.
     pub(crate) fn describe(&self, core: &Core, offset: u64) -> Aux {
-        // A primary says the database again after a snapshot; a replica's stream is as it is.
-        let db = core.log.place().1.filter(|_| self.follows()).unwrap_or(0);
+        // A single primary says the database again after a snapshot. A member may resume from it in any role.
+        let db = core.log.place().1.filter(|_| self.follows() || self.is_watched()).unwrap_or(0);
         let id = *self.history.lock().id();
         // A single server has left its former deployment's history only once its log has moved.
         let intact = self
@@ -273,6 +273,7 @@ impl Replication {
     pub fn restore(&self, shared: &Replicated, origin: &Origin, will_follow: bool) {
         let Some((id, offset)) = origin.stream() else { return };
         shared.log.restart(offset, origin.epoch);
+        shared.log.set_db(origin.db);
         self.deployment.hold(origin.shard);
         let will_follow = will_follow || self.is_watched();
         self.open_backlog(shared, &shared.values());

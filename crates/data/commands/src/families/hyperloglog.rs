@@ -80,7 +80,13 @@ pub fn pfcount(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     }
     let key = ctx.key(args.get(1));
     // The read access is counted; what follows may write the estimate into the value.
-    ctx.string(&key)?;
+    let only_reads = ctx.txn.keep_expired && !ctx.txn.judges_nothing();
+    if let Some(string) = ctx.string(&key)?.filter(|_| only_reads) {
+        // On a replica the change would reach the file, where it would pass for a part of the primary's stream.
+        let value = check(string)?;
+        reply.int(hyperloglog::cached_count(value).map_or_else(|| hyperloglog::count(value), Ok)? as i64);
+        return Ok(());
+    }
     let counted = change(ctx, &key, |value| {
         if let Some(count) = hyperloglog::cached_count(value) {
             return Ok((count, false));

@@ -15,14 +15,21 @@ use redoubt_locks::MutexGuard;
 use redoubt_store::Txn;
 
 /// Appends the effects to the log. Returns where the log ends after them, if there are any.
-pub(crate) fn append(core: &Core, _: &Permit, txn: &mut Txn<'_>) -> Option<u64> {
+pub(crate) fn append(core: &Core, permit: &Permit, txn: &mut Txn<'_>) -> Option<u64> {
+    let end = append_ahead(core, permit, txn)?;
+    txn.set_written_offset(end, |offset| core.log.released().frees(core.log.held(offset)));
+    Some(end)
+}
+
+/// Like `append`, for effects that go ahead of their transaction. Its keys get their offset when it commits.
+#[inline]
+pub(crate) fn append_ahead(core: &Core, _: &Permit, txn: &mut Txn<'_>) -> Option<u64> {
     if txn.effects.is_empty() {
         return None;
     }
     let is_torn = core.situation.any(Situation::TORN);
     let end = txn.in_log_order(|txn| if is_torn { core.log.end() } else { core.log.append(&txn.effects) });
     txn.effects.clear();
-    txn.set_written_offset(end, |offset| core.log.released().frees(core.log.held(offset)));
     Some(end)
 }
 

@@ -200,7 +200,8 @@ impl Session {
             let uncommitted = std::mem::take(&mut ctx.txn.effects);
             self.record(&mut ctx.txn);
             ctx.txn.effect(words);
-            commit::append(&self.core, permit, &mut ctx.txn).inspect(|end| self.written.set(*end));
+            let append = if uncommitted.is_empty() { commit::append } else { commit::append_ahead };
+            append(&self.core, permit, &mut ctx.txn).inspect(|end| self.written.set(*end));
             ctx.txn.effects = uncommitted;
         }
     }
