@@ -70,7 +70,7 @@ fn a_new_deployment_switches_refuses_a_released_node_and_restarts_from_its_snaps
     all.nodes[2].stop();
     all.nodes[2].empty();
     all.nodes[2].start_program(&released.program);
-    until("it is refused", || all.nodes[2].log().contains("upgrade the older one"));
+    until("it is refused", || all.nodes[2].log().contains("their versions do not fit together"));
     all.nodes[2].kill();
     all.nodes[2].start();
     until("it has joined", || all.nodes[2].field("ha", "ha_ready") == "1");

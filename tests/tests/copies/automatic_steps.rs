@@ -4,7 +4,6 @@ use super::*;
 use crate::cluster_slots::migrate;
 use redoubt_tests::TestReply;
 use redoubt_tests::filling::SpreadKeys;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// The slot of the keys that `write` makes.
@@ -152,29 +151,42 @@ fn a_new_node_of_three_answers_no_read_before_it_has_the_data() {
 
 #[test]
 fn changing_keys_move_to_slow_snapshots_only_beside_an_append_only_file() {
-    let cluster = TestDeployment::start_cluster(2, 1, &[QUICK, EVERYSEC].concat());
+    let mut cluster = TestDeployment::start_cluster(2, 1, &[QUICK, EVERYSEC].concat());
     cluster.wait_newest_format();
-    let (source, target) = (cluster.primary_of(SLOT), cluster.primary_of(0));
-    write(&cluster.nodes[source], 0..100);
-    let is_over = AtomicBool::new(false);
-    let ends = std::thread::scope(|scope| {
-        scope.spawn(|| {
-            until("the moves are over", || {
-                cluster.nodes[source].ask("INCR {a}count");
-                is_over.load(Relaxed)
-            })
+    write(&cluster.nodes[cluster.primary_of(SLOT)], 0..100);
+    // CONFIG SET would reach the source too.
+    let restart = |cluster: &mut TestDeployment, node: usize, (appendonly, delay)| {
+        cluster.nodes[node].stop();
+        cluster.nodes[node].set_all(&[
+            ("appendonly", appendonly),
+            ("save", "3600 1"),
+            ("rdb-key-save-delay", delay),
+        ]);
+        cluster.nodes[node].start();
+        until("it is back", || cluster.nodes[node].field("ha", "ha_ready") == "1");
+        cluster.wait_cluster();
+    };
+    for node in [cluster.replica_of(0), cluster.primary_of(0)] {
+        restart(&mut cluster, node, ("no", "80000"));
+    }
+    let (end, tasks) = move_changing_keys(&cluster);
+    assert!(end == "failed" && tasks.contains("give it appendonly"), "{tasks}");
+    let replica = cluster.replica_of(0);
+    restart(&mut cluster, replica, ("yes", "0"));
+    let (end, tasks) = move_changing_keys(&cluster);
+    assert_eq!(end, "success", "{tasks}");
+}
+
+/// Moves the slot to the other shard while a key of it changes. Returns the outcome, and the source's list of moves.
+fn move_changing_keys(cluster: &TestDeployment) -> (String, String) {
+    let source = &cluster.nodes[cluster.primary_of(SLOT)];
+    let end = std::thread::scope(|scope| {
+        let moving = scope.spawn(|| migrate(cluster, (SLOT, SLOT), cluster.primary_of(0)));
+        until("the move is over", || {
+            source.ask("INCR {a}count");
+            moving.is_finished()
         });
-        let slow = "CONFIG SET appendonly no save \"3600 1\" rdb-key-save-delay 30000";
-        let replica = &cluster.nodes[cluster.replica_of(0)];
-        [&cluster.nodes[target], replica].iter().for_each(|node| drop(node.client().run(slow)));
-        let refused = migrate(&cluster, (SLOT, SLOT), target);
-        replica.client().run("CONFIG SET rdb-key-save-delay 0 appendonly yes");
-        redoubt_tests::wait::until_rewritten(replica);
-        let moved = migrate(&cluster, (SLOT, SLOT), target);
-        is_over.store(true, Relaxed);
-        [refused, moved]
+        moving.join().unwrap()
     });
-    let tasks = cluster.nodes[source].client().line("CLUSTER GETSLOTMIGRATIONS").to_string();
-    assert_eq!(ends.map(Option::unwrap), ["failed", "success"], "{tasks}");
-    assert!(tasks.contains("give it appendonly"), "{tasks}");
+    (end.unwrap(), source.client().line("CLUSTER GETSLOTMIGRATIONS").to_string())
 }

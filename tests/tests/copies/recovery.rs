@@ -43,7 +43,8 @@ fn a_new_node_at_the_members_address_does_not_end_the_wait() {
     std::fs::rename(&replica.dir, aside.0.join("disk")).unwrap();
     std::fs::create_dir(&replica.dir).unwrap();
     replica.start();
-    let has_joined = |node: &TestNode| node.ask("INFO ha").unwrap().text().matches("voter=").count() == 4;
+    let has_joined =
+        |node: &TestNode| node.ask("INFO ha").unwrap().text().matches("shard_role=replica").count() == 2;
     until("the new node has joined", || has_joined(&deployment.nodes[order[0]]));
     assert_waits_for(&deployment.nodes[order[0]], &deployment.nodes[order[1]]);
     let replica = &mut deployment.nodes[order[1]];

@@ -142,7 +142,21 @@ impl Controller {
         let is_covered = self.present(now, shard).filter_map(bound).any(|bound| Some(bound) <= most);
         let is_given_up =
             !self.rules.hold(SafetyRule::AwaitCopies) && self.silent_for(now, absent) >= self.timing.replace;
-        shard.in_sync.contains_key(&absent) || !(is_covered || is_given_up)
+        shard.in_sync.contains_key(&absent)
+            || !(is_covered || is_given_up || self.has_stayed_empty(absent, shard))
+    }
+
+    /// True for a new node that was still empty when its primary had restarted, so that nobody could give it data.
+    fn has_stayed_empty(&self, node: NodeId, shard: &Shard) -> bool {
+        let Some((last, primary)) = self.seen.get(&node).zip(self.seen.get(&shard.primary.node)) else {
+            return false;
+        };
+        self.topology.uncounted.contains(&node)
+            && self.topology.is_current(last.heartbeat.from)
+            && last.heartbeat.position == Some(ShardPosition::default())
+            && last.heartbeat.lost.is_none()
+            && primary.heartbeat.from.incarnation > shard.primary.incarnation
+            && last.heard.since(primary.first_heard) > self.timing.lease
     }
 
     /// Returns the highest position of the restarted nodes that have every acknowledged write.
