@@ -136,7 +136,7 @@ fn pipelines_and_large_values_go_through() {
 }
 
 #[test]
-fn plain_clients_share_a_connection_until_they_need_their_own() {
+fn clients_share_one_connection_whatever_they_send() {
     let deployment = TestDeployment::on_localhost(&[("io-threads", "1")]);
     let primary = &deployment.nodes[deployment.primary()];
     let served = || number(primary, "ha", "ha_relays_served");
@@ -158,12 +158,10 @@ fn plain_clients_share_a_connection_until_they_need_their_own() {
         }
     }
     assert_eq!(served(), 1, "all share one");
-    // Another database is another connection, which is shared again.
     for client in &mut clients[..5] {
         assert_eq!(client.line("SELECT 1").text(), "OK");
         assert_eq!(client.line("GET 0:0"), TestReply::Nil);
     }
-    assert_eq!(served(), 2);
     assert_eq!(clients[19].line("GET 0:0").text(), "2 of 0, 0");
     // Who leaves in the middle takes nobody's replies along.
     for _ in 0..50 {
@@ -185,23 +183,19 @@ fn plain_clients_share_a_connection_until_they_need_their_own() {
         clients[5..].iter_mut().for_each(|client| client.send(&["GET", "some"]).unwrap());
         assert!(clients[5..].iter_mut().all(|client| client.read().unwrap().text() == value));
     }
-    // What was written on the shared connection counts for WAIT on the client's own.
     assert_eq!(clients[10].line("SET waited for").text(), "OK");
     assert_eq!(clients[10].line("WAIT 2 0"), TestReply::Int(2));
-    assert_eq!(served(), 3);
     clients[11].send(&["BLPOP", "queue", "0"]).unwrap();
-    until("it waits on its own", || served() == 4);
+    until("it waits", || number(primary, "clients", "blocked_clients") == 1);
     assert_eq!(clients[12].line("RPUSH queue v"), TestReply::Int(1));
     assert_eq!(clients[11].read().unwrap().list()[1].text(), "v");
     assert_eq!(clients[13].line("KEYS nothing*").list().len(), 0);
     assert_eq!(operator.call(&["CONFIG", "SET", "client-output-buffer-limit", "normal 0 0 0"]).text(), "OK");
     let large = "x".repeat(100_000);
     assert_eq!(clients[14].call(&["SET", "large", &large]).text(), "OK");
-    assert_eq!(served(), 6);
-    // A large reply is taken where it was asked for, and is the last one there.
     assert_eq!(clients[15].line("GET large").text(), large);
     assert_eq!(clients[15].line("GET 0:0").text(), "2 of 0, 0");
-    assert_eq!(served(), 7);
+    assert_eq!(served(), 1);
     drop(clients);
     until("nobody is relayed any more", || served() == 0);
 }

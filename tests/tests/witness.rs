@@ -8,6 +8,7 @@ use redoubt_tests::wait::{field, until};
 use std::time::Duration;
 
 const WITNESS: usize = 2;
+const PATIENCE: Duration = Duration::from_secs(60);
 
 fn start(options: &[(&str, &str)]) -> TestDeployment {
     let mut deployment = TestDeployment::new(3, options);
@@ -65,34 +66,37 @@ fn a_witness_joins_released_servers_and_stays_through_their_upgrade() {
     settle(&deployment);
 }
 
-/// Publishes until the subscriber has got a message, and reads all of these.
-fn await_messages(publisher: &mut TestClient, subscriber: &mut TestClient) {
+/// Returns a subscriber of the witness that has got a message. One that came before the witness had dialled the primary is closed.
+fn subscribe(deployment: &TestDeployment, publisher: &mut TestClient) -> TestClient {
+    let mut listening = None;
     until("a message arrives", || {
+        let mut subscriber = deployment.nodes[WITNESS].client();
+        let calls = [["SUBSCRIBE", "news"], ["SSUBSCRIBE", "shard"], ["PSUBSCRIBE", "__keyspace*"]];
+        let is_subscribed = calls.iter().all(|call| subscriber.call_within(call, PATIENCE).is_ok());
         publisher.line("PUBLISH news first");
-        subscriber.has_data(Duration::from_millis(50)).unwrap()
+        listening = (is_subscribed && subscriber.read().is_ok()).then_some(subscriber);
+        listening.is_some()
     });
-    assert_eq!(
-        publisher.line("PUBLISH news last").int(),
-        1,
-        "the subscriber counts, and the witness does not"
-    );
-    while !subscriber.read().unwrap().to_string().contains("last") {}
+    listening.unwrap()
 }
 
 #[test]
 fn subscribers_of_a_witness_get_messages_and_events_from_each_primary() {
     let mut deployment = start(&[("notify-keyspace-events", "K$")]);
-    let mut subscriber = deployment.nodes[WITNESS].client();
-    subscriber.run_all(&["SUBSCRIBE news", "SSUBSCRIBE shard", "PSUBSCRIBE __keyspace*"]);
     for _ in 0..2 {
         let primary = deployment.primary();
         let mut publisher = deployment.nodes[primary].client();
-        await_messages(&mut publisher, &mut subscriber);
-        publisher.run_all(&["SPUBLISH shard second", "SET third 1"]);
+        let mut subscriber = subscribe(&deployment, &mut publisher);
+        until("the subscriber counts, and the witness does not", || {
+            publisher.line("PUBLISH news next").int() == 1
+        });
+        publisher.run_all(&["PUBLISH news last", "SPUBLISH shard second", "SET third 1"]);
+        while !subscriber.read().unwrap().to_string().contains("last") {}
         for word in ["second", "__keyspace@0__:third"] {
             assert!(subscriber.read().unwrap().to_string().contains(word), "{word}");
         }
         deployment.nodes[primary].kill();
+        assert_eq!(subscriber.drain(PATIENCE).unwrap(), (Vec::new(), true), "a gap ends the connection");
     }
 }
 

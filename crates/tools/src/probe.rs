@@ -7,7 +7,12 @@ use std::time::Duration;
 
 /// Returns the reply to PING, if it shows that the server is alive.
 pub(crate) fn ping(node: &NodeOptions) -> Result<String, ToolError> {
-    let answer = match node.connect()?.run(&["PING"]) {
+    let mut connection = node.connect()?;
+    // The service port would ask the primary, but a node without one is alive. A user may lack the right to this call.
+    if let Err(error @ ToolError::Connection(..)) = connection.run(&["REPLCONF", "service-view", "no"]) {
+        return Err(error);
+    }
+    let answer = match connection.run(&["PING"]) {
         Err(ToolError::Reply(_, reply)) => reply,
         outcome => text(&outcome?),
     };

@@ -22,7 +22,6 @@ pub struct Figures {
     pub rerouted: AtomicU64,
     /// Sessions here in which other nodes forward their clients.
     pub serves: AtomicUsize,
-    #[doc(hidden)]
-    #[deprecated(note = "no client has a socket for itself")]
+    /// Has one more reference for each socket that carries such sessions.
     pub sockets: Arc<()>,
 }

@@ -24,6 +24,10 @@ pub struct ForwardingState {
     pub reads_here: bool,
     /// Another node forwards its own clients on this connection.
     pub is_forwarded: bool,
+    /// Counts its socket in `Figures::sockets`. The sessions of a link share it.
+    #[doc(hidden)]
+    #[allow(clippy::redundant_allocation, reason = "each level counts something else")]
+    pub socket: Option<Arc<Arc<()>>>,
     /// Another node of the cluster tells of messages that were published there.
     pub tells_messages: bool,
     /// The rest of the connection is a link of another node.
@@ -55,8 +59,8 @@ pub(crate) fn routing_of(client: &Client, values: &Values) -> Routing {
 impl ForwardingState {
     /// Handles RESET. A connection on which another node forwards clients stays one.
     pub fn reset(&mut self) {
-        let is_forwarded = self.is_forwarded;
-        *self = ForwardingState { is_forwarded, has_unreported: true, ..ForwardingState::default() };
+        let (is_forwarded, socket) = (self.is_forwarded, self.socket.take());
+        *self = ForwardingState { is_forwarded, socket, has_unreported: true, ..ForwardingState::default() };
     }
 
     /// True if this client's calls for other nodes are forwarded instead of redirected.
@@ -67,6 +71,7 @@ impl ForwardingState {
     /// Marks this connection as one on which another node forwards a client, and counts it.
     pub fn begin_forwarded(&mut self, client: &Client, figures: &Figures) {
         client.set(flag::FORWARDED, true);
+        self.socket.get_or_insert_with(|| Arc::new(Arc::clone(&figures.sockets)));
         if !std::mem::replace(&mut self.is_forwarded, true) {
             figures.serves.fetch_add(1, Relaxed);
         }

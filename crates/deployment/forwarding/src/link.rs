@@ -79,7 +79,7 @@ pub(crate) struct NodeLink {
     heard_at: Cell<Option<Instant>>,
     waker: Cell<Option<Waker>>,
     /// True if the other node knows no `STATE` frames.
-    pub(crate) is_legacy: Cell<bool>,
+    is_legacy: Cell<bool>,
 }
 
 /// The owner of a link. Its sessions fail when this is dropped.
@@ -129,6 +129,10 @@ impl NodeLink {
     fn enter(&self, phase: LinkPhase) {
         self.phase.set(phase);
         self.sessions.borrow().values().for_each(|session| session.borrow().wake());
+    }
+
+    pub(crate) fn set_legacy(&self, is_legacy: bool) {
+        self.is_legacy.set(is_legacy);
     }
 
     /// True if further sessions may be opened.

@@ -49,7 +49,7 @@ impl WorkerLinks {
 async fn run(ha: &Ha, to: &Endpoint, driver: &LinkDriver) -> io::Result<()> {
     let mut connected = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Link, &[]))).await;
     if connected.as_ref().is_err_and(legacy::knows_no_links) {
-        driver.0.is_legacy.set(true);
+        driver.0.set_legacy(true);
         connected = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Channels, &[]))).await;
     }
     match connected {
@@ -91,7 +91,7 @@ pub async fn serve_link(
     accept: impl FnMut(LinkSession),
 ) -> io::Result<()> {
     let (ha, driver) = (&context.ha, LinkDriver::default());
-    driver.0.is_legacy.set(is_legacy);
+    driver.0.set_legacy(is_legacy);
     socket.limit_silence(silence_max(&ha.view()))?;
     tokio::select! {
         biased;

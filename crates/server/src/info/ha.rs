@@ -57,18 +57,7 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
             page.field("ha_last_failover_took_ms", took);
         }
     }
-    let now = redoubt_consensus::now();
-    page.field("ha_zones", spread::zones(&view.topology).len());
-    let (voters, is_live) =
-        (&view.standing.voters, |node| !view.is_down(node, now) && view.contact(node).fault.is_none());
-    page.field(
-        "ha_survives_node_loss",
-        u8::from(spread::survives_node_loss(&view.topology, voters, is_live)),
-    );
-    page.field(
-        "ha_survives_zone_loss",
-        u8::from(spread::survives_zone_loss(&view.topology, voters, is_live)),
-    );
+    print_survival(&view, page);
     page.field("ha_acks", if view.topology.acks_local() { "local" } else { "in-sync" });
     print_failovers(ha, page);
     page.field("ha_clock_wrong", u8::from(view.topology.wrong_clocks.contains(&view.me.node)));
@@ -81,6 +70,22 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
     page.field("ha_nodes_draining", draining.needed(&view.topology));
     print_members(&view, &measures, page);
+}
+
+/// Prints the failures that the deployment would survive.
+fn print_survival(view: &View, page: &mut InfoPage) {
+    let now = redoubt_consensus::now();
+    page.field("ha_zones", spread::zones(&view.topology).len());
+    let (voters, is_live) =
+        (&view.standing.voters, |node| !view.is_down(node, now) && view.contact(node).fault.is_none());
+    page.field(
+        "ha_survives_node_loss",
+        u8::from(spread::survives_node_loss(&view.topology, voters, is_live)),
+    );
+    page.field(
+        "ha_survives_zone_loss",
+        u8::from(spread::survives_zone_loss(&view.topology, voters, is_live)),
+    );
 }
 
 fn print_source(shared: &Shared, page: &mut InfoPage) {
@@ -208,7 +213,7 @@ fn print_forwarding(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_relayed_waits", figures.waits.load(Relaxed));
     page.field("ha_relayed_failures", figures.failed.load(Relaxed));
     page.field("ha_relayed_rerouted", figures.rerouted.load(Relaxed));
-    page.field("ha_relays_served", figures.serves.load(Relaxed));
+    page.field("ha_relays_served", std::sync::Arc::strong_count(&figures.sockets) - 1);
 }
 
 /// Prints the fields about nodes that return.

@@ -147,6 +147,7 @@ pub(crate) fn installed_variables() -> TestVariables {
     let mut variables = vec![
         ("HF_HOME", target_dir().join("tools/models")),
         ("PYTHONPYCACHEPREFIX", target_dir().join("tools/pycache")),
+        ("PYTHONDONTWRITEBYTECODE", PathBuf::new()),
     ];
     let mut folders = Vec::new();
     let needs = [PEERS, LIBRARIES, TOOLS, KUBERNETES, OLDEST_RELEASE].into_iter().flatten();

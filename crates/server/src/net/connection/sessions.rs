@@ -12,8 +12,8 @@ use redoubt_resp::Reply;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 
 impl ClientConnection {
@@ -26,7 +26,8 @@ impl ClientConnection {
                 && client.mailbox.take().iter().any(|mail| matches!(mail, Mail::Kill));
             if is_killed { Poll::Ready(()) } else { Poll::Pending }
         });
-        let accept = |session| adopt(session, client, shared, worker);
+        let mut counted = Weak::new();
+        let accept = |session| adopt(session, (client, &mut counted), shared, worker);
         tokio::select! {
             biased;
             () = killed => {}
@@ -59,7 +60,12 @@ impl ClientConnection {
 }
 
 /// Serves a session of the connection `link` on the same worker. It never counts towards `maxclients`.
-fn adopt(session: LinkSession, link: &Client, shared: &Arc<Shared>, worker: &Rc<WorkerState>) {
+fn adopt(
+    session: LinkSession,
+    (link, socket): (&Client, &mut Weak<Arc<()>>),
+    shared: &Arc<Shared>,
+    worker: &Rc<WorkerState>,
+) {
     let client =
         Arc::new(Client::new(shared.next_client_id(), link.addr.clone(), link.laddr.clone(), -1, unix_ms()));
     let counted = ConnectionGuard { core: Arc::clone(shared), id: client.id, load: Arc::new(1.into()) };
@@ -73,7 +79,10 @@ fn adopt(session: LinkSession, link: &Client, shared: &Arc<Shared>, worker: &Rc<
         client,
         Rc::clone(worker),
     ));
-    connection.state.forwarding.begin_forwarded(&connection.client, &shared.forward);
+    let state = &mut connection.state.forwarding;
+    state.socket = socket.upgrade();
+    state.begin_forwarded(&connection.client, &shared.forward);
+    *socket = state.socket.as_ref().map(Arc::downgrade).unwrap_or_default();
     // WAIT is also about what the client wrote in an earlier session.
     connection.session.set_written(shared.log.end());
     // Boxed as a trait object, because a connection's task starts this one.
