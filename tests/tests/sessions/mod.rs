@@ -9,6 +9,9 @@ use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{TestClient, TestReply, needs};
+use std::io::Write;
+use std::net::Shutdown;
+use std::time::Duration;
 
 const SERVICE: (&str, &str) = ("ha-service-port", "6380");
 /// For tests that wait for failures to be noticed.
@@ -112,4 +115,48 @@ fn a_node_without_a_primary_closes_the_clients_that_depend_on_one() {
     dependent.iter_mut().chain([&mut writer]).for_each(TestClient::expect_close);
     assert_eq!([operator.line("PING").text(), reader.line("GET k").text()], ["PONG", "v"]);
     assert!(service(&node).line("PING").text().starts_with("CLUSTERDOWN"));
+}
+
+#[test]
+fn a_client_that_closes_its_side_is_served_as_at_the_primary() {
+    let all = TestDeployment::start(3, &[("io-threads", "1")]);
+    let (primary, replica) = (&all.nodes[all.primary()], all.other());
+    let calls = ["BLPOP jobs 0", "BLPOP none 0", "XREAD STREAMS s 0", "XREAD BLOCK 0 STREAMS s $", "INCR n"];
+    for call in calls {
+        for rest in ["", "INCR n\r\n", "SELECT 0\r\nINCR n\r\n"] {
+            let outcomes = [primary, replica].map(|node| {
+                let (mut client, mut observer) = (node.client(), primary.client());
+                client.run_all(&["FLUSHALL", "RPUSH jobs a b"]);
+                client.stream().write_all(format!("{call}\r\n{rest}").as_bytes()).unwrap();
+                client.stream().shutdown(Shutdown::Write).unwrap();
+                let replies = client.drain(Duration::from_secs(60)).unwrap();
+                (replies, observer.line("LLEN jobs"), observer.line("GET n"))
+            });
+            assert_eq!(outcomes[0], outcomes[1], "{call}, {rest:?}");
+            await_blocked(&all, 0);
+        }
+    }
+}
+
+#[test]
+fn the_pipeline_of_a_client_that_has_left_runs_to_its_end() {
+    let all = TestDeployment::start(3, &[]);
+    let pipeline = "SELECT 1\r\nINCR n\r\nSELECT 0\r\nINCR n\r\n".repeat(10);
+    all.other().client().stream().write_all(pipeline.as_bytes()).unwrap();
+    until("all writes have run", || all.other().client().line("INCRBY n 0").int() == 10);
+}
+
+#[test]
+fn a_watch_that_has_failed_aborts_no_later_transaction() {
+    let all = TestDeployment::start(3, &[QUICK]);
+    let own = (all.primary() + 1) % 3;
+    let (mut client, others) = (all.nodes[own].client(), [1, 2].map(|step| &all.nodes[(own + step) % 3]));
+    client.run("GET k");
+    others.iter().for_each(|node| node.signal("STOP"));
+    assert!(client.line("WATCH k").is_error());
+    others.iter().for_each(|node| node.signal("CONT"));
+    until("writes work", || !client.line("SET k 1").is_error());
+    all.wait_ready();
+    client.run_all(&["MULTI", "INCR n"]);
+    assert_eq!(client.line("EXEC").list().len(), 1);
 }

@@ -143,6 +143,13 @@ impl Forwarder {
         self.upstreams.changed = true;
     }
 
+    /// Notes that the client has closed its side. True if replies may still come. Only the other node knows whether a
+    /// blocking call has to wait, so it either answers or ends the session.
+    #[doc(hidden)]
+    pub fn note_half_closed(&self) -> bool {
+        !self.may_block() || self.upstreams.half_close()
+    }
+
     /// Passes CLIENT UNBLOCK on to the node where the client's call waits.
     pub fn unblock(&mut self, with_error: bool) {
         self.upstreams.queue.interrupt(unblock_request(with_error, self.context.core.renamed.as_ref(), 1));
@@ -282,6 +289,9 @@ impl Forwarder {
     /// Closes the connection to the other node, and answers requests whose outcome is unknown with an error. False if the
     /// client's connection must end too.
     fn leave(&mut self, client: &mut ClientSide<'_>) -> bool {
+        if self.upstreams.is_ending() {
+            return false;
+        }
         let (queue, output) = self.answering(client.output);
         // Workers exit at an error, and recover from a closed connection, which is what a crash of Redis gives them.
         if queue.would_fail_blocked()
@@ -332,16 +342,18 @@ impl Forwarder {
         requests
     }
 
-    /// Completes the exclusive request after its reply, if there is one. `succeeded`: it was a transaction that ran.
+    /// Completes the exclusive request after its reply, if there is one. `succeeded`: it was a WATCH or a transaction that ran.
     fn end_exclusive(&mut self, succeeded: bool, client: &mut ClientSide<'_>) {
         match self.exclusive.take() {
             None => return,
             Some(ExclusiveRequest::Split(split)) => return self.send_parts(split, client),
             Some(ExclusiveRequest::Call) => {}
+            // A client that got an error sends no UNWATCH.
+            Some(ExclusiveRequest::Watch) if !succeeded && !self.is_muted => {}
             // Only its reply says where the keys are watched: until then it may go to any primary.
             Some(ExclusiveRequest::Watch) => {
                 client.session.watch_remotely();
-                if !self.upstreams.note_watch() {
+                if !succeeded || !self.upstreams.note_watch() {
                     client.session.lose_watches();
                 }
             }

@@ -21,6 +21,8 @@ const CREDIT: u8 = 2;
 const CLOSE: u8 = 3;
 /// The client's state for the requests that follow. All earlier ones are answered.
 const STATE: u8 = 4;
+/// The client has closed its side: no request follows, and replies are still wanted.
+const END: u8 = 5;
 
 const HEADER_BYTES: usize = 9;
 const WINDOW: usize = 1024 * 1024;
@@ -52,6 +54,8 @@ struct SessionBuffers {
     owed: usize,
     /// The other side has closed the session.
     has_ended: bool,
+    /// `END` was sent or has arrived.
+    is_half_closed: bool,
     awaits_turn: bool,
     waker: Option<Waker>,
 }
@@ -202,7 +206,7 @@ impl NodeLink {
             let length = match kind {
                 DATA if count <= FRAME_BYTES => count,
                 STATE => count,
-                OPEN | CREDIT | CLOSE => 0,
+                OPEN | CREDIT | CLOSE | END => 0,
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             };
             let Some((bytes, behind)) = body.split_at_checked(length) else { break };
@@ -223,6 +227,7 @@ impl NodeLink {
                 CREDIT if count <= session.sent => session.sent -= count,
                 STATE => session.state = Some(bytes.to_vec()),
                 CLOSE => session.has_ended = true,
+                END => session.is_half_closed = true,
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             }
             session.wake();
@@ -262,6 +267,18 @@ impl LinkSession {
     /// Returns the time at which anything last arrived on the link.
     pub(crate) fn heard_at(&self) -> Option<Instant> {
         self.link.heard_at.get()
+    }
+
+    /// Tells the other node that no request follows.
+    pub(crate) fn half_close(&self) {
+        if !std::mem::replace(&mut self.buffers.borrow_mut().is_half_closed, true) {
+            self.link.send(self.number, END, 0, &[]);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_half_closed(&self) -> bool {
+        self.buffers.borrow().is_half_closed
     }
 
     pub(crate) fn send_state(&self, state: &[u8]) {
@@ -333,7 +350,7 @@ impl AsyncRead for LinkSession {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.check()?;
         let buffers = &mut *self.buffers.borrow_mut();
-        if buffers.input.is_empty() && !buffers.has_ended {
+        if buffers.input.is_empty() && !buffers.has_ended && !buffers.is_half_closed {
             return buffers.wait(cx);
         }
         let count = buf.remaining().min(buffers.input.len() - buffers.read);

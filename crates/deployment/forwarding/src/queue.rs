@@ -154,8 +154,8 @@ pub(crate) struct ForwardQueue {
     skipped: usize,
     /// Part of the reply being read has gone to the client.
     passing: bool,
-    /// The last reply was a list that is one.
-    listed: bool,
+    /// The last reply was a status or an array.
+    has_succeeded: bool,
     /// Number of connections lost with requests in flight since the last reply.
     losses: u32,
     /// The time from which the timeout of the oldest request counts, if that may block.
@@ -183,7 +183,7 @@ impl Default for ForwardQueue {
             frame: 0,
             skipped: 0,
             passing: false,
-            listed: false,
+            has_succeeded: false,
             losses: 0,
             blocked_since: None,
             resolved: None,
@@ -205,10 +205,10 @@ impl ForwardQueue {
         self.queue.len() - self.front
     }
 
-    /// True if the last reply was an array, as it is for a transaction that ran.
+    /// True if the last reply was a status or an array, as it is for a WATCH or a transaction that ran.
     #[inline]
     pub(crate) fn has_succeeded(&self) -> bool {
-        self.listed
+        self.has_succeeded
     }
 
     /// True if an unanswered request may block on a key.
@@ -522,7 +522,7 @@ impl ForwardQueue {
             first.confirm_skipped(out);
         }
         let muted = first.traits.muted;
-        self.listed = self.passing || (frame[0] == b'*' && !frame.starts_with(b"*-1"));
+        self.has_succeeded = self.passing || (matches!(frame[0], b'*' | b'+') && !frame.starts_with(b"*-1"));
         self.answered();
         match padding {
             _ if muted => ReplyDisposition::Swallow,

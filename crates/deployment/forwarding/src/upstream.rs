@@ -306,6 +306,19 @@ impl Upstreams {
         self.changed |= selects;
     }
 
+    /// Ends the session after the requests that are in flight. False if there are none, or the other node cannot be told.
+    pub(super) fn half_close(&self) -> bool {
+        let sessions = self.upstream.as_ref().map(|upstream| &upstream.session);
+        let session = sessions.filter(|session| !session.is_legacy() && self.queue.is_in_flight());
+        session.inspect(|session| session.half_close()).is_some()
+    }
+
+    /// True if requests are in flight in a session that `half_close` has ended.
+    pub(super) fn is_ending(&self) -> bool {
+        self.queue.is_in_flight()
+            && self.upstream.as_ref().is_some_and(|upstream| upstream.session.is_half_closed())
+    }
+
     /// Closes the connection, if there is one. The queue has been told.
     pub(super) fn hang_up(&mut self) {
         self.upstream = None;
@@ -381,7 +394,9 @@ impl Upstreams {
     #[inline]
     pub(super) fn write(&mut self, cx: &mut Context<'_>) -> bool {
         // What a closed session took would count as sent.
-        let Some(upstream) = self.upstream.as_mut().filter(|upstream| upstream.session.is_open()) else {
+        let takes_requests =
+            |upstream: &&mut Upstream| upstream.session.is_open() && !upstream.session.is_half_closed();
+        let Some(upstream) = self.upstream.as_mut().filter(takes_requests) else {
             return false;
         };
         let mut wrote = false;

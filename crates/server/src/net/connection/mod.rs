@@ -241,8 +241,17 @@ impl ClientConnection {
         let forwarder = self.forwarder.as_ref().filter(|forwarder| !forwarder.is_idle());
         let has_replies = self.replies.output.pending() > 0 && !self.session.subscriber().is_restricted();
         let is_blocked =
-            forwarder.map(|forwarder| forwarder.may_block()).or_else(|| self.session.is_blocked());
+            forwarder.map(|forwarder| !forwarder.note_half_closed()).or_else(|| self.session.is_blocked());
         is_blocked.map_or(has_replies, |is_blocked| !is_blocked)
+    }
+
+    /// True if the connection goes on although its client has left. A primary would have run all that it has read by now, so
+    /// those requests are still forwarded.
+    #[cold]
+    fn outlives(&mut self, error: &io::Error) -> bool {
+        let has_left = matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset);
+        self.half_closed |= has_left;
+        has_left && self.forwarder.as_ref().is_some_and(|forwarder| !forwarder.is_idle())
     }
 
     /// True if so many bytes are unanswered that forwarding pauses.
@@ -270,6 +279,12 @@ impl ClientConnection {
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let flushed = self.replies.poll_flush(cx, &mut self.socket, &self.client, &self.state);
+        if let Poll::Ready(Err(error)) = &flushed
+            && self.outlives(error)
+        {
+            self.replies.output.discard();
+            return Poll::Ready(Ok(true));
+        }
         if let Poll::Ready(Ok(true)) = flushed {
             self.worker.activity.has_written();
             if std::mem::take(&mut self.replies.gave_back) {
@@ -290,6 +305,7 @@ impl ClientConnection {
         };
         match read {
             Poll::Pending => Poll::Pending,
+            Poll::Ready(Err(error)) if self.outlives(&error) => Poll::Ready(Ok(ConnectionEvent::Closed)),
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             Poll::Ready(Ok(0)) if ahead => {
                 self.ended = true;
