@@ -67,29 +67,32 @@ fn a_call_that_moves_keeps_its_deadline_and_its_ids() {
 #[test]
 fn after_a_crash_a_pop_is_closed_a_read_goes_on_and_a_write_keeps_its_error() {
     let mut all = TestDeployment::start(3, &[QUICK]);
-    let pipelines: [&[&str]; 4] = [
+    let pipelines: [&[&str]; 5] = [
         &["GET k", "BLPOP jobs 0"],
         &["XREAD BLOCK 0 STREAMS events $"],
         &["INCR n", "BLPOP jobs 0"],
+        &["INCR n", "SELECT 0", "BLPOP jobs 0"],
         &["BLPOP jobs 0", "INCR n"],
     ];
     let mut clients = Vec::from_iter(all.others().into_iter().map(|node| {
         pipelines.map(|lines| {
             let mut client = node.client();
+            client.run("INCR earlier");
             client.send_raw(&encode_lines(lines)).unwrap();
             client
         })
     }));
-    await_blocked(&all, 8);
-    for [pop, _, before, _] in &mut clients {
+    await_blocked(&all, 10);
+    for [pop, _, before, apart, _] in &mut clients {
+        assert!(apart.read().unwrap().int() > 0 && apart.read().unwrap() == ok());
         assert!(pop.read().unwrap().is_nil() && before.read().unwrap().int() > 0);
     }
     all.kill_primary();
     until("a write is taken", || !all.nodes[0].client().line("XADD events * f v").is_error());
-    for [pop, read, before, behind] in &mut clients {
+    for [pop, read, before, apart, behind] in &mut clients {
         pop.expect_close();
         assert_eq!(read.read().unwrap().list()[0].list()[0].text(), "events");
-        for reply in [before.read(), behind.read(), behind.read()] {
+        for reply in [before.read(), apart.read(), behind.read(), behind.read()] {
             assert!(reply.unwrap().text().ends_with("is unknown"));
         }
     }

@@ -114,3 +114,41 @@ fn a_node_of_a_cluster_that_has_missed_a_message_closes_its_subscribers() {
     }
     listener.expect_close();
 }
+
+#[test]
+fn handovers_in_a_cluster_leave_out_no_message_of_another_shard() {
+    let cluster = TestDeployment::start_cluster(2, 1, &[]);
+    let mut publisher = cluster.nodes[cluster.primary_of(0)].client();
+    let pair = [cluster.replica_of(16383), cluster.primary_of(16383)].map(|at| &cluster.nodes[at]);
+    let mut listeners = pair.map(|node| subscriber(node, "news").1);
+    std::thread::scope(|scope| {
+        let handovers = scope.spawn(|| {
+            for next in pair.iter().cycle().take(4) {
+                until("the handover begins", || next.ask("CLUSTER FAILOVER") == Some(ok()));
+                until("it leads", || next.field("ha", "ha_serving") == "1");
+                cluster.wait_cluster();
+            }
+        });
+        for number in (0..).take_while(|_| !handovers.is_finished()) {
+            publisher.run(&format!("PUBLISH news {number}"));
+            for listener in &mut listeners {
+                assert_eq!(listener.read().unwrap().list()[2].text(), number.to_string());
+            }
+        }
+    });
+}
+
+#[test]
+fn caches_are_invalidated_when_a_slot_leaves_their_node() {
+    let cluster = TestDeployment::start_cluster(2, 1, &[("cluster-auto-rebalance", "no")]);
+    let shard = [cluster.primary_of(15495), cluster.replica_of(15495)].map(|at| &cluster.nodes[at]);
+    let mut caches = shard.map(TestNode::client);
+    caches
+        .iter_mut()
+        .for_each(|cache| cache.run_all(&["HELLO 3", "READONLY", "CLIENT TRACKING ON", "GET a"]));
+    let target = cluster.nodes[cluster.primary_of(0)].client().line("CLUSTER MYID").text();
+    shard[0].client().run(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 15495 15495 NODE {target}"));
+    for cache in &mut caches {
+        assert!(cache.read().unwrap().to_string().contains("invalidate"));
+    }
+}

@@ -160,3 +160,18 @@ fn a_watch_that_has_failed_aborts_no_later_transaction() {
     client.run_all(&["MULTI", "INCR n"]);
     assert_eq!(client.line("EXEC").list().len(), 1);
 }
+
+#[test]
+fn a_read_of_several_shards_keeps_the_watches() {
+    let cluster = TestDeployment::start_cluster(2, 1, &[("ha-route", "forward")]);
+    for (node, key) in cluster.nodes.iter().flat_map(|node| [(node, "a"), (node, "b")]) {
+        for is_changed in [false, true] {
+            let (mut client, write) = (node.client(), format!("INCR {key}"));
+            client.run_all(&[&format!("WATCH {key}"), "MGET a b", "MGET b a", "MULTI", &write]);
+            if is_changed {
+                node.client().run(&write);
+            }
+            assert_eq!(client.line("EXEC").is_nil(), is_changed, "{key} at {}", node.ip);
+        }
+    }
+}

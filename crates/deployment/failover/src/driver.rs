@@ -474,9 +474,18 @@ impl HaDriver {
         }
         let own = topology.slots.iter().filter(|range| Some(range.shard) == shard);
         if !own.clone().eq(&self.slots) || is_up != self.is_up {
+            let has_lost_slots = self
+                .slots
+                .iter()
+                .flat_map(|range| range.first..=range.last)
+                .any(|slot| self.context.server.keyspace.hidden().has(slot));
             (self.slots, self.is_up) = (own.copied().collect(), is_up);
             let open = self.slots.iter().filter(|_| is_up);
             slots.set(open.map(|range| (range.first, range.last)).collect());
+            if has_lost_slots {
+                // Their new owner does not know who has read their keys.
+                self.context.server.invalidate_caches();
+            }
             // Some may listen to channels of slots that have gone.
             self.context.server.clients.iter().for_each(|client| client.mailbox.post(Mail::SlotsMoved));
         }

@@ -73,10 +73,7 @@ impl Forwarder {
         session: &mut Session,
     ) -> Box<Forwarder> {
         let upstreams = Upstreams::new(context, links);
-        // In a cluster, other keys may still be served here.
-        if session.transaction().has_watches() && context.core.slots.is_none() {
-            session.lose_watches();
-        }
+        lose_watches(context, session);
         session.client().set(flag::NEEDS_PRIMARY, true);
         context.figures.clients.fetch_add(1, Relaxed);
         context.figures.total.fetch_add(1, Relaxed);
@@ -141,6 +138,13 @@ impl Forwarder {
     #[inline]
     pub fn note_local_call(&mut self) {
         self.upstreams.changed = true;
+    }
+
+    /// Notes input from a client whose earlier requests were all taken.
+    #[inline]
+    #[doc(hidden)]
+    pub fn note_input(&mut self) {
+        self.upstreams.queue.note_input();
     }
 
     /// Notes that the client has closed its side. True if replies may still come. Only the other node knows whether a
@@ -310,7 +314,7 @@ impl Forwarder {
     fn hang_up(&mut self, client: &mut ClientSide<'_>) {
         self.upstreams.hang_up();
         let watched = client.session.transaction().has_remote_watches();
-        client.session.lose_watches();
+        lose_watches(&self.context, client.session);
         if watched && matches!(self.exclusive, Some(ExclusiveRequest::Transaction(_))) && !self.is_idle() {
             self.upstreams.queue.take_back(client.output);
             self.reply(client).into_iter().for_each(|mut reply| reply.null_array());
@@ -338,7 +342,7 @@ impl Forwarder {
                 *client.session.reply_mode() = ReplyMode::SkipNext;
             }
         }
-        client.session.lose_watches();
+        lose_watches(&self.context, client.session);
         requests
     }
 
@@ -367,6 +371,13 @@ impl Forwarder {
             }
         }
         client.session.tracking_mut().note_answer(&self.context.core);
+    }
+}
+
+/// Aborts the next EXEC if keys are watched. In a cluster, those on this node stay watched while calls go to other shards.
+fn lose_watches(context: &ForwardingContext, session: &mut Session) {
+    if context.core.slots.is_none() || session.transaction().has_remote_watches() {
+        session.lose_watches();
     }
 }
 

@@ -162,7 +162,7 @@ pub(crate) struct ForwardQueue {
     blocked_since: Option<Instant>,
     /// That request with the ids for which it waits, as the primary has told them.
     resolved: Option<Vec<u8>>,
-    /// A write may have run since the queue was last empty.
+    /// A write of the client's present pipeline may have run.
     has_written: bool,
 }
 
@@ -255,7 +255,6 @@ impl ForwardQueue {
     /// nothing if the queue is empty and they are all of `input`.
     #[inline]
     pub(crate) fn push_run(&mut self, input: &mut Vec<u8>, requests: &[(usize, RequestTraits)]) {
-        self.has_written &= !self.is_idle();
         let end = requests.iter().map(|(len, _)| len).sum();
         if self.queue.is_empty() && end == input.len() {
             std::mem::swap(&mut self.queue, input);
@@ -271,9 +270,14 @@ impl ForwardQueue {
         self.entries.extend(requests.iter().map(entry));
     }
 
+    /// Notes input from a client that has none left over. If all was answered, it begins a new pipeline.
+    #[inline]
+    pub(crate) fn note_input(&mut self) {
+        self.has_written &= !self.is_idle();
+    }
+
     /// Appends one request to the queue.
     pub(crate) fn push(&mut self, request: &[u8], traits: RequestTraits) {
-        self.has_written &= !self.is_idle();
         self.queue.extend_from_slice(request);
         self.entries.push_back(ForwardedRequest { len: request.len(), traits, error: None });
     }

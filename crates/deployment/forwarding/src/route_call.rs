@@ -65,7 +65,10 @@ impl<'p> CallRouter<'p> {
                     Placement::Forward
                 });
             }
-            // A primary that got a published message from its replica would send it to all nodes again.
+            // Another node has acknowledged the message, so no state of this one may refuse it.
+            if state.tells_messages && command.full_name == "publish" {
+                return Ok(Placement::Ends);
+            }
             if session.subscriber().is_restricted() || state.tells_messages {
                 return Ok(Placement::Here);
             }

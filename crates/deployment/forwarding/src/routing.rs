@@ -41,7 +41,7 @@ pub(crate) struct ClientTraits {
 pub(crate) enum Placement {
     /// This node runs the call, if its own rules of admission allow it.
     Here,
-    /// This node ends the transaction, whatever its rules say.
+    /// This node runs the call whatever its rules say: it changes no data, like the end of an aborted transaction.
     Ends,
     /// The call joins the open MULTI, which is forwarded as a whole.
     Queue,

@@ -262,6 +262,10 @@ impl Forwarder {
     pub(super) fn send_parts(&mut self, mut split: Box<SplitCall>, client: &mut ClientSide<'_>) {
         split.take_replies();
         let Some(slot) = split.next_slot() else {
+            // After a last part for this node, the forwarder would end and take the watches along.
+            if client.session.transaction().has_remote_watches() {
+                self.upstreams.aim(client.state.watched);
+            }
             return self.reply(client).into_iter().for_each(|mut reply| split.answer(&mut reply));
         };
         self.upstreams.aim(Some(slot));

@@ -364,13 +364,19 @@ impl Core {
         }
     }
 
+    /// Invalidates all keys for the tracking clients.
+    #[doc(hidden)]
+    pub fn invalidate_caches(&self) {
+        let mut delivery = Delivery::default();
+        self.tracking.tell_emptied(&mut delivery, &self.clients);
+        delivery.wake_all();
+    }
+
     /// Closes the clients that get messages or invalidations, because this node has missed some.
     #[doc(hidden)]
     pub fn close_listeners(&self) {
-        let mut delivery = Delivery::default();
         // The target of a redirection may be no subscriber, or on another node.
-        self.tracking.tell_emptied(&mut delivery, &self.clients);
-        delivery.wake_all();
+        self.invalidate_caches();
         let taps = self.hub.tap_ids();
         self.send_away(|client| client.has(flag::PUBSUB | flag::TRACKING) || taps.contains(&client.id));
     }

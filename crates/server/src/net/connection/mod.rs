@@ -296,6 +296,7 @@ impl ClientConnection {
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<ConnectionEvent>> {
         let ahead = self.is_behind() || self.requests.ahead() > 0;
+        let was_empty = self.requests.is_empty();
         let (requests, socket) = (&mut self.requests, &mut self.socket);
         let read = if ahead {
             requests.poll_read_ahead(cx, socket)
@@ -315,6 +316,9 @@ impl ClientConnection {
             Poll::Ready(Ok(filled)) => {
                 if self.client.net_in.load(Relaxed) == 0 {
                     self.log_in_certified();
+                }
+                if was_empty && let Some(forwarder) = &mut self.forwarder {
+                    forwarder.note_input();
                 }
                 self.follow_state();
                 self.count_read(filled);
