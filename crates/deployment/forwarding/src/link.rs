@@ -8,7 +8,7 @@ use redoubt_os::socket::{Socket, poll_fill};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -32,6 +32,8 @@ const FRAME_BYTES: usize = 64 * 1024;
 const BUFFER_BYTES: usize = 256 * 1024;
 /// Writes up to this size never wait for other sessions, and an idle session keeps a buffer of it.
 const SMALL_BYTES: usize = 8 * 1024;
+/// Most turns of the worker for which a small write waits for further requests.
+const GATHER_TURNS: usize = 4;
 
 /// The phases of a link, in their order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -103,11 +105,17 @@ impl LinkDriver {
         socket: &mut Socket,
         mut accept: impl FnMut(LinkSession),
     ) -> io::Result<()> {
-        let (link, mut input) = (&self.0, Vec::new());
+        let (link, mut input, mut gathered) = (&self.0, Vec::new(), (0, 0));
         link.enter(LinkPhase::Up);
         std::future::poll_fn(|cx| {
-            link.waker.set(Some(cx.waker().clone()));
-            let written = link.write(cx, socket);
+            let written = if link.gathers(&mut gathered) {
+                // Its first poll wakes the task after the worker has looked at its sockets again.
+                let _ = pin!(tokio::task::yield_now()).poll(cx);
+                Ok(())
+            } else {
+                link.waker.set(Some(cx.waker().clone()));
+                link.write(cx, socket)
+            };
             let mut turn = 0;
             // Replies that came before a reset still count.
             while turn < BUFFER_BYTES || written.is_err() {
@@ -169,6 +177,16 @@ impl NodeLink {
         unsent.extend_from_slice(&[a, b, c, d, kind, e, f, g, h]);
         unsent.extend_from_slice(bytes);
         self.waker.take().into_iter().for_each(Waker::wake);
+    }
+
+    /// True if requests wait another turn for those of other clients, because the last turn has brought some. Each write
+    /// wakes all nodes of the shard. `gathered` has the bytes and turns so far.
+    fn gathers(&self, gathered: &mut (usize, usize)) -> bool {
+        let (unsent, (bytes, turns)) = (self.unsent.borrow().len(), *gathered);
+        let has_clients = self.last_number.get() > 0 && self.sessions.borrow().len() > 1;
+        let waits = has_clients && (bytes + 1..SMALL_BYTES).contains(&unsent) && turns < GATHER_TURNS;
+        *gathered = if waits { (unsent, turns + 1) } else { (0, 0) };
+        waits
     }
 
     fn write(&self, cx: &mut Context<'_>, socket: &mut Socket) -> io::Result<()> {
