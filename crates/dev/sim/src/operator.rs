@@ -201,7 +201,13 @@ impl Simulation {
         let count = self.machines.len().min(5);
         let target = if count.is_multiple_of(2) { count - 1 } else { count };
         let shards = &self.oracle.topology.shards;
-        let copies: usize = shards.values().map(|shard| shard.replicas.len()).sum();
+        // A member stays until its replacement has the data, which one that hangs never gets.
+        let hangs =
+            |node: &NodeId| self.machines.iter().any(|one| one.id() == Some(*node) && one.is_hung(self.now));
+        let stays = |node: &NodeId| {
+            !is_there(*node) && self.oracle.topology.replacements.get(node).is_some_and(hangs)
+        };
+        let copies = shards.values().flat_map(|shard| &shard.replicas).filter(|node| !stays(node)).count();
         // Who lost its disk before anybody heard of it may stay a learner.
         let is_whole = copies == self.setup.servers()
             && shards.len() as u64 >= self.setup.shards

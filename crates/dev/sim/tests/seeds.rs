@@ -30,12 +30,12 @@ macro_rules! kinds {
 }
 
 kinds! {
-    one: Single, 150, [12_852, 47_962, 118_932, 502_211, 645_881, 1_083_402];
+    one: Single, 150, [967, 12_852, 47_962, 118_932, 502_211, 645_881, 1_083_402];
     many: Sharded, 40, [1131, 2541, 3991, 10_493, 11_714];
-    moving: Moving, 40, [2036, 10_222];
+    moving: Moving, 40, [1342, 2036, 10_222];
     readers: Readers, 50, [];
     witness: Witness, 50, [];
-    repairs: Repairs, 50, [];
+    repairs: Repairs, 50, [958];
     outage: Outage, 40, [];
     elections: Elections, 20, [];
     zones: Zones, 4, [];
@@ -91,7 +91,7 @@ missed! {
     rule_8_bootstrap_once: BootstrapOnce in Single 0..10;
     rule_9_hold_on_handover: HoldOnHandover in Single 0..500;
     rule_10_hung_data_plane: Stall in Single 96..1_000;
-    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in Moving 1_995..2_500;
+    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in Moving 1_948..2_500;
     slots_that_change_hands_are_held: MoveHolds in Moving 0..20;
     what_may_still_count_is_kept: OpenMoves in Moving 0..100;
     only_a_new_node_replaces_a_member: NewNodesReplace in Changes 0..100;

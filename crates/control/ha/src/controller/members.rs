@@ -81,7 +81,13 @@ impl Controller {
             return Some(placement::shard_at_address(&topology, node));
         }
         if topology.format < ControlFormat::V3 {
-            return Some(own.or_else(|| placement::shard_at_address(&topology, node)));
+            // In another shard than the node that has its address now, it would pass for a copy and never be forgotten.
+            let address = &topology.members.get(&node)?.announcement.peers;
+            let is_replaced = topology.members.iter().any(|(new, member)| {
+                member.announcement.peers == *address
+                    && self.silent_for(now, *new) < self.silent_for(now, node)
+            });
+            return (!is_replaced).then(|| own.or_else(|| placement::shard_at_address(&topology, node)));
         }
         if holds? == HeldData::Nothing {
             return Some(topology.replaced_by(node).find_map(|old| topology.shard_of(old)).map(|(id, _)| id));
@@ -168,14 +174,14 @@ impl Controller {
             |node| self.seen[&node].heartbeat.position.is_some_and(|position| position.epoch > Epoch(0));
         // Before format 3 only this shows that it is new, and only its own settings tell of the old one's.
         let is_early = topology.format < ControlFormat::V3;
-        if !self.awaited(now, shard).contains(&node)
-            || (is_early && (has_data(new) || topology.counts_as_copy(new)))
-        {
+        let is_cache = is_early && storage.is_some_and(|one| one.persistence == PersistenceKind::Off);
+        // The new node of a cache may have taken the member's place in the in-sync set just before all restarted.
+        let has_taken_over = is_cache && !topology.counts_as_copy(node);
+        let may_be_old = has_data(new) || (topology.counts_as_copy(new) && !has_taken_over);
+        if !self.awaited(now, shard).contains(&node) || (is_early && may_be_old) {
             return None;
         }
-        if topology.caches.contains(&node)
-            || (is_early && storage.is_some_and(|one| one.persistence == PersistenceKind::Off))
-        {
+        if topology.caches.contains(&node) || is_cache {
             return Some(GiveUpReason::NothingStored);
         }
         if storage.is_some_and(|storage| storage.is_ephemeral) {
