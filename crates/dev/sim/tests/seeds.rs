@@ -75,7 +75,7 @@ missed! {
     rule_2_leases: Lease in Single 0..200;
     rule_2_voters_keep_their_promise: VoterPromise in Elections 175..1_000;
     rule_2_a_leader_by_transfer_waits: TransferWait in Single 0..1_000;
-    rule_2_decisions_need_a_mandate: Mandate in Single 70..1_000;
+    rule_2_decisions_need_a_mandate: Mandate in Single 4_787..5_500;
     rule_3_in_sync_acknowledgement: InSyncAcks in Single 0..10;
     rule_3_replies_leave_only_when_released: OnlyReleased in Single 570..1_500;
     rule_4_the_set_by_entries: SetByEntry in Single 0..100;
