@@ -244,8 +244,9 @@ fn as_many_clients_as_maxclients_allows_may_wait_on_each_node() {
     let most = pusher.run("CONFIG GET maxclients").list()[1].text().parse::<usize>().unwrap();
     assert!((150..300).contains(&most), "{most}");
     let mut workers = Vec::new();
-    for node in &all.nodes {
-        for _ in 0..most - 10 {
+    // The primary comes last, when it has all its links.
+    for node in all.others().into_iter().chain([primary]) {
+        for _ in 0..most - 4 {
             let mut worker = subscriber(node, "PING");
             worker.send(&["BRPOP", "jobs", "0"]).unwrap();
             workers.push(worker);

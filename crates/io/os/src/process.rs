@@ -237,7 +237,8 @@ pub fn files_reserved(is_node: bool) -> u64 {
 #[must_use]
 pub fn is_for_clients(fd: i32) -> bool {
     let limit = OPEN_FILES.load(Relaxed);
-    limit == 0 || u64::try_from(fd).unwrap_or(0) + FILES_FOR_NODES < limit
+    // Links, streams and probes are open already, and may take half of the reserve.
+    limit == 0 || u64::try_from(fd).unwrap_or(0) + FILES_FOR_NODES / 2 < limit
 }
 
 /// Returns the number of files that a node may open beyond those for this many clients and its reserve.
