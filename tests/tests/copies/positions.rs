@@ -31,7 +31,7 @@ fn a_snapshot_before_the_first_resync_has_the_database_of_the_stream() {
         let (mut primary, replica) = (local(&all.nodes[order[0]]), &mut all.nodes[order[1]]);
         primary.run("SET before 1");
         replica.stop();
-        // It cannot introduce itself to its primary.
+        // With REPLCONF renamed, the replica's handshake fails, so it saves before any resync.
         replica.set_all(&[("rename-command", "REPLCONF OTHER")]);
         replica.start();
         until(save, || replica.ask(save).is_some_and(|reply| !reply.is_error()));

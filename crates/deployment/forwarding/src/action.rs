@@ -90,7 +90,7 @@ pub(super) fn next_action(inputs: &ForwardInputs<'_>) -> ForwardAction {
 fn with_upstream(inputs: &ForwardInputs<'_>, upstream: &Endpoint) -> ForwardAction {
     let stays = match inputs.route {
         Route::To(primary) if primary == upstream => inputs.is_ready || inputs.waited < inputs.max_wait,
-        // It answers or refuses them, unless its link ends first.
+        // A former primary still answers or refuses the requests in flight, unless its link ends first.
         _ if inputs.in_flight => inputs.strayed < inputs.max_wait,
         // It may well lead again.
         Route::Wait => inputs.waited < inputs.max_wait,

@@ -46,7 +46,7 @@ pub(crate) fn with_timeout(
     change: impl FnOnce(i64) -> i64,
 ) -> Vec<u8> {
     let mut spans = Vec::new();
-    // It has been parsed before.
+    // Parsing cannot fail, because only complete and valid requests are forwarded.
     let _ = RequestParser::new().parse(&mut request, &mut spans, &any_length());
     let words = Vec::from_iter(spans.iter().map(|span| span.of(&request)));
     words.first().and_then(|name| rewrite(session.lookup(name)?, &words, change)).unwrap_or(request)

@@ -109,7 +109,7 @@ impl LinkDriver {
         link.enter(LinkPhase::Up);
         std::future::poll_fn(|cx| {
             let written = if link.gathers(&mut gathered) {
-                // Its first poll wakes the task after the worker has looked at its sockets again.
+                // One poll of `yield_now` wakes this task after the worker has polled its sockets again.
                 let _ = pin!(tokio::task::yield_now()).poll(cx);
                 Ok(())
             } else {
@@ -209,7 +209,7 @@ impl NodeLink {
                 writer.borrow_mut().awaits_turn = false;
                 writer.borrow().wake();
             }
-            // These may have gone, and write nothing.
+            // The woken sessions may have closed, so the link wakes itself to serve the next ones.
             cx.waker().wake_by_ref();
         }
         Ok(())

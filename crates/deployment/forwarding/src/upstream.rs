@@ -393,7 +393,7 @@ impl Upstreams {
     /// Writes as much as the link takes. True if that was anything.
     #[inline]
     pub(super) fn write(&mut self, cx: &mut Context<'_>) -> bool {
-        // What a closed session took would count as sent.
+        // Requests written to a closed session would count as sent, and fail with an unknown outcome.
         let takes_requests =
             |upstream: &&mut Upstream| upstream.session.is_open() && !upstream.session.is_half_closed();
         let Some(upstream) = self.upstream.as_mut().filter(takes_requests) else {
