@@ -27,7 +27,12 @@ fn shard_of(node: &TestNode) -> String {
 
 #[test]
 fn writes_go_on_while_the_replacement_of_a_dead_replica_copies_the_data() {
-    let mut cluster = TestDeployment::start_part_of_cluster((3, 1), 1, QUICK);
+    // The new node joins while the dead one has only left the in-sync set, however slowly it starts.
+    let mut cluster = TestDeployment::start_part_of_cluster(
+        (3, 1),
+        1,
+        &[QUICK, &[("ha-replica-timeout", "20000")]].concat(),
+    );
     cluster.wait_newest_format();
     let (primary, dead) = (cluster.primary_of(SLOT), cluster.replica_of(SLOT));
     write(&cluster.nodes[primary], 0..5000);

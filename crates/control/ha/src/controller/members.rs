@@ -44,7 +44,14 @@ impl Controller {
         let arrivals =
             placement::unplaced(&topology).filter_map(|node| Some((node, self.home_of(now, node, effects)?)));
         let arrivals = arrivals.collect();
-        let is_live = |node: NodeId| self.silent_for(now, node) < self.timing.replica_timeout;
+        // A replica leaves the in-sync set long before it counts as dead. Before format 3 it looks like one that is still copying.
+        let has_left = |node: NodeId| {
+            topology.format >= ControlFormat::V3
+                && !topology.uncounted.contains(&node)
+                && topology.shard_of(node).is_some_and(|(_, shard)| !shard.in_sync.contains_key(&node))
+        };
+        let is_live =
+            |node: NodeId| self.silent_for(now, node) < self.timing.replica_timeout && !has_left(node);
         let mut is_deferred = false;
         for (id, node) in placement::place(&topology, arrivals, is_live) {
             let shard = &topology.shards[&id];
