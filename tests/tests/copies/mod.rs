@@ -8,6 +8,8 @@ mod former_singles;
 mod full_sync;
 mod held_reads;
 mod long_reads;
+mod memory;
+mod messages;
 mod ordinary_starts;
 mod positions;
 mod power_cut;

@@ -1,6 +1,7 @@
-//! A replica resumes from its files at the offset and in the database that it had reached.
+//! A replica resumes from its files at the offset and in the database that it had reached, and a wrong position is noticed.
 
 use super::*;
+use redoubt_tests::client::encode_lines;
 
 fn local(node: &TestNode) -> TestClient {
     let mut client = node.client();
@@ -41,5 +42,71 @@ fn a_snapshot_before_the_first_resync_has_the_database_of_the_stream() {
         until("a write is taken", || !primary.line("SET after 1").is_error());
         start_all(&mut all);
         assert_eq!(local(&all.nodes[order[1]]).line("EXISTS before after").int(), 2, "{save}");
+    }
+}
+
+/// Returns the number of keys in database 1 of each node, once all are in sync.
+fn sizes(all: &mut TestDeployment) -> Vec<i64> {
+    start_all(all);
+    all.nodes.iter().map(|node| local(node).line("DBSIZE").int()).collect()
+}
+
+#[test]
+fn commands_that_no_primary_has_sent_do_not_win_a_recovery() {
+    let (mut all, order) = deploy(3, EVERYSEC);
+    let mut primary = local(&all.nodes[order[0]]);
+    primary.run("SET first 1");
+    all.nodes[order[1]].stop();
+    edit(&aof_file(&all.nodes[order[1]], ".incr.aof"), |file| {
+        file.extend(encode_lines(&["PFCOUNT visitors"; 500]))
+    });
+    for key in 0..20 {
+        until("a write is taken", || !primary.line(&format!("SET {key} paid")).is_error());
+    }
+    drop(primary);
+    all.nodes[order[2]].stop();
+    all.nodes[order[0]].stop();
+    assert_eq!(sizes(&mut all), [21; 3]);
+    assert!(all.nodes[order[1]].log().contains("has commands after its last position"));
+}
+
+#[test]
+fn a_file_whose_commands_do_not_lead_to_its_position_is_replaced() {
+    let (mut all, order) = deploy(3, &[ALWAYS, DEBUG].concat());
+    local(&all.nodes[order[0]]).run_all(&["SET first right", "SET second 2"]);
+    let replica = &mut all.nodes[order[1]];
+    replica.stop();
+    edit(&aof_file(replica, ".incr.aof"), |file| {
+        // Without their first lines, the checksums of the file itself are not checked.
+        *file = String::from_utf8_lossy(file)
+            .replace("#redoubt-checksums:1\r\n", "")
+            .replace("right", "wrong")
+            .into();
+    });
+    await_equal(&mut all);
+    let replica = &all.nodes[order[1]];
+    assert_eq!(replica.field("ha", "ha_position_mismatches"), "1");
+    assert!(!files_with(&replica.dir.join("appendonlydir"), "set-aside").is_empty());
+}
+
+#[test]
+fn a_primary_resumes_no_replica_with_another_database_or_checksum() {
+    let (mut all, order) =
+        deploy(3, &[SNAPSHOTS, &[("rdbcompression", "no"), ("rdbchecksum", "no")]].concat());
+    let mut primary = local(&all.nodes[order[0]]);
+    for (round, field) in [2, 3].into_iter().enumerate() {
+        primary.run(&format!("SET before{round} 1"));
+        let replica = &mut all.nodes[order[1]];
+        replica.stop();
+        edit(&replica.dir.join("dump.rdb"), |file| {
+            // The field is `epoch:offset:db:checksum`, behind one byte of length.
+            let value = find(file, "redoubt-position").unwrap() + "redoubt-position".len() + 1;
+            let digit = 1 + (value..file.len()).filter(|at| file[*at] == b':').nth(field - 1).unwrap();
+            file[digit] = if file[digit] == b'2' { b'3' } else { b'2' };
+        });
+        until("a write is taken", || !primary.line(&format!("SET after{round} 1")).is_error());
+        assert_eq!(sizes(&mut all), [2 * round as i64 + 2; 3]);
+        assert_eq!(all.nodes[order[0]].field("ha", "ha_position_mismatches"), (round + 1).to_string());
+        assert_eq!(files_with(&all.nodes[order[1]].dir, "set-aside").len(), round + 1);
     }
 }

@@ -13,12 +13,12 @@ use redoubt_tests::random::{
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The lease must outlast the writes of a tail.
-const PATIENT: Settings<'_> = &[("ha-node-timeout", "2500"), ("enable-debug-command", "yes")];
+pub(super) const PATIENT: Settings<'_> = &[("ha-node-timeout", "2500"), ("enable-debug-command", "yes")];
 /// Commands after which a node copies everything.
 const IRREVERSIBLE: [&str; 6] = ["FLUSH", "SWAPDB", "FUNCTION", "SCRIPT", "FT.", "TS.CREATERULE"];
 
 /// Runs requests on the primary that reach no replica, and freezes it. Returns it and its successor.
-fn branch(deployment: &mut TestDeployment, tail: &[u8]) -> (usize, usize) {
+pub(super) fn branch(deployment: &mut TestDeployment, tail: &[u8]) -> (usize, usize) {
     let order = start_all(deployment);
     let (old, replicas) =
         (&deployment.nodes[order[0]], [order[1], order[2]].map(|node| &deployment.nodes[node]));

@@ -2,6 +2,7 @@
 
 use super::*;
 use redoubt_tests::client::encode_lines;
+use redoubt_tests::wait::number;
 use std::time::Duration;
 
 /// A deployment whose last node is the one to slow down. That is neither the primary, which is first, nor the Raft leader.
@@ -102,4 +103,23 @@ fn a_slow_replica_stays_if_settings_ask_for_it() {
         all.nodes[2].signal("CONT");
         assert_eq!(client.read().unwrap().int(), 1);
     }
+}
+
+#[test]
+fn a_slow_replica_never_has_more_than_the_successor() {
+    let all = three(&[]);
+    hiccup(&all);
+    let offset = |node: &TestNode| number(node, "replication", "master_repl_offset");
+    until("it has caught up", || offset(&all.nodes[2]) == offset(&all.nodes[0]));
+    all.nodes[1].signal("STOP");
+    let (mut client, before) = (all.nodes[0].client(), offset(&all.nodes[0]));
+    client.send(&["SET", "unacknowledged", &"x".repeat(1000)]).unwrap();
+    until("the write has run", || offset(&all.nodes[0]) > before + 1000);
+    assert!(!client.has_data(Duration::from_millis(200)).unwrap());
+    let (received, is_spared) =
+        (offset(&all.nodes[2]), all.nodes[0].log().matches("has joined").count() == 2);
+    assert!(received < before + 1000 || !is_spared, "{}", all.nodes[0].log_tail(20));
+    all.nodes[1].signal("CONT");
+    assert!(!client.read().unwrap().is_error());
+    until("it gets the committed write", || offset(&all.nodes[2]) > before + 1000);
 }

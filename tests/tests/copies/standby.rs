@@ -161,3 +161,41 @@ fn no_read_misses_a_key_when_a_full_sync_begins() {
         });
     }
 }
+
+#[test]
+fn writes_that_the_source_has_lost_in_a_recovery_are_set_aside() {
+    let (mut source, order) = deploy(3, SNAPSHOTS);
+    let (standby, _) = standby_of(&source.nodes[order[0]], &[]);
+    let node = &standby.nodes[standby.primary()];
+    let has =
+        |value: &str| node.ask("GET {a}0").is_some_and(|reply| !reply.is_error() && reply.text() == value);
+    source.nodes.iter().for_each(|node| drop(node.client().run("SAVE")));
+    source.nodes[order[0]].client().run("SET {a}0 later");
+    until("the write has arrived", || has("later"));
+    kill_all(&mut source);
+    start_all(&mut source);
+    until("the source is copied", || has("value 0"));
+
+    let name = node.field("ha", "ha_follow_set_aside");
+    let mut reader = TestServer::ours(&[]);
+    reader.kill();
+    std::fs::copy(node.dir.join(&name), reader.dir.join("dump.rdb")).unwrap();
+    reader.start();
+    assert_eq!((keys(&reader), reader.client().run("GET {a}0").text()), (1000, "later".into()));
+    std::fs::remove_file(node.dir.join(name)).unwrap();
+    until("the warning has ended", || !node.client().run("INFO ha").text().contains("ha_follow_set_aside"));
+}
+
+#[test]
+fn a_standby_that_has_only_fallen_behind_sets_nothing_aside() {
+    let source = TestServer::ours(&[("repl-backlog-size", "16384")]);
+    let (standby, order) = standby_of(&source, &[("ha-node-timeout", "5000")]);
+    let node = &standby.nodes[order[0]];
+    node.signal("STOP");
+    source.client().run("CLIENT KILL TYPE replica");
+    write(&source, 1000..9000);
+    node.signal("CONT");
+    until("the source is copied", || keys(node) == 9000);
+    assert_eq!(source.field("stats", "sync_full"), "2");
+    assert!(standby.nodes.iter().all(|node| files_with(&node.dir, "set-aside").is_empty()));
+}

@@ -107,6 +107,10 @@ pub fn of_this_node(status: &ServerInfo) -> Vec<HealthFinding> {
             format!("This node does not reach the {port} of {address}. Check the firewall."),
         )
     }));
+    if let name @ [_, ..] = status.get("ha_follow_set_aside").as_bytes() {
+        let name = name.escape_ascii();
+        found.push((HealthLevel::Warning, format!("The source of this standby may have lost writes. The data from before are in {name}: take what you need, and remove the file.")));
+    }
     if is("ha_copy_lost", "1") {
         found.push((HealthLevel::Warning, "The files of this node are damaged: see the log.".into()));
     }

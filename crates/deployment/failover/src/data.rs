@@ -225,7 +225,7 @@ fn carry_out(context: &Arc<FailoverContext>, task: OrderTask) {
         }
         DataOrder::OnlyCopy(on) => context.server.aof.set_only_copy(&context.server, on),
         DataOrder::BoundAbsent(nodes) => replication.bound_absent(&context.server, nodes),
-        DataOrder::Discard => replication.discard(),
+        DataOrder::Discard => replication.allow_replacement(),
         DataOrder::SetAside(on) => replication.set_files_aside(on),
         DataOrder::Empty => replication.begin_empty(&context.server),
         DataOrder::Settings(topology) => super::settings::take_over(context, &topology),

@@ -592,8 +592,12 @@ impl HaDriver {
             NodeEffect::Order(number, order) => self.order(number, order),
             NodeEffect::HoldReplies(on) => self.data_events.commit.hold_replies(&self.context.server.log, on),
             NodeEffect::SetCommitRule(rule) => {
-                self.context.server.replication.set_spared(&rule.spared);
-                self.data_events.commit.set_rule(&self.context.server.log, rule)
+                let mut spared = rule.spared.clone();
+                spared.retain(|process| {
+                    rule.required.as_ref().is_some_and(|required| !required.contains(process))
+                });
+                self.data_events.commit.set_rule(&self.context.server.log, rule);
+                self.context.server.replication.set_spared(&spared);
             }
             NodeEffect::RetainBacklog(from) => self.context.server.replication.keep_for_others(from),
             NodeEffect::SetInSync(members) => self.context.server.replication.set_in_sync(members),

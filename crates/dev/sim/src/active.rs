@@ -408,11 +408,11 @@ impl ActiveProcess<'_> {
                 DataOrder::Rest => data.rest(),
                 DataOrder::SetIncarnation(me) => data.new_incarnation(me),
                 DataOrder::Discard => {
-                    data.discard();
+                    data.allow_replacement();
                     self.step.discarded = true;
                 }
                 DataOrder::Empty => {
-                    data.clear();
+                    data.begin_empty();
                     data.sync();
                     self.step.discarded = true;
                 }
@@ -460,9 +460,7 @@ impl ActiveProcess<'_> {
             done: running.orders_done,
             drained: running.drained,
             resync: running.resync.take(),
-            position: (self.now >= running.loaded_at
-                && !running.data.is_half_rewound()
-                && !running.data.is_damaged)
+            position: (self.now >= running.loaded_at && running.data.copy.has_position())
                 .then(|| running.data.position()),
             shard: running.data.holds,
             writer: DataWriter::Own,

@@ -11,6 +11,7 @@ use redoubt_ha::topology::ONLY_SHARD;
 use redoubt_ha::{
     Epoch, Incarnation, NodeId, Process, SafetyRule, SafetyRules, ShardId, ShardPosition, Time, TimeSpan,
 };
+use redoubt_replication::{CopyEvent, CopyState};
 use rewind::{SimPatch, SimRewind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -139,11 +140,8 @@ pub(crate) struct DataPlane {
     kept: Option<usize>,
     /// Value and offset of each key's last write.
     latest: [(u32, usize); KEYS * SHARDS],
-    /// True from the permission for a full resync until its snapshot has arrived.
-    pub(crate) resyncs: bool,
+    pub(crate) copy: CopyState,
     rewind: Option<SimRewind>,
-    /// True until a full sync if the files could not be loaded.
-    pub(crate) is_damaged: bool,
     /// True if the files are set aside when the data are replaced.
     pub(crate) sets_aside: bool,
     /// The time that a snapshot takes beyond the usual.
@@ -193,9 +191,8 @@ impl DataPlane {
             first: 0,
             kept: None,
             latest: [(0, 0); KEYS * SHARDS],
-            resyncs: false,
+            copy: CopyState::default(),
             rewind: None,
-            is_damaged: false,
             sets_aside: false,
             sync_time: 0,
             files,
@@ -246,8 +243,8 @@ impl DataPlane {
             format!("{node}: {} session {} sent {} acked {}", one.process, one.session, one.sent, one.acked)
         });
         let followers: Vec<String> = followers.collect();
-        let (session, silent, resyncs) = (self.session, self.silent, self.resyncs);
-        format!("session {session} silent {silent} resyncs {resyncs} followers {followers:?}")
+        let (session, silent, copy) = (self.session, self.silent, self.copy);
+        format!("session {session} silent {silent} copy {copy:?} followers {followers:?}")
     }
 
     /// True if a reply could be sent now.
@@ -325,7 +322,8 @@ impl DataPlane {
 
     pub(crate) fn lead(&mut self, me: Process, shard: ShardId, epoch: Epoch) {
         (self.me, self.shard) = (me, shard);
-        (self.role, self.resyncs) = (DataRole::Lead { epoch }, false);
+        self.role = DataRole::Lead { epoch };
+        self.copy.step(CopyEvent::RoleChanged);
         self.holds = Some(shard);
         self.followers.clear();
     }
@@ -335,7 +333,8 @@ impl DataPlane {
         if let DataRole::Follow { primary, epoch } = self.role {
             self.former = Some((self.session, epoch, primary));
         }
-        (self.role, self.resyncs) = (DataRole::Follow { primary, epoch }, false);
+        self.role = DataRole::Follow { primary, epoch };
+        self.copy.step(CopyEvent::RoleChanged);
         self.rewind = None;
         self.end_session();
     }
@@ -361,19 +360,28 @@ impl DataPlane {
     }
 
     /// Allows a full resync.
-    pub(crate) fn discard(&mut self) {
+    pub(crate) fn allow_replacement(&mut self) {
         if !self.rules.hold(SafetyRule::StoreFirst) {
-            self.clear();
+            self.begin_empty();
         }
-        self.resyncs = true;
+        self.copy.step(CopyEvent::Released);
         self.end_session();
     }
 
-    pub(crate) fn clear(&mut self) {
+    /// Replaces the data by none, because the control plane says so.
+    pub(crate) fn begin_empty(&mut self) {
+        self.copy.step(CopyEvent::Released);
+        self.clear();
+    }
+
+    /// Replaces the data by none in one step. They must have been released.
+    fn clear(&mut self) {
+        [CopyEvent::TransferBegun, CopyEvent::Stored, CopyEvent::Adopted]
+            .into_iter()
+            .for_each(|event| self.copy.step(event));
         if self.sets_aside {
             self.files.aside.extend_from_slice(&self.files.records);
         }
-        self.is_damaged = false;
         self.log.clear();
         self.first = 0;
         self.latest = [(0, 0); KEYS * SHARDS];
@@ -502,15 +510,18 @@ impl DataPlane {
         match self.role {
             DataRole::Rest => {}
             DataRole::Follow { primary, epoch } => {
-                let timeout =
-                    if self.resyncs { TimeSpan(SNAPSHOT_TIMEOUT.0 + self.sync_time) } else { STREAM_TIMEOUT };
+                let timeout = if self.copy.is_released() {
+                    TimeSpan(SNAPSHOT_TIMEOUT.0 + self.sync_time)
+                } else {
+                    STREAM_TIMEOUT
+                };
                 let is_due = now.since(self.heard) > timeout || self.heard == Time(0);
-                if is_due && !self.silent && !self.is_half_rewound() {
+                if is_due && !self.silent && self.copy != CopyState::Loading {
                     self.end_session();
                     self.heard = now;
-                    let position = if self.is_damaged { NO_POSITION } else { self.position() };
+                    let position = if self.copy.is_lost() { NO_POSITION } else { self.position() };
                     let (from, session, position, holds) =
-                        (self.me, self.session, (!self.resyncs).then_some(position), self.holds);
+                        (self.me, self.session, (!self.copy.is_released()).then_some(position), self.holds);
                     let sync = DataMessage::Sync {
                         from,
                         epoch,
@@ -594,14 +605,15 @@ impl DataPlane {
             return self.on_former(&message);
         }
         // After a slow snapshot the primary's backlog may not reach back to it, so the link must not look silent.
-        if !self.resyncs || (self.sync_time > 0 && matches!(message, DataMessage::Snapshot { .. })) {
+        if !self.copy.is_released() || (self.sync_time > 0 && matches!(message, DataMessage::Snapshot { .. }))
+        {
             self.heard = now;
         }
         self.streaming = true;
         match message {
-            DataMessage::Snapshot { records, .. } if self.resyncs => {
+            DataMessage::Snapshot { records, .. } if self.copy.is_released() => {
                 self.clear();
-                (self.resyncs, self.holds) = (false, Some(self.shard));
+                self.holds = Some(self.shard);
                 records.iter().for_each(|record| self.push(*record));
                 self.first = self.log.len();
                 if self.rules.hold(SafetyRule::StoreFirst) { self.sync() } else { self.changed() }
@@ -609,7 +621,7 @@ impl DataPlane {
             DataMessage::Records { start, records, .. } => self.append(start, &records)?,
             _ => {}
         }
-        (!self.resyncs).then_some((primary, epoch))
+        (!self.copy.is_released()).then_some((primary, epoch))
     }
 
     /// Applies records from an older epoch's stream, only if Rule 5 is disabled. Returns the primary and epoch to
@@ -625,7 +637,7 @@ impl DataPlane {
     }
 
     fn append(&mut self, start: usize, records: &[WriteRecord]) -> Option<()> {
-        if self.resyncs || start > self.log.len() {
+        if self.copy.is_released() || start > self.log.len() {
             return None;
         }
         let known = self.log.len() - start;

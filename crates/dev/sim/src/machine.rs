@@ -135,8 +135,10 @@ impl SimMachine {
         let fsync = fsync.unwrap_or_else(|| Fsync::ALL[rng.usize(..Fsync::ALL.len())]);
         let mut data =
             DataPlane::new(me, std::mem::take(&mut self.disk.files), fsync, rules, self.disk.sessions);
-        (data.is_damaged, data.sync_time) =
-            (self.disk.damaged.is_some(), self.setup.changes.map_or(0, |plan| plan.sync_time));
+        data.sync_time = self.setup.changes.map_or(0, |plan| plan.sync_time);
+        if self.disk.damaged.is_some() {
+            data.copy.step(redoubt_replication::CopyEvent::LoadFailed);
+        }
         let setup = NodeSetup {
             me,
             announcement,
@@ -261,7 +263,7 @@ impl SimMachine {
             ActiveProcess { running, disk: &mut self.disk, setup: &self.setup, now, local, hung, rng, step };
         let outcome = work(&mut active);
         active.settle();
-        self.disk.damaged.take_if(|_| !running.data.is_damaged);
+        self.disk.damaged.take_if(|_| !running.data.copy.is_lost());
         Some(outcome)
     }
 

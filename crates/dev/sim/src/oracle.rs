@@ -373,7 +373,7 @@ impl Oracle {
         let is_own =
             |id| machine.id().and_then(|node| self.topology.shard_of(node)).is_some_and(|(own, _)| own == id);
         if let Some((id, had)) =
-            had.filter(|(id, _)| is_own(*id) && data.shard == *id && (data.resyncs || resynced))
+            had.filter(|(id, _)| is_own(*id) && data.shard == *id && (data.copy.is_released() || resynced))
             && let Some(judged) = self.shards.get(&id)
             && judged.held(&data.log) < had.min(judged.committed.len())
         {
@@ -386,7 +386,7 @@ impl Oracle {
     /// full sync.
     pub(crate) fn holding(&self, machine: &SimMachine) -> (Option<(ShardId, usize)>, bool) {
         let Some(data) = machine.running.as_ref().map(|running| &running.data) else { return (None, false) };
-        (data.holds.and_then(|id| Some((id, self.shards.get(&id)?.held(&data.log)))), data.resyncs)
+        (data.holds.and_then(|id| Some((id, self.shards.get(&id)?.held(&data.log)))), data.copy.is_released())
     }
 
     /// True if all copies of each shard are equal and complete.
@@ -394,7 +394,7 @@ impl Oracle {
         let mut logs: BTreeMap<ShardId, &[WriteRecord]> = BTreeMap::new();
         machines.filter_map(|machine| machine.running.as_ref()).all(|running| {
             let first = *logs.entry(running.data.shard).or_insert(&running.data.log);
-            !running.data.resyncs && running.data.log == first
+            !running.data.copy.is_released() && running.data.log == first
         })
     }
 

@@ -10,8 +10,9 @@ mod replication_metadata;
 pub mod snapshot;
 
 pub use aof_position::{AppendPosition, BASE_FIELD, FIELD as BESIDE_FIELD};
-pub use position_commands::{SOURCE_MARK, epoch_record, position_as_commands, said_epoch};
+pub use position_commands::position_as_commands;
 pub use recovery_state::RecoveryState;
+pub use redoubt_replication::{SOURCE_MARK, epoch_record, said_epoch};
 pub use replication_metadata::ReplicationMetadata;
 
 use aof::Aof;
@@ -114,7 +115,7 @@ impl Storage {
         values.appendonly || !values.snapshot.save.is_empty()
     }
 
-    /// Returns the position to which files load that have all data. The append-only file leaves out the pings of a primary.
+    /// Returns the position to which files load that have all data. The append-only file leaves out pings and published messages.
     pub fn data_end(&self) -> ShardPosition {
         let (epoch, end) = self.log.position();
         ShardPosition { epoch: Epoch(epoch), offset: self.aof.data_end().unwrap_or(end) }

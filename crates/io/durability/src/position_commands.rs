@@ -2,13 +2,8 @@
 
 use super::replication_metadata::Aux;
 use redoubt_engine::log::frame;
-use redoubt_persistence::aof::annotate_place;
-
-/// Prefix of the PING message that announces a new epoch in the stream. Replicas that are not Redoubt see a plain PING.
-const EPOCH_MARK: &str = "redoubt-epoch:";
-
-/// Prefix of the PING message that names the source of the stream, in a deployment that follows an external primary.
-pub const SOURCE_MARK: &str = "redoubt-source:";
+use redoubt_persistence::aof::{annotate_place, annotate_position};
+use redoubt_replication::{SOURCE_MARK, StreamPosition, epoch_record};
 
 /// Converts a snapshot's auxiliary fields to the commands that end a base file: the stream's database, its epoch
 /// record, and its position. Empty if the fields have no replication position.
@@ -28,17 +23,8 @@ pub fn position_as_commands(aux: &Aux) -> Vec<u8> {
             frame(&mut out, &[b"PING", format!("{SOURCE_MARK}{stream}").as_bytes()]);
         }
         annotate_place(&mut out, id, offset);
+        let position = said(StreamPosition::NAME).and_then(|text| StreamPosition::parse(text.as_bytes()));
+        position.iter().for_each(|position| annotate_position(&mut out, position));
     }
     out
-}
-
-/// Appends the record that says the epoch of what follows.
-pub fn epoch_record(out: &mut Vec<u8>, epoch: u64) {
-    frame(out, &[b"PING", format!("{EPOCH_MARK}{epoch}").as_bytes()]);
-}
-
-/// Parses the epoch from the message of a PING. Returns `None` if the message is not an epoch record.
-pub fn said_epoch(message: &[u8]) -> Option<u64> {
-    let digits = message.strip_prefix(EPOCH_MARK.as_bytes())?;
-    std::str::from_utf8(digits).ok()?.parse().ok()
 }

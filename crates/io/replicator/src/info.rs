@@ -1,7 +1,7 @@
 //! INFO replication, with Redis's fields in Redis's order.
 
-use super::{Replication, ReportedRole, incompatible};
-use crate::Replicated;
+use crate::primary::incompatible;
+use crate::{Replicated, Replication, ReportedRole};
 use redoubt_config::Values;
 use redoubt_os::page::{InfoPage, escape_part};
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 pub fn print(shared: &Replicated, values: &Values, role: &ReportedRole, page: &mut InfoPage) {
     let replication = &shared.replication;
     page.field("role", if *role == ReportedRole::Primary { "master" } else { "slave" });
-    if let Some(link) = &*replication.link.lock() {
+    if let Some(link) = &*replication.replica.link.lock() {
         link.print(shared, values, page);
     } else if let ReportedRole::Lonely { host, port } = role {
         print_without_link(host, *port, shared, values, page);
@@ -81,7 +81,7 @@ impl Replication {
             );
             page.field(&format!("slave{number}"), line);
         }
-        for (number, name) in self.refusals.names().iter().enumerate() {
+        for (number, name) in self.primary.refusals.names().iter().enumerate() {
             page.field(
                 &format!("refused_snapshot{number}"),
                 format_args!("{name}: {}", incompatible::REASON),
@@ -91,7 +91,11 @@ impl Replication {
 
     /// Returns the numbers of full syncs, accepted partial syncs, and refused partial syncs.
     pub fn syncs(&self) -> (u64, u64, u64) {
-        (self.full.load(Relaxed), self.partial.load(Relaxed), self.refused.load(Relaxed))
+        (
+            self.primary.full.load(Relaxed),
+            self.primary.partial.load(Relaxed),
+            self.primary.refused.load(Relaxed),
+        )
     }
 
     /// Memory of the backlog, bytes.

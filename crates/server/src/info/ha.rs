@@ -120,6 +120,12 @@ fn print_repair(shared: &Shared, page: &mut InfoPage) {
     if let Some(why) = shared.replication.refusal() {
         page.field("ha_refuses", why.replace(['\r', '\n'], " "));
     }
+    page.field("ha_position_mismatches", shared.replication.position_mismatches());
+    shared
+        .replication
+        .kept_standby_file()
+        .into_iter()
+        .for_each(|name| page.field("ha_follow_set_aside", name));
     let damage = shared.replication.damage();
     page.field("ha_copy_lost", u8::from(damage.is_some()));
     damage.into_iter().for_each(|(why, _)| page.field("ha_damage", why.replace(char::is_control, " ")));

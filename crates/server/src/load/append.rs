@@ -177,6 +177,9 @@ impl AofFileLoader<'_> {
             let chunk = match reader.next_chunk() {
                 Ok(Some(chunk)) => chunk,
                 Ok(None) => {
+                    if self.last {
+                        traced.finish(self.shared, false);
+                    }
                     let is_cut =
                         self.entry.name.ends_with(".base.aof") && !self.last && reader.lacks_last_checksum();
                     return if is_cut {
@@ -186,14 +189,14 @@ impl AofFileLoader<'_> {
                     };
                 }
                 Err(error) => {
-                    // Of a transaction that never ends nothing was done.
-                    traced.pass(reader.intact() as i64 - reader.position() as i64);
+                    traced.finish(self.shared, true);
                     return self.cut_end(error, reader.intact());
                 }
             };
             let offset = chunk.offset;
             // A node names a place before its first command, except for a SELECT.
             let is_data = chunk.commands > usize::from(chunk.bytes.starts_with(SELECT));
+            chunk.reached.into_iter().for_each(|stated| traced.check(self.shared, stated));
             if let Some(place) = chunk.place
                 && !traced.enter(self.shared, &place)
             {
@@ -213,7 +216,6 @@ impl AofFileLoader<'_> {
             if applier.faults() > 0 {
                 traced.note_failure();
             }
-            traced.said(self.shared.replication.take_record_epoch());
             traced.advance(chunk.bytes);
             traced.select(applier.db());
             if is_data && self.entry.kind == FileKind::Incremental {

@@ -98,7 +98,7 @@ impl MemberNode {
     /// Becomes another process, and takes over everything from the primary it follows.
     pub(crate) fn start_over(&mut self) {
         self.new_life();
-        self.server.shared().replication.discard();
+        self.server.shared().replication.allow_replacement();
     }
 
     pub(crate) fn new_life(&mut self) {

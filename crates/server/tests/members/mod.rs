@@ -63,7 +63,7 @@ fn everything_is_sent_only_when_that_was_agreed_on() {
     follower.new_life();
     std::thread::sleep(Duration::from_millis(50));
     assert_eq!(primary.line("INFO replication").matches("slave0").count(), 0);
-    follower.server.shared().replication.discard();
+    follower.server.shared().replication.allow_replacement();
     primary.await_ack(&follower, 3);
     assert_eq!(primary.acked(before, 3), None);
     assert_eq!(follower.position(), primary.position());

@@ -1,6 +1,8 @@
 //! State that all threads share to run requests: data, log, settings, clients and statistics.
 
 mod client_totals;
+#[doc(hidden)]
+pub mod uncounted;
 pub mod vital;
 
 use crate::admission::acl::Acl;

@@ -20,6 +20,9 @@ pub struct Buffers {
     pub append_only: AtomicUsize,
     /// Bytes that a snapshot has saved and not yet written.
     pub snapshot: AtomicUsize,
+    /// Bytes of the values that snapshots, rewinds and slot moves keep until they have sent them. Each adds its own.
+    #[doc(hidden)]
+    pub copies: AtomicUsize,
 }
 
 impl Buffers {
@@ -33,7 +36,10 @@ impl Buffers {
 
     #[doc(hidden)]
     pub fn bytes(&self) -> usize {
-        [&self.replicas, &self.append_only, &self.snapshot].iter().map(|counter| counter.load(Relaxed)).sum()
+        [&self.replicas, &self.append_only, &self.snapshot, &self.copies]
+            .iter()
+            .map(|counter| counter.load(Relaxed))
+            .sum()
     }
 }
 

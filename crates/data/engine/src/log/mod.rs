@@ -15,7 +15,8 @@ pub use release::{Hold, ReleaseGate, ReplyWait};
 
 use crate::client::Client;
 use redoubt_ha::release::ReleaseSource;
-use redoubt_locks::Mutex;
+use redoubt_locks::{Condvar, Mutex, MutexGuard};
+use redoubt_replication::{PositionTrail, StreamEffect, StreamPosition, stream_commands};
 use redoubt_store::Effects;
 use release::ReleaseGates;
 use std::sync::atomic::{
@@ -23,12 +24,32 @@ use std::sync::atomic::{
 };
 use std::sync::{Arc, OnceLock};
 
+/// Whole commands that were appended to the log, with the positions before and after them.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct LogPiece<'f> {
+    /// The commands.
+    pub frames: &'f [u8],
+    /// The position before them.
+    pub start: StreamPosition,
+    /// The position after them.
+    pub end: StreamPosition,
+    /// True if any of them is `StreamEffect::Transient`.
+    pub has_transient: bool,
+}
+
 /// Receives the bytes appended to the replication log, in order, as the append-only file and the replication backlog
 /// do. Called under the log's lock: it must only queue.
 pub trait Consumer: Send + Sync {
     /// Receives `frames` (RESP arrays, with SELECT where the database changes) that were appended to the log at byte
     /// `offset`.
     fn append(&self, offset: u64, frames: &[u8]);
+
+    /// Like `append`, for a consumer that needs whole positions. The log calls only this.
+    #[doc(hidden)]
+    fn append_piece(&self, piece: &LogPiece<'_>) {
+        self.append(piece.start.offset, piece.frames);
+    }
 
     /// Receives `frames` that select the database of the frames that follow. Called for a consumer that begins to read
     /// the stream of another server, into which no SELECT can be put, because that would change its offsets.
@@ -57,68 +78,67 @@ pub trait Reader: Send + Sync {
     fn wake(&self);
 }
 
-/// The state behind the lock of the `Log`: its consumers, the selected database, whether it is a primary's stream, and
-/// where recent epochs began.
+/// The state behind the lock of the `Log`: its consumers, its position, and whether it is a primary's stream.
 #[derive(Default)]
 struct LogAppendState {
     attached: Vec<Arc<dyn Consumer>>,
-    /// Database the last frame was for.
-    db: Option<usize>,
+    trail: PositionTrail,
     /// A consumer begins to read here, so the next frame must select its database.
     fresh: bool,
     /// The log is the stream of the primary that this server follows.
     foreign: bool,
+    /// True while `Log::while_frozen` runs.
+    is_frozen: bool,
     scratch: Vec<u8>,
-    /// The last epochs that began in the log: the offset after the record that says so, and the epoch.
-    epochs: Vec<(u64, u64)>,
 }
 
 impl LogAppendState {
-    /// Appends commands that need SELECT, MULTI and EXEC around them. Returns how many bytes that makes.
-    fn compose_and_append(&mut self, start: u64, effects: &Effects) -> usize {
-        let several = effects.is_whole();
-        if several {
-            frame(&mut self.scratch, &[b"MULTI"]);
+    /// Moves the position past whole commands, and passes them to the consumers. Every byte of the log goes through here.
+    fn hand_on(&mut self, frames: &[u8]) {
+        let (start, mut has_transient) = (self.trail.end(), false);
+        for (command, effect) in stream_commands(frames) {
+            self.trail.pass(command, effect);
+            has_transient |= effect == StreamEffect::Transient;
         }
-        for (db, command) in effects.frames() {
-            if self.db != Some(db) || self.fresh {
-                select(&mut self.scratch, db);
-                (self.db, self.fresh) = (Some(db), false);
+        let piece = LogPiece { frames, start, end: self.trail.end(), has_transient };
+        self.attached.iter().for_each(|consumer| consumer.append_piece(&piece));
+    }
+
+    /// Returns the database that the next command need not select.
+    #[inline]
+    fn selected(&self) -> Option<usize> {
+        self.trail.end().db.filter(|_| !self.fresh)
+    }
+
+    /// Appends commands that need SELECT, or MULTI and EXEC around them.
+    fn compose_and_append(&mut self, effects: &Effects) {
+        let (mut frames, selected) = (std::mem::take(&mut self.scratch), self.selected());
+        match (effects.len(), effects.frames().next()) {
+            // A large command is not copied because of the few bytes before it.
+            (1, Some((db, frame))) => {
+                select(&mut frames, db);
+                self.hand_on(&frames);
+                self.hand_on(frame);
             }
-            self.scratch.extend_from_slice(command);
+            _ => {
+                compose(&mut frames, selected, effects);
+                self.hand_on(&frames);
+            }
         }
-        if several {
-            frame(&mut self.scratch, &[b"EXEC"]);
-        }
-        self.attached.iter().for_each(|consumer| consumer.append(start, &self.scratch));
-        let len = self.scratch.len();
-        crate::client::output::empty(&mut self.scratch);
-        len
+        self.fresh &= effects.is_empty();
+        crate::client::output::empty(&mut frames);
+        self.scratch = frames;
     }
 
     /// Passes a change that this server made by itself to the consumers that want it, although the log is the stream of
     /// another server.
     #[cold]
     fn pass_local_change(&mut self, offset: u64, effects: &Effects) {
-        let mut frames = Vec::new();
-        let mut at = self.db.filter(|_| !self.fresh);
-        let several = effects.is_whole();
-        if several {
-            frame(&mut frames, &[b"MULTI"]);
-        }
-        for (db, command) in effects.frames() {
-            if at != Some(db) {
-                select(&mut frames, db);
-                at = Some(db);
-            }
-            frames.extend_from_slice(command);
-        }
-        if several {
-            frame(&mut frames, &[b"EXEC"]);
-        }
+        let (mut frames, db) = (Vec::new(), self.trail.end().db);
+        let at = compose(&mut frames, self.selected(), effects);
         // Whoever is told the database with the next command need not be told it now.
-        if !self.fresh && at != self.db {
-            select(&mut frames, self.db.unwrap_or(0));
+        if !self.fresh && at != db {
+            select(&mut frames, db.unwrap_or(0));
         }
         self.attached.iter().for_each(|consumer| consumer.aside(offset, &frames));
     }
@@ -138,6 +158,7 @@ pub struct Log {
     /// End offset of the log when the reader was last woken.
     woken_at: AtomicU64,
     inner: Mutex<LogAppendState>,
+    thawed: Condvar,
     holds: Arc<ReleaseGates>,
     reader: OnceLock<Arc<dyn Reader>>,
     /// The reader wants to be woken, and also wants commands that change no data (PUBLISH).
@@ -273,94 +294,88 @@ impl Log {
     /// them. If the log is another server's stream, passes them to `Consumer::aside` instead. The caller holds the
     /// partitions they touch, which makes per-key order equal log order.
     pub fn append(&self, effects: &Effects) -> u64 {
-        let mut inner = self.inner.lock();
-        let inner = &mut *inner;
-        let start = self.end.load(Acquire);
-        if inner.foreign {
-            inner.pass_local_change(start, effects);
-            return start;
+        let mut inner = self.lock_to_append();
+        match (effects.len(), effects.frames().next()) {
+            _ if inner.foreign => inner.pass_local_change(self.end(), effects),
+            (1, Some((db, frame))) if inner.selected() == Some(db) => inner.hand_on(frame),
+            _ => inner.compose_and_append(effects),
         }
-        let mut commands = effects.frames();
-        let len = match (effects.len(), commands.next()) {
-            (1, Some((db, frame))) if inner.db == Some(db) && !inner.fresh => {
-                inner.attached.iter().for_each(|consumer| consumer.append(start, frame));
-                frame.len()
-            }
-            // A large command is not copied because of the few bytes before it.
-            (1, Some((db, frame))) => {
-                let mut before = std::mem::take(&mut inner.scratch);
-                select(&mut before, db);
-                (inner.db, inner.fresh) = (Some(db), false);
-                let at = start + before.len() as u64;
-                for consumer in &inner.attached {
-                    consumer.append(start, &before);
-                    consumer.append(at, frame);
-                }
-                let len = before.len() + frame.len();
-                before.clear();
-                inner.scratch = before;
-                len
-            }
-            _ => inner.compose_and_append(start, effects),
-        };
-        self.extend(start, len)
+        self.publish_end(&inner)
     }
 
-    /// Moves the end of the log past `len` bytes that were appended at `start`. Returns the new end.
     #[inline]
-    fn extend(&self, start: u64, len: usize) -> u64 {
-        debug_assert!(
-            self.inner.is_locked() && self.end() == start,
-            "offsets grow without gaps, under the lock"
-        );
-        let end = start + len as u64;
-        self.end.store(end, Release);
-        end
+    fn lock_to_append(&self) -> MutexGuard<'_, LogAppendState> {
+        let mut inner = self.inner.lock();
+        while inner.is_frozen {
+            self.thawed.wait(&mut inner);
+        }
+        inner
+    }
+
+    /// Shows the end of the log to those who take no lock, and returns it.
+    #[inline]
+    fn publish_end(&self, inner: &LogAppendState) -> u64 {
+        let StreamPosition { epoch, offset, .. } = inner.trail.end();
+        self.end.store(offset, Release);
+        self.epoch.store(epoch, Release);
+        offset
+    }
+
+    /// Runs `work` while nothing is appended. All partitions must be held; this stops the commands that need none, such as SELECT
+    /// and the record of an epoch on a replica.
+    #[doc(hidden)]
+    pub fn while_frozen<T>(&self, work: impl FnOnce() -> T) -> T {
+        /// Lets appends go on, also after a panic.
+        struct FrozenLog<'l>(&'l Log);
+        impl Drop for FrozenLog<'_> {
+            fn drop(&mut self) {
+                self.0.inner.lock().is_frozen = false;
+                self.0.thawed.notify_all();
+            }
+        }
+        self.lock_to_append().is_frozen = true;
+        let _frozen = FrozenLog(self);
+        work()
     }
 
     /// Appends frames as they are: a command that belongs to no database (PING), or bytes of the stream that this server
-    /// follows. `db` is the database that is selected after them. Returns the offset after them.
+    /// follows. `db` is `Some` for frames that may rely on the selected database. Returns the offset after them.
     pub fn append_frames(&self, frames: &[u8], db: Option<usize>) -> u64 {
-        self.append_frames_to(&mut self.inner.lock(), frames, db)
+        let mut inner = self.lock_to_append();
+        if db.is_some() && std::mem::take(&mut inner.fresh) {
+            let mut frames = Vec::new();
+            select(&mut frames, inner.trail.end().db.unwrap_or(0));
+            inner.attached.iter().for_each(|consumer| consumer.begin(&frames));
+        }
+        inner.hand_on(frames);
+        self.publish_end(&inner)
     }
 
     /// Appends frames that a primary addresses to its replicas. Does nothing if the log is the stream of another server.
     pub fn append_word(&self, frames: &[u8]) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock_to_append();
         if !inner.foreign {
-            self.append_frames_to(&mut inner, frames, None);
+            inner.hand_on(frames);
+            self.publish_end(&inner);
         }
     }
 
-    fn append_frames_to(&self, inner: &mut LogAppendState, frames: &[u8], db: Option<usize>) -> u64 {
-        if let Some(after) = db {
-            let before = inner.db.replace(after).unwrap_or(0);
-            if std::mem::take(&mut inner.fresh) {
-                let mut frames = Vec::new();
-                select(&mut frames, before);
-                inner.attached.iter().for_each(|consumer| consumer.begin(&frames));
-            }
-        }
-        let start = self.end.load(Acquire);
-        inner.attached.iter().for_each(|consumer| consumer.append(start, frames));
-        self.extend(start, frames.len())
+    /// Returns the position after the last byte.
+    #[doc(hidden)]
+    pub fn end_position(&self) -> StreamPosition {
+        self.inner.lock().trail.end()
     }
 
-    /// Appends the record that begins an epoch.
-    pub fn append_epoch(&self, frames: &[u8], db: Option<usize>, epoch: u64) -> u64 {
-        let mut inner = self.inner.lock();
-        let end = self.append_frames_to(&mut inner, frames, db);
-        self.note_epoch(&mut inner, end, epoch);
-        end
+    /// Returns the offset after the last command that files have.
+    #[doc(hidden)]
+    pub fn data_end(&self) -> u64 {
+        self.inner.lock().trail.data_end()
     }
 
-    fn note_epoch(&self, inner: &mut LogAppendState, end: u64, epoch: u64) {
-        const KEPT: usize = 4;
-        if inner.epochs.len() == KEPT {
-            inner.epochs.remove(0);
-        }
-        inner.epochs.push((end, epoch));
-        self.epoch.store(epoch, Release);
+    /// Returns a position at or shortly before this offset, from which `redoubt_replication::position_at` finds the exact one.
+    #[doc(hidden)]
+    pub fn mark_before(&self, offset: u64) -> Option<StreamPosition> {
+        self.inner.lock().trail.mark_before(offset)
     }
 
     /// Returns the last epoch begun in the log (0: none) and the end offset. Takes no lock: appending a large value is
@@ -378,29 +393,57 @@ impl Log {
 
     /// Returns the epoch that a recent offset of the log belongs to, or 0 if none is known.
     pub fn epoch_at(&self, offset: u64) -> u64 {
-        let inner = self.inner.lock();
-        inner.epochs.iter().rev().find(|(end, _)| *end <= offset).map_or(0, |(_, epoch)| *epoch)
+        self.mark_before(offset).map_or(0, |mark| mark.epoch)
     }
 
     /// Restarts the log at `offset` in `epoch`, after the data was replaced by another server's. Replies held for the
     /// old data are never sent, and bytes given to consumers earlier release nothing any more. All partitions must be
     /// locked.
     pub fn restart(&self, offset: u64, epoch: u64) {
+        let mut trail = PositionTrail::default();
+        trail.go_on(StreamPosition { epoch, offset, ..StreamPosition::default() }, None);
+        self.restart_at(trail);
+    }
+
+    /// Like `restart`, at the end of a trail.
+    #[doc(hidden)]
+    pub fn restart_at(&self, trail: PositionTrail) {
         let mut inner = self.inner.lock();
-        (inner.db, inner.fresh) = (None, true);
-        inner.epochs.clear();
+        (inner.trail, inner.fresh) = (trail, true);
         self.moves.fetch_add(1, AcqRel);
-        self.note_epoch(&mut inner, offset, epoch);
-        self.end.store(offset, Release);
+        let offset = self.publish_end(&inner);
         self.moves.fetch_add(1, AcqRel);
         self.woken_at.store(u64::MAX, Release);
         let run = self.holds.restart(offset);
         inner.attached.iter().for_each(|consumer| consumer.restarted(run));
     }
 
-    /// Corrects the epoch of everything before `offset`, where the log was restarted.
-    pub fn set_epoch(&self, offset: u64, epoch: u64) {
-        self.note_epoch(&mut self.inner.lock(), offset, epoch);
+    /// Appends the record that begins an epoch.
+    #[deprecated(note = "`append_frames` finds the epoch in the record")]
+    pub fn append_epoch(&self, frames: &[u8], db: Option<usize>, epoch: u64) -> u64 {
+        let end = self.append_frames(frames, db);
+        self.correct(|position| position.epoch = epoch);
+        end
+    }
+
+    /// Corrects the epoch at the end of the log.
+    #[deprecated(note = "`restart` takes the epoch")]
+    pub fn set_epoch(&self, _offset: u64, epoch: u64) {
+        self.correct(|position| position.epoch = epoch);
+    }
+
+    /// Sets the database that the stream has selected.
+    #[deprecated(note = "the log follows the SELECTs of its stream")]
+    pub fn set_db(&self, db: usize) {
+        self.correct(|position| position.db = Some(db));
+    }
+
+    fn correct(&self, change: impl FnOnce(&mut StreamPosition)) {
+        let mut inner = self.inner.lock();
+        let mut position = inner.trail.end();
+        change(&mut position);
+        inner.trail.go_on(position, Some(position.offset));
+        self.publish_end(&inner);
     }
 
     /// Returns the number of the current run: how often the log was restarted.
@@ -408,15 +451,10 @@ impl Log {
         self.holds.run()
     }
 
-    /// Sets the database that the stream has selected.
-    pub fn set_db(&self, db: usize) {
-        self.inner.lock().db = Some(db);
-    }
-
     /// Returns the end offset of the log, and the database that is selected there, if any.
     pub fn place(&self) -> (u64, Option<usize>) {
-        let inner = self.inner.lock();
-        (self.end(), inner.db)
+        let position = self.end_position();
+        (position.offset, position.db)
     }
 
     /// Offset after the last byte.
@@ -456,6 +494,23 @@ impl Log {
     pub fn give_up_after(&self, limit_ms: i64) {
         self.holds.give_up_after(limit_ms);
     }
+}
+
+/// Appends the effects of a commit to a stream that has `selected` this database. Returns the database after them.
+fn compose(out: &mut Vec<u8>, mut selected: Option<usize>, effects: &Effects) -> Option<usize> {
+    if effects.is_whole() {
+        frame(out, &[b"MULTI"]);
+    }
+    for (db, command) in effects.frames() {
+        if selected.replace(db) != Some(db) {
+            select(out, db);
+        }
+        out.extend_from_slice(command);
+    }
+    if effects.is_whole() {
+        frame(out, &[b"EXEC"]);
+    }
+    selected
 }
 
 fn select(out: &mut Vec<u8>, db: usize) {

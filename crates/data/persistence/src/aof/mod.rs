@@ -23,6 +23,9 @@ pub use other_names::find_others;
 pub use reader::{Chunk, CommandReader, Place};
 pub use rewrite::{write_blessing, write_key, write_key_part, write_select};
 
+use redoubt_replication::StreamPosition;
+use std::io::Write;
+
 /// Adds the line that says from when the commands after it are (`aof-timestamp-enabled`).
 pub fn annotate_time(out: &mut Vec<u8>, unix_seconds: i64) {
     out.extend_from_slice(b"#TS:");
@@ -48,4 +51,11 @@ pub fn annotate_place(out: &mut Vec<u8>, stream: &str, offset: u64) {
     out.push(b':');
     out.extend_from_slice(itoa::Buffer::new().format(offset).as_bytes());
     out.extend_from_slice(b"\r\n");
+}
+
+/// Adds the line with the position that the commands so far lead to. Directly after a place it is the position of that place.
+#[doc(hidden)]
+pub fn annotate_position(out: &mut Vec<u8>, position: &StreamPosition) {
+    // A vector takes everything.
+    let _ = write!(out, "#{}:{position}\r\n", StreamPosition::NAME);
 }

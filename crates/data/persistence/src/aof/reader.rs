@@ -3,6 +3,7 @@
 
 use super::checksum::{self, RunningChecksum};
 use crate::{Error, ErrorKind};
+use redoubt_replication::StreamPosition;
 use std::io::Read;
 
 /// Bytes of commands handed out at once, roughly.
@@ -28,6 +29,9 @@ pub struct Chunk<'a> {
     pub timestamp: Option<i64>,
     /// The replication id and offset from a preceding annotation.
     pub place: Option<Place>,
+    /// The position that the commands before this chunk lead to, if an annotation says so.
+    #[doc(hidden)]
+    pub reached: Option<StreamPosition>,
 }
 
 /// A replication id and offset, as annotated in an AOF.
@@ -39,12 +43,16 @@ pub struct Place {
     pub offset: u64,
     /// The offset that the files must have reached before the place; 0 if they do not say.
     pub follows: u64,
+    /// The whole position of the place, if the file has it.
+    #[doc(hidden)]
+    pub position: Option<StreamPosition>,
 }
 
 impl Place {
     fn parse(line: &str, follows: u64) -> Option<Place> {
         let (stream, offset) = line.strip_prefix(super::PLACE)?.split_once(':')?;
-        Some(Place { stream: stream.as_bytes().try_into().ok()?, offset: offset.parse().ok()?, follows })
+        let (stream, offset) = (stream.as_bytes().try_into().ok()?, offset.parse().ok()?);
+        Some(Place { stream, offset, follows, position: None })
     }
 }
 
@@ -65,6 +73,7 @@ pub struct CommandReader<R> {
     timestamp: Option<(u64, i64)>,
     follows: u64,
     place: Option<Place>,
+    reached: Option<StreamPosition>,
     /// Found behind what was handed out last.
     failed: Option<Error>,
     /// The checksum of the scanned bytes, from where the file has checksums.
@@ -106,6 +115,7 @@ impl<R: Read> CommandReader<R> {
             in_multi: false,
             timestamp: None,
             place: None,
+            reached: None,
             follows: 0,
             failed: None,
             checksum: None,
@@ -154,15 +164,15 @@ impl<R: Read> CommandReader<R> {
                 }
             }
         }
-        if commands == 0 && self.place.is_none() {
+        if commands == 0 && self.place.is_none() && self.reached.is_none() {
             return Ok(None);
         }
         let from = std::mem::replace(&mut self.at, end);
         let offset = self.base + from as u64;
         let timestamp = self.timestamp.take();
         let (offset, timestamp) = timestamp.map_or((offset, None), |(at, seconds)| (at, Some(seconds)));
-        let place = self.place.take();
-        Ok(Some(Chunk { bytes: &self.buf[from..end], commands, offset, timestamp, place }))
+        let (place, reached) = (self.place.take(), self.reached.take());
+        Ok(Some(Chunk { bytes: &self.buf[from..end], commands, offset, timestamp, place, reached }))
     }
 
     /// Advances `end` over the next command or annotation, and returns what it found. Passes an annotation only when no
@@ -295,6 +305,10 @@ impl<R: Read> CommandReader<R> {
             self.timestamp = Some((self.base + from as u64, seconds));
         } else if let Some(offset) = line.trim_end().strip_prefix(super::FOLLOWS) {
             self.follows = offset.parse().unwrap_or(0);
+        } else if let Some(position) =
+            StreamPosition::parse_named(line.trim_end().trim_start_matches('#').as_bytes())
+        {
+            *self.place.as_mut().map_or(&mut self.reached, |place| &mut place.position) = Some(position);
         } else if let Some(place) = Place::parse(line.trim_end(), std::mem::take(&mut self.follows)) {
             // Without a command in between, only the first place says what has preceded.
             self.place =

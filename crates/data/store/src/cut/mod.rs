@@ -23,6 +23,7 @@ mod walk;
 pub use walk::{CutBudget, CutWalk};
 
 use crate::entry::{KeyEntry, PHASE};
+use crate::key::SLOTS;
 use crate::keyspace::{CutSink, DATABASES_MAX, OwnedEntry, RemovedData, RunningCut};
 use crate::table::DetachedTable;
 use crate::txn::Txn;
@@ -36,13 +37,38 @@ impl<'k> Txn<'k> {
     /// it, or `None` if a cut is already running. All partitions must be held. Keys are saved while the walk's `step`
     /// is called, and when they are about to change.
     pub fn begin_cut(&mut self, sink: Arc<dyn CutSink>) -> Option<CutWalk<'k>> {
+        let (running, cuts) = (self.register_cut(sink)?, &self.space.cuts);
+        cuts.phase.store(cuts.phase() ^ PHASE, Relaxed);
+        let keys = (0..self.space.databases()).map(|db| self.len(db) as u64).sum();
+        Some(CutWalk::new(self.space, running, keys, None))
+    }
+
+    /// Like `begin_cut`, for the keys with these names in any database. Only they become pending, so the work does not grow with
+    /// the other data.
+    #[doc(hidden)]
+    pub fn begin_cut_of<'n>(
+        &mut self,
+        sink: Arc<dyn CutSink>,
+        names: impl Iterator<Item = &'n [u8]>,
+    ) -> Option<CutWalk<'k>> {
+        let (running, space) = (self.register_cut(sink)?, self.space);
+        let used = Vec::from_iter((0..space.databases()).filter(|db| self.len(*db) > 0));
+        let (mut slots, mut keys) = (vec![false; SLOTS], 0);
+        for key in names.map(|name| space.key(name)) {
+            for location in used.iter().filter_map(|db| space.database(*db)?.find(&key)) {
+                location.entry().set_phase(space.cuts.phase() ^ PHASE);
+                (slots[usize::from(key.slot)], keys) = (true, keys + 1);
+            }
+        }
+        Some(CutWalk::new(space, running, keys, Some(slots)))
+    }
+
+    fn register_cut(&mut self, sink: Arc<dyn CutSink>) -> Option<Arc<RunningCut>> {
         self.assert_all_held();
-        let cuts = &self.space.cuts;
-        let mut slot = cuts.running.write();
+        let mut slot = self.space.cuts.running.write();
         if slot.is_some() {
             return None;
         }
-        let databases = self.space.databases();
         let running = Arc::new(RunningCut {
             sink,
             // Further ones may come, and be exchanged with these.
@@ -52,10 +78,7 @@ impl<'k> Txn<'k> {
             cancelled: AtomicBool::new(false),
             saved: AtomicU64::new(0),
         });
-        *slot = Some(Arc::clone(&running));
-        cuts.phase.store(cuts.phase() ^ PHASE, Relaxed);
-        let keys = (0..databases).map(|db| self.len(db) as u64).sum();
-        Some(CutWalk::new(self.space, running, keys))
+        Some(Arc::clone(slot.insert(running)))
     }
 
     /// True if the running snapshot has yet to save this entry.

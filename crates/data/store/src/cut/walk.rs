@@ -40,6 +40,8 @@ pub struct CutWalk<'k> {
     db: usize,
     slot: usize,
     cursor: u64,
+    /// For each slot, true if it has pending keys; `None` if any may.
+    slots: Option<Vec<bool>>,
     /// Keys of the slots passed that are saved in parts, with their database.
     big: Vec<(usize, Box<[u8]>)>,
     /// The orphan that was begun, with the table and bucket that come next.
@@ -51,10 +53,27 @@ pub struct CutWalk<'k> {
 }
 
 impl<'k> CutWalk<'k> {
-    pub(super) fn new(space: &'k Keyspace, running: Arc<RunningCut>, keys: u64) -> CutWalk<'k> {
+    pub(super) fn new(
+        space: &'k Keyspace,
+        running: Arc<RunningCut>,
+        keys: u64,
+        slots: Option<Vec<bool>>,
+    ) -> CutWalk<'k> {
         let txn = Txn::new(space, 0, fastrand::Rng::with_seed(0));
         let (big, copied) = (Vec::new(), CopiedStrings::default());
-        CutWalk { txn, running, db: 0, slot: 0, cursor: 0, big, orphan: None, copied, keys, ended: false }
+        CutWalk {
+            txn,
+            running,
+            db: 0,
+            slot: 0,
+            cursor: 0,
+            slots,
+            big,
+            orphan: None,
+            copied,
+            keys,
+            ended: false,
+        }
     }
 
     /// Returns the number of keys that existed when the snapshot began.
@@ -101,10 +120,25 @@ impl<'k> CutWalk<'k> {
     /// Saves some of the data that has left the keyspace. Returns false if none remains.
     fn step_orphan(&mut self, budget: &mut CutBudget) -> bool {
         let next = self.orphan.take().or_else(|| Some((self.running.take_orphan()?, 0, 0)));
-        let Some((orphan, mut table, mut bucket)) = next else { return false };
+        let Some((orphan, table, bucket)) = next else { return false };
+        let bytes = orphan.bytes;
+        self.save_orphan(orphan, (table, bucket), budget);
+        if self.orphan.is_none() {
+            self.running.sink.note_freed(bytes);
+        }
+        true
+    }
+
+    /// Saves an orphan from this table and bucket on, and frees it unless a part is left.
+    fn save_orphan(
+        &mut self,
+        orphan: UnsavedRemoval,
+        (mut table, mut bucket): (usize, u64),
+        budget: &mut CutBudget,
+    ) {
         let phase = self.txn.space.cuts.phase();
         if self.running.cancelled.load(Relaxed) {
-            return true;
+            return;
         }
         let save = |entry: crate::entry::KeyEntry, budget: &mut CutBudget| {
             let pending = entry.phase() != phase;
@@ -125,14 +159,13 @@ impl<'k> CutWalk<'k> {
                 while table < tables.len() {
                     if budget.is_spent() {
                         self.orphan = Some((orphan, table, bucket));
-                        return true;
+                        return;
                     }
                     let more = tables[table].visit_bucket(bucket, &mut |entry| save(entry, budget));
                     (table, bucket) = if more { (table, bucket + 1) } else { (table + 1, 0) };
                 }
             }
         }
-        true
     }
 
     /// Saves the next part of a big key. Big keys are saved one at a time.
@@ -187,6 +220,10 @@ impl<'k> CutWalk<'k> {
         let phase = space.cuts.phase();
         let parts_from = self.running.sink.parts_from();
         while self.slot < end && !budget.is_spent() {
+            if self.slots.as_ref().is_some_and(|slots| !slots[self.slot]) {
+                self.slot += 1;
+                continue;
+            }
             if self.cursor == 0 && self.slot + 1 < end {
                 database.table(self.slot as u16 + 1).prefetch_first();
             }

@@ -10,6 +10,9 @@ use redoubt_locks::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
+/// Elements from which the size of a kept value is estimated.
+const ESTIMATE_SAMPLES: usize = 64;
+
 /// A key with its value and metadata as they were when the snapshot began, as passed to a `CutSink`.
 #[derive(Clone, Copy, Debug)]
 pub struct CutKey<'a> {
@@ -48,6 +51,14 @@ pub trait CutSink: Send + Sync {
         self.save(key);
         false
     }
+
+    /// Notes the estimated bytes of a value that only the snapshot still needs.
+    #[doc(hidden)]
+    fn note_kept(&self, _bytes: usize) {}
+
+    /// Notes that the scanning thread has freed such a value.
+    #[doc(hidden)]
+    fn note_freed(&self, _bytes: usize) {}
 }
 
 /// The snapshot state of a keyspace: the running snapshot, of which there is at most one, and the phase bit that tells
@@ -84,6 +95,8 @@ pub(crate) struct UnsavedRemoval {
     /// Its database at the cut.
     pub(crate) db: usize,
     pub(crate) what: RemovedData,
+    /// The estimate that the sink was told.
+    pub(crate) bytes: usize,
 }
 
 /// The contents of an `UnsavedRemoval`: one entry, or the tables of a flushed database.
@@ -205,7 +218,7 @@ impl RunningCut {
             if let Some(part) = self.part.lock().as_mut().filter(|part| part.0 == entry) {
                 part.0 = copy.0;
             }
-            self.orphans.lock().push(UnsavedRemoval { db, what: RemovedData::Entry(copy) });
+            self.keep(db, RemovedData::Entry(copy));
         }
         entry.set_phase(phase);
     }
@@ -222,6 +235,15 @@ impl RunningCut {
     }
 
     pub(crate) fn adopt(&self, db: usize, what: RemovedData) {
-        self.orphans.lock().push(UnsavedRemoval { db: self.origin(db), what });
+        self.keep(self.origin(db), what);
+    }
+
+    fn keep(&self, db: usize, what: RemovedData) {
+        let bytes = match &what {
+            RemovedData::Entry(owned) => owned.0.memory_estimate(ESTIMATE_SAMPLES),
+            RemovedData::Tables(_) => 0,
+        };
+        self.sink.note_kept(bytes);
+        self.orphans.lock().push(UnsavedRemoval { db, what, bytes });
     }
 }

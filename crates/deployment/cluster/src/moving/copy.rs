@@ -9,6 +9,7 @@ use crate::ClusterContext;
 use crate::slot_stream::SlotStream;
 use redoubt_clock::unix_ms;
 use redoubt_engine::admission::slots::SlotBounds;
+use redoubt_engine::core::uncounted::UncountedMemory;
 use redoubt_persistence::{aof, rdb};
 use redoubt_store::{Lasting, Txn, Value};
 use std::time::{Duration, Instant};
@@ -91,8 +92,11 @@ impl<'m> SlotCopy<'m> {
             return Ok(waited);
         }
         self.walk(&mut txn, slice, link)?;
+        let (mut uncounted, mut bytes) = (UncountedMemory::new(&self.context.core), 0);
         let lacking = self.coverage.take_lacking().into_iter();
-        let copied: Vec<CopiedKey> = lacking.map(|name| copy(&mut txn, name)).collect();
+        let copied: Vec<CopiedKey> = lacking.map(|name| copy(&mut txn, name, &mut bytes)).collect();
+        // A value is in memory as a clone and as a dump, whose buffer grows by doubling.
+        uncounted.set(3 * bytes);
         self.is_complete = self.coverage.is_complete() && copied.is_empty();
         if self.is_complete {
             self.comparison.step(&mut txn, self.coverage.take_changed(), slice, link);
@@ -179,9 +183,11 @@ impl<'m> SlotCopy<'m> {
     }
 }
 
-fn copy(txn: &mut Txn<'_>, name: MigratingKey) -> CopiedKey {
+/// Clones a key, and adds its estimated size to `bytes`.
+fn copy(txn: &mut Txn<'_>, name: MigratingKey, bytes: &mut usize) -> CopiedKey {
     txn.set_db(name.0);
     let key = txn.key(&name.1);
+    *bytes += txn.memory_estimate(&key, 64).unwrap_or(0);
     let copied = txn.copy_of(&key);
     let is_blessed = txn.is_blessed(&key);
     let copied = copied.map(|(value, expire_ms)| (value, Lasting { expire_ms, is_blessed }));

@@ -50,11 +50,12 @@ pub(crate) fn check_login(context: &FailoverContext, source: &Source) -> Result<
         let (host, port) = remote.find(SOURCE_TIMEOUT)?;
         remote.connect(&host, port, SOURCE_TIMEOUT)?.call(&["PING"])
     });
-    let answer = answer.map_or_else(|error| error.to_string(), |reply| text(&reply));
-    match ["WRONGPASS", "NOAUTH", "password"].iter().any(|word| answer.contains(word)) {
-        true => Err(format!("{} refuses the login: {answer}", source.shown())),
-        false => Ok(()),
-    }
+    let refusal = match answer {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => error.to_string(),
+        Ok(Frame::Error(error)) if error.split(' ').next() == Some("NOAUTH") => error,
+        _ => return Ok(()),
+    };
+    Err(format!("{} refuses the login: {refusal}", source.shown()))
 }
 
 /// Starts the next check of the source, if the deployment follows one.

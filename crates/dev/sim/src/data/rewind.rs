@@ -3,6 +3,7 @@
 use super::DataPlane;
 use crate::files::WriteRecord;
 use redoubt_ha::{ShardPosition, Time};
+use redoubt_replication::{CopyEvent, CopyState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The primary's records since the branch point, and the values and offsets of the keys that the follower has named.
@@ -29,8 +30,10 @@ impl DataPlane {
 
     pub(super) fn rewind_request(&mut self) -> Option<(usize, BTreeSet<u8>)> {
         let SimRewind::Offered(branch) = self.rewind.take()? else { return None };
-        let tail =
-            self.log.get(branch..).filter(|_| self.resyncs && branch >= self.first && !self.sets_aside)?;
+        let tail = self
+            .log
+            .get(branch..)
+            .filter(|_| self.copy.is_released() && branch >= self.first && !self.sets_aside)?;
         Some((branch, tail.iter().map(|record| record.key).collect()))
     }
 
@@ -43,14 +46,15 @@ impl DataPlane {
     }
 
     pub(crate) fn on_patch(&mut self, now: Time, session: u64, patch: SimPatch) {
-        if session == self.session && self.resyncs {
+        if session == self.session && self.copy.is_released() {
+            // The network may bring a patch twice.
+            if self.copy != CopyState::Loading {
+                self.copy.step(CopyEvent::TransferBegun);
+                self.copy.step(CopyEvent::Stored);
+            }
             patch.values.iter().for_each(|(key, value)| self.latest[*key as usize] = *value);
             (self.rewind, self.heard) = (Some(SimRewind::Applying(patch)), now);
         }
-    }
-
-    pub(crate) fn is_half_rewound(&self) -> bool {
-        matches!(self.rewind, Some(SimRewind::Applying(_)))
     }
 
     /// Applies the rest of a patch and adds it to the files. Returns false if there is none.
@@ -62,7 +66,8 @@ impl DataPlane {
         };
         self.log.truncate(patch.branch);
         patch.records.into_iter().for_each(|record| self.push(record));
-        (self.first, self.resyncs) = (self.log.len(), false);
+        self.first = self.log.len();
+        self.copy.step(CopyEvent::Adopted);
         self.ledger.restart();
         self.sync();
         for (key, latest) in self.latest.iter().enumerate() {

@@ -7,11 +7,10 @@
 use crate::aof::ticket::RotationTicket;
 use redoubt_clock::unix_ms;
 use redoubt_engine::data::memory::Buffers;
-use redoubt_engine::log::Consumer;
+use redoubt_engine::log::{Consumer, LogPiece};
 use redoubt_locks::{Condvar, Mutex};
-use redoubt_persistence::aof::{annotate_follows, annotate_place, annotate_time};
-use redoubt_replication::NOT_DATA;
-use redoubt_replication::ReplId;
+use redoubt_persistence::aof::{annotate_follows, annotate_place, annotate_position, annotate_time};
+use redoubt_replication::{ReplId, StreamEffect, StreamPosition, stream_commands};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -24,7 +23,7 @@ pub(super) struct AofBatch {
     /// Run of the log they end in, and its offset after them.
     pub(super) run: u64,
     pub(super) end: u64,
-    /// The offset after the last of these commands, without the pings that follow it; 0 if there is none.
+    /// The offset after the last of these commands, without the transient ones that follow it; 0 if there is none.
     pub(super) data_end: u64,
     /// The log has got further, by what is not written.
     pub(super) passed: bool,
@@ -60,6 +59,12 @@ struct AofQueueState {
     expected: Option<u64>,
     /// The offset after the last command that was queued, or at which the queue began.
     data_end: u64,
+    /// The position after the last command that was queued, until a line in the file says so.
+    unstated: Option<StreamPosition>,
+    /// The position after the last piece of the log.
+    end: StreamPosition,
+    /// The SELECT that goes before the next command of another server's stream.
+    select: Vec<u8>,
 }
 
 /// Commands that wait for the writer of the append-only file.
@@ -75,34 +80,35 @@ pub(super) struct AofQueue {
 
 impl Consumer for AofQueue {
     fn append(&self, offset: u64, frames: &[u8]) {
-        let mut inner = self.inner.lock();
-        if NOT_DATA.contains(&frames) {
-            if inner.expected.is_none() {
-                // A SELECT of `begin` at the end of the file would count as a part of the stream.
-                inner.annotate_position(offset, 0);
+        let at = |offset| StreamPosition { offset, ..StreamPosition::default() };
+        let (start, end) = (at(offset), at(offset + frames.len() as u64));
+        self.append_piece(&LogPiece { frames, start, end, has_transient: true });
+    }
+
+    fn append_piece(&self, piece: &LogPiece<'_>) {
+        let (mut inner, mut timestamps) = (self.inner.lock(), self.timestamps.load(Relaxed));
+        if piece.has_transient {
+            let mut position = piece.start;
+            for (command, effect) in stream_commands(piece.frames) {
+                let start = position;
+                position.pass(command, effect);
+                if effect != StreamEffect::Transient {
+                    // A file may be cut at a timestamp, so none stands inside a transaction.
+                    inner.add(command, (start, position), std::mem::take(&mut timestamps));
+                }
             }
-            inner.current.end = offset + frames.len() as u64;
             inner.current.passed = true;
-            self.filled.notify_one();
-            return;
+        } else {
+            inner.add(piece.frames, (piece.start, piece.end), timestamps);
         }
-        if self.timestamps.load(Relaxed) {
-            inner.annotate();
-        }
-        inner.annotate_position(offset, frames.len());
-        inner.longest = inner.longest.max(frames.len());
-        inner.current.bytes.extend_from_slice(frames);
-        inner.current.end = offset + frames.len() as u64;
-        (inner.current.data_end, inner.data_end) = (inner.current.end, inner.current.end);
+        (inner.current.end, inner.end) = (piece.end.offset, piece.end);
         self.note_memory(&inner);
         // Costs nothing unless the writer waits.
         self.filled.notify_one();
     }
 
     fn begin(&self, frames: &[u8]) {
-        let mut inner = self.inner.lock();
-        inner.current.bytes.extend_from_slice(frames);
-        inner.expected = None;
+        frames.clone_into(&mut self.inner.lock().select);
     }
 
     /// Records the starting offset. Earlier data is in the files and durable after the next sync, which a client may
@@ -123,17 +129,20 @@ impl Consumer for AofQueue {
         if self.timestamps.load(Relaxed) {
             inner.annotate();
         }
-        inner.current.bytes.extend_from_slice(frames);
+        inner.add_foreign(frames);
+        // At once, or a start would take these bytes for a part of the stream.
+        let known = Some(inner.end).filter(|end| end.offset == offset);
+        inner.annotate_place(known.unwrap_or(StreamPosition { offset, ..StreamPosition::default() }));
         inner.current.end = offset;
-        inner.expected = None;
         self.note_memory(&inner);
         self.filled.notify_one();
     }
 
     fn restarted(&self, run: u64) {
         let mut inner = self.inner.lock();
+        inner.state_position();
         (inner.current.run, inner.current.end, inner.data_end) = (run, 0, 0);
-        inner.expected = None;
+        (inner.expected, inner.end) = (None, StreamPosition::default());
     }
 }
 
@@ -154,22 +163,54 @@ impl AofQueueState {
         if self.current.is_empty() {
             return None;
         }
+        self.state_position();
         let mut bytes = std::mem::take(spare);
         bytes.clear();
         let next = AofBatch { bytes, run: self.current.run, ..AofBatch::default() };
         Some(std::mem::replace(&mut self.current, next))
     }
 
-    /// Annotates the replication offset of the next command, unless it follows from what precedes it in the file: not
-    /// all of the log is written, and not all that is written is of the log.
+    /// Queues commands of the stream, which lie between these positions.
     #[inline]
-    fn annotate_position(&mut self, offset: u64, len: usize) {
-        let Some(stream) = &self.stream else { return };
-        if self.expected != Some(offset) {
-            annotate_follows(&mut self.current.bytes, self.data_end);
-            annotate_place(&mut self.current.bytes, stream.as_str(), offset);
+    fn add(&mut self, frames: &[u8], (start, end): (StreamPosition, StreamPosition), timestamps: bool) {
+        if timestamps {
+            self.annotate();
         }
-        self.expected = Some(offset + len as u64);
+        if !self.select.is_empty() {
+            self.add_foreign(&[]);
+        }
+        // Not all of the log is written, and not all that is written is of the log.
+        if self.expected != Some(start.offset) {
+            self.annotate_place(start);
+        }
+        self.longest = self.longest.max(frames.len());
+        self.current.bytes.extend_from_slice(frames);
+        (self.expected, self.unstated) = (Some(end.offset), Some(end));
+        (self.current.data_end, self.data_end) = (end.offset, end.offset);
+    }
+
+    /// Queues the pending SELECT and further commands that are no part of the stream. A place must follow them.
+    fn add_foreign(&mut self, frames: &[u8]) {
+        self.state_position();
+        self.current.bytes.append(&mut self.select);
+        self.current.bytes.extend_from_slice(frames);
+        self.expected = None;
+    }
+
+    /// Writes the position of the next command, in the file of a node.
+    fn annotate_place(&mut self, position: StreamPosition) {
+        let Some(stream) = &self.stream else { return };
+        annotate_follows(&mut self.current.bytes, self.data_end);
+        annotate_place(&mut self.current.bytes, stream.as_str(), position.offset);
+        self.unstated = Some(position);
+        self.state_position();
+    }
+
+    /// Writes the position that the queued commands lead to, so that a start can check what it computes from them.
+    fn state_position(&mut self) {
+        let position =
+            self.unstated.take().filter(|position| position.checksum.is_some() && self.stream.is_some());
+        position.iter().for_each(|position| annotate_position(&mut self.current.bytes, position));
     }
 }
 
@@ -211,6 +252,7 @@ impl AofQueue {
     /// meanwhile.
     pub(super) fn seal(&self, end: u64, ticket: Arc<RotationTicket>) {
         let mut inner = self.inner.lock();
+        inner.state_position();
         let next = AofBatch { run: inner.current.run, ..AofBatch::default() };
         let mut batch = std::mem::replace(&mut inner.current, next);
         batch.end = end;

@@ -1,6 +1,7 @@
 //! Snapshots while the server goes on: a thread walks a cut (`redoubt_store::CutWalk`) and hands what it saves to one or
 //! more targets: a file, the base of an append-only file, replicas.
 
+mod aside;
 mod file;
 mod kept;
 mod run;
@@ -8,6 +9,8 @@ mod saves;
 mod shutdown_state;
 mod sink;
 
+#[doc(hidden)]
+pub use aside::save_aside;
 pub(crate) use kept::KeptSnapshots;
 pub use redoubt_engine::client::job::BackgroundJob as Errand;
 pub(crate) use run::any_field_expires;
@@ -78,6 +81,13 @@ pub trait Target: Send {
     /// Notifies the target of the snapshot's point in time: it has all effects before `offset` of the log, and none
     /// after. Called while all partitions are held, so it must only take note.
     fn cut(&mut self, offset: u64);
+
+    /// Returns the names of the keys to save, in any database, for a target that wants nothing else and is the only one. Called after
+    /// `cut`.
+    #[doc(hidden)]
+    fn only_keys(&self) -> Option<Box<dyn Iterator<Item = &[u8]> + '_>> {
+        None
+    }
 
     /// Writes the next bytes of the snapshot to the target. May block. After an error only `end` is called.
     ///
@@ -159,34 +169,30 @@ impl Snapshots {
         aux: impl FnOnce(u64) -> Aux + Send + 'static,
         targets: Vec<Box<dyn Target>>,
     ) -> Result<Ticket, Busy> {
-        let purpose = targets.first().map_or(Purpose::Copy, |target| target.purpose());
-        let ticket = {
-            let mut state = self.state.lock();
-            if let Some((purpose, _)) = state.running {
-                return Err(Busy(purpose));
-            }
-            state.running = Some((purpose, Instant::now()));
-            state.begun += 1;
-            self.cancelled.store(false, Relaxed);
-            self.staged_peak.store(0, Relaxed);
-            Ticket(state.begun)
-        };
-        let job = Arc::new(Mutex::new(Some(SnapshotJob { format, aux: Box::new(aux), targets })));
-        let (theirs, of_thread) = (Arc::clone(shared), Arc::clone(&job));
-        let spawned = redoubt_threads::spawn("snapshot", move || {
-            let _over = SnapshotGuard(&theirs.snapshots);
-            if let Some(job) = of_thread.lock().take() {
-                run::run(&theirs, job);
-            }
-        });
-        if let Err(error) = spawned {
-            tracing::error!("could not start a thread for a snapshot: {error}");
-            let kind = error.kind();
-            let targets = job.lock().take().map_or_else(Vec::new, |job| job.targets);
-            targets.into_iter().for_each(|target| target.end(Err(io::Error::from(kind).into())));
-            drop(SnapshotGuard(self));
+        let mut state = self.state.lock();
+        if let Some((purpose, _)) = state.running {
+            return Err(Busy(purpose));
         }
-        Ok(ticket)
+        let turn =
+            self.begin_turn(&mut state, targets.first().map_or(Purpose::Copy, |target| target.purpose()));
+        drop(state);
+        Ok(turn.start(shared, format, aux, targets))
+    }
+
+    /// Waits at most `within` until no snapshot runs, and returns the right to begin the next one, whose purpose is `Copy`.
+    #[doc(hidden)]
+    pub fn take_turn(&self, within: Duration) -> Option<SnapshotTurn<'_>> {
+        let mut state = self.state.lock();
+        self.changed.wait_while_for(&mut state, |state| state.running.is_some(), within);
+        state.running.is_none().then(|| self.begin_turn(&mut state, Purpose::Copy))
+    }
+
+    fn begin_turn(&self, state: &mut SnapshotsState, purpose: Purpose) -> SnapshotTurn<'_> {
+        state.running = Some((purpose, Instant::now()));
+        state.begun += 1;
+        self.cancelled.store(false, Relaxed);
+        self.staged_peak.store(0, Relaxed);
+        SnapshotTurn { guard: SnapshotGuard(self), ticket: Ticket(state.begun) }
     }
 
     /// Returns the purpose, start time and progress of the running snapshot, or `None` if none runs.
@@ -277,6 +283,43 @@ impl Snapshots {
         self.keys_saved.store(saved, Relaxed);
         self.staged.store(staged as u64, Relaxed);
         self.staged_peak.fetch_max(staged as u64, Relaxed);
+    }
+}
+
+/// The right to begin a snapshot. No other begins until this is dropped, or its snapshot has ended.
+#[doc(hidden)]
+pub struct SnapshotTurn<'s> {
+    guard: SnapshotGuard<'s>,
+    ticket: Ticket,
+}
+
+impl SnapshotTurn<'_> {
+    /// Begins the snapshot, as `Snapshots::start` does.
+    pub fn start(
+        self,
+        shared: &Arc<Storage>,
+        format: Format,
+        aux: impl FnOnce(u64) -> Aux + Send + 'static,
+        targets: Vec<Box<dyn Target>>,
+    ) -> Ticket {
+        let job = Arc::new(Mutex::new(Some(SnapshotJob { format, aux: Box::new(aux), targets })));
+        let (theirs, of_thread) = (Arc::clone(shared), Arc::clone(&job));
+        let spawned = redoubt_threads::spawn("snapshot", move || {
+            let _over = SnapshotGuard(&theirs.snapshots);
+            if let Some(job) = of_thread.lock().take() {
+                run::run(&theirs, job);
+            }
+        });
+        match spawned {
+            // The thread has its own guard.
+            Ok(_) => std::mem::forget(self.guard),
+            Err(error) => {
+                tracing::error!("could not start a thread for a snapshot: {error}");
+                let targets = job.lock().take().map_or_else(Vec::new, |job| job.targets);
+                targets.into_iter().for_each(|target| target.end(Err(io::Error::from(error.kind()).into())));
+            }
+        }
+        self.ticket
     }
 }
 

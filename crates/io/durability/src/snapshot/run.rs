@@ -56,14 +56,20 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     let is_torn = shared.situation.any(Situation::TORN | Situation::LOADING);
     let format = settled(format, &mut txn);
     let sink = Arc::new(Sink::new(format, facts, staged_max(shared), Arc::clone(&shared.memory.buffers)));
-    let walk = txn.begin_cut(Arc::clone(&sink) as Arc<dyn CutSink>);
+    let aux = shared.log.while_frozen(|| {
+        let offset = shared.log.end();
+        targets.iter_mut().for_each(|target| target.cut(offset));
+        aux(offset)
+    });
+    let of_cut = Arc::clone(&sink) as Arc<dyn CutSink>;
+    let (walk, has_all) = match targets.first().and_then(|target| target.only_keys()) {
+        Some(names) => (txn.begin_cut_of(of_cut, names), false),
+        None => (txn.begin_cut(of_cut), true),
+    };
     let walk = walk.expect("one snapshot runs at a time, and only snapshots begin cuts");
-    let offset = shared.log.end();
-    targets.iter_mut().for_each(|target| target.cut(offset));
-    let aux = aux(offset);
     let sizes = sizes(&txn);
     let definitions = shared.keyspace.indexes().catalog().definitions();
-    let indexes = (definitions, redoubt_engine::background::indexes::all(shared));
+    let indexes = has_all.then(|| (definitions, redoubt_engine::background::indexes::all(shared)));
     txn.release();
     shared.note_latency("snapshot-cut", held);
     shared.snapshots.note_cut(walk.keys());
@@ -81,6 +87,7 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
         false => writing.file(walk, format, &aux, &sizes),
     };
     writing.end(outcome);
+    sink.settle_freed(&shared.memory);
     drop(sink);
     Buffers::note(&shared.memory.buffers.snapshot, 0);
 }
@@ -139,8 +146,8 @@ struct SnapshotWriter<'s> {
     sink: &'s Sink,
     /// The targets that have not failed.
     targets: Vec<Box<dyn Target>>,
-    /// The search indexes at the cut, and the calls that define them.
-    indexes: (Vec<OwnedCall>, Vec<Arc<SearchIndex>>),
+    /// The search indexes at the cut, and the calls that define them; `None` if the target wants only some keys.
+    indexes: Option<(Vec<OwnedCall>, Vec<Arc<SearchIndex>>)>,
     trailer: Option<rdb::Trailer>,
     /// Exchanged for the sink's buffer.
     spare: Vec<u8>,
@@ -162,7 +169,7 @@ impl SnapshotWriter<'_> {
             self.trailer = Some(rdb::Trailer::new(options.checksum));
             let head = self.head(options, aux, sizes);
             self.write(&head.map_err(|error| SnapshotError::Format(error.to_string()))?)?;
-        } else {
+        } else if self.indexes.is_some() {
             let mut head = Vec::new();
             for library in self.shared.loading.functions().all() {
                 redoubt_engine::log::frame(&mut head, &[b"FUNCTION", b"LOAD", &library]);
@@ -217,7 +224,7 @@ impl SnapshotWriter<'_> {
 
     /// Writes the search indexes, which stand before the keys. Only the RDB format has room for their graphs.
     fn write_indexes(&mut self, format: Format) -> Result<(), SnapshotError> {
-        let ((definitions, indexes), mut bytes) = (std::mem::take(&mut self.indexes), Vec::new());
+        let ((definitions, indexes), mut bytes) = (self.indexes.take().unwrap_or_default(), Vec::new());
         if definitions.is_empty() {
             return Ok(());
         }
@@ -250,6 +257,7 @@ impl SnapshotWriter<'_> {
             }
             let started = Instant::now();
             let more = walk.step(CutBudget { keys, bytes: STEP_BYTES });
+            self.sink.settle_freed(&self.shared.memory);
             keys = match started.elapsed() {
                 took if took > STEP => keys / 2,
                 took if took < STEP / 2 => keys * 2,

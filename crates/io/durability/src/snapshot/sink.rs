@@ -1,12 +1,12 @@
 //! Buffer of serialized keys, until the snapshot's thread takes them.
 
 use super::Format;
-use redoubt_engine::data::memory::Buffers;
+use redoubt_engine::data::memory::{Buffers, Memory};
 use redoubt_locks::Mutex;
 use redoubt_persistence::{Error, PartPlace, aof, rdb};
 use redoubt_store::{AccessClock, CutKey, CutSink};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 /// Elements from which on a value is saved in parts; a string from 256 KB on.
 const PARTS_FROM: usize = 2048;
@@ -65,12 +65,15 @@ pub(super) struct Sink {
     full: AtomicBool,
     /// Counters to which the sink reports its memory use.
     buffers: Arc<Buffers>,
+    /// Bytes of kept values that were freed since `settle_freed`.
+    freed: AtomicUsize,
 }
 
 impl Sink {
     pub(super) fn new(format: Format, facts: AccessMetadata, limit: usize, buffers: Arc<Buffers>) -> Sink {
         Sink {
             buffers,
+            freed: AtomicUsize::new(0),
             limit,
             full: AtomicBool::new(false),
             format,
@@ -144,6 +147,13 @@ impl Sink {
     /// Notes the memory of what waits.
     fn note_memory(&self, stage: &StagingBuffer) {
         Buffers::note(&self.buffers.snapshot, stage.bytes.capacity() + stage.taken);
+    }
+
+    /// Takes the kept values that the walk has freed out of the memory in use, and only then out of what `maxmemory` does not count.
+    pub(super) fn settle_freed(&self, memory: &Memory) {
+        let bytes = self.freed.swap(0, Relaxed);
+        memory.credit(bytes as i64);
+        self.buffers.copies.fetch_sub(bytes, Relaxed);
     }
 
     /// True if the buffer exceeded its limit, which aborts the snapshot.
@@ -250,6 +260,14 @@ impl CutSink for Sink {
                 0
             }
         }
+    }
+
+    fn note_kept(&self, bytes: usize) {
+        self.buffers.copies.fetch_add(bytes, Relaxed);
+    }
+
+    fn note_freed(&self, bytes: usize) {
+        self.freed.fetch_add(bytes, Relaxed);
     }
 
     fn parts_from(&self) -> usize {

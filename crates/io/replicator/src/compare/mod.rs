@@ -68,13 +68,13 @@ pub fn mark(shared: &Replicated, number: u64, sample: &DataSample) -> Option<Vec
 
 /// On a replica, notes the sample for the mark with this number.
 pub fn expect(shared: &Replicated, number: u64, sample: DataSample) {
-    *shared.replication.expected.lock() =
+    *shared.replication.replica.expected.lock() =
         ExpectedSample { number, sample: Some(sample), outcome: SampleOutcome::Pending };
 }
 
 /// On a replica, returns what has become of a sample.
 pub fn outcome(shared: &Replicated, number: u64) -> SampleOutcome {
-    let expected = shared.replication.expected.lock();
+    let expected = shared.replication.replica.expected.lock();
     if expected.number == number { expected.outcome.clone() } else { SampleOutcome::Missed }
 }
 
@@ -85,7 +85,7 @@ pub(crate) fn note_record(shared: &Replicated, message: &[u8]) {
         .and_then(|digits| str::from_utf8(digits).ok()?.parse::<u64>().ok());
     let expected = || {
         number.and_then(|number| {
-            Some(shared.replication.expected.lock()).filter(|expected| expected.number == number)
+            Some(shared.replication.replica.expected.lock()).filter(|expected| expected.number == number)
         })
     };
     let Some(sample) = expected().and_then(|mut expected| expected.sample.take()) else { return };

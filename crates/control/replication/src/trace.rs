@@ -1,0 +1,120 @@
+//! Follows the position of data through the files that a start loads, and compares it with what the files state.
+
+use crate::commands::{StreamEffect, stream_commands};
+use crate::history::ReplId;
+use crate::position::{PositionTrail, StreamPosition};
+use crate::recent::RecentStream;
+
+/// The position of the data that were loaded so far, and the end of their stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PositionTrace {
+    id: Option<ReplId>,
+    /// False until the files have named an offset.
+    is_placed: bool,
+    trail: PositionTrail,
+    /// The last position that the files have stated and the commands have led to, while they state positions.
+    stated: Option<StreamPosition>,
+    /// The position before a transaction that has not ended.
+    before_multi: Option<StreamPosition>,
+    recent: RecentStream,
+}
+
+impl PositionTrace {
+    /// Takes note of a field of a snapshot, if it is a part of the position.
+    pub fn note_field(&mut self, name: &[u8], value: &[u8]) {
+        let (number, mut position) =
+            (std::str::from_utf8(value).ok().and_then(|text| text.parse().ok()), self.position());
+        match name {
+            b"repl-id" => self.id = ReplId::parse(value),
+            b"repl-offset" => (self.is_placed, position.offset) = (number.is_some(), number.unwrap_or(0)),
+            b"repl-stream-db" => position.db = number.map(|db| db as usize),
+            b"redoubt-epoch" => position.epoch = number.unwrap_or(0),
+            _ if name == StreamPosition::NAME.as_bytes() => {
+                self.stated = StreamPosition::parse(value).filter(|stated| stated.offset == position.offset);
+                position = self.stated.unwrap_or(position);
+            }
+            _ => return,
+        }
+        self.trail.go_on(position, None);
+    }
+
+    /// Goes on at this offset of a stream, with the whole position if that is `stated`. `follows` is the offset at which the stream's
+    /// last command before it ended; 0 if that is not known.
+    pub fn go_on(&mut self, id: Option<ReplId>, offset: u64, stated: Option<StreamPosition>, follows: u64) {
+        let reached = self.stream();
+        self.stated = stated.filter(|stated| stated.offset == offset && stated.checksum.is_some());
+        let position = self.stated.unwrap_or(StreamPosition { offset, checksum: None, ..self.position() });
+        self.trail
+            .go_on(position, reached.is_some_and(|(_, end)| (1..=end).contains(&follows)).then_some(follows));
+        (self.id, self.is_placed) = (id, true);
+        id.into_iter().for_each(|id| self.recent.enter(reached, follows, (id, offset)));
+    }
+
+    /// Moves past commands of the files.
+    pub fn advance(&mut self, commands: &[u8]) {
+        for (command, effect) in stream_commands(commands) {
+            match effect {
+                StreamEffect::Multi => self.before_multi = Some(self.position()),
+                StreamEffect::Exec => self.before_multi = None,
+                _ => {}
+            }
+            self.trail.pass(command, effect);
+        }
+        if self.is_placed {
+            self.recent.append(commands);
+        }
+    }
+
+    /// Compares the position with one that the files state for this place.
+    ///
+    /// # Errors
+    /// Returns the last position that was right, if they differ.
+    pub fn confirm(&mut self, stated: StreamPosition) -> Result<(), StreamPosition> {
+        if self.position().contradicts(&stated) {
+            return Err(self.stated.unwrap_or_default());
+        }
+        self.stated = Some(self.position()).filter(|position| position.checksum.is_some());
+        Ok(())
+    }
+
+    /// Takes back a transaction that never ends, since nothing of it was done. Returns the last stated position if writes follow it.
+    pub fn finish(&mut self) -> Option<StreamPosition> {
+        if let Some(before) = self.before_multi.take() {
+            self.recent.take_back(self.position().offset.saturating_sub(before.offset));
+            self.trail.go_on(before, Some(before.offset));
+        }
+        self.stated.filter(|stated| stated.offset < self.position().offset)
+    }
+
+    /// Changes the epoch or the database of the position.
+    pub fn correct(&mut self, change: impl FnOnce(&mut StreamPosition)) {
+        let mut position = self.position();
+        change(&mut position);
+        self.trail.go_on(position, Some(position.offset));
+    }
+
+    /// Returns the position. Its offset means nothing until the files have named one.
+    pub fn position(&self) -> StreamPosition {
+        self.trail.end()
+    }
+
+    /// Returns the offset, once the files have named one.
+    pub fn offset(&self) -> Option<u64> {
+        self.is_placed.then(|| self.position().offset)
+    }
+
+    /// Returns the replication id and the offset.
+    pub fn stream(&self) -> Option<(ReplId, u64)> {
+        self.id.zip(self.offset())
+    }
+
+    /// Returns the marks of the stream that the files have.
+    pub fn trail(&self) -> &PositionTrail {
+        &self.trail
+    }
+
+    /// Returns the last bytes of that stream.
+    pub fn recent(&self) -> &RecentStream {
+        &self.recent
+    }
+}

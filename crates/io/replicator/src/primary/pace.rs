@@ -1,0 +1,86 @@
+//! Holds writes back while a node of the deployment cannot keep up with them (`redoubt_replication::WritePacer`).
+
+use crate::role::process;
+use crate::{Feed, Replicated, Replication};
+use redoubt_config::Values;
+use redoubt_replication::{CatchUpStage, PacedReplica, WritePacer};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// Two flags from the last check of the replicas: whether all in-sync replicas are making progress, and whether another
+/// is catching up to join them.
+#[derive(Default)]
+pub(crate) struct ReplicaProgress {
+    /// Every member of the in-sync set that lacks something is getting it.
+    confirms: AtomicBool,
+    /// True if a replica outside the in-sync set is catching up to join it.
+    joins: AtomicBool,
+}
+
+/// Returns the bytes that a node of the deployment may lack: the hard output limit of replicas, as far as memory allows.
+pub(super) fn member_lag_max(shared: &Replicated, values: &Values) -> u64 {
+    let hard = values.client_output_buffer_limit.replica.hard_bytes;
+    shared.memory.buffer_max(hard).max(values.replication.repl_backlog_size)
+}
+
+impl Replication {
+    /// Checks the progress of this server's replicas, and admits as many writes as it allows.
+    pub(super) fn keep_pace(&self, shared: &Replicated, values: &Values, pace: &mut WritePacer) {
+        let hard = values.client_output_buffer_limit.replica.hard_bytes;
+        let limit = member_lag_max(shared, values) / 4 * 3;
+        let leads = self.deployment.role().leads();
+        let feeds = if leads { self.feeds() } else { Vec::new() };
+        let followers: Vec<_> = feeds.iter().filter_map(|feed| self.follower(shared, feed)).collect();
+        let (now, end) = (self.now_ms(), shared.log.end());
+        let ceiling = pace.ceiling(now, end, limit, &followers).filter(|_| hard != 0);
+        if self.backlog.limit(ceiling, end) {
+            shared.clients.iter().for_each(|client| client.mailbox.wake());
+        }
+        let moves = |one: &PacedReplica| !pace.has_stopped(now, one.id);
+        let (members, others): (Vec<&PacedReplica>, Vec<&PacedReplica>) =
+            followers.iter().partition(|one| one.stage == CatchUpStage::InSync);
+        let confirms = members.len() + 1 >= self.deployment.in_sync_count()
+            && members.into_iter().all(|one| one.place >= end || moves(one));
+        self.primary.progress.confirms.store(leads && confirms, Relaxed);
+        self.primary.progress.joins.store(others.into_iter().any(moves), Relaxed);
+    }
+
+    /// True if all lagging in-sync replicas are making progress, so that held replies wait only for the transfer, which
+    /// may be long for a large value.
+    pub fn is_confirming(&self) -> bool {
+        self.primary.progress.confirms.load(Relaxed)
+    }
+
+    /// True if all replicas of the in-sync set have acknowledged this offset.
+    pub fn has_reached_in_sync(&self, offset: u64) -> bool {
+        let has_reached = |feed: &&Arc<Feed>| {
+            let member = feed.peer().member.map(|member| process(&member));
+            member.is_some_and(|member| self.deployment.is_in_sync(member)) && feed.received() >= offset
+        };
+        self.feeds().iter().filter(has_reached).count() + 1 >= self.deployment.in_sync_count()
+    }
+
+    /// True while another node is copying the data from this one.
+    pub fn is_copied(&self) -> bool {
+        self.primary.progress.joins.load(Relaxed)
+    }
+
+    fn follower(&self, shared: &Replicated, feed: &Feed) -> Option<PacedReplica> {
+        let process = process(&feed.peer().member?);
+        let (place, mut sent) = feed.reached()?;
+        let stage = if !feed.is_online() {
+            let (done, all) = shared.snapshots.running().map_or((1, 1), |running| running.keys);
+            CatchUpStage::Copies(done, all)
+        } else if self.deployment.is_in_sync(process) {
+            CatchUpStage::InSync
+        } else if self.primary.spared.lock().contains(&process) {
+            CatchUpStage::Spared
+        } else if feed.is_loading() {
+            sent = feed.client().net_in.load(Relaxed);
+            CatchUpStage::Loads
+        } else {
+            CatchUpStage::CatchesUp
+        };
+        Some(PacedReplica { id: feed.client().id, place, sent, stage })
+    }
+}

@@ -1,0 +1,84 @@
+//! The role of a server outside of a deployment, which REPLICAOF and FAILOVER change.
+
+use crate::replica::link::PrimaryAddress;
+use crate::{OF_REPLICAS, Replicated, Replication, new_id};
+use redoubt_config::Values;
+use redoubt_engine::admission::situation::Situation;
+use redoubt_replication::OutsideStream;
+use std::sync::Arc;
+
+/// The result of REPLICAOF: the role or primary has changed, or was already as requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaofOutcome {
+    /// The role or the primary is another now.
+    Changed,
+    /// This server is already a replica of that primary.
+    Same,
+}
+
+impl Replication {
+    /// Follows a primary from now on. Writes that were admitted before may still end: the link waits for them, so that the
+    /// new primary sees how far we are.
+    pub fn follow(
+        &self,
+        shared: &Arc<Replicated>,
+        host: &str,
+        port: u16,
+    ) -> std::io::Result<ReplicaofOutcome> {
+        if self.is_linked_to(host, port) {
+            return Ok(ReplicaofOutcome::Same);
+        }
+        self.begin_to_follow(&shared.values());
+        self.follow_settled(shared, host, port)
+    }
+
+    pub(crate) fn begin_to_follow(&self, values: &Values) {
+        self.situation.set(Situation::FOLLOWS, true);
+        self.set_replica_gates(values);
+        self.situation.set(Situation::FEW_REPLICAS, false);
+        self.changes.send_replace(());
+    }
+
+    /// As `follow`, where new writes are refused already.
+    pub(crate) fn follow_settled(
+        &self,
+        shared: &Arc<Replicated>,
+        host: &str,
+        port: u16,
+    ) -> std::io::Result<ReplicaofOutcome> {
+        let _change = self.change.lock();
+        let values = shared.values();
+        self.begin_to_follow(&values);
+        self.end_link();
+        self.drop_feeds(shared);
+        self.start_link(shared, PrimaryAddress::Server(host.to_owned(), port))?;
+        Ok(ReplicaofOutcome::Changed)
+    }
+
+    /// Stops following. False if this server did not follow anybody.
+    pub fn lead(&self, shared: &Arc<Replicated>) -> bool {
+        let _change = self.change.lock();
+        if !self.end_link() {
+            return false;
+        }
+        // Replicas of ours that know the primary's id may stay where they are, and so may its other replicas.
+        shared.while_all_held(|_| {
+            self.history.lock().branch(new_id(), shared.log.end());
+            shared.log.set_foreign(false);
+        });
+        self.situation.set(Situation::FOLLOWS | OF_REPLICAS, false);
+        self.note_outside(OutsideStream::None);
+        self.changes.send_replace(());
+        // They learn the new id by coming again.
+        self.drop_feeds(shared);
+        *self.primary.no_replica_since.lock() = Some(std::time::Instant::now());
+        self.count_replicas(&shared.values());
+        redoubt_durability::aof::rewrite::resume(shared);
+        true
+    }
+
+    /// True if clients may not write while this server is a replica. Always true in a deployment.
+    pub(crate) fn is_read_only(&self, values: &Values) -> bool {
+        values.replication.replica_read_only || self.is_watched()
+    }
+}
