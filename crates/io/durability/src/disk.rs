@@ -4,10 +4,10 @@ use redoubt_persistence::disk::{File, Folder, Source, Syncer};
 use std::fs::{self, OpenOptions};
 use std::io::{Result, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A folder of the file system.
 ///
@@ -94,6 +94,10 @@ impl File for DiskFile {
     fn syncer(&self) -> Result<Box<dyn Syncer>> {
         Ok(Box::new(DiskFile(self.0.try_clone()?)))
     }
+
+    fn overwrite(&mut self, bytes: &[u8]) -> Result<()> {
+        self.0.write_all_at(bytes, 0)
+    }
 }
 
 impl Syncer for DiskFile {
@@ -132,6 +136,23 @@ impl Folder for DiskFolder {
     fn append(&self, name: &str) -> Result<Box<dyn File>> {
         let file = OpenOptions::new().append(true).create(true).open(self.file(name))?;
         Ok(Box::new(DiskFile(file)))
+    }
+
+    #[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
+    fn open_in_place(&self, name: &str, reserved: u64) -> Result<Box<dyn File>> {
+        let file = OpenOptions::new().write(true).create(true).truncate(false).open(self.file(name))?;
+        // Not every file system can do that, and the identity then says so.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, reserved);
+        file.sync_all()?;
+        Ok(Box::new(DiskFile(file)))
+    }
+
+    fn identity(&self, name: &str) -> Result<(u64, u64, u64)> {
+        let metadata = fs::metadata(self.file(name))?;
+        // Not every file system knows the time.
+        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Ok((metadata.ino(), created.map_or(0, |since| since.as_nanos() as u64), metadata.blocks() * 512))
     }
 
     fn read(&self, name: &str) -> Result<Box<dyn Source>> {

@@ -4,15 +4,15 @@
 //! The file is one line, overwritten in place: a CRC-32C of the rest, the format version, and JSON. A clean stop adds a second such line.
 
 use crate::Storage;
+use crate::disk::DiskFolder;
 use redoubt_ha::stored_copy::{AbsentBounds, LostCopy, StoredCopy};
 use redoubt_ha::{Epoch, Incarnation, ShardPosition};
 use redoubt_locks::Mutex;
-use std::fs::{self, File};
+use redoubt_persistence::disk::{File, Folder};
 use std::io::{self, BufRead, BufReader, Read};
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::UNIX_EPOCH;
+use std::sync::{Arc, Weak};
 
 const FILE: &str = "recovery.state";
 const VERSION: &str = "1";
@@ -28,12 +28,15 @@ type FileIdentity = (u64, u64, bool);
 /// The contents of the file: its own identity, and `required`, `seed` and `stored` of [`RecoveryFacts`].
 type RecoveryLine = (FileIdentity, ShardPosition, Option<ShardPosition>, StoredCopy);
 
+/// The disks of tests that stand in for folders, by the paths of those. The functions below take a path, as they were released.
+static STAND_INS: Mutex<Vec<(PathBuf, Weak<dyn Folder>)>> = Mutex::new(Vec::new());
+
 /// The open file with its contents, and this process's part in them.
 #[derive(Default)]
 struct RecoveryFacts {
     /// The data folder; `None` on a single server, and until the data are loaded.
-    folder: Option<PathBuf>,
-    file: Option<(File, FileIdentity)>,
+    folder: Option<Arc<dyn Folder>>,
+    file: Option<(Box<dyn File>, FileIdentity)>,
     /// Files that load to a lower position are damaged or older.
     required: ShardPosition,
     /// The position of the data that the node brought into its deployment.
@@ -58,6 +61,14 @@ pub struct RecoveryState {
 }
 
 impl RecoveryState {
+    /// Keeps the file of this folder on `disk`, for as long as that exists. For tests of what disks do.
+    #[doc(hidden)]
+    pub fn use_disk(&self, folder: PathBuf, disk: &Arc<dyn Folder>) {
+        let mut all = STAND_INS.lock();
+        all.retain(|(path, disk)| *path != folder && disk.strong_count() > 0);
+        all.push((folder, Arc::downgrade(disk)));
+    }
+
     /// Reads the file after the data were loaded up to `loaded`. Returns the facts that still hold, and true if the data are
     /// those that the node brought along. `is_new`: the node starts for the first time.
     ///
@@ -69,8 +80,9 @@ impl RecoveryState {
         loaded: ShardPosition,
         is_new: bool,
     ) -> io::Result<(StoredCopy, bool)> {
+        let folder = folder_at(&folder);
         let mut facts = self.facts.lock();
-        let (identity, line) = read::<RecoveryLine>(&folder.join(FILE), 0).unwrap_or_default();
+        let (identity, line) = read::<RecoveryLine>(&*folder, 0).unwrap_or_default();
         let (written_as, required, seed, found) = line;
         facts.seed = if is_new { Some(loaded).filter(|loaded| loaded.epoch != Epoch(0)) } else { seed };
         (facts.folder, facts.required) = (Some(folder), loaded);
@@ -93,10 +105,10 @@ impl RecoveryState {
 
     /// Returns what is known about files that cannot be loaded. The file stays as it is until `begin_anew`.
     pub fn of_lost(folder: &Path) -> LostCopy {
-        let (_, (_, at_least, _, stored)) = read::<RecoveryLine>(&folder.join(FILE), 0).unwrap_or_default();
+        let folder = folder_at(folder);
+        let (_, (_, at_least, _, stored)) = read::<RecoveryLine>(&*folder, 0).unwrap_or_default();
         let incarnation @ Some(_) = stored.complete.last().copied() else { return LostCopy::default() };
-        let stopped =
-            read::<LostCopy>(&folder.join(FILE), 1).filter(|(_, stopped)| stopped.incarnation == incarnation);
+        let stopped = read::<LostCopy>(&*folder, 1).filter(|(_, stopped)| stopped.incarnation == incarnation);
         stopped.map_or(LostCopy { incarnation, at_least, at_most: None }, |(_, stopped)| stopped)
     }
 
@@ -107,6 +119,7 @@ impl RecoveryState {
 
     /// Drops the facts about files that were lost, in place of `open`.
     pub fn begin_anew(&self, folder: PathBuf) {
+        let folder = folder_at(&folder);
         let mut facts = self.facts.lock();
         facts.folder = Some(folder);
         facts.store_or_log();
@@ -120,7 +133,7 @@ impl RecoveryState {
     /// Removes the file of a former node, whose data a single server is about to change.
     pub fn remove(folder: &Path) {
         // Where it cannot be removed, no data can be saved either.
-        let _ = fs::remove_file(folder.join(FILE));
+        let _ = folder_at(folder).remove(FILE);
     }
 
     /// Notes an incarnation that has acknowledged nothing yet. It counts as complete if each write is synced first.
@@ -227,12 +240,12 @@ impl RecoveryFacts {
         self.own.iter().any(|incarnation| self.stored.complete.contains(incarnation))
     }
 
-    fn write(&self) -> io::Result<&File> {
-        let (file, identity) = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
-        let first = line_of(&(identity, self.required, self.seed, &self.stored))?;
+    fn write(&mut self) -> io::Result<&mut Box<dyn File>> {
+        let (file, identity) = self.file.as_mut().ok_or(io::ErrorKind::NotFound)?;
+        let first = line_of(&(*identity, self.required, self.seed, &self.stored))?;
         // An empty line overwrites that of an earlier stop.
         let text = first + &self.stopped.as_ref().map_or(Ok("\n".into()), line_of)?;
-        file.write_all_at(text.as_bytes(), 0).map(|()| file)
+        file.overwrite(text.as_bytes()).map(|()| file)
     }
 
     /// Makes the facts durable, or else removes the file.
@@ -241,14 +254,14 @@ impl RecoveryFacts {
         while self.stored.complete.len() > INCARNATIONS_MAX {
             self.stored.complete.pop_first();
         }
-        let Err(error) = self.open_file(&folder).and_then(|()| self.write()?.sync_data()) else {
+        let Err(error) = self.open_file(&*folder).and_then(|()| self.write()?.sync()) else {
             return Ok(());
         };
         tracing::warn!("{FILE} cannot be written, so a recovery may wait for all nodes: {error}");
         self.file = None;
-        match fs::remove_file(folder.join(FILE)) {
+        match folder.remove(FILE) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => redoubt_fsync::sync_folder(folder),
+            _ => folder.sync(),
         }
     }
 
@@ -260,30 +273,24 @@ impl RecoveryFacts {
         }
     }
 
-    fn open_file(&mut self, folder: &Path) -> io::Result<()> {
+    fn open_file(&mut self, folder: &dyn Folder) -> io::Result<()> {
         if self.file.is_none() {
-            let file = File::options().write(true).create(true).truncate(false).open(folder.join(FILE))?;
-            // Not every file system can do that, and the identity then says so.
-            #[cfg(target_os = "linux")]
-            let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, RESERVED_BYTES);
-            let identity = identity_of(&file)?;
-            file.sync_all()?;
-            redoubt_fsync::sync_folder(folder)?;
+            let file = folder.open_in_place(FILE, RESERVED_BYTES)?;
+            let identity = identity_in(folder)?;
+            folder.sync()?;
             self.file = Some((file, identity));
         }
         Ok(())
     }
 }
 
-fn identity_of(file: &File) -> io::Result<FileIdentity> {
-    let metadata = file.metadata()?;
-    // Not every file system knows the time.
-    let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    Ok((
-        metadata.ino(),
-        created.map_or(0, |since| since.as_nanos() as u64),
-        metadata.blocks() * 512 >= RESERVED_BYTES,
-    ))
+fn folder_at(path: &Path) -> Arc<dyn Folder> {
+    let stand_in = STAND_INS.lock().iter().find(|(of, _)| of == path).and_then(|(_, disk)| disk.upgrade());
+    stand_in.unwrap_or_else(|| Arc::new(DiskFolder::new(path)))
+}
+
+fn identity_in(folder: &dyn Folder) -> io::Result<FileIdentity> {
+    folder.identity(FILE).map(|(inode, created, bytes)| (inode, created, bytes >= RESERVED_BYTES))
 }
 
 fn checksum(text: &str) -> String {
@@ -295,10 +302,10 @@ fn line_of(facts: &impl serde::Serialize) -> io::Result<String> {
     Ok(format!("{} {rest}\n", checksum(&rest)))
 }
 
-fn read<T: serde::de::DeserializeOwned>(path: &Path, line: usize) -> Option<(FileIdentity, T)> {
-    let file = File::open(path).ok()?;
-    let line = BufReader::new((&file).take(LINE_BYTES_MAX)).lines().nth(line)?.ok()?;
+fn read<T: serde::de::DeserializeOwned>(folder: &dyn Folder, line: usize) -> Option<(FileIdentity, T)> {
+    let file = folder.read(FILE).ok()?;
+    let line = BufReader::new(file.take(LINE_BYTES_MAX)).lines().nth(line)?.ok()?;
     let (_, rest) = line.split_once(' ').filter(|(sum, rest)| *sum == checksum(rest))?;
     let (_, json) = rest.split_once(' ').filter(|(version, _)| *version == VERSION)?;
-    Some((identity_of(&file).ok()?, serde_json::from_str(json).ok()?))
+    Some((identity_in(folder).ok()?, serde_json::from_str(json).ok()?))
 }

@@ -34,6 +34,8 @@ struct Inode {
     safe: Vec<u8>,
     /// A sync failed: what is not safe by now never will be.
     doomed_from: Option<usize>,
+    /// True if it is overwritten in place. Such a file is one sector, which a crash does not tear.
+    is_in_place: bool,
 }
 
 /// A creation, removal or move of a name on the in-memory test disk that no sync of its folder has made durable yet.
@@ -179,7 +181,7 @@ impl Disk {
             .iter()
             .map(|inode| {
                 let bytes = inode.after_crash(&mut rng);
-                Inode { safe: bytes.clone(), bytes, doomed_from: None }
+                Inode { safe: bytes.clone(), bytes, doomed_from: None, is_in_place: inode.is_in_place }
             })
             .collect();
         let safe = folders.clone();
@@ -198,6 +200,9 @@ impl Inode {
     /// Returns what the file may contain after a crash: the synced bytes and a random prefix of the others, sometimes
     /// followed by zeros, as on file systems that record a file's length before its contents.
     fn after_crash(&self, rng: &mut fastrand::Rng) -> Vec<u8> {
+        if self.is_in_place {
+            return if rng.bool() { self.safe.clone() } else { self.bytes.clone() };
+        }
         let same = self.safe.iter().zip(&self.bytes).take_while(|(old, new)| old == new).count();
         if same < self.safe.len() {
             // It was cut, and perhaps written on.
@@ -374,6 +379,17 @@ impl Folder for FaultyFolder {
         self.open(name, false)
     }
 
+    fn open_in_place(&self, name: &str, _reserved: u64) -> Result<Box<dyn File>> {
+        let mut file = self.open(name, false)?;
+        file.sync().map(|()| file)
+    }
+
+    fn identity(&self, name: &str) -> Result<(u64, u64, u64)> {
+        let state = self.disk.0.lock();
+        let inode = state.file(self.folder, name)?;
+        Ok((inode as u64 + 1, 0, state.inodes[inode].bytes.len() as u64))
+    }
+
     fn read(&self, name: &str) -> Result<Box<dyn Source>> {
         let state = self.disk.0.lock();
         let inode = state.file(self.folder, name)?;
@@ -489,6 +505,15 @@ impl File for FaultyFile {
 
     fn syncer(&self) -> io::Result<Box<dyn Syncer>> {
         Ok(Box::new(FaultyFile { disk: self.disk.clone(), inode: self.inode }))
+    }
+
+    fn overwrite(&mut self, bytes: &[u8]) -> Result<()> {
+        let mut state = self.disk.0.lock();
+        state.step(Operation::Write).map_err(|(error, _)| error)?;
+        let inode = &mut state.inodes[self.inode];
+        inode.bytes.splice(..bytes.len().min(inode.bytes.len()), bytes.iter().copied());
+        (inode.is_in_place, inode.doomed_from) = (true, None);
+        Ok(())
     }
 }
 

@@ -8,7 +8,7 @@
 pub mod faults;
 pub mod set_aside;
 
-use std::io::{Read, Result, Seek, Write};
+use std::io::{ErrorKind, Read, Result, Seek, Write};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -32,6 +32,15 @@ pub trait File: Write + Send {
     /// # Errors
     /// When the system gives none.
     fn syncer(&self) -> Result<Box<dyn Syncer>>;
+
+    /// Replaces the first bytes of a file that `Folder::open_in_place` has opened.
+    ///
+    /// # Errors
+    /// The error of the file system.
+    #[doc(hidden)]
+    fn overwrite(&mut self, _bytes: &[u8]) -> Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
 }
 
 /// A second handle of an open file, for syncing it while another thread writes.
@@ -59,6 +68,19 @@ pub trait Folder: Send + Sync {
 
     /// Opens a file, creating it if it is missing, to write at its end, wherever that is at the time of a write.
     fn append(&self, name: &str) -> Result<Box<dyn File>>;
+
+    /// Opens a file for `File::overwrite`, creating it if it is missing. Reserves `reserved` bytes for it if the file system can,
+    /// and syncs it.
+    #[doc(hidden)]
+    fn open_in_place(&self, _name: &str, _reserved: u64) -> Result<Box<dyn File>> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
+    /// Returns what tells a file from its copies: its inode number, its creation time in nanoseconds or 0, and the bytes that it occupies.
+    #[doc(hidden)]
+    fn identity(&self, _name: &str) -> Result<(u64, u64, u64)> {
+        Err(ErrorKind::Unsupported.into())
+    }
 
     /// Opens a file for reading.
     fn read(&self, name: &str) -> Result<Box<dyn Source>>;
