@@ -1,6 +1,7 @@
 //! Replication in a deployment: epochs, acknowledgements, full syncs that are agreed on, places that outlive a process.
 
 mod common;
+mod generated;
 mod restarts;
 
 use crate::common::{config_of, connect, eventually};

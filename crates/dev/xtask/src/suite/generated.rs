@@ -23,6 +23,7 @@ const GENERATED: &[&str] = &[
     "server/inside aof::writing::with_",
     "server/inside guards::",
     "server/inside load::damaged_files_are_refused",
+    "server/inside members::generated::",
     "server/inside saving::a_crash_in_any_step",
     "sim/seeds fresh::",
     "tests/servers check_tools::",

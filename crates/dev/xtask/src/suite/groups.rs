@@ -38,6 +38,7 @@ const SLOW: &[&str] = &[
     "persistence/all parts::damaged_files",
     "server/inside guards::",
     "server/inside load::damaged_files",
+    "server/inside members::generated::",
     "server/inside snapshot::",
     // Single tests that take four seconds or more.
     "json/all paths::paths_that_would_never_end",

@@ -1,0 +1,56 @@
+//! Histories of three real members on faulty disks, whose steps come from a seed (CONTRIBUTING.md). They drive the members only
+//! with commands, and judge them only by replies and INFO.
+
+mod calls;
+mod held_read;
+mod history;
+mod model;
+mod node;
+mod proxy;
+mod steps;
+mod traps;
+
+use history::{GeneratedHistory, PersistenceChoice};
+use redoubt_server::config::Config;
+
+/// Number of steps in one history.
+const STEPS: u32 = 6;
+
+fn run(persistence: PersistenceChoice) {
+    redoubt_effort::seeds(1).for_each(|case| run_history(persistence, case + 1));
+}
+
+fn run_history(persistence: PersistenceChoice, seed: u64) {
+    // Another test of this process may have begun the log.
+    let _ = redoubt_server::logging::init(&Config::new().values());
+    println!("{persistence:?}: the history of REDOUBT_SEED={seed}");
+    let rng = fastrand::Rng::with_seed(((seed - 1) << 8) | persistence as u64).fork();
+    let mut history = GeneratedHistory::new(persistence, rng);
+    history.begin();
+    (0..STEPS).for_each(|_| history.step());
+}
+
+#[test]
+fn with_appendfsync_always() {
+    run(PersistenceChoice::Always);
+}
+
+#[test]
+fn with_appendfsync_everysec() {
+    run(PersistenceChoice::Everysec);
+}
+
+#[test]
+fn with_appendfsync_no() {
+    run(PersistenceChoice::NoSync);
+}
+
+#[test]
+fn with_snapshots() {
+    run(PersistenceChoice::Snapshots);
+}
+
+#[test]
+fn without_persistence() {
+    run(PersistenceChoice::Off);
+}

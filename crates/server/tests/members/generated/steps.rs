@@ -1,0 +1,338 @@
+//! The steps of a history. Each begins with three equal copies in sync. All but the outage strike only one node, so they may lose
+//! no acknowledged write, whatever the persistence.
+
+use super::calls::IRREVERSIBLE;
+use super::held_read::{HeldRead, wait_briefly};
+use super::history::{GeneratedHistory, PersistenceChoice};
+use super::node::{FileHarm, NodeEnding};
+use super::traps::{DiskStep, TrapPlace};
+use redoubt_tests::TestReply;
+use std::io::ErrorKind;
+use std::time::{Duration, Instant};
+
+const ENDINGS: [NodeEnding; 3] = [NodeEnding::Stop, NodeEnding::Kill, NodeEnding::PowerCut];
+const CRASHES: [NodeEnding; 2] = [NodeEnding::Kill, NodeEnding::PowerCut];
+const HARMS: [FileHarm; 5] = [
+    FileHarm::FlipBase,
+    FileHarm::FlipIncrement,
+    FileHarm::Shorten,
+    FileHarm::DeleteData,
+    FileHarm::DeleteRecoveryState,
+];
+/// The first step of a full sync or a rewind on the disk.
+const SYNC_BEGINS: TrapPlace = TrapPlace::File("temp-sync");
+const CRASH_POINTS: [&str; 5] = [
+    "crash-when-received",
+    "crash-when-applying",
+    "crash-when-applied",
+    "crash-when-listed",
+    "crash-when-installed",
+];
+/// The time that other threads get to overtake a held read.
+const HEAD_START: Duration = Duration::from_millis(300);
+
+impl GeneratedHistory {
+    /// Forms the deployment, and puts the anchors into every base file or snapshot.
+    pub(super) fn begin(&mut self) {
+        (0..3).for_each(|at| self.start(at));
+        self.settle();
+        if self.persistence != PersistenceChoice::Off {
+            let line = if self.persistence.appends() { "BGREWRITEAOF" } else { "SAVE" };
+            (0..3).for_each(|at| self.until(line, |history| history.nodes[at].does(line)));
+        }
+        self.traffic();
+        self.settle();
+    }
+
+    pub(super) fn step(&mut self) {
+        let at = self.rng.usize(..3);
+        match self.rng.u8(..12) {
+            0 => self.store(at),
+            1 => self.save_in_background(at),
+            2..=4 => self.restart(at),
+            5 | 6 => self.hand_over(),
+            7 | 8 => self.leave_tail(),
+            _ => self.outage(),
+        }
+        self.settle();
+    }
+
+    fn one_in(&mut self, count: u8) -> bool {
+        self.rng.u8(..count) == 0
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.rng.usize(..choices.len())]
+    }
+
+    /// Sends some writes, and reads on all nodes.
+    fn traffic(&mut self) {
+        for _ in 0..self.rng.u8(1..6) {
+            let calls = self.writes.draw();
+            self.write(&calls);
+        }
+        if self.rng.bool() {
+            self.write("PFADD visitors #; SET brief # PX 1");
+            (0..3).for_each(|at| self.read(at));
+        }
+    }
+
+    /// Makes the present data durable, so that no later outage may lose them.
+    fn store(&mut self, at: usize) {
+        println!("node {at} stores its data");
+        if self.persistence == PersistenceChoice::Everysec && self.rng.bool() {
+            let all = TestReply::Array(vec![TestReply::Int(1), TestReply::Int(2)]);
+            if self.probe("WAITAOF 1 2 3000").is_some_and(|(_, reply)| reply == all) {
+                (0..3).filter(|at| !self.nodes[*at].has_failed).for_each(|at| self.model.note_stored(at));
+            }
+        } else if self.nodes[at].does("SAVE") && self.persistence == PersistenceChoice::Snapshots {
+            self.model.note_stored(at);
+        }
+        self.traffic();
+    }
+
+    fn save_in_background(&mut self, at: usize) {
+        let line = if self.persistence.appends() && !self.one_in(4) { "BGREWRITEAOF" } else { "BGSAVE" };
+        println!("node {at} runs {line}");
+        self.traffic();
+        let place = TrapPlace::Change(self.rng.u32(..if line == "BGSAVE" { 6 } else { 24 }));
+        self.interrupt(at, place, |history| drop(history.nodes[at].ask(&[line])));
+    }
+
+    /// Ends a node, and lets it return: with damaged files, too late for the backlog, or at first without a primary.
+    fn restart(&mut self, at: usize) {
+        println!("node {at} restarts");
+        self.traffic();
+        let ending = self.pick(&ENDINGS);
+        self.end(at, ending);
+        if self.one_in(3) {
+            let harm = self.pick(&HARMS);
+            self.harm(at, harm);
+        }
+        if !self.one_in(4) {
+            self.traffic();
+        }
+        let is_late = self.one_in(3);
+        if is_late {
+            self.overflow_backlog();
+        }
+        self.start_with_trouble(at);
+        let place = if is_late && self.rng.bool() { SYNC_BEGINS } else { self.any_place() };
+        self.interrupt(at, place, |history| history.connect(true));
+    }
+
+    fn overflow_backlog(&mut self) {
+        // The value is short again afterwards, which keeps snapshots and digests cheap.
+        self.write(&format!("SET bulk {}; SET bulk #", "x".repeat(400_000)));
+        // The primary frees its backlog in a periodic task.
+        wait_briefly(HEAD_START, || false);
+        self.traffic();
+    }
+
+    /// Starts a node apart from its primary, perhaps after another such start.
+    fn start_with_trouble(&mut self, at: usize) {
+        match self.rng.u8(..6) {
+            0 => {
+                let node = &mut self.nodes[at];
+                let step = self.rng.u64(1..12);
+                println!("  node {at} loses power in step {step} of its start");
+                node.disk.crash_at(node.disk.steps() + step);
+                self.connect(false);
+                let _ = self.nodes[at].start();
+                self.nodes[at].crash(NodeEnding::PowerCut);
+            }
+            1 | 2 => {
+                self.start_apart(at);
+                let line = self.pick(&["SAVE", "BGREWRITEAOF", "PING"]);
+                println!("  node {at} runs {line} without a primary");
+                self.read(at);
+                self.nodes[at].ask(&[line]);
+                wait_briefly(HEAD_START, || self.nodes[at].info().is_some_and(|info| info.is_idle()));
+                let (ending, had) = (self.pick(&ENDINGS), self.nodes[at].had.take());
+                self.end(at, ending);
+                // It has received nothing.
+                self.nodes[at].had = had;
+            }
+            _ => {}
+        }
+        self.start_apart(at);
+        self.read_anchor(at);
+    }
+
+    fn hand_over(&mut self) {
+        self.traffic();
+        self.await_primary();
+        let (old, new) = (self.writer, (self.writer + self.rng.usize(1..3)) % 3);
+        println!("node {old} hands over to node {new}");
+        let line = format!("FAILOVER TO 127.0.0.1 {}", self.nodes[new].proxy.address.port());
+        let hand_over = |history: &mut Self| {
+            if history.nodes[old].does(&line) {
+                let has_left =
+                    || history.nodes[old].info().is_some_and(|info| info.has("ha_role", "replica"));
+                wait_briefly(HEAD_START * 3, has_left);
+            }
+        };
+        if self.rng.bool() {
+            let (at, place) = (self.pick(&[old, new, new]), TrapPlace::Change(self.rng.u32(..4)));
+            return self.interrupt(at, place, hand_over);
+        }
+        // The promotion stops where it needs the partitions.
+        let read = HeldRead::begin(&self.nodes[new], "Locked", &mut self.model.client);
+        hand_over(self);
+        wait_briefly(HEAD_START, || false);
+        self.check_read(new, read.is_some_and(HeldRead::finish));
+    }
+
+    /// Replaces a primary that has a write which no replica has. It needs a rewind or a full sync.
+    fn leave_tail(&mut self) {
+        self.traffic();
+        self.await_primary();
+        let (old, is_irreversible) = (self.writer, self.one_in(4));
+        println!("node {old} is cut off from its replicas");
+        let tail = if is_irreversible { self.pick(IRREVERSIBLE).into() } else { self.writes.draw() };
+        let offset = |history: &Self| history.nodes[old].info().map(|info| info.position());
+        self.nodes[old].proxy.cut();
+        let before = offset(self);
+        let sent = self.send(old, &format!("INCR counter; {tail}"));
+        wait_briefly(HEAD_START, || offset(self) != before);
+        let ending = self.rng.bool().then(|| self.pick(&ENDINGS));
+        let place = match self.rng.u8(..4) {
+            _ if is_irreversible && self.rng.bool() => SYNC_BEGINS,
+            0 => self.any_place(),
+            _ => TrapPlace::File(self.pick(&CRASH_POINTS)),
+        };
+        // With the other ports closed too, the former primary does not reach its successor before the trap is set.
+        self.connect(false);
+        match ending {
+            Some(ending) => self.end(old, ending),
+            None => wait_briefly(HEAD_START * 20, || {
+                self.nodes[old].info().is_some_and(|info| info.has("ha_role", "replica"))
+            }),
+        }
+        if ending.is_some() {
+            self.connect(true);
+            self.collect(sent);
+            self.traffic();
+            self.start_with_trouble(old);
+        } else {
+            // Without a failover the write still waits for the replicas.
+            self.nodes[old].proxy.pause(false);
+            self.collect(sent);
+        }
+        self.interrupt(old, place, |history| history.connect(true));
+    }
+
+    /// Ends all nodes, one after the other. What must be left then depends on the persistence.
+    fn outage(&mut self) {
+        println!("all nodes end");
+        self.last_writes();
+        let (mut order, mut endings) = ([0, 1, 2], [self.pick(&ENDINGS); 3]);
+        self.rng.shuffle(&mut order);
+        endings[self.writer] = self.pick(&ENDINGS);
+        for (turn, at) in order.into_iter().enumerate() {
+            if turn == 1 && self.one_in(3) {
+                self.last_writes();
+            }
+            let saves = endings[at] == NodeEnding::Stop && self.persistence != PersistenceChoice::Off;
+            self.end(at, endings[at]);
+            if saves && at == self.writer && !self.nodes[at].has_failed {
+                self.model.note_stored(at);
+            }
+        }
+        if self.persistence != PersistenceChoice::Off && !self.one_in(3) {
+            self.harm_after_outage(endings);
+        }
+        self.model.lose_memory();
+        self.has_anchors &= self.persistence != PersistenceChoice::Off;
+        self.rng.shuffle(&mut order);
+        order.into_iter().for_each(|at| self.start_apart(at));
+        self.intact.iter_mut().for_each(|(.., since)| *since = Instant::now());
+        let (at, place) = (order[0], self.any_place());
+        self.interrupt(at, place, |history| history.connect(true));
+    }
+
+    /// Sends writes, of which `writer` acknowledges the last one.
+    fn last_writes(&mut self) {
+        self.traffic();
+        self.until("a primary takes writes", |history| history.probe("PING").is_some());
+    }
+
+    /// Makes one node's files unreadable, and may shorten those of the others.
+    fn harm_after_outage(&mut self, endings: [NodeEnding; 3]) {
+        let victim = if self.one_in(4) { self.rng.usize(..3) } else { self.writer };
+        let is_always = self.persistence == PersistenceChoice::Always;
+        // After a power cut a node does not know how far its file went.
+        let shortens =
+            self.persistence.appends() && !endings.contains(&NodeEnding::PowerCut) && !self.one_in(4);
+        let knows_end =
+            endings[victim] == NodeEnding::Stop || (is_always && endings[victim] == NodeEnding::Kill);
+        let is_awaited = victim == self.writer && knows_end && !self.nodes[victim].has_failed;
+        self.intact = Some((victim, self.nodes[victim].disk.after_kill(), Instant::now()));
+        self.harm(victim, FileHarm::FlipBase);
+        if shortens {
+            (0..3).filter(|at| *at != victim).for_each(|at| self.harm(at, FileHarm::Shorten));
+        }
+        // With `always` two nodes have synced each write.
+        if is_awaited || (is_always && !shortens) {
+            self.model.note_stored(victim);
+        }
+    }
+
+    fn harm(&mut self, at: usize, harm: FileHarm) {
+        println!("  the files of node {at} are damaged: {harm:?}");
+        self.has_damage = true;
+        self.model.note_harmed(at);
+        self.nodes[at].harm(harm, &mut self.rng);
+    }
+
+    fn any_place(&mut self) -> TrapPlace {
+        let most = self.pick(&[4, 12, 36]);
+        match self.rng.u8(..8) {
+            0 => TrapPlace::Read,
+            1 => TrapPlace::File("recovery.state"),
+            _ => TrapPlace::Change(self.rng.u32(..most)),
+        }
+    }
+
+    /// Sets a trap for a node, and begins a change. If that runs into the trap, clients call meanwhile. Then the step goes on or
+    /// fails, or the node crashes.
+    fn interrupt(&mut self, at: usize, place: TrapPlace, begin: impl FnOnce(&mut Self)) {
+        self.nodes[at].traps.go_on_until(Some(place));
+        begin(self);
+        self.until("a change ends", |history| history.nodes[at].traps.held().is_some() || history.is_calm());
+        let Some((step, name)) = self.nodes[at].traps.held() else {
+            return self.nodes[at].traps.go_on_until(None);
+        };
+        println!("  node {at} is held at {step:?} of {name}");
+        (0..3).for_each(|at| self.read_anchor(at));
+        let calls = self.writes.draw();
+        let primary = self.primary().filter(|_| self.model.is_certain() && self.rng.bool());
+        let sent = primary.and_then(|(primary, _)| self.send(primary, &calls));
+        match (self.rng.u8(..6), step) {
+            (0..3, DiskStep::Change(_)) if name.starts_with("temp-sync") => self.overtake_read(at),
+            (0, _) => {}
+            (1 | 3, DiskStep::Change(operation)) => {
+                println!("  the step fails");
+                self.nodes[at].has_failed = true;
+                self.nodes[at].disk.fail(operation, ErrorKind::StorageFull, 1);
+            }
+            _ => {
+                let ending = self.pick(&CRASHES);
+                self.end(at, ending);
+                self.start(at);
+            }
+        }
+        self.nodes[at].traps.go_on_until(None);
+        self.collect(sent);
+    }
+
+    /// Admits a read, and holds it while the node goes on to load other data.
+    fn overtake_read(&mut self, at: usize) {
+        let node = &self.nodes[at];
+        let Some(read) = HeldRead::begin(node, "Admitted", &mut self.model.client) else { return };
+        println!("  a read is held");
+        node.traps.go_on_until(Some(TrapPlace::Read));
+        wait_briefly(HEAD_START, || node.traps.held().is_some());
+        self.check_read(at, read.finish());
+    }
+}
