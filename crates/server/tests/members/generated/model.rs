@@ -129,12 +129,17 @@ impl DataModel {
     }
 }
 
-/// Returns a line for each of the `model_reads` whose replies differ.
+/// Returns the `model_reads` whose replies differ, and the replies that differ after those.
 pub(super) fn differences(found: &[TestReply], expected: &[TestReply]) -> String {
     let reads = model_reads();
-    let pairs = reads.iter().zip(found.iter().zip(expected)).enumerate().filter(|(_, (_, (a, b)))| a != b);
-    let lines = pairs.map(|(at, (read, (found, expected)))| {
-        format!("database {}, {read}: {found}\ninstead of {expected}", at * DATABASES / reads.len())
+    let pairs = found.iter().zip(expected).enumerate().filter(|(_, (found, expected))| found != expected);
+    let lines = pairs.map(|(at, (found, expected))| {
+        let read = match reads.get(at) {
+            Some(read) => format!("database {}, {read}", at * DATABASES / reads.len()),
+            // Each follows its SELECT.
+            None => format!("database {}, other keys", (at - reads.len()) / 2),
+        };
+        format!("{read}: {found}\ninstead of {expected}")
     });
     Vec::from_iter(lines).join("\n")
 }

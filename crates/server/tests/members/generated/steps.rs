@@ -46,12 +46,13 @@ impl GeneratedHistory {
 
     pub(super) fn step(&mut self) {
         let at = self.rng.usize(..3);
-        match self.rng.u8(..12) {
+        match self.rng.u8(..16) {
             0 => self.store(at),
             1 => self.save_in_background(at),
             2..=4 => self.restart(at),
             5 | 6 => self.hand_over(),
-            7 | 8 => self.leave_tail(),
+            7..=9 => self.leave_tail(),
+            10 | 11 => self.restart_twice(at),
             _ => self.outage(),
         }
         self.settle();
@@ -112,12 +113,12 @@ impl GeneratedHistory {
         if !self.one_in(4) {
             self.traffic();
         }
-        let is_late = self.one_in(3);
+        let is_late = self.rng.bool();
         if is_late {
             self.overflow_backlog();
         }
         self.start_with_trouble(at);
-        let place = if is_late && self.rng.bool() { SYNC_BEGINS } else { self.any_place() };
+        let place = if is_late && !self.one_in(3) { SYNC_BEGINS } else { self.any_place() };
         self.interrupt(at, place, |history| history.connect(true));
     }
 
@@ -141,22 +142,35 @@ impl GeneratedHistory {
                 let _ = self.nodes[at].start();
                 self.nodes[at].crash(NodeEnding::PowerCut);
             }
-            1 | 2 => {
-                self.start_apart(at);
-                let line = self.pick(&["SAVE", "BGREWRITEAOF", "PING"]);
-                println!("  node {at} runs {line} without a primary");
-                self.read(at);
-                self.nodes[at].ask(&[line]);
-                wait_briefly(HEAD_START, || self.nodes[at].info().is_some_and(|info| info.is_idle()));
-                let (ending, had) = (self.pick(&ENDINGS), self.nodes[at].had.take());
-                self.end(at, ending);
-                // It has received nothing.
-                self.nodes[at].had = had;
-            }
+            1 => self.run_apart(at),
             _ => {}
         }
         self.start_apart(at);
         self.read_anchor(at);
+    }
+
+    /// Has a node run without a primary, store what it has loaded, and end again.
+    fn run_apart(&mut self, at: usize) {
+        self.start_apart(at);
+        let own = if self.persistence.appends() { "BGREWRITEAOF" } else { "SAVE" };
+        let line = self.pick(&[own, own, own, "SAVE", "BGREWRITEAOF", "PING"]);
+        println!("  node {at} runs {line} without a primary");
+        self.read(at);
+        self.nodes[at].ask(&[line]);
+        wait_briefly(HEAD_START * 3, || self.nodes[at].info().is_some_and(|info| info.is_idle()));
+        let (ending, had) = (self.pick(&ENDINGS), self.nodes[at].had.take());
+        self.end(at, ending);
+        // It has received nothing.
+        self.nodes[at].had = had;
+    }
+
+    fn restart_twice(&mut self, at: usize) {
+        println!("node {at} restarts twice");
+        self.traffic();
+        let ending = self.pick(&ENDINGS);
+        self.end(at, ending);
+        self.run_apart(at);
+        self.start(at);
     }
 
     fn hand_over(&mut self) {
