@@ -44,6 +44,26 @@ fn a_slow_replica_stays_ready_and_returns_by_itself() {
 }
 
 #[test]
+fn a_comparison_goes_on_with_a_replica_that_has_left_the_set() {
+    let all = three(&[DEBUG, &[("ha-verify-interval", "0"), ("repl-ping-replica-period", "3600")]].concat());
+    let (primary, slow) = (&all.nodes[0], &all.nodes[2]);
+    // Only this copy has the key, in one of the last slots.
+    slow.client().run_all(&["READONLY", "DEBUG POPULATE 1 {a}"]);
+    let offset = || primary.field("replication", "master_repl_offset");
+    let before = offset();
+    primary.client().run_all(&["CONFIG SET loglevel verbose", "CONFIG SET ha-verify-interval 1"]);
+    until("a pass has begun", || offset() != before);
+    hiccup(&all);
+    let first = until_some("a pass has ended", || {
+        let log = primary.log();
+        let is_end =
+            |line: &&str| line.contains("were not compared") || line.contains("A comparison has found");
+        log.lines().find(is_end).map(str::to_owned)
+    });
+    assert!(first.contains(&format!("slot 15495. {} is repaired", slow.address())), "{first}");
+}
+
+#[test]
 fn a_slow_replica_returns_before_another_node_stops() {
     for (stops, stays) in [(0, 1), (1, 0)] {
         let mut all = three(&[]);

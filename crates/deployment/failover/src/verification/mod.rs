@@ -16,15 +16,34 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// The delay of a pass after the in-sync set has changed, or a pass has broken off.
+/// The delay of a pass after the shard has got a new primary or a new copy, or a pass has broken off.
 const SOON: Duration = Duration::from_secs(30);
 
 /// The facts that decide when the next pass begins.
 #[derive(Default)]
 struct VerifySchedule {
+    /// The epoch, and the copies that the last pass began with or that have come since.
     copies: Option<(Epoch, Vec<Process>)>,
-    /// The last change of `copies` or end of a pass, and true if that was a complete one.
+    /// The last addition to `copies` or end of a pass, and true if that was a complete one.
     since: Option<(Instant, bool)>,
+}
+
+impl VerifySchedule {
+    /// Notes the present copies. One that leaves the in-sync set and returns neither puts a pass off nor calls for one.
+    fn note(&mut self, copies: Option<(Epoch, Vec<Process>)>, now: Instant) {
+        match (&mut self.copies, copies) {
+            (Some((epoch, known)), Some((present, mut copies))) if *epoch == present => {
+                copies.retain(|copy| !known.contains(copy));
+                if copies.is_empty() {
+                    return;
+                }
+                known.retain(|old| copies.iter().all(|new| new.node != old.node));
+                known.extend(copies);
+            }
+            (known, copies) => *known = copies,
+        }
+        self.since = Some((now, false));
+    }
 }
 
 /// The comparisons of one node.
@@ -49,9 +68,7 @@ pub fn start_if_due(context: &Arc<FailoverContext>) {
     let (interval, copies) = (context.server.values().ha.verify_interval, copies_of(&context.ha.view()));
     let is_free = copies.is_some() && !interval.is_zero() && !context.server.background.is_busy("verify");
     let mut schedule = context.verification.schedule.lock();
-    if schedule.copies != copies {
-        *schedule = VerifySchedule { copies, since: Some((Instant::now(), false)) };
-    }
+    schedule.note(copies, Instant::now());
     let is_due = schedule.since.is_some_and(|(at, is_complete)| {
         at.elapsed() > if is_complete { interval } else { interval.min(SOON) }
     });
@@ -73,7 +90,7 @@ pub fn start_if_due(context: &Arc<FailoverContext>) {
 fn run(context: &FailoverContext, is_requested: bool, yields: impl Fn() -> bool) -> Result<String, String> {
     let _running = context.verification.running.lock();
     let copies = copies_of(&context.ha.view());
-    let outcome = VerifyPass::new(context).and_then(|pass| pass.run(is_requested, yields));
+    let outcome = VerifyPass::new(context, is_requested).and_then(|pass| pass.run(yields));
     let since = Some((Instant::now(), matches!(outcome, Ok((_, None)))));
     *context.verification.schedule.lock() = VerifySchedule { copies, since };
     let (report, repair) = outcome?;
@@ -153,4 +170,28 @@ pub fn answer(context: &FailoverContext, request: &[u8]) -> Result<Vec<u8>, Stri
         }
     }
     encode(&SampleOutcome::Pending)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_ha::{Incarnation, NodeId};
+
+    #[test]
+    fn only_a_new_copy_or_epoch_changes_the_schedule() {
+        let copies = |epoch, incarnations: &[u64]| {
+            let process =
+                |(node, life): (u64, &u64)| Process { node: NodeId(node), incarnation: Incarnation(*life) };
+            Some((Epoch(epoch), Vec::from_iter((0..).zip(incarnations).map(process))))
+        };
+        let (ended, later) = (Instant::now(), Instant::now() + SOON);
+        let after = |changes: &[(u64, &[u64])]| {
+            let mut schedule = VerifySchedule { copies: copies(1, &[1, 1, 1]), since: Some((ended, true)) };
+            changes.iter().for_each(|(epoch, lives)| schedule.note(copies(*epoch, lives), later));
+            schedule.since
+        };
+        assert_eq!(after(&[(1, &[1, 1]), (1, &[1, 1, 1])]), Some((ended, true)));
+        assert_eq!(after(&[(1, &[1, 1]), (1, &[1, 1, 2])]), Some((later, false)));
+        assert_eq!(after(&[(2, &[1, 1, 1])]), Some((later, false)));
+    }
 }

@@ -1,8 +1,10 @@
-//! One pass of a primary over the copies of its in-sync set. Any error or silence ends it without a verdict.
+//! One pass of a primary over the copies of its shard. A replica that leaves the in-sync set goes on following, so it stays in the
+//! pass. A new epoch, a new incarnation of a copy or a long silence ends the pass without a verdict.
 
 use super::messages::{CompareRequest, VerifyReport, decode, encode};
 use crate::FailoverContext;
 use crate::events::name;
+use redoubt_client::PeerError;
 use redoubt_ha::differences::{CopyDifferences, CopyRepair};
 use redoubt_ha::{Epoch, Process};
 use redoubt_node::View;
@@ -20,10 +22,14 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Most slots that a report names.
 const NAMED_MAX: usize = 10;
 
-/// Returns the epoch and the in-sync set, with this process first, if it is the primary.
+/// Returns the epoch, and the copies that are in sync or only slow, with this process first, if it is the primary.
 pub(super) fn copies_of(view: &View) -> Option<(Epoch, Vec<Process>)> {
     let shard = view.shard().filter(|shard| shard.primary == view.me)?;
-    let mut copies = Vec::from_iter(view.topology.current_in_sync(shard));
+    let processes = shard.replicas.iter().filter_map(|&node| {
+        Some(Process { node, incarnation: view.topology.members.get(&node)?.incarnation })
+    });
+    let mut copies =
+        Vec::from_iter(processes.filter(|copy| shard.is_in_sync(*copy) || view.slow.contains(&copy.node)));
     // The first that is right takes over from a primary that is wrong.
     copies.sort_by_key(|copy| {
         (*copy != view.me, view.topology.members[&copy.node].announcement.priority.wrapping_sub(1))
@@ -37,24 +43,26 @@ pub(super) struct VerifyPass<'c> {
     epoch: Epoch,
     copies: Vec<Process>,
     found: CopyDifferences,
+    /// True if somebody waits for the result.
+    is_requested: bool,
 }
 
 impl<'c> VerifyPass<'c> {
-    pub(super) fn new(context: &'c FailoverContext) -> Result<VerifyPass<'c>, String> {
+    pub(super) fn new(context: &'c FailoverContext, is_requested: bool) -> Result<VerifyPass<'c>, String> {
         let (epoch, copies) = copies_of(&context.ha.view()).ok_or("this node is not the primary")?;
         if copies.len() < 2 {
             return Err("only one copy is in sync".into());
         }
-        Ok(VerifyPass { context, epoch, copies, found: CopyDifferences::default() })
+        Ok(VerifyPass { context, epoch, copies, found: CopyDifferences::default(), is_requested })
     }
 
     /// Compares all data, and tells the replicas the result. A pass in the background ends early if `yields` returns true.
     pub(super) fn run(
         mut self,
-        is_requested: bool,
         yields: impl Fn() -> bool,
     ) -> Result<(VerifyReport, Option<CopyRepair>), String> {
         let (server, mut walk, mut samples) = (&self.context.server, SampleWalk::default(), 0);
+        let is_requested = self.is_requested;
         while !walk.is_over() {
             let sample = self.retry(|| Ok(compare::next_sample(server, &mut walk, is_requested)))?;
             if yields() {
@@ -77,7 +85,7 @@ impl<'c> VerifyPass<'c> {
             (redoubt_clock::unix_ms() / 1000, self.found.slots().len(), self.describe(keys, repair.as_ref()));
         let report = VerifyReport { time, keys, skipped, slots, text };
         if let Err(why) =
-            self.ask(&CompareRequest::Report(report.clone(), repair.as_ref().map(|repair| repair.wrong)))
+            self.tell(&CompareRequest::Report(report.clone(), repair.as_ref().map(|repair| repair.wrong)))
         {
             tracing::warn!("A replica has not confirmed the result of the comparison: {why}");
         }
@@ -85,12 +93,15 @@ impl<'c> VerifyPass<'c> {
     }
 
     fn check(&self) -> Result<(), String> {
-        let server = &self.context.server;
-        let is_same = |(epoch, now): (Epoch, Vec<Process>)| {
-            epoch == self.epoch && self.copies.iter().all(|copy| now.contains(copy))
-        };
-        if *server.stop.borrow() || !copies_of(&self.context.ha.view()).is_some_and(is_same) {
-            return Err("the primary or the in-sync set has changed".into());
+        let (server, view) = (&self.context.server, self.context.ha.view());
+        // Only a new incarnation replaces its data, so what was compared until now still holds.
+        let is_same = view.shard().is_some_and(|shard| {
+            let remains =
+                |copy: &Process| shard.replicas.contains(&copy.node) && view.topology.is_current(*copy);
+            shard.epoch == self.epoch && shard.primary == view.me && self.copies.iter().all(remains)
+        });
+        if *server.stop.borrow() || !is_same {
+            return Err("the primary has changed, or a replica has restarted or left the shard".into());
         }
         // Its stream has no room for marks.
         if server.replication.shown_outside().is_some() {
@@ -110,7 +121,7 @@ impl<'c> VerifyPass<'c> {
                 None => sleep(began.elapsed().min(PAUSE)),
             }
         }
-        Err("a node is busy, or does not take writes".into())
+        Err("a node is busy or silent, or does not take writes".into())
     }
 
     /// Returns the digests of each copy at one offset; `None` if a copy could not compute them just then.
@@ -119,10 +130,12 @@ impl<'c> VerifyPass<'c> {
         if sample.slots().iter().any(|slot| server.keyspace.hidden().has(*slot)) {
             return Err("slots have moved".into());
         }
-        self.ask(&CompareRequest::Expect(number, sample.clone()))?;
+        if self.ask(&CompareRequest::Expect(number, sample.clone()))?.is_none() {
+            return Ok(None);
+        }
         let Some(own) = compare::mark(server, number, sample) else { return Ok(None) };
         let is_done = |all: &Vec<SampleOutcome>| !all.iter().any(|one| matches!(one, SampleOutcome::Pending));
-        let theirs = self.retry(|| Ok(Some(self.ask(&CompareRequest::Outcome(number))?).filter(is_done)))?;
+        let theirs = self.retry(|| Ok(self.ask(&CompareRequest::Outcome(number))?.filter(is_done)))?;
         let theirs = theirs.into_iter().map(|outcome| match outcome {
             SampleOutcome::Digests(digests) if digests.len() == sample.slots().len() => Some(digests),
             _ => None,
@@ -130,19 +143,31 @@ impl<'c> VerifyPass<'c> {
         Ok(std::iter::once(Some(own)).chain(theirs).collect())
     }
 
-    fn ask(&self, request: &CompareRequest) -> Result<Vec<SampleOutcome>, String> {
+    /// Sends a request once, because the replicas count each report.
+    fn tell(&self, request: &CompareRequest) -> Result<(), String> {
+        self.ask(request)?.map(drop).ok_or_else(|| "it is silent".into())
+    }
+
+    /// Returns the answers of the replicas; `None` if one is silent, and the pass can wait for it.
+    fn ask(&self, request: &CompareRequest) -> Result<Option<Vec<SampleOutcome>>, String> {
         let (ha, view, began) = (&self.context.ha, self.context.ha.view(), Instant::now());
         let mut requests = Vec::new();
         for copy in &self.copies[1..] {
             let to = view.endpoint(copy.node).ok_or("a replica has no address")?;
             requests.push((to, ha.node_request(NodeCommand::Compare, &[&encode(&(copy, request))?])));
         }
-        let answers = ha
-            .ask_each(requests, |_| began.elapsed() < PATIENCE && self.check().is_ok())
-            .zip(&self.copies[1..]);
-        answers
-            .map(|(answer, copy)| decode(&answer.map_err(|error| format!("{}: {error}", self.name(*copy)))?))
-            .collect()
+        let is_awaited = |node| {
+            let gives_up = self.is_requested && ha.view().is_down(node, redoubt_consensus::now());
+            !gives_up && began.elapsed() < PATIENCE && self.check().is_ok()
+        };
+        let read = |(answer, copy): (Result<Vec<u8>, PeerError>, &Process)| match answer {
+            Ok(bytes) => decode(&bytes).map(Some),
+            Err(PeerError::Io(_) | PeerError::TimedOut) if !self.is_requested => Ok(None),
+            Err(error) => Err(format!("{}: {error}", self.name(*copy))),
+        };
+        // Each replica gets its request, also after another has not answered.
+        let answers = Vec::from_iter(ha.ask_each(requests, is_awaited).zip(&self.copies[1..]));
+        answers.into_iter().map(read).collect()
     }
 
     fn count(&mut self, slots: &[u16], digests: &[Vec<u64>]) {
