@@ -88,7 +88,11 @@ fn a_slow_replica_returns_before_another_node_stops() {
 fn a_slow_replica_can_be_made_the_primary() {
     let all = three(&[]);
     hiccup(&all);
-    all.nodes[0].client().run(&format!("FAILOVER TO {} {}", all.nodes[2].ip, all.nodes[2].port));
+    let (ip, port, to) =
+        (all.nodes[0].ip.to_string(), all.nodes[0].port.to_string(), all.nodes[2].address().to_string());
+    let words = ["failover", "-h", &ip, "-p", &port, "--to", &to];
+    let done = std::process::Command::new(&all.nodes[0].program[0]).args(words).output().unwrap();
+    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     until("it leads", || all.nodes[2].field("ha", "ha_serving") == "1");
     assert_eq!(all.nodes[2].client().run("INCR count").int(), 2);
 }

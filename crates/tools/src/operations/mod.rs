@@ -132,9 +132,12 @@ fn hand_over(
     shard: &str,
     to: Option<&NodeStatus>,
 ) -> Result<(), ToolError> {
-    let members = connection.info("ha")?.members();
+    let info = connection.info("ha")?;
+    // A slow replica returns to the in-sync set for a handover. Only the server knows which one that is.
+    let (members, may_be_slow) =
+        (info.members(), to.is_some() && !matches!(info.get("ha_slow_replicas"), "" | "0"));
     let is_fit = |node: &&NodeStatus| {
-        node.shard == shard && node.in_sync && node.may_lead && !node.down && !node.leads
+        node.shard == shard && (node.in_sync || may_be_slow) && node.may_lead && !node.down && !node.leads
     };
     let Some(fit) = members.iter().filter(is_fit).find(|node| to.is_none_or(|to| to.id == node.id)) else {
         let subject = to.map_or_else(|| "there is".into(), |to| format!("{} is", to.address));
