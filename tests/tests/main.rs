@@ -76,6 +76,7 @@ mod option_orders;
 mod outside;
 mod packages;
 mod peer_settings;
+mod ports;
 mod procedures;
 mod protocol;
 mod push;

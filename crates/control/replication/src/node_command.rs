@@ -75,33 +75,44 @@ pub enum NodeCommand {
     Gap,
 }
 
-/// Each verb with its option in version 0.
-const VERBS: [(NodeCommand, &str); 25] = [
-    (NodeCommand::Member, "redoubt-member"),
-    (NodeCommand::Forward, "redoubt-relay"),
-    (NodeCommand::User, "redoubt-user"),
-    (NodeCommand::Unblock, "redoubt-unblock"),
-    (NodeCommand::Messages, "redoubt-messages"),
-    (NodeCommand::SlotStream, "redoubt-slot-stream"),
-    (NodeCommand::SlotsEnd, "redoubt-slots-end"),
-    (NodeCommand::SlotsDigest, "redoubt-slots-digest"),
-    (NodeCommand::SlotsSeal, "redoubt-slots-seal"),
-    (NodeCommand::SlotsKept, "redoubt-slots-kept"),
-    (NodeCommand::Channels, "redoubt-channels"),
-    (NodeCommand::Subscribers, "redoubt-subscribers"),
-    (NodeCommand::Client, "redoubt-client"),
-    (NodeCommand::InEffect, "redoubt-in-effect"),
-    (NodeCommand::KeyUse, "redoubt-key-use"),
-    (NodeCommand::SentinelPort, "redoubt-sentinel-port"),
-    (NodeCommand::Rewind, "redoubt-rewind"),
-    (NodeCommand::Compare, "redoubt-compare"),
-    (NodeCommand::Verify, "redoubt-verify"),
-    (NodeCommand::Room, "redoubt-room"),
-    (NodeCommand::Workload, "redoubt-workload"),
-    (NodeCommand::Store, "redoubt-store"),
-    (NodeCommand::Link, "redoubt-link"),
-    (NodeCommand::Redirect, "redoubt-redirect"),
-    (NodeCommand::Gap, "redoubt-gap"),
+/// The right that the sender of a verb needs. A node has all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum VerbRight {
+    /// The connection has logged in as a node, and does not act for a user.
+    Node,
+    /// A node forwards a client on the connection, whatever that client's user may do.
+    Forwarder,
+    /// Without arguments, a user who may call REPLCONF.
+    Operator,
+}
+
+/// Each verb with its option in version 0, and the right that it needs.
+const VERBS: [(NodeCommand, &str, VerbRight); 25] = [
+    (NodeCommand::Member, "redoubt-member", VerbRight::Node),
+    (NodeCommand::Forward, "redoubt-relay", VerbRight::Node),
+    (NodeCommand::User, "redoubt-user", VerbRight::Node),
+    (NodeCommand::Unblock, "redoubt-unblock", VerbRight::Forwarder),
+    (NodeCommand::Messages, "redoubt-messages", VerbRight::Node),
+    (NodeCommand::SlotStream, "redoubt-slot-stream", VerbRight::Node),
+    (NodeCommand::SlotsEnd, "redoubt-slots-end", VerbRight::Node),
+    (NodeCommand::SlotsDigest, "redoubt-slots-digest", VerbRight::Node),
+    (NodeCommand::SlotsSeal, "redoubt-slots-seal", VerbRight::Node),
+    (NodeCommand::SlotsKept, "redoubt-slots-kept", VerbRight::Node),
+    (NodeCommand::Channels, "redoubt-channels", VerbRight::Node),
+    (NodeCommand::Subscribers, "redoubt-subscribers", VerbRight::Node),
+    (NodeCommand::Client, "redoubt-client", VerbRight::Node),
+    (NodeCommand::InEffect, "redoubt-in-effect", VerbRight::Node),
+    (NodeCommand::KeyUse, "redoubt-key-use", VerbRight::Node),
+    (NodeCommand::SentinelPort, "redoubt-sentinel-port", VerbRight::Node),
+    (NodeCommand::Rewind, "redoubt-rewind", VerbRight::Node),
+    (NodeCommand::Compare, "redoubt-compare", VerbRight::Node),
+    (NodeCommand::Verify, "redoubt-verify", VerbRight::Operator),
+    (NodeCommand::Room, "redoubt-room", VerbRight::Node),
+    (NodeCommand::Workload, "redoubt-workload", VerbRight::Node),
+    (NodeCommand::Store, "redoubt-store", VerbRight::Node),
+    (NodeCommand::Link, "redoubt-link", VerbRight::Node),
+    (NodeCommand::Redirect, "redoubt-redirect", VerbRight::Node),
+    (NodeCommand::Gap, "redoubt-gap", VerbRight::Node),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.
@@ -119,7 +130,19 @@ impl NodeCommand {
 
     /// Returns the name of every verb in version 0, from which the other versions' names follow.
     pub fn options() -> impl Iterator<Item = &'static str> {
-        VERBS.iter().map(|(_, option)| *option)
+        VERBS.iter().map(|(_, option, _)| *option)
+    }
+
+    /// True if a connection that has a user's rights may send this verb with these arguments. `is_forwarded`: a node forwards a
+    /// client on it. Any other connection has passed the user's ACL rules.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_open_to_user(self, arguments: &[&[u8]], is_forwarded: bool) -> bool {
+        match VERBS[self as usize].2 {
+            VerbRight::Node => false,
+            VerbRight::Forwarder => is_forwarded,
+            VerbRight::Operator => arguments.is_empty() && !is_forwarded,
+        }
     }
 
     /// Returns the whole request.
@@ -141,10 +164,13 @@ impl NodeCommand {
     pub fn parse(words: &[&[u8]]) -> Result<Option<(NodeCommand, usize)>, UnknownNodeCommand> {
         let is = |at: usize, name: &[u8]| words.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name));
         if !is(0, OPTION.as_bytes()) {
-            return Ok(VERBS.iter().find(|(_, option)| is(0, option.as_bytes())).map(|(verb, _)| (*verb, 1)));
+            return Ok(VERBS
+                .iter()
+                .find(|(_, option, _)| is(0, option.as_bytes()))
+                .map(|(verb, ..)| (*verb, 1)));
         }
-        let found = VERBS.iter().find(|(_, option)| is(1, VERSION.as_bytes()) && is(2, verb_of(option)));
-        found.map(|(verb, _)| Some((*verb, 3))).ok_or(UnknownNodeCommand)
+        let found = VERBS.iter().find(|(_, option, _)| is(1, VERSION.as_bytes()) && is(2, verb_of(option)));
+        found.map(|(verb, ..)| Some((*verb, 3))).ok_or(UnknownNodeCommand)
     }
 }
 
@@ -155,7 +181,7 @@ mod tests {
     #[test]
     fn both_versions_are_read_as_they_are_written() {
         assert_eq!(NodeCommand::User.request(&[b"app"]).join(&b' '), b"REPLCONF redoubt 1 user app");
-        for (verb, option) in VERBS {
+        for (verb, option, _) in VERBS {
             for words in [vec![option.as_bytes(), b"x"], verb.request(&[b"x"]).split_off(1)] {
                 assert_eq!(NodeCommand::parse(&words), Ok(Some((verb, words.len() - 1))));
             }

@@ -82,7 +82,7 @@ bits! { Flags, FLAG_NAMES:
 /// Flags of ours that `COMMAND` does not print: how the dispatcher treats a row.
 pub mod internal {
     use super::Flags;
-    /// Part of what a Sentinel's port answers to.
+    /// Part of what a Sentinel's port answers to. A subcommand needs it as well as its container.
     pub const SENTINEL: Flags = Flags(1 << 26);
     /// Of Sentinels only: a server without failover does not know it. It runs whatever state the data are in.
     pub const ONLY_SENTINEL: Flags = Flags(1 << 27);

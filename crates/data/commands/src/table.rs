@@ -306,6 +306,7 @@ impl Audience {
 
 /// Lookup by name of the commands that one `Audience` may see.
 pub struct Index {
+    audience: Audience,
     commands: Vec<&'static Command>,
     slots: Vec<NameSlot>,
     shift: u32,
@@ -319,6 +320,7 @@ impl Index {
             commands.iter().filter(|command| audience.sees(command)).collect();
         let capacity = (commands.len() * 4).next_power_of_two();
         let mut index = Index {
+            audience,
             slots: vec![NameSlot { name: FoldedName::default(), command: None }; capacity],
             shift: 64 - capacity.trailing_zeros(),
             long: Vec::new(),
@@ -377,8 +379,22 @@ impl Index {
         match self.lookup(args.get(0)) {
             None => Err(unknown_command(args)),
             Some(command) if command.subcommands.is_empty() || args.len() == 1 => Ok(command),
-            Some(command) => command.subcommand(args.get(1)).ok_or_else(|| unknown_subcommand(command, args)),
+            Some(command) => self.subcommand(command, args),
         }
+    }
+
+    /// Finds the subcommand that a call of `container` names.
+    ///
+    /// # Errors
+    /// When the audience sees none of that name.
+    #[doc(hidden)]
+    pub fn subcommand(
+        &self,
+        container: &'static Command,
+        args: &Args<'_>,
+    ) -> Result<&'static Command, CommandError> {
+        let found = container.subcommand(args.get(1)).filter(|command| self.audience.sees(command));
+        found.ok_or_else(|| unknown_subcommand(container, args))
     }
 
     /// Commands, containers but not subcommands, sorted by name.
@@ -388,7 +404,8 @@ impl Index {
 
     /// Commands, and after each its subcommands.
     pub fn all(&self) -> impl Iterator<Item = &'static Command> {
-        self.commands.iter().flat_map(|command| [*command].into_iter().chain(&command.subcommands))
+        let all = self.commands.iter().flat_map(|command| [*command].into_iter().chain(&command.subcommands));
+        all.filter(|command| self.audience.sees(command))
     }
 }
 

@@ -13,9 +13,6 @@ use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-const NO_PAUSE: CommandError =
-    CommandError::text("ERR A Sentinel's clients are not paused: ask at the data port");
-
 pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
     let (shared, args) = (call.shared, call.args);
     match op {
@@ -54,7 +51,6 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
             call.batch.ctx.txn.clock.touch = !call.client().has(flag::NO_TOUCH);
         }
         ClientOp::Reply => reply(call)?,
-        ClientOp::Pause | ClientOp::Unpause if call.session.is_sentinel() => return Err(NO_PAUSE),
         ClientOp::Pause => return pause(call),
         ClientOp::Unpause => {
             shared.end_pause();

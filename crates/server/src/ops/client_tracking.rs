@@ -118,6 +118,11 @@ fn check_prefixes(known: &[Vec<u8>], new: &[Vec<u8>]) -> Result<(), CommandError
 
 /// Runs CLIENT TRACKING. If other nodes have to be asked for the target of REDIRECT, it runs again with their answers.
 pub(super) fn tracking(call: &mut ServerCall<'_, '_>) -> OpResult {
+    if call.session.is_sentinel() {
+        // A Sentinel has no keys to track. Libraries ask on every connection, and give up after an error.
+        call.reply().ok();
+        return Ok(RunStatus::Done);
+    }
     let answers = call.forwarding.answers.take().map(|answers| answers.lock().concat());
     call.session.job_done().transpose()?;
     let shared = call.shared;
@@ -128,7 +133,6 @@ pub(super) fn tracking(call: &mut ServerCall<'_, '_>) -> OpResult {
     let may_ask = answers.is_none()
         && shared.ha.is_some()
         && call.batch.ctx.may_block
-        && !call.session.is_sentinel()
         && call.forwarding.forwards(call.client(), call.batch.values);
     let options = TrackingOptions::parse(call, may_ask || remote.is_some())?;
     let target = options.redirect;

@@ -121,12 +121,9 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
 fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) -> Option<OpResult> {
     let ha = call.shared.ha.as_ref()?;
     let arguments = call.args.rest(first);
-    let is_allowed = match command {
-        NodeCommand::Unblock => call.forwarding.is_forwarded,
-        NodeCommand::Verify => arguments.is_empty(),
-        _ => false,
-    };
-    if !is_allowed && let Err(refusal) = call.require_node() {
+    if !command.is_open_to_user(arguments, call.forwarding.is_forwarded)
+        && let Err(refusal) = call.require_node()
+    {
         return Some(Err(refusal));
     }
     Some(match (command, arguments) {

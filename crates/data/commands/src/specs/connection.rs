@@ -96,17 +96,25 @@ pub const CONNECTION: &[CommandSpec] = &[
 
 const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
     client("caching", 3, ClientOp::Caching, NOSCRIPT_ANY_STATE)
+        .on_sentinel_port()
         .doc("6.0.0", "Says whether the client keeps what its next command reads.")
         .args(&[Arg::one_of("mode", &[Arg::pure_token("yes", "YES"), Arg::pure_token("no", "NO")])]),
     client("capa", -3, ClientOp::Capa, NOSCRIPT_ANY_STATE.with(Flags::ALLOW_BUSY))
+        .on_sentinel_port()
         .doc("8.0.0", "Tells what the client understands: `redirect`.")
         .args(&[Arg::string("capability").multiple()]),
     client("getname", 2, ClientOp::Getname, NOSCRIPT_ANY_STATE)
+        .on_sentinel_port()
         .doc("2.6.9", "Answers the name given to this connection."),
     client("getredir", 2, ClientOp::Getredir, NOSCRIPT_ANY_STATE)
+        .on_sentinel_port()
         .doc("6.0.0", "Answers which connection is told of changed keys in place of this one."),
-    CommandSpec::help("client", "Lists the CLIENT subcommands.", "5.0.0").categories(Categories::CONNECTION),
-    client("id", 2, ClientOp::Id, NOSCRIPT_ANY_STATE).doc("5.0.0", "Answers this connection's number."),
+    CommandSpec::help("client", "Lists the CLIENT subcommands.", "5.0.0")
+        .on_sentinel_port()
+        .categories(Categories::CONNECTION),
+    client("id", 2, ClientOp::Id, NOSCRIPT_ANY_STATE)
+        .on_sentinel_port()
+        .doc("5.0.0", "Answers this connection's number."),
     client("import-source", 3, ClientOp::ImportSource, NOSCRIPT_ANY_STATE)
         .doc(
             "8.1.0",
@@ -114,9 +122,11 @@ const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
         )
         .args(ON_OR_OFF),
     client("info", 2, ClientOp::Info, NOSCRIPT_ANY_STATE)
+        .on_sentinel_port()
         .doc("6.2.0", "Describes this connection.")
         .tips(NONDETERMINISTIC),
     client("kill", -3, ClientOp::Kill, ADMIN_ANY_STATE)
+        .on_sentinel_port()
         .doc("2.4.0", "Closes connections chosen by address, number or other properties.")
         .complexity("O(N), N = connections")
         .history(&[
@@ -160,6 +170,7 @@ const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
             ],
         )]),
     client("list", -2, ClientOp::List, ADMIN_ANY_STATE)
+        .on_sentinel_port()
         .doc("2.4.0", "Describes the open connections, a line each.")
         .complexity("O(N), N = connections")
         .history(&[
@@ -195,9 +206,11 @@ const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
         ])
         .tips(NONDETERMINISTIC),
     client("no-evict", 3, ClientOp::NoEvict, ADMIN_ANY_STATE)
+        .on_sentinel_port()
         .doc("7.0.0", "Spares this connection, or not, when connections are closed to free memory.")
         .args(ON_OR_OFF),
     client("no-touch", 3, ClientOp::NoTouch, NOSCRIPT_ANY_STATE)
+        .on_sentinel_port()
         .doc("7.2.0", "Makes this connection's commands leave the access times of keys alone, or not.")
         .args(ON_OR_OFF),
     client("pause", -3, ClientOp::Pause, ADMIN_ANY_STATE)
@@ -210,12 +223,14 @@ const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
                 .since("6.2.0"),
         ]),
     client("reply", 3, ClientOp::Reply, NOSCRIPT_ANY_STATE)
+        .on_sentinel_port()
         .doc("3.2.0", "Switches the replies to this connection on or off, or skips the next.")
         .args(&[Arg::one_of(
             "action",
             &[Arg::pure_token("on", "ON"), Arg::pure_token("off", "OFF"), Arg::pure_token("skip", "SKIP")],
         )]),
     client("setinfo", 4, ClientOp::Setinfo, NOSCRIPT_ANY_STATE)
+        .on_sentinel_port()
         .doc("7.2.0", "Notes the name or version of the client library.")
         .args(&[Arg::one_of(
             "attr",
@@ -223,10 +238,12 @@ const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
         )])
         .tips(ALL_NODES),
     client("setname", 3, ClientOp::Setname, NOSCRIPT_ANY_STATE)
+        .on_sentinel_port()
         .doc("2.6.9", "Gives this connection a name.")
         .args(&[Arg::string("connection-name")])
         .tips(ALL_NODES),
     client("tracking", -3, ClientOp::Tracking, NOSCRIPT_ANY_STATE)
+        .on_sentinel_port()
         .doc("6.0.0", "Has the client told when keys change that it may have copies of.")
         .complexity("O(1), some options O(N)")
         .args(&[
@@ -239,8 +256,10 @@ const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
             Arg::pure_token("noloop", "NOLOOP").optional(),
         ]),
     client("trackinginfo", 2, ClientOp::Trackinginfo, NOSCRIPT_ANY_STATE)
+        .on_sentinel_port()
         .doc("6.2.0", "Tells what this connection has asked for by CLIENT TRACKING."),
     client("unblock", -3, ClientOp::Unblock, ADMIN_ANY_STATE)
+        .on_sentinel_port()
         .doc("5.0.0", "Wakes a connection that waits in a blocking command.")
         .complexity("O(log(N)), N = connections")
         .args(&[

@@ -120,6 +120,10 @@ impl CommandSpec {
     pub(super) const fn flags(self, flags: Flags) -> Self {
         Self { flags, ..self }
     }
+    /// Lists the row on the Sentinel port. Call it after `flags`.
+    pub(super) const fn on_sentinel_port(self) -> Self {
+        self.flags(self.flags.with(crate::spec::internal::SENTINEL))
+    }
     pub(super) const fn categories(self, categories: Categories) -> Self {
         Self { categories, ..self }
     }

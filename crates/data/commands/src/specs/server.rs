@@ -32,10 +32,12 @@ pub const SERVER: &[CommandSpec] = &[
         .subcommands(&[
             server("count", 2, ServerOp::Command(CommandOp::Count))
                 .flags(ANY_STATE)
+                .on_sentinel_port()
                 .categories(Categories::CONNECTION)
                 .doc("2.8.13", "Counts the commands of the server."),
             server("docs", -2, ServerOp::Command(CommandOp::Docs))
                 .flags(ANY_STATE)
+                .on_sentinel_port()
                 .categories(Categories::CONNECTION)
                 .doc("7.0.0", "Explains commands: purpose, arguments, history.")
                 .complexity("O(N), N = commands asked for")
@@ -43,20 +45,24 @@ pub const SERVER: &[CommandSpec] = &[
                 .tips(UNORDERED),
             server("getkeys", -3, ServerOp::Command(CommandOp::Getkeys))
                 .flags(ANY_STATE)
+                .on_sentinel_port()
                 .categories(Categories::CONNECTION)
                 .doc("2.8.13", "Tells which words of a call are keys.")
                 .complexity("O(N), N = words of the call")
                 .args(&[Arg::string("command"), Arg::string("arg").optional().multiple()]),
             server("getkeysandflags", -3, ServerOp::Command(CommandOp::Getkeysandflags))
                 .flags(ANY_STATE)
+                .on_sentinel_port()
                 .categories(Categories::CONNECTION)
                 .doc("7.0.0", "Tells which words of a call are keys, and how they are used.")
                 .complexity("O(N), N = words of the call")
                 .args(&[Arg::string("command"), Arg::string("arg").optional().multiple()]),
             CommandSpec::help("command", "Lists the COMMAND subcommands.", "5.0.0")
+                .on_sentinel_port()
                 .categories(Categories::CONNECTION),
             server("info", -2, ServerOp::Command(CommandOp::Info))
                 .flags(ANY_STATE)
+                .on_sentinel_port()
                 .categories(Categories::CONNECTION)
                 .doc("2.8.13", "Describes the named commands, or all.")
                 .complexity("O(N), N = commands asked for")
@@ -65,6 +71,7 @@ pub const SERVER: &[CommandSpec] = &[
                 .tips(UNORDERED),
             server("list", -2, ServerOp::Command(CommandOp::List))
                 .flags(ANY_STATE)
+                .on_sentinel_port()
                 .categories(Categories::CONNECTION)
                 .doc("7.0.0", "Lists the names of the commands, all or by a filter.")
                 .complexity("O(N), N = commands of the server")

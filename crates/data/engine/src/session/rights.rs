@@ -2,6 +2,7 @@
 //! initially is.
 
 use super::Session;
+use crate::client::flag;
 use crate::pubsub::ChannelKind;
 use redoubt_acl::{DEFAULT, Denial, DenialContext, User};
 use redoubt_commands::operation::{ReplicationOp, ServerOp};
@@ -9,9 +10,6 @@ use redoubt_commands::spec::{Flags, Run};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError, Context};
 use std::sync::Arc;
-
-/// `REPLCONF` with this: another node forwards a client that it has let in.
-const FORWARD: &str = "redoubt-relay";
 
 /// A client's ACL user, cached since the last change of users.
 #[derive(Clone, Default)]
@@ -114,14 +112,12 @@ impl Session {
         }
     }
 
-    /// True for the commands that a node sends on a connection with a user's rights. Their handler checks the sender.
+    /// True for a command between nodes on a connection that a node has given the rights of its client. The verb's row decides then.
     #[cold]
     fn is_from_forwarder(&self, command: &Command, args: &Args<'_>) -> bool {
         matches!(command.spec.run, Run::Server(ServerOp::Replication(ReplicationOp::Replconf)))
-            && self.core.gate.is_some()
-            && ["redoubt", FORWARD, "redoubt-unblock"]
-                .iter()
-                .any(|option| args.len() > 1 && args.is(1, option))
+            && self.client.has(flag::FORWARDED)
+            && ["redoubt", "redoubt-unblock"].iter().any(|option| args.len() > 1 && args.is(1, option))
     }
 
     /// Records an ACL denial in the ACL log and returns the text of its error message.

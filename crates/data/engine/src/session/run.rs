@@ -259,9 +259,7 @@ impl Session {
     fn check_and_run(&mut self, plan: &PlannedRequest<'_>, batch: &mut Batch<'_>) -> RunStatus {
         let resolved = match plan.command {
             Some(command) if command.subcommands.is_empty() || plan.args.len() == 1 => Ok(command),
-            Some(command) => command
-                .subcommand(plan.args.get(1))
-                .ok_or_else(|| table::unknown_subcommand(command, &plan.args)),
+            Some(command) => self.seen.subcommand(command, &plan.args),
             None if is_http(plan.args.get(0)) => {
                 tracing::warn!(
                     "closing a connection that sent an HTTP request, perhaps through somebody's browser"
