@@ -125,3 +125,20 @@ fn the_open_sentinel_port_has_its_own_commands_and_no_keys() {
     admin.run_all(&["SET private:other 1", "PUBLISH private private"]);
     assert_eq!(guest.run("PING").text(), "PONG");
 }
+
+#[test]
+fn refused_http_logins_are_in_the_acl_log() {
+    let (all, mut admin) = start("yes");
+    // None, "nobody:wrong" and "nobody:pw".
+    for login in [None, Some("bm9ib2R5Ondyb25n"), Some("bm9ib2R5OnB3")] {
+        let header = login.map(|login| format!("Authorization: Basic {login}\r\n")).unwrap_or_default();
+        assert_eq!(http::get_with((all.nodes[0].ip, HTTP_PORT).into(), "/metrics", &header).unwrap().0, 401);
+    }
+    let fields = |entry: &TestReply| {
+        ["reason", "object", "username"].map(|name| entry.get(name).unwrap().text()).join(" ")
+    };
+    let log = admin.run("ACL LOG").list();
+    assert_eq!(log.iter().map(fields).collect::<Vec<_>>(), ["command info nobody", "auth HTTP nobody"]);
+    assert!(log[1].get("client-info").unwrap().text().contains(&format!(":{HTTP_PORT} ")), "{}", log[1]);
+    assert_eq!(info_field(&mut admin, "stats", "acl_access_denied_auth"), "1");
+}

@@ -1,10 +1,13 @@
 //! Passwords that clients send appear in nothing that the server shows: SLOWLOG, COMMANDLOG, ACL LOG, MONITOR, INFO, the status page,
-//! its metrics and the log file.
+//! its metrics and the log file. Files that have them are private.
 
 use redoubt_tests::client::encode;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::ports::free_port;
 use redoubt_tests::{TestClient, TestReply, TestServer, http};
+use std::fs::Permissions;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 /// Part of every password that the test sends.
@@ -107,4 +110,21 @@ fn no_password_is_shown_anywhere() {
     for place in [0, 1, 7] {
         assert!(shown[place].1.contains("(redacted)"), "{}: {}", shown[place].0, shown[place].1);
     }
+}
+
+#[test]
+fn only_the_owner_may_read_the_raft_files() {
+    let mut all = TestDeployment::start(1, &[]);
+    let files =
+        ["raft.redb", "raft.redb.damaged", "raft.redb.forgotten"].map(|name| all.nodes[0].dir.join(name));
+    let mode = |path: &std::path::Path| path.metadata().unwrap().permissions().mode() & 0o777;
+    assert_eq!(mode(&files[0]), 0o600);
+    all.nodes[0].kill();
+    for path in &files {
+        std::fs::File::options().append(true).create(true).open(path).unwrap();
+        std::fs::set_permissions(path, Permissions::from_mode(0o644)).unwrap();
+    }
+    all.nodes[0].start();
+    all.wait_ready();
+    assert_eq!(files.map(|path| mode(&path)), [0o600; 3]);
 }

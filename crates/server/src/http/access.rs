@@ -4,10 +4,11 @@ use crate::state::Shared;
 use base64ct::{Base64, Encoding};
 use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
-use redoubt_acl::{DEFAULT, User};
+use redoubt_acl::{DEFAULT, DenialContext, User};
 use redoubt_commands::Args;
 use redoubt_commands::table::find;
-use std::net::IpAddr;
+use redoubt_engine::client::Client;
+use std::net::SocketAddr;
 
 /// Reason why an HTTP request is denied.
 pub(super) enum HttpDenial {
@@ -20,22 +21,37 @@ pub(super) enum HttpDenial {
 /// Longest header that is looked at, bytes.
 const LOGIN_MAX: usize = 1024;
 
-pub(super) fn check(shared: &Shared, headers: &HeaderMap, from: IpAddr) -> Result<(), HttpDenial> {
-    let users = shared.acl.users();
-    let login = headers.get(AUTHORIZATION).and_then(|value| decode(value.as_bytes()));
-    let (name, password) = login.unwrap_or_else(|| (DEFAULT.to_vec(), Vec::new()));
-    let name = if name.is_empty() { DEFAULT.to_vec() } else { name };
-    if shared.acl.is_open() && shared.values().protected_mode && !from.to_canonical().is_loopback() {
+/// Checks the login of a request that has come from `peer` to `local`. A login that is refused goes into ACL LOG.
+pub(super) fn check(
+    shared: &Shared,
+    headers: &HeaderMap,
+    (peer, local): (SocketAddr, SocketAddr),
+) -> Result<(), HttpDenial> {
+    if shared.acl.is_open() && shared.values().protected_mode && !peer.ip().to_canonical().is_loopback() {
         return Err(HttpDenial::Protected);
     }
-    let user = users.get(&name).filter(|user| user.accepts(&password));
-    if user.is_some_and(|user| may_look(user)) { Ok(()) } else { Err(HttpDenial::Unknown) }
+    let header = headers.get(AUTHORIZATION);
+    let (name, password) = header.and_then(|value| decode(value.as_bytes())).unwrap_or_default();
+    let name = if name.is_empty() { DEFAULT } else { &name };
+    let denial = match shared.acl.users().get(name).filter(|user| user.accepts(&password)) {
+        Some(user) => forbidden_command(user).map(|command| ("command", command)),
+        None => Some(("auth", "HTTP")),
+    };
+    let Some((reason, object)) = denial else { return Ok(()) };
+    // A browser asks without a login first.
+    if header.is_some() {
+        let client = Client::new(0, peer.to_string(), local.to_string(), -1, redoubt_clock::unix_ms());
+        shared.acl.refused(&client, (reason, DenialContext::Toplevel), object.as_bytes(), name);
+    }
+    Err(HttpDenial::Unknown)
 }
 
-fn may_look(user: &User) -> bool {
-    [&[&b"INFO"[..]][..], &[b"SLOWLOG", b"GET"]].into_iter().all(|words| {
+/// Returns the name of a command whose reply the pages show, and which the user may not call.
+fn forbidden_command(user: &User) -> Option<&'static str> {
+    [&[&b"INFO"[..]][..], &[b"SLOWLOG", b"GET"]].into_iter().find_map(|words| {
         let args = Args::new(words);
-        find(&args).is_ok_and(|command| user.check(command, &args, 0).is_ok())
+        let command = find(&args).expect("the table has these commands");
+        user.check(command, &args, 0).is_err().then_some(command.full_name)
     })
 }
 

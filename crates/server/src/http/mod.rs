@@ -31,7 +31,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use status_data::StatusData;
 use std::convert::Infallible;
-use std::net::{IpAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -88,11 +88,12 @@ async fn accept(state: Arc<HttpState>, listener: TcpListener) {
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
+        let Ok(local) = stream.local_addr() else { continue };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
         let state = Arc::clone(&state);
         tokio::spawn(async move {
             let _permit = permit;
-            let answer = service_fn(|request| state.answer(request, peer.ip()));
+            let answer = service_fn(|request| state.answer(request, (peer, local)));
             let connection = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(TIMEOUT)
@@ -108,7 +109,7 @@ impl HttpState {
     async fn answer(
         &self,
         request: Request<Incoming>,
-        from: IpAddr,
+        ends: (SocketAddr, SocketAddr),
     ) -> Result<Response<Full<Bytes>>, Infallible> {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             let mut response = reply(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD\n".into());
@@ -121,7 +122,7 @@ impl HttpState {
             "/readyz" => probe(health::is_ready(&self.shared)),
             "/primary" => probe(health::is_primary(&self.shared)),
             "/replica" => probe(health::is_replica(&self.shared)),
-            "/metrics" | "/" => match access::check(&self.shared, request.headers(), from) {
+            "/metrics" | "/" => match access::check(&self.shared, request.headers(), ends) {
                 Err(refusal) => refuse(&refusal),
                 Ok(()) => self.tell(path == "/metrics").await,
             },

@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-const FILE: &str = "raft.backup";
+pub(super) const FILE: &str = "raft.backup";
 
 /// The rows of both tables of the Raft file.
 #[derive(Default, Serialize, Deserialize)]

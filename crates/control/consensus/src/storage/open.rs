@@ -16,7 +16,9 @@ use redb::{Database, Durability, ReadTransaction, ReadableDatabase, ReadableTabl
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::fs::{File, Permissions};
 use std::io;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -120,6 +122,7 @@ impl<F: Facts> RaftStore<F> {
             )
             .map_err(named)?;
         }
+        make_private(directory);
         let space = Arc::default();
         let database = match open_checked(&path, &space) {
             Err(error) if is_damage(&error) && deployment_of_backup(directory).is_some() => {
@@ -140,6 +143,16 @@ impl<F: Facts> RaftStore<F> {
         let database = Database::builder().create_with_backend(disk).map_err(io_error)?;
         put_identity(&database, &NodeIdentity { node, ..NodeIdentity::default() })?;
         open_on(database, Arc::default())
+    }
+}
+
+/// Takes the access of others from the files that have the node's key and passwords. Earlier versions left it to the umask.
+fn make_private(directory: &Path) {
+    for path in [FILE, DAMAGED, FORGOTTEN, backup::FILE].map(|name| directory.join(name)) {
+        let is_shared = path.metadata().is_ok_and(|file| file.permissions().mode() & 0o077 != 0);
+        if is_shared && let Err(error) = std::fs::set_permissions(&path, Permissions::from_mode(0o600)) {
+            tracing::warn!("{} has secrets, and its mode cannot be set to 600: {error}", path.display());
+        }
     }
 }
 
@@ -290,13 +303,14 @@ fn create(directory: &Path, identity: &NodeIdentity, mut records: RaftRecords) -
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let database = Database::builder().create(&new).map_err(io_error)?;
+    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&new)?;
+    let database = Database::builder().create_file(file).map_err(io_error)?;
     // The node may have had another file, whose count the other nodes remember.
     let writes = u64::try_from(redoubt_clock::unix_ms()).unwrap_or(0) * 1000;
     records.meta.insert(disk::WRITES.into(), writes.to_le_bytes().into());
     put(&database, identity, &records)?;
     drop(database);
-    std::fs::File::open(&new)?.sync_all()?;
+    File::open(&new)?.sync_all()?;
     std::fs::rename(&new, &path)?;
     redoubt_fsync::sync_folder(directory)
 }
