@@ -112,10 +112,7 @@ impl Builder {
         shared.tls.configure(&values.tls).map_err(refused)?;
         shared.publish(&shared.config.read());
         shared.change_users(None, |all| *all = users);
-        if let Some(disk) = self.disk {
-            shared.recovery.use_disk(shared.place(), &disk);
-            shared.use_disk(disk);
-        }
+        self.disk.into_iter().for_each(|disk| shared.use_disk(disk));
         shared.ha.iter().for_each(|ha| ha.set_founders(self.founders));
         shared.loading.begin(0);
         shared.memory.recalibrate();

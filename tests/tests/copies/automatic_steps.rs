@@ -35,14 +35,16 @@ fn writes_go_on_while_the_replacement_of_a_dead_replica_copies_the_data() {
     );
     cluster.wait_newest_format();
     let (primary, dead) = (cluster.primary_of(SLOT), cluster.replica_of(SLOT));
+    let shards = Vec::from_iter(cluster.nodes[..6].iter().map(shard_of));
     write(&cluster.nodes[primary], 0..5000);
     hold_snapshots(&cluster.nodes[primary], true);
     cluster.nodes[dead].kill();
     until("the replica has left", || cluster.nodes[primary].field("ha", "ha_in_sync") == "1");
     cluster.nodes[6].start();
-    until("the new node has joined the shard", || {
-        shard_of(&cluster.nodes[6]) == shard_of(&cluster.nodes[primary])
+    let joined = until_some("the new node has joined a shard", || {
+        Some(shard_of(&cluster.nodes[6])).filter(|id| shards.contains(id))
     });
+    assert_eq!(joined, shard_of(&cluster.nodes[primary]));
     write(&cluster.nodes[primary], 0..1);
     assert_eq!(cluster.nodes[primary].field("ha", "ha_in_sync"), "1");
 

@@ -110,3 +110,23 @@ fn a_primary_resumes_no_replica_with_another_database_or_checksum() {
         assert_eq!(files_with(&all.nodes[order[1]].dir, "set-aside").len(), round + 1);
     }
 }
+
+#[test]
+fn a_torn_end_costs_no_full_sync_even_after_another_restart() {
+    let (mut all, order) = deploy(3, &[ALWAYS, DEBUG].concat());
+    let before = full_syncs(&all);
+    local(&all.nodes[order[0]]).run_all(&["SET first 1", "SET last 2", "WAITAOF 1 2 0"]);
+    let replica = &mut all.nodes[order[1]];
+    replica.kill();
+    edit(&aof_file(replica, ".incr.aof"), |file| {
+        file.truncate(find(file, "last\r\n$1\r\n2\r\n#").unwrap() + 20)
+    });
+    // With REPLCONF renamed, the replica's handshake fails, so the stream adds nothing to the file.
+    replica.set_all(&[("rename-command", "REPLCONF OTHER")]);
+    replica.start();
+    until("it has loaded", || replica.field("persistence", "loading") == "0");
+    replica.stop();
+    replica.set_all(&[("rename-command", "OTHER REPLCONF")]);
+    await_equal(&mut all);
+    assert_eq!(full_syncs(&all), before);
+}

@@ -14,8 +14,9 @@ pub struct PositionTrace {
     trail: PositionTrail,
     /// The last position that the files have stated and the commands have led to, while they state positions.
     stated: Option<StreamPosition>,
-    /// The position before a transaction that has not ended.
-    before_multi: Option<StreamPosition>,
+    /// The position before the last commands, while they have changed nothing: a SELECT, or a transaction that has not ended.
+    before_idle: Option<StreamPosition>,
+    is_in_multi: bool,
     recent: RecentStream,
 }
 
@@ -46,7 +47,7 @@ impl PositionTrace {
         let position = self.stated.unwrap_or(StreamPosition { offset, checksum: None, ..self.position() });
         self.trail
             .go_on(position, reached.is_some_and(|(_, end)| (1..=end).contains(&follows)).then_some(follows));
-        (self.id, self.is_placed) = (id, true);
+        (self.id, self.is_placed, self.before_idle) = (id, true, None);
         id.into_iter().for_each(|id| self.recent.enter(reached, follows, (id, offset)));
     }
 
@@ -54,10 +55,13 @@ impl PositionTrace {
     pub fn advance(&mut self, commands: &[u8]) {
         for (command, effect) in stream_commands(commands) {
             match effect {
-                StreamEffect::Multi => self.before_multi = Some(self.position()),
-                StreamEffect::Exec => self.before_multi = None,
+                StreamEffect::Multi => self.is_in_multi = true,
+                StreamEffect::Exec => self.is_in_multi = false,
                 _ => {}
             }
+            let is_idle =
+                self.is_in_multi || (self.stated.is_some() && matches!(effect, StreamEffect::Select(_)));
+            self.before_idle = is_idle.then(|| self.before_idle.unwrap_or(self.position()));
             self.trail.pass(command, effect);
         }
         if self.is_placed {
@@ -74,12 +78,14 @@ impl PositionTrace {
             return Err(self.stated.unwrap_or_default());
         }
         self.stated = Some(self.position()).filter(|position| position.checksum.is_some());
+        self.before_idle.take_if(|_| !self.is_in_multi);
         Ok(())
     }
 
-    /// Takes back a transaction that never ends, since nothing of it was done. Returns the last stated position if writes follow it.
+    /// Takes back a transaction that never ends, and a last SELECT, which may be the file's own, before a place that was torn off.
+    /// Returns the last stated position if writes follow it.
     pub fn finish(&mut self) -> Option<StreamPosition> {
-        if let Some(before) = self.before_multi.take() {
+        if let Some(before) = self.before_idle.take() {
             self.recent.take_back(self.position().offset.saturating_sub(before.offset));
             self.trail.go_on(before, Some(before.offset));
         }
@@ -116,5 +122,33 @@ impl PositionTrace {
     /// Returns the last bytes of that stream.
     pub fn recent(&self) -> &RecentStream {
         &self.recent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_resp::write_request;
+
+    #[test]
+    fn a_last_select_counts_only_if_a_position_follows_it() {
+        let start = StreamPosition { epoch: 1, offset: 100, db: Some(2), checksum: Some(7) };
+        let after = |calls: &[&str], is_stated: bool| {
+            let (mut trace, mut bytes) = (PositionTrace::default(), Vec::new());
+            trace.go_on(Some(ReplId::from_digits(|| 7)), start.offset, Some(start), 0);
+            for call in calls {
+                write_request(&mut bytes, &Vec::from_iter(call.split(' ').map(str::as_bytes)));
+            }
+            trace.advance(&bytes);
+            if is_stated {
+                trace.confirm(trace.position()).unwrap();
+            }
+            (trace.finish(), trace.position())
+        };
+        assert_eq!(after(&["SELECT 0"], false), (None, start));
+        assert_eq!(after(&["SELECT 0", "MULTI", "SET k v"], false), (None, start));
+        assert_eq!(after(&["SELECT 0"], true).1.db, Some(0));
+        let (unstated, end) = after(&["SELECT 0", "SET k v"], false);
+        assert_eq!((unstated, end.db), (Some(start), Some(0)));
     }
 }

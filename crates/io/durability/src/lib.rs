@@ -3,6 +3,8 @@
 pub mod aof;
 mod aof_position;
 pub mod disk;
+#[doc(hidden)]
+pub mod loader;
 mod position_commands;
 pub mod received;
 mod recovery_state;

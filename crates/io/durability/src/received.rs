@@ -172,7 +172,7 @@ pub fn set_damaged_aside(shared: &Storage) -> io::Result<()> {
         kept.extend(set_aside::files(&*folder, &names)?);
     }
     tracing::warn!("The files that could not be loaded are kept as {}", kept.join(", "));
-    shared.recovery.begin_anew(shared.place());
+    shared.recovery.begin_anew_in(shared.folder());
     Ok(())
 }
 

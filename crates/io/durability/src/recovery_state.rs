@@ -11,8 +11,8 @@ use redoubt_locks::Mutex;
 use redoubt_persistence::disk::{File, Folder};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Weak};
 
 const FILE: &str = "recovery.state";
 const VERSION: &str = "1";
@@ -27,9 +27,6 @@ const RESERVED_BYTES: u64 = 128 << 10;
 type FileIdentity = (u64, u64, bool);
 /// The contents of the file: its own identity, and `required`, `seed` and `stored` of [`RecoveryFacts`].
 type RecoveryLine = (FileIdentity, ShardPosition, Option<ShardPosition>, StoredCopy);
-
-/// The disks of tests that stand in for folders, by the paths of those. The functions below take a path, as they were released.
-static STAND_INS: Mutex<Vec<(PathBuf, Weak<dyn Folder>)>> = Mutex::new(Vec::new());
 
 /// The open file with its contents, and this process's part in them.
 #[derive(Default)]
@@ -61,26 +58,17 @@ pub struct RecoveryState {
 }
 
 impl RecoveryState {
-    /// Keeps the file of this folder on `disk`, for as long as that exists. For tests of what disks do.
-    #[doc(hidden)]
-    pub fn use_disk(&self, folder: PathBuf, disk: &Arc<dyn Folder>) {
-        let mut all = STAND_INS.lock();
-        all.retain(|(path, disk)| *path != folder && disk.strong_count() > 0);
-        all.push((folder, Arc::downgrade(disk)));
-    }
-
     /// Reads the file after the data were loaded up to `loaded`. Returns the facts that still hold, and true if the data are
     /// those that the node brought along. `is_new`: the node starts for the first time.
     ///
     /// # Errors
     /// When facts that no longer hold cannot be removed.
-    pub fn open(
+    pub fn open_in(
         &self,
-        folder: PathBuf,
+        folder: Arc<dyn Folder>,
         loaded: ShardPosition,
         is_new: bool,
     ) -> io::Result<(StoredCopy, bool)> {
-        let folder = folder_at(&folder);
         let mut facts = self.facts.lock();
         let (identity, line) = read::<RecoveryLine>(&*folder, 0).unwrap_or_default();
         let (written_as, required, seed, found) = line;
@@ -103,12 +91,11 @@ impl RecoveryState {
         Ok((facts.stored.clone(), facts.seed == Some(loaded)))
     }
 
-    /// Returns what is known about files that cannot be loaded. The file stays as it is until `begin_anew`.
-    pub fn of_lost(folder: &Path) -> LostCopy {
-        let folder = folder_at(folder);
-        let (_, (_, at_least, _, stored)) = read::<RecoveryLine>(&*folder, 0).unwrap_or_default();
+    /// Returns what is known about files that cannot be loaded. The file stays as it is until `begin_anew_in`.
+    pub fn of_lost_in(folder: &dyn Folder) -> LostCopy {
+        let (_, (_, at_least, _, stored)) = read::<RecoveryLine>(folder, 0).unwrap_or_default();
         let incarnation @ Some(_) = stored.complete.last().copied() else { return LostCopy::default() };
-        let stopped = read::<LostCopy>(&*folder, 1).filter(|(_, stopped)| stopped.incarnation == incarnation);
+        let stopped = read::<LostCopy>(folder, 1).filter(|(_, stopped)| stopped.incarnation == incarnation);
         stopped.map_or(LostCopy { incarnation, at_least, at_most: None }, |(_, stopped)| stopped)
     }
 
@@ -117,9 +104,8 @@ impl RecoveryState {
         self.committed.store(offset.unwrap_or(0), Relaxed);
     }
 
-    /// Drops the facts about files that were lost, in place of `open`.
-    pub fn begin_anew(&self, folder: PathBuf) {
-        let folder = folder_at(&folder);
+    /// Drops the facts about files that were lost, in place of `open_in`.
+    pub fn begin_anew_in(&self, folder: Arc<dyn Folder>) {
         let mut facts = self.facts.lock();
         facts.folder = Some(folder);
         facts.store_or_log();
@@ -131,9 +117,9 @@ impl RecoveryState {
     }
 
     /// Removes the file of a former node, whose data a single server is about to change.
-    pub fn remove(folder: &Path) {
+    pub fn remove_in(folder: &dyn Folder) {
         // Where it cannot be removed, no data can be saved either.
-        let _ = folder_at(folder).remove(FILE);
+        let _ = folder.remove(FILE);
     }
 
     /// Notes an incarnation that has acknowledged nothing yet. It counts as complete if each write is synced first.
@@ -222,6 +208,35 @@ impl RecoveryState {
     }
 }
 
+/// The same with the path of a folder on the file system.
+#[doc(hidden)]
+impl RecoveryState {
+    #[deprecated(note = "use `open_in`")]
+    pub fn open(
+        &self,
+        folder: PathBuf,
+        loaded: ShardPosition,
+        is_new: bool,
+    ) -> io::Result<(StoredCopy, bool)> {
+        self.open_in(Arc::new(DiskFolder::new(&folder)), loaded, is_new)
+    }
+
+    #[deprecated(note = "use `of_lost_in`")]
+    pub fn of_lost(folder: &Path) -> LostCopy {
+        RecoveryState::of_lost_in(&DiskFolder::new(folder))
+    }
+
+    #[deprecated(note = "use `begin_anew_in`")]
+    pub fn begin_anew(&self, folder: PathBuf) {
+        self.begin_anew_in(Arc::new(DiskFolder::new(&folder)));
+    }
+
+    #[deprecated(note = "use `remove_in`")]
+    pub fn remove(folder: &Path) {
+        RecoveryState::remove_in(&DiskFolder::new(folder));
+    }
+}
+
 impl Storage {
     /// Completes and closes the files, once nothing is committed or acknowledged any more.
     pub fn close(&self) {
@@ -282,11 +297,6 @@ impl RecoveryFacts {
         }
         Ok(())
     }
-}
-
-fn folder_at(path: &Path) -> Arc<dyn Folder> {
-    let stand_in = STAND_INS.lock().iter().find(|(of, _)| of == path).and_then(|(_, disk)| disk.upgrade());
-    stand_in.unwrap_or_else(|| Arc::new(DiskFolder::new(path)))
 }
 
 fn identity_in(folder: &dyn Folder) -> io::Result<FileIdentity> {

@@ -20,8 +20,6 @@ pub mod compare;
 mod copy;
 pub mod digest;
 mod info;
-#[doc(hidden)]
-pub mod loader;
 mod outside;
 mod primary;
 mod replica;
@@ -38,6 +36,8 @@ pub use primary::cron::start as start_cron;
 pub use primary::feed::{Feed, Refill};
 pub use primary::wait::{NO_APPEND_ONLY_FILE, WaitOutcome};
 pub use redoubt_client::{NodeCredentials, NodeLogin};
+#[doc(hidden)]
+pub use redoubt_durability::loader;
 pub use replica::catch_up::CatchUpStatus;
 pub use role::failover::{FailoverArgs as FailoverRequest, NOT_A_REPLICA};
 pub use role::reported::ReportedRole;

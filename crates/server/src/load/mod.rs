@@ -1,14 +1,14 @@
 //! Getting the data back when the server starts. Sockets are open meanwhile: commands on data are answered -LOADING.
 //!
-//! `redoubt_replicator::loader` loads a snapshot or the base of an append-only file, whose commands then run through
+//! `redoubt_durability::loader` loads a snapshot or the base of an append-only file, whose commands then run through
 //! `redoubt_engine::apply`. Bytes that cannot be used stop the start, or are set aside.
 
 mod append;
 mod newest;
 mod reload;
 
+pub use redoubt_durability::loader::{LoadError, Options, load};
 pub use redoubt_engine::data::loading::{Loaded, Loading, Progress};
-pub use redoubt_replicator::loader::{LoadError, Options, load};
 pub(crate) use reload::{ReloadOptions, load_append_only, reload};
 
 use newest::LoadSource;
@@ -33,7 +33,7 @@ pub(crate) fn at_start(shared: &Arc<Replicated>, is_member: bool) -> Result<(), 
     }
     remove_abandoned(&*shared.folder());
     if !shared.replication.is_watched() {
-        RecoveryState::remove(&shared.place());
+        RecoveryState::remove_in(&*shared.folder());
     }
     match load_newest(shared) {
         Ok((log, origin)) if values.appendonly => {
@@ -42,6 +42,7 @@ pub(crate) fn at_start(shared: &Arc<Replicated>, is_member: bool) -> Result<(), 
                 None => redoubt_durability::aof::start_anew(shared).map_err(failed)?,
             }
             shared.replication.leave_history(shared, &origin);
+            shared.replication.state_loaded_position(shared, &origin);
         }
         Ok(_) => {}
         Err(error) if is_member && may_be_damage(&error) => {

@@ -156,11 +156,12 @@ fn a_torn_file_says_how_much_of_it_is_left() {
     write(&primary, 30);
     primary.await_ack(&follower, 1);
     let (position, disk) = (follower.position().expect("it is whole"), follower.stop());
-    // Without the last checksum line.
-    let size = last_size(&disk) - "#crc:1fff:ffffffff\r\n".len() as u64;
+    let file = last_file(&disk);
+    let end = file.rfind("#redoubt-position:").expect("the file states its position");
     for (number, cut) in [1, 5, 30, 47, 80, 200, 1000].into_iter().enumerate() {
         let torn = disk.after_kill();
-        truncate(&torn, size - cut);
+        // A file that ends between two commands does not look torn, and counts only up to its last stated position.
+        truncate(&torn, file[..end - cut].trim_end_matches('\n').len() as u64);
         let follower = MemberNode::on(torn, 2, 10 + number as u64, &APPEND);
         let held = follower.position().expect("all is loaded");
         assert!(held < position && held.epoch == Epoch(1), "{held:?} of {position:?}");
@@ -172,10 +173,10 @@ fn a_torn_file_says_how_much_of_it_is_left() {
     }
 }
 
-fn last_size(disk: &Disk) -> u64 {
+fn last_file(disk: &Disk) -> String {
     let directory = Directory::open(disk.root(), "appendonly.aof", "appendonlydir").expect("a folder");
     let last = directory.manifest().files().last().cloned().expect("a file");
-    directory.len(&last).expect("a file")
+    std::io::read_to_string(directory.read(&last).expect("a file")).expect("text")
 }
 
 fn truncate(disk: &Disk, size: u64) {
@@ -287,11 +288,20 @@ fn files_whose_sync_has_failed_do_not_count_as_complete() {
     let (node, folder) =
         (MemberNode::new(1, &[("appendonly", "yes"), ("appendfsync", "always")]), TestDir::empty());
     let shared = node.server.shared();
-    shared.recovery.open(folder.0.clone(), ShardPosition::default(), true).expect("a folder");
+    shared
+        .recovery
+        .open_in(
+            std::sync::Arc::new(redoubt_durability::disk::DiskFolder::new(&folder.0)),
+            ShardPosition::default(),
+            true,
+        )
+        .expect("a folder");
     shared.recovery.begin_incarnation(shared, node.me.incarnation);
     let is_complete_at_next_start = || {
         let end = ShardPosition { epoch: Epoch(1), offset: u64::MAX };
-        let (stored, _) = RecoveryState::default().open(folder.0.clone(), end, false).expect("a folder");
+        let (stored, _) = RecoveryState::default()
+            .open_in(std::sync::Arc::new(redoubt_durability::disk::DiskFolder::new(&folder.0)), end, false)
+            .expect("a folder");
         stored.complete.contains(&node.me.incarnation)
     };
     node.lead(1);

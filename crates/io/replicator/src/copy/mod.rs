@@ -124,7 +124,7 @@ impl Replication {
         rewrite::disable(shared);
         replace::clear(shared);
         self.note_outside(OutsideStream::None);
-        let lost = RecoveryState::of_lost(&shared.place());
+        let lost = RecoveryState::of_lost_in(&*shared.folder());
         self.copy.lock().damage = Some((why, lost));
     }
 
@@ -205,7 +205,8 @@ impl Replication {
     /// # Errors
     /// When facts that no longer hold cannot be removed from the disk.
     pub fn examine_loaded(&self, shared: &Replicated, is_new: bool) -> io::Result<StoredCopy> {
-        let (stored, is_seed) = shared.recovery.open(shared.place(), self.intact_position(shared), is_new)?;
+        let (stored, is_seed) =
+            shared.recovery.open_in(shared.folder(), self.intact_position(shared), is_new)?;
         let loaded_from = HistoryTag::of(self.history.lock().id());
         let caveats = &mut self.copy.lock().caveats;
         caveats.loaded_from = loaded_from;

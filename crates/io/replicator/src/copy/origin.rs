@@ -31,6 +31,8 @@ pub struct Origin {
     intact_until: Option<ShardPosition>,
     /// True once the append-only file shows that its writer has tracked the stream: by a base of its own, or by a place.
     is_tracked: bool,
+    /// True if commands follow the last position that the files state.
+    has_unstated_end: bool,
 }
 
 impl Origin {
@@ -107,7 +109,9 @@ impl Origin {
     /// Ends the files. Unless they are `torn`, their writer has stated the position after its last command.
     #[doc(hidden)]
     pub fn finish(&mut self, shared: &Replicated, torn: bool) {
-        if let Some(intact) = self.trace.finish().filter(|_| !torn)
+        let (end, unstated) = (self.trace.position(), self.trace.finish());
+        self.has_unstated_end = unstated.is_some() || end != self.trace.position();
+        if let Some(intact) = unstated.filter(|_| !torn)
             && self.distrust_after(shared, intact)
         {
             tracing::error!(
@@ -256,6 +260,14 @@ impl Replication {
     pub fn leave_history(&self, shared: &Replicated, origin: &Origin) {
         if let Some(none) = ReplId::parse(&NO_STREAM).filter(|_| !self.is_watched() && origin.has_epoch()) {
             shared.aof.set_stream(none);
+        }
+    }
+
+    /// Has a node's append-only file state the position of a torn end, which the next start would take for foreign commands.
+    #[doc(hidden)]
+    pub fn state_loaded_position(&self, shared: &Replicated, origin: &Origin) {
+        if self.is_watched() && origin.has_unstated_end && origin.intact_until.is_none() {
+            shared.log.append_frames(&[], None);
         }
     }
 

@@ -112,6 +112,10 @@ fn full_sync(
     })?;
     check_source(shared, position.0, kept)?;
     lost_writes::keep_aside(shared, position, |is_busy| importer.wait_while(is_busy))?;
+    // The operator may have promoted this standby meanwhile, with the data that it has.
+    if state.is_over() {
+        return Err(SessionError::Other("stopped".into()));
+    }
     importer.run(spool.install(shared)?, Some(position))
 }
 

@@ -12,14 +12,23 @@ use std::time::Duration;
 /// The name under which the data are set aside.
 const FILE: &str = "standby.rdb";
 
-/// True if a source whose snapshot is at `theirs` shows that it has all acknowledged writes up to `ours`.
-fn has_all(theirs: (ReplId, u64), ours: (ReplId, u64), source: Option<&ServerInfo>, recoveries: u64) -> bool {
+/// True if a source whose snapshot is at `theirs` shows that it has all acknowledged writes up to `ours`. `followed` is its
+/// INFO from when this node last began to follow it.
+fn has_all(
+    theirs: (ReplId, u64),
+    ours: (ReplId, u64),
+    source: Option<&ServerInfo>,
+    followed: Option<&ServerInfo>,
+) -> bool {
     let shows = |info: &ServerInfo| {
         let branched_at = info.get("second_repl_offset").parse().unwrap_or(0);
         let has_stream = info.get("master_replid2") == ours.0.as_str() && branched_at > ours.1;
         // Without a recovery, each primary of a deployment has had all acknowledged writes of the one before.
+        let is_same = |before: &ServerInfo| {
+            ["ha_cluster_id", "ha_recoveries"].iter().all(|name| before.get(name) == info.get(name))
+        };
         let has_failed_over =
-            info.get("ha_acks") == "in-sync" && info.get("ha_recoveries").parse() == Ok(recoveries);
+            info.get("ha_acks") == "in-sync" && followed.map_or(info.get("ha_recoveries") == "0", is_same);
         info.get("master_replid") == theirs.0.as_str() && (has_stream || has_failed_over)
     };
     (theirs.0 == ours.0 && theirs.1 >= ours.1) || source.is_some_and(shows)
@@ -27,9 +36,8 @@ fn has_all(theirs: (ReplId, u64), ours: (ReplId, u64), source: Option<&ServerInf
 
 /// Notes that this node follows the source as its last INFO has shown it.
 pub(super) fn note_followed(shared: &Replicated) {
-    let (info, recoveries) = &mut *shared.replication.outside.source.lock();
-    *recoveries =
-        info.as_ref().and_then(|info| info.get("ha_recoveries").parse().ok()).unwrap_or(*recoveries);
+    let [info, followed] = &mut *shared.replication.outside.source.lock();
+    followed.clone_from(info);
 }
 
 /// Sets the data aside, unless the source shows that it has lost nothing or the operator has just named it. `wait_while` keeps the
@@ -40,10 +48,10 @@ pub(super) fn keep_aside(
     mut wait_while: impl FnMut(&mut dyn FnMut() -> bool) -> Result<(), SessionError>,
 ) -> Result<(), SessionError> {
     let outside = &shared.replication.outside;
-    let (stream, (source, recoveries)) = (outside.stream(), outside.source.lock().clone());
+    let (stream, [source, followed]) = (outside.stream(), outside.source.lock().clone());
     let ours = stream.at(shared.log.data_end()).or(stream.at(shared.log.end()));
     if outside.is_confirmed.load(Relaxed)
-        || ours.is_none_or(|ours| has_all(snapshot, ours, source.as_ref(), recoveries))
+        || ours.is_none_or(|ours| has_all(snapshot, ours, source.as_ref(), followed.as_ref()))
     {
         return Ok(());
     }

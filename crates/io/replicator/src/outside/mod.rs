@@ -43,8 +43,8 @@ pub(crate) struct ExternalPrimary {
     pub(crate) is_confirmed: AtomicBool,
     /// The mark of the last command that named the same source again.
     pub(crate) repeated: Mutex<Option<i64>>,
-    /// The source's INFO before the present session, and its number of recoveries when this node last followed it.
-    pub(crate) source: Mutex<(Option<ServerInfo>, u64)>,
+    /// The source's INFO before the present session, and before the last one that has followed it.
+    pub(crate) source: Mutex<[Option<ServerInfo>; 2]>,
     /// The file with the writes that the source may have lost, for as long as it exists.
     pub(crate) kept_file: Mutex<Option<String>>,
 }
@@ -274,7 +274,7 @@ pub(crate) fn find_source(
 ) -> Result<(String, u16), SessionError> {
     // A source may allow its replicas nothing but replication.
     let found = shared.peers.followed().find(remote, source);
-    shared.replication.outside.source.lock().0 = found.as_ref().ok().map(|node| node.info.clone());
+    shared.replication.outside.source.lock()[0] = found.as_ref().ok().map(|node| node.info.clone());
     let found = found.map(|node| node.address);
     let (host, port) = found.or_else(|_| remote.find(shared.values().replication.repl_timeout))?;
     if shared.replication.leads_back(remote, &host, port) {

@@ -8,6 +8,7 @@ use redoubt_engine::core::vital::VitalThread;
 use redoubt_engine::log::frame;
 use redoubt_replication::WritePacer;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -57,6 +58,8 @@ struct ReplicationTimers {
     pace: WritePacer,
     /// End of the log in the last round.
     end: u64,
+    /// The end of the log that becomes `PrimarySide::aged_end` next, and its time.
+    aging: (u64, Instant),
 }
 
 impl ReplicationTimers {
@@ -67,6 +70,7 @@ impl ReplicationTimers {
             gathering: None,
             pace: WritePacer::default(),
             end: 0,
+            aging: (0, Instant::now()),
         }
     }
 
@@ -76,6 +80,7 @@ impl ReplicationTimers {
         let has_all = |feed: &Arc<Feed>| feed.is_online() && feed.standing().offset >= end;
         std::mem::replace(&mut self.end, end) == end
             && shared.replication.is_watched()
+            && !shared.replication.primary.has_spared.load(Relaxed)
             && shared.replication.feeds().iter().all(has_all)
     }
 
@@ -83,6 +88,11 @@ impl ReplicationTimers {
         let values = shared.values();
         let replication = &shared.replication;
         self.gather(shared, &values);
+        if self.aging.1.elapsed() >= values.ha.timing.heartbeat.into() {
+            let (aged, _) = std::mem::replace(&mut self.aging, (shared.log.end(), Instant::now()));
+            replication.primary.aged_end.store(aged, Relaxed);
+            replication.wake_spared();
+        }
         replication.keep_pace(shared, &values, &mut self.pace);
         replication.close_laggards(shared, &values, &self.pace);
         if self.second.elapsed() >= SECOND {

@@ -46,6 +46,8 @@ pub(crate) struct PrimarySide {
     /// The slow replicas that are outside of the in-sync set and need not catch up yet, and true if there are any.
     pub(crate) spared: Mutex<Vec<Process>>,
     pub(crate) has_spared: AtomicBool,
+    /// The end of the log at least one heartbeat ago.
+    pub(crate) aged_end: AtomicU64,
     /// The replicas that must not be fed, because the disk may have bounds for them.
     pub(crate) bounded: Mutex<BTreeSet<NodeId>>,
     /// Time since which there is a backlog and no replica.
@@ -306,9 +308,7 @@ impl Replication {
             self.deployment
                 .watcher()
                 .inspect(|watcher| watcher.acked_after(process(member), Epoch(member.epoch), received, took));
-            if self.primary.has_spared.load(Relaxed) {
-                self.wake_feeds();
-            }
+            self.wake_spared();
         }
         self.wake_waiting();
     }
@@ -325,27 +325,28 @@ impl Replication {
     #[doc(hidden)]
     pub fn set_spared(&self, replicas: &[Process]) {
         replicas.clone_into(&mut self.primary.spared.lock());
-        if self.primary.has_spared.swap(!replicas.is_empty(), Relaxed) {
-            self.wake_feeds();
-        }
+        self.wake_spared();
+        self.primary.has_spared.store(!replicas.is_empty(), Relaxed);
     }
 
-    /// Returns the offset up to which a replica may be fed. A spared one gets only what is committed: if it had more than the in-sync
-    /// replicas when this primary fails, writes would wait until it is rewound.
+    /// Returns the offset up to which a replica may be fed. A spared one gets what is committed: if it had more than the in-sync replicas
+    /// when this primary fails, writes would wait until it is rewound. It also gets what has waited for long, and so shows that they are slow.
     fn feeding_limit(&self, feed: &Feed) -> Option<u64> {
         let member = feed.peer().member.filter(|_| self.primary.has_spared.load(Relaxed))?;
         let is_spared = self.primary.spared.lock().contains(&process(&member));
-        is_spared.then(|| self.backlog.committed())
+        is_spared.then(|| self.backlog.committed().max(self.primary.aged_end.load(Relaxed)))
     }
 
-    /// Wakes the connections of replicas that have nothing to send.
-    fn wake_feeds(&self) {
-        self.primary
-            .feeds
-            .read()
-            .iter()
-            .filter(|feed| feed.take_idle())
-            .for_each(|feed| feed.client().mailbox.wake());
+    /// Wakes the idle connections of replicas while some are spared, because `feeding_limit` may have grown.
+    fn wake_spared(&self) {
+        if self.primary.has_spared.load(Relaxed) {
+            self.primary
+                .feeds
+                .read()
+                .iter()
+                .filter(|feed| feed.take_idle())
+                .for_each(|feed| feed.client().mailbox.wake());
+        }
     }
 
     /// Stores how much these replicas can have, unless they are still connected. All others may be fed when this returns.

@@ -8,7 +8,7 @@ use redoubt_durability::snapshot::{Format, SnapshotError, Target};
 use redoubt_engine::core::uncounted::UncountedMemory;
 use redoubt_engine::log::frame;
 use redoubt_persistence::aof;
-use redoubt_replication::{ReplId, StreamEffect, stream_commands};
+use redoubt_replication::{NOT_DATA, ReplId, StreamEffect, stream_commands};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -79,9 +79,10 @@ impl PatchWriter {
             return Err(io::Error::other("the data of this node are being replaced"));
         }
         let outcome = self.cursor.read(most, |logged| {
-            // Only the whole patch may raise the member's epoch, and its files get no messages.
-            let is_needed = stream_commands(logged.bytes)
-                .all(|(_, effect)| !matches!(effect, StreamEffect::Epoch(_) | StreamEffect::Transient));
+            // Only the whole patch may raise the member's epoch, and its files get no messages. Pings show it that this node is there.
+            let is_needed = NOT_DATA.contains(&logged.bytes)
+                || stream_commands(logged.bytes)
+                    .all(|(_, effect)| !matches!(effect, StreamEffect::Epoch(_) | StreamEffect::Transient));
             if self.stale.can_replay(&self.shared.keyspace, &logged)? && is_needed {
                 self.out.extend_from_slice(logged.bytes);
             }

@@ -159,6 +159,9 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
     }
     match outcome {
         outcome if state.outside().is_some() => import::begin_outside(shared, state, &mut wire, outcome)?,
+        SyncOutcome::Partial { .. } if !replication.copy_state().has_data() => {
+            return Err(SessionError::Other("the primary resumes a stream that was not asked for".into()));
+        }
         SyncOutcome::Partial { id } => replication.go_on(shared, state, id),
         _ if member.is_some() && !replication.copy_state().is_released() => {
             return Err(unasked(ResyncRemedy::FullSync, "the primary wants to send everything"));

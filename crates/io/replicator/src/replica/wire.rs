@@ -2,9 +2,9 @@
 
 use super::link::PrimaryLinkState;
 use crate::apply::{ApplyError, ApplyErrorKind};
-use crate::loader::LoadError;
 use redoubt_clock::steady_ms;
 use redoubt_config::Values;
+use redoubt_durability::loader::LoadError;
 use redoubt_os::tls::{ClientConfig, PeerSocket};
 use redoubt_persistence::ErrorKind;
 use redoubt_replication::SyncError;

@@ -1,6 +1,6 @@
 //! Errors of loading data.
 
-use crate::apply::ApplyErrorKind;
+use redoubt_engine::apply::ApplyErrorKind;
 use redoubt_persistence::Error;
 use std::io;
 

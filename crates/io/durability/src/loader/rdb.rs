@@ -3,7 +3,7 @@
 use super::error::LoadError;
 use super::failure::RdbContentError;
 use super::workers::{DecodePool, HashedRawKey, KeyInserter, KeyLoadStatus};
-use crate::Replicated;
+use crate::Storage;
 use redoubt_clock::unix_ms;
 use redoubt_engine::background::indexes;
 use redoubt_engine::data::loading::Loaded;
@@ -32,7 +32,7 @@ pub struct Options {
 /// # Errors
 /// When the file cannot be read to its end. Part of it is loaded then.
 pub fn load<R: Read>(
-    shared: &Arc<Replicated>,
+    shared: &Arc<Storage>,
     source: R,
     name: &str,
     options: &Options,
@@ -132,7 +132,7 @@ impl Delay {
 
 /// State of the thread that reads the file and hands keys to the decoding threads.
 struct RdbLoader<'r, 'p> {
-    shared: &'r Arc<Replicated>,
+    shared: &'r Arc<Storage>,
     options: &'r Options,
     pool: &'r mut DecodePool<'p>,
     loaded: &'r mut Loaded,

@@ -2,7 +2,7 @@
 
 use super::error::LoadError;
 use super::failure::{RdbContentError, is_empty};
-use crate::Replicated;
+use crate::Storage;
 use redoubt_config::Values;
 use redoubt_persistence::rdb::{Block, KeyRecord, RawKey, RawValue};
 use redoubt_store::{Expiry, Key, Lookahead, Txn};
@@ -42,7 +42,7 @@ pub(super) struct LoadCounts {
 
 /// Inserts the keys read from a snapshot into the keyspace.
 pub(super) struct KeyInserter<'i> {
-    pub(super) shared: &'i Arc<Replicated>,
+    pub(super) shared: &'i Arc<Storage>,
     pub(super) values: &'i Values,
     /// Keys that have expired by this time are skipped.
     pub(super) now_ms: AtomicI64,
