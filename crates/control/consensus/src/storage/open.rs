@@ -303,8 +303,8 @@ fn create(directory: &Path, identity: &NodeIdentity, mut records: RaftRecords) -
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&new)?;
-    let database = Database::builder().create_file(file).map_err(io_error)?;
+    File::options().write(true).create_new(true).mode(0o600).open(&new)?;
+    let database = Database::builder().create(&new).map_err(io_error)?;
     // The node may have had another file, whose count the other nodes remember.
     let writes = u64::try_from(redoubt_clock::unix_ms()).unwrap_or(0) * 1000;
     records.meta.insert(disk::WRITES.into(), writes.to_le_bytes().into());
