@@ -114,37 +114,9 @@ impl Users {
     /// # Errors
     /// All lines that make no sense.
     pub fn read(&self, text: &str, channels_by_default: bool) -> Result<Users, Vec<AclFileError>> {
-        let mut users = Users(BTreeMap::new());
-        let mut errors = Vec::new();
-        for (at, line) in text.lines().enumerate() {
-            let line = line.trim_matches([' ', '\t', '\r', '\u{feff}']);
-            if line.is_empty() || line.starts_with('#') {
-                continue;
-            }
-            if let Err(reason) = users.add_line(line, channels_by_default) {
-                errors.push(AclFileError { line: at + 1, reason });
-            }
-        }
-        if !errors.is_empty() {
-            return Err(errors);
-        }
-        users.0.entry(DEFAULT.to_vec()).or_insert_with(|| Arc::clone(self.default_user()));
+        let mut users = Users(BTreeMap::from([(DEFAULT.to_vec(), Arc::clone(self.default_user()))]));
+        parse_users(text, split_at_blanks, channels_by_default)?.into_iter().for_each(|user| users.set(user));
         Ok(users)
-    }
-
-    fn add_line(&mut self, line: &str, channels_by_default: bool) -> Result<(), String> {
-        let words: Vec<&str> = line.split_ascii_whitespace().collect();
-        let [keyword, name, rules @ ..] = words.as_slice() else {
-            return Err("a line is 'user', a name, and rules".into());
-        };
-        if !keyword.eq_ignore_ascii_case("user") {
-            return Err("a line begins with 'user', then come the name and the rules".into());
-        }
-        if self.get(name.as_bytes()).is_some() {
-            return Err(format!("the user '{name}' has a line already"));
-        }
-        self.set(Users::made_of(name.as_bytes(), rules, channels_by_default)?);
-        Ok(())
     }
 
     /// Serializes the users in the format of an `aclfile`, which `read` parses.
@@ -153,6 +125,57 @@ impl Users {
         let line = |user: &Arc<User>| [b"user ", user.name(), b" ", &user.describe(), b"\n"].concat();
         self.iter().flat_map(line).collect()
     }
+}
+
+/// Returns the lines of a text, ended as on Unix, Windows or old Macs.
+#[doc(hidden)]
+pub fn text_lines(text: &str) -> impl Iterator<Item = &str> {
+    // Files that went through two conversions have several CR before an LF: that is one end still.
+    text.lines().flat_map(|line| line.trim_end_matches('\r').split('\r'))
+}
+
+/// Returns the words of a line of an `aclfile`. As in Redis, quotes are ordinary characters there.
+#[doc(hidden)]
+#[must_use]
+pub fn split_at_blanks(line: &str) -> Option<Vec<String>> {
+    Some(line.split_ascii_whitespace().map(str::to_owned).collect())
+}
+
+/// Parses a file of `user` lines. `split` returns the words of a line, or `None` if its quotes are unbalanced.
+///
+/// # Errors
+/// All lines that make no sense.
+#[doc(hidden)]
+pub fn parse_users(
+    text: &str,
+    split: fn(&str) -> Option<Vec<String>>,
+    channels_by_default: bool,
+) -> Result<Vec<User>, Vec<AclFileError>> {
+    let (mut users, mut errors) = (BTreeMap::new(), Vec::new());
+    let mut add = |line: &str| {
+        let words = split(line).ok_or("unbalanced quotes")?;
+        let [keyword, name, rules @ ..] = words.as_slice() else {
+            return Err("a line is 'user', a name, and rules".to_owned());
+        };
+        if !keyword.eq_ignore_ascii_case("user") {
+            return Err("a line begins with 'user', then come the name and the rules".into());
+        }
+        let user = Users::made_of(name.as_bytes(), rules, channels_by_default)?;
+        users
+            .insert(name.clone(), user)
+            .map_or(Ok(()), |_| Err(format!("the user '{name}' has a line already")))
+    };
+    for (at, line) in text_lines(text).enumerate() {
+        // Files that were put together have byte-order marks within.
+        let line = line.trim_matches([' ', '\t', '\u{feff}']);
+        if !line.is_empty()
+            && !line.starts_with('#')
+            && let Err(reason) = add(line)
+        {
+            errors.push(AclFileError { line: at + 1, reason });
+        }
+    }
+    if errors.is_empty() { Ok(users.into_values().collect()) } else { Err(errors) }
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! The text of configuration files, whatever encoding and line ends an editor or a shell gave them.
 
+pub(super) use redoubt_acl::text_lines as lines;
+
 /// Bytes of a file as text: UTF-8, or UTF-16 as Windows writes it, with or without a byte-order mark. What is neither
 /// becomes U+FFFD, which no value may hold.
 pub fn decode_text(bytes: &[u8]) -> String {
@@ -15,12 +17,6 @@ pub fn decode_text(bytes: &[u8]) -> String {
         [0, second, ..] if *second != 0 => wide(bytes, u16::from_be_bytes),
         _ => String::from_utf8_lossy(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).into_owned(),
     }
-}
-
-/// The lines of a text, ended as on Unix, Windows or old Macs.
-pub(super) fn lines(text: &str) -> impl Iterator<Item = &str> {
-    // Files that went through two conversions have several CR before an LF: that is one end still.
-    text.lines().flat_map(|line| line.trim_end_matches('\r').split('\r'))
 }
 
 /// Returns the line ending that a text uses, so that a rewrite keeps it.

@@ -4,7 +4,7 @@
 
 use super::value::os_reason;
 use super::{Config, Value, text};
-use redoubt_acl::{DEFAULT, User, Users};
+use redoubt_acl::{DEFAULT, User, Users, parse_users, split_at_blanks};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -51,16 +51,30 @@ impl Config {
     /// Returns why that file cannot be used.
     pub fn users(&self) -> Result<Users, String> {
         let mut users = Users::new(&self.text("requirepass"));
-        if self.acl_file().is_some() {
-            if !self.users.is_empty() {
-                return Err(
-                    "users are defined by 'user' lines and by 'aclfile': choose one of the two".into()
-                );
-            }
-            return self.read_acl_file(&users);
-        }
-        self.users.iter().for_each(|user| users.set(User::clone(user)));
+        self.listed_users()?.into_iter().for_each(|user| users.set(user));
         Ok(users)
+    }
+
+    /// Returns the users that have a line in the configuration or in its `aclfile`.
+    ///
+    /// # Errors
+    /// Returns why that file cannot be used.
+    #[doc(hidden)]
+    pub fn listed_users(&self) -> Result<Vec<User>, String> {
+        let Some(path) = self.acl_file() else {
+            return Ok(self.users.iter().map(|user| User::clone(user)).collect());
+        };
+        if !self.users.is_empty() {
+            return Err("users are defined by 'user' lines and by 'aclfile': choose one of the two".into());
+        }
+        let bytes = std::fs::read(&path).map_err(|error| {
+            format!("the aclfile {} cannot be read: {}", path.display(), os_reason(&error))
+        })?;
+        let users = parse_users(&text::decode_text(&bytes), split_at_blanks, self.all_channels_by_default());
+        users.map_err(|errors| {
+            let lines = errors.iter().map(|error| format!("{}:{error}", path.display()));
+            lines.collect::<Vec<_>>().join("; ")
+        })
     }
 
     /// Reads `aclfile`. The default user stays as he is if the file does not name him.
@@ -68,15 +82,28 @@ impl Config {
     /// # Errors
     /// Everything that is wrong with the file.
     pub fn read_acl_file(&self, present: &Users) -> Result<Users, String> {
-        let path = self.acl_file().ok_or("there is no aclfile")?;
-        let bytes = std::fs::read(&path).map_err(|error| {
-            format!("the aclfile {} cannot be read: {}", path.display(), os_reason(&error))
+        self.acl_file().ok_or("there is no aclfile")?;
+        let mut users = Users::new("");
+        users.set(User::clone(present.default_user()));
+        self.listed_users()?.into_iter().for_each(|user| users.set(user));
+        Ok(users)
+    }
+
+    /// Parses a file that has only `user` lines, written as in a configuration file.
+    ///
+    /// # Errors
+    /// All lines that make no sense, or that the default user's line contradicts `requirepass`.
+    #[doc(hidden)]
+    pub fn parse_user_lines(&self, bytes: &[u8]) -> Result<Vec<User>, String> {
+        let users = parse_users(&text::decode_text(bytes), text::split_words, self.all_channels_by_default());
+        let users = users.map_err(|errors| {
+            Vec::from_iter(errors.iter().map(|error| format!("line {error}"))).join("; ")
         })?;
-        let users = present.read(&text::decode_text(&bytes), self.all_channels_by_default());
-        users.map_err(|errors| {
-            let lines = errors.iter().map(|error| format!("{}:{error}", path.display()));
-            lines.collect::<Vec<_>>().join("; ")
-        })
+        let default = users.iter().find(|user| user.name() == DEFAULT);
+        match default.and_then(|user| contradiction(user, &self.text("requirepass"))) {
+            Some(reason) => Err(format!("user default: {reason}")),
+            None => Ok(users),
+        }
     }
 
     /// Makes `requirepass` the only password of the default user, if a `user` line defines that user.
