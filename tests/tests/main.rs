@@ -89,6 +89,7 @@ mod renamed_commands;
 mod replay;
 mod replication;
 mod replication_peers;
+mod revocations;
 mod role_changes;
 mod rolling;
 mod scripting;

@@ -6,12 +6,12 @@ use crate::ha;
 use crate::http;
 use crate::net::workers::Workers;
 use crate::net::{accept, worker};
-use crate::secrets::SecretFiles;
-use crate::secrets::follow as follow_secrets;
+use crate::secrets::{SecretFiles, SecretsWatcher};
 use crate::shutdown::{Shutdown, shut_down};
 use crate::state::Shared;
 use redoubt_config::{Config, ConfigError};
 use redoubt_engine::client::flag;
+use redoubt_failover::files::{self, FileContents};
 use redoubt_node::settings;
 use redoubt_os::listen::{self, ClientListeners, ClientPort, ListenAddresses, Listeners, RebindRequest};
 use redoubt_persistence::disk::Folder;
@@ -95,23 +95,25 @@ impl Builder {
     /// # Errors
     /// When an address cannot be bound or a thread cannot be started; nothing keeps running then.
     pub fn open(mut self) -> Result<Handle, StartError> {
+        let refused = |why| StartError::Listen(std::io::Error::other(why));
+        let users = self.config.listed_users().map_err(refused)?;
+        let contents = FileContents::open(&self.config, &users);
         ha::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
         settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();
         warn_of_unused_peers(&values);
-        let users = crate::secrets::check_users(&self.config, &self.secrets)
-            .and_then(|()| self.config.users())
-            .map_err(|why| StartError::Listen(std::io::Error::other(why)))?;
         let mut listeners = listen::open(&values).map_err(StartError::Listen)?;
         let http = std::mem::take(&mut listeners.http);
         let addresses = addresses_of(&listeners.clients, ClientPort::Plain).collect();
         let port = announced_port(&listeners.clients);
         let (garbage, to_drop) = std::sync::mpsc::channel();
         let shared = Arc::new(Shared::new(self.config, garbage, values.io_threads));
-        let refused = |why| StartError::Listen(std::io::Error::other(why));
         shared.tls.configure(&values.tls).map_err(refused)?;
         shared.publish(&shared.config.read());
-        shared.change_users(None, |all| *all = users);
+        if let Some(node) = &shared.node {
+            files::declare(&node.failover, contents);
+        }
+        let secrets = SecretsWatcher::load(&shared, self.secrets, users).map_err(refused)?;
         self.disk.into_iter().for_each(|disk| shared.use_disk(disk));
         shared.ha.iter().for_each(|ha| ha.set_founders(self.founders));
         shared.loading.begin(0);
@@ -141,7 +143,7 @@ impl Builder {
         drop(lazy_free);
         let control = outside_runtime(|| start_control(workers.clone(), threads, listeners))
             .inspect_err(|_| shared.request_stop())?;
-        follow_secrets(&shared, self.secrets).map_err(|error| abandon(&shared, error))?;
+        secrets.follow(&shared).map_err(|error| abandon(&shared, error))?;
         let unix_socket = values.unixsocket.clone();
         Ok(Handle { shared, addresses, unix_socket, workers, control: Some(control) })
     }

@@ -457,6 +457,22 @@ impl Node {
         })
     }
 
+    /// Returns the highest commit index that a leader has told. A node that has applied less is catching up.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leader_commit(&self) -> u64 {
+        self.net.leader_commit.load(Relaxed)
+    }
+
+    /// Waits until the commit index is on the disk, so that a restart applies what this process has applied.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    #[doc(hidden)]
+    pub fn flush(&self) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(self.identities.flush())
+    }
+
     /// Returns the value persisted under `name`.
     pub fn kept<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<Vec<u8>>> {
         Box::pin(async move { self.identities.now().await.notes.remove(name) })

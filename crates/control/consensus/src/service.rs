@@ -14,6 +14,7 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::Sender;
@@ -109,6 +110,7 @@ impl RaftService {
 
     async fn append(&self, request: AppendEntriesRequest<Types>) -> Result<AppendAnswer, String> {
         let vote = request.vote;
+        self.net.leader_commit.fetch_max(request.leader_commit.map_or(0, |id| id.index), Relaxed);
         let permit = Arc::clone(&self.early).try_acquire_owned().ok().filter(|_| request.entries.is_empty());
         let Some(permit) = permit else { return self.append_now(request).await };
         // It has to come to openraft however long that takes: there it keeps this node from standing for election.

@@ -176,7 +176,7 @@ pub struct Topology {
     pub follow_repeated: Option<i64>,
     /// The members whose time of day is far from that of the majority.
     pub wrong_clocks: BTreeSet<NodeId>,
-    /// The users that come from the users file, for nodes that have not read an earlier version of it.
+    /// The users that come from the users file, each as its name and the digest of its rules, for nodes that have not read an earlier version of it.
     pub file_users: BTreeSet<String>,
     /// The least number of shards that the present drain keeps, because fewer would lack memory.
     pub kept_shards: u64,

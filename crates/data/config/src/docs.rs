@@ -26,8 +26,8 @@ A comment needs a line of its own. Files may be in UTF-8 or UTF-16, with line en
 Redis and Valkey ship, and those they have rewritten, work unchanged.
 
 Where failover is built in (`ha-enabled`), CONFIG SET on any node changes a setting of the whole deployment: the nodes agree
-on it, all apply it, and it survives restarts and overrides their files. Settings marked *by node* stay that
-node's own.
+on it, all apply it, and it survives restarts until [its line is edited](security.md#files-and-commands). Settings marked *by node*
+stay that node's own.
 
 Every setting of Redis 8.8 and Valkey 9.1 is known. Those marked *no effect* are accepted, kept and printed by CONFIG GET, so that
 existing files work, but nothing here reads them: one line of the log names those that were given another value than their

@@ -152,6 +152,9 @@ impl Reader<'_> {
             let line = words[..1].iter().cloned().chain(values).collect();
             FileError { place: Place::CommandLine, line, reason }
         })?;
+        if let Some((index, _)) = table::find(&words[0]) {
+            self.config.overridden[index] = true;
+        }
         self.end_of_source()
     }
 

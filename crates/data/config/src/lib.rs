@@ -55,6 +55,8 @@ pub struct Config {
     values: Vec<Value>,
     /// For each setting, true if it was given a value, even its default.
     named: Vec<bool>,
+    /// For each setting, true if the command line or the program has given it a value, which counts more than the file's.
+    overridden: Vec<bool>,
     /// Path of the configuration file, if any. CONFIG REWRITE writes there.
     file: Option<PathBuf>,
     renames: Vec<Rename>,
@@ -114,6 +116,7 @@ impl Default for Config {
         Config {
             values,
             named: vec![false; SETTINGS.len()],
+            overridden: vec![false; SETTINGS.len()],
             file: None,
             renames: Vec::new(),
             users: Vec::new(),
@@ -174,8 +177,24 @@ impl Config {
         let (index, name) = table::find(name).ok_or_else(|| ConfigError::Unknown(name.into()))?;
         self.values[index] =
             self.parse_text(index, value).map_err(|reason| ConfigError::refused(name, reason))?;
-        self.named[index] = true;
+        (self.named[index], self.overridden[index]) = (true, true);
         Ok(self)
+    }
+
+    /// True if this setting was given outside of the file, so that the next start may have that value again after CONFIG REWRITE.
+    #[doc(hidden)]
+    pub fn is_overridden(&self, name: &str) -> bool {
+        table::find(name).is_some_and(|(index, _)| self.overridden[index])
+    }
+
+    /// Returns the deployment-wide settings, printed as `of_deployment` does, each with true if it was given a value.
+    #[doc(hidden)]
+    pub fn deployment_values(&self) -> impl Iterator<Item = (&'static str, String, bool)> {
+        let shared = SETTINGS.iter().enumerate().filter(|(_, setting)| setting.scope == Scope::Deployment);
+        shared.map(|(index, setting)| {
+            let value = &self.values[index];
+            (setting.name, value.print(&setting.kind), self.named[index] || *value != default_value(setting))
+        })
     }
 
     /// True if a file, the command line, the program or CONFIG SET has given this setting a value.

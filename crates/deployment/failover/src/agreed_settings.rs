@@ -4,10 +4,12 @@ use crate::FOLLOW;
 use crate::FailoverContext;
 use crate::settings::FOLLOWED_NODES;
 use crate::standby::{COPIED_USERS, check_login};
+use crate::users::agree_on_password;
 use redoubt_ha::Fact;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_node::Request;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Acquire;
 
 /// Commits these settings through Raft. Returns when they hold on all nodes that answer.
 ///
@@ -33,15 +35,19 @@ pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>
     } else if source.is_some() && source.as_ref() == ha.view().topology.settings.get(FOLLOW) {
         ha.decide(&TopologyEntry::Fact(Fact::FollowRepeated(redoubt_clock::unix_ms())))?;
     }
+    if let Some((_, password)) = settings.iter().find(|(name, _)| name == "requirepass") {
+        agree_on_password(&context.server, ha, password)?;
+    }
     for (name, value) in &settings {
         let (name, value) = (name.clone(), Some(value.clone()));
         ha.request_blocking(|done| Request::Set { name, value, done })?;
     }
     let is_applied = || settings.iter().all(|(name, value)| context.server.config.read().holds(name, value));
     ha.await_applied(is_applied)?;
+    let index = ha.received();
+    ha.wait_for(ha.apply_timeout(), || ha.configured.load(Acquire) >= index);
     if let Some(source) = source {
         // Replication learns of the source after the setting has changed.
-        let index = ha.received();
         ha.wait_for(ha.apply_timeout(), || ha.in_effect() >= index);
         await_primary(context, || context.server.follows() != source.is_empty());
         // The primary says so in the log once the other nodes have everything.

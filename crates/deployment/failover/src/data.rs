@@ -228,6 +228,9 @@ fn carry_out(context: &Arc<FailoverContext>, task: OrderTask) {
         DataOrder::Discard => replication.allow_replacement(),
         DataOrder::SetAside(on) => replication.set_files_aside(on),
         DataOrder::Empty => replication.begin_empty(&context.server),
-        DataOrder::Settings(topology) => super::settings::take_over(context, &topology),
+        DataOrder::Settings(topology) => {
+            super::agreed_state::apply_with_data(context);
+            super::settings::take_over(context, &topology);
+        }
     }
 }

@@ -13,7 +13,7 @@ use super::port_probes::PortProbes;
 use super::published::LastPublished;
 use super::seeking::PeerSearch;
 use super::watchdog::Watchdog;
-use super::{key, peers, settings};
+use super::{agreed_state, key, peers, settings};
 use crate::FailoverContext;
 use redoubt_config::host_and_port;
 use redoubt_consensus::{self, GroupError, Inbox, Peer, Standing};
@@ -204,10 +204,11 @@ impl HaDriver {
     }
 
     /// Runs until the server stops or this node leaves its deployment. In the second case, returns the state and the
-    /// reason for starting over.
+    /// reason for starting over. `stored` is the last state of the log on the disk.
     pub(crate) async fn run(
         mut self,
         mut inbox: Inbox<Topology>,
+        stored: Option<redoubt_consensus::Applied<Topology>>,
         requests: &mut mpsc::UnboundedReceiver<Request>,
     ) -> Option<(PreviousNode, ResetReason)> {
         let [half, idle] = [self.timing.heartbeat.part(1, 2), self.timing.idle_heartbeat()]
@@ -217,6 +218,10 @@ impl HaDriver {
         let data_events = Arc::clone(&self.data_events);
         let mut stopped = std::pin::pin!(stopped(&mut stop));
         let holdups = tokio::spawn(Arc::clone(&data_events).time_holdups());
+        let configuring = agreed_state::start_following(&self.context, &self.group);
+        if let Some(stored) = stored {
+            self.on_applied(stored).await;
+        }
         self.follow_logins().await;
         // A step that the stop has interrupted has ended Raft, so no other step may follow it.
         while self.departure.is_none() && !*self.context.server.stop.borrow() {
@@ -240,9 +245,17 @@ impl HaDriver {
             if self.data_events.last_done() >= self.settings_order {
                 self.ha().in_effect.store(index, Release);
             }
+            // Raft's own entries do not come through the inbox.
+            let reached =
+                if inbox.applied.is_empty() { self.node.standing().applied.max(index) } else { index };
+            if reached >= self.group.leader_commit() {
+                let topology = self.node.topology();
+                self.context.agreed.offer(index, topology, topology.is_current(self.node.me()));
+            }
             self.ha().changed.notify();
         }
         holdups.abort();
+        configuring.abort();
         if self.ha().gate.leads() {
             // Once: what was released before a fence may still be on its way to clients, and a second one stops it.
             self.fence();
@@ -362,13 +375,6 @@ impl HaDriver {
         self.tune_links();
         self.update_owned_slots();
         self.claim_slots().await;
-        if self.node.topology().shard_of(self.node.me().node).is_some() {
-            self.context
-                .users
-                .unknown(&self.context.server)
-                .into_iter()
-                .for_each(|user| drop(self.propose_anywhere(user)));
-        }
     }
 
     /// Tells the connections to other nodes whether any reply waits for acknowledgements.
@@ -406,7 +412,7 @@ impl HaDriver {
         self.follow_logins().await;
     }
 
-    /// Updates this node's state (users, addresses and more) after a Raft entry or snapshot was applied.
+    /// Updates this node's state (addresses, slots and more) after a Raft entry or snapshot was applied.
     async fn on_applied(&mut self, applied: redoubt_consensus::Applied<Topology>) {
         self.ha().received.store(applied.index, Release);
         if matches!(applied.outcome, Some(Err(_))) {
@@ -419,7 +425,6 @@ impl HaDriver {
             // Something has come of what was proposed.
             self.claimed = None;
         }
-        self.context.users.take_over(&self.context.server, &applied.facts.users);
         if applied.facts.members != self.node.topology().members {
             self.ha().peers.dialer().use_internal_hosts(super::address::internal_hosts(&applied.facts));
             if applied.facts.members.len() >= self.node.topology().members.len() {

@@ -5,7 +5,8 @@
 //! - `commit`: the commit offset, which the threads that read acknowledgements advance.
 //! - `data`: a thread that becomes primary or replica when the driver says so, because that may block.
 //! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
-//! - `seeking` finds the other nodes, `settings` applies the settings that they have agreed on.
+//! - `seeking` finds the other nodes. `agreed_state` puts the users and settings that they have agreed on into effect, and `settings`
+//!   what follows from those for the data. `files` proposes the edits of this node's files.
 //! - `measures` follows the times of disks and links, and `outage` names the cause of a time without a primary.
 //! - `port_probes` checks the client ports of other members, and `contacts` closes what the verdicts on them end.
 //! - `standby` watches the source of a deployment that follows another.
@@ -14,6 +15,7 @@
 
 mod address;
 pub mod agreed_settings;
+mod agreed_state;
 mod commit;
 mod contacts;
 mod damage;
@@ -23,6 +25,8 @@ mod driver;
 mod encryption;
 mod endless_script;
 mod events;
+#[doc(hidden)]
+pub mod files;
 mod founding;
 mod key;
 pub mod key_use;
@@ -47,6 +51,8 @@ pub mod verification;
 mod watchdog;
 mod workload_reports;
 
+#[doc(hidden)]
+pub use agreed_state::logins_admitted;
 pub use default_persistence::choose_persistence;
 pub use key::hex;
 pub use node_ports::PORT_QUESTION;
@@ -65,7 +71,8 @@ pub struct FailoverContext {
     /// The data with their files and replication.
     server: Arc<Replicated>,
     ha: Ha,
-    users: users::AgreedUsers,
+    agreed: agreed_state::AgreedState,
+    files: files::NodeFiles,
     standby: redoubt_locks::Mutex<Option<standby::StandbyStatus>>,
     verification: verification::Verification,
     workload: redoubt_locks::Mutex<workload_reports::SharedWorkload>,
@@ -77,7 +84,8 @@ impl FailoverContext {
         Arc::new(FailoverContext {
             server,
             ha,
-            users: users::AgreedUsers::default(),
+            agreed: agreed_state::AgreedState::default(),
+            files: files::NodeFiles::default(),
             verification: verification::Verification::default(),
             workload: Default::default(),
             standby: Default::default(),
@@ -85,8 +93,9 @@ impl FailoverContext {
     }
 }
 
-/// Starts the periodic checks of the copies and of a followed source, as far as they are due.
+/// Starts the periodic checks of the copies and of a followed source, and the proposal of edits of files, as far as they are due.
 pub fn start_due_checks(context: &Arc<FailoverContext>) {
     verification::start_if_due(context);
     standby::start_if_due(context);
+    agreed_state::propose_edits_if_due(context);
 }

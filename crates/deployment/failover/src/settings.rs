@@ -5,8 +5,7 @@ use crate::FailoverContext;
 use redoubt_config::Config;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::Topology;
-use redoubt_ha::topology::{ACKS, MIN_REPLICAS, SHARDS};
-use redoubt_node::settings::change;
+use redoubt_ha::topology::{ACKS, MIN_REPLICAS};
 use redoubt_store::search::codec::decode;
 use redoubt_store::search::{AgreedDefinitions, OwnedCall};
 use std::sync::Arc;
@@ -23,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Between two tries while a new deployment has no leader.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Applies the committed settings and search indexes. Call it on a thread that may block.
+/// Applies the committed search indexes and the source to follow. Call it on a thread that may block.
 pub(super) fn take_over(context: &Arc<FailoverContext>, topology: &Topology) {
     let Topology { settings, search_indexes, .. } = topology;
     let calls = decode::<Vec<OwnedCall>>(&search_indexes.calls).ok().map(Into::into);
@@ -32,20 +31,6 @@ pub(super) fn take_over(context: &Arc<FailoverContext>, topology: &Topology) {
         .keyspace
         .indexes()
         .set_agreed(AgreedDefinitions { version: search_indexes.version, calls });
-    for (name, value) in settings {
-        if context.server.config.read().holds(name, value) {
-            continue;
-        }
-        if name == SHARDS {
-            // Nobody sets it: CONFIG GET is to tell how many there are, whatever this node's own file says.
-            context.server.note(name, value);
-            continue;
-        }
-        match change(&context.server, &context.server.control, &[(name, value)], true) {
-            Ok(()) => tracing::info!("Applied the deployment's value of {name}"),
-            Err(error) => tracing::warn!("A setting of the deployment could not be applied: {error}"),
-        }
-    }
     // Not what this node's own file says: nodes may have different ones.
     let source = settings.get(FOLLOW).filter(|source| !source.is_empty());
     match (source, settings.get(FOLLOWED_NODES)) {

@@ -6,10 +6,10 @@ use super::encryption::NodeEncryption;
 use super::own_address::announcement;
 use super::password::passwords;
 use super::peers::RAFT_PORT_OFFSET;
-use crate::FailoverContext;
+use crate::{FailoverContext, agreed_state};
 use redoubt_config::Values;
 use redoubt_consensus::DeploymentOrigin;
-use redoubt_consensus::{self, Inbox, Secret, Settings};
+use redoubt_consensus::{self, Applied, Inbox, Secret, Settings};
 use redoubt_engine::core::vital::VitalThread;
 use redoubt_ha::admission::DeploymentName;
 use redoubt_ha::topology::Topology;
@@ -18,17 +18,19 @@ use redoubt_os::listen::open_tcp;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// Attempts to listen again, and the time between them: sockets take a moment to close.
 const ATTEMPTS: usize = 100;
-const ATTEMPT: std::time::Duration = std::time::Duration::from_millis(50);
+const ATTEMPT: Duration = Duration::from_millis(50);
 
 /// The failover driver and its channels, set up but not yet running.
 pub struct ReadyNode {
     context: Arc<FailoverContext>,
     driver: HaDriver,
     inbox: Inbox<Topology>,
+    stored: Option<Applied<Topology>>,
     requests: mpsc::UnboundedReceiver<Request>,
 }
 
@@ -36,9 +38,9 @@ impl ReadyNode {
     /// Runs the failover driver until the server stops. Starts it again with a reset Raft state when the node is forgotten,
     /// joins another deployment, or goes on without a majority. Fails the server if that is not possible.
     pub async fn run(self) {
-        let ReadyNode { context, mut driver, mut inbox, mut requests } = self;
+        let ReadyNode { context, mut driver, mut inbox, mut stored, mut requests } = self;
         let _vital = VitalThread::new(&context.server, "the node of the deployment");
-        while let Some((former, departure)) = driver.run(inbox, &mut requests).await {
+        while let Some((former, departure)) = driver.run(inbox, stored.take(), &mut requests).await {
             match begin_anew(&context, former, &departure).await {
                 Ok(begun) => (driver, inbox) = begun,
                 Err(error) => {
@@ -49,23 +51,36 @@ impl ReadyNode {
     }
 }
 
-/// Longest time for which clients of a node wait until it knows itself: who looks for what is wrong must get an answer.
-const UNKNOWN_MAX: std::time::Duration = std::time::Duration::from_secs(1);
+/// Longest time for which clients of a node wait while it hears no leader: who looks for what is wrong must get an answer.
+const UNKNOWN_MAX: Duration = Duration::from_secs(1);
+/// Longest time for which they wait beyond that, while it catches up with a leader.
+const CATCH_UP_MAX: Duration = Duration::from_secs(4);
 
-/// Waits, for a limited time, until this node appears in its own view. A node without peers also waits until it has a
-/// primary, because `redis-cli --cluster create` inspects nodes as soon as they answer a PING.
+/// Waits, for a limited time, until this node has caught up with its deployment, so that no client logs in with what was withdrawn
+/// while it was away. A node without peers also waits until it has a primary, because `redis-cli --cluster create` inspects nodes as
+/// soon as they answer a PING.
 pub async fn know_oneself(context: &FailoverContext) {
     let ha = &context.ha;
-    let values = context.server.values();
-    let is_alone = values.ha.peers.is_empty();
+    let is_alone = context.server.values().ha.peers.is_empty();
     let is_led = |view: &View| matches!(view.route(), Route::Local | Route::To(_));
     let knows = |view: &Arc<View>| view.own.is_some() && (!is_alone || is_led(view));
     let (mut views, mut stop) = (ha.watch(), context.server.stop.subscribe());
+    let known = async {
+        context.agreed.caught_up().await;
+        drop(views.wait_for(knows).await);
+    };
+    let given_up = async {
+        tokio::time::sleep(UNKNOWN_MAX).await;
+        if !is_alone {
+            drop(tokio::time::timeout(CATCH_UP_MAX, ha.watch().wait_for(|view| view.is_cut_off)).await);
+        }
+    };
     tokio::select! {
-        _ = views.wait_for(knows) => {}
+        () = known => {}
         _ = stop.wait_for(|stop| *stop) => {}
-        () = tokio::time::sleep(UNKNOWN_MAX) => {}
+        () = given_up => {}
     }
+    context.agreed.admit_logins();
 }
 
 async fn begin_anew(
@@ -145,7 +160,8 @@ pub async fn start(context: &Arc<FailoverContext>) -> Result<ReadyNode, String> 
     }
     super::damage::restore_in_cluster(&context.server.values())?;
     ha.had_record.store(redoubt_consensus::has_record(&context.server.values().dir), Relaxed);
-    let (opened, inbox) = open(context).await?;
+    let (opened, mut inbox) = open(context).await?;
+    let stored = apply_stored(&opened, &mut inbox);
     if let Err(why) = check_founders(&context.server.values())
         && !opened.group.is_initialised().await.unwrap_or(true)
     {
@@ -154,7 +170,26 @@ pub async fn start(context: &Arc<FailoverContext>) -> Result<ReadyNode, String> 
     }
     let driver = HaDriver::new(opened, None).await;
     let requests = ha.pending.lock().take().expect("a server starts once");
-    Ok(ReadyNode { context: Arc::clone(context), driver, inbox, requests })
+    Ok(ReadyNode { context: Arc::clone(context), driver, inbox, stored, requests })
+}
+
+/// Folds the log on the disk, which Raft has applied when it starts, and puts only its last users and settings into effect. Nothing
+/// else runs meanwhile, so neither a client nor a node meets an earlier password.
+fn apply_stored(opened: &NodeResources, inbox: &mut Inbox<Topology>) -> Option<Applied<Topology>> {
+    let NodeResources { context, group, .. } = opened;
+    let stored = std::iter::from_fn(|| inbox.applied.try_recv().ok()).last()?;
+    let own = node_password(context);
+    context.agreed.offer(stored.index, &stored.facts, false);
+    agreed_state::apply(context);
+    let agreed = node_password(context);
+    if agreed != own {
+        group.set_secret(Secret::derive(agreed.as_bytes()));
+    }
+    Some(Applied { outcome: None, ..stored })
+}
+
+fn node_password(context: &FailoverContext) -> String {
+    passwords(&context.server.values(), context.server.acl.users().default_user(), true).swap_remove(0)
 }
 
 /// Opens the node's Raft file and sockets.
@@ -169,7 +204,7 @@ async fn open(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<To
     };
     let listeners = open_tcp(&values, port).map_err(|error| error.to_string())?;
     let announcement = announcement(&values, client_port, port);
-    let password = passwords(&values, context.server.acl.users().default_user(), true).swap_remove(0);
+    let password = node_password(context);
     if password.is_empty() {
         tracing::warn!(
             "Without requirepass or masterauth anybody who reaches port {port} can join the deployment"

@@ -1,16 +1,11 @@
-//! Changes of users. In a deployment all nodes agree on them; what it has agreed on of a user counts more than the files of its nodes.
+//! Changes of users. In a deployment all nodes agree on them.
 
 use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_commands::CommandError;
 use redoubt_engine::core::Core;
 use redoubt_ha::entry::TopologyEntry;
-use redoubt_locks::Mutex;
 use redoubt_node::Ha;
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
-
-/// Between two times that the others are told of a user.
-const TELL_AGAIN: Duration = Duration::from_secs(1);
+use std::sync::atomic::Ordering::Acquire;
 
 /// A change of one ACL user: set or remove.
 pub enum UserChange {
@@ -59,7 +54,7 @@ pub fn commit(ha: &Ha, entries: Vec<TopologyEntry>) -> Result<(), String> {
         last = ha.agreed_blocking(entry)?;
     }
     // Whoever asks this node next is to find it done.
-    ha.await_applied(|| ha.applied() >= last)
+    ha.await_applied(|| ha.configured.load(Acquire) >= last)
 }
 
 /// Commits this default user, if the deployment has agreed on one before. Those rules count more than `requirepass`, so a
@@ -81,69 +76,18 @@ pub fn agree_on_password(core: &Core, ha: &Ha, password: &str) -> Result<(), Str
     renew_default(ha, users.default_user())
 }
 
-/// The ACL users replicated through Raft, as this node knows them.
-#[derive(Default)]
-pub(crate) struct AgreedUsers(Mutex<AgreedUsersState>);
-
-/// The locked contents of `AgreedUsers`: the rules of the agreed ACL users, and the users from this node's files that
-/// it may still have to propose.
-#[derive(Default)]
-struct AgreedUsersState {
-    /// By name, with their rules; without rules: removed.
-    facts: BTreeMap<String, String>,
-    /// Users of this node's files that the others may not know yet; nothing before that was looked at.
-    own: Option<Vec<User>>,
-    /// Time at which this node last proposed its own users.
-    told: Option<Instant>,
-}
-
-impl AgreedUsers {
-    /// Takes over what the deployment has agreed on.
-    pub(crate) fn take_over(&self, core: &Core, facts: &BTreeMap<String, String>) {
-        let mut known = self.0.lock();
-        if known.facts == *facts {
-            return;
-        }
-        let changed = facts.iter().filter(|(name, rules)| known.facts.get(*name) != Some(rules));
-        let changes: Vec<UserChange> = changed.filter_map(|(name, rules)| read(name, rules)).collect();
-        core.change_users(None, |users| changes.into_iter().for_each(|change| change.apply(users)));
-        known.facts.clone_from(facts);
-    }
-
-    /// Returns Raft entries that add the users of this node's files that the deployment does not know yet. They are returned
-    /// again at intervals until it does.
-    pub(crate) fn unknown(&self, core: &Core) -> Vec<TopologyEntry> {
-        let mut known = self.0.lock();
-        let AgreedUsersState { facts, own, told } = &mut *known;
-        let own = own.get_or_insert_with(|| of_files(core));
-        own.retain(|user| !facts.contains_key(&*String::from_utf8_lossy(user.name())));
-        if own.is_empty() || told.is_some_and(|told| told.elapsed() < TELL_AGAIN) {
-            return Vec::new();
-        }
-        *told = Some(Instant::now());
-        own.iter().filter_map(|user| UserChange::Set(user.clone()).entry().ok()).collect()
-    }
-}
-
-/// The users that this node started with, but for a default user who is only what `requirepass` says.
-fn of_files(core: &Core) -> Vec<User> {
-    let plain = Users::new(&core.values().requirepass);
-    let is_plain = |user: &User| user.name() == DEFAULT && user.describe() == plain.default_user().describe();
-    let users = core.acl.users();
-    users.iter().filter(|user| !is_plain(user)).map(|user| User::clone(user)).collect()
-}
-
-fn read(name: &str, rules: &str) -> Option<UserChange> {
+/// Returns the change that gives a user these agreed rules. Without rules the user is removed.
+pub(crate) fn read(name: &str, rules: &str) -> UserChange {
     if rules.is_empty() {
-        return Some(UserChange::Remove(name.into()));
+        return UserChange::Remove(name.into());
     }
     let words: Vec<&str> = rules.split(' ').collect();
     match Users::made_of(name.as_bytes(), &words, false) {
-        Ok(user) => Some(UserChange::Set(user)),
+        Ok(user) => UserChange::Set(user),
         Err(why) => {
             // A newer node may know more commands. He may do nothing here rather than too much.
             tracing::warn!("The user {name} may do nothing through this node: {why}");
-            Some(UserChange::Set(User::new(name.as_bytes(), false)))
+            UserChange::Set(User::new(name.as_bytes(), false))
         }
     }
 }

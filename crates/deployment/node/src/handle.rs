@@ -100,8 +100,10 @@ pub struct HaState {
     pub applied: AtomicU64,
     /// Index of the last Raft entry that the driver has begun to apply.
     pub received: AtomicU64,
-    /// Index of the last Raft entry whose settings hold as well.
+    /// Index of the last Raft entry whose orders to the data threads are carried out as well.
     pub in_effect: AtomicU64,
+    /// Index of the last Raft entry whose users and settings hold, also after a restart.
+    pub configured: AtomicU64,
     /// Number of requests for slots in transactions, and of those that are settled.
     pub claims: (AtomicU64, AtomicU64),
     /// This node knew its deployment when it started.
@@ -157,6 +159,7 @@ impl Ha {
             applied: AtomicU64::new(0),
             received: AtomicU64::new(0),
             in_effect: AtomicU64::new(0),
+            configured: AtomicU64::new(0),
             claims: Default::default(),
             had_record: AtomicBool::new(true),
             failovers: Mutex::default(),
@@ -293,7 +296,7 @@ impl Ha {
 
     /// Returns the index up to which the view, the users and the settings of this node follow the Raft log.
     pub fn in_effect(&self) -> u64 {
-        self.in_effect.load(Acquire)
+        self.in_effect.load(Acquire).min(self.configured.load(Acquire))
     }
 
     /// As `request`, for threads that may block.

@@ -117,6 +117,9 @@ impl HttpState {
             return Ok(response);
         }
         let path = request.uri().path();
+        if let (Some(node), "/metrics" | "/") = (&self.shared.node, path) {
+            redoubt_failover::logins_admitted(&node.failover).await;
+        }
         Ok(match path {
             "/livez" => probe(health::is_alive(&self.shared, &self.stuck)),
             "/readyz" => probe(health::is_ready(&self.shared)),

@@ -7,8 +7,10 @@ use redoubt_commands::operation::AclOp;
 use redoubt_commands::spec::CATEGORY_NAMES;
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::session::{OpResult, RunStatus};
+use redoubt_failover::files;
 use redoubt_failover::users::{UserChange, agree};
 use redoubt_resp::Reply;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -225,7 +227,7 @@ fn set_user(call: &mut ServerCall<'_, '_>, users: Arc<Users>) -> OpResult {
     }
     // While anybody looks at the users, a change copies all of them.
     drop(users);
-    change(call, vec![UserChange::Set(user)], None)
+    change(call, vec![UserChange::Set(user)], None, None)
 }
 
 fn remove_users(call: &mut ServerCall<'_, '_>, users: Arc<Users>) -> OpResult {
@@ -238,11 +240,17 @@ fn remove_users(call: &mut ServerCall<'_, '_>, users: Arc<Users>) -> OpResult {
     names.retain(|name| users.get(name).is_some());
     let count = names.len();
     drop(users);
-    change(call, names.into_iter().map(|name| UserChange::Remove(name.to_vec())).collect(), Some(count))
+    change(call, names.into_iter().map(|name| UserChange::Remove(name.to_vec())).collect(), Some(count), None)
 }
 
-/// Applies a client's changes to ACL users, through Raft in a deployment, and replies with `count`, or else OK.
-fn change(call: &mut ServerCall<'_, '_>, changes: Vec<UserChange>, count: Option<usize>) -> OpResult {
+/// Applies a client's changes to ACL users, through Raft in a deployment, and replies with `count`, or else OK. `loaded` has the
+/// users of the `aclfile`, if the changes come from there.
+fn change(
+    call: &mut ServerCall<'_, '_>,
+    changes: Vec<UserChange>,
+    count: Option<usize>,
+    loaded: Option<Vec<User>>,
+) -> OpResult {
     let shared = Arc::clone(call.shared);
     if shared.ha.is_none() {
         let own = call.session.client().id;
@@ -262,7 +270,11 @@ fn change(call: &mut ServerCall<'_, '_>, changes: Vec<UserChange>, count: Option
             .ha
             .as_ref()
             .map_or(Ok(()), |ha| agree(ha, entries))
-            .map_err(|why| CommandError::owned(format!("ERR {why}")))
+            .map_err(|why| CommandError::owned(format!("ERR {why}")))?;
+        if let Some(users) = loaded {
+            files::note_acl_file(&shared.node()?.failover, &users);
+        }
+        Ok(())
     }))
 }
 
@@ -278,14 +290,16 @@ fn load(call: &mut ServerCall<'_, '_>, users: &Users) -> OpResult {
     if config.acl_file().is_none() {
         return Err(NO_FILE);
     }
-    let read = config
-        .read_acl_file(users)
+    let listed = config
+        .listed_users()
         .map_err(|why| CommandError::owned(format!("ERR {why}. The users are unchanged.")))?;
-    let gone = users.iter().filter(|user| read.get(user.name()).is_none());
+    // The default user stays as it is if the file does not name it.
+    let kept: BTreeSet<&[u8]> = listed.iter().map(User::name).chain([DEFAULT]).collect();
+    let gone = users.iter().filter(|user| !kept.contains(user.name()));
     let mut changes: Vec<UserChange> = gone.map(|user| UserChange::Remove(user.name().to_vec())).collect();
-    let differs = |user: &&Arc<User>| users.get(user.name()) != Some(*user);
-    changes.extend(read.iter().filter(differs).map(|user| UserChange::Set(User::clone(user))));
-    change(call, changes, None)
+    let differs = |user: &&User| users.get(user.name()).is_none_or(|present| **present != **user);
+    changes.extend(listed.iter().filter(differs).cloned().map(UserChange::Set));
+    change(call, changes, None, Some(listed))
 }
 
 fn save(call: &mut ServerCall<'_, '_>, users: &Users) -> Result<(), CommandError> {
@@ -293,6 +307,9 @@ fn save(call: &mut ServerCall<'_, '_>, users: &Users) -> Result<(), CommandError
     redoubt_config::replace_file(&path, &users.write()).map_err(|error| {
         CommandError::owned(format!("ERR the users could not be written to {}: {error}", path.display()))
     })?;
+    if let Some(node) = &call.shared.node {
+        files::note_acl_file(&node.failover, &Vec::from_iter(users.iter().map(|user| User::clone(user))));
+    }
     call.reply().ok();
     Ok(())
 }

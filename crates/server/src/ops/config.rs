@@ -7,7 +7,7 @@ use redoubt_config::{Config, ConfigError};
 use redoubt_engine::admission::errors::LOADING;
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus};
-use redoubt_failover::users::agree_on_password;
+use redoubt_failover::files;
 use redoubt_node::settings::change;
 use redoubt_resp::Reply;
 use std::sync::Arc;
@@ -24,7 +24,9 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ConfigOp) -> OpResult {
         }
         ConfigOp::Rewrite => {
             shared.config.write().set_users(&shared.acl.users());
-            rewrite(&shared.config.read())?;
+            let config = shared.config.read().clone();
+            rewrite(&config)?;
+            shared.node.iter().for_each(|node| files::note_rewritten(&node.failover, &config));
             call.reply().ok();
         }
     }
@@ -77,12 +79,7 @@ fn set(call: &mut ServerCall<'_, '_>, words: &[&[u8]]) -> OpResult {
     }
     let shared = Arc::clone(call.shared);
     Ok(call.session.wait_for("config-set", move || {
-        let password = agreed.iter().find(|(name, _)| name == "requirepass");
-        let failover = &shared.node()?.failover;
-        password
-            .zip(shared.ha.as_ref())
-            .map_or(Ok(()), |((_, password), ha)| agree_on_password(&shared, ha, password))
-            .and_then(|()| redoubt_failover::agreed_settings::agree(failover, agreed))
+        redoubt_failover::agreed_settings::agree(&shared.node()?.failover, agreed)
             .map_err(|error| CommandError::owned(format!("ERR {error}")))
     }))
 }

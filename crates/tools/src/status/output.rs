@@ -71,6 +71,12 @@ pub(super) fn text(survey: &DeploymentSurvey) -> String {
     if let Ok(lag) = info.get("ha_follow_lag_seconds").parse::<u64>() {
         lines.push(format!("Standby of {}, with a lag of {lag} s.", info.get("ha_follows")));
     }
+    for SurveyedNode { member, info, .. } in &survey.nodes {
+        let names = Some(info.get("ha_files_differ")).filter(|names| !names.is_empty());
+        lines.extend(names.map(|names| {
+            format!("The deployment differs from the files of {} in: {names}.", member.address)
+        }));
+    }
     lines
         .extend(survey.findings().into_iter().map(|(level, text)| format!("[{}] {text}", level_name(level))));
     lines.push(verdict(info));
@@ -85,6 +91,7 @@ pub(super) fn json(survey: &DeploymentSurvey) -> Value {
             "state": state(member), "zone": member.zone, "voter": member.is_voter, "lag_bytes": survey.lag(member),
             "version": Some(info.get("redoubt_version")).filter(|version| !version.is_empty()),
             "used_memory": number(info.get("used_memory")), "maxmemory": number(info.get("maxmemory")),
+            "files_differ": Vec::from_iter(info.get("ha_files_differ").split_terminator(", ")),
         })
     });
     let failovers = survey.failovers().into_iter().map(|past| {

@@ -48,7 +48,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::sync::watch;
@@ -133,6 +133,8 @@ pub(super) struct RaftTransport {
     pub(super) file_age: FileAge,
     pub(super) is_witness: AtomicBool,
     pub(super) format: AtomicU8,
+    /// The highest commit index that a leader has told.
+    pub(super) leader_commit: AtomicU64,
     pub(super) name: Mutex<DeploymentName>,
     places: Arc<Mutex<NodePlaces>>,
     /// Notified when a node has connected to this one.
@@ -176,6 +178,7 @@ impl RaftTransport {
             file_age,
             is_witness: AtomicBool::new(false),
             format: AtomicU8::new(ControlFormat::V1.0),
+            leader_commit: AtomicU64::new(0),
             began: Instant::now(),
             peer_times: Mutex::default(),
             addresses: Mutex::default(),

@@ -69,6 +69,11 @@ impl IdentityStore {
         self.identity.lock().await.clone()
     }
 
+    /// Waits until all earlier writes to the file are on the disk, also the lazy ones.
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        self.disk.write(Write::Put(Vec::new())).await
+    }
+
     /// Changes the identity. On return the change is on the disk.
     pub(crate) async fn change(&self, change: impl FnOnce(&mut NodeIdentity)) -> io::Result<NodeIdentity> {
         let mut identity = self.identity.lock().await;

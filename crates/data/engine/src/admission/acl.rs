@@ -6,7 +6,7 @@ use redoubt_acl::{AclLogEntry, DenialContext, DenialLog, Users};
 use redoubt_clock::unix_ms;
 use redoubt_locks::{Mutex, RwLock};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// Counters of ACL denials, for INFO.
 #[derive(Debug, Default)]
@@ -32,6 +32,8 @@ pub struct Acl {
     password: Mutex<String>,
     /// A coming `requirepass` beside which the present one stays valid.
     rotation: Mutex<Option<String>>,
+    /// True while the deployment has agreed on the rules of the default user, which count more than `requirepass`.
+    is_default_agreed: AtomicBool,
     log: Mutex<DenialLog>,
     /// `acllog-max-len`.
     log_max: AtomicUsize,
@@ -46,6 +48,7 @@ impl Acl {
             users: RwLock::new(Arc::new(Users::new(password))),
             password: Mutex::new(password.to_owned()),
             rotation: Mutex::default(),
+            is_default_agreed: AtomicBool::new(false),
             log: Mutex::default(),
             log_max: AtomicUsize::new(128),
             refusals: AclDenialCounts::default(),
@@ -69,12 +72,21 @@ impl Acl {
         *self.rotation.lock() = Some(password.to_owned());
     }
 
+    /// Sets whether the deployment has agreed on the default user, so that a change of `requirepass` leaves that user alone.
+    #[doc(hidden)]
+    pub fn set_default_agreed(&self, on: bool) {
+        self.is_default_agreed.store(on, Relaxed);
+    }
+
     /// If `requirepass` has changed, makes it the only password of the default user, except in a rotation.
     pub(crate) fn follow_password(&self, password: &str) {
         let mut last = self.password.lock();
         if *last != password {
             let former = std::mem::replace(&mut *last, password.to_owned());
             let is_rotation = self.rotation.lock().take().is_some_and(|next| next == password);
+            if self.is_default_agreed.load(Relaxed) {
+                return;
+            }
             self.change(|users| {
                 users.set_password(password);
                 if is_rotation && !former.is_empty() {

@@ -1,0 +1,109 @@
+//! The users or settings of one kind of file, and the record in `dir` of what it had when this node last read it.
+
+use crate::key::hex;
+use redoubt_acl::User;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+/// Texts by the name of a user or a setting: rules, values, or digests of those.
+pub(super) type ByName = BTreeMap<String, String>;
+
+/// The values in one kind of file, and those that were read before.
+#[derive(Clone, Default)]
+pub(super) struct FileValues {
+    pub(super) values: ByName,
+    /// For each name the digests, separated by commas, of the values that are no edit. `None` without a record.
+    pub(super) read: Option<ByName>,
+    /// True once `mark_read` has replaced the record that was found.
+    pub(super) is_recorded: bool,
+    record: PathBuf,
+}
+
+fn digest(value: &str) -> String {
+    hex(&Sha256::digest(value))
+}
+
+pub(super) fn rules_of(user: &User) -> String {
+    String::from_utf8_lossy(&user.describe()).into_owned()
+}
+
+pub(super) fn rules_by_name(users: &[User]) -> ByName {
+    users.iter().map(|user| (String::from_utf8_lossy(user.name()).into_owned(), rules_of(user))).collect()
+}
+
+/// Parses the lines of a record. Nodes of bfea3006 tell the deployment names without digests.
+pub(super) fn parse_record<'l>(lines: impl Iterator<Item = &'l str>) -> ByName {
+    let pairs = lines.map(|line| line.rsplit_once(' ').unwrap_or((line, "")));
+    pairs.map(|(name, digests)| (name.to_owned(), digests.to_owned())).collect()
+}
+
+impl FileValues {
+    /// Reads the record at this path.
+    pub(super) fn open(record: PathBuf, values: ByName) -> FileValues {
+        let read = std::fs::read_to_string(&record).ok().map(|text| parse_record(text.lines()));
+        FileValues { values, read, is_recorded: false, record }
+    }
+
+    /// True if the file had this value when it was last read.
+    pub(super) fn had(&self, name: &str, value: &str) -> bool {
+        let digests = self.read.as_ref().and_then(|read| read.get(name));
+        digests.is_some_and(|digests| digests.contains(&digest(value)))
+    }
+
+    /// Returns the names whose lines are new or have changed, with their values, and with `None` those that are gone. Without a
+    /// record nothing counts as an edit.
+    pub(super) fn edits(&self) -> Vec<(&str, Option<&str>)> {
+        let Some(read) = &self.read else { return Vec::new() };
+        let gone = read.keys().filter(|name| !self.values.contains_key(*name)).map(|name| (&**name, None));
+        let changed = self.values.iter().filter(|(name, value)| !self.had(name, value));
+        gone.chain(changed.map(|(name, value)| (&**name, Some(&**value)))).collect()
+    }
+
+    /// Returns the lines that a record of the present values has.
+    pub(super) fn lines(&self) -> impl Iterator<Item = String> {
+        self.values.iter().map(|(name, value)| format!("{name} {}", digest(value)))
+    }
+
+    /// Records that these values were read. For names that `keeps` chooses, the first recorded value stays no edit either.
+    pub(super) fn mark_read(&mut self, values: &ByName, keeps: impl Fn(&str) -> bool) {
+        let digests = |(name, value): (&String, &String)| {
+            let former = self.read.as_ref().and_then(|read| read.get(name)).filter(|_| keeps(name));
+            let first = former.and_then(|digests| digests.split(',').next());
+            (name.clone(), first.map_or_else(|| digest(value), |first| format!("{first},{}", digest(value))))
+        };
+        self.store(values.iter().map(digests).collect());
+        self.is_recorded = true;
+    }
+
+    /// Sets one value that is in effect already, so that it is no edit.
+    pub(super) fn note(&mut self, name: &str, value: &str) {
+        self.values.insert(name.into(), value.into());
+        if let Some(mut read) = self.read.clone() {
+            read.insert(name.into(), digest(value));
+            self.store(read);
+        }
+    }
+
+    fn store(&mut self, read: ByName) {
+        if self.read.as_ref() != Some(&read)
+            && let Err(error) = write(&self.record, &read)
+        {
+            tracing::warn!("{} cannot be written: {error}", self.record.display());
+        }
+        self.read = Some(read);
+    }
+}
+
+/// Replaces a record in one step: the lines that a torn one lacks would count as edits.
+fn write(path: &Path, read: &ByName) -> std::io::Result<()> {
+    let (new, lines) =
+        (path.with_extension("new"), read.iter().map(|(name, digests)| [name, " ", digests, "\n"].concat()));
+    let mut file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+    file.write_all(lines.collect::<String>().as_bytes())?;
+    file.sync_all()?;
+    std::fs::rename(new, path)?;
+    path.parent().map_or(Ok(()), redoubt_fsync::sync_folder)
+}
