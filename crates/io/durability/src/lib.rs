@@ -2,6 +2,7 @@
 
 pub mod aof;
 mod aof_position;
+mod aside;
 pub mod disk;
 #[doc(hidden)]
 pub mod loader;
@@ -12,6 +13,7 @@ mod replication_metadata;
 pub mod snapshot;
 
 pub use aof_position::{AppendPosition, BASE_FIELD, FIELD as BESIDE_FIELD};
+pub use aside::save_aside;
 pub use position_commands::position_as_commands;
 pub use recovery_state::RecoveryState;
 pub use redoubt_replication::{SOURCE_MARK, epoch_record, said_epoch};

@@ -6,6 +6,7 @@
 //! - `stream`: the backlog, a ring that is attached to the log when the first replica comes, and the readers of its commands.
 //! - `primary`: the replicas of this server. A replica's connection is on a worker, and copies from the ring what the next write takes. So
 //!   a slow replica costs a cursor and the part of the ring that it has not read. Replicas that need a snapshot share one walk over the data.
+//! - `link`: the state and the socket of a link to a primary, for the next two.
 //! - `replica`: the thread that follows a primary. The bytes of each command are appended to this server's log as they are, under the locks
 //!   of the command. So a snapshot taken here has a true position, and replicas of this server read the primary's bytes. The writes of a
 //!   writable replica's clients go only to the append-only file (`Consumer::aside`).
@@ -20,6 +21,7 @@ pub mod compare;
 mod copy;
 pub mod digest;
 mod info;
+mod link;
 mod outside;
 mod primary;
 mod replica;
@@ -27,23 +29,23 @@ mod role;
 pub mod shared_settings;
 mod stream;
 
-pub use copy::history_tag::HISTORY_BITS;
 pub use copy::origin::Origin;
 pub use info::{print, print_as_sole_primary};
+pub use link::catch_up::CatchUpStatus;
 pub use outside::import_file::ImportFileKeeper;
 pub use primary::client::{PendingWait, ReplicaState, WaitCondition};
 pub use primary::cron::start as start_cron;
+pub use primary::failover::{FailoverArgs as FailoverRequest, NOT_A_REPLICA};
 pub use primary::feed::{Feed, Refill};
 pub use primary::wait::{NO_APPEND_ONLY_FILE, WaitOutcome};
 pub use redoubt_client::{NodeCredentials, NodeLogin};
 #[doc(hidden)]
 pub use redoubt_durability::loader;
-pub use replica::catch_up::CatchUpStatus;
-pub use role::failover::{FailoverArgs as FailoverRequest, NOT_A_REPLICA};
 pub use role::reported::ReportedRole;
 pub use role::single::ReplicaofOutcome;
 pub use role::{Membership, Watcher};
 pub use stream::cursor::{LogCursor, LoggedCommand};
+pub use stream::history_tag::HISTORY_BITS;
 
 use redoubt_client::PeerClient;
 use redoubt_config::Values;
@@ -123,7 +125,7 @@ pub struct Replication {
     outside: outside::ExternalPrimary,
     copy: Mutex<copy::MemberCopy>,
     deployment: role::ManagedReplication,
-    failover: role::failover::ManualFailover,
+    failover: primary::failover::ManualFailover,
     /// Held while the role changes.
     change: Mutex<()>,
     /// Tells that the role may have changed.

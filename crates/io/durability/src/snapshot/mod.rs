@@ -1,7 +1,6 @@
 //! Snapshots while the server goes on: a thread walks a cut (`redoubt_store::CutWalk`) and hands what it saves to one or
 //! more targets: a file, the base of an append-only file, replicas.
 
-mod aside;
 mod file;
 mod kept;
 mod run;
@@ -10,7 +9,6 @@ mod shutdown_state;
 mod sink;
 
 #[doc(hidden)]
-pub use aside::save_aside;
 pub(crate) use kept::KeptSnapshots;
 pub use redoubt_engine::client::job::BackgroundJob as Errand;
 pub(crate) use run::any_field_expires;

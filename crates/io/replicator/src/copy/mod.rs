@@ -1,6 +1,5 @@
 //! This server's copy of the data: its state (`CopyState`), the history that it belongs to, and the position that it counts for.
 
-pub(crate) mod history_tag;
 pub(crate) mod origin;
 pub(crate) mod replace;
 

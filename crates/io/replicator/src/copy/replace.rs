@@ -1,7 +1,7 @@
 //! The one routine that replaces the data of a server: for a full sync, a rewind, and a node that begins empty.
 
-use crate::replica::transfer::has_data;
-use crate::replica::wire::SessionError;
+use crate::link::transfer::has_data;
+use crate::link::wire::SessionError;
 use crate::{Origin, Replicated, Replication, new_id};
 use redoubt_durability::aof::{self, rewrite};
 use redoubt_durability::received::set_damaged_aside;

@@ -3,12 +3,12 @@
 
 use super::import_file::IMPORT_FILE;
 use super::lost_writes;
-use crate::copy::history_tag::HistoryTag;
 use crate::copy::replace::stop_reads;
+use crate::link::PrimaryLinkState;
+use crate::link::transfer::{self, Keepalive, Spool};
+use crate::link::wire::{PrimarySocket, SessionError};
 use crate::new_id;
-use crate::replica::link::PrimaryLinkState;
-use crate::replica::transfer::{self, Keepalive, Spool};
-use crate::replica::wire::{PrimarySocket, SessionError};
+use crate::stream::history_tag::HistoryTag;
 use crate::{Origin, Replicated};
 use redoubt_clock::unix_ms;
 use redoubt_durability::received::SnapshotDestination;

@@ -1,8 +1,8 @@
 //! A standby may be the only copy of writes that its source has lost. It saves its data before a full sync replaces them.
 
 use crate::Replicated;
-use crate::replica::wire::SessionError;
-use redoubt_durability::snapshot::save_aside;
+use crate::link::wire::SessionError;
+use redoubt_durability::save_aside;
 use redoubt_replication::ReplId;
 use redoubt_status::ServerInfo;
 use std::sync::Arc;

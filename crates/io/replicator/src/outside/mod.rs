@@ -8,8 +8,8 @@ pub(crate) mod import;
 pub(crate) mod import_file;
 mod lost_writes;
 
-use crate::replica::link::PrimaryAddress;
-use crate::replica::wire::SessionError;
+use crate::link::PrimaryAddress;
+use crate::link::wire::SessionError;
 use crate::{OF_REPLICAS, Replicated, Replication};
 use redoubt_client::remote::{Remote, fields};
 use redoubt_config::Source;

@@ -2,6 +2,7 @@
 
 pub(crate) mod client;
 pub(crate) mod cron;
+pub(crate) mod failover;
 pub(crate) mod feed;
 mod feeding_worker;
 mod full_sync;

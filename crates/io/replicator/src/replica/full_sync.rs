@@ -1,9 +1,9 @@
 //! The full sync of a replica: the primary's snapshot is stored and checked, and only then replaces the files and the data.
 
-use super::link::PrimaryLinkState;
-use super::transfer::{self, Keepalive, KeepaliveReader, Spool, SyncPayloadReader};
-use super::wire::SessionError;
 use crate::copy::replace::{Replacement, clear};
+use crate::link::PrimaryLinkState;
+use crate::link::transfer::{self, Keepalive, KeepaliveReader, Spool, SyncPayloadReader};
+use crate::link::wire::SessionError;
 use crate::{Origin, Replicated};
 use redoubt_durability::aof::rewrite;
 use redoubt_durability::loader::{self, Options};

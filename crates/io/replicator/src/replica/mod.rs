@@ -1,18 +1,16 @@
 //! This server as a replica: the link to its primary, and what other threads ask of it. The primary of a deployment has a link too, while
 //! the deployment follows a primary outside of it.
 
-pub(crate) mod catch_up;
 mod full_sync;
-pub(crate) mod link;
 mod read_ahead;
+mod reconnect;
 mod rewind;
 mod session;
-pub(crate) mod transfer;
-pub(crate) mod wire;
 
 use crate::compare::ExpectedSample;
+use crate::link::catch_up::CatchUpMeter;
+use crate::link::{PrimaryAddress, PrimaryLink, PrimaryLinkState};
 use crate::{Replicated, Replication};
-use link::{PrimaryAddress, PrimaryLink, PrimaryLinkState};
 use redoubt_config::Values;
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::{Mail, flag};
@@ -28,7 +26,7 @@ use std::time::{Duration, Instant};
 #[derive(Default)]
 pub(crate) struct ReplicaSide {
     pub(crate) link: Mutex<Option<PrimaryLink>>,
-    pub(crate) catch_up: catch_up::CatchUpMeter,
+    pub(crate) catch_up: CatchUpMeter,
     pub(crate) expected: Mutex<ExpectedSample>,
     /// The offset that this replica has acknowledged ahead of applying; 0 once it has applied all of that.
     pub(crate) received: AtomicU64,

@@ -3,8 +3,8 @@
 //! All of this runs on the link's thread while that holds `PrimaryLinkState::busy`, which it releases only when the buffer is
 //! applied. So whoever stops the link, to lead or to follow another primary, finds all that was acknowledged in the data.
 
-use super::link::{PrimaryLinkState, SCRIPT_GRACE};
 use crate::Replicated;
+use crate::link::{PrimaryLinkState, SCRIPT_GRACE};
 use redoubt_engine::log::frame;
 use redoubt_engine::pool::PoolTicket;
 use redoubt_os::tls::PeerSocket;

@@ -1,12 +1,12 @@
 //! The member's side of a rewind: it stores the whole patch, applies it to its memory, and then adds it to its files in one step.
 //! So a crash leaves the old copy or the new one.
 
-use super::catch_up::CatchUpPhase;
-use super::transfer::{Keepalive, KeepaliveReader, SyncPayloadReader};
-use super::wire::SessionError;
 use crate::apply::{self, Applier};
-use crate::copy::history_tag::HistoryTag;
 use crate::copy::replace::Replacement;
+use crate::link::catch_up::CatchUpPhase;
+use crate::link::transfer::{Keepalive, KeepaliveReader, SyncPayloadReader};
+use crate::link::wire::SessionError;
+use crate::stream::history_tag::HistoryTag;
 use crate::{Origin, Replicated};
 use redoubt_durability::aof::{self, rewrite};
 use redoubt_durability::received::{ReceivedSnapshot, SnapshotDestination, crash_point};

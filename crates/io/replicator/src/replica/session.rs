@@ -1,15 +1,15 @@
 //! One connection to the primary, from the handshake to its end.
 
-use super::catch_up::CatchUpPhase;
 use super::full_sync::FullSync;
-use super::link::{PrimaryLinkPhase, PrimaryLinkState};
 use super::read_ahead::StreamReadAhead;
 use super::rewind::Rewind;
-use super::transfer::{self, Keepalive};
-use super::wire::{PrimarySocket, SessionError};
 use crate::Replicated;
 use crate::apply::{Applier, Origin, Relay};
 use crate::copy::replace::replace;
+use crate::link::catch_up::CatchUpPhase;
+use crate::link::transfer::{self, Keepalive};
+use crate::link::wire::{PrimarySocket, SessionError};
+use crate::link::{PrimaryLinkPhase, PrimaryLinkState};
 use crate::outside::{self, import};
 use crate::shared_settings;
 use redoubt_client::remote::Remote;

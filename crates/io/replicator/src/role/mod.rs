@@ -4,12 +4,11 @@
 //! A server that is watched follows nobody and takes no writes until it is told to lead. It takes no full sync unasked
 //! for: that would throw away what others may count on.
 
-pub(crate) mod failover;
 pub(crate) mod reported;
 pub(crate) mod single;
 
-use crate::copy::history_tag::HistoryTag;
-use crate::replica::link::{PrimaryAddress, SCRIPT_GRACE};
+use crate::link::{PrimaryAddress, SCRIPT_GRACE};
+use crate::stream::history_tag::HistoryTag;
 use crate::{Replicated, Replication};
 use redoubt_durability::ReplicationMetadata;
 use redoubt_engine::admission::situation::Situation;

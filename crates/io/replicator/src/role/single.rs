@@ -1,6 +1,6 @@
 //! The role of a server outside of a deployment, which REPLICAOF and FAILOVER change.
 
-use crate::replica::link::PrimaryAddress;
+use crate::link::PrimaryAddress;
 use crate::{OF_REPLICAS, Replicated, Replication, new_id};
 use redoubt_config::Values;
 use redoubt_engine::admission::situation::Situation;

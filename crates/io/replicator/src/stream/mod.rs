@@ -2,6 +2,7 @@
 
 pub(crate) mod backlog;
 pub(crate) mod cursor;
+pub(crate) mod history_tag;
 pub(crate) mod stale_keys;
 
 use crate::{Replicated, Replication, new_id};

@@ -1,11 +1,12 @@
-//! The thread that keeps the link to a primary, and the state that it shares with the rest of the server.
+//! The link to a primary, inside or outside of the deployment: its state, its socket, and the transfer of a snapshot.
 
-use super::session;
+pub(crate) mod catch_up;
+pub(crate) mod transfer;
+pub(crate) mod wire;
+
 use crate::Replicated;
-use crate::outside::import;
 use redoubt_clock::steady_ms;
 use redoubt_config::{Source, Values};
-use redoubt_engine::core::vital::VitalThread;
 use redoubt_ha::contact::Severed;
 use redoubt_locks::{Condvar, Mutex};
 use redoubt_os::page::InfoPage;
@@ -18,14 +19,6 @@ use std::time::{Duration, Instant};
 
 /// Time for which a change of role waits for reads, and for scripts that have written nothing.
 pub(crate) const SCRIPT_GRACE: Duration = Duration::from_millis(200);
-/// Times between two attempts to reach the primary: the first, and the longest. Each failure doubles it, and a stream that
-/// was followed sets it back.
-const RETRY_FIRST: Duration = Duration::from_millis(20);
-const RETRY_MOST: Duration = Duration::from_secs(1);
-/// The same after the primary did what cannot be done here: only a full sync brings its data then, and the next such
-/// command may be near. A stream that was followed for longer than the longest sets it back.
-const REFUSED_FIRST: Duration = Duration::from_secs(1);
-const REFUSED_MOST: Duration = Duration::from_secs(60);
 
 /// Phase of a replica's link to its primary, from waiting to connect through handshake and full sync to connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +91,7 @@ pub(crate) struct PrimaryLinkState {
 
 impl PrimaryLinkState {
     /// Creates the state of a link that starts at log offset `end`.
-    fn new(address: PrimaryAddress, end: u64) -> PrimaryLinkState {
+    pub(crate) fn new(address: PrimaryAddress, end: u64) -> PrimaryLinkState {
         let at = match &address {
             PrimaryAddress::Server(host, port) => (host.clone(), *port),
             PrimaryAddress::Outside(source) => source.hosts.first().cloned().unwrap_or_default(),
@@ -142,7 +135,7 @@ impl PrimaryLinkState {
         }
     }
 
-    fn phase(&self) -> PrimaryLinkPhase {
+    pub(crate) fn phase(&self) -> PrimaryLinkPhase {
         *self.phase.lock()
     }
 
@@ -177,7 +170,7 @@ impl PrimaryLinkState {
     }
 
     /// Says that the link is about to end, and waits at most `within` until it has applied all that the primary has sent.
-    pub(super) fn finish(&self, within: Duration) {
+    pub(crate) fn finish(&self, within: Duration) {
         let end = Instant::now() + within;
         self.ends.store(true, Release);
         while self.phase() == PrimaryLinkPhase::Connected
@@ -189,7 +182,7 @@ impl PrimaryLinkState {
     }
 
     /// Ends the session of a member without contact to its primary, and dials as soon as that returns.
-    pub(super) fn follow_contact(&self, severed: Severed) {
+    pub(crate) fn follow_contact(&self, severed: Severed) {
         let is_severed = severed >= Severed::Streams && self.outside().is_none();
         if self.is_severed.swap(is_severed, Relaxed) && !is_severed {
             let _socket = self.socket.lock();
@@ -232,7 +225,7 @@ impl PrimaryLinkState {
     }
 
     /// Sleeps before the next attempt, and for as long as the link is paused.
-    fn pause(&self, time: Duration) {
+    pub(crate) fn pause(&self, time: Duration) {
         let mut socket = self.socket.lock();
         *socket = None;
         if !self.is_stopped() && !self.rests.load(Acquire) && !self.is_due.swap(false, Relaxed) {
@@ -245,59 +238,6 @@ impl PrimaryLinkState {
 }
 
 impl PrimaryLink {
-    /// Begins to follow.
-    pub(crate) fn start(shared: &Arc<Replicated>, address: PrimaryAddress) -> std::io::Result<PrimaryLink> {
-        let state = Arc::new(PrimaryLinkState::new(address, shared.log.end()));
-        let vital = VitalThread::new(shared, "the thread that follows the primary");
-        let (shared, own) = (Arc::downgrade(shared), Arc::clone(&state));
-        redoubt_threads::spawn("replica-link", move || {
-            let _vital = vital;
-            let (mut retry, mut refused) = (RETRY_FIRST, REFUSED_FIRST);
-            if let Some(shared) = shared.upgrade() {
-                shared.replication.take_foreign(&shared, &own);
-                if own.outside().is_some() {
-                    import::repeat_interrupted(&shared, &own);
-                }
-            }
-            while !own.is_stopped() {
-                let Some(shared) = shared.upgrade() else { return };
-                if *shared.stop.borrow() {
-                    return;
-                }
-                if shared.replication.refusal().is_some() || shared.replication.follow_stopped().is_some() {
-                    drop(shared);
-                    own.pause(RETRY_MOST);
-                    continue;
-                }
-                let begun = Instant::now();
-                let outcome = session::run(&shared, &own);
-                if own.phase() == PrimaryLinkPhase::Connected {
-                    retry = RETRY_FIRST;
-                }
-                own.set_phase(PrimaryLinkPhase::Connect);
-                shared.replication.link_lost(&shared, &own);
-                if let Err(error) = outcome
-                    && !own.is_over()
-                {
-                    let (host, port) = own.address();
-                    tracing::warn!("The link to the primary {host}:{port} is down: {error}");
-                    *own.down_reason.lock() = error.to_string().replace(['\r', '\n'], " ");
-                    if error.is_lasting() {
-                        if begun.elapsed() > REFUSED_MOST {
-                            refused = REFUSED_FIRST;
-                        }
-                        retry = refused;
-                        refused = (refused * 2).min(REFUSED_MOST);
-                    }
-                }
-                drop(shared);
-                own.pause(retry);
-                retry = (retry * 2).min(RETRY_MOST);
-            }
-        })?;
-        Ok(PrimaryLink { state })
-    }
-
     /// Resumes a paused link.
     pub(crate) fn resume(&self) {
         self.state.resume();

@@ -1,8 +1,8 @@
 //! Receives the snapshot of a full sync, and checks all of it before any data are replaced.
 
 use super::catch_up::CatchUpPhase;
-use super::link::{PrimaryLinkPhase, PrimaryLinkState};
 use super::wire::{PrimarySocket, SessionError};
+use super::{PrimaryLinkPhase, PrimaryLinkState};
 use crate::Replicated;
 use redoubt_durability::received::{ReceivedSnapshot, SnapshotDestination};
 use redoubt_os::tls::PeerSocket;

@@ -1,8 +1,8 @@
 //! A snapshot that is set aside at once, so that no start loads it and no save replaces it.
 
-use super::{Aux, Format, SnapshotError, SnapshotTurn, Target};
 use crate::Storage;
 use crate::received::{ReceivedSnapshot, SnapshotDestination};
+use crate::snapshot::{Aux, Format, SnapshotError, SnapshotTurn, Target};
 use redoubt_persistence::disk::set_aside;
 use std::io::{self, Write};
 use std::sync::Arc;

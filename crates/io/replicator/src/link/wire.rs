@@ -1,6 +1,6 @@
 //! The socket to the primary, and why a session on it ends.
 
-use super::link::PrimaryLinkState;
+use super::PrimaryLinkState;
 use crate::apply::{ApplyError, ApplyErrorKind};
 use redoubt_clock::steady_ms;
 use redoubt_config::Values;
