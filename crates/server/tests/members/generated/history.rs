@@ -7,10 +7,12 @@ use super::model::{DataModel, differences};
 use super::node::{GeneratedNode, MemberInfo, NodeEnding, REPLY_LIMIT};
 use redoubt_persistence::disk::faults::Disk;
 use redoubt_tests::client::ReadResult;
-use redoubt_tests::wait::{field_in, until};
+use redoubt_tests::wait::field_in;
 use redoubt_tests::{TestClient, TestReply};
 use std::time::{Duration, Instant};
 
+/// The longest wait for a condition. On a busy machine one wait may span several elections.
+const CHANGE_LIMIT: Duration = Duration::from_secs(180);
 /// The time without a primary after which the operator repairs damaged files.
 const OPERATOR_DELAY: Duration = Duration::from_secs(3);
 /// Reads the keys that the model leaves out and that do not expire.
@@ -90,12 +92,14 @@ impl GeneratedHistory {
     /// Waits for a condition, and does the work of an operator meanwhile.
     #[track_caller]
     pub(super) fn until(&mut self, what: &str, mut holds: impl FnMut(&mut Self) -> bool) {
-        until(what, || {
-            holds(self) || {
-                self.operate();
-                false
-            }
-        });
+        let began = Instant::now();
+        while !holds(self) {
+            assert!(began.elapsed() < CHANGE_LIMIT, "never: {what}");
+            self.operate();
+            std::thread::sleep(
+                (began.elapsed() / 8).clamp(Duration::from_millis(2), Duration::from_millis(200)),
+            );
+        }
     }
 
     fn operate(&mut self) {
@@ -116,12 +120,15 @@ impl GeneratedHistory {
                     .for_each(|(_, line)| drop(node.ask(&[line])));
             }
         }
-        if let Some((at, disk, _)) = self.intact.take_if(|(.., since)| since.elapsed() > OPERATOR_DELAY)
+        if let Some((at, disk, since)) = self.intact.clone()
+            && since.elapsed() > OPERATOR_DELAY
+            && self.nodes[at].info().is_some_and(|info| info.has("ha_copy_lost", "1"))
             && self.primary().is_none()
         {
             println!("  the operator repairs the files of node {at}");
             self.end(at, NodeEnding::Kill);
             (self.nodes[at].disk, self.nodes[at].had) = (disk, None);
+            self.intact = None;
             self.start(at);
         }
     }

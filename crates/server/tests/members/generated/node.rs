@@ -9,7 +9,7 @@ use redoubt_persistence::disk::faults::Disk;
 use redoubt_server::{Handle, Server, StartError};
 use redoubt_tests::client::encode_lines;
 use redoubt_tests::data::TestDir;
-use redoubt_tests::wait::{field_in, until, until_some};
+use redoubt_tests::wait::{field_in, until_some};
 use redoubt_tests::{TestClient, TestReply};
 use std::io::{Read, Write};
 use std::net::SocketAddr;
@@ -152,13 +152,9 @@ impl GeneratedNode {
         self.server.as_ref()?.shared().failure().map(str::to_owned)
     }
 
-    /// Ends the process as SIGTERM does.
+    /// Ends the process in good order.
     pub(super) fn stop(&mut self) {
-        until("the node stops", || {
-            let Ok(mut client) = TestClient::connect(self.address) else { return true };
-            client.call_within(&["SHUTDOWN", "FORCE"], REPLY_LIMIT).is_err()
-        });
-        self.server.take().expect("it runs").wait();
+        self.server.take().expect("it runs").shutdown();
         self.abandon_disk(self.disk.after_kill());
         let strays =
             std::fs::read_dir(&self.folder.0).expect("a folder").flatten().map(|file| file.file_name());
