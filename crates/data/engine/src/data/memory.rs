@@ -469,8 +469,8 @@ mod tests {
         assert!(!memory.is_over());
         memory.used.fetch_add(1, Relaxed);
         assert!(memory.is_over());
-        let Buffers { replicas, append_only, snapshot } = &*memory.buffers;
-        for (number, counter) in [replicas, append_only, snapshot].into_iter().enumerate() {
+        let Buffers { replicas, append_only, snapshot, copies } = &*memory.buffers;
+        for (number, counter) in [replicas, append_only, snapshot, copies].into_iter().enumerate() {
             Buffers::note(counter, 100);
             assert!(!memory.is_over());
             memory.used.fetch_add(100, Relaxed);

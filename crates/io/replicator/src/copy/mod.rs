@@ -4,8 +4,8 @@ pub(crate) mod origin;
 pub(crate) mod replace;
 
 use crate::role::StreamRole;
+use crate::stream::history_tag::HistoryTag;
 use crate::{Replicated, Replication};
-use history_tag::HistoryTag;
 use redoubt_durability::{RecoveryState, aof::rewrite};
 use redoubt_engine::admission::situation::Situation;
 use redoubt_ha::stored_copy::{DataWriter, LostCopy, StoredCopy};

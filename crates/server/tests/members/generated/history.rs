@@ -189,7 +189,7 @@ impl GeneratedHistory {
     /// Checks the counters of a process that only damage may raise.
     fn check_counters(&self, at: usize, info: &MemberInfo) {
         for name in ["ha_verify_mismatches", "ha_position_mismatches"] {
-            let count = field_in(&info.0, name).unwrap_or("0");
+            let count = field_in(&info.0, name).expect("INFO has the counter");
             assert!(self.has_damage || count == "0", "{name} of node {at} is {count}");
         }
     }

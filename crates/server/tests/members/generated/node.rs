@@ -158,7 +158,9 @@ impl GeneratedNode {
         self.abandon_disk(self.disk.after_kill());
         let strays =
             std::fs::read_dir(&self.folder.0).expect("a folder").flatten().map(|file| file.file_name());
-        let strays = Vec::from_iter(strays.filter(|name| !name.to_string_lossy().starts_with("raft.")));
+        // The control plane has its files on the real disk: Raft's, and the records of the configuration.
+        let is_control = |name: &str| name.starts_with("raft.") || name.contains("-read");
+        let strays = Vec::from_iter(strays.filter(|name| !is_control(&name.to_string_lossy())));
         assert!(strays.is_empty(), "these files have bypassed the disk: {strays:?}");
     }
 
