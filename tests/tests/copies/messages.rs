@@ -2,6 +2,7 @@
 
 use super::*;
 use redoubt_tests::TestServer;
+use redoubt_tests::wait::number;
 
 const TEXT: &str = "confidential";
 
@@ -53,6 +54,30 @@ fn nodes_resume_from_files_that_lack_the_messages() {
         assert_no_messages(node);
         assert_eq!(node.field("ha", "ha_position_mismatches"), "0");
     }
+}
+
+#[test]
+fn messages_after_the_last_write_cost_no_full_sync() {
+    let (mut all, order) = deploy(3, &[ALWAYS, DEBUG, &[("repl-backlog-size", "1mb")]].concat());
+    let before = full_syncs(&all);
+    publish(&all.nodes[order[0]]);
+    let (mut client, message) = (all.nodes[order[0]].client(), format!("PUBLISH news {}", TEXT.repeat(4000)));
+    (0..300).for_each(|_| drop(client.run(&message)));
+    until("the backlog has lost the last write", || {
+        number(&all.nodes[order[0]], "replication", "repl_backlog_first_byte_offset") > 10_000
+    });
+    await_equal(&mut all);
+    all.nodes[order[1]].stop();
+    await_equal(&mut all);
+    assert_eq!(full_syncs(&all), before, "after the restart of a replica");
+    all.nodes.iter().for_each(assert_no_messages);
+
+    client.run_all(&["INCR count", &format!("PUBLISH news {TEXT}"), "BGREWRITEAOF"]);
+    let is_idle = |name| all.nodes[order[0]].field("persistence", name) == "0";
+    until("the rewrite has ended", || is_idle("aof_rewrite_in_progress") && is_idle("aof_rewrite_scheduled"));
+    kill_all(&mut all);
+    await_equal(&mut all);
+    assert_eq!(full_syncs(&all), before, "after the restart of all nodes");
 }
 
 #[test]

@@ -47,7 +47,9 @@ impl PositionTrace {
         let position = self.stated.unwrap_or(StreamPosition { offset, checksum: None, ..self.position() });
         self.trail
             .go_on(position, reached.is_some_and(|(_, end)| (1..=end).contains(&follows)).then_some(follows));
-        (self.id, self.is_placed, self.before_idle) = (id, true, None);
+        (self.id, self.is_placed) = (id, true);
+        // A transaction has a place where the file has left out a message.
+        self.before_idle.take_if(|_| !self.is_in_multi);
         id.into_iter().for_each(|id| self.recent.enter(reached, follows, (id, offset)));
     }
 
@@ -85,6 +87,7 @@ impl PositionTrace {
     /// Takes back a transaction that never ends, and a last SELECT, which may be the file's own, before a place that was torn off.
     /// Returns the last stated position if writes follow it.
     pub fn finish(&mut self) -> Option<StreamPosition> {
+        self.is_in_multi = false;
         if let Some(before) = self.before_idle.take() {
             self.recent.take_back(self.position().offset.saturating_sub(before.offset));
             self.trail.go_on(before, Some(before.offset));
@@ -150,5 +153,23 @@ mod tests {
         assert_eq!(after(&["SELECT 0"], true).1.db, Some(0));
         let (unstated, end) = after(&["SELECT 0", "SET k v"], false);
         assert_eq!((unstated, end.db), (Some(start), Some(0)));
+    }
+
+    #[test]
+    fn a_torn_transaction_is_taken_back_whole_although_it_has_a_place() {
+        let (start, id) = (
+            StreamPosition { epoch: 1, offset: 100, db: Some(0), checksum: Some(7) },
+            ReplId::from_digits(|| 7),
+        );
+        let mut trace = PositionTrace::default();
+        trace.go_on(Some(id), start.offset, Some(start), 0);
+        trace.advance(b"*1\r\n$5\r\nMULTI\r\n*2\r\n$4\r\nINCR\r\n$1\r\nx\r\n");
+        let reached = trace.position();
+        let place = StreamPosition { offset: reached.offset + 50, ..reached };
+        trace.confirm(reached).unwrap();
+        trace.go_on(Some(id), place.offset, Some(place), reached.offset);
+        trace.advance(b"*2\r\n$4\r\nINCR\r\n$1\r\ny\r\n");
+        assert_eq!((trace.finish(), trace.position()), (None, start));
+        assert!(trace.recent().of(id).0.concat().is_empty());
     }
 }

@@ -16,7 +16,7 @@ pub trait ReplicationMetadata: Send + Sync {
     /// locked.
     fn describe_saved(&self, core: &Core, offset: u64) -> Aux;
 
-    /// Like `describe_saved`, for the base of an append-only file.
+    /// Like `describe_saved`, for the base of an append-only file. Only transient commands follow `offset` in the log.
     fn describe_base(&self, core: &Core, offset: u64) -> Aux;
 
     /// Returns the replication id of the stream that is appended, or `None` if append-only files are not to record

@@ -29,6 +29,8 @@ fn write(node: &MemberNode, rounds: u64) {
         client.line(&format!("INCR n{}", round % 7));
         client.line("MULTI");
         client.line("LPUSH l x");
+        // The file leaves it out, and names a place inside the transaction.
+        client.line("PUBLISH news text");
         client.line("INCR n");
         client.line("EXEC");
         if round % 5 == 0 {
@@ -158,7 +160,7 @@ fn a_torn_file_says_how_much_of_it_is_left() {
     let (position, disk) = (follower.position().expect("it is whole"), follower.stop());
     let file = last_file(&disk);
     let end = file.rfind("#redoubt-position:").expect("the file states its position");
-    for (number, cut) in [1, 5, 30, 47, 80, 200, 1000].into_iter().enumerate() {
+    for (number, cut) in (1..500).step_by(23).chain([1000]).enumerate() {
         let torn = disk.after_kill();
         // A file that ends between two commands does not look torn, and counts only up to its last stated position.
         truncate(&torn, file[..end - cut].trim_end_matches('\n').len() as u64);

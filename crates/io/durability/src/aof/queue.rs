@@ -10,11 +10,16 @@ use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::log::{Consumer, LogPiece};
 use redoubt_locks::{Condvar, Mutex};
 use redoubt_persistence::aof::{annotate_follows, annotate_place, annotate_position, annotate_time};
-use redoubt_replication::{ReplId, StreamEffect, StreamPosition, stream_commands};
+use redoubt_replication::{NOT_DATA, ReplId, StreamEffect, StreamPosition, stream_commands};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
+
+/// The file of a node follows a stream of messages in steps of this size.
+const WAYPOINT_BYTES: u64 = 256 * 1024;
+/// A step is left out if a write has ended within so many bytes before it.
+const WAYPOINT_GAP_BYTES: u64 = 1024;
 
 /// Whole commands to be written to the append-only file in one go, with the log offset at which they end.
 #[derive(Default)]
@@ -95,6 +100,8 @@ impl Consumer for AofQueue {
                 if effect != StreamEffect::Transient {
                     // A file may be cut at a timestamp, so none stands inside a transaction.
                     inner.add(command, (start, position), std::mem::take(&mut timestamps));
+                } else if start.offset / WAYPOINT_BYTES < position.offset / WAYPOINT_BYTES {
+                    inner.add_waypoint(position);
                 }
             }
             inner.current.passed = true;
@@ -187,6 +194,16 @@ impl AofQueueState {
         self.current.bytes.extend_from_slice(frames);
         (self.expected, self.unstated) = (Some(end.offset), Some(end));
         (self.current.data_end, self.data_end) = (end.offset, end.offset);
+    }
+
+    /// Queues a ping in place of the last bytes of a long run of messages. A start would otherwise go back to the last write, which the
+    /// backlog of the primary may no longer have. All nodes choose the same places.
+    #[cold]
+    fn add_waypoint(&mut self, end: StreamPosition) {
+        let ping = NOT_DATA[0];
+        if self.stream.is_some() && end.offset > self.data_end + WAYPOINT_GAP_BYTES {
+            self.add(ping, (StreamPosition { offset: end.offset - ping.len() as u64, ..end }, end), false);
+        }
     }
 
     /// Queues the pending SELECT and further commands that are no part of the stream. A place must follow them.

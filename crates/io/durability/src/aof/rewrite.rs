@@ -88,9 +88,14 @@ fn start_snapshot(shared: &Arc<Storage>) -> Result<snapshot::Ticket, RewriteStar
     };
     let format = if rdb { Format::Rdb(values.snapshot.options()) } else { Format::Commands };
     let of_cut = Arc::clone(shared);
+    let appender =
+        state.as_ref().filter(|active| !active.awaits_base).and_then(|active| active.appender.as_ref());
+    let queue = appender.map(|appender| Arc::clone(&appender.queue));
     let aux = move |offset| {
         let mut aux = vec![("aof-base".to_owned(), "1".to_owned())];
-        aux.extend(of_cut.lineage.describe_base(&of_cut, offset));
+        // The files of the other nodes end with the last write too, and could not resume from a base that is ahead by a message.
+        let end = queue.as_ref().map(|queue| queue.data_end()).filter(|end| (1..offset).contains(end));
+        aux.extend(of_cut.lineage.describe_base(&of_cut, end.unwrap_or(offset)));
         aux
     };
     shared.aof.figures.rewrite_started_ms.store(steady_ms(), Relaxed);

@@ -208,8 +208,11 @@ fn read_shard(value: &[u8]) -> Option<(u128, ShardId)> {
 impl Replication {
     /// Returns the auxiliary fields with the position of a snapshot. All partitions are locked, and the log is frozen.
     pub(crate) fn describe(&self, core: &Core) -> Aux {
-        let (position, id) = (core.log.end_position(), *self.history.lock().id());
-        let StreamPosition { epoch, offset, .. } = position;
+        self.describe_position(core, core.log.end_position())
+    }
+
+    fn describe_position(&self, core: &Core, position: StreamPosition) -> Aux {
+        let (StreamPosition { epoch, offset, .. }, id) = (position, *self.history.lock().id());
         // A single primary says the database again after a snapshot. A member may resume from it in any role.
         let db = position.db.filter(|_| self.follows() || self.is_watched()).unwrap_or(0);
         let (intact, held) = {
@@ -366,7 +369,10 @@ impl ReplicationMetadata for Replication {
     /// Like `describe_saved`, for the base of an append-only file. Only a deployment resumes from it, even if it fell
     /// behind.
     fn describe_base(&self, core: &Core, offset: u64) -> Aux {
-        if self.is_watched() { self.describe_saved(core, offset) } else { Aux::new() }
+        if !self.is_watched() || !core.log.is_read() {
+            return Aux::new();
+        }
+        self.describe_position(core, StreamPosition { offset, ..core.log.end_position() })
     }
 
     /// Returns the replication id if files should record their positions in the stream, which they do only in a deployment.
