@@ -12,11 +12,14 @@ fn verify(node: &TestNode) -> (bool, String) {
     (done.status.success(), String::from_utf8([done.stdout, done.stderr].concat()).unwrap())
 }
 
-/// Edits the last letter of these texts in a node's file, in the way of the manual.
+/// Edits the last letter of these texts in a node's file, and removes the checksums that would show it at the start.
 fn plant(all: &mut TestDeployment, node: usize, texts: &[&str]) {
     all.nodes[node].stop();
     edit(&aof_file(&all.nodes[node], ".incr.aof"), |bytes| {
-        let unchecked = String::from_utf8_lossy(bytes).replace("#redoubt-checksums:1\r\n", "");
+        let is_check =
+            |line: &str| line.starts_with("#redoubt-checksums:") || line.starts_with("#redoubt-position:");
+        let unchecked: String =
+            String::from_utf8_lossy(bytes).split_inclusive('\n').filter(|line| !is_check(line)).collect();
         *bytes = texts
             .iter()
             .fold(unchecked, |file, text| file.replace(text, &format!("{}9", &text[..text.len() - 1])))
