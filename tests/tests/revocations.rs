@@ -117,7 +117,7 @@ fn start_under_attempts(node: &mut TestNode) {
 #[test]
 fn a_node_that_catches_up_restarts_or_joins_accepts_no_past_password() {
     let mut all = UserSource::Configuration.start(3, "requirepass first\n");
-    // It returns by its key, which the nodes register when they join.
+    // A committed command shows that this node has joined and registered its key, with which it logs in after the password changes.
     run(&all.nodes[2], "ACL SETUSER app");
     all.nodes[2].kill();
     change_passwords(&all.nodes[0]);

@@ -159,7 +159,7 @@ fn apply_setting(context: &FailoverContext, name: &str, value: &str) {
         return;
     }
     if name == SHARDS {
-        // Nobody sets it: CONFIG GET is to tell how many there are, whatever this node's own file says.
+        // The agreed number of shards is only recorded, so that CONFIG GET shows it instead of the value in this node's file.
         return context.server.note(name, value);
     }
     match change(&context.server, &context.server.control, &[(name, value)], true) {

@@ -53,7 +53,7 @@ impl Target for AsideTarget {
             file.ok_or(SnapshotError::Cancelled)?.install(&shared)?;
             Ok(set_aside::files(&*shared.folder(), &[name])?.concat())
         });
-        // Whoever has asked may have stopped waiting.
+        // The send fails if the caller of `save_aside` has dropped the receiver. The file is kept all the same.
         let _ = done.send(kept);
     }
 }

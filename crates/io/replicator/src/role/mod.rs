@@ -176,7 +176,7 @@ impl Replication {
     pub fn note_record(&self, message: &[u8]) {
         let (epoch, outside) = (said_epoch(message), OutsideStream::said(message));
         if (epoch.is_some() || outside.is_some()) && self.deployment.role().leads() {
-            // It is about another deployment, which this one follows.
+            // A primary applies such records only as a standby. They describe its source, so its own epoch stays.
             return self.outside.has_records.store(true, Relaxed);
         }
         epoch.into_iter().for_each(|epoch| self.deployment.record_epoch.store(epoch, Relaxed));
@@ -267,7 +267,7 @@ impl Replication {
             } else if let Some(position) = outside {
                 self.begin_outside_stream(shared, txn, position, db.unwrap_or(0));
             }
-            // What is here may not be confirmed yet, whoever wrote it: whoever reads it waits for the record.
+            // The data may have uncommitted writes of an earlier primary, so replies to reads wait until the epoch record is committed.
             txn.set_log_offset(end.max(shared.log.end()));
         });
     }

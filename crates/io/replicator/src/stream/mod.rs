@@ -34,7 +34,7 @@ impl Replication {
         shared.log.detach(&consumer);
         self.backlog.close();
         shared.log.set_read(false);
-        // What is written from now on is in no backlog: nobody may think it was.
+        // No backlog has the later writes, so a new replication id keeps replicas from a partial resync across them.
         history.restart(new_id());
     }
 

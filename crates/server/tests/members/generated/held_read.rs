@@ -43,7 +43,7 @@ impl HeldRead {
     /// Lets the read go on. Returns true if it has missed its key.
     pub(super) fn finish(mut self) -> bool {
         drop(self.hold);
-        // It may wait for the held thread of its node.
+        // The reply may be blocked by a thread that a trap still holds, so the wait for it has a limit.
         let is_late = || self.began.elapsed() > JUDGED_LIMIT / 2;
         let reply = (0..2).map_while(|_| self.client.read_unless(REPLY_LIMIT, is_late).ok()).nth(1);
         reply == Some(TestReply::Int(0)) && self.began.elapsed() < JUDGED_LIMIT

@@ -160,7 +160,7 @@ impl GeneratedHistory {
         wait_briefly(HEAD_START * 3, || self.nodes[at].info().is_some_and(|info| info.is_idle()));
         let (ending, had) = (self.pick(&ENDINGS), self.nodes[at].had.take());
         self.end(at, ending);
-        // It has received nothing.
+        // The node got no stream in this run, so the highest position that it may load is the one from before.
         self.nodes[at].had = had;
     }
 
