@@ -155,7 +155,7 @@ impl Replacement for Emptying<'_> {
         } else if shared.folder().exists(name).unwrap_or(true)
             && redoubt_durability::snapshot::save(shared).is_err()
         {
-            // Its data would be taken for this node's after a restart: they are told apart by their shard then.
+            // A restart loads the old snapshot, and must then tell by its shard that the data are outdated.
             tracing::warn!("{name} still has the data from before the full sync");
         }
         Ok(())

@@ -589,7 +589,7 @@ impl crate::Replication {
                 history.rename(id, shared.log.end());
                 drop(history);
                 self.name_stream(shared);
-                // They learn the new id by coming again.
+                // Replicas learn the new replication id when they reconnect.
                 self.drop_feeds(shared);
             }
         }

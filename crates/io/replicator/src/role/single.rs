@@ -69,7 +69,7 @@ impl Replication {
         self.situation.set(Situation::FOLLOWS | OF_REPLICAS, false);
         self.note_outside(OutsideStream::None);
         self.changes.send_replace(());
-        // They learn the new id by coming again.
+        // Replicas learn the new replication id when they reconnect.
         self.drop_feeds(shared);
         *self.primary.no_replica_since.lock() = Some(std::time::Instant::now());
         self.count_replicas(&shared.values());
