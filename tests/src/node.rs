@@ -29,7 +29,7 @@ pub struct TestNode {
     pub log_file: PathBuf,
     /// The program, after any that it runs in, such as `ip netns exec`.
     pub program: Vec<OsString>,
-    /// Variables of its environment that name files.
+    /// Further variables of its environment.
     pub environment: Vec<(&'static str, PathBuf)>,
     arguments: Vec<String>,
 }

@@ -160,20 +160,15 @@ fn a_pipeline_over_all_shards_keeps_its_order() {
     }
 }
 
-/// Counts up until told to stop: how many increments were answered, and of how many nobody knows the outcome.
-fn count(mut client: TestClient, key: &str, (stops, done): (&AtomicBool, &AtomicU64)) -> (i64, i64) {
-    let (mut answered, mut unknown) = (0, 0);
+/// Counts up until told to stop, and returns the number of increments.
+fn count(mut client: TestClient, key: &str, (stops, done): (&AtomicBool, &AtomicU64)) -> i64 {
+    let mut answered = 0;
     while !stops.load(Relaxed) {
-        match client.call(&["INCR", key]) {
-            TestReply::Int(_) => {
-                answered += 1;
-                done.fetch_add(1, Relaxed);
-            }
-            TestReply::Error(text) if text.contains("outcome of this command is unknown") => unknown += 1,
-            other => panic!("{key}: {other}"),
-        }
+        assert!(client.call(&["INCR", key]).int() > answered, "{key}");
+        answered += 1;
+        done.fetch_add(1, Relaxed);
     }
-    (answered, unknown)
+    answered
 }
 
 #[test]
@@ -186,7 +181,7 @@ fn plain_clients_see_neither_failover_nor_moves() {
         .into_iter()
         .flat_map(|key| [near, cluster.replica_of(3300)].map(|node| (cluster.nodes[node].client(), key)))
         .collect();
-    let counts: Vec<(&str, (i64, i64))> = std::thread::scope(|scope| {
+    let counts: Vec<(&str, i64)> = std::thread::scope(|scope| {
         let shared = (&stops, &done);
         let running: Vec<_> = clients
             .into_iter()
@@ -212,9 +207,9 @@ fn plain_clients_see_neither_failover_nor_moves() {
     });
     for key in ["a", "b", "c"] {
         let of_key = counts.iter().filter(|(name, _)| *name == key).map(|(_, count)| count);
-        let (answered, unknown) = of_key.fold((0, 0), |sum, count| (sum.0 + count.0, sum.1 + count.1));
+        let answered: i64 = of_key.sum();
         let kept: i64 = cluster.nodes[near].client().line(&format!("GET {key}")).text().parse().unwrap();
-        assert!((answered..=answered + unknown).contains(&kept), "{key}: {kept} of {answered} + {unknown}");
+        assert_eq!(kept, answered, "{key}");
         assert!(answered > 100, "{key}: {answered}");
     }
 }

@@ -42,15 +42,21 @@ fn check(name: &str, templates: &[&[&str]], reference: ServerKind) {
     compare_family(name, templates, (&TestServer::ours(&limits(ServerKind::Ours)), &reference), cases(CASES));
 }
 
-/// Runs each family through each node of three.
+/// Runs each family through each node of three. Two of them lose the first reply to each write, and have to ask for it.
 fn check_through_nodes(families: &[(&str, &[&[&str]])], reference: ServerKind) {
     let Some(reference) = TestServer::start(reference, &limits(reference)) else { return };
-    let all = TestDeployment::start(3, &limits(ServerKind::Ours));
+    let mut all = TestDeployment::new(3, &limits(ServerKind::Ours));
+    all.nodes[1..].iter_mut().for_each(|node| node.environment.push(("REDOUBT_LOSE_REPLIES", "yes".into())));
+    all.nodes.iter_mut().for_each(TestNode::start);
+    all.wait_ready();
     for (name, templates) in families {
         all.nodes
             .iter()
             .for_each(|node| compare_family(name, templates, (node, &reference), cases(CASES) / 10));
     }
+    let resolved =
+        all.nodes.iter().map(|node| redoubt_tests::wait::number(node, "ha", "ha_relayed_resolved_outcomes"));
+    assert!(resolved.sum::<i64>() > 0 || !cfg!(debug_assertions));
 }
 
 fn compare_family(

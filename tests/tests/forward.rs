@@ -536,8 +536,7 @@ fn what_was_acknowledged_outlives_the_primary() {
     for (key, writer) in writers {
         let (acked, unknown, errors) = writer.end();
         let counted: u64 = deployment.other().client().call(&["GET", key]).text().parse().unwrap();
-        assert!(acked <= counted && counted <= acked + unknown, "{key}: {acked} + {unknown}, {counted}");
-        assert!(unknown <= 1 && errors.len() as u64 == unknown, "{errors:?}");
+        assert_eq!((counted, unknown, errors), (acked, 0, Vec::new()), "{key}");
     }
 }
 

@@ -111,8 +111,7 @@ fn pipelined_transactions_run_once_across_a_handover_and_a_crash() {
     let mut all = TestDeployment::start(3, &[]);
     let bytes = encode_lines(&["MULTI", "INCR n", "EXEC"]).repeat(50);
     let (mut client, mut last) = (all.nodes[0].client(), 0);
-    let mut run_round = |client: &mut TestClient| {
-        client.send_raw(&bytes).unwrap();
+    let mut check_round = |client: &mut TestClient| {
         for replies in replies(client, 150).chunks(3) {
             last += 1;
             assert_eq!(
@@ -126,9 +125,11 @@ fn pipelined_transactions_run_once_across_a_handover_and_a_crash() {
         let (mut operator, new) = (all.nodes[old].client(), &all.nodes[(old + 1) % 3]);
         operator.send(&["FAILOVER", "TO", &new.ip.to_string(), "6379"]).unwrap();
         while !operator.has_data(Duration::from_micros(1)).unwrap() {
-            run_round(&mut client);
+            client.send_raw(&bytes).unwrap();
+            check_round(&mut client);
         }
-        run_round(&mut client);
+        client.send_raw(&bytes).unwrap();
+        check_round(&mut client);
     }
     let (mut primary, mut client) = (all.nodes[all.wait_ready()].client(), all.other().client());
     client.run("GET n");
@@ -136,12 +137,8 @@ fn pipelined_transactions_run_once_across_a_handover_and_a_crash() {
     client.send_raw(&bytes).unwrap();
     until("they wait", || info_field(&mut primary, "clients", "blocked_clients") == "1");
     all.kill_primary();
-    for replies in replies(&mut client, 150).chunks(3) {
-        assert_eq!((&replies[0], replies[1].text().as_str()), (&ok(), "QUEUED"));
-        assert!(replies[2].to_string().contains("is unknown"), "{}", replies[2]);
-    }
-    all.wait_ready();
-    run_round(&mut client);
+    check_round(&mut client);
+    assert_eq!(client.line("GET n").text(), last.to_string());
 }
 
 /// The manual states this limit.

@@ -28,6 +28,9 @@ const BURST: (Duration, Duration) = (Duration::from_micros(400), Duration::from_
 /// Time between two looks at idle connections.
 const SHRINK_EVERY: Duration = Duration::from_secs(1);
 
+/// The longest turn of the table of outcomes (docs/decisions/0053-exactly-once.md).
+const OUTCOMES_TURN: Duration = Duration::from_secs(5);
+
 /// Starts the cron thread. It ends when the server stops, at once if it is unparked then.
 pub(crate) fn start(shared: Arc<Shared>) -> std::io::Result<JoinHandle<()>> {
     let vital = VitalThread::new(&shared, "the thread of periodic work");
@@ -68,7 +71,7 @@ fn complete_import(shared: &Shared, import_file: &mut ImportFileKeeper) {
 }
 
 fn run(shared: &Arc<Shared>) {
-    let mut shrunk = Instant::now();
+    let (mut shrunk, mut aged) = (Instant::now(), Instant::now());
     let (mut defragmenter, mut key_use) = (Defragmenter::default(), KeyUseSender::default());
     let (mut quiet, mut libraries) = (IdleDetector::default(), LibraryFetcher::default());
     let (mut import_file, mut roles) = (ImportFileKeeper::default(), ShownRoles::default());
@@ -110,7 +113,7 @@ fn run(shared: &Arc<Shared>) {
         evict_clients(shared, values.maxmemory_clients);
         if shrunk.elapsed() >= SHRINK_EVERY {
             shrunk = Instant::now();
-            each_second(shared, &values);
+            each_second(shared, &values, &mut aged);
         }
         shared.snapshots.saves.look(shared, &values);
         shared.rates.sample(Instant::now(), || {
@@ -138,7 +141,11 @@ fn run(shared: &Arc<Shared>) {
     }
 }
 
-fn each_second(shared: &Arc<Shared>, values: &Values) {
+fn each_second(shared: &Arc<Shared>, values: &Values, aged: &mut Instant) {
+    if aged.elapsed() >= OUTCOMES_TURN {
+        *aged = Instant::now();
+        shared.log.age_outcomes();
+    }
     shared.shrink_idle();
     Txn::new(&shared.keyspace, 0, fastrand::Rng::new()).trim_databases();
     shared.count_clients();

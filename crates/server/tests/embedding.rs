@@ -233,3 +233,24 @@ fn ready_means_that_data_are_there() {
 fn the_example_of_three_nodes_runs() {
     three_nodes::run([(); 3].map(|()| free_port())).unwrap();
 }
+
+#[test]
+fn the_crash_of_another_node_is_only_a_pause() {
+    let mut all = redoubt_tests::deployment::TestDeployment::new(3, &[("ha-node-timeout", "1000")]);
+    let peers = Vec::from_iter(all.nodes.iter().map(|node| node.address().to_string())).join(",");
+    let own = all.nodes.remove(2);
+    all.nodes.iter_mut().for_each(|node| node.start());
+    let (ip, port, dir) = (own.ip.to_string(), own.port.to_string(), own.dir.display().to_string());
+    let place = [("bind", &*ip), ("port", &port), ("dir", &dir), ("save", ""), ("ha-sentinel-port", "0")];
+    let role =
+        [("ha-enabled", "yes"), ("ha-peers", &peers), ("ha-node-timeout", "1000"), ("replica-priority", "0")];
+    let server = Server::builder().config(config_of(&[&place, &role])).start().unwrap();
+    let primary = &all.nodes[all.primary()];
+    redoubt_tests::wait::until("all are in sync", || primary.field("ha", "ha_in_sync") == "3");
+    assert!(server.wait_until_ready(Duration::MAX));
+    assert_eq!(server.execute(["INCR", "n"]).unwrap(), Value::Int(1));
+    primary.signal("STOP");
+    assert_eq!(server.execute(["INCR", "n"]).unwrap(), Value::Int(2));
+    assert_eq!(server.execute(["GET", "n"]).unwrap(), "2");
+    server.shutdown();
+}

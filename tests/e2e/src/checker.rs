@@ -105,6 +105,29 @@ pub fn check(history: &ClientHistory, data: &FinalData) -> Vec<String> {
     wrong
 }
 
+/// A time in which one node was lost, or about to be, and all others were well.
+#[derive(Clone, Debug)]
+pub struct SingleFailure {
+    /// The node.
+    pub node: usize,
+    /// By [`crate::clock`].
+    pub time: std::ops::Range<u64>,
+}
+
+/// Returns the requests to the other nodes that such a failure has left with an unknown outcome. A client's own timeout says nothing.
+pub fn unknown_to_survivors(history: &ClientHistory, failures: &[SingleFailure]) -> Vec<String> {
+    let is_spared = |record: &RequestRecord, failure: &SingleFailure| {
+        usize::from(record.node) != failure.node
+            && failure.time.contains(&record.invoked)
+            && failure.time.contains(&record.returned)
+    };
+    let told = history.records.iter().filter(|record| {
+        record.note.as_deref().is_some_and(|note| note.contains("the primary was lost"))
+            && failures.iter().any(|failure| is_spared(record, failure))
+    });
+    few("unknown after a single failure", told.collect(), RequestOutcome::Unknown)
+}
+
 /// Number of acknowledged writes that are missing.
 pub fn count_lost(history: &ClientHistory, data: &FinalData) -> usize {
     let acked = history.records.iter().filter(|record| record.outcome == RequestOutcome::Acked);
@@ -314,6 +337,23 @@ mod tests {
 
     fn wrong(records: Vec<RequestRecord>, data: &FinalData) -> String {
         check(&history(records), data).join("; ")
+    }
+
+    #[test]
+    fn a_survivor_must_not_be_told_that_an_outcome_is_unknown() {
+        let told = |node, times, note: &str| {
+            let record = RequestRecord {
+                node,
+                note: Some(note.into()),
+                ..record(ClientAction::Add, 1, times, RequestOutcome::Unknown)
+            };
+            unknown_to_survivors(&history(vec![record]), &[SingleFailure { node: 0, time: 5..9 }]).len()
+        };
+        let lost = "ERR the primary was lost before it answered";
+        assert_eq!(
+            [told(1, (5, 8), lost), told(0, (5, 8), lost), told(1, (5, 9), lost), told(1, (5, 8), "timeout")],
+            [1, 0, 0, 0]
+        );
     }
 
     #[test]

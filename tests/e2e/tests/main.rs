@@ -10,6 +10,7 @@ mod machines;
 mod members;
 mod migration;
 mod operations;
+mod survivors;
 mod workers;
 
 /// A file that no line above names would not be run.

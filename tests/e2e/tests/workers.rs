@@ -102,7 +102,7 @@ fn run_jobs(deployment: &mut E2eDeployment, primary: usize, queues: &mut [JobQue
 }
 
 /// Causes these outages, each at the node that `choose` returns for the primary. They meet idle workers: RQ exits at any
-/// failed call around a job, and Celery at the error of a write whose outcome is unknown.
+/// failed call around a job, and Celery can at a connection that closes then.
 fn survive(
     has_witness: bool,
     outages: Vec<NodeOutage>,

@@ -1,7 +1,7 @@
 //! The verdict on a cell: what the client was told, against what the servers and the snapshots have.
 
 use super::call::{ELEMENTS, HeldCall, Outcome};
-use super::cell::{Kind, Stage};
+use super::cell::{Kind, Route, Stage};
 use super::event::{Event, RunningEvent};
 use super::site::Site;
 use redoubt_tests::{TestClient, TestReply};
@@ -73,7 +73,10 @@ fn read_replies(event: Event, call: &mut HeldCall, faults: &mut Vec<String>) -> 
     };
     if sent == Outcome::Silent || (told.push && waited == Some(Outcome::Silent)) {
         faults.push("the client got no reply".into());
-    } else if !told.call && matches!(event, Event::Pause | Event::Snapshot | Event::HalfClose) {
+    } else if !told.call
+        && (matches!(event, Event::Pause | Event::Snapshot | Event::HalfClose)
+            || (event.ends_lease() && call.cell.route == Route::Replica))
+    {
         faults.push(format!(
             "the event is no reason to fail, but it ended with {:?}",
             waited.unwrap_or(sent.clone())

@@ -65,8 +65,8 @@ fn a_call_that_moves_keeps_its_deadline_and_its_ids() {
 }
 
 #[test]
-fn after_a_crash_a_pop_is_closed_a_read_goes_on_and_a_write_keeps_its_error() {
-    let mut all = TestDeployment::start(3, &[QUICK]);
+fn after_a_crash_without_records_a_pop_is_closed_a_read_goes_on_and_a_write_keeps_its_error() {
+    let mut all = TestDeployment::start(3, &[QUICK, ("ha-acks", "local")]);
     let pipelines: [&[&str]; 5] = [
         &["GET k", "BLPOP jobs 0"],
         &["XREAD BLOCK 0 STREAMS events $"],
@@ -110,5 +110,5 @@ fn a_frozen_node_gets_no_job_once_it_counts_as_down() {
     until("a job is pushed", || !primary.line("RPUSH jobs job").is_error());
     assert_eq!(primary.line("LINDEX jobs 0").text(), "job");
     frozen.signal("CONT");
-    worker.expect_close();
+    assert_eq!(worker.read().unwrap().list()[1].text(), "job");
 }

@@ -2,6 +2,7 @@
 
 mod blocked;
 mod listeners;
+mod once;
 mod random;
 
 use redoubt_tests::deployment::TestDeployment;

@@ -18,6 +18,8 @@ pub enum StreamEffect {
     Multi,
     /// Ends a transaction.
     Exec,
+    /// Records the outcome of the forwarded call whose effects follow.
+    Outcome,
     /// Any other command.
     Data,
 }
@@ -74,6 +76,7 @@ fn effect_of([name, argument]: [&[u8]; 2]) -> StreamEffect {
     let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
     match name.len() {
         4 if is("PING") && argument.first().is_none_or(|byte| *byte == b' ') => StreamEffect::Transient,
+        4 if crate::is_outcome_record(name, argument) => StreamEffect::Outcome,
         4 if is("PING") => said_epoch(argument).map_or(StreamEffect::Data, StreamEffect::Epoch),
         4 if is("EXEC") => StreamEffect::Exec,
         5 if is("MULTI") => StreamEffect::Multi,
@@ -100,13 +103,13 @@ pub fn said_epoch(message: &[u8]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::StreamEffect::{Data, Epoch, Exec, Multi, Select, Transient};
+    use super::StreamEffect::{Data, Epoch, Exec, Multi, Outcome, Select, Transient};
     use super::*;
     use proptest::prelude::*;
 
     #[test]
     fn commands_are_told_apart_by_their_first_words() {
-        let cases: [(&[&str], StreamEffect); 12] = [
+        let cases: [(&[&str], StreamEffect); 13] = [
             (&["PING"], Transient),
             (&["PING", "   "], Transient),
             (&["REPLCONF", "GETACK", "*"], Transient),
@@ -115,6 +118,7 @@ mod tests {
             (&["PING", "redoubt-epoch:7"], Epoch(7)),
             (&["PING", "redoubt-epoch:x"], Data),
             (&["PING", "redoubt-events:"], Data),
+            (&["PING", "redoubt-call:"], Outcome),
             (&["select", "12"], Select(12)),
             (&["MULTI"], Multi),
             (&["SET", "PUBLISH", "*1\r\n$4\r\nPING\r\n"], Data),

@@ -13,6 +13,7 @@ mod handshake;
 mod history;
 mod member;
 mod node_command;
+mod outcomes;
 mod outside_stream;
 mod pace;
 mod peer;
@@ -39,6 +40,9 @@ pub use window::SendWindow;
 pub use {
     commands::{StreamEffect, epoch_record, said_epoch, stream_commands},
     copy_state::{CopyEvent, CopyState},
+    outcomes::{
+        CallRecorder, ForwardedSessionId, OutcomeInquiry, OutcomeTable, is_outcome_record, recorded_replies,
+    },
     outside_stream::{OutsideStream, SOURCE_MARK, without_records},
     position::{PositionTrail, StreamPosition, position_at},
     resync::ResyncRemedy,

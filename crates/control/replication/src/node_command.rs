@@ -73,6 +73,8 @@ pub enum NodeCommand {
     Redirect,
     /// `<deployment> <milliseconds>`: messages that were published until so long ago may not have reached the receiver.
     Gap,
+    /// `<inquiry>`: answered with the recorded replies of a lost session. The requests behind them have not run, and never will.
+    Outcomes,
 }
 
 /// The right that the sender of a verb needs. A node has all of them.
@@ -87,7 +89,7 @@ enum VerbRight {
 }
 
 /// Each verb with its option in version 0, and the right that it needs.
-const VERBS: [(NodeCommand, &str, VerbRight); 25] = [
+const VERBS: [(NodeCommand, &str, VerbRight); 26] = [
     (NodeCommand::Member, "redoubt-member", VerbRight::Node),
     (NodeCommand::Forward, "redoubt-relay", VerbRight::Node),
     (NodeCommand::User, "redoubt-user", VerbRight::Node),
@@ -113,6 +115,7 @@ const VERBS: [(NodeCommand, &str, VerbRight); 25] = [
     (NodeCommand::Link, "redoubt-link", VerbRight::Node),
     (NodeCommand::Redirect, "redoubt-redirect", VerbRight::Node),
     (NodeCommand::Gap, "redoubt-gap", VerbRight::Node),
+    (NodeCommand::Outcomes, "redoubt-outcomes", VerbRight::Forwarder),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.

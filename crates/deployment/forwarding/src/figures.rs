@@ -14,6 +14,9 @@ pub struct Figures {
     pub commands: AtomicU64,
     /// Requests answered with an error because nobody knows their outcome.
     pub unknown: AtomicU64,
+    /// Requests that were under way in a lost session, and whose outcome a primary has told.
+    #[doc(hidden)]
+    pub resolved: AtomicU64,
     /// Requests that had to wait for a primary.
     pub waits: AtomicU64,
     /// Requests that waited in vain, or could not be forwarded at all.

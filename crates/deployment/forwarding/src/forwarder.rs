@@ -226,7 +226,12 @@ impl Forwarder {
         match event {
             UpstreamEvent::Wrote => {}
             UpstreamEvent::Connected => self.upstreams.greet(client.session),
-            UpstreamEvent::Read => return self.take_replies(client),
+            UpstreamEvent::Read => {
+                return match self.upstreams.recorded.take() {
+                    Some(recorded) => self.take_recorded(recorded.as_deref(), client),
+                    None => self.take_replies(client),
+                };
+            }
             UpstreamEvent::Lost | UpstreamEvent::Refused => {
                 self.upstreams.rest(Instant::now());
                 return self.leave(client);
@@ -244,13 +249,18 @@ impl Forwarder {
     }
 
     fn take_replies(&mut self, client: &mut ClientSide<'_>) -> bool {
+        #[cfg(debug_assertions)]
+        if self.upstreams.loses_replies() && self.upstreams.inquire() {
+            return true;
+        }
         let mut replies = std::mem::take(&mut self.upstreams.replies);
         let (queue, output) = self.answering(client.output);
-        let before = output.pending();
+        let (before, bytes) = (output.pending(), replies.len());
         let received = queue.received(&mut replies, output);
         if output.pending() != before {
             self.upstreams.note_progress();
         }
+        self.upstreams.note_replies(bytes - replies.len());
         self.upstreams.replies = replies;
         match received {
             ReceiveStatus::Fine if self.is_idle() => {
@@ -272,9 +282,32 @@ impl Forwarder {
         true
     }
 
+    /// Answers requests with the replies that an inquiry has brought, and has the others sent again. False if the client must be
+    /// disconnected.
+    fn take_recorded(&mut self, recorded: Option<&[u8]>, client: &mut ClientSide<'_>) -> bool {
+        let (queue, output) = self.answering(client.output);
+        let in_doubt = queue.in_doubt();
+        let Some(omitted) = recorded.and_then(|recorded| queue.recover(recorded, output)) else {
+            return self.leave_unknown(client);
+        };
+        let (is_proven, is_answered) = (queue.may_repeat_unrecorded(), queue.is_idle());
+        let resolved = if is_proven { in_doubt } else { in_doubt - queue.in_doubt() };
+        self.context.figures.resolved.fetch_add(resolved.saturating_sub(omitted) as u64, Relaxed);
+        self.context.figures.unknown.fetch_add(omitted as u64, Relaxed);
+        if !is_proven {
+            return self.leave_unknown(client);
+        }
+        self.upstreams.queue.repeat_all();
+        if is_answered {
+            self.end_exclusive(self.upstreams.queue.has_succeeded(), client);
+        }
+        self.hang_up(client);
+        true
+    }
+
     /// Answers all requests with errors, as if the other node were lost. False if the client must be disconnected.
     pub fn give_up(&mut self, client: &mut ClientSide<'_>) -> bool {
-        let goes_on = self.leave(client) && (self.is_idle() || !self.closes_instead(client.session));
+        let goes_on = self.leave_unknown(client) && (self.is_idle() || !self.closes_instead(client.session));
         if goes_on && !self.is_idle() {
             self.fail(LATE, client);
         }
@@ -290,9 +323,13 @@ impl Forwarder {
         self.end_exclusive(false, client);
     }
 
-    /// Closes the connection to the other node, and answers requests whose outcome is unknown with an error. False if the
-    /// client's connection must end too.
+    /// Closes the session on the other node, and asks for the outcomes of its writes. False if the client's connection must end too.
     fn leave(&mut self, client: &mut ClientSide<'_>) -> bool {
+        (!self.upstreams.is_ending() && self.upstreams.inquire()) || self.leave_unknown(client)
+    }
+
+    /// Like `leave`, but answers the writes under way with an error.
+    fn leave_unknown(&mut self, client: &mut ClientSide<'_>) -> bool {
         if self.upstreams.is_ending() {
             return false;
         }

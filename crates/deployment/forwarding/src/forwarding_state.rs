@@ -1,6 +1,7 @@
 //! The state of a client that decides where its calls run, and that of a connection from another node.
 
 use crate::figures::Figures;
+use crate::served::ServedSession;
 use redoubt_commands::CommandError;
 use redoubt_config::{Routing, Values};
 use redoubt_engine::admission::errors::{DEMOTED, NOT_PRIMARY};
@@ -28,6 +29,9 @@ pub struct ForwardingState {
     #[doc(hidden)]
     #[allow(clippy::redundant_allocation, reason = "each level counts something else")]
     pub socket: Option<Arc<Arc<()>>>,
+    /// Set for a session of a link. An inquiry waits until this is dropped.
+    #[doc(hidden)]
+    pub served: Option<ServedSession>,
     /// Another node of the cluster tells of messages that were published there.
     pub tells_messages: bool,
     /// The rest of the connection is a link of another node.
@@ -59,8 +63,14 @@ pub(crate) fn routing_of(client: &Client, values: &Values) -> Routing {
 impl ForwardingState {
     /// Handles RESET. A connection on which another node forwards clients stays one.
     pub fn reset(&mut self) {
-        let (is_forwarded, socket) = (self.is_forwarded, self.socket.take());
-        *self = ForwardingState { is_forwarded, socket, has_unreported: true, ..ForwardingState::default() };
+        let (is_forwarded, socket, served) = (self.is_forwarded, self.socket.take(), self.served.take());
+        *self = ForwardingState {
+            is_forwarded,
+            socket,
+            served,
+            has_unreported: true,
+            ..ForwardingState::default()
+        };
     }
 
     /// True if this client's calls for other nodes are forwarded instead of redirected.

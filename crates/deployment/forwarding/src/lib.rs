@@ -9,6 +9,7 @@
 //! - `action`: where requests go now; pure.
 //! - `split`: a call on keys of several hash slots, in a cluster; pure.
 //! - `link`, `links`: the sessions of a worker's clients in one socket. `legacy` has what nodes of bfea3006 need.
+//! - `sent_calls`, `inquiry`, `served`: the outcomes of the calls of a lost session.
 //! - `blocked`: the deadline of a call that moves. `outage`: the clients of a node without a primary.
 //! - `redirects`: invalidations for a client of another node.
 
@@ -17,6 +18,7 @@ mod blocked;
 mod figures;
 mod forwarder;
 mod forwarding_state;
+mod inquiry;
 mod legacy;
 mod link;
 mod links;
@@ -27,6 +29,8 @@ pub mod redirects;
 mod route_call;
 mod routing;
 mod sending;
+mod sent_calls;
+mod served;
 mod slot_route;
 mod split;
 mod state;
@@ -49,7 +53,10 @@ pub use state::unblock_request;
 pub use traits::traits_of;
 pub use upstream_event::UpstreamEvent;
 #[doc(hidden)]
-pub use {link::LinkSession, links::may_forward, links::serve_link, state::adopt_state};
+pub use {
+    inquiry::answer_inquiry, link::LinkSession, links::may_forward, links::serve_link, served::ServedLink,
+    served::ServedSession, state::adopt_state,
+};
 
 use redoubt_config::{Routing, Values};
 use redoubt_engine::core::Core;
@@ -66,6 +73,7 @@ pub struct ForwardingContext {
     reports: subscribers::SubscriberReports,
     outage: outage::PrimaryOutage,
     redirects: redirects::RedirectRelays,
+    served: served::ServedLinks,
 }
 
 impl ForwardingContext {
@@ -77,8 +85,8 @@ impl ForwardingContext {
         };
         follow(&core.values());
         core.on_settings(follow);
-        let (reports, outage, redirects) = Default::default();
-        Arc::new(ForwardingContext { core, ha, figures, reports, outage, redirects })
+        let (reports, outage, redirects, served) = Default::default();
+        Arc::new(ForwardingContext { core, ha, figures, reports, outage, redirects, served })
     }
 }
 

@@ -1,6 +1,6 @@
 //! A link: one socket between two nodes that carries the sessions of many clients (docs/decisions/0012-links.md).
 //!
-//! A frame is the number of its session, a kind and a count, and for `DATA` and `STATE` that many bytes. A session has at most
+//! A frame is the number of its session, a kind and a count, and for `DATA`, `STATE` and `PLACE` that many bytes. A session has at most
 //! `WINDOW` bytes under way in each direction, so one whose reader is slow holds up no other.
 
 use redoubt_engine::client::output;
@@ -23,6 +23,10 @@ const CLOSE: u8 = 3;
 const STATE: u8 = 4;
 /// The client has closed its side: no request follows, and replies are still wanted.
 const END: u8 = 5;
+/// The forwarding node has this many further replies.
+const CONFIRM: u8 = 6;
+/// The serving node's `LinkPlace`. It belongs to no session.
+const PLACE: u8 = 7;
 
 const HEADER_BYTES: usize = 9;
 const WINDOW: usize = 1024 * 1024;
@@ -34,6 +38,22 @@ const BUFFER_BYTES: usize = 256 * 1024;
 const SMALL_BYTES: usize = 8 * 1024;
 /// Most turns of the worker for which a small write waits for further requests.
 const GATHER_TURNS: usize = 4;
+
+/// The id that the serving node has given a link, and an offset that its log has reached as the primary of a shard and epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LinkPlace {
+    pub(crate) link: u64,
+    pub(crate) shard: u64,
+    pub(crate) epoch: u64,
+    pub(crate) offset: u64,
+}
+
+impl LinkPlace {
+    fn decode(bytes: &[u8]) -> Option<LinkPlace> {
+        let [link, shard, epoch, offset] = bytes.as_chunks().0.first_chunk()?.map(u64::from_be_bytes);
+        Some(LinkPlace { link, shard, epoch, offset })
+    }
+}
 
 /// The phases of a link, in their order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,6 +74,8 @@ struct SessionBuffers {
     /// Bytes that were sent and not credited, and bytes that were read and not credited.
     sent: usize,
     owed: usize,
+    /// Replies that were confirmed since the last look.
+    confirmed: u64,
     /// The other side has closed the session.
     has_ended: bool,
     /// `END` was sent or has arrived.
@@ -86,6 +108,9 @@ pub(crate) struct NodeLink {
     waker: Cell<Option<Waker>>,
     /// True if the other node knows no `STATE` frames.
     is_legacy: Cell<bool>,
+    /// True if the link is up only with the first `PLACE`.
+    awaits_place: Cell<bool>,
+    place: Cell<Option<LinkPlace>>,
 }
 
 /// The owner of a link. Its sessions fail when this is dropped.
@@ -106,7 +131,9 @@ impl LinkDriver {
         mut accept: impl FnMut(LinkSession),
     ) -> io::Result<()> {
         let (link, mut input, mut gathered) = (&self.0, Vec::new(), (0, 0));
-        link.enter(LinkPhase::Up);
+        if !link.awaits_place.get() {
+            link.enter(LinkPhase::Up);
+        }
         std::future::poll_fn(|cx| {
             let written = if link.gathers(&mut gathered) {
                 // One poll of `yield_now` wakes this task after the worker has polled its sockets again.
@@ -147,6 +174,16 @@ impl NodeLink {
         self.is_legacy.set(is_legacy);
     }
 
+    /// Keeps the sessions of a new link waiting until the other node has named its place.
+    pub(crate) fn await_place(&self) {
+        self.awaits_place.set(true);
+    }
+
+    pub(crate) fn send_place(&self, LinkPlace { link, shard, epoch, offset }: LinkPlace) {
+        let numbers = [link, shard, epoch, offset].map(u64::to_be_bytes);
+        self.send(0, PLACE, size_of_val(&numbers), numbers.as_flattened());
+    }
+
     /// True if further sessions may be opened.
     pub(crate) fn takes_sessions(&self) -> bool {
         self.phase.get() != LinkPhase::Lost && self.last_number.get() < u32::MAX
@@ -172,11 +209,17 @@ impl NodeLink {
     /// Queues a frame. The link's task runs after those that are ready now, so their frames leave in one write.
     #[inline]
     fn send(&self, number: u32, kind: u8, count: usize, bytes: &[u8]) {
+        self.send_later(number, kind, count, bytes);
+        self.waker.take().into_iter().for_each(Waker::wake);
+    }
+
+    /// Queues a frame that is worth no write of its own.
+    #[inline]
+    fn send_later(&self, number: u32, kind: u8, count: usize, bytes: &[u8]) {
         let ([a, b, c, d], [e, f, g, h]) = (number.to_be_bytes(), (count as u32).to_be_bytes());
         let mut unsent = self.unsent.borrow_mut();
         unsent.extend_from_slice(&[a, b, c, d, kind, e, f, g, h]);
         unsent.extend_from_slice(bytes);
-        self.waker.take().into_iter().for_each(Waker::wake);
     }
 
     /// True if requests wait another turn for those of other clients, because the last turn has brought some. Each write
@@ -223,14 +266,21 @@ impl NodeLink {
                 (u32::from_be_bytes([a, b, c, d]), u32::from_be_bytes([e, f, g, h]) as usize);
             let length = match kind {
                 DATA if count <= FRAME_BYTES => count,
-                STATE => count,
-                OPEN | CREDIT | CLOSE | END => 0,
+                STATE | PLACE => count,
+                OPEN | CREDIT | CLOSE | END | CONFIRM => 0,
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             };
             let Some((bytes, behind)) = body.split_at_checked(length) else { break };
             rest = behind;
             if kind == OPEN {
                 accept(self.add(number));
+                continue;
+            }
+            if kind == PLACE {
+                self.place.set(Some(LinkPlace::decode(bytes).ok_or(io::ErrorKind::InvalidData)?));
+                if self.awaits_place.take() {
+                    self.enter(LinkPhase::Up);
+                }
                 continue;
             }
             // The session may have been closed here meanwhile.
@@ -244,6 +294,7 @@ impl NodeLink {
                 }
                 CREDIT if count <= session.sent => session.sent -= count,
                 STATE => session.state = Some(bytes.to_vec()),
+                CONFIRM => session.confirmed += count as u64,
                 CLOSE => session.has_ended = true,
                 END => session.is_half_closed = true,
                 _ => return Err(io::ErrorKind::InvalidData.into()),
@@ -285,6 +336,28 @@ impl LinkSession {
     /// Returns the time at which anything last arrived on the link.
     pub(crate) fn heard_at(&self) -> Option<Instant> {
         self.link.heard_at.get()
+    }
+
+    pub(crate) fn number(&self) -> u32 {
+        self.number
+    }
+
+    /// Returns the place that the serving node has last named. A node of an earlier version names none.
+    #[inline]
+    pub(crate) fn place(&self) -> Option<LinkPlace> {
+        self.link.place.get()
+    }
+
+    /// Confirms this many further replies, with the link's next write.
+    #[inline]
+    pub(crate) fn confirm(&self, count: u32) {
+        self.link.send_later(self.number, CONFIRM, count as usize, &[]);
+    }
+
+    /// Returns the number of replies that were confirmed since the last call.
+    #[inline]
+    pub fn take_confirmed(&self) -> u64 {
+        std::mem::take(&mut self.buffers.borrow_mut().confirmed)
     }
 
     /// Tells the other node that no request follows.

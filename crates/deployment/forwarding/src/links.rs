@@ -1,6 +1,7 @@
 //! Dials and serves links. Each lasts for as long as the two nodes are in contact.
 
-use crate::link::{LinkDriver, LinkSession, NodeLink};
+use crate::link::{LinkDriver, LinkPlace, LinkSession, NodeLink};
+use crate::served::ServedLink;
 use crate::{ForwardingContext, legacy};
 use redoubt_client::PeerError;
 use redoubt_ha::contact::Severed;
@@ -10,6 +11,7 @@ use redoubt_replication::NodeCommand;
 use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Time for which a failed attempt to dial stands in for further ones.
@@ -48,7 +50,8 @@ impl WorkerLinks {
 
 async fn run(ha: &Ha, to: &Endpoint, driver: &LinkDriver) -> io::Result<()> {
     let mut connected = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Link, &[]))).await;
-    if connected.as_ref().is_err_and(legacy::knows_no_links) {
+    let is_legacy = connected.as_ref().is_err_and(legacy::knows_no_links);
+    if is_legacy {
         driver.0.set_legacy(true);
         connected = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Channels, &[]))).await;
     }
@@ -56,6 +59,9 @@ async fn run(ha: &Ha, to: &Endpoint, driver: &LinkDriver) -> io::Result<()> {
         // The other node sends nothing before a session is open.
         Ok((mut socket, _)) => {
             socket.limit_silence(silence_max(&ha.view()))?;
+            if !is_legacy {
+                driver.0.await_place();
+            }
             driver.run(&mut socket, drop).await
         }
         Err(error) => {
@@ -80,7 +86,7 @@ pub fn may_forward(ha: &Ha, view: &View, client: u64) -> bool {
     ha.peers.logins().node_of(client).is_none_or(|node| view.contact(node).incoming == Severed::Nothing)
 }
 
-/// Serves the link that another node has opened on the connection `client`, and gives `accept` each of its sessions.
+/// Serves the link that another node has opened on the connection `client`. `accept` gets each of its sessions, and has to `admit` it.
 ///
 /// # Errors
 /// When the socket ends.
@@ -88,14 +94,57 @@ pub async fn serve_link(
     context: &ForwardingContext,
     (socket, client): (&mut Socket, u64),
     is_legacy: bool,
-    accept: impl FnMut(LinkSession),
+    mut accept: impl FnMut(LinkSession, &Arc<ServedLink>),
 ) -> io::Result<()> {
-    let (ha, driver) = (&context.ha, LinkDriver::default());
+    let (ha, driver, link) = (&context.ha, LinkDriver::default(), context.served.add());
     driver.0.set_legacy(is_legacy);
     socket.limit_silence(silence_max(&ha.view()))?;
+    let name_place = |view: &View| {
+        // The other node takes no frame before it has opened a session.
+        if !is_legacy && link.has_admitted() {
+            driver.0.send_place(place_of(context, view, link.id));
+        }
+    };
+    let accept = |session| {
+        let is_first = !link.has_admitted();
+        accept(session, &link);
+        if is_first {
+            name_place(&ha.view());
+        }
+    };
+    let follow_views = async {
+        let (mut views, mut last_reason) = (ha.watch(), None);
+        loop {
+            let view = Arc::clone(&views.borrow_and_update());
+            // A new member of the in-sync set has only the records from now on, and each turn of a table forgets some.
+            let reason = (
+                view.shard().map(|shard| (shard.epoch, shard.version)),
+                context.core.log.outcome_figures().0,
+            );
+            if last_reason.replace(reason) != Some(reason) {
+                name_place(&view);
+                link.ask_for_offsets();
+            }
+            if !may_forward(ha, &view, client) || views.changed().await.is_err() {
+                break;
+            }
+        }
+    };
     tokio::select! {
         biased;
-        () = ha.until(|view| !may_forward(ha, view, client)) => Ok(()),
+        () = follow_views => Ok(()),
         outcome = driver.run(socket, accept) => outcome,
     }
+}
+
+/// Returns this node's place. Unless it leads, that is in no epoch.
+fn place_of(context: &ForwardingContext, view: &View, link: u64) -> LinkPlace {
+    let (epoch, offset) = context.core.log.position();
+    let led = view.topology.shard_of(view.me.node).filter(|_| context.ha.gate.leads());
+    led.map_or(LinkPlace { link, ..LinkPlace::default() }, |(shard, _)| LinkPlace {
+        link,
+        shard: shard.0,
+        epoch,
+        offset,
+    })
 }

@@ -5,9 +5,10 @@
 //! state of the connection (database, protocol): whatever changes that waits until the queue is empty. So the queue can
 //! be sent again, from its front, to whoever leads next.
 //!
-//! No request is sent twice that could have been executed and changes anything: when the primary is lost, such requests
-//! are answered with an error. What was not sent to its end was not executed; reads are repeated; and a node that
-//! answers `NOT_PRIMARY` has executed neither that request nor any after it.
+//! No request is sent twice that could have been executed and changes anything. When the primary is lost, an inquiry brings the
+//! recorded replies, and shows that the other requests have not run. Without it they are answered with an error. What was not sent
+//! to its end was not executed; reads are repeated; and a node that answers `NOT_PRIMARY` has executed neither that request nor any
+//! after it.
 //!
 //! In a cluster, slots may have moved by the time that requests are sent again. Then only those at the front that are for
 //! one shard are sent, and the next when these are answered.
@@ -17,7 +18,7 @@ mod tests;
 
 use redoubt_engine::admission::errors::refusal_padding;
 use redoubt_engine::client::output::{self, Output};
-use redoubt_replication::error_text;
+use redoubt_replication::{error_text, recorded_replies};
 use redoubt_resp::Reply;
 use redoubt_resp::{BrokenReply, ReplyScanner};
 use std::collections::VecDeque;
@@ -38,7 +39,7 @@ const UNANSWERED: &str =
 /// A reply that is larger goes to the client as it comes; smaller ones in one piece, bytes. A reply that went in part
 /// cannot be replaced by an error: if the primary is lost then, the client's connection ends.
 const WHOLE_BYTES_MAX: usize = 256 * 1024;
-/// Most repeats of reads without any reply. A request that ends its connection would otherwise be repeated for ever.
+/// Most repeats of requests without any reply. A request that ends its connection would otherwise be repeated for ever.
 const REPEATS_MAX: u32 = 3;
 /// Answered requests up to this size may stay in front of the queue, bytes.
 const ANSWERED_BYTES_KEPT: usize = 64 * 1024;
@@ -58,6 +59,8 @@ pub struct RequestTraits {
     pub reads: bool,
     /// True if the request may block on a key.
     pub blocks: bool,
+    /// True if the request has effects that no record shows.
+    pub(crate) acts_outside: bool,
     /// In a cluster: the hash slot of its keys. A request without one goes where those around it go.
     pub slot: Option<u16>,
 }
@@ -164,6 +167,8 @@ pub(crate) struct ForwardQueue {
     resolved: Option<Vec<u8>>,
     /// A write of the client's present pipeline may have run.
     has_written: bool,
+    /// Replies to the requests that were answered since `take_progress`, and the last offset that the session has named, or 0.
+    progress: (u64, u64),
 }
 
 impl Default for ForwardQueue {
@@ -188,6 +193,7 @@ impl Default for ForwardQueue {
             blocked_since: None,
             resolved: None,
             has_written: false,
+            progress: (0, 0),
         }
     }
 }
@@ -498,8 +504,7 @@ impl ForwardQueue {
     #[inline]
     fn answer(&mut self, frame: &[u8], out: &mut Output) -> ReplyDisposition {
         if !self.passing && frame[0] == b'>' {
-            // The only push: subscriptions and tracking stay on the client's node.
-            self.resolved = self.is_blocked().then(|| [b"*", &frame[1..]].concat());
+            self.note_push(frame);
             return ReplyDisposition::Swallow;
         }
         if let UpstreamPhase::Setup(left) = self.phase {
@@ -535,6 +540,27 @@ impl ForwardQueue {
         }
     }
 
+    /// Takes a push of the session: its offset, or the ids for which its call waits. Subscriptions and tracking stay on the client's node.
+    #[cold]
+    fn note_push(&mut self, frame: &[u8]) {
+        match frame
+            .strip_prefix(b">1\r\n:")
+            .and_then(|digits| str::from_utf8(digits).ok()?.trim_end().parse().ok())
+        {
+            // A call that is still blocked has done its session no harm.
+            Some(offset) => {
+                (self.progress.1, self.losses) = (offset, if self.is_blocked() { 0 } else { self.losses })
+            }
+            None => self.resolved = self.is_blocked().then(|| [b"*", &frame[1..]].concat()),
+        }
+    }
+
+    /// Returns the replies that have answered requests since the last call, and the last offset that the session has named, or 0.
+    #[inline]
+    pub(crate) fn take_progress(&mut self) -> (u64, u64) {
+        std::mem::take(&mut self.progress)
+    }
+
     /// Removes the oldest request from the queue, after its reply has arrived.
     #[inline]
     fn answered(&mut self) {
@@ -544,6 +570,7 @@ impl ForwardQueue {
             self.clear_interruption();
         }
         self.front += entry.len;
+        self.progress.0 += 1 + self.skipped as u64;
         self.skipped = 0;
         self.losses = 0;
         if self.front == self.queue.len() {
@@ -556,6 +583,46 @@ impl ForwardQueue {
         self.sent -= self.front;
         self.withheld_from.iter_mut().for_each(|from| *from -= self.front);
         self.front = 0;
+    }
+
+    /// Returns the number of writes whose outcome an inquiry could tell, if the connection were lost now.
+    pub(crate) fn in_doubt(&self) -> usize {
+        let writes = self.sent_requests().filter(|entry| !entry.traits.reads && entry.error.is_none());
+        if self.passing { 0 } else { writes.count() }
+    }
+
+    /// Answers requests with the recorded replies that an inquiry has brought. Returns the number of those that were too large to be
+    /// recorded, or `None` if they do not fit the requests.
+    pub(crate) fn recover(&mut self, recorded: &[u8], out: &mut Output) -> Option<usize> {
+        let (mut replies, mut omitted) = (Vec::new(), 0);
+        for reply in recorded_replies(recorded) {
+            omitted += usize::from(reply.is_none());
+            match reply {
+                Some(reply) => replies.extend_from_slice(reply),
+                None => Reply::new(&mut replies, false).error(UNKNOWN),
+            }
+        }
+        (self.scanner, self.frame, self.skipped) = (ReplyScanner::default(), 0, 0);
+        let status = self.received(&mut replies, out);
+        self.take_progress();
+        (status == ReceiveStatus::Fine && replies.is_empty() && self.skipped == 0).then_some(omitted)
+    }
+
+    /// True if all requests can be sent again, once an inquiry has shown that the stream has no effects of them.
+    pub(crate) fn may_repeat_unrecorded(&self) -> bool {
+        self.losses < REPEATS_MAX && !self.sent_requests().any(|entry| entry.traits.acts_outside)
+    }
+
+    /// True if no request has been repeated since the last reply, and all may be.
+    #[cfg(debug_assertions)]
+    pub(crate) fn is_first_attempt(&self) -> bool {
+        self.losses == 0 && self.may_repeat_unrecorded()
+    }
+
+    /// Marks all requests as unsent after the loss of the connection, because none of them has run.
+    pub(crate) fn repeat_all(&mut self) {
+        self.losses += u32::from(self.is_in_flight());
+        self.refused();
     }
 
     /// Handles the loss of the connection: answers requests whose outcome is unknown with an error, and keeps the others.

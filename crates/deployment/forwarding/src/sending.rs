@@ -7,7 +7,7 @@ use super::forwarder::{ClientSide, ExclusiveRequest, Forwarder};
 use super::queue::RequestTraits;
 use super::split::SplitCall;
 use super::state::SetupCommands;
-use super::traits::{bound_in, is_accepted, is_plainly_queued, is_same_everywhere, traits_of};
+use super::traits::{acts_outside, bound_in, is_accepted, is_plainly_queued, is_same_everywhere, traits_of};
 use crate::blocked::with_timeout;
 use crate::forwarding_state::ForwardingState;
 use crate::route_call::CallRouter;
@@ -70,7 +70,7 @@ impl Forwarder {
                 if !is_forwarded || *shard.get_or_insert(shard_of(slot)) != shard_of(slot) {
                     break;
                 }
-                RequestTraits { slot, ..traits_of(command) }
+                RequestTraits { slot, ..self.traits_of(command) }
             };
             run.requests.push((len, traits));
             run.last = Some(command);
@@ -90,7 +90,7 @@ impl Forwarder {
         if watches.has_watches() || watches.has_remote_watches() || watches.has_lost_watches() {
             return None;
         }
-        let (mut bytes, mut common_slot, mut is_forwarded) = (0, None, false);
+        let (mut bytes, mut common_slot, mut is_forwarded, mut acts_outside) = (0, None, false, false);
         for (before, (len, command, words)) in calls.enumerate() {
             let words: SmallVec<[&[u8]; 8]> = words.collect();
             let args = Args::new(&words);
@@ -101,6 +101,7 @@ impl Forwarder {
                     let traits = RequestTraits {
                         skips: before,
                         confirms_skipped: true,
+                        acts_outside,
                         slot: common_slot?,
                         ..RequestTraits::default()
                     };
@@ -111,12 +112,21 @@ impl Forwarder {
                     if *common_slot.get_or_insert(slot) != slot {
                         return None;
                     }
+                    acts_outside |= self.traits_of(command).acts_outside;
                     is_forwarded |= placer.place(session, command, slot).ok()? == Placement::Forward;
                 }
                 _ => return None,
             }
         }
         None
+    }
+
+    #[inline]
+    fn traits_of(&self, command: &Command) -> RequestTraits {
+        RequestTraits {
+            acts_outside: acts_outside(command, self.context.core.slots.is_some()),
+            ..traits_of(command)
+        }
     }
 
     /// Returns the slot of a call, which it has only in a cluster; `None` if `send_call` has more to do for it than to send it.
@@ -155,7 +165,8 @@ impl Forwarder {
     pub fn send_call(&mut self, command: &'static Command, words: &[&[u8]], client: &mut ClientSide<'_>) {
         self.is_muted = client.session.reply_mode().step();
         self.count(1, Some(command), client.session);
-        let (args, traits) = (Args::new(words), RequestTraits { muted: self.is_muted, ..traits_of(command) });
+        let (args, traits) =
+            (Args::new(words), RequestTraits { muted: self.is_muted, ..self.traits_of(command) });
         let slot =
             if self.context.core.slots.is_some() { client.session.slot_of(command, &args) } else { Ok(None) };
         let Ok(slot) = slot else {
@@ -252,6 +263,7 @@ impl Forwarder {
         let traits = RequestTraits {
             skips: multi.queue().len() + 1,
             muted: self.is_muted,
+            acts_outside: multi.queue().iter().any(|queued| self.traits_of(queued.command()).acts_outside),
             ..RequestTraits::default()
         };
         self.upstreams.queue.push(&request.bytes, traits);

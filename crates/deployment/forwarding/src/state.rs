@@ -1,6 +1,8 @@
 //! The state of a client that its session on another node mirrors. The client's own session is its owner: the two are compared
 //! before requests are sent.
 
+use crate::ForwardingContext;
+use crate::served::ServedSession;
 use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_engine::admission::renames::Renames;
 use redoubt_engine::client::flag;
@@ -28,6 +30,8 @@ pub(super) struct UpstreamState {
     pub(super) watches: bool,
     /// The client's id if it has CLIENT TRACKING NOLOOP, and 0 otherwise.
     pub(super) no_loop: u64,
+    /// The shard and the epoch of the session, if its outcomes are to be recorded.
+    pub(super) recorded_in: Option<(u64, u64)>,
 }
 
 /// Encoded commands that this node adds to those of a client, and their count. The target node
@@ -85,6 +89,7 @@ impl UpstreamState {
             } else {
                 0
             },
+            recorded_in: None,
         }
     }
 
@@ -96,6 +101,9 @@ impl UpstreamState {
         add(&[b"session", &(self.db as u64).to_be_bytes(), &self.no_loop.to_be_bytes(), &switches]);
         add(&[b"names", &self.name, &self.library[0], &self.library[1]]);
         self.user.iter().for_each(|user| add(&[b"user", user]));
+        if let Some((shard, epoch)) = self.recorded_in {
+            add(&[b"recorded", &shard.to_be_bytes(), &epoch.to_be_bytes()]);
+        }
         for (name, fields) in self.fieldsets.iter() {
             add(&Vec::from_iter([b"fieldset", name].into_iter().chain(fields.iter().map(|field| &**field))));
         }
@@ -119,6 +127,7 @@ impl UpstreamState {
                     (state.name, state.library) = (name.into(), [library.into(), version.into()])
                 }
                 [b"user", user] => state.user = Some(user.into()),
+                [b"recorded", shard, epoch] => state.recorded_in = Some((number(shard)?, number(epoch)?)),
                 [b"fieldset", name, ref fields @ ..] => state
                     .fieldsets
                     .add(name, fields.iter().map(|field| Box::from(*field)).collect())
@@ -135,8 +144,14 @@ pub(crate) fn any_length() -> RequestLimits {
     RequestLimits { bulk_len_max: isize::MAX as usize / 2, ..RequestLimits::default() }
 }
 
-/// Gives a session of a link the state of its client. `None` if this node lacks the user or the database: no request may run then.
-pub fn adopt_state(frame: Vec<u8>, session: &mut Session, output: &mut Output) -> Option<()> {
+/// Gives a session of a link the state of its client. `None` if this node lacks the user or the database, or is in another shard: no
+/// request may run then.
+pub fn adopt_state(
+    frame: Vec<u8>,
+    (context, served): (&ForwardingContext, &ServedSession),
+    session: &mut Session,
+    output: &mut Output,
+) -> Option<()> {
     let UpstreamState {
         db,
         resp3,
@@ -147,7 +162,13 @@ pub fn adopt_state(frame: Vec<u8>, session: &mut Session, output: &mut Output) -
         fieldsets,
         watches,
         no_loop,
+        recorded_in,
     } = UpstreamState::decode(frame)?;
+    if let Some((shard, epoch)) = recorded_in.filter(|_| !session.records_outcomes()) {
+        let view = context.ha.view();
+        view.topology.shard_of(view.me.node).filter(|(own, _)| own.0 == shard)?;
+        session.record_outcomes(served.id(), epoch);
+    }
     let (core, client) = (Arc::clone(session.core()), Arc::clone(session.client()));
     (db < core.keyspace.databases()).then_some(())?;
     match user {
@@ -187,6 +208,7 @@ mod tests {
             fieldsets: Fieldsets::default(),
             watches: true,
             no_loop: 1 << 50,
+            recorded_in: Some((0, 7)),
         };
         state.fieldsets.add(b"set", vec![Box::from(&b"field"[..])]);
         for state in [state, UpstreamState::default()] {

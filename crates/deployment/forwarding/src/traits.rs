@@ -4,7 +4,7 @@ use super::queue::RequestTraits;
 use redoubt_commands::Args;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::{ConnectionOp, EngineOp, PubsubOp, ReplicationOp, ServerOp};
-use redoubt_commands::spec::{Flags, Run};
+use redoubt_commands::spec::{Flags, Run, internal};
 use redoubt_commands::table::Command;
 use redoubt_engine::session::{Multi, QueuedCommand, Session};
 
@@ -15,6 +15,19 @@ pub fn traits_of(command: &Command) -> RequestTraits {
             || is_same_everywhere(command),
         blocks: command.spec.flags.has(Flags::BLOCKING),
         ..RequestTraits::default()
+    }
+}
+
+/// True if a command has effects that its shard's stream does not show, so that no record can tell whether it has run.
+pub(super) fn acts_outside(command: &Command, in_cluster: bool) -> bool {
+    let flags = command.spec.flags;
+    match command.spec.run {
+        Run::Server(_) => command.needs.intersects(Needs::PRIMARY) && !flags.has(Flags::BLOCKING),
+        Run::Engine(op) => in_cluster && matches!(op, EngineOp::Publish),
+        _ => {
+            command.spec.moves_cursor()
+                || (in_cluster && flags.has(Flags::WRITE) && flags.has(internal::ALL_SHARDS))
+        }
     }
 }
 

@@ -2,10 +2,12 @@
 
 use super::action::{ForwardAction, ForwardInputs, ForwardTimers, next_action};
 use super::blocked::with_timeout;
+use super::inquiry::ask;
 use super::link::LinkSession;
 use super::links::WorkerLinks;
 use super::outage::max_wait;
 use super::queue::ForwardQueue;
+use super::sent_calls::SentCalls;
 use super::state::{SetupCommands, UpstreamState};
 use super::upstream_event::UpstreamEvent;
 use crate::ForwardingContext;
@@ -32,7 +34,12 @@ struct Upstream {
     is_encrypted: bool,
     /// The state that it has there; `None` until the link is up.
     state: Option<UpstreamState>,
+    /// Set if the other node records the outcomes of its calls.
+    calls: Option<SentCalls>,
 }
+
+/// An inquiry under way, which ends with the recorded replies or without an answer.
+type PendingInquiry = Pin<Box<dyn Future<Output = Option<Vec<u8>>>>>;
 
 /// One client's way to the nodes that run its requests: the requests under way, the connections, and the timers of both.
 pub(super) struct Upstreams {
@@ -40,6 +47,10 @@ pub(super) struct Upstreams {
     links: Rc<WorkerLinks>,
     pub(super) queue: ForwardQueue,
     upstream: Option<Upstream>,
+    /// Set between the loss of a session and the answer about its requests, which count as in flight until then.
+    inquiry: Option<PendingInquiry>,
+    /// That answer, until the forwarder takes it.
+    pub(super) recorded: Option<Option<Vec<u8>>>,
     /// In a cluster: the slot of the keys that requests are about. Otherwise they are for the primary of this node's shard.
     slot: Option<u16>,
     /// True if the target shard is this node's.
@@ -75,6 +86,8 @@ impl Upstreams {
             links: Rc::clone(links),
             queue: ForwardQueue::default(),
             upstream: None,
+            inquiry: None,
+            recorded: None,
             slot: None,
             is_home: true,
             others: Vec::new(),
@@ -99,16 +112,17 @@ impl Upstreams {
         Arc::clone(&self.views.borrow())
     }
 
-    /// True if requests simply go to the primary and no routing decision is due.
+    /// True if no routing decision is due: requests simply go to the primary, or wait for the answer to an inquiry.
     #[inline]
     pub(super) fn is_settled(&self, serving: bool) -> bool {
-        !serving
-            && !self.changed
-            && self.waits_since.is_none()
-            && self.misrouted_since.is_none()
-            && self.queue.is_ready()
-            && !self.queue.withholds()
-            && !self.views.has_changed().unwrap_or(false)
+        self.inquiry.is_some()
+            || (!serving
+                && !self.changed
+                && self.waits_since.is_none()
+                && self.misrouted_since.is_none()
+                && self.queue.is_ready()
+                && !self.queue.withholds()
+                && !self.views.has_changed().unwrap_or(false))
     }
 
     /// True if the pending requests are for this node's shard.
@@ -161,6 +175,38 @@ impl Upstreams {
         self.upstream.as_mut()?.state.as_mut()
     }
 
+    fn calls(&self) -> Option<&SentCalls> {
+        self.upstream.as_ref()?.calls.as_ref()
+    }
+
+    /// Notes what the queue has made of this many bytes of replies.
+    #[inline]
+    pub(super) fn note_replies(&mut self, bytes: usize) {
+        let progress = self.queue.take_progress();
+        if let Some(Upstream { session, calls: Some(calls), .. }) = &mut self.upstream {
+            calls.note_replies(session, progress, bytes);
+        }
+    }
+
+    /// Closes the session, and asks what has become of its writes. False, and nothing is done, if it has none or no inquiry can tell.
+    pub(super) fn inquire(&mut self) -> bool {
+        let Some(inquiry) = self.calls().map(|calls| calls.inquiry).filter(|_| self.queue.in_doubt() > 0)
+        else {
+            return false;
+        };
+        self.hang_up();
+        self.inquiry = Some(Box::pin(ask(Arc::clone(&self.context), Rc::clone(&self.links), inquiry)));
+        true
+    }
+
+    /// True if a test has asked that replies to writes are lost, wherever an inquiry has to bring the same ones.
+    #[cfg(debug_assertions)]
+    pub(super) fn loses_replies(&mut self) -> bool {
+        static IS_ASKED: std::sync::LazyLock<bool> =
+            std::sync::LazyLock::new(|| std::env::var_os("REDOUBT_LOSE_REPLIES").is_some());
+        *IS_ASKED && self.replies.len() < 1024 && self.queue.is_first_attempt() && !self.watches()
+    }
+
     /// Records that keys are watched in the current session. False if there is none.
     pub(super) fn note_watch(&mut self) -> bool {
         self.state().map(|state| state.watches = true).is_some()
@@ -193,16 +239,19 @@ impl Upstreams {
         if has_changed {
             self.backoff_until = None;
         }
-        let encrypts = self.context.ha.peers.encrypts();
+        let view = Arc::clone(&self.views.borrow_and_update());
+        let (encrypts, records) = (self.context.ha.peers.encrypts(), !view.topology.acks_local());
+        let differs = |upstream: &Upstream| {
+            let may_record = upstream.state.is_some() && !upstream.session.is_legacy();
+            upstream.is_encrypted != encrypts || (may_record && upstream.calls.is_some() != records)
+        };
         // Watched keys would be lost with their session.
-        let is_outdated = self.upstream.as_ref().is_some_and(|upstream| upstream.is_encrypted != encrypts)
-            && !self.watches();
+        let is_outdated = self.upstream.as_ref().is_some_and(differs) && !self.watches();
         self.changed |= is_outdated;
         if is_outdated && !self.queue.is_in_flight() {
             self.queue.refused();
             self.hang_up();
         }
-        let view = Arc::clone(&self.views.borrow_and_update());
         self.max_wait = max_wait(&view);
         if has_changed {
             self.is_home = self.slot.is_none_or(|slot| view.has_slot(slot));
@@ -256,11 +305,15 @@ impl Upstreams {
     pub(super) fn connect(&mut self, endpoint: Endpoint) {
         let ha = &self.context.ha;
         let (session, is_encrypted) = (self.links.open(ha, &endpoint), ha.peers.encrypts());
-        self.upstream = Some(Upstream { endpoint, session, is_encrypted, state: None });
+        self.upstream = Some(Upstream { endpoint, session, is_encrypted, state: None, calls: None });
     }
 
     /// Begins to use a session whose link is up.
     pub(super) fn greet(&mut self, session: &Session) {
+        let view = self.view();
+        if let Some(upstream) = &mut self.upstream {
+            upstream.calls = SentCalls::begin(&upstream.session, upstream.endpoint.node, &view);
+        }
         self.queue.attach(Vec::new(), 0);
         self.changed = true;
         self.adjust(session);
@@ -272,6 +325,7 @@ impl Upstreams {
         let is_due = self.changed && self.queue.is_ready() && !self.queue.is_in_flight();
         let mut wanted = if is_due { UpstreamState::of(session) } else { return };
         wanted.watches &= self.watches();
+        wanted.recorded_in = self.calls().map(|calls| (calls.inquiry.shard, calls.inquiry.epoch));
         self.changed = false;
         let Some(upstream) =
             self.upstream.as_mut().filter(|upstream| upstream.state.as_ref() != Some(&wanted))
@@ -321,7 +375,7 @@ impl Upstreams {
 
     /// Closes the connection, if there is one. The queue has been told.
     pub(super) fn hang_up(&mut self) {
-        self.upstream = None;
+        (self.upstream, self.inquiry) = (None, None);
         self.misrouted_since = None;
         self.replies.clear();
         self.changed = true;
@@ -376,6 +430,11 @@ impl Upstreams {
 
     /// Waits for the session. Reads only if there is `room` for replies.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, room: bool) -> Poll<UpstreamEvent> {
+        if let Some(inquiry) = &mut self.inquiry {
+            self.recorded = Some(ready!(inquiry.as_mut().poll(cx)));
+            self.inquiry = None;
+            return Poll::Ready(UpstreamEvent::Read);
+        }
         let Some(Upstream { session, state, .. }) = &self.upstream else { return Poll::Pending };
         if state.is_none() {
             return Poll::Ready(if ready!(session.poll_up(cx)) {
@@ -403,8 +462,11 @@ impl Upstreams {
         // A former primary refuses a request only when it has all of it.
         while let bytes @ [_, ..] =
             self.queue.unsent((self.is_led && !self.changed) || self.queue.is_within_request())
-            && let Poll::Ready(Ok(count)) = Pin::new(&mut upstream.session).poll_write(cx, bytes)
         {
+            if let Some(calls) = &mut upstream.calls {
+                calls.note_sending(&upstream.session, !self.queue.is_in_flight());
+            }
+            let Poll::Ready(Ok(count)) = Pin::new(&mut upstream.session).poll_write(cx, bytes) else { break };
             self.queue.wrote(count);
             wrote = true;
         }

@@ -167,6 +167,7 @@ pub(super) const COUNTERS: &[(&str, &str)] = &[
     ("ha_recoveries", "redoubt_ha_recoveries_total"),
     ("ha_relayed_commands", "redoubt_ha_relayed_commands_total"),
     ("ha_relayed_unknown_outcomes", "redoubt_ha_relayed_unknown_outcomes_total"),
+    ("ha_relayed_resolved_outcomes", "redoubt_ha_relayed_resolved_outcomes_total"),
     ("redoubt_long_calls", "redoubt_long_calls_total"),
     ("redoubt_protocol_errors", "redoubt_protocol_errors_total"),
     ("redoubt_caught_panics", "redoubt_caught_panics_total"),
@@ -252,6 +253,10 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
     (
         "redoubt_ha_relayed_unknown_outcomes_total",
         "Those whose primary failed before it answered: clients were told that the outcome is unknown",
+    ),
+    (
+        "redoubt_ha_relayed_resolved_outcomes_total",
+        "Forwarded writes whose primary failed before it answered, and whose clients got the true reply",
     ),
     ("redoubt_ha_slots_leaving", "Slots that are moving from this node to others"),
     (

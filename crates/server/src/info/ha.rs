@@ -220,6 +220,8 @@ fn print_forwarding(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_relayed_clients_total", figures.total.load(Relaxed));
     page.field("ha_relayed_commands", figures.commands.load(Relaxed));
     page.field("ha_relayed_unknown_outcomes", figures.unknown.load(Relaxed));
+    page.field("ha_relayed_resolved_outcomes", figures.resolved.load(Relaxed));
+    page.field("ha_recorded_outcomes_bytes", shared.log.outcome_figures().1);
     page.field("ha_relayed_waits", figures.waits.load(Relaxed));
     page.field("ha_relayed_failures", figures.failed.load(Relaxed));
     page.field("ha_relayed_rerouted", figures.rerouted.load(Relaxed));

@@ -144,6 +144,9 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
             call.reply().bulk(&answer.map_err(|why| CommandError::owned(format!("ERR {why}")))?);
             Ok(RunStatus::Done)
         }),
+        (NodeCommand::Outcomes, [inquiry]) => call.shared.node().and_then(|node| {
+            redoubt_forwarding::answer_inquiry(&node.forwarding, inquiry, call.session, call.batch)
+        }),
         (NodeCommand::Redirect, [deployment, _, _, ..]) => check_deployment(call, deployment)
             .and_then(|()| super::client_tracking::run_for_node(call, first + 1)),
         (NodeCommand::Gap, [deployment, _]) => check_deployment(call, deployment).and_then(|()| {

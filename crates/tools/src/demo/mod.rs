@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use watch::DemoSnapshot;
-use writer::DemoWriter;
+use writer::DemoWriters;
 
 /// Options of `demo`.
 #[derive(Debug, clap::Args)]
@@ -59,7 +59,7 @@ impl Drop for DemoDir {
     }
 }
 
-/// Runs the demo until Ctrl-C: starts its nodes and a writer, restarts nodes that end, and prints what happens.
+/// Runs the demo until Ctrl-C: starts its nodes and their clients, restarts nodes that end, and prints what happens.
 pub(crate) fn run(options: &DemoOptions) -> Result<(), String> {
     let signals = Signals::hold();
     let folder = DemoDir::new()?;
@@ -68,7 +68,7 @@ pub(crate) fn run(options: &DemoOptions) -> Result<(), String> {
     let mut nodes = start(options, &folder.0)?;
     introduce(&nodes, &folder.0);
     let ended = end_by_signal(signals)?;
-    let writer = DemoWriter::start(nodes.iter().map(DemoNode::port).collect())?;
+    let writers = DemoWriters::start(nodes.iter().map(|node| (node.name().to_owned(), node.port())))?;
     let mut before = DemoSnapshot::default();
     while !ended.load(Relaxed) {
         for node in &mut nodes {
@@ -78,13 +78,13 @@ pub(crate) fn run(options: &DemoOptions) -> Result<(), String> {
         }
         let now = DemoSnapshot::of(&mut nodes);
         now.changes(&before).iter().for_each(|line| say(line));
-        writer.interruptions().for_each(|interruptions| say(&interruptions.tell(writer.acknowledged())));
+        writers.reports().for_each(|line| say(&line));
         before = now;
         std::thread::sleep(LOOK);
     }
     println!();
-    say(&format!("{} writes were acknowledged. Ending all nodes", writer.acknowledged()));
-    drop(writer);
+    say(&format!("{} writes were acknowledged. Ending all nodes", writers.acknowledged()));
+    writers.stop();
     // One after the other would hand over from each to the next.
     nodes.iter_mut().for_each(DemoNode::ask_to_end);
     drop(nodes);
@@ -133,7 +133,7 @@ fn introduce(nodes: &[DemoNode], folder: &Path) {
     println!(
         "\nStatus page: http://127.0.0.1:{}\n\
          Every node answers: those that are not the primary forward their clients to it. Sentinel clients ask port {}.\n\
-         A client of the demo writes all the time, and counts. Kill the primary with the command that is shown below,\n\
+         At each node a client writes all the time, and checks each reply. Kill the primary with the command that is shown below,\n\
          or try kill -STOP and kill -CONT, or redis-cli -p {first} failover.\n\
          A node that was killed comes back after {} seconds. Ctrl-C ends all.\n",
         first + HTTP,

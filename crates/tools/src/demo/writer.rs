@@ -1,4 +1,4 @@
-//! A client that writes all the time, as an application does, and counts what it was promised.
+//! Clients that write all the time, one at each node, and check each reply. None of them retries.
 
 use redoubt_server::remote::{Client, Frame};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -7,54 +7,34 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Timeout for a reply. Longer than a failover, since the node holds the write until there is a primary.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two writes: the demo is to leave the processor to others.
 const PAUSE: Duration = Duration::from_millis(1);
 /// From here on people would notice that a write took long.
 const LONG: Duration = Duration::from_millis(250);
 
-const KEY: &str = "demo:writes";
-
-/// A gap in the demo's acknowledged writes, reported when they go on: its duration, and the number of writes lost.
-pub(super) struct Interruption {
-    /// From the last acknowledged write to the next one.
-    pub(super) lasted: Duration,
-    /// Acknowledged writes that are gone.
-    pub(super) lost: u64,
-}
-
-impl Interruption {
-    /// Returns a line that tells the user how long writes were interrupted, and how many were acknowledged and lost.
-    pub(super) fn tell(&self, acknowledged: u64) -> String {
-        let lost = match self.lost {
-            0 => "none is lost".to_owned(),
-            lost => format!("{lost} ARE LOST"),
-        };
-        format!(
-            "writes go on, {} ms after the last one: {acknowledged} acknowledged, {lost}",
-            self.lasted.as_millis()
-        )
-    }
-}
-
-/// Handle of the thread that writes continuously. Dropping it ends the thread.
-pub(super) struct DemoWriter {
+/// Handle of the threads that write continuously. Dropping it ends them.
+pub(super) struct DemoWriters {
     acknowledged: Arc<AtomicU64>,
     stops: Arc<AtomicBool>,
-    interruptions: mpsc::Receiver<Interruption>,
-    thread: Option<JoinHandle<()>>,
+    reports: mpsc::Receiver<String>,
+    threads: Vec<JoinHandle<()>>,
 }
 
-impl DemoWriter {
-    /// Starts a thread that keeps writing through whichever of the nodes at these ports answers.
-    pub(super) fn start(ports: Vec<u16>) -> Result<DemoWriter, String> {
-        let (acknowledged, stops) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
-        let (tell, interruptions) = mpsc::channel();
-        let (count, ends) = (Arc::clone(&acknowledged), Arc::clone(&stops));
-        let write = move || IncrementLoop { ports, count, tell, last: 0, at: None }.run(&ends);
-        let thread = redoubt_threads::spawn("writer", write);
-        let thread = thread.map_err(|error| format!("could not start a thread: {error}"))?;
-        Ok(DemoWriter { acknowledged, stops, interruptions, thread: Some(thread) })
+impl DemoWriters {
+    /// Starts a client for each node, given by its name and port.
+    pub(super) fn start(nodes: impl Iterator<Item = (String, u16)>) -> Result<DemoWriters, String> {
+        let (tell, reports) = mpsc::channel();
+        let mut writers =
+            DemoWriters { acknowledged: Arc::default(), stops: Arc::default(), reports, threads: Vec::new() };
+        for (node, port) in nodes {
+            let (count, stops, tell) =
+                (Arc::clone(&writers.acknowledged), Arc::clone(&writers.stops), tell.clone());
+            let write = move || write(port, DemoCounter::new(node), (&count, &stops), &tell);
+            let thread = redoubt_threads::spawn("writer", write);
+            writers.threads.push(thread.map_err(|error| format!("could not start a thread: {error}"))?);
+        }
+        Ok(writers)
     }
 
     /// Returns the number of acknowledged writes.
@@ -62,62 +42,89 @@ impl DemoWriter {
         self.acknowledged.load(Relaxed)
     }
 
-    /// Returns the interruptions since the last call.
-    pub(super) fn interruptions(&self) -> impl Iterator<Item = Interruption> + '_ {
-        self.interruptions.try_iter()
+    /// Returns a line for each interruption since the last call.
+    pub(super) fn reports(&self) -> impl Iterator<Item = String> + '_ {
+        self.reports.try_iter()
     }
-}
 
-impl Drop for DemoWriter {
-    fn drop(&mut self) {
+    /// Lets the clients end with their next reply, or with their node.
+    pub(super) fn stop(&self) {
         self.stops.store(true, Relaxed);
-        // It panics nowhere; if it did, that has been printed.
-        let _ = self.thread.take().map(JoinHandle::join);
     }
 }
 
-/// The state of the demo's writer thread, which sends INCR in a loop and detects gaps and lost writes from the replies.
-struct IncrementLoop {
-    ports: Vec<u16>,
-    count: Arc<AtomicU64>,
-    tell: mpsc::Sender<Interruption>,
+impl Drop for DemoWriters {
+    fn drop(&mut self) {
+        self.stop();
+        // A panic has been printed.
+        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+    }
+}
+
+/// Increments a counter through the node at this port, and connects again when the connection ends.
+fn write(
+    port: u16,
+    mut counter: DemoCounter,
+    (count, stops): (&AtomicU64, &AtomicBool),
+    tell: &mpsc::Sender<String>,
+) {
+    let (key, mut client) = (format!("demo:writes:{port}"), None);
+    while !stops.load(Relaxed) {
+        client = client.or_else(|| Client::connect("127.0.0.1", port, TIMEOUT).ok());
+        match client.as_mut().map(|client| client.call(&["INCR", &key])) {
+            Some(Ok(Frame::Integer(value))) => {
+                count.fetch_add(1, Relaxed);
+                // The receiver is gone when the demo ends.
+                counter.note_value(value).into_iter().for_each(|line| drop(tell.send(line)));
+            }
+            Some(Ok(_)) => counter.note_failure("got an error"),
+            Some(Err(_)) => {
+                counter.note_failure("lost its connection");
+                client = None;
+            }
+            None => {}
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// One client's view of its counter, from which it tells pauses, and lost or doubled writes.
+struct DemoCounter {
+    node: String,
     /// The last reply, and when it came.
-    last: u64,
-    at: Option<Instant>,
+    last: Option<(i64, Instant)>,
+    /// The first failure since then, and the number of all.
+    failed: Option<(&'static str, i64)>,
 }
 
-impl IncrementLoop {
-    fn run(mut self, stops: &AtomicBool) {
-        for port in self.ports.clone().into_iter().cycle() {
-            let client = Client::connect("127.0.0.1", port, TIMEOUT);
-            let mut client = client.ok();
-            while let Some(open) = &mut client {
-                if stops.load(Relaxed) {
-                    return;
-                }
-                match open.call(&["INCR", KEY]) {
-                    Ok(Frame::Integer(value)) => self.note(u64::try_from(value).unwrap_or_default()),
-                    // No primary yet, or no answer: whether it was written is unknown. Another node is asked next.
-                    _ => client = None,
-                }
-                std::thread::sleep(PAUSE);
-            }
-            if stops.load(Relaxed) {
-                return;
-            }
-            std::thread::sleep(PAUSE);
-        }
+impl DemoCounter {
+    fn new(node: String) -> DemoCounter {
+        DemoCounter { node, last: None, failed: None }
     }
 
-    fn note(&mut self, value: u64) {
-        let lasted = self.at.map_or(Duration::ZERO, |at| at.elapsed());
-        let lost = (self.last + 1).saturating_sub(value);
-        (self.last, self.at) = (value, Some(Instant::now()));
-        self.count.fetch_add(1, Relaxed);
-        if lasted > LONG || lost > 0 {
-            // Nobody listens any more when the demo ends.
-            let _ = self.tell.send(Interruption { lasted, lost });
-        }
+    fn note_failure(&mut self, failure: &'static str) {
+        self.failed.get_or_insert((failure, 0)).1 += 1;
+    }
+
+    /// Notes a reply. Returns a line if the client has noticed anything since the one before.
+    fn note_value(&mut self, value: i64) -> Option<String> {
+        let failed = self.failed.take();
+        let (last, at) = self.last.replace((value, Instant::now()))?;
+        // A write that has failed may have run.
+        let (surplus, open) = (value - last - 1, failed.map_or(0, |(_, count)| count));
+        let verdict = match surplus {
+            ..0 => format!("{} WRITES ARE LOST", -surplus),
+            _ if surplus > open => format!("{} WRITES ARE DOUBLED", surplus - open),
+            _ if at.elapsed() < LONG && failed.is_none() => return None,
+            _ if failed.is_some() => "no acknowledged write is lost".to_owned(),
+            _ => "no error, and no write is lost or doubled".to_owned(),
+        };
+        let failure = failed.map(|(failure, _)| format!("{failure}, and ")).unwrap_or_default();
+        Some(format!(
+            "the client of {} {failure}goes on after {} ms: {verdict}",
+            self.node,
+            at.elapsed().as_millis()
+        ))
     }
 }
 
@@ -126,17 +133,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lost_writes_are_told() {
-        let (tell, interruptions) = mpsc::channel();
-        let mut count = IncrementLoop { ports: Vec::new(), count: Arc::default(), tell, last: 0, at: None };
-        // The third reply was lost with its connection, and its write was not.
-        for value in [1, 2, 4] {
-            count.note(value);
-        }
-        assert!(interruptions.try_recv().is_err());
-        count.note(3);
-        let told = interruptions.try_recv().unwrap();
-        assert_eq!(told.lost, 2);
-        assert!(told.tell(count.count.load(Relaxed)).contains("4 acknowledged, 2 ARE LOST"));
+    fn lost_and_doubled_writes_are_told() {
+        let mut counter = DemoCounter::new("node 1".into());
+        assert_eq!(counter.note_value(1), None);
+        counter.note_failure("lost its connection");
+        let told = counter.note_value(3).unwrap();
+        assert!(
+            told.contains("node 1 lost its connection, and goes on")
+                && told.ends_with("no acknowledged write is lost")
+        );
+        assert!(counter.note_value(5).unwrap().ends_with(": 1 WRITES ARE DOUBLED"));
+        assert!(counter.note_value(4).unwrap().ends_with(": 2 WRITES ARE LOST"));
+        counter.last = Some((4, Instant::now() - LONG));
+        assert!(counter.note_value(5).unwrap().ends_with("no error, and no write is lost or doubled"));
     }
 }

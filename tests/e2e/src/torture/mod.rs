@@ -6,11 +6,13 @@ mod links;
 mod nodes;
 mod operator;
 mod rounds;
+mod survivors;
 mod trouble;
 
 pub use copies::{CopiesPlan, Persistence, Repair, Shape, run as run_copies};
 pub use nodes::judge;
 pub use rounds::{RoundPlan, run as run_applications};
+pub use survivors::{PrimaryFailure, SurvivorShape, SurvivorsPlan, run as run_survivors};
 pub use trouble::Trouble;
 
 use crate::applications::{self, AppKind};
@@ -64,6 +66,8 @@ pub enum Subject {
     Copies,
     /// Silent deaths, partitions and cuts that depend on who dialled, one at a time. The other nodes must serve.
     Links,
+    /// One failure of a primary at a time. Clients of the other nodes must get each true reply.
+    Survivors,
 }
 
 impl Subject {
@@ -88,6 +92,7 @@ pub fn run(settings: &TortureOptions) -> Result<()> {
         let done = match subject {
             Subject::Nodes => nodes::round(settings, seed),
             Subject::Links => links::round(settings, seed),
+            Subject::Survivors => survivors::run(&SurvivorsPlan::random(settings, seed)),
             Subject::Copies => copies::run(&CopiesPlan::random(settings, seed)),
             _ => rounds::run(&RoundPlan::random(settings, seed, subject == Subject::Cluster)),
         };

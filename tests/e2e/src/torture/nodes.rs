@@ -1,7 +1,7 @@
 //! Random faults of nodes, disks and links at random times, while clients read and write; every request is noted and judged.
 
 use super::TortureOptions;
-use crate::checker::{self, FinalData};
+use crate::checker::{self, FinalData, SingleFailure};
 use crate::clock;
 use crate::deployment::{DISK_MEGABYTES, E2eDeployment, E2eOptions, PATIENCE, Slowness};
 use crate::disk::SmallDisk;
@@ -73,6 +73,16 @@ impl NodeFault {
                 !durable
             }
             _ => false,
+        }
+    }
+
+    /// Returns the node that the fault takes away, if it leaves all others and their links alone.
+    fn lost_node(self) -> Option<usize> {
+        use NodeFault::{Kill, Lose, Outage, Silence, Suspend, Terminate};
+        match self {
+            Kill(node) | Lose(node) | Terminate(node) | Suspend(node) | Silence(node) => Some(node),
+            Outage(node, NodeOutage::Partition | NodeOutage::SilentDeath) => Some(node),
+            _ => None,
         }
     }
 
@@ -155,7 +165,11 @@ pub(super) fn round(settings: &TortureOptions, seed: u64) -> Result<String> {
         Some(deployment) => Some(deployment),
         None => E2eDeployment::start(&E2eOptions { cuttable: false, disk: None, ..options.clone() })?,
     };
-    let mut round = Round { deployment: deployment.context("a deployment")?, rng, options };
+    // Slow machines, large values and a primary without a successor are second failures.
+    let is_plain = options.slowness.is_none() && heavy.is_none() && readers + 1 < count;
+    let deployment = deployment.context("a deployment")?;
+    let mut round =
+        Round { deployment, rng, options, single_failures: is_plain.then(Vec::new), has_fault: false };
     round.set_readers(readers);
     let slow_clients = vec![ClientTarget::Primary, ClientTarget::Any];
     let load = ClientLoad::start(
@@ -188,6 +202,9 @@ struct Round {
     deployment: E2eDeployment,
     rng: Rng,
     options: E2eOptions,
+    /// The faults that have met a healthy deployment, if this round can have such.
+    single_failures: Option<Vec<SingleFailure>>,
+    has_fault: bool,
 }
 
 impl Round {
@@ -204,6 +221,7 @@ impl Round {
             if self.options.slowness.is_some() {
                 self.slow_down();
             }
+            let healthy_at = self.is_healthy().then(clock::now);
             self.pause(100, 1500);
             let primary = self.deployment.primary().unwrap_or(0);
             let fault = NodeFault::choose(&mut self.rng, primary, &self.deployment, self.options.durable);
@@ -216,19 +234,36 @@ impl Round {
                 NodeFault::Throttle(node, self.rng.u64(20..90)),
                 NodeFault::Read(node, self.rng.u64(20..400)),
             ];
-            if let Some(&burden) = burdens.get(self.rng.usize(..3)) {
+            let burden = burdens.get(self.rng.usize(..3));
+            if let Some(&burden) = burden {
                 println!("  {burden:?}");
                 self.begin(burden)?;
             }
             println!("  {fault:?} (primary {primary})");
+            let healthy_at = healthy_at.filter(|_| burden.is_none() && self.is_healthy());
+            self.has_fault = true;
             self.begin(fault)?;
             self.pause(50, 4000);
+            if let Some((failures, (node, from))) =
+                self.single_failures.as_mut().zip(fault.lost_node().zip(healthy_at))
+            {
+                failures.push(SingleFailure { node, time: from..clock::now() });
+            }
             // Some faults go on while the next begins.
             if fault.costs_a_copy(self.options.durable) || self.rng.u8(0..3) > 0 {
                 self.end()?;
             }
         }
         Ok(())
+    }
+
+    /// True if no fault goes on, and each node is ready and, unless it is the witness, in sync.
+    fn is_healthy(&self) -> bool {
+        let (all, copies) = (&self.deployment, self.options.nodes - usize::from(self.options.has_witness));
+        let in_sync = || Some(all.facts(all.primary()?)?.number("ha_in_sync"));
+        !self.has_fault
+            && (0..all.nodes.len()).all(|node| all.is_ready(node))
+            && in_sync() == Some(copies as u64)
     }
 
     fn slow_down(&mut self) {
@@ -371,6 +406,7 @@ impl Round {
 
     /// All faults are over. The dead start in any order, at some distance.
     fn end(&mut self) -> Result<()> {
+        self.has_fault = false;
         self.deployment.network.heal()?;
         self.deployment.disks.iter().for_each(SmallDisk::thaw);
         self.deployment.disks.iter().try_for_each(SmallDisk::clear)?;
@@ -394,7 +430,11 @@ impl Round {
     }
 
     fn judge(&mut self, history: &crate::history::ClientHistory) -> Result<()> {
-        let wrong = judge(&mut self.deployment, history)?;
+        let mut wrong = judge(&mut self.deployment, history)?;
+        wrong.extend(checker::unknown_to_survivors(
+            history,
+            self.single_failures.as_deref().unwrap_or_default(),
+        ));
         if !wrong.is_empty() {
             bail!("violated:\n{}\n{}", wrong.join("\n"), self.deployment.state());
         }

@@ -17,6 +17,7 @@ use crate::session::local::{BATCH, WorkerLocal, recycled};
 use crate::session::{CommandStream, Flow, Host, Session, StreamProgress};
 use batch_bytes::BatchBytes;
 use redoubt_clock::unix_ms;
+use redoubt_replication::is_outcome_record;
 use redoubt_resp::{ParseStatus, ProtocolError, RequestLimits, RequestParser, WordSpan};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
@@ -236,6 +237,11 @@ impl StreamApplier {
             match status.map_err(ApplyErrorKind::Malformed)? {
                 ParseStatus::Incomplete => break,
                 ParseStatus::Complete { .. } if self.spans.len() == from => {}
+                // Only the log reads this record, and gets it together with the next command.
+                ParseStatus::Complete { .. } if matches!(self.spans[from..], [name, message] if is_outcome_record(name.of(buffer), message.of(buffer))) =>
+                {
+                    self.spans.truncate(from);
+                }
                 ParseStatus::Complete { end } => {
                     self.batch.push(StreamRequest { from, to: self.spans.len(), end });
                 }

@@ -4,6 +4,7 @@
 pub mod drain;
 pub(crate) mod parked;
 pub mod permit;
+pub(crate) mod recorded;
 pub mod stages;
 
 use crate::admission::situation::Situation;
@@ -12,11 +13,23 @@ use crate::commit::permit::Permit;
 use crate::core::Core;
 use crate::pubsub::{Delivery, event_record};
 use redoubt_locks::MutexGuard;
+use redoubt_replication::CallRecorder;
 use redoubt_store::Txn;
 
 /// Appends the effects to the log. Returns where the log ends after them, if there are any.
 pub(crate) fn append(core: &Core, permit: &Permit, txn: &mut Txn<'_>) -> Option<u64> {
-    let end = append_ahead(core, permit, txn)?;
+    append_call(core, permit, txn, None)
+}
+
+/// Like `append`, with the record of a forwarded call's `recorder`.
+#[inline]
+pub(crate) fn append_call(
+    core: &Core,
+    _: &Permit,
+    txn: &mut Txn<'_>,
+    recorder: Option<&mut CallRecorder>,
+) -> Option<u64> {
+    let end = append_effects(core, txn, recorder)?;
     txn.set_written_offset(end, |offset| core.log.released().frees(core.log.held(offset)));
     Some(end)
 }
@@ -24,11 +37,19 @@ pub(crate) fn append(core: &Core, permit: &Permit, txn: &mut Txn<'_>) -> Option<
 /// Like `append`, for effects that go ahead of their transaction. Its keys get their offset when it commits.
 #[inline]
 pub(crate) fn append_ahead(core: &Core, _: &Permit, txn: &mut Txn<'_>) -> Option<u64> {
+    append_effects(core, txn, None)
+}
+
+#[inline]
+fn append_effects(core: &Core, txn: &mut Txn<'_>, recorder: Option<&mut CallRecorder>) -> Option<u64> {
     if txn.effects.is_empty() {
         return None;
     }
     let is_torn = core.situation.any(Situation::TORN);
-    let end = txn.in_log_order(|txn| if is_torn { core.log.end() } else { core.log.append(&txn.effects) });
+    let end =
+        txn.in_log_order(
+            |txn| if is_torn { core.log.end() } else { core.log.append_call(&txn.effects, recorder) },
+        );
     txn.effects.clear();
     Some(end)
 }

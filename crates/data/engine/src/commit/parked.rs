@@ -1,6 +1,7 @@
 //! Calls that wait for a key, as they stand in the queues of their keys.
 
 use crate::client::{Blocked, Client, Mail};
+use crate::commit::recorded::RecordedCall;
 use crate::core::Core;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::table::Command;
@@ -37,6 +38,8 @@ pub(crate) struct ParkedCall {
     /// Time at which the client reruns the call by itself, Unix milliseconds; `i64::MAX`: never.
     pub(crate) again_ms: AtomicI64,
     pub(crate) state: CallState,
+    /// Set if the call is forwarded, and its outcome goes into the log.
+    pub(crate) recorded: Option<RecordedCall>,
     /// The error it was served with.
     pub(crate) failed: OnceLock<String>,
 }
@@ -53,6 +56,11 @@ impl CallState {
     /// True if other clients' writes must pass the call over.
     pub(crate) fn is_withdrawn(&self) -> bool {
         self.is_withdrawn.load(Acquire)
+    }
+
+    /// True if the call has not ended, and no thread runs it just now.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.phase.load(Acquire) == WAITING
     }
 
     /// Claims the call in order to run it; false if it has ended. The partitions of its keys are held, so nobody else runs it.

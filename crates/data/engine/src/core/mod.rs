@@ -173,6 +173,7 @@ impl Core {
         }
         // Each node of a deployment counts from another place, so ids are unique among them. They stay exact in a double.
         let first_client = if gate.is_some() { rng.u64(1 << 32..1 << 52) } else { 1 };
+        let memory = Memory::default();
         Core {
             keyspace,
             values: RwLock::new(Arc::new(values)),
@@ -181,7 +182,7 @@ impl Core {
             followers: RwLock::default(),
             changing: Mutex::new(()),
             generation: AtomicU64::new(1),
-            log: Log::default(),
+            log: Log::reporting_to(&memory.buffers),
             situation: Arc::default(),
             gate,
             slots,
@@ -201,7 +202,7 @@ impl Core {
             flush_holds: Mutex::new(0),
             pool: CallPool::new(workers),
             background: JobPool::default(),
-            memory: Memory::default(),
+            memory,
             defrag: DefragStats::default(),
             scripts: Scripts::default(),
             lazy_freed: Arc::clone(bin.freed()),

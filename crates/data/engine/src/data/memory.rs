@@ -20,7 +20,8 @@ pub struct Buffers {
     pub append_only: AtomicUsize,
     /// Bytes that a snapshot has saved and not yet written.
     pub snapshot: AtomicUsize,
-    /// Bytes of the values that snapshots, rewinds and slot moves keep until they have sent them. Each adds its own.
+    /// Bytes of the values that snapshots, rewinds and slot moves keep until they have sent them, and of the recorded replies of
+    /// forwarded calls. Each adds its own.
     #[doc(hidden)]
     pub copies: AtomicUsize,
 }

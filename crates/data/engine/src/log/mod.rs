@@ -3,6 +3,7 @@
 //! Consumers (append-only file, replicas) read it through `Consumer`. Whoever must have the bytes before a reply may leave
 //! has a `ReleaseGate` (`release`); replies wait for all of them.
 
+mod outcomes;
 mod release;
 
 #[allow(deprecated)]
@@ -14,15 +15,19 @@ pub(crate) use release::sample;
 pub use release::{Hold, ReleaseGate, ReplyWait};
 
 use crate::client::Client;
+use outcomes::LoggedOutcomes;
 use redoubt_ha::release::ReleaseSource;
 use redoubt_locks::{Condvar, Mutex, MutexGuard};
-use redoubt_replication::{PositionTrail, StreamEffect, StreamPosition, stream_commands};
+use redoubt_replication::{CallRecorder, PositionTrail, StreamEffect, StreamPosition, stream_commands};
 use redoubt_store::Effects;
 use release::ReleaseGates;
 use std::sync::atomic::{
     AtomicBool, AtomicU64, Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release,
 };
 use std::sync::{Arc, OnceLock};
+
+/// Most bytes of a command that is copied, so that it is appended together with the bytes before it.
+const COPIED_BYTES_MAX: usize = 1024;
 
 /// Whole commands that were appended to the log, with the positions before and after them.
 #[doc(hidden)]
@@ -83,6 +88,7 @@ pub trait Reader: Send + Sync {
 struct LogAppendState {
     attached: Vec<Arc<dyn Consumer>>,
     trail: PositionTrail,
+    outcomes: LoggedOutcomes,
     /// A consumer begins to read here, so the next frame must select its database.
     fresh: bool,
     /// The log is the stream of the primary that this server follows.
@@ -98,8 +104,10 @@ impl LogAppendState {
         let (start, mut has_transient) = (self.trail.end(), false);
         for (command, effect) in stream_commands(frames) {
             self.trail.pass(command, effect);
+            self.outcomes.table.pass(command, effect, || self.trail.end());
             has_transient |= effect == StreamEffect::Transient;
         }
+        self.outcomes.report_memory();
         let piece = LogPiece { frames, start, end: self.trail.end(), has_transient };
         self.attached.iter().for_each(|consumer| consumer.append_piece(&piece));
     }
@@ -110,14 +118,18 @@ impl LogAppendState {
         self.trail.end().db.filter(|_| !self.fresh)
     }
 
-    /// Appends commands that need SELECT, or MULTI and EXEC around them.
-    fn compose_and_append(&mut self, effects: &Effects) {
+    /// Appends commands that need SELECT, MULTI and EXEC around them, or the record of their call before them.
+    fn compose_and_append(&mut self, effects: &Effects, recorder: Option<&mut CallRecorder>) {
         let (mut frames, selected) = (std::mem::take(&mut self.scratch), self.selected());
+        recorder.into_iter().for_each(|recorder| recorder.record(&mut frames));
         match (effects.len(), effects.frames().next()) {
-            // A large command is not copied because of the few bytes before it.
-            (1, Some((db, frame))) => {
-                select(&mut frames, db);
-                self.hand_on(&frames);
+            (1, Some((db, frame))) if frame.len() > COPIED_BYTES_MAX => {
+                if selected != Some(db) {
+                    select(&mut frames, db);
+                }
+                if !frames.is_empty() {
+                    self.hand_on(&frames);
+                }
                 self.hand_on(frame);
             }
             _ => {
@@ -294,11 +306,19 @@ impl Log {
     /// them. If the log is another server's stream, passes them to `Consumer::aside` instead. The caller holds the
     /// partitions they touch, which makes per-key order equal log order.
     pub fn append(&self, effects: &Effects) -> u64 {
+        self.append_call(effects, None)
+    }
+
+    /// Like `append`. The record of a forwarded call's `recorder` goes in front of the effects.
+    #[inline]
+    pub(crate) fn append_call(&self, effects: &Effects, recorder: Option<&mut CallRecorder>) -> u64 {
         let mut inner = self.lock_to_append();
         match (effects.len(), effects.frames().next()) {
             _ if inner.foreign => inner.pass_local_change(self.end(), effects),
-            (1, Some((db, frame))) if inner.selected() == Some(db) => inner.hand_on(frame),
-            _ => inner.compose_and_append(effects),
+            (1, Some((db, frame))) if inner.selected() == Some(db) && recorder.is_none() => {
+                inner.hand_on(frame)
+            }
+            _ => inner.compose_and_append(effects, recorder),
         }
         self.publish_end(&inner)
     }
@@ -409,6 +429,8 @@ impl Log {
     #[doc(hidden)]
     pub fn restart_at(&self, trail: PositionTrail) {
         let mut inner = self.inner.lock();
+        inner.outcomes.table.restart(trail.end());
+        inner.outcomes.report_memory();
         (inner.trail, inner.fresh) = (trail, true);
         self.moves.fetch_add(1, AcqRel);
         let offset = self.publish_end(&inner);

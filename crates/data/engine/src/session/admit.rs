@@ -126,7 +126,12 @@ impl Session {
         batch: &mut Batch<'_>,
     ) -> Result<Option<Admission>, CommandError> {
         let Some(gate) = &self.core.gate else { return Ok(None) };
-        let serves = gate.is_serving() && !self.is_cut_off();
+        let is_serving = gate.is_serving();
+        // After that: a node that serves has its epoch in the log.
+        if self.is_outdated() {
+            self.client.set(flag::CUT_OFF, true);
+        }
+        let serves = is_serving && !self.is_cut_off();
         if let Some(slots) = &self.core.slots {
             if serves && plan.key.is_some_and(|key| slots.has(key.slot)) {
                 return Ok(None);

@@ -62,6 +62,7 @@ impl Session {
             again_ms: AtomicI64::new(park.again_ms.unwrap_or(i64::MAX)),
             user: self.user().map(|user| user.name().into()),
             state: CallState::default(),
+            recorded: self.recorded.clone(),
             failed: OnceLock::new(),
         });
         for bytes in call.keys() {
@@ -123,6 +124,9 @@ impl Session {
         if self.is_refused(call) || call.state.is_withdrawn() {
             return;
         }
+        if call.recorded.as_ref().is_some_and(|recorded| recorded.is_outdated(&self.core)) {
+            return self.core.kill(&call.client);
+        }
         if !call.state.begin() {
             // Its client has gone, and could not wait for this.
             return call.unpark(&mut ctx.txn);
@@ -149,7 +153,8 @@ impl Session {
             }
             return;
         }
-        self.publish(permit, ctx);
+        self.publish_call(permit, ctx, call.recorded.as_ref().map(|recorded| (recorded, &frames[..])));
+        call.recorded.iter().for_each(|recorded| recorded.note(&frames));
         reach(CallStage::Committed, call.command.full_name);
         ctx.txn.effects.enable(recorded);
         call.state.end();
@@ -256,6 +261,7 @@ impl Session {
                 self.hold_reply(output, position, self.core.log.end(), self.core.refusal.append_fails());
             }
         }
+        self.note_late_reply(&output.buffer[position..]);
     }
 
     /// Returns the deadline of the parked call, by `steady_ms`.
@@ -309,6 +315,9 @@ impl Session {
 
     /// Runs the parked call, the partitions of whose keys are held.
     fn recheck_held(&mut self, call: &ParkedCall, permit: Permit, batch: &mut Batch<'_>) -> bool {
+        if self.is_outdated() {
+            return false;
+        }
         if !call.state.begin() {
             return true;
         }
@@ -328,6 +337,7 @@ impl Session {
             self.account_parked(call, failed.as_deref(), batch.stats_slot());
         }
         self.commit(permit, batch, position, None);
+        self.note_late_reply(&batch.output.buffer[position..]);
         goes_on
     }
 

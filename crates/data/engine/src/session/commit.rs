@@ -7,6 +7,7 @@ use crate::client::flag;
 use crate::client::output::Output;
 use crate::commit;
 use crate::commit::permit::Permit;
+use crate::commit::recorded::RecordedCall;
 use crate::commit::stages::{CallStage, reach};
 use crate::pubsub::event_record;
 use redoubt_clock::unix_ms;
@@ -40,7 +41,11 @@ impl Session {
         let txn = &batch.ctx.txn;
         let changed = !(txn.effects.is_empty() && txn.signalled.is_empty() && txn.events.is_empty());
         if changed {
-            self.commit_changes(&permit, &mut batch.ctx);
+            self.commit_changes(
+                &permit,
+                &mut batch.ctx,
+                batch.output.buffer.get(position..).unwrap_or_default(),
+            );
         }
         reach(CallStage::Committed, self.ran.map_or("", |command| command.full_name));
         if self.core.log.holds_replies()
@@ -99,8 +104,8 @@ impl Session {
     }
 
     #[inline(never)]
-    fn commit_changes(&mut self, permit: &Permit, ctx: &mut Context<'_>) {
-        self.publish(permit, ctx);
+    fn commit_changes(&mut self, permit: &Permit, ctx: &mut Context<'_>, reply: &[u8]) {
+        self.publish_call(permit, ctx, self.recorded.as_ref().map(|call| (call, reply)));
         if !ctx.txn.signalled.is_empty() {
             // A transaction may have taken long, and what it left may have expired.
             ctx.txn.set_now_ms(unix_ms());
@@ -112,6 +117,17 @@ impl Session {
 
     /// Appends the effects to the log, updates the search indexes and publishes the keyspace events.
     pub fn publish(&self, permit: &Permit, ctx: &mut Context<'_>) {
+        self.publish_call(permit, ctx, None);
+    }
+
+    /// Like `publish`, for the effects that end a call. `recorded`: the call and its reply, if it is forwarded.
+    pub(super) fn publish_call(
+        &self,
+        permit: &Permit,
+        ctx: &mut Context<'_>,
+        recorded: Option<(&RecordedCall, &[u8])>,
+    ) {
+        let recorded = recorded.filter(|_| !ctx.txn.effects.is_empty());
         // The events of imported keys have happened at their source.
         if self.client.has(flag::FILLS_SLOTS) {
             ctx.txn.events.retain(|event| event.class == Class::Changed);
@@ -121,9 +137,16 @@ impl Session {
             ctx.txn.effects.set_apart(false);
         }
         let _order = self.record_events(ctx);
-        if let Some(end) = commit::append(&self.core, permit, &mut ctx.txn) {
+        let mut recorder = recorded.map(|(call, reply)| {
+            call.note(reply);
+            // A record counts with the next command or transaction of the stream.
+            ctx.txn.effects.set_apart(false);
+            call.session.recorder.lock()
+        });
+        if let Some(end) = commit::append_call(&self.core, permit, &mut ctx.txn, recorder.as_deref_mut()) {
             self.written.set(end);
         }
+        drop(recorder);
         // A client that hears of a change may search for it at once.
         ctx.txn.update_indexes();
         self.deliver_events(ctx);

@@ -21,6 +21,7 @@ mod key_slot;
 pub mod local;
 mod long_call;
 mod publish;
+mod recording;
 mod reply_mode;
 mod rights;
 mod run;
@@ -44,6 +45,7 @@ pub use transaction::{Multi, QueuedCommand, Transaction};
 use crate::client::output::Output;
 use crate::client::{Client, flag};
 use crate::commit::permit::{Permit, PermitTenure};
+use crate::commit::recorded::RecordedCall;
 use crate::core::Core;
 use crate::pubsub::{Delivery, Hub};
 use crate::session::local::WorkerLocal;
@@ -243,6 +245,10 @@ pub struct Session {
     written: Cell<u64>,
     /// The id of the client on the node that forwards it, if it has CLIENT TRACKING NOLOOP there. Otherwise 0.
     no_loop: u64,
+    /// The running, parked or next request, if another node forwards the client and its outcomes go into the log.
+    recorded: Option<RecordedCall>,
+    /// True if that request has run or was parked.
+    is_recorded_done: bool,
     /// Clients that the running batch has sent messages to.
     delivery: RefCell<Option<Box<Delivery>>>,
 }
@@ -274,6 +280,8 @@ impl Session {
             ran: None,
             written: Cell::new(0),
             no_loop: 0,
+            recorded: None,
+            is_recorded_done: false,
             delivery: RefCell::default(),
         }
     }
@@ -464,7 +472,7 @@ impl Session {
     /// Returns the bytes used by queued commands, and the bytes used by those, watched keys and subscriptions together.
     pub fn memory(&self) -> (usize, usize) {
         let (queued, watched) = self.transaction.memory();
-        (queued, queued + watched + self.subscriber.memory())
+        (queued, queued + watched + self.subscriber.memory() + self.recorder_memory())
     }
 
     /// Puts what others have sent into the output, in the middle of a batch.

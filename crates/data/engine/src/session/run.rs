@@ -233,7 +233,11 @@ impl Session {
     #[inline]
     fn run_one(&mut self, plan: &PlannedRequest<'_>, batch: &mut Batch<'_>) -> RunStatus {
         let position = batch.output.buffer.len();
+        self.begin_recorded();
         let step = self.check_and_run(plan, batch);
+        if self.records_outcomes() {
+            self.end_recorded(step, batch.output.buffer.get(position..).unwrap_or_default());
+        }
         if self.mutes() {
             self.mute(plan, step, position, batch);
         }

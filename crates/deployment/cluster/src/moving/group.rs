@@ -8,15 +8,17 @@ use super::task::MigrationTask;
 use crate::ClusterContext;
 use crate::offered_code::OfferedCode;
 use crate::slot_stream::SlotStream;
+use redoubt_clock::unix_ms;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::client::Mail;
 use redoubt_engine::commit::stages::{CallStage, reach};
 use redoubt_ha::SafetyRules;
+use redoubt_ha::release::ReleaseSource;
 use redoubt_ha::slot_move::{MoveCause, MoveOutcome, MoveProposal, SlotMove};
 use redoubt_ha::topology::Topology;
 use redoubt_node::{Ha, Request};
 use redoubt_replication::NodeCommand;
-use redoubt_store::PartitionSet;
+use redoubt_store::{PartitionSet, Txn};
 use std::cell::RefCell;
 use std::io;
 use std::sync::Arc;
@@ -167,6 +169,7 @@ impl GroupMigration<'_> {
         reach(CallStage::Locked, "handover");
         let outcome = drained.and_then(|()| self.finish(copy, link)).and_then(|is_whole| match is_whole {
             true => {
+                self.await_commit()?;
                 let proposal = self.store_rest(files, link.writes())?;
                 reach(CallStage::Written, "handover");
                 self.agree(&proposal).map(|()| true)
@@ -205,6 +208,25 @@ impl GroupMigration<'_> {
                 return link.settle().map(|()| true).map_err(|error| error.to_string());
             }
         }
+    }
+
+    /// Waits until this shard's replicas have the last write to the slots. Otherwise their next primary could tell a forwarding node
+    /// that a call has not run, although the target has its effects.
+    fn await_commit(&self) -> Result<(), String> {
+        let (core, end) = (&self.context.core, Instant::now() + self.pause_limit());
+        let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::new());
+        core.lock_in_turn(&mut txn, core.keyspace.partition_of(self.slots.0))
+            .map_err(|error| error.to_string())?;
+        let held = core.log.held(txn.log_offset()).sparing(ReleaseSource::Disk);
+        txn.release();
+        while !core.log.released().frees(held) {
+            self.check()?;
+            if Instant::now() > end {
+                return Err("the replicas of this node do not confirm the last writes to the slots".into());
+            }
+            std::thread::sleep(Duration::from_micros(200));
+        }
+        Ok(())
     }
 
     /// Returns the proposal of the move, for the copies that source and target have in this topology.

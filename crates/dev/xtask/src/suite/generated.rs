@@ -13,6 +13,7 @@ const GENERATED: &[&str] = &[
     "e2e/deployments applications::",
     "e2e/deployments copies::",
     "e2e/deployments machines::faults_meet_machines_of_random_slowness",
+    "e2e/deployments survivors::",
     "e2e/deployments workers::",
     "ha/unit spread::tests::moves_end",
     "persistence/all aof_crash::",

@@ -209,7 +209,9 @@ impl ClientConnection {
         let is_plain = session.multi().is_none() && !session.subscriber().listens() && !session.mutes();
         // A call on its way to the pool is taken back too, or the first request would get its reply.
         let long = usize::from(session.long_call().is_some());
+        // Noted replies cannot be taken back. The forwarding node repeats the reads.
         let is_revoked = is_plain
+            && !session.records_outcomes()
             && !session.awaits_job()
             && self.requests.batch[..ran + long].iter().all(reads)
             && self.replies.output.revoke(end);

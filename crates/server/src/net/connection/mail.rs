@@ -44,6 +44,9 @@ impl ClientConnection {
         self.look_at_wait(false, None);
         self.session.look_again();
         self.move_parked();
+        if self.session.is_parked() || self.session.awaits_notification() {
+            self.report_offset();
+        }
         self.read_inbox()
     }
 
@@ -93,8 +96,10 @@ impl ClientConnection {
     /// Answers a pending WAIT or WAITAOF if its condition is met, its time is over, or `give_up` is set.
     pub(super) fn look_at_wait(&mut self, give_up: bool, error: Option<&str>) {
         let ClientState { shared, replica, forwarding } = &mut self.state;
+        let position = self.replies.output.buffer.len();
         let outcome =
             replica.look_at_wait(shared, &mut self.session, &mut self.replies.output, give_up, error);
+        self.session.note_late_reply(&self.replies.output.buffer[position..]);
         if outcome == WaitOutcome::Demoted {
             let error = forwarding.demoted(&mut self.session).to_string();
             Reply::new(&mut self.replies.output.buffer, self.session.resp3()).error(&error);

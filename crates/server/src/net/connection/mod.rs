@@ -295,6 +295,7 @@ impl ClientConnection {
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<ConnectionEvent>> {
+        self.follow_confirmations();
         let ahead = self.is_behind() || self.requests.ahead() > 0;
         let was_empty = self.requests.is_empty();
         let (requests, socket) = (&mut self.requests, &mut self.socket);
@@ -321,6 +322,7 @@ impl ClientConnection {
                     forwarder.note_input();
                 }
                 self.follow_state();
+                self.report_offset();
                 self.count_read(filled);
                 Poll::Ready(Ok(ConnectionEvent::Read))
             }

@@ -7,7 +7,7 @@ use crate::state::Shared;
 use redoubt_clock::unix_ms;
 use redoubt_engine::admission::errors::NOT_PRIMARY;
 use redoubt_engine::client::{Client, Mail};
-use redoubt_forwarding::{LinkSession, adopt_state, serve_link};
+use redoubt_forwarding::{LinkSession, ServedLink, adopt_state, serve_link};
 use redoubt_resp::Reply;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -27,7 +27,7 @@ impl ClientConnection {
             if is_killed { Poll::Ready(()) } else { Poll::Pending }
         });
         let mut counted = Weak::new();
-        let accept = |session| adopt(session, (client, &mut counted), shared, worker);
+        let accept = |session, link: &_| adopt((session, link), (client, &mut counted), shared, worker);
         tokio::select! {
             biased;
             () = killed => {}
@@ -40,10 +40,35 @@ impl ClientConnection {
     #[inline]
     pub(super) fn follow_state(&mut self) {
         if let Some(state) = self.socket.session().and_then(LinkSession::take_state)
-            && adopt_state(state, &mut self.session, &mut self.replies.output).is_none()
+            && let Some((node, served)) =
+                self.state.shared.node.as_ref().zip(self.state.forwarding.served.as_ref())
+            && adopt_state(state, (&node.forwarding, served), &mut self.session, &mut self.replies.output)
+                .is_none()
         {
             Reply::new(&mut self.replies.output.buffer, false).error(NOT_PRIMARY);
             self.closing = true;
+        }
+    }
+
+    /// Drops the copies of the replies that the forwarding node has confirmed.
+    #[inline]
+    pub(super) fn follow_confirmations(&self) {
+        if let Some(count @ 1..) = self.socket.session().map(LinkSession::take_confirmed) {
+            self.session.confirm_replies(count);
+        }
+    }
+
+    /// Tells the forwarding node, if that is due, the offset behind which its unanswered calls run. A reply must follow, since an idle
+    /// session is not read.
+    #[inline]
+    pub(super) fn report_offset(&mut self) {
+        if self.session.records_outcomes()
+            && self.state.forwarding.served.as_mut().is_some_and(|served| served.owes_offset())
+            && let Some(offset) = self.session.unanswered_since()
+        {
+            let mut push = Reply::new(&mut self.replies.output.buffer, true);
+            push.push(1);
+            push.int(offset as i64);
         }
     }
 
@@ -61,13 +86,14 @@ impl ClientConnection {
 
 /// Serves a session of the connection `link` on the same worker. It never counts towards `maxclients`.
 fn adopt(
-    session: LinkSession,
+    (session, served_link): (LinkSession, &Arc<ServedLink>),
     (link, socket): (&Client, &mut Weak<Arc<()>>),
     shared: &Arc<Shared>,
     worker: &Rc<WorkerState>,
 ) {
     let client =
         Arc::new(Client::new(shared.next_client_id(), link.addr.clone(), link.laddr.clone(), -1, unix_ms()));
+    let Some(served) = served_link.admit(&session, &client) else { return };
     let counted = ConnectionGuard { core: Arc::clone(shared), id: client.id, load: Arc::new(1.into()) };
     shared.connected.fetch_add(1, Relaxed);
     shared.note_node(&client, true);
@@ -80,7 +106,7 @@ fn adopt(
         Rc::clone(worker),
     ));
     let state = &mut connection.state.forwarding;
-    state.socket = socket.upgrade();
+    (state.socket, state.served) = (socket.upgrade(), Some(served));
     state.begin_forwarded(&connection.client, &shared.forward);
     *socket = state.socket.as_ref().map(Arc::downgrade).unwrap_or_default();
     // WAIT is also about what the client wrote in an earlier session.

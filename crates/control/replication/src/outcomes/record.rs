@@ -1,0 +1,108 @@
+//! The record of a call's outcome, and the primary's state for writing those of one session.
+//!
+//! A record is `PING <message>`. The message has `MARK`, the session's link (8 bytes) and number (4), the number of the first
+//! reply (8), the count of earlier replies that are not confirmed (4), and the replies. Numbers are little-endian.
+
+use super::replies::ReplyRun;
+use super::take;
+use redoubt_resp::Reply;
+
+/// The start of a record's message.
+pub(super) const MARK: &[u8] = b"redoubt-call:";
+const HEADER_BYTES: usize = MARK.len() + 24;
+const PING: &[u8] = b"*2\r\n$4\r\nPING\r\n";
+
+/// Identifies a forwarded session among all that any node ever serves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct ForwardedSessionId {
+    /// The random id that the primary has given the session's link.
+    pub link: u64,
+    /// The number of the session on that link.
+    pub number: u32,
+}
+
+/// True if a command of a stream with these two words is the record of an outcome.
+#[inline]
+pub fn is_outcome_record(name: &[u8], message: &[u8]) -> bool {
+    name == b"PING" && message.starts_with(MARK)
+}
+
+/// A record as a node reads it from the stream.
+pub(super) struct OutcomeRecord<'r> {
+    pub(super) session: ForwardedSessionId,
+    /// The forwarder has the replies before this number.
+    pub(super) confirmed: u64,
+    pub(super) first: u64,
+    pub(super) replies: &'r [u8],
+}
+
+impl OutcomeRecord<'_> {
+    /// Parses a whole command of the stream.
+    #[inline]
+    pub(super) fn parse(command: &[u8]) -> Option<OutcomeRecord<'_>> {
+        let bulk = command.strip_prefix(PING)?.strip_suffix(b"\r\n")?;
+        let mut rest = bulk[bulk.iter().position(|byte| *byte == b'\n')? + 1..].strip_prefix(MARK)?;
+        let (link, number) = (u64::from_le_bytes(take(&mut rest)?), u32::from_le_bytes(take(&mut rest)?));
+        let first = u64::try_from(i64::from_le_bytes(take(&mut rest)?)).ok()?;
+        let confirmed = first.checked_sub(u32::from_le_bytes(take(&mut rest)?).into())?;
+        Some(OutcomeRecord { session: ForwardedSessionId { link, number }, confirmed, first, replies: rest })
+    }
+}
+
+/// The replies of a session on the primary that the forwarder has not confirmed and the stream does not have yet.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct CallRecorder {
+    session: ForwardedSessionId,
+    confirmed: u64,
+    unrecorded: ReplyRun,
+}
+
+impl CallRecorder {
+    /// Begins a session, whose first request has the number 0.
+    pub fn new(session: ForwardedSessionId) -> CallRecorder {
+        CallRecorder { session, confirmed: 0, unrecorded: ReplyRun::default() }
+    }
+
+    /// Notes the reply to a request, unless it has been noted. Earlier requests whose replies were never noted get a gap.
+    #[inline]
+    pub fn note(&mut self, number: u64, reply: &[u8]) {
+        while self.unrecorded.end <= number {
+            self.unrecorded.push((self.unrecorded.end == number).then_some(reply));
+        }
+    }
+
+    /// Notes that the forwarder has this many further replies.
+    #[inline]
+    pub fn confirm(&mut self, count: u64) {
+        self.confirmed += count;
+        self.unrecorded.drop_before(self.confirmed);
+    }
+
+    /// Appends the record of the noted replies, if there are any. The effects of the last call must follow it at once.
+    #[inline]
+    pub fn record(&mut self, out: &mut Vec<u8>) {
+        let ReplyRun { first, end, bytes } = &self.unrecorded;
+        if bytes.is_empty() {
+            return;
+        }
+        let unconfirmed = u32::try_from(first - self.confirmed).unwrap_or(u32::MAX);
+        out.extend_from_slice(PING);
+        // The header of a bulk string is that of an array, but for its first byte.
+        let at = out.len();
+        Reply::new(out, false).array(HEADER_BYTES + bytes.len());
+        out[at] = b'$';
+        out.extend_from_slice(MARK);
+        out.extend_from_slice(&self.session.link.to_le_bytes());
+        out.extend_from_slice(&self.session.number.to_le_bytes());
+        out.extend_from_slice(&first.to_le_bytes());
+        out.extend_from_slice(&unconfirmed.to_le_bytes());
+        out.extend_from_slice(bytes);
+        out.extend_from_slice(b"\r\n");
+        self.unrecorded.drop_before(*end);
+    }
+
+    /// Returns the memory of the replies, bytes.
+    pub fn memory(&self) -> usize {
+        self.unrecorded.bytes.capacity()
+    }
+}

@@ -1,0 +1,70 @@
+//! The part of a forwarded session that numbers its requests and notes their replies, so that a commit can record them
+//! (docs/decisions/0053-exactly-once.md).
+
+use super::{RunStatus, Session};
+use crate::commit::recorded::RecordedCall;
+use redoubt_replication::ForwardedSessionId;
+
+impl Session {
+    /// Has the outcomes of this new session's calls recorded. They run only while this node leads that epoch.
+    #[doc(hidden)]
+    pub fn record_outcomes(&mut self, id: ForwardedSessionId, epoch: u64) {
+        self.recorded.get_or_insert_with(|| RecordedCall::first(id, epoch, &self.core));
+    }
+
+    /// True after `record_outcomes`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn records_outcomes(&self) -> bool {
+        self.recorded.is_some()
+    }
+
+    /// Notes that the forwarding node has this many further replies.
+    #[doc(hidden)]
+    #[inline]
+    pub fn confirm_replies(&self, count: u64) {
+        self.recorded.iter().for_each(|call| call.session.recorder.lock().confirm(count));
+    }
+
+    /// Notes the reply of the call that has waited. Does nothing for an empty one.
+    #[doc(hidden)]
+    pub fn note_late_reply(&self, reply: &[u8]) {
+        self.recorded.iter().for_each(|call| call.note(reply));
+    }
+
+    /// Returns an offset before which no call has run whose reply is not in the output yet. `None` while a parked call is being served.
+    #[doc(hidden)]
+    pub fn unanswered_since(&self) -> Option<u64> {
+        // First: a call that still waits afterwards is recorded behind this offset.
+        let end = self.core.log.end();
+        self.blocked.call().is_none_or(|call| call.state.is_waiting()).then_some(end)
+    }
+
+    /// Gives the next request its number. One that had to wait keeps it.
+    #[inline]
+    pub(super) fn begin_recorded(&mut self) {
+        if let Some(call) = &mut self.recorded {
+            call.number += u64::from(std::mem::take(&mut self.is_recorded_done));
+        }
+    }
+
+    /// Notes the result of a request. One without a reply has no number: the forwarder has sent it to unblock a call.
+    #[inline]
+    pub(super) fn end_recorded(&mut self, status: RunStatus, reply: &[u8]) {
+        let has_reply = status == RunStatus::Done && !reply.is_empty();
+        self.is_recorded_done = has_reply || status == RunStatus::Parked;
+        if has_reply {
+            self.note_late_reply(reply);
+        }
+    }
+
+    /// True if the session's calls must not run any more.
+    #[inline]
+    pub(super) fn is_outdated(&self) -> bool {
+        self.recorded.as_ref().is_some_and(|call| call.is_outdated(&self.core))
+    }
+
+    pub(super) fn recorder_memory(&self) -> usize {
+        self.recorded.as_ref().map_or(0, |call| call.session.recorder.lock().memory())
+    }
+}

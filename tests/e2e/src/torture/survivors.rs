@@ -1,0 +1,314 @@
+//! One failure of a primary after another. The clients of the other nodes never retry, and each of their replies must be the one
+//! that a server without failures would give.
+
+use super::TortureOptions;
+use crate::deployment::{E2eDeployment, E2eOptions, PATIENCE};
+use crate::outage::NodeOutage;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use fastrand::Rng;
+use redoubt_tests::client::encode_lines;
+use redoubt_tests::{TestClient, TestReply};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+
+/// Hash tags of three shards.
+const TAGS: [&str; 3] = ["{a}", "{b}", "{c}"];
+/// Rounds of its calls that each client makes before and after a failure.
+const ROUNDS: u64 = 10;
+
+/// The nodes around the primary that fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SurvivorShape {
+    /// Two replicas.
+    Replicas,
+    /// A replica and a witness.
+    Witness,
+    /// A replica, and two other shards.
+    Cluster,
+}
+
+/// A failure of a primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PrimaryFailure {
+    /// It is lost to the others in this way.
+    Outage(NodeOutage),
+    /// SIGSTOP until another node leads.
+    Freeze,
+    /// SIGSTOP for about `ha-node-timeout`, so that its links may end although it stays the primary.
+    Stutter,
+}
+
+impl PrimaryFailure {
+    /// Each kind.
+    pub const ALL: [PrimaryFailure; 5] = [
+        PrimaryFailure::Outage(NodeOutage::Kill),
+        PrimaryFailure::Freeze,
+        PrimaryFailure::Outage(NodeOutage::Partition),
+        PrimaryFailure::Stutter,
+        PrimaryFailure::Outage(NodeOutage::SilentDeath),
+    ];
+}
+
+/// The deployment and the failures of one round.
+#[derive(Clone, Debug)]
+pub struct SurvivorsPlan {
+    /// Settings and program. The shape decides the nodes.
+    pub options: E2eOptions,
+    /// The nodes.
+    pub shape: SurvivorShape,
+    /// The failures, in their order.
+    pub failures: Vec<PrimaryFailure>,
+    /// Decides the lengths of pipelines and pauses.
+    pub seed: u64,
+}
+
+impl SurvivorsPlan {
+    pub(super) fn random(settings: &TortureOptions, seed: u64) -> SurvivorsPlan {
+        use SurvivorShape::{Cluster, Replicas, Witness};
+        let mut rng = Rng::with_seed(seed);
+        let mut options =
+            E2eOptions { program: settings.program.clone(), ..E2eOptions::default() }.sparing_slow_replicas();
+        if rng.bool() {
+            options = options.with("appendonly", "yes").with("appendfsync", "everysec");
+        }
+        let shape = [Replicas, Replicas, Witness, Cluster][rng.usize(..4)];
+        let failures = (0..settings.faults)
+            .map(|_| PrimaryFailure::ALL[rng.usize(..PrimaryFailure::ALL.len())])
+            .collect();
+        SurvivorsPlan { options, shape, failures, seed }
+    }
+}
+
+/// The calls that a client makes in each round. Each changes a counter or a list by one.
+#[derive(Clone, Copy, Debug)]
+enum SurvivorCalls {
+    Counter,
+    /// Reads and writes without effect between writes, on keys of all shards.
+    Pipeline,
+    Transaction,
+    Script,
+    /// A push on one connection, which serves a blocked pop on another.
+    Queue,
+}
+
+/// A client of a surviving node, and the number of its calls that have run.
+struct Survivor {
+    client: TestClient,
+    /// The connection that pops.
+    worker: TestClient,
+    name: String,
+    count: i64,
+    rng: Rng,
+}
+
+/// Sends calls in one piece, and compares each reply with the text beside its call.
+fn expect(client: &mut TestClient, calls: &[(String, String)]) -> Result<()> {
+    client.send_raw(&encode_lines(&Vec::from_iter(calls.iter().map(|(line, _)| line.as_str()))))?;
+    calls.iter().try_for_each(|(line, wanted)| expect_reply(client, line, wanted))
+}
+
+fn expect_reply(client: &mut TestClient, line: &str, wanted: &str) -> Result<()> {
+    let reply = client.read_unless(PATIENCE, || false).with_context(|| line.to_owned())?;
+    let text = |reply: &TestReply| if reply.is_nil() { "nil".into() } else { reply.text() };
+    let found =
+        reply.elements().map_or_else(|| text(&reply), |all| Vec::from_iter(all.iter().map(text)).join(" "));
+    ensure!(found == wanted, "{line} was answered with {found}, and not with {wanted}");
+    Ok(())
+}
+
+impl Survivor {
+    fn round(&mut self, kind: SurvivorCalls, tag: &str) -> Result<()> {
+        let (key, mut calls) = (format!("{tag}{}", self.name), Vec::new());
+        let mut add = |line: String, reply: &dyn ToString| calls.push((line, reply.to_string()));
+        let depth = if matches!(kind, SurvivorCalls::Counter | SurvivorCalls::Queue) {
+            1
+        } else {
+            self.rng.i64(1..12)
+        };
+        for next in self.count + 1..=self.count + depth {
+            match kind {
+                SurvivorCalls::Counter => add(format!("INCR {key}"), &next),
+                SurvivorCalls::Pipeline => {
+                    for key in [key.clone(), format!("{}{}:other", TAGS[0], self.name)] {
+                        add(
+                            format!("GET {key}"),
+                            &if next == 1 { "nil".into() } else { (next - 1).to_string() },
+                        );
+                        add(format!("SREM {key}:set {next}"), &0);
+                        add(format!("SADD {key}:set {next}"), &1);
+                        add(format!("INCR {key}"), &next);
+                    }
+                }
+                SurvivorCalls::Transaction => {
+                    add("MULTI".into(), &"OK");
+                    add(format!("INCR {key}"), &"QUEUED");
+                    add(format!("RPUSH {key}:list x"), &"QUEUED");
+                    add("EXEC".into(), &format!("{next} {next}"));
+                }
+                SurvivorCalls::Script => {
+                    add(format!("EVAL return(redis.call('incr',KEYS[1])) 1 {key}"), &next)
+                }
+                SurvivorCalls::Queue => add(format!("RPUSH {key} {next}"), &1),
+            }
+        }
+        self.count += depth;
+        if !matches!(kind, SurvivorCalls::Queue) {
+            return expect(&mut self.client, &calls);
+        }
+        self.worker.send(&["BLPOP", &key, "0"])?;
+        expect(&mut self.client, &calls)?;
+        expect_reply(&mut self.worker, "BLPOP", &format!("{key} {}", self.count))
+    }
+}
+
+/// Runs one client until `stops`, and counts its rounds.
+fn run_client(
+    address: SocketAddr,
+    (kind, tag): (SurvivorCalls, &str),
+    seed: u64,
+    (rounds, stops): (&AtomicU64, &AtomicBool),
+) -> Result<()> {
+    let (client, worker) = (TestClient::connect(address)?, TestClient::connect(address)?);
+    let mut survivor =
+        Survivor { client, worker, name: format!("{seed:x}"), count: 0, rng: Rng::with_seed(seed) };
+    while !stops.load(SeqCst) {
+        survivor
+            .round(kind, tag)
+            .inspect_err(|_| stops.store(true, SeqCst))
+            .with_context(|| format!("{kind:?} at {address}"))?;
+        rounds.fetch_add(1, SeqCst);
+    }
+    Ok(())
+}
+
+/// A deployment in one round.
+struct SurvivorsRound {
+    all: E2eDeployment,
+    is_cluster: bool,
+    rng: Rng,
+    node_timeout_ms: u64,
+}
+
+impl SurvivorsRound {
+    /// Ends all failures, and waits until each node is in sync and ready.
+    fn heal(&mut self) -> Result<()> {
+        self.all.network.heal()?;
+        self.all.nodes.iter().filter(|node| node.is_running()).for_each(|node| node.signal("CONT"));
+        self.all.start_missing();
+        if self.is_cluster {
+            self.all.wait_cluster()?
+        } else {
+            self.all.wait_ready().map(drop)?
+        }
+        self.all.until("all nodes are ready", PATIENCE, |all| {
+            (0..all.nodes.len()).all(|node| all.is_ready(node)).then_some(())
+        })
+    }
+
+    fn fail(&mut self, node: usize, failure: PrimaryFailure) -> Result<()> {
+        match failure {
+            PrimaryFailure::Outage(outage) if self.all.network.can_cut() => {
+                return self.all.begin_outage(node, outage);
+            }
+            PrimaryFailure::Outage(_) => return self.all.begin_outage(node, NodeOutage::Kill),
+            PrimaryFailure::Freeze | PrimaryFailure::Stutter => self.all.nodes[node].signal("STOP"),
+        }
+        if failure == PrimaryFailure::Stutter {
+            std::thread::sleep(Duration::from_millis(self.node_timeout_ms * self.rng.u64(70..130) / 100));
+            self.all.nodes[node].signal("CONT");
+        }
+        Ok(())
+    }
+
+    /// Has a primary fail while clients of two other nodes work, and return. Returns the number of outcomes that inquiries have brought.
+    fn strike(&mut self, failure: PrimaryFailure) -> Result<u64> {
+        use SurvivorCalls::{Counter, Pipeline, Queue, Script, Transaction};
+        let primaries = self.all.primaries();
+        let (primary, _) = *self.rng.choice(&primaries).context("no node is the primary")?;
+        println!("  {failure:?} of {primary}");
+        let mut others = Vec::from_iter((0..self.all.nodes.len()).filter(|node| *node != primary));
+        self.rng.shuffle(&mut others);
+        others.truncate(2);
+        let resolved = |all: &E2eDeployment| -> u64 {
+            others
+                .iter()
+                .filter_map(|node| all.facts(*node))
+                .map(|facts| facts.number("ha_relayed_resolved_outcomes"))
+                .sum()
+        };
+        let (before, mut clients) = (resolved(&self.all), Vec::new());
+        for kind in [Counter, Pipeline, Transaction, Script, Queue] {
+            for (node, tag) in others.iter().cycle().zip(TAGS) {
+                clients.push((
+                    self.all.nodes[*node].address(),
+                    (kind, tag),
+                    self.rng.u64(..),
+                    AtomicU64::new(0),
+                ));
+            }
+        }
+        let stops = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let stops = &stops;
+            let threads = Vec::from_iter(clients.iter().map(|(address, calls, seed, rounds)| {
+                scope.spawn(move || run_client(*address, *calls, *seed, (rounds, stops)))
+            }));
+            let progress = |all: &mut E2eDeployment| {
+                let wanted = Vec::from_iter(clients.iter().map(|client| client.3.load(SeqCst) + ROUNDS));
+                all.until("all clients go on", PATIENCE, |_| {
+                    (stops.load(SeqCst)
+                        || clients
+                            .iter()
+                            .zip(&wanted)
+                            .all(|(client, wanted)| client.3.load(SeqCst) >= *wanted))
+                    .then_some(())
+                })
+            };
+            let struck = progress(&mut self.all)
+                .and_then(|()| self.fail(primary, failure))
+                .and_then(|()| progress(&mut self.all));
+            stops.store(true, SeqCst);
+            threads
+                .into_iter()
+                .try_for_each(|thread| thread.join().map_err(|_| anyhow!("a client has panicked"))?)
+                .and(struck)
+        })?;
+        Ok(resolved(&self.all) - before)
+    }
+}
+
+/// Runs a round. Says what was done.
+///
+/// # Errors
+/// When a client gets an error or a wrong reply, or its connection closes.
+pub fn run(plan: &SurvivorsPlan) -> Result<String> {
+    let is_cluster = plan.shape == SurvivorShape::Cluster;
+    let mut options =
+        E2eOptions { has_witness: plan.shape == SurvivorShape::Witness, ..plan.options.clone() };
+    if is_cluster {
+        options = E2eOptions { nodes: 6, founders: 6, shards: 3, ..options }.with("ha-route", "forward");
+    }
+    println!("seed {}: {:?}, {}", plan.seed, plan.shape, options.describe());
+    let cuttable = if redoubt_tests::needs::is_root() {
+        E2eDeployment::start(&options.clone().cuttable())?
+    } else {
+        None
+    };
+    let all = if cuttable.is_some() { cuttable } else { E2eDeployment::start(&options)? }
+        .context("a deployment")?;
+    let timeout = options.settings.iter().find(|(name, _)| name == "ha-node-timeout");
+    let node_timeout_ms = timeout.map_or(Ok(500), |(_, ms)| ms.parse())?;
+    let (mut round, mut resolved) =
+        (SurvivorsRound { all, is_cluster, rng: Rng::with_seed(plan.seed), node_timeout_ms }, 0);
+    for failure in &plan.failures {
+        match round.heal().and_then(|()| round.strike(*failure)) {
+            Ok(count) => resolved += count,
+            Err(error) => {
+                round.all.keep = true;
+                bail!("violated: {error:#}\n{}", round.all.state());
+            }
+        }
+    }
+    Ok(format!("{} failures without an error, {resolved} writes were under way", plan.failures.len()))
+}
