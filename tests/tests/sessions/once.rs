@@ -85,6 +85,58 @@ fn calls_that_have_run_get_the_replies_of_a_single_server_up_to_the_stated_size(
 }
 
 #[test]
+fn no_call_runs_again_behind_a_change_of_the_script_cache() {
+    let mut all = TestDeployment::start(3, &PATIENT);
+    let [primary, own, frozen] = roles(&all);
+    let mut client = all.nodes[own].client();
+    let sha = client.line("SCRIPT LOAD return(1)").text();
+    let position = |node: usize| number(&all.nodes[node], "replication", "master_repl_offset");
+    all.nodes[frozen].signal("STOP");
+    client.send_raw(&encode_lines(&["INCR n", &format!("EVALSHA {sha} 0"), "SCRIPT FLUSH"])).unwrap();
+    until("the calls have run", || number(&all.nodes[own], "memory", "number_of_cached_scripts") == 0);
+    until("the replica has the whole stream", || position(primary) == position(own));
+    all.nodes[primary].kill();
+    all.nodes[frozen].signal("CONT");
+    assert_eq!(replies(&mut client, 3), [TestReply::Int(1), TestReply::Int(1), ok()]);
+}
+
+#[test]
+fn a_pop_whose_reply_is_too_large_for_a_record_is_closed() {
+    let mut all = TestDeployment::start(3, &PATIENT);
+    let [primary, own, frozen] = roles(&all);
+    let mut client = all.nodes[own].client();
+    client.call(&["RPUSH", "jobs", &"v".repeat(300_000)]);
+    all.nodes[frozen].signal("STOP");
+    send(&mut client, "BLPOP jobs 0");
+    until("it has run", || local_reply(&all.nodes[own], "EXISTS jobs").contains('0'));
+    all.nodes[primary].kill();
+    all.nodes[frozen].signal("CONT");
+    client.expect_close();
+}
+
+#[test]
+fn a_call_that_is_unblocked_during_a_failover_ends_on_any_node() {
+    let all = TestDeployment::start(3, &[QUICK]);
+    let mut workers = Vec::new();
+    for (node, how) in all.others().into_iter().flat_map(|node| [(node, "TIMEOUT"), (node, "ERROR")]) {
+        let mut worker = node.client();
+        let line = format!("CLIENT UNBLOCK {} {how}", worker.line("CLIENT ID").int());
+        send(&mut worker, "BLPOP jobs 0");
+        workers.push((worker, node.client(), line));
+    }
+    await_blocked(&all, 4);
+    all.nodes[all.primary()].signal("STOP");
+    workers.iter_mut().for_each(|(_, operator, line)| assert_eq!(operator.line(line).int(), 1));
+    for (worker, _, line) in &mut workers {
+        let reply = worker.read().unwrap();
+        assert!(
+            if line.ends_with("ERROR") { reply.text().ends_with("CLIENT UNBLOCK") } else { reply.is_nil() },
+            "{reply}"
+        );
+    }
+}
+
+#[test]
 fn a_watched_transaction_that_has_run_keeps_its_reply_and_its_database() {
     let mut all = TestDeployment::start(3, &PATIENT);
     let [primary, own, frozen] = roles(&all);
@@ -101,19 +153,26 @@ fn a_watched_transaction_that_has_run_keeps_its_reply_and_its_database() {
 }
 
 #[test]
-fn a_session_that_ends_without_a_failover_loses_no_reply() {
-    let all = TestDeployment::start(3, &PATIENT);
-    let [primary, own, frozen] = roles(&all);
-    let (mut client, mut operator) = (all.nodes[own].client(), all.nodes[primary].client());
-    run_unanswered(&all, [own, frozen], &mut client, &["INCR n", "GET n", "INCR n"]);
-    send(&mut client, "BLPOP jobs 0");
-    until("the pop waits", || number(&all.nodes[primary], "clients", "blocked_clients") == 1);
-    assert!(operator.line("CLIENT KILL TYPE normal").int() > 0);
-    all.nodes[frozen].signal("CONT");
-    assert_eq!(Vec::from_iter(replies(&mut client, 4).iter().map(TestReply::text)), ["1", "1", "2", "OK"]);
-    operator.run("RPUSH jobs a b");
-    assert_eq!(client.read().unwrap().list()[1].text(), "a");
+fn a_link_that_ends_without_a_failover_loses_no_reply() {
+    let all = TestDeployment::start(3, &[QUICK]);
+    let primary = &all.nodes[all.primary()];
+    // The loss of the leader of Raft could cost the primary its lease.
+    let own = all.others().into_iter().find(|node| node.field("ha", "ha_raft_role") != "leader").unwrap();
+    let mut client = own.client();
+    client.send_raw(&encode_lines(&["BLPOP jobs 0", "INCR n", "GET n", "INCR n", "BLPOP jobs 0"])).unwrap();
+    await_blocked(&all, 1);
+    own.signal("STOP");
+    // The replies wait for the frozen node, until after its link has ended.
+    primary.client().run("RPUSH jobs a");
+    until("the session has ended", || number(primary, "ha", "ha_relays_served") == 0);
+    primary.client().run("RPUSH jobs b c");
+    own.signal("CONT");
+    let texts = replies(&mut client, 5)
+        .into_iter()
+        .map(|reply| reply.elements().map_or_else(|| reply.text(), |pair| pair[1].text()));
+    assert_eq!(Vec::from_iter(texts), ["a", "1", "1", "2", "b"]);
     assert_eq!(client.line("LRANGE jobs 0 -1").list().len(), 1);
+    assert!(number(own, "ha", "ha_relayed_resolved_outcomes") > 0);
 }
 
 #[test]
@@ -137,7 +196,7 @@ fn the_outcome_outlasts_two_failovers_in_a_row() {
 }
 
 #[test]
-fn a_pop_that_has_waited_since_before_the_successor_started_goes_on() {
+fn calls_that_have_waited_since_before_the_successor_started_go_on() {
     let mut all = TestDeployment::start(3, &[QUICK]);
     let [primary, own, successor] = roles(&all);
     all.nodes[own].client().run("CONFIG SET replica-priority 0");
@@ -147,12 +206,20 @@ fn a_pop_that_has_waited_since_before_the_successor_started_goes_on() {
     await_blocked(&all, 1);
     all.nodes[successor].kill();
     until("a write is taken", || !all.nodes[primary].client().line("SET k v").is_error());
+    let mut paused = all.nodes[own].client();
+    paused.run("GET k");
+    all.nodes[primary].client().run_all(&["SET k w", "CLIENT PAUSE 300000 WRITE"]);
+    send(&mut paused, "INCR paused");
+    await_blocked(&all, 2);
     all.nodes[successor].start();
-    all.wait_ready();
-    // The offsets that the primary has named reach the other node before this reply.
-    all.nodes[own].client().run("SET k v");
+    all.settle();
+    // The offsets that the primary has named reach the other node before these replies, on the link of each worker.
+    Vec::from_iter((0..8).map(|_| all.nodes[own].client()))
+        .iter_mut()
+        .for_each(|client| drop(client.run("GET k")));
     all.nodes[primary].signal("STOP");
-    assert_eq!(idle.line("INCR n").int(), 2);
+    assert_eq!((idle.line("INCR n").int(), paused.read().unwrap().int()), (2, 1));
+    assert_eq!(all.nodes[successor].field("ha", "ha_serving"), "1");
     idle.run("RPUSH jobs job");
     assert_eq!(worker.read().unwrap().list()[1].text(), "job");
 }
@@ -160,18 +227,20 @@ fn a_pop_that_has_waited_since_before_the_successor_started_goes_on() {
 #[test]
 fn the_shard_that_ran_a_call_answers_for_it_after_its_slot_has_moved() {
     let options = [("ha-route", "forward"), ("cluster-auto-rebalance", "no"), QUICK];
-    let cluster = TestDeployment::start_cluster(2, 1, &options);
+    let mut cluster = TestDeployment::start_cluster(2, 1, &options);
     // {b} is in slot 3300.
-    let [source, target, own] =
-        [cluster.primary_of(3300), cluster.primary_of(15495), cluster.replica_of(15495)]
-            .map(|node| &cluster.nodes[node]);
+    let nodes = [cluster.primary_of(3300), cluster.primary_of(15495), cluster.replica_of(15495)];
+    cluster.nodes[nodes[2]].kill();
+    cluster.nodes[nodes[2]].environment.push(("REDOUBT_LOSE_REPLIES", "yes".into()));
+    cluster.nodes[nodes[2]].start();
+    cluster.wait_cluster();
+    let [source, target, own] = nodes.map(|node| &cluster.nodes[node]);
     let mut worker = own.client();
     worker.send_raw(&encode_lines(&["BLPOP {b}jobs 0", "INCR {b}n", "BLPOP {b}jobs 0"])).unwrap();
     until("the pop waits", || number(source, "clients", "blocked_clients") == 1);
-    let is_held = || source.client().line("CLIENT LIST").text().contains("cmd=blpop");
     own.signal("STOP");
     source.client().run_all(&["RPUSH {b}jobs a"]);
-    until("the session has ended", || !is_held());
+    until("the calls have run", || source.client().line("EXISTS {b}n").int() == 1);
     let line = format!(
         "CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}",
         target.client().line("CLUSTER MYID").text()
@@ -190,7 +259,7 @@ fn the_shard_that_ran_a_call_answers_for_it_after_its_slot_has_moved() {
 
 #[test]
 fn a_slot_does_not_move_with_a_write_that_the_next_primary_could_lack() {
-    let options = [("ha-route", "forward"), ("cluster-auto-rebalance", "no"), PATIENT[1]];
+    let options = [("ha-route", "forward"), ("cluster-auto-rebalance", "no")];
     let cluster = TestDeployment::start_cluster(2, 1, &options);
     // A frozen leader of Raft would hold the move up by itself.
     let leads_raft = |slot| cluster.nodes[cluster.replica_of(slot)].field("ha", "ha_raft_role") == "leader";

@@ -5,7 +5,7 @@ use super::action::ForwardAction;
 use super::links::WorkerLinks;
 use super::queue::{ForwardQueue, ReceiveStatus};
 use super::split::SplitCall;
-use super::state::{exec_request, unblock_request};
+use super::state::exec_request;
 use super::upstream::Upstreams;
 use super::upstream_event::UpstreamEvent;
 use crate::forwarding_state::ForwardingState;
@@ -156,7 +156,13 @@ impl Forwarder {
 
     /// Passes CLIENT UNBLOCK on to the node where the client's call waits.
     pub fn unblock(&mut self, with_error: bool) {
-        self.upstreams.queue.interrupt(unblock_request(with_error, self.context.core.renamed.as_ref(), 1));
+        self.upstreams.queue.unblock(with_error);
+    }
+
+    /// Returns the argument of `unblock` if its call has no reply yet. After `Steering::Home` that call is the first request.
+    #[doc(hidden)]
+    pub fn pending_unblock(&self) -> Option<bool> {
+        self.upstreams.queue.unblocks()
     }
 
     /// Waits for the other node. Reads only if there is `room` for replies.

@@ -150,6 +150,10 @@ pub(crate) struct ForwardQueue {
     /// Command that is sent behind the queue to interrupt a blocked request. It gets no reply.
     interruption: Vec<u8>,
     interruption_sent: usize,
+    /// Set once the oldest request is to stop waiting: true for an error, and false for the reply of a timeout. It outlasts a session.
+    unblocks: Option<bool>,
+    /// True if the present session has been given the interruption.
+    is_interrupted: bool,
     scanner: ReplyScanner,
     /// Offset in the buffer of the reply being read.
     frame: usize,
@@ -184,6 +188,8 @@ impl Default for ForwardQueue {
             setup_sent: 0,
             interruption: Vec::new(),
             interruption_sent: 0,
+            unblocks: None,
+            is_interrupted: false,
             scanner: ReplyScanner::default(),
             frame: 0,
             skipped: 0,
@@ -229,10 +235,24 @@ impl ForwardQueue {
         self.entries.front().is_some_and(|entry| entry.traits.blocks && self.front + entry.len <= self.sent)
     }
 
-    /// Queues `interruption` behind the bytes already sent, if a request is blocked on the primary.
-    pub(crate) fn interrupt(&mut self, interruption: Vec<u8>) {
-        if self.is_blocked() && self.interruption.is_empty() {
-            self.interruption = interruption;
+    /// Has the oldest request stop waiting, if it is blocked, in this session or a later one.
+    pub(crate) fn unblock(&mut self, with_error: bool) {
+        if self.is_blocked() {
+            (self.unblocks, self.is_interrupted) = (Some(with_error), false);
+        }
+    }
+
+    /// Returns the argument of `unblock`, while the request that it was called for has no reply.
+    pub(crate) fn unblocks(&self) -> Option<bool> {
+        self.unblocks
+    }
+
+    /// Queues the request that unblocks the oldest one, if that is due.
+    #[inline]
+    pub(crate) fn interrupt(&mut self, request: impl FnOnce(bool) -> Vec<u8>) {
+        let is_due = |_: &bool| !self.is_interrupted && self.is_blocked() && self.interruption.is_empty();
+        if let Some(with_error) = self.unblocks.filter(is_due) {
+            (self.interruption, self.is_interrupted) = (request(with_error), true);
         }
     }
 
@@ -429,7 +449,7 @@ impl ForwardQueue {
         let entry = self.entries.pop_front()?;
         self.has_written |= entry.traits.is_plain_write();
         if entry.traits.blocks {
-            (self.blocked_since, self.resolved) = (None, None);
+            (self.blocked_since, self.resolved, self.unblocks) = (None, None, None);
         }
         Some(entry)
     }
@@ -592,20 +612,22 @@ impl ForwardQueue {
     }
 
     /// Answers requests with the recorded replies that an inquiry has brought. Returns the number of those that were too large to be
-    /// recorded, or `None` if they do not fit the requests.
+    /// recorded. `None` if the other requests count as lost: the replies do not fit them, or that of a blocking call is missing.
     pub(crate) fn recover(&mut self, recorded: &[u8], out: &mut Output) -> Option<usize> {
-        let (mut replies, mut omitted) = (Vec::new(), 0);
-        for reply in recorded_replies(recorded) {
-            omitted += usize::from(reply.is_none());
-            match reply {
-                Some(reply) => replies.extend_from_slice(reply),
-                None => Reply::new(&mut replies, false).error(UNKNOWN),
-            }
-        }
+        let (mut frame, mut omitted) = (Vec::new(), 0);
         (self.scanner, self.frame, self.skipped) = (ReplyScanner::default(), 0, 0);
-        let status = self.received(&mut replies, out);
-        self.take_progress();
-        (status == ReceiveStatus::Fine && replies.is_empty() && self.skipped == 0).then_some(omitted)
+        for reply in recorded_replies(recorded) {
+            match reply {
+                Some(reply) => frame.extend_from_slice(reply),
+                None if self.is_blocked() => return None,
+                None => Reply::new(&mut frame, false).error(UNKNOWN),
+            }
+            omitted += usize::from(reply.is_none());
+            let status = self.received(&mut frame, out);
+            self.take_progress();
+            (status == ReceiveStatus::Fine && frame.is_empty()).then_some(())?;
+        }
+        (self.skipped == 0).then_some(omitted)
     }
 
     /// True if all requests can be sent again, once an inquiry has shown that the stream has no effects of them.
@@ -688,6 +710,7 @@ impl ForwardQueue {
 
     fn rewind(&mut self, front: usize) {
         self.clear_interruption();
+        self.is_interrupted = false;
         self.front = front;
         self.sent = front;
         self.withheld_from = None;
@@ -720,6 +743,7 @@ impl ForwardQueue {
         }
         self.entries.clear();
         (self.blocked_since, self.resolved) = (None, None);
+        self.unblocks.take_if(|_| failed > 0);
         let mut requests = std::mem::take(&mut self.queue);
         requests.drain(..self.front);
         self.rewind(0);

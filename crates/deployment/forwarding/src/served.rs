@@ -82,11 +82,17 @@ impl ServedLink {
         self.sessions.lock().last > 0
     }
 
-    /// Has each session name its offset: a blocked one now, and the others with their next reply.
+    /// Has each session name its offset: one that waits now, and the others with their next reply.
     pub(crate) fn ask_for_offsets(&self) {
         self.round.fetch_add(1, Relaxed);
         let clients = Vec::from_iter(
-            self.sessions.lock().clients.values().flatten().filter(|it| it.has(flag::BLOCKED)).cloned(),
+            self.sessions
+                .lock()
+                .clients
+                .values()
+                .flatten()
+                .filter(|it| it.has(flag::BLOCKED | flag::HELD))
+                .cloned(),
         );
         clients.iter().for_each(|client| client.mailbox.wake());
     }

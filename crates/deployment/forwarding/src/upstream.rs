@@ -8,7 +8,7 @@ use super::links::WorkerLinks;
 use super::outage::max_wait;
 use super::queue::ForwardQueue;
 use super::sent_calls::SentCalls;
-use super::state::{SetupCommands, UpstreamState};
+use super::state::{SetupCommands, UpstreamState, unblock_request};
 use super::upstream_event::UpstreamEvent;
 use crate::ForwardingContext;
 use redoubt_engine::session::Session;
@@ -460,9 +460,14 @@ impl Upstreams {
         };
         let mut wrote = false;
         // A former primary refuses a request only when it has all of it.
-        while let bytes @ [_, ..] =
-            self.queue.unsent((self.is_led && !self.changed) || self.queue.is_within_request())
-        {
+        loop {
+            self.queue
+                .interrupt(|with_error| unblock_request(with_error, self.context.core.renamed.as_ref(), 1));
+            let bytes @ [_, ..] =
+                self.queue.unsent((self.is_led && !self.changed) || self.queue.is_within_request())
+            else {
+                break;
+            };
             if let Some(calls) = &mut upstream.calls {
                 calls.note_sending(&upstream.session, !self.queue.is_in_flight());
             }

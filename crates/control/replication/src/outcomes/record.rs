@@ -10,6 +10,9 @@ use redoubt_resp::Reply;
 /// The start of a record's message.
 pub(super) const MARK: &[u8] = b"redoubt-call:";
 const HEADER_BYTES: usize = MARK.len() + 24;
+/// Most bytes of replies that wait for a record, but for small ones. Flow control keeps them below that while the forwarder reads.
+const UNRECORDED_BYTES_MAX: usize = 4 << 20;
+const SMALL_REPLY_BYTES: usize = 32;
 const PING: &[u8] = b"*2\r\n$4\r\nPING\r\n";
 
 /// Identifies a forwarded session among all that any node ever serves.
@@ -66,8 +69,10 @@ impl CallRecorder {
     /// Notes the reply to a request, unless it has been noted. Earlier requests whose replies were never noted get a gap.
     #[inline]
     pub fn note(&mut self, number: u64, reply: &[u8]) {
+        let fits = reply.len() <= SMALL_REPLY_BYTES
+            || self.unrecorded.bytes.len() + reply.len() <= UNRECORDED_BYTES_MAX;
         while self.unrecorded.end <= number {
-            self.unrecorded.push((self.unrecorded.end == number).then_some(reply));
+            self.unrecorded.push((self.unrecorded.end == number && fits).then_some(reply));
         }
     }
 

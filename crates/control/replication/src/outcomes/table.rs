@@ -72,6 +72,7 @@ impl OutcomeTable {
             young.bytes -= run.bytes.capacity();
             // Replies between two records are confirmed, or in the old generation.
             run.drop_before(if run.end == record.first { record.confirmed } else { record.first });
+            run.bytes.reserve(record.replies.len());
             recorded_replies(record.replies).for_each(|reply| run.push(reply));
             young.bytes += run.bytes.capacity();
             young.end = (end.epoch, end.offset);
@@ -87,7 +88,9 @@ impl OutcomeTable {
     pub fn end_turn(&mut self) -> impl Sized + use<> {
         let mut forgotten = OutcomeGeneration::default();
         if self.memory() > 0 {
-            self.turns += 1;
+            // One record can be larger than a turn.
+            let is_full = self.young.bytes >= TURNS as usize * TURN_BYTES;
+            self.turns = (self.turns + 1).next_multiple_of(if is_full { TURNS } else { 1 });
             if self.turns.is_multiple_of(TURNS) {
                 forgotten = std::mem::replace(&mut self.old, std::mem::take(&mut self.young));
                 self.complete_from = self.complete_from.max(forgotten.end);
@@ -195,6 +198,20 @@ mod tests {
         (0..2 * TURNS).for_each(|_| drop(node.table.end_turn()));
         assert_eq!((node.table.memory(), node.lengths(inquiry(999, 0))), (0, None));
         assert_eq!(node.lengths(inquiry(1000, node.position.offset)), Some(vec![]));
+    }
+
+    #[test]
+    fn replies_that_are_never_confirmed_take_bounded_memory() {
+        let (mut node, reply) = (Node::default(), vec![0; 200_000]);
+        for number in 0..20 {
+            let mut recorder = CallRecorder::new(session(number));
+            (0..50).for_each(|number| recorder.note(number, &reply));
+            assert!(recorder.memory() <= 8 << 20);
+            node.write(&mut recorder, 50, b"+OK\r\n");
+            assert!(node.table.memory() < 40 << 20);
+        }
+        let lengths = node.lengths(OutcomeInquiry { session: session(19), ..Default::default() }).unwrap();
+        assert_eq!((lengths[0], &lengths[49..]), (Some(200_000), &[None, Some(5)][..]));
     }
 
     proptest! {

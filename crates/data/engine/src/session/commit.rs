@@ -38,6 +38,9 @@ impl Session {
         {
             stream::hand_on(&mut **source, self.db, &mut batch.ctx);
         }
+        if self.needs_record {
+            self.force_record(&mut batch.ctx);
+        }
         let txn = &batch.ctx.txn;
         let changed = !(txn.effects.is_empty() && txn.signalled.is_empty() && txn.events.is_empty());
         if changed {

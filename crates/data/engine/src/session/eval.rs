@@ -203,6 +203,7 @@ impl Session {
             let append = if uncommitted.is_empty() { commit::append } else { commit::append_ahead };
             append(&self.core, permit, &mut ctx.txn).inspect(|end| self.written.set(*end));
             ctx.txn.effects = uncommitted;
+            self.needs_record = self.records_outcomes();
         }
     }
 }

@@ -249,6 +249,8 @@ pub struct Session {
     recorded: Option<RecordedCall>,
     /// True if that request has run or was parked.
     is_recorded_done: bool,
+    /// True if it has changed the script cache, which goes into the log ahead of its commit.
+    needs_record: bool,
     /// Clients that the running batch has sent messages to.
     delivery: RefCell<Option<Box<Delivery>>>,
 }
@@ -282,6 +284,7 @@ impl Session {
             no_loop: 0,
             recorded: None,
             is_recorded_done: false,
+            needs_record: false,
             delivery: RefCell::default(),
         }
     }

@@ -3,6 +3,7 @@
 
 use super::{RunStatus, Session};
 use crate::commit::recorded::RecordedCall;
+use redoubt_commands::Context;
 use redoubt_replication::ForwardedSessionId;
 
 impl Session {
@@ -55,6 +56,15 @@ impl Session {
         self.is_recorded_done = has_reply || status == RunStatus::Parked;
         if has_reply {
             self.note_late_reply(reply);
+        }
+    }
+
+    /// Gives a call an effect if it has none left for its commit, because a record counts only with one.
+    #[cold]
+    pub(super) fn force_record(&mut self, ctx: &mut Context<'_>) {
+        self.needs_record = false;
+        if ctx.txn.effects.is_empty() {
+            ctx.txn.effect(&[b"PING"]);
         }
     }
 

@@ -161,7 +161,9 @@ impl GroupMigration<'_> {
         let partition = PartitionSet::of(self.context.core.keyspace.partition_of(self.slots.0));
         let drain = |limit| self.context.core.drain(partition, limit).map_err(|error| error.to_string());
         reach(CallStage::Admitted, "handover");
-        // Clients would wait as long as a script that holds the partition now.
+        // Clients would wait as long as a replica that is about to leave the in-sync set, or a script that holds the partition now.
+        let timing = self.ha.view().timing.clone();
+        self.await_commit(Duration::from(timing.replica_timeout) + timing.handover.into())?;
         drain(None)?;
         let began = Instant::now();
         slots.hold(vec![self.slots]);
@@ -169,7 +171,7 @@ impl GroupMigration<'_> {
         reach(CallStage::Locked, "handover");
         let outcome = drained.and_then(|()| self.finish(copy, link)).and_then(|is_whole| match is_whole {
             true => {
-                self.await_commit()?;
+                self.await_commit(self.pause_limit())?;
                 let proposal = self.store_rest(files, link.writes())?;
                 reach(CallStage::Written, "handover");
                 self.agree(&proposal).map(|()| true)
@@ -212,8 +214,8 @@ impl GroupMigration<'_> {
 
     /// Waits until this shard's replicas have the last write to the slots. Otherwise their next primary could tell a forwarding node
     /// that a call has not run, although the target has its effects.
-    fn await_commit(&self) -> Result<(), String> {
-        let (core, end) = (&self.context.core, Instant::now() + self.pause_limit());
+    fn await_commit(&self, limit: Duration) -> Result<(), String> {
+        let (core, end) = (&self.context.core, Instant::now() + limit);
         let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::new());
         core.lock_in_turn(&mut txn, core.keyspace.partition_of(self.slots.0))
             .map_err(|error| error.to_string())?;

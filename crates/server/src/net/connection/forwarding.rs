@@ -59,7 +59,8 @@ impl ClientConnection {
             Steering::Stay => {}
             Steering::Close => self.abandon_forwarded(),
             Steering::Home(requests) => {
-                self.forwarder = None;
+                let unblocks = self.forwarder.take().and_then(|forwarder| forwarder.pending_unblock());
+                self.pending_unblock = unblocks.map(|with_error| (self.replies.output.end(), with_error));
                 self.client.set(flag::BLOCKED, false);
                 self.requests.put_first(requests);
             }

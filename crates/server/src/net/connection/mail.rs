@@ -3,8 +3,8 @@
 use super::ClientConnection;
 use crate::host::ClientState;
 use redoubt_engine::admission::errors::{DEMOTED, UNBLOCKED, UNCONFIRMED};
-use redoubt_engine::client::Mail;
 use redoubt_engine::client::output::Output;
+use redoubt_engine::client::{Mail, flag};
 use redoubt_engine::session::StatsSlot;
 use redoubt_replicator::WaitOutcome;
 use redoubt_resp::Reply;
@@ -44,7 +44,7 @@ impl ClientConnection {
         self.look_at_wait(false, None);
         self.session.look_again();
         self.move_parked();
-        if self.session.is_parked() || self.session.awaits_notification() {
+        if self.session.records_outcomes() && self.session.is_waiting() {
             self.report_offset();
         }
         self.read_inbox()
@@ -90,6 +90,15 @@ impl ClientConnection {
             || self.forwarder.as_ref().is_some_and(|forwarder| forwarder.is_blocked());
         if waits && self.cancelled_at.replace(end) != Some(end) {
             self.client.interrupt(Mail::Unblock { with_error: false });
+        }
+    }
+
+    /// Ends the call of `pending_unblock` once it waits here, and forgets it once it has its reply.
+    #[cold]
+    pub(super) fn unblock_returned(&mut self) {
+        self.pending_unblock.take_if(|(end, _)| *end != self.replies.output.end());
+        if let Some((_, with_error)) = self.pending_unblock.take_if(|_| self.client.has(flag::BLOCKED)) {
+            self.client.interrupt(Mail::Unblock { with_error });
         }
     }
 

@@ -91,6 +91,8 @@ pub(crate) struct ClientConnection {
     half_closed: bool,
     /// The end of the output when a cancelled call was last unblocked.
     cancelled_at: Option<u64>,
+    /// The end of the output and the kind of CLIENT UNBLOCK, if that came for a call which has since returned from another node.
+    pending_unblock: Option<(u64, bool)>,
     /// Set once the connection is to close.
     drain_limits: Option<Box<DrainLimits>>,
     /// Another worker serves the connection now.
@@ -142,6 +144,7 @@ impl ClientConnection {
             ended: false,
             half_closed: false,
             cancelled_at: None,
+            pending_unblock: None,
             drain_limits: None,
             has_moved: false,
         };
@@ -425,6 +428,9 @@ impl ClientConnection {
         }
         if self.client.has(flag::CANCELLED) {
             self.unblock_cancelled();
+        }
+        if self.pending_unblock.is_some() {
+            self.unblock_returned();
         }
         self.requests.give_back(&self.worker.spare_input);
         self.publish();
