@@ -18,6 +18,8 @@ CASES = {
     "Gone": ({}, dict.fromkeys(HEALTHY, GONE)),
     "SlotsLackMemory": ({"redoubt_ha_slots_lacking_bytes": 0}, {"redoubt_ha_slots_lacking_bytes": 5}),
     "NoPrimary": ({"redoubt_ha_serving": 1}, {"redoubt_ha_serving": 0}),
+    "WritesStopped": ({"redoubt_writes_stopped": 0}, {"redoubt_writes_stopped": 1}),
+    "WritesLost": ({"redoubt_ha_recent_loss": 0}, {"redoubt_ha_recent_loss": 1}),
     "ShardLost": ({"redis_cluster_slots_pfail": 0, "redis_cluster_slots_fail": 0, "redoubt_ha_majority": 1}, {"redis_cluster_slots_fail": 9}),
     "ZoneLossNotSurvived": ({"redoubt_ha_survives_zone_loss": 0, "redoubt_ha_zones": 1}, {"redoubt_ha_zones": 3}),
     "StandbyBehind": ({"redoubt_ha_follow_lag_seconds": 1, "redoubt_ha_follow_ok": 1}, {"redoubt_ha_follow_lag_seconds": 90}),

@@ -56,7 +56,11 @@ fn main() -> ExitCode {
     match request {
         Ok(CliCommand::Version) => {
             let (own, redis) = (version::REDOUBT_VERSION, version::REDIS_VERSION);
-            println!("Redoubt server v={own} redis_version={redis} malloc=jemalloc bits={}", usize::BITS);
+            println!(
+                "Redoubt server v={own} redis_version={redis} malloc=jemalloc bits={} build={}",
+                usize::BITS,
+                version::build_id()
+            );
             ExitCode::SUCCESS
         }
         Ok(CliCommand::Help) => {

@@ -23,6 +23,16 @@ pub(crate) fn shows_sole_primary(shared: &Shared, client: &Client) -> bool {
     client.has(flag::SERVICE) && shared.replication.shown_outside().is_none()
 }
 
+/// True if INFO has to tell this client that the node is never promoted, and is no replica to read from.
+///
+/// The Sentinels of a followed server take the node for one of its replicas. They cannot promote it, and would try again for ever
+/// instead of choosing another. They also remember it after it has stopped following, so they are known by the name that they give
+/// their connections too.
+pub(crate) fn is_hidden_from_sentinels(shared: &Shared, client: &Client) -> bool {
+    shared.ha.is_some()
+        && (shared.replication.shown_outside().is_some() || client.name.lock().starts_with(b"sentinel-"))
+}
+
 fn in_deployment(view: &View, is_live: bool, linked: bool) -> ReportedRole {
     // The primary of a deployment has a link only while the deployment follows a primary outside of it.
     if linked {

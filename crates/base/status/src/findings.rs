@@ -1,7 +1,8 @@
 //! Findings: faults of the deployment in words, with their severity.
 
 use crate::info::{NodeStatus, ServerInfo};
-use std::collections::BTreeMap;
+use crate::writes::{WriteStop, WriteVerdict};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of hash slots.
 const SLOTS: usize = 16384;
@@ -22,8 +23,28 @@ pub enum HealthLevel {
 /// A message, with its severity.
 pub type HealthFinding = (HealthLevel, String);
 
+/// The result of asking a member for its INFO.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum MemberAnswer<'a> {
+    /// Its reply.
+    Info(&'a ServerInfo),
+    /// The reason why the question has not reached it, or was not allowed.
+    NotAsked(&'a str),
+    /// The error or the silence with which it has met the question, as it meets those of other clients.
+    Failed(&'a str),
+}
+
 /// Returns the findings, the worst first. There is always one.
 pub fn findings(status: &ServerInfo) -> Vec<HealthFinding> {
+    findings_of_all(status, &[])
+}
+
+/// Like `findings`, with the answers of other members. Only a primary knows whether it takes writes.
+pub fn findings_of_all(
+    status: &ServerInfo,
+    others: &[(&NodeStatus, MemberAnswer<'_>)],
+) -> Vec<HealthFinding> {
     let members = status.members();
     let mut found = of_this_node(status);
     if status.get("ha_majority") == "0" {
@@ -34,12 +55,90 @@ pub fn findings(status: &ServerInfo) -> Vec<HealthFinding> {
     found.extend(members.iter().filter(|node| node.has_wrong_clock).map(|node| {
         (HealthLevel::Warning, format!("The clock of {} is wrong. Check its time service.", node.address))
     }));
+    let me = members.iter().find(|node| node.id == status.get("ha_node_id"));
+    let mut writes = vec![(me.map_or("This server", |me| &me.address), WriteVerdict::of(status))];
+    let mut infos = vec![status];
+    for (member, answer) in others {
+        let address = &member.address;
+        match answer {
+            MemberAnswer::Info(info) => {
+                let mut own = of_this_node(info);
+                own.retain(|finding| !found.contains(finding));
+                found.extend(own.into_iter().map(|(level, text)| (level, format!("{address}: {text}"))));
+                writes.push((address, WriteVerdict::of(info)));
+                infos.push(info);
+            }
+            _ if member.down => {}
+            MemberAnswer::Failed(why) if member.leads => {
+                found.push((HealthLevel::Bad, format!("The primary {address} does not run commands: {why}. Look for a pause, a script or too many clients there.")));
+            }
+            MemberAnswer::NotAsked(why) | MemberAnswer::Failed(why) => {
+                found.push((HealthLevel::Warning, format!("A node could not be asked: {why}.")));
+            }
+        }
+    }
+    found.extend(writes.iter().filter_map(|(server, verdict)| match verdict {
+        WriteVerdict::Stopped(stop) => Some(stop.finding(server)),
+        _ => None,
+    }));
+    found.extend(infos.into_iter().find_map(recent_loss));
     if found.is_empty() {
-        found.push((HealthLevel::Good, all_is_well(&members)));
+        found.push((HealthLevel::Good, no_fault(status, &members, &writes)));
     }
     found.extend(Some((HealthLevel::Good, verdict(status))).filter(|_| status.get("ha_majority") == "1"));
     found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
     found
+}
+
+impl WriteStop {
+    /// Returns the finding about the server of this name.
+    pub fn finding(&self, server: &str) -> HealthFinding {
+        let WriteStop { cause, error, remedy } = self;
+        if error.is_empty() {
+            // The deployment ends this wait by itself, usually within milliseconds.
+            let level = if cause == "handover" { HealthLevel::Warning } else { HealthLevel::Bad };
+            return (level, format!("{server} makes writes wait. {remedy}"));
+        }
+        (HealthLevel::Bad, format!("{server} refuses writes: {}. {remedy}", error.trim_end_matches('.')))
+    }
+}
+
+fn recent_loss(status: &ServerInfo) -> Option<HealthFinding> {
+    let minutes = status.get("ha_last_loss_seconds_ago").parse::<u64>().ok()? / 60;
+    let text = format!(
+        "Acknowledged writes may have been lost {minutes} min ago: no copy was known to have them all. Check the data, and restore \
+         a backup if keys are missing. CONFIG SET ha-last-loss-time 0 ends this warning."
+    );
+    (status.get("ha_recent_loss") == "1").then_some((HealthLevel::Warning, text))
+}
+
+/// Returns the text for a deployment without findings. It says "All is well" only if each primary has answered for its writes.
+fn no_fault(status: &ServerInfo, members: &[NodeStatus], writes: &[(&str, WriteVerdict)]) -> String {
+    let source = match status.get("ha_enabled") {
+        "1" => status.get("ha_follows"),
+        _ => status.get("master_host"),
+    };
+    let runs = |server: &str| writes.contains(&(server, WriteVerdict::Runs));
+    let mut unchecked = Vec::from_iter(members.iter().filter(|node| node.leads).map(|node| &*node.address));
+    unchecked.extend(
+        writes
+            .iter()
+            .filter(|(_, verdict)| members.is_empty() && *verdict == WriteVerdict::Unknown)
+            .map(|_| "this server"),
+    );
+    unchecked.retain(|server| source.is_empty() && !runs(server));
+    let mut text = format!(
+        "{}{}.",
+        if unchecked.is_empty() { "All is well" } else { "No fault was found" },
+        copies(status, members)
+    );
+    if !unchecked.is_empty() {
+        text += &format!(" It was not checked that {} takes writes.", unchecked.join(", "));
+    }
+    if !source.is_empty() {
+        text += &format!(" Writes belong to {source}, which is followed from here.");
+    }
+    text
 }
 
 /// Returns the failures that the deployment would survive now, or else what it lacks for that.
@@ -126,7 +225,8 @@ pub fn of_this_node(status: &ServerInfo) -> Vec<HealthFinding> {
     if is("loading", "1") {
         found.push((HealthLevel::Warning, "This node is loading its data.".to_owned()));
     }
-    if !is("ha_catch_up_percent", "") {
+    let is_slow = status.members().iter().any(|node| is("ha_node_id", &node.id) && status.is_slow(node));
+    if !is("ha_catch_up_percent", "") && !is_slow {
         let left = match status.get("ha_catch_up_seconds_left") {
             "-1" => String::new(),
             seconds => format!(", about {seconds} s left"),
@@ -195,7 +295,8 @@ fn of_shards(members: &[NodeStatus], status: &ServerInfo) -> Vec<HealthFinding> 
                 ),
             });
         }
-        let late: Vec<&NodeStatus> = copies.iter().copied().filter(|it| it.is_behind()).collect();
+        let late: Vec<&NodeStatus> =
+            copies.iter().copied().filter(|it| it.is_behind() && !status.is_slow(it)).collect();
         if !late.is_empty() {
             let verb = if late.len() == 1 { "does" } else { "do" };
             found.push((HealthLevel::Warning, format!("{} {verb} not have all data yet.", addresses(&late))));
@@ -210,24 +311,22 @@ fn of_shards(members: &[NodeStatus], status: &ServerInfo) -> Vec<HealthFinding> 
     found
 }
 
-fn all_is_well(members: &[NodeStatus]) -> String {
+/// Describes members that all answer, as the end of a sentence.
+fn copies(status: &ServerInfo, members: &[NodeStatus]) -> String {
     let servers = members.iter().filter(|member| !member.is_witness).count();
-    if servers < members.len() {
-        return format!(
-            "All is well: {} nodes answer, and the {servers} that are no witness have all data.",
-            members.len()
-        );
-    }
-    let mut shards: Vec<&str> = members.iter().map(|member| &*member.shard).collect();
-    shards.sort_unstable();
-    shards.dedup();
+    let slow = Vec::from_iter(members.iter().filter(|member| member.is_behind() && status.is_slow(member)));
+    let shards = BTreeSet::from_iter(members.iter().map(|member| &member.shard));
     match (members.len(), shards.len()) {
-        (0 | 1, _) => "All is well.".into(),
-        (nodes, 1) => format!("All is well: {nodes} nodes answer and have all data."),
+        (0 | 1, _) => String::new(),
+        (nodes, _) if !slow.is_empty() => {
+            format!(": {nodes} nodes answer. Writes do not wait for slow replicas ({})", addresses(&slow))
+        }
+        (nodes, _) if servers < nodes => {
+            format!(": {nodes} nodes answer, and the {servers} that are no witness have all data")
+        }
+        (nodes, 1) => format!(": {nodes} nodes answer and have all data"),
         (nodes, shards) => {
-            format!(
-                "All is well: {nodes} nodes answer, and each has all data of its shard ({shards} shards)."
-            )
+            format!(": {nodes} nodes answer, and each has all data of its shard ({shards} shards)")
         }
     }
 }
@@ -285,5 +384,34 @@ mod tests {
         let late = ("b", "0", false, false, false);
         assert_eq!(worst(&status("1", &[a, late])).1, "b does not have all data yet.");
         assert_eq!(worst(&ServerInfo::default()), (HealthLevel::Good, "All is well.".into()));
+    }
+
+    #[test]
+    fn all_is_well_only_if_each_primary_has_said_so() {
+        let own = status("1", &[("a", "0", true, true, false), ("b", "0", false, true, false)]);
+        let primary = &own.members()[0];
+        let judge = |answer| findings_of_all(&own, &[(primary, answer)]).swap_remove(0);
+        let info =
+            |more: &str| ServerInfo::parse(&format!("# Ha\r\nha_enabled:1\r\nha_role:primary\r\n{more}"));
+        let (earlier, current) = (info(""), info("redoubt_write_status:ok"));
+        assert!(judge(MemberAnswer::Info(&current)).1.starts_with("All is well"));
+        for (level, text) in [worst(&own), judge(MemberAnswer::Info(&earlier))] {
+            assert!(
+                level == HealthLevel::Good
+                    && !text.contains("is well")
+                    && text.contains("not checked that a"),
+                "{text}"
+            );
+        }
+        assert_eq!(judge(MemberAnswer::NotAsked("no route")).0, HealthLevel::Warning);
+        assert_eq!(judge(MemberAnswer::Failed("BUSY")).0, HealthLevel::Bad);
+    }
+
+    #[test]
+    fn a_replica_that_is_only_slow_is_no_warning() {
+        let mut own = status("1", &[("a", "0", true, true, false), ("b", "0", false, false, false)]);
+        own.sections[0].1[2].1 += ",slow=1";
+        let (level, text) = worst(&own);
+        assert!(level == HealthLevel::Good && text.contains("slow replicas (b)"), "{text}");
     }
 }

@@ -125,6 +125,13 @@ impl ServerInfo {
         self.numbered("ha_failover").filter_map(read).collect()
     }
 
+    /// True if a replica is outside of its in-sync set only because it is slow. It returns when it is needed.
+    #[doc(hidden)]
+    pub fn is_slow(&self, node: &NodeStatus) -> bool {
+        self.numbered("ha_node")
+            .any(|fields| fields.get("id") == Some(&&*node.id) && fields.get("slow") == Some(&"1"))
+    }
+
     /// True if connections between this node and another fail in any direction.
     pub(crate) fn has_faulty_contact(&self) -> bool {
         self.numbered("ha_node").any(|fields| fields.get("contact").is_some_and(|contact| *contact != "ok"))
@@ -174,12 +181,16 @@ fn fields(text: &str) -> Vec<(String, String)> {
 }
 
 fn sections(info: &str) -> Vec<(String, Vec<(String, String)>)> {
-    // Only a heading begins with `#` and follows an empty line. Values may contain `# ` too.
-    let parts = info.split("\r\n\r\n").filter_map(|part| {
-        let part = part.strip_prefix("# ")?;
-        Some(part.split_once("\r\n").unwrap_or((part, "")))
-    });
-    parts.map(|(title, text)| (title.to_owned(), fields(text))).collect()
+    let mut sections: Vec<(String, Vec<(String, String)>)> = Vec::new();
+    for line in info.lines() {
+        match (line.strip_prefix("# "), sections.last_mut()) {
+            (Some(title), _) => sections.push((title.to_owned(), Vec::new())),
+            (None, Some((_, known))) => known.extend(fields(line)),
+            // A proxy may print no headings.
+            (None, None) => sections.push((String::new(), fields(line))),
+        }
+    }
+    sections
 }
 
 /// Address and slots of a line of CLUSTER NODES.

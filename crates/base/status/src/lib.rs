@@ -2,6 +2,11 @@
 
 mod findings;
 mod info;
+mod writes;
 
 pub use findings::{HealthFinding, HealthLevel, findings, of_this_node, verdict};
+#[doc(hidden)]
+pub use findings::{MemberAnswer, findings_of_all};
 pub use info::{NodeStatus, PastFailover, ServerInfo, parts};
+#[doc(hidden)]
+pub use writes::{FENCE_MIN, WriteStop, WriteVerdict};

@@ -19,6 +19,7 @@ pub mod apply;
 pub mod background;
 pub mod client;
 pub mod commit;
+mod conditions;
 pub mod core;
 pub mod data;
 pub mod log;

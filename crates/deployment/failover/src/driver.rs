@@ -562,6 +562,10 @@ impl HaDriver {
     }
 
     async fn carry_out(&mut self, effects: Vec<NodeEffect>) {
+        // Before the entry of the failover, so that no log has that without the record.
+        crate::losses::record(&effects, self.node.topology())
+            .into_iter()
+            .for_each(|entry| self.propose(entry));
         for effect in effects {
             match effect {
                 NodeEffect::PersistIncarnation(incarnation) => {

@@ -9,6 +9,7 @@
 //!   what follows from those for the data. `files` proposes the edits of this node's files.
 //! - `measures` follows the times of disks and links, and `outage` names the cause of a time without a primary.
 //! - `port_probes` checks the client ports of other members, and `contacts` closes what the verdicts on them end.
+//! - `losses` records when acknowledged writes may have been lost.
 //! - `standby` watches the source of a deployment that follows another.
 //! - `orchestration`: a node whose orchestrator says how many nodes there are to be.
 //! - `agreed_settings` and `users` commit changes for clients, and `key_use` keeps the replicas ready to evict.
@@ -31,6 +32,8 @@ mod founding;
 mod key;
 pub mod key_use;
 mod logins;
+#[doc(hidden)]
+pub mod losses;
 mod manual_cluster;
 mod measures;
 mod node_ports;

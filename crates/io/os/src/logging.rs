@@ -8,7 +8,7 @@ use crate::process::LocalTime;
 use redoubt_config::{LogFormat, LogLevel, Values};
 use redoubt_engine::admission::situation::{SharedSituation, Situation};
 use redoubt_engine::core::Core;
-use redoubt_engine::version::{REDIS_VERSION, REDOUBT_VERSION};
+use redoubt_engine::version::{REDIS_VERSION, REDOUBT_VERSION, build_id};
 use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;
@@ -110,8 +110,9 @@ pub fn banner(values: &Values, mode: &str, config_file: Option<&std::path::Path>
     let pid = std::process::id();
     tracing::warn!("oO0OoO0OoO0Oo Redoubt is starting oO0OoO0OoO0Oo");
     tracing::warn!(
-        "Redoubt version={REDOUBT_VERSION}, redis_version={REDIS_VERSION}, bits={}, pid={pid}, just started",
-        usize::BITS
+        "Redoubt version={REDOUBT_VERSION}, redis_version={REDIS_VERSION}, bits={}, build={}, pid={pid}, just started",
+        usize::BITS,
+        build_id()
     );
     match config_file {
         Some(file) => tracing::warn!("Configuration loaded from {}", file.display()),

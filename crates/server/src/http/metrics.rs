@@ -5,7 +5,7 @@ use super::names::{ABOUT, COUNTERS, GAUGES, OWN_GAUGES};
 use super::status_data::StatusData;
 use redoubt_clock::unix_ms;
 use redoubt_config::{Values, host_and_port};
-use redoubt_status::parts;
+use redoubt_status::{WriteVerdict, parts};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
@@ -114,6 +114,7 @@ pub(super) fn write(status: &StatusData, values: &Values, history: &StatusHistor
         metrics.add(gauge, "redis_latency_spike_last", &labels, *at as f64);
         metrics.add(gauge, "redis_latency_spike_duration_seconds", &labels, *millis as f64 / 1000.0);
     }
+    writes(status, &mut metrics);
     instance(status, &mut metrics);
     databases(status, values.databases, &mut metrics);
     commands(status, &mut metrics);
@@ -126,6 +127,16 @@ pub(super) fn write(status: &StatusData, values: &Values, history: &StatusHistor
         }
     }
     metrics.write()
+}
+
+fn writes(status: &StatusData, metrics: &mut Metrics) {
+    let name = "redoubt_writes_stopped";
+    match WriteVerdict::of(status) {
+        WriteVerdict::Stopped(stop) => {
+            metrics.add(MetricType::Gauge, name, &[("cause", &stop.cause), ("remedy", stop.remedy)], 1.0)
+        }
+        _ => metrics.add(MetricType::Gauge, name, &[], 0.0),
+    }
 }
 
 fn instance(status: &StatusData, metrics: &mut Metrics) {

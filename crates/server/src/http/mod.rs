@@ -13,6 +13,7 @@ mod health;
 mod history;
 mod metrics;
 mod names;
+mod primaries;
 mod status;
 mod status_data;
 mod stuck_workers;
@@ -145,7 +146,14 @@ impl HttpState {
                 let text = metrics::write(&status, &self.shared.values(), &self.history, begun.elapsed());
                 reply(StatusCode::OK, METRICS, text)
             }
-            Ok(Ok(status)) => reply(StatusCode::OK, PAGE, status::write(&status, &self.history)),
+            Ok(Ok(mut status)) => {
+                let (shared, members) = (Arc::clone(&self.shared), status.members());
+                let asked =
+                    self.shared.in_background("status-page", move || primaries::ask(&shared, &members));
+                // Without answers the page says that writes were not checked.
+                status.primaries = asked.await.unwrap_or_default();
+                reply(StatusCode::OK, PAGE, status::write(&status, &self.history))
+            }
             Ok(Err(error)) => reply(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{error}\n")),
             Err(_) => {
                 let text = "A command holds the server up: it has not answered in time\n";

@@ -183,6 +183,7 @@ pub(super) const OWN_GAUGES: &[(&str, &str, f64)] = &[
     ("ha_follow_ok", "redoubt_ha_follow_ok", 1.0),
     ("ha_follow_lag_seconds", "redoubt_ha_follow_lag_seconds", 1.0),
     ("ha_follow_lag_bytes", "redoubt_ha_follow_lag_bytes", 1.0),
+    ("ha_recent_loss", "redoubt_ha_recent_loss", 1.0),
     ("ha_clock_wrong", "redoubt_ha_clock_wrong", 1.0),
     ("ha_copy_lost", "redoubt_ha_copy_lost", 1.0),
     ("ha_verify_last_time", "redoubt_ha_verify_last_timestamp_seconds", 1.0),
@@ -207,6 +208,11 @@ pub(super) const OWN_GAUGES: &[(&str, &str, f64)] = &[
 
 /// Descriptions of the `redoubt_*` metrics. docs/operations.md has the same lines.
 pub(super) const ABOUT: &[(&str, &str)] = &[
+    (
+        "redoubt_writes_stopped",
+        "1 on a primary that refuses writes or makes them wait, with the labels cause and remedy, else 0",
+    ),
+    ("redoubt_ha_recent_loss", "1 for a day after acknowledged writes may have been lost"),
     ("redoubt_ha_serving", "1 on a node that is the primary and takes commands, else 0"),
     (
         "redoubt_ha_majority",

@@ -1,9 +1,10 @@
 //! The status page: made here as a whole, so that a browser runs and loads nothing. What users write is text.
 
 use super::history::{ChartSample, StatusHistory};
+use super::primaries::AskedPrimary;
 use super::status_data::StatusData;
 use redoubt_clock::unix_ms;
-use redoubt_status::{HealthLevel, NodeStatus, findings, parts};
+use redoubt_status::{HealthLevel, NodeStatus, findings_of_all, parts};
 
 use std::fmt::{Display, Write};
 
@@ -86,8 +87,8 @@ pub(super) fn write(status: &StatusData, history: &StatusHistory) -> String {
     html.raw("</head><body><header>");
     html.element("h1", &name);
     let uptime: i64 = status.get("uptime_in_seconds").parse().unwrap_or_default();
-    let version = status.get("redoubt_version");
-    html.element("p", format_args!("{role}, Redoubt {version}, up for {}", span(uptime)));
+    let (version, build) = (status.get("redoubt_version"), status.get("redis_build_id"));
+    html.element("p", format_args!("{role}, Redoubt {version}, build {build}, up for {}", span(uptime)));
     html.raw("</header><main>");
     verdict(status, &mut html);
     tiles(status, history, &mut html);
@@ -120,7 +121,8 @@ fn name(status: &StatusData) -> String {
 
 /// Writes the findings about the deployment, in words and in colour.
 fn verdict(status: &StatusData, html: &mut Html) {
-    let findings = findings(status);
+    let findings =
+        findings_of_all(status, &Vec::from_iter(status.primaries.iter().map(AskedPrimary::answer)));
     let class = |level: HealthLevel| match level {
         HealthLevel::Good => "good",
         HealthLevel::Warning => "warning",

@@ -1,5 +1,6 @@
 //! Collects the server's status by running commands as a client.
 
+use super::primaries::AskedPrimary;
 use crate::embed::{CallError, LocalClient, Value};
 use crate::net::workers::Workers;
 use redoubt_status::ServerInfo;
@@ -25,6 +26,8 @@ pub(super) struct StatusData {
     /// The name of this machine.
     pub(super) host: String,
     pub(super) info: ServerInfo,
+    /// The other primaries; only the status page asks them.
+    pub(super) primaries: Vec<AskedPrimary>,
     pub(super) slow: Vec<SlowCall>,
     pub(super) slow_count: i64,
     /// Event, Unix seconds, milliseconds.

@@ -57,6 +57,7 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
             page.field("ha_last_failover_took_ms", took);
         }
     }
+    shared.node.iter().for_each(|node| redoubt_failover::losses::print(&node.failover, page));
     print_survival(&view, page);
     page.field("ha_acks", if view.topology.acks_local() { "local" } else { "in-sync" });
     print_failovers(ha, page);
@@ -193,7 +194,7 @@ fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
         };
         let line = format_args!(
             "id={},address={},role={role},in_sync={},voter={},silent_ms={},offset={offset},priority={priority},zone={},shard={},\
-             shard_role={shard_role},shard_in_sync={},down={},round_trip_ms={},clock_offset_ms={},clock_wrong={},tls={},contact={}",
+             shard_role={shard_role},shard_in_sync={},down={},round_trip_ms={},clock_offset_ms={},clock_wrong={},tls={},contact={},slow={}",
             name(node),
             member.announcement.clients,
             u8::from(shard.is_some_and(|shard| shard.is_in_sync(process))),
@@ -208,6 +209,7 @@ fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
             u8::from(view.topology.wrong_clocks.contains(&node)),
             measures.encrypted.get(&node).map_or("", |on| if *on { "1" } else { "0" }),
             view.contact(node).fault.map_or("ok", ContactFault::name),
+            u8::from(view.slow.contains(&node)),
         );
         page.field(&format!("ha_node{number}"), line);
     }

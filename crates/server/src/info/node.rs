@@ -1,12 +1,13 @@
 //! Sections about the node: Server, Persistence, Replication, CPU, Cluster, Keyspace.
 //!
-//! Absent: `gcc_version` and `redis_build_id` (the compiler is rustc, builds have no id).
+//! Absent: `gcc_version` (the compiler is rustc).
 
 use super::{InfoContext, InfoPage};
 use redoubt_commands::specs::module::BUILT_IN;
 use redoubt_config::Values;
 use redoubt_durability::snapshot::Purpose;
-use redoubt_engine::version::{REDOUBT_VERSION, announced};
+use redoubt_engine::version::{REDOUBT_VERSION, announced, build_id};
+use redoubt_node::Role;
 use redoubt_os::page::escape_part;
 use redoubt_os::process::{Whose, cpu_seconds};
 use std::sync::atomic::Ordering::Relaxed;
@@ -21,6 +22,7 @@ pub(super) fn server(context: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("redoubt_version", REDOUBT_VERSION);
     page.field("redis_git_sha1", "00000000");
     page.field("redis_git_dirty", 0);
+    page.field("redis_build_id", build_id());
     page.field("redis_mode", mode(context.values, context.sentinel));
     page.field("os", operating_system());
     page.field("arch_bits", usize::BITS);
@@ -46,6 +48,11 @@ pub(super) fn server(context: &InfoContext<'_>, page: &mut InfoPage) {
     if let Some(left) = shared.snapshots.shutdown_in_ms() {
         page.field("shutdown_in_milliseconds", left);
     }
+    // Other nodes of a deployment leave a write to their primary, so their own admission never sees it.
+    if !context.sentinel && shared.ha.as_ref().is_none_or(|ha| matches!(ha.view().role, Role::Primary { .. }))
+    {
+        writes(context, page);
+    }
     listeners(context, page);
     let [certificate, authority] = shared.tls.expire_in(now.as_secs() as i64);
     for (name, left) in
@@ -55,6 +62,17 @@ pub(super) fn server(context: &InfoContext<'_>, page: &mut InfoPage) {
             page.field(name, left);
         }
     }
+}
+
+/// Prints the answer that admission would give to a write now.
+fn writes(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let Some(obstacle) = context.shared.write_obstacle(context.values) else {
+        return page.field("redoubt_write_status", "ok");
+    };
+    page.field("redoubt_write_status", if obstacle.error.is_some() { "refused" } else { "waits" });
+    page.field("redoubt_write_cause", &obstacle.cause);
+    obstacle.error.iter().for_each(|error| page.field("redoubt_write_error", error));
+    page.field("redoubt_write_min_replicas", context.values.replication.min_replicas_to_write);
 }
 
 pub(super) fn modules(_: &InfoContext<'_>, page: &mut InfoPage) {
@@ -211,6 +229,11 @@ pub(super) fn replication(context: &InfoContext<'_>, page: &mut InfoPage) {
         return redoubt_replicator::print_as_sole_primary(context.shared, context.values, page);
     }
     let role = crate::role::reported_role(context.shared);
+    if crate::role::is_hidden_from_sentinels(context.shared, context.client) {
+        let mut values = context.values.clone();
+        (values.replication.replica_priority, values.replication.replica_announced) = (0, false);
+        return redoubt_replicator::print(context.shared, &values, &role, page);
+    }
     redoubt_replicator::print(context.shared, context.values, &role, page);
 }
 

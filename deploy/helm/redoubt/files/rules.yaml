@@ -31,6 +31,19 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no primary: writes are refused"
           description: "A majority of the nodes must reach each other. 'redis-cli INFO ha' on each node tells whom it hears."
+      - alert: RedoubtWritesStopped
+        expr: redoubt_writes_stopped{} == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The primary {{ $labels.instance }} runs no writes ({{ $labels.cause }})"
+          description: "{{ $labels.remedy }}"
+      - alert: RedoubtWritesLost
+        expr: max by (namespace, job) (redoubt_ha_recent_loss{}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} may have lost acknowledged writes within the last day"
+          description: "Check the data, and restore a backup if keys are missing. CONFIG SET ha-last-loss-time 0 ends this alert."
       - alert: RedoubtShardLost
         expr: max by (namespace, job) ((redis_cluster_slots_pfail{} + redis_cluster_slots_fail{}) and redoubt_ha_majority{} == 1) > 0
         for: 30s

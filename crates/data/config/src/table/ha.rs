@@ -41,6 +41,7 @@ const ROWS: &[Setting] = &[
     Setting::new("ha-follow-users", ValueKind::Bool, "yes").about("a standby copies the [users](standby.md#users) of the deployment that it follows"),
     Setting::new("ha-follow-nodes", ValueKind::Text, "").passing().about("the id and the nodes of the followed deployment; a standby sets it itself"),
     Setting::new("ha-follow-copied", ValueKind::Text, "").passing().about("the users that a standby has copied; it sets this itself"),
+    Setting::new("ha-last-loss-time", int(0, i64::MAX), "0").passing().about("Unix time at which the deployment [may have lost acknowledged writes](operations.md#lost-writes); it sets this itself, and 0 ends the warning"),
     Setting::new("ha-acks", ValueKind::Choice(&["in-sync", "local"]), "in-sync")
         .about("when a write is acknowledged: when all nodes in sync have it, or at once"),
     Setting::new("ha-node-timeout", int(100, 600_000), "500")

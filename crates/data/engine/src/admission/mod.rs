@@ -10,6 +10,8 @@ pub mod refusal;
 pub mod renames;
 pub mod situation;
 pub mod slots;
+#[doc(hidden)]
+pub mod write_check;
 
 use crate::admission::errors::{LOADING, MASTERDOWN, NO_REPLICAS, OBSERVES, OOM, READ_ONLY, UNSERVED};
 use crate::admission::situation::Situation;
@@ -65,10 +67,11 @@ static RULES: [AdmissionRule; 13] = [
 
 /// Returns the verdict of the first admission rule that matches the call's needs and the situation, or `Run` if none does.
 pub fn decide(needs: Needs, situation: Situation) -> &'static AdmissionVerdict {
-    let applies = |AdmissionRule(when, whose, _): &&AdmissionRule| {
-        situation.intersects(*when) && needs.intersects(*whose)
-    };
-    RULES.iter().find(applies).map_or(&AdmissionVerdict::Run, |AdmissionRule(_, _, verdict)| verdict)
+    first_rule(needs, situation).map_or(&AdmissionVerdict::Run, |AdmissionRule(_, _, verdict)| verdict)
+}
+
+fn first_rule(needs: Needs, situation: Situation) -> Option<&'static AdmissionRule> {
+    RULES.iter().find(|AdmissionRule(when, whose, _)| situation.intersects(*when) && needs.intersects(*whose))
 }
 
 #[cfg(test)]

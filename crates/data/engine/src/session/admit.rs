@@ -148,11 +148,7 @@ impl Session {
     /// Returns the admission conditions that hold for the client's next call.
     #[inline(always)]
     pub(super) fn situation(&self, values: &Values) -> Situation {
-        let core = &self.core;
-        let mut now = core.conditions();
-        now.add_if(core.refusal.is_on(), Situation::DISK_REFUSES);
-        now.add_if(core.loading.is_on(), Situation::LOADING);
-        now.add_if(core.memory.limit.load(Relaxed) != 0 && self.is_full(values), Situation::FULL);
+        let mut now = self.core.admission_conditions(values);
         if self.subscriber.is_restricted() {
             now.add_if(self.subscriber.is_subscribed() && !self.resp3, Situation::SUBSCRIBED);
             now.add_if(self.client.has(flag::MONITOR) || self.is_replica(), Situation::OBSERVER);
@@ -272,11 +268,6 @@ impl Session {
             Some(_) if !controls_transaction(command) => Ok(Admission::Queue),
             _ => Ok(Admission::Run),
         }
-    }
-
-    /// True if memory use exceeds `maxmemory`, nothing is left to evict, and commands are refused for that.
-    fn is_full(&self, values: &Values) -> bool {
-        self.core.memory.is_exhausted() && eviction::is_allowed(&self.core, values)
     }
 
     /// Disconnects clients that take too much memory and evicts keys, if memory use exceeds `maxmemory`.
