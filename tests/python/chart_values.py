@@ -77,10 +77,11 @@ def rights():
 
 
 def backups():
-    values = {"backup": {"enabled": True, "claim": "mine", "alertAfterHours": 3}, "metrics": {"prometheusRule": True}}
+    values = {"backup": {"enabled": True, "claim": "mine", "alertAfterHours": 3, "users": True}, "metrics": {"prometheusRule": True}}
     objects = render(PASSWORD | values | {"service": {"spec": {"ports": [{"name": "redis", "port": 6380}]}}})
     template = objects["CronJob demo-redoubt-backup"]["spec"]["jobTemplate"]["spec"]["template"]
     assert "redis://default:@demo-redoubt.default.svc:6380" in template["spec"]["containers"][0]["args"]
+    assert template["spec"]["containers"][0]["args"][-1] == "--users"
     assert not objects["Service demo-redoubt"]["spec"]["selector"].items() <= template["metadata"]["labels"].items()
     old, none = objects["PrometheusRule demo-redoubt"]["spec"]["groups"][1]["rules"]
     assert old["expr"].endswith("> 3") and 'service="demo-redoubt"' in old["expr"] and none["for"] == "3h"

@@ -86,6 +86,9 @@ fn they_are_silent_for_a_healthy_cluster_and_tell_of_a_lost_shard() {
         |answer: String| answer.rsplit('"').nth(1).and_then(|count| count.parse().ok()).unwrap_or(0);
     until("it has looked at the nodes", || scrapes(prometheus.ask(count)) > 6 * 8);
     assert_eq!(prometheus.firing(), BTreeSet::new());
+    cluster.nodes[0].client().run("CONFIG SET maxmemory 1");
+    until("the refusal of writes is told", || prometheus.firing().contains("RedoubtWritesStopped"));
+    cluster.nodes[0].client().run("CONFIG SET maxmemory 0");
     let (first, second) = (cluster.primary_of(0), cluster.replica_of(0));
     cluster.nodes[first].kill();
     cluster.nodes[second].kill();

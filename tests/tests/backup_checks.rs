@@ -10,7 +10,7 @@ use redoubt_tests::process::printed;
 use redoubt_tests::server::our_program;
 use redoubt_tests::{ServerKind, TestServer};
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 
@@ -228,14 +228,37 @@ fn a_backup_removes_only_the_files_of_the_one_that_it_replaces() {
 }
 
 #[test]
-fn a_backup_fails_while_a_slot_is_moving() {
+fn a_backup_waits_while_a_slot_is_moving() {
     let Some(cluster) = ReferenceCluster::start(3) else { return };
     let mut nodes = cluster.clients();
     let [from, to] = [0, 1].map(|at| nodes[at].run("CLUSTER MYID").text());
     nodes[1].run(&format!("CLUSTER SETSLOT 0 IMPORTING {from}"));
     nodes[0].run(&format!("CLUSTER SETSLOT 0 MIGRATING {to}"));
     let (folder, node) = (TestDir::empty(), nodes[2].stream().peer_addr().unwrap());
-    assert_fails(tool(&format!("backup --from redis://{node} {}/b.rdb", folder.path()), b""), "moving");
+    let line = format!("backup --from redis://{node} {}/b.rdb", folder.path());
+    assert_fails(tool(&format!("{line} --wait 1"), b""), "moving");
+    nodes.iter_mut().for_each(|node| drop(node.run("CONFIG SET repl-diskless-sync-delay 0")));
+    let mut backup =
+        Command::new(our_program()).args(line.split(' ')).stderr(Stdio::piped()).spawn().unwrap();
+    let mut said = BufReader::new(backup.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(said.next().unwrap().contains("The backup waits"));
+    for at in [1, 0, 2] {
+        nodes[at].run(&format!("CLUSTER SETSLOT 0 NODE {to}"));
+    }
+    let rest = String::from_iter(said);
+    assert!(backup.wait().unwrap().success() && rest.contains("b-3.rdb"), "{rest}");
+}
+
+#[test]
+fn backups_beside_moves_of_slots_have_each_key() {
+    let cluster = filled_cluster();
+    for (first, last) in [(0, 2000), (2001, 4000)] {
+        let taker = &cluster.nodes[cluster.primary_of(16383)];
+        taker.client().run(&format!("CLUSTER MIGRATION IMPORT {first} {last}"));
+        let target = TestServer::ours(&[]);
+        TestBackup::of(&cluster.nodes[0]).restore("", &target).unwrap();
+        assert_eq!(target.client().run("KEYS k*").list().len(), 900);
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use redoubt_tests::data::{TestDir, copy_folder, fill};
 use redoubt_tests::needs;
 use redoubt_tests::server::our_program;
+use redoubt_tests::wait::{until, until_rewritten};
 use redoubt_tests::{ServerKind, TestServer};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -207,6 +208,35 @@ fn files_are_cut_to_a_time() {
             let (theirs, told) = run(reference, &args, "");
             assert_eq!((good, &ours), (theirs, &fs::read(path).expect("it exists")), "{at}\n{text}\n{told}");
         }
+    }
+}
+
+#[test]
+fn files_are_not_cut_to_a_time_that_they_cannot_show() {
+    let tools = Tools::new("check-aof");
+    for (preamble, timestamps, last) in
+        [("yes", "yes", "SET k 2"), ("no", "yes", "PING"), ("yes", "no", "SET k 2"), ("no", "no", "PING")]
+    {
+        let mut server = TestServer::ours(&[
+            ("appendonly", "yes"),
+            ("aof-use-rdb-preamble", preamble),
+            ("aof-timestamp-enabled", timestamps),
+        ]);
+        let now = |server: &TestServer| server.client().run("TIME").list()[0].text().parse::<i64>().unwrap();
+        let before = now(&server) - 1;
+        server.client().run_all(&["SET k 1", "FLUSHALL", "BGREWRITEAOF"]);
+        until_rewritten(&server);
+        let rewritten = now(&server);
+        until("a second has passed", || now(&server) > rewritten);
+        server.client().run(last);
+        server.stop();
+        let manifest = format!("{}/appendonlydir/appendonly.aof.manifest", server.dir.display());
+        let cut = |at: i64| run(&tools.ours, &["--truncate-to-timestamp", &at.to_string(), &manifest], "");
+        for at in [before].into_iter().chain((timestamps == "no" && last != "PING").then_some(rewritten)) {
+            let (good, text) = cut(at);
+            assert!(!good && !text.contains("Successfully"), "{preamble} {timestamps} {at}: {text}");
+        }
+        assert!(cut(rewritten + 3600).0);
     }
 }
 

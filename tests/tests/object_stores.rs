@@ -1,5 +1,7 @@
 //! Backups to a local mock of S3 and STS that has the dialects and the passing failures of real stores.
 
+use base64ct::{Base64, Encoding};
+use md5::{Digest, Md5};
 use redoubt_tests::TestServer;
 use redoubt_tests::data::TestDir;
 use redoubt_tests::process::printed;
@@ -9,7 +11,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
-/// Fails the first attempt of each request with `fault`, and cuts each download short that has no range.
+/// Fails the first attempt of each request with `fault`, and cuts each download short that has no range. As with Object Lock, each
+/// upload needs its checksum.
 #[derive(Default)]
 struct MockStore {
     fault: (u16, &'static str),
@@ -24,7 +27,14 @@ impl MockStore {
             (200, format!("\n <?xml version='1.0'?><{root}{}>{inner}</{root}>", self.namespace).into_bytes())
         };
         let error = |(status, code): (u16, &str)| {
-            (status, format!("<Error><Code>{code}</Code></Error>").into_bytes())
+            (
+                status,
+                format!(
+                    "<Error><Code>{code}</Code><Message>ask the owner\nabout {}</Message></Error>",
+                    target.replace('&', "&amp;")
+                )
+                .into_bytes(),
+            )
         };
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let key = path.trim_start_matches("/bucket/").to_owned();
@@ -69,7 +79,17 @@ impl MockStore {
         let mut body = vec![0; number("content-length: ").unwrap_or(0)];
         reader.read_exact(&mut body).unwrap();
         let words = Vec::from_iter(head[0].split(' '));
-        let (mut status, mut body) = self.answer(words[0], words[1], body);
+        let checksum = Base64::encode_string(&Md5::digest(&body));
+        let is_checksum = |line: &String| {
+            line.split_once(": ")
+                .is_some_and(|(name, value)| name.eq_ignore_ascii_case("content-md5") && value == checksum)
+        };
+        let (mut status, mut body) = match words[0] {
+            "PUT" if !head.iter().any(is_checksum) => {
+                (400, b"<Error><Code>InvalidRequest</Code></Error>".into())
+            }
+            method => self.answer(method, words[1], body),
+        };
         let range = number("range: bytes=");
         // The store without a namespace ignores ranges.
         if let Some(from) = range.filter(|_| !self.namespace.is_empty()) {
@@ -122,6 +142,7 @@ fn backups_outlast_passing_failures_and_log_in_with_a_token() {
             refusal.contains("AccessDenied") && !refusal.contains("again") && !refusal.contains("old-token"),
             "{refusal}"
         );
+        assert!(refusal.contains("(ask the owner about /)"), "{refusal}");
         run("restore --to", "pod-token").unwrap();
         assert_eq!(server.client().run("STRLEN large").int(), 17_000_001);
     }

@@ -73,7 +73,8 @@ pub(crate) enum ToolCommand {
     Backup(BackupOptions),
     /// Writes a backup into a running server, deployment or cluster
     #[command(
-        after_help = "Example:\n  redoubt-server restore --merge --to redis://:secret@a.example backup.rdb"
+        after_help = "Examples:\n  redoubt-server restore --merge --to redis://:secret@a.example backup.rdb\n  \
+        redoubt-server restore --users --settings -a secret --to redis://new.example backup.rdb"
     )]
     Restore(RestoreOptions),
     /// Moves a running server or deployment to another, or switches to a standby

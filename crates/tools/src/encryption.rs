@@ -2,8 +2,7 @@
 
 use crate::error::ToolError;
 use redoubt_server::config::Source;
-use redoubt_server::remote::{Encryption, Remote};
-use std::io;
+use redoubt_server::remote::Encryption;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
@@ -46,7 +45,7 @@ impl TlsArgs {
     }
 }
 
-/// Returns a `Remote` for the server at an address, with the TLS files that `TlsArgs::install` has set.
-pub(crate) fn remote(source: &Source) -> io::Result<Remote> {
-    Remote::new(source, GIVEN.get().unwrap_or(&Encryption::default()))
+/// Returns the TLS files that `TlsArgs::install` has set.
+pub(crate) fn installed() -> Encryption {
+    GIVEN.get().cloned().unwrap_or_default()
 }

@@ -1,6 +1,6 @@
 //! `ping`, `health` and `verify`: probes for containers that have no shell.
 
-use crate::connection::NodeOptions;
+use crate::connection::{NodeOptions, RefusalKind, RemoteError};
 use crate::error::ToolError;
 use redoubt_server::remote::text;
 use std::time::Duration;
@@ -9,15 +9,16 @@ use std::time::Duration;
 pub(crate) fn ping(node: &NodeOptions) -> Result<String, ToolError> {
     let mut connection = node.connect()?;
     // The service port would ask the primary, but a node without one is alive. A user may lack the right to this call.
-    if let Err(error @ ToolError::Connection(..)) = connection.run(&["REPLCONF", "service-view", "no"]) {
-        return Err(error);
+    connection.call(&["REPLCONF", "service-view", "no"])?;
+    match connection.run(&["PING"]) {
+        Ok(reply) if text(&reply) == "PONG" => Ok(text(&reply)),
+        Ok(reply) => Err(ToolError::Unhealthy(text(&reply))),
+        Err(RemoteError::Refused { reply, .. }) => match RefusalKind::of(&reply) {
+            RefusalKind::Loading | RefusalKind::Impaired => Ok(reply),
+            _ => Err(ToolError::Unhealthy(reply)),
+        },
+        Err(error) => Err(error.into()),
     }
-    let answer = match connection.run(&["PING"]) {
-        Err(ToolError::Reply(_, reply)) => reply,
-        outcome => text(&outcome?),
-    };
-    let is_alive = ["PONG", "LOADING", "MASTERDOWN", "MISCONF"].iter().any(|word| answer.starts_with(word));
-    if is_alive { Ok(answer) } else { Err(ToolError::Unhealthy(answer)) }
 }
 
 /// Returns a line for each shard, if the copies of all are equal.
@@ -26,7 +27,7 @@ pub(crate) fn verify(node: &NodeOptions) -> Result<String, ToolError> {
     if connection.info("ha")?.get("ha_enabled") == "0" {
         return Err(ToolError::Usage(format!(
             "{} is a single server: there are no copies to compare",
-            connection.address
+            connection.shown()
         )));
     }
     let answer = text(&connection.run(&["REPLCONF", "redoubt", "1", "verify"])?);
@@ -39,11 +40,7 @@ pub(crate) fn verify(node: &NodeOptions) -> Result<String, ToolError> {
 
 /// Checks that the server has all data and is ready for clients.
 pub(crate) fn health(node: &NodeOptions) -> Result<(), ToolError> {
-    let mut connection = node.connect()?;
-    let mut info = connection.info("persistence")?;
-    for section in ["replication", "ha"] {
-        info.sections.extend(connection.info(section)?.sections);
-    }
+    let info = node.connect()?.info_of(&["persistence", "replication", "ha"])?;
     let is = |name: &str, value: &str| info.get(name) == value;
     let is_in_sync = info.members().iter().any(|node| is("ha_node_id", &node.id) && node.in_sync);
     let faults = [

@@ -55,6 +55,9 @@ appendfsync: everysec
 snapshots:
   everySeconds: 0
   keep: 7
+  # Adds the users, with the hashes of their passwords, and the settings of the deployment.
+  users: false
+  settings: false
 
 # A CronJob that writes a checked backup, and keeps the newest. Set claim or s3.url.
 backup:
@@ -92,6 +95,9 @@ restore:
   name: ""
   # Whether keys that applications have written meanwhile are kept. Otherwise the restore fails if there are any.
   merge: false
+  # Also restores these from a backup that has them.
+  users: false
+  settings: false
   podLabels: {}
   podAnnotations: {}
   resources: {}

@@ -1,6 +1,7 @@
 //! A replica that holds the others up leaves the in-sync set, and returns when it keeps up or is needed.
 
 use super::*;
+use crate::backup_checks::{assert_fails, tool};
 use redoubt_tests::client::encode_lines;
 use redoubt_tests::wait::number;
 use std::time::Duration;
@@ -36,6 +37,9 @@ fn a_slow_replica_stays_ready_and_returns_by_itself() {
     let all = three(&[]);
     hiccup(&all);
     assert_eq!(all.nodes[0].field("ha", "ha_in_sync"), "2");
+    let at = all.nodes[1].ip;
+    assert!(tool(&format!("status -h {at}"), b"").unwrap().contains("slow replicas"));
+    assert_fails(tool(&format!("remove-node -h {at} {at}"), b""), "fewer than three");
     until("the replica is back", || {
         assert_eq!(all.nodes[2].field("ha", "ha_ready"), "1");
         all.nodes[2].field("ha", "ha_in_sync") == "3"

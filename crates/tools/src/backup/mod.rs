@@ -2,6 +2,7 @@
 //! back into an empty one.
 
 mod completeness;
+mod moving_slots;
 mod plan;
 mod restore;
 mod s3;
@@ -10,15 +11,17 @@ mod s3_requests;
 mod save;
 mod sender;
 mod series;
+mod setup;
 mod shard_files;
 
-use crate::encryption::{self, TlsArgs};
+use crate::connection::{LoginArgs, RemoteError, RemoteServer};
+use crate::encryption::TlsArgs;
 use crate::error::ToolError;
-use crate::migrate::server::RemoteServer;
 use crate::progress::{ProgressLine, mebibytes};
 use redoubt_server::config::Source;
-use redoubt_server::remote::Client;
 use sender::ExistingKeyPolicy;
+pub(crate) use setup::SETUP_FIELD;
+use setup::SetupChoice;
 use std::num::NonZeroUsize;
 
 use std::time::{Duration, Instant};
@@ -51,11 +54,27 @@ pub(crate) struct RestoreOptions {
     /// Overwrite keys that exist
     #[arg(long)]
     replace: bool,
-    /// Leave out keys of unknown types
+    /// Leave out keys of unknown types, and settings that the server does not know
     #[arg(long)]
     skip_unknown: bool,
+    /// Accept files that have only some shards of a cluster
+    #[arg(long)]
+    partial: bool,
     #[command(flatten)]
     common: TransferOptions,
+    /// The snapshots of further shards of the same cluster
+    #[arg(value_name = "FILE")]
+    more: Vec<String>,
+}
+
+impl RestoreOptions {
+    fn existing(&self) -> ExistingKeyPolicy {
+        match (self.merge, self.replace) {
+            (true, _) => ExistingKeyPolicy::Kept,
+            (_, true) => ExistingKeyPolicy::Replaced,
+            _ => ExistingKeyPolicy::Refused,
+        }
+    }
 }
 
 /// Options of both `backup` and `restore`.
@@ -64,9 +83,13 @@ struct TransferOptions {
     /// A file, - for a pipe, or the folder or s3://bucket/prefix of a series
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     file: String,
-    /// Wait so long for a server that is not ready yet
+    /// Wait so long for a server that is not ready yet, and for slots that a backup finds moving by hand
     #[arg(long, value_name = "SECONDS")]
     wait: Option<u64>,
+    #[command(flatten)]
+    setup: SetupChoice,
+    #[command(flatten)]
+    login: LoginArgs,
     #[command(flatten)]
     tls: TlsArgs,
 }
@@ -80,6 +103,7 @@ impl TransferOptions {
     /// Completes the address of the server, and waits for it.
     fn prepare(&self, mut server: Source) -> Result<Source, ToolError> {
         self.tls.install([&server])?;
+        self.login.complete(&mut server);
         // An address that names its user asks for the password of the container. Others may lead to a server that must not see it.
         if server.user.is_some() && server.password.is_none() {
             server.password =
@@ -106,28 +130,19 @@ pub(crate) fn back_up(BackupOptions { from, keep, common }: &BackupOptions) -> R
                 "{place} takes a series of backups: say with --keep how many"
             )));
         }
-        (Some(place), Some(keep)) => series::add(&common.prepare(from.clone())?, place, keep.get()),
-        (file, None) => save::run(&common.prepare(from.clone())?, file).map(drop),
+        (Some(place), Some(keep)) => series::add(&common.prepare(from.clone())?, place, keep.get(), common),
+        (file, None) => save::run(&common.prepare(from.clone())?, file, common).map(drop),
     };
     outcome.map_err(ToolError::Transfer)
 }
 
 pub(crate) fn restore(options: &RestoreOptions) -> Result<(), ToolError> {
-    let existing = match (options.merge, options.replace) {
-        (true, _) => ExistingKeyPolicy::Kept,
-        (_, true) => ExistingKeyPolicy::Replaced,
-        _ => ExistingKeyPolicy::Refused,
-    };
-    let server = options.common.prepare(options.to.clone())?;
-    restore::run(&server, options.common.file(), options.skip_unknown, existing).map_err(ToolError::Transfer)
+    restore::run(&options.common.prepare(options.to.clone())?, options).map_err(ToolError::Transfer)
 }
 
 /// Connects to the server at this address, and logs in.
-fn connect(server: &Source) -> Result<Client, String> {
-    let found = encryption::remote(server).and_then(|remote| remote.find(TIMEOUT));
-    let (host, port) = found.map_err(|error| error.to_string())?;
-    let client = encryption::remote(server).and_then(|remote| remote.connect(&host, port, TIMEOUT));
-    client.map_err(|error| format!("{host}:{port}: {error}"))
+fn connect(server: &Source) -> Result<RemoteServer, RemoteError> {
+    RemoteServer::new(server).open_within(TIMEOUT)
 }
 
 #[cfg(test)]

@@ -3,13 +3,14 @@
 use super::completeness::{self, FileSummary};
 use super::sender::{self, ExistingKeyPolicy};
 use super::series::{StoredBackup, is_series};
-use super::{ProgressLine, connect, shard_files};
+use super::setup::{DeploymentSetup, SETUP_FIELD};
+use super::{ProgressLine, RestoreOptions, connect, shard_files};
+use crate::connection::RemoteServer;
 use crate::files::nameless_file;
 use crate::migrate::indexes;
 use crate::migrate::libraries::{self, NamedLibraries};
 use crate::migrate::nodes::primaries;
 use crate::migrate::requirements::{CheckExemptions, TargetRequirements};
-use crate::migrate::server::RemoteServer;
 use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::{Reader, Record};
 use redoubt_server::store::EncodingLimits;
@@ -24,8 +25,8 @@ const MARK_BYTES: usize = 40;
 
 /// The files of a backup. Local ones stay open, so that a later `backup` cannot replace them between the check and the restore.
 enum BackupFiles {
-    /// One file that the operator has named, or the contents of a pipe.
-    Single(String, File),
+    /// The files that the operator has named one by one, or the contents of a pipe.
+    Named(Vec<(String, File)>),
     Shards(Vec<(String, File)>),
     Stored(StoredBackup),
 }
@@ -34,14 +35,21 @@ enum BackupFiles {
 pub(super) type BackupReader<'f> = Reader<BufReader<Box<dyn Read + 'f>>>;
 
 impl BackupFiles {
-    fn find(place: Option<&str>) -> Result<BackupFiles, String> {
+    fn find(place: Option<&str>, more: &[String]) -> Result<BackupFiles, String> {
+        let open = |path: &str| File::open(path).map_err(|error| format!("{path}: {error}"));
+        if !more.is_empty() {
+            let names = [place.unwrap_or("-")].into_iter().chain(more.iter().map(String::as_str));
+            return names
+                .map(|name| Ok((name.to_owned(), open(name)?)))
+                .collect::<Result<_, _>>()
+                .map(BackupFiles::Named);
+        }
         let Some(path) = place else {
-            return Ok(BackupFiles::Single("standard input".into(), spool(io::stdin().lock())?));
+            return Ok(BackupFiles::Named(vec![("standard input".into(), spool(io::stdin().lock())?)]));
         };
         if is_series(path) {
             return StoredBackup::find(path).map(BackupFiles::Stored);
         }
-        let open = |path: &str| File::open(path).map_err(|error| format!("{path}: {error}"));
         let shards = if Path::new(path).exists() { Vec::new() } else { shard_files::expected(path) };
         if !shards.is_empty() {
             let files = shards.into_iter().map(|name| open(&name).map(|file| (name, file)));
@@ -49,7 +57,7 @@ impl BackupFiles {
         }
         shard_files::refuse_ambiguity(path)?;
         let file = if Path::new(path).is_file() { open(path)? } else { spool(open(path)?)? };
-        Ok(BackupFiles::Single(path.into(), file))
+        Ok(BackupFiles::Named(vec![(path.into(), file)]))
     }
 
     fn read(
@@ -68,31 +76,69 @@ impl BackupFiles {
             read(name, Box::new(file))
         };
         match self {
-            BackupFiles::Single(name, file) => local(name, file),
-            BackupFiles::Shards(files) => files.iter().try_for_each(|(name, file)| local(name, file)),
+            BackupFiles::Named(files) | BackupFiles::Shards(files) => {
+                files.iter().try_for_each(|(name, file)| local(name, file))
+            }
             BackupFiles::Stored(backup) => {
                 backup.files.iter().try_for_each(|name| read(name, backup.read(name)?))
             }
         }
     }
 
-    fn check_completeness(&self, summaries: &[FileSummary]) -> Result<(), String> {
+    /// Fails if the files do not belong together. Returns a text about the shards of the target that snapshots of its nodes lack.
+    fn check_completeness(
+        &self,
+        summaries: &[FileSummary],
+        target: &mut RemoteServer,
+        is_partial: bool,
+    ) -> Result<Option<String>, String> {
         match self {
-            BackupFiles::Single(name, _) => {
-                for label in summaries.iter().filter_map(|file| file.origin.label.as_ref()) {
+            BackupFiles::Named(_) if summaries.iter().all(|file| file.origin.label.is_none()) => {
+                completeness::check(summaries)?;
+                return lacking_shards(summaries, target);
+            }
+            BackupFiles::Named(_) if summaries.len() == 1 || is_partial => {
+                for (name, label) in
+                    summaries.iter().filter_map(|file| Some((&file.name, file.origin.label.as_ref()?)))
+                {
                     eprintln!(
                         "{name} is file {} of {} of a cluster's backup. Only its keys are restored.",
                         label.number, label.count
                     );
                 }
-                Ok(())
             }
             BackupFiles::Shards(_) => {
-                completeness::check(summaries).and_then(|()| completeness::check_coverage(summaries))
+                completeness::check(summaries).and_then(|()| completeness::check_coverage(summaries))?
             }
-            BackupFiles::Stored(_) => completeness::check(summaries),
+            BackupFiles::Named(_) | BackupFiles::Stored(_) => completeness::check(summaries)?,
         }
+        Ok(None)
     }
+}
+
+/// Names the shards for which there is no snapshot, if the files are from the target's own cluster. The shards of another
+/// cluster are not known, so the operator is only told.
+fn lacking_shards(files: &[FileSummary], target: &mut RemoteServer) -> Result<Option<String>, String> {
+    let Some(cluster) = files.iter().find_map(|file| file.origin.cluster.as_ref()) else { return Ok(None) };
+    let present = Vec::from_iter(files.iter().filter_map(|file| file.origin.shard.as_deref()));
+    if target.info("ha")?.get("ha_cluster_id") != cluster {
+        eprintln!(
+            "These files have only the keys of shard {} of a cluster. It may have had other shards.",
+            present.join(", ")
+        );
+        return Ok(None);
+    }
+    let mut lacking = Vec::new();
+    for mut primary in primaries(target)? {
+        let ha = primary.info("ha")?;
+        let me = ha
+            .members()
+            .into_iter()
+            .filter(|node| node.id == ha.get("ha_node_id") && !present.contains(&&*node.shard));
+        lacking.extend(me.map(|node| format!("shard {} ({})", node.shard, node.address)));
+    }
+    Ok((!lacking.is_empty())
+        .then(|| format!("no snapshot was given for {} of this cluster", lacking.join(" and "))))
 }
 
 /// Copies a pipe to a temporary file, which can be read twice.
@@ -108,16 +154,15 @@ pub(super) struct CheckedRestore {
     files: BackupFiles,
     skips_unknown: bool,
     libraries: NamedLibraries,
+    pub(super) setup: DeploymentSetup,
+    /// A text about the shards whose keys the files lack.
+    pub(super) lacking: Option<String>,
 }
 
 impl CheckedRestore {
-    /// Reads the whole backup at `place`, or from standard input, and checks it against the server.
-    pub(super) fn check(
-        server: &Source,
-        place: Option<&str>,
-        skips_unknown: bool,
-        existing: ExistingKeyPolicy,
-    ) -> Result<CheckedRestore, String> {
+    /// Reads the whole backup, and checks it against the server.
+    pub(super) fn check(server: &Source, options: &RestoreOptions) -> Result<CheckedRestore, String> {
+        let (skips_unknown, existing) = (options.skip_unknown, options.existing());
         // A server that is not there is not waited for.
         connect(server)?;
         let mut target = RemoteServer::new(server);
@@ -129,10 +174,13 @@ impl CheckedRestore {
             libraries: NamedLibraries::new(),
             has_indexes: false,
             summaries: Vec::new(),
+            setup: None,
         };
-        let files = BackupFiles::find(place)?;
+        let files = BackupFiles::find(options.common.file(), &options.more)?;
         files.read(skips_unknown, |name, reader| contents.add_file(name, reader))?;
-        files.check_completeness(&contents.summaries)?;
+        let lacking = files.check_completeness(&contents.summaries, &mut target, options.partial)?;
+        let mut setup = DeploymentSetup::decode(contents.setup.as_deref(), options.common.setup)?;
+        setup.check(&mut target, existing, skips_unknown)?;
         // Reading may have taken long.
         refuse_keys(&mut target, existing)?;
         for mut shard in primaries(&mut target)? {
@@ -145,7 +193,7 @@ impl CheckedRestore {
             }
         }
         contents.requirements.check(CheckExemptions::default())?;
-        Ok(CheckedRestore { files, skips_unknown, libraries: contents.libraries })
+        Ok(CheckedRestore { files, skips_unknown, libraries: contents.libraries, setup, lacking })
     }
 
     pub(super) fn libraries(&self) -> &NamedLibraries {
@@ -183,6 +231,8 @@ struct BackupContents {
     libraries: NamedLibraries,
     has_indexes: bool,
     summaries: Vec<FileSummary>,
+    /// The field with users and settings.
+    setup: Option<Vec<u8>>,
 }
 
 impl BackupContents {
@@ -208,6 +258,7 @@ impl BackupContents {
                         why.escape_ascii()
                     ));
                 }
+                Record::Aux(name, value) if name == SETUP_FIELD => self.setup = Some(value),
                 Record::Aux(name, value) => summary.origin.note(&name, &value),
                 Record::Unknown { .. } | Record::Select(_) | Record::Resize { .. } | Record::End => {}
             }

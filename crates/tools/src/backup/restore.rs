@@ -3,10 +3,10 @@
 use super::plan::{BackupReader, CheckedRestore};
 use super::sender::{ExistingKeyPolicy, KeySender, RestoreOutcome};
 use super::shard_files::FileOrigin;
-use super::{ProgressLine, connect};
+use super::{ProgressLine, RestoreOptions, connect};
+use crate::connection::RemoteServer;
 use crate::migrate::nodes::{primaries, shards};
 use crate::migrate::requirements::without_evictions;
-use crate::migrate::server::RemoteServer;
 use crate::migrate::{indexes, libraries};
 use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::Record;
@@ -17,25 +17,35 @@ use redoubt_server::store::search::codec::{DEFINITIONS_FIELD, UNREADABLE_FIELD, 
 /// Keys that are named of those left out.
 const UNKNOWN_NAMED: u64 = 100;
 
-pub(super) fn run(
-    server: &Source,
-    file: Option<&str>,
-    skips_unknown: bool,
-    existing: ExistingKeyPolicy,
-) -> Result<(), String> {
-    let plan = CheckedRestore::check(server, file, skips_unknown, existing)
-        .map_err(|why| format!("{why}. Nothing was changed"))?;
+pub(super) fn run(server: &Source, options: &RestoreOptions) -> Result<(), String> {
+    let plan = CheckedRestore::check(server, options).map_err(|why| format!("{why}. Nothing was changed"))?;
+    let existing = options.existing();
     let mut target = RestoreTarget::open(server, existing)?;
     without_evictions(&RemoteServer::new(server), || {
         load_libraries(&plan, server, existing)?;
         plan.read(|name, reader| {
-            if file.is_some_and(|given| given != name) {
+            if options.common.file().is_some_and(|given| given != name) || !options.more.is_empty() {
                 eprintln!("{name}:");
             }
             restore(&mut target, reader)
         })
     })?;
-    indexes::require_all(target.refused_indexes, skips_unknown)
+    // After the keys, since the settings or the users may forbid this program to write.
+    plan.setup
+        .apply(&RemoteServer::new(server))
+        .map_err(|why| format!("all keys have arrived, but not all users and settings: {why}"))?;
+    indexes::require_all(target.refused_indexes, options.skip_unknown)?;
+    match plan.lacking {
+        Some(lacking) if !options.partial => Err(format!(
+            "only the keys of these files were restored: {lacking}. Repeat the command with a snapshot of each shard, or add --partial"
+        )),
+        lacking => {
+            lacking
+                .iter()
+                .for_each(|lacking| eprintln!("Only the keys of these files were restored: {lacking}."));
+            Ok(())
+        }
+    }
 }
 
 fn load_libraries(plan: &CheckedRestore, server: &Source, existing: ExistingKeyPolicy) -> Result<(), String> {

@@ -4,9 +4,10 @@ use super::s3_login::{credentials, variable};
 use super::s3_requests::{ObjectStoreError, XmlAnswer, successful, with_retries};
 use crate::https;
 use crate::progress::{ProgressLine, mebibytes};
-use std::cell::RefCell;
-
+use base64ct::{Base64, Encoding};
+use md5::{Digest, Md5};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
+use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -117,6 +118,18 @@ impl S3Folder {
         })
     }
 
+    /// Sends an object or a part with its Content-MD5. A bucket with Object Lock takes no upload without a checksum, and all
+    /// stores know this one: <https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObject.html>
+    fn put<'a>(
+        &self,
+        mut action: impl S3Action<'a>,
+        bytes: &[u8],
+    ) -> Result<ureq::http::Response<ureq::Body>, ObjectStoreError> {
+        let checksum = Base64::encode_string(&Md5::digest(bytes));
+        action.headers_mut().insert("content-md5", checksum.clone());
+        successful(self.agent.put(action.sign(VALID).as_str()).header("Content-MD5", checksum).send(bytes)?)
+    }
+
     /// Uploads a file, a large one in parts.
     pub(super) fn upload(&self, path: &Path, name: &str) -> Result<(), String> {
         let failed = |error: io::Error| format!("{}: {error}", path.display());
@@ -124,12 +137,7 @@ impl S3Folder {
         if size <= PART {
             let bytes = std::fs::read(path).map_err(failed)?;
             return self.request("PUT", name, |login, key| {
-                successful(
-                    self.agent
-                        .put(self.bucket.put_object(login, key).sign(VALID).as_str())
-                        .send(&bytes[..])?,
-                )
-                .map(drop)
+                self.put(self.bucket.put_object(login, key), &bytes).map(drop)
             });
         }
         let id = self.request("POST", name, |login, key| {
@@ -159,8 +167,7 @@ impl S3Folder {
             bytes.clear();
             file.take(part).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
             tags.push(self.request("PUT", name, |login, key| {
-                let url = self.bucket.upload_part(login, key, number, id).sign(VALID);
-                let response = successful(self.agent.put(url.as_str()).send(&bytes[..])?)?;
+                let response = self.put(self.bucket.upload_part(login, key, number, id), &bytes)?;
                 tag_of(&response).ok_or_else(|| ObjectStoreError::Malformed("it has no ETag".into()))
             })?);
         }

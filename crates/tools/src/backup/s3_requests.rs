@@ -8,6 +8,8 @@ use ureq::http::Response;
 
 /// Attempts of a request. The pauses between them add up to between 6 and 13 seconds.
 const ATTEMPTS: u32 = 7;
+/// Characters of the store's explanation that an error keeps.
+const EXPLANATION_MAX: usize = 500;
 /// Codes of errors that pass, although their status does not say so.
 const TRANSIENT: [&str; 8] = [
     "RequestTimeout",
@@ -25,8 +27,8 @@ const TRANSIENT: [&str; 8] = [
 pub(super) enum ObjectStoreError {
     #[error("{0}")]
     Network(#[from] ureq::Error),
-    #[error("{status} {}", code.escape_debug())]
-    Refused { status: u16, code: String, retry_after: Duration },
+    #[error("{status} {}{message}", code.escape_debug())]
+    Refused { status: u16, code: String, message: String, retry_after: Duration },
     #[error("the answer is not understood: {0}")]
     Malformed(String),
     #[error("{0}")]
@@ -40,7 +42,7 @@ impl ObjectStoreError {
             // rustls reports a bad certificate in this way.
             Self::Network(ureq::Error::Io(error)) if error.kind() == std::io::ErrorKind::InvalidData => None,
             Self::Network(_) | Self::Malformed(_) => Some(Duration::ZERO),
-            Self::Refused { status, code, retry_after } => (matches!(status, 408 | 429 | 500 | 502..)
+            Self::Refused { status, code, retry_after, .. } => (matches!(status, 408 | 429 | 500 | 502..)
                 || TRANSIENT.contains(&&**code))
             .then_some(*retry_after),
             Self::Lasting(_) => None,
@@ -67,6 +69,16 @@ pub(super) fn with_retries<T>(
     }
 }
 
+/// Returns the store's own words for the end of an error: on one line, short, and without the quoted parts of a signed request.
+fn explanation(message: &str) -> String {
+    let is_signed = |word: &str| word.to_ascii_lowercase().contains("x-amz-") && word.contains(['=', '%']);
+    let words =
+        Vec::from_iter(message.split_whitespace().map(|word| if is_signed(word) { "..." } else { word }));
+    let line =
+        String::from_iter(words.join(" ").replace(char::is_control, "?").chars().take(EXPLANATION_MAX));
+    if line.is_empty() { line } else { format!(" ({line})") }
+}
+
 /// Fails unless the response has a status of success.
 pub(super) fn successful(mut response: Response<Body>) -> Result<Response<Body>, ObjectStoreError> {
     if response.status().is_success() {
@@ -74,11 +86,17 @@ pub(super) fn successful(mut response: Response<Body>) -> Result<Response<Body>,
     }
     let seconds =
         response.headers().get("Retry-After").and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
-    let code =
-        XmlAnswer::parse(response.body_mut()).and_then(|answer| answer.one("Code")).unwrap_or_default();
+    let text = response.body_mut().read_to_string().unwrap_or_default();
+    let (code, message) =
+        match XmlAnswer::parse(&text).and_then(|answer| Ok((answer.one("Code")?, answer.one("Message")))) {
+            Ok((code, message)) => (code, message.unwrap_or_default()),
+            // A proxy explains itself in plain text or in HTML.
+            Err(_) => (String::new(), text),
+        };
     Err(ObjectStoreError::Refused {
         status: response.status().as_u16(),
         code,
+        message: explanation(&message),
         retry_after: Duration::from_secs(seconds.unwrap_or(0).min(60)),
     })
 }
@@ -87,9 +105,8 @@ pub(super) fn successful(mut response: Response<Body>) -> Result<Response<Body>,
 pub(super) struct XmlAnswer(Vec<(String, String)>);
 
 impl XmlAnswer {
-    fn parse(body: &mut Body) -> Result<XmlAnswer, ObjectStoreError> {
+    fn parse(text: &str) -> Result<XmlAnswer, ObjectStoreError> {
         // S3 sends blanks while it completes an upload.
-        let text = body.read_to_string()?;
         let document = roxmltree::Document::parse(text.trim_start())
             .map_err(|error| ObjectStoreError::Malformed(error.to_string()))?;
         let elements = document.descendants().filter(roxmltree::Node::is_element);
@@ -102,12 +119,13 @@ impl XmlAnswer {
 
     /// Reads a response whose root element must be `root`. The status may be 200 although the document is an error.
     pub(super) fn read(response: Response<Body>, root: &str) -> Result<XmlAnswer, ObjectStoreError> {
-        let answer = XmlAnswer::parse(successful(response)?.body_mut())?;
+        let answer = XmlAnswer::parse(&successful(response)?.body_mut().read_to_string()?)?;
         match &*answer.0[0].0 {
             name if name == root => Ok(answer),
             "Error" => Err(ObjectStoreError::Refused {
                 status: 200,
                 code: answer.one("Code")?,
+                message: explanation(&answer.one("Message").unwrap_or_default()),
                 retry_after: Duration::ZERO,
             }),
             name => Err(ObjectStoreError::Lasting(format!("the answer is <{name}> instead of <{root}>"))),

@@ -1,19 +1,20 @@
 //! From a server to a file, or from each shard of a cluster to one: it sends what it sends to a new replica.
 
-use super::shard_files::{self, ShardLabel, of_shard, part_of};
-use super::{ProgressLine, TIMEOUT, connect, mebibytes};
+use super::moving_slots::SlotWait;
+use super::setup::{DeploymentSetup, SETUP_FIELD};
+use super::shard_files::{self, ShardLabel, aux_record, of_shard, part_of};
+use super::{ProgressLine, TIMEOUT, TransferOptions, connect, mebibytes};
+use crate::connection::{InfoFacts, RemoteServer};
 use crate::files::sync_name;
-use crate::migrate::info::lacks_current_copy;
-use crate::migrate::nodes::{refuse_moving_slots, shards};
-use crate::migrate::server::RemoteServer;
+use crate::migrate::nodes::{SlotLayout, shards};
 use crc_fast::{CrcAlgorithm, Digest};
 use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::{Reader, Record};
-use redoubt_server::remote::{Client, Header, Payload, fields, header};
+use redoubt_server::remote::{Header, Payload, header};
 use redoubt_server::store::EncodingLimits;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 /// Bytes at the beginning of an RDB file that name the format and its version.
@@ -23,45 +24,82 @@ const TRAILER_BYTES: usize = 9;
 const END: u8 = 0xFF;
 
 /// Saves the data to `file`, or to standard output. Returns the files that were written.
-pub(super) fn run(server: &Source, file: Option<&str>) -> Result<Vec<String>, String> {
-    // Whoever is not there is not waited for.
+pub(super) fn run(
+    server: &Source,
+    file: Option<&str>,
+    options: &TransferOptions,
+) -> Result<Vec<String>, String> {
+    // A server that is not there is not waited for.
     connect(server)?;
     let mut start = RemoteServer::primary_of(server);
-    if start.is_cluster()? {
+    let setup = DeploymentSetup::read(&mut start, options.setup)?;
+    let fields = setup.encode().map(|value| aux_record(SETUP_FIELD, &value)).transpose()?.unwrap_or_default();
+    let files = if start.is_cluster()? {
         let path =
             file.ok_or("a cluster has a file for each of its shards: name the files instead of '-'")?;
-        return save_cluster(&mut start, path);
-    }
-    // A replica spares the primary the work. Only the primary knows for sure which ones are in sync.
-    let mut client = start.member("role=replica,in_sync=1")?.unwrap_or(start).open_with(TIMEOUT)?;
-    if lacks_current_copy(&fields(&client.call(&["INFO", "ha"]).map_err(|error| error.to_string())?)) {
-        eprintln!("The node that sends this backup is not ready, so the backup may lack the latest writes.");
-    }
-    match file {
-        Some(path) => publish(vec![CheckedPart::receive(&mut client, path, &[])?]),
-        None => copy_snapshot(&mut client, &[], &mut io::stdout().lock()).map(|_| Vec::new()),
-    }
+        save_cluster(&mut start, path, &fields, options)?
+    } else {
+        // A replica spares the primary the work. Only the primary knows for sure which ones are in sync.
+        let mut client = start
+            .member(|node| node.in_sync && !node.leads)?
+            .unwrap_or(start)
+            .open()?
+            .with_timeout(TIMEOUT)?;
+        if client.info("ha")?.lacks_current_copy() {
+            eprintln!(
+                "The node that sends this backup is not ready, so the backup may lack the latest writes."
+            );
+        }
+        match file {
+            Some(path) => publish(vec![CheckedPart::receive(&mut client, path, &fields, options)?])?,
+            None => copy_snapshot(&mut client, &fields, &mut io::stdout().lock()).map(|_| Vec::new())?,
+        }
+    };
+    setup.describe();
+    Ok(files)
 }
 
-fn save_cluster(cluster: &mut RemoteServer, path: &str) -> Result<Vec<String>, String> {
-    let previous = shard_files::settle(path)?;
-    let (before, mut all) = (refuse_moving_slots(cluster)?, shards(cluster)?);
+/// Takes the snapshots of all shards. Returns `None` if slots have moved meanwhile, so that they may lack keys or have them twice.
+fn receive_shards(
+    cluster: &mut RemoteServer,
+    wait: &mut SlotWait,
+    (path, fields): (&str, &[u8]),
+    options: &TransferOptions,
+) -> Result<Option<Vec<CheckedPart>>, String> {
+    let (before, mut all) = (wait.until_still(cluster)?, shards(cluster)?);
     let label = ShardLabel { backup: jiff::Timestamp::now().to_string(), number: 1, count: all.len() };
     let mut parts = Vec::new();
     for (number, (shard, slots)) in (1..).zip(&all) {
-        let label = label.of_file(number).record(slots)?;
-        parts.push(CheckedPart::receive(&mut connect(&shard.address)?, &of_shard(path, number), &label)?);
+        let fields = [&label.of_file(number).record(slots)?, fields].concat();
+        parts.push(CheckedPart::receive(
+            &mut connect(&shard.address)?,
+            &of_shard(path, number),
+            &fields,
+            options,
+        )?);
     }
-    let mut have_moved = refuse_moving_slots(cluster)? != before;
+    let after = SlotLayout::read(cluster)?;
+    let mut have_moved = after.giver.is_some() || after.owners != before;
     // The node that was asked may not have heard of a move.
     for (shard, slots) in &mut all {
         have_moved |= shards(shard)?.iter().all(|(_, now)| now != slots);
     }
-    if have_moved {
-        return Err(
-            "slots have moved meanwhile, so the files may lack keys or have them twice. Try again".into()
-        );
-    }
+    Ok((!have_moved).then_some(parts))
+}
+
+fn save_cluster(
+    cluster: &mut RemoteServer,
+    path: &str,
+    fields: &[u8],
+    options: &TransferOptions,
+) -> Result<Vec<String>, String> {
+    let (previous, mut wait) = (shard_files::settle(path)?, SlotWait::new(options.wait));
+    let parts = loop {
+        match receive_shards(cluster, &mut wait, (path, fields), options)? {
+            Some(parts) => break parts,
+            None => wait.note_move(),
+        }
+    };
     let files = publish(parts)?;
     // There may have been more shards at the previous backup.
     for surplus in previous.iter().filter(|old| !files.contains(old)) {
@@ -79,7 +117,12 @@ struct CheckedPart {
 }
 
 impl CheckedPart {
-    fn receive(client: &mut Client, path: &str, label: &[u8]) -> Result<CheckedPart, String> {
+    fn receive(
+        client: &mut RemoteServer,
+        path: &str,
+        label: &[u8],
+        options: &TransferOptions,
+    ) -> Result<CheckedPart, String> {
         let name = part_of(path);
         let failed = |error: io::Error| format!("{name}: {error}");
         if Path::new(path).is_dir() {
@@ -100,6 +143,9 @@ impl CheckedPart {
         }
         let mut part = CheckedPart { path: path.to_owned(), file, bytes: 0, is_kept: false };
         part.file.set_len(0).map_err(failed)?;
+        if options.setup.users {
+            part.file.set_permissions(fs::Permissions::from_mode(0o600)).map_err(failed)?;
+        }
         part.bytes = copy_snapshot(client, label, &mut part.file)?;
         part.file.sync_all().and_then(|()| part.file.rewind()).map_err(failed)?;
         check(&part.file)?;
@@ -130,9 +176,9 @@ fn publish(mut parts: Vec<CheckedPart>) -> Result<Vec<String>, String> {
     Ok(parts.iter().map(|part| part.path.clone()).collect())
 }
 
-/// Writes a server's snapshot to `out`, with `label` as its first record, and returns its size. The copy gets its end and its
+/// Writes a server's snapshot to `out`, with `label` as its first records, and returns its size. The copy gets its end and its
 /// own checksum only if the server's checksum is right.
-fn copy_snapshot(client: &mut Client, label: &[u8], out: &mut dyn Write) -> Result<u64, String> {
+fn copy_snapshot(client: &mut RemoteServer, label: &[u8], out: &mut dyn Write) -> Result<u64, String> {
     let [mut received, mut written] = [(); 2].map(|()| Digest::new(CrcAlgorithm::Crc64Redis));
     let (mut held, mut label) = (Vec::new(), Some(label));
     let bytes = receive(client, |piece| {
@@ -164,11 +210,10 @@ fn copy_snapshot(client: &mut Client, label: &[u8], out: &mut dyn Write) -> Resu
 }
 
 /// Requests a snapshot from the server and passes it to `out` in pieces. Returns its size.
-fn receive(client: &mut Client, mut out: impl FnMut(&[u8]) -> io::Result<()>) -> Result<u64, String> {
-    let failed = |error: io::Error| error.to_string();
+fn receive(client: &mut RemoteServer, mut out: impl FnMut(&[u8]) -> io::Result<()>) -> Result<u64, String> {
     // Only the snapshot, not what is written meanwhile. Old servers do not know it.
-    client.call(&["REPLCONF", "rdb-only", "1"]).map_err(failed)?;
-    client.send(&["SYNC"]).map_err(failed)?;
+    client.call(&["REPLCONF", "rdb-only", "1"])?;
+    client.send(&["SYNC"])?;
     let mut input = Vec::new();
     let mut payload = loop {
         match header(&input) {
@@ -180,14 +225,14 @@ fn receive(client: &mut Client, mut out: impl FnMut(&[u8]) -> io::Result<()>) ->
             Header::Refused(why) => return Err(format!("the server refuses: {why}")),
             Header::Malformed => return Err("the server does not send its data".into()),
         }
-        client.receive_bytes(&mut input).map_err(failed)?;
+        client.receive_bytes(&mut input)?;
     };
     let (mut bytes, mut progress) = (0, ProgressLine::new());
     let whole =
         if let Payload::Sized(all) = payload { format!(" of {}", mebibytes(all)) } else { String::new() };
     loop {
         let scan = payload.scan(&input);
-        out(&input[..scan.free]).map_err(failed)?;
+        out(&input[..scan.free]).map_err(|error| error.to_string())?;
         payload.advance(scan.free);
         bytes += scan.free as u64;
         if scan.end.is_some() {
@@ -195,7 +240,7 @@ fn receive(client: &mut Client, mut out: impl FnMut(&[u8]) -> io::Result<()>) ->
         }
         input.drain(..scan.free);
         progress.tell(|| format!("{}{whole}", mebibytes(bytes)));
-        client.receive_bytes(&mut input).map_err(failed)?;
+        client.receive_bytes(&mut input)?;
     }
 }
 

@@ -1,13 +1,15 @@
 //! Sends keys to a server that clients may be writing to: many at a time, and large values in parts.
 
+use crate::connection::{RefusalKind, RemoteServer};
 use crate::migrate::requirements::{TargetRequirements, ValueTransfer};
 use redoubt_server::log::frame;
 use redoubt_server::persistence::PartPlace;
 use redoubt_server::persistence::aof::write_key_part;
 use redoubt_server::persistence::rdb::{KeyRecord, RestoreCall, VERSION_MIN_WRITTEN, dump, dump_as};
-use redoubt_server::remote::{Client, Frame, slot_of, text};
+use redoubt_server::remote::{Frame, slot_of, text};
 use redoubt_server::store::ValueRef;
 use redoubt_server::store::search::OwnedCall;
+use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Calls that are sent before the first answer is read, and bytes.
@@ -36,8 +38,8 @@ pub(super) enum ExistingKeyPolicy {
 enum ExpectedReply {
     /// Anything but an error is good.
     Done,
-    /// A key was sent: it is there now, or was there before.
-    Key,
+    /// This key of this database was sent: it is there now, or was there before.
+    Key(u64, Vec<u8>),
 }
 
 /// Result of restoring one key: sent to the server, or skipped because it has expired.
@@ -50,7 +52,7 @@ pub(super) enum RestoreOutcome {
 
 /// A pipelined connection that sends the keys of a restore to one server, with its unsent commands and awaited replies.
 pub(super) struct KeySender {
-    client: Client,
+    client: RemoteServer,
     existing: ExistingKeyPolicy,
     /// True if the server is Redoubt, which reads exact dumps. Others get the oldest version.
     is_redoubt: bool,
@@ -66,7 +68,7 @@ pub(super) struct KeySender {
 }
 
 impl KeySender {
-    pub(super) fn new(client: Client, existing: ExistingKeyPolicy, is_redoubt: bool) -> KeySender {
+    pub(super) fn new(client: RemoteServer, existing: ExistingKeyPolicy, is_redoubt: bool) -> KeySender {
         let (out, awaited) = (Vec::new(), std::collections::VecDeque::new());
         KeySender {
             client,
@@ -107,10 +109,9 @@ impl KeySender {
         let calls =
             &Vec::from_iter(calls.iter().filter(|call| self.defined.insert((*call).clone())).cloned());
         if is_first {
-            crate::migrate::indexes::name_existing(&mut self.client, calls)
-                .map_err(|error| error.to_string())?;
+            crate::migrate::indexes::name_existing(&mut self.client, calls)?;
         }
-        crate::migrate::indexes::define(&mut self.client, calls).map_err(|error| error.to_string())
+        Ok(crate::migrate::indexes::define(&mut self.client, calls)?)
     }
 
     fn restore_value(&mut self, record: &KeyRecord) -> Result<(), String> {
@@ -119,7 +120,7 @@ impl KeySender {
             && text.len() <= VALUE_BYTES
         {
             self.set(record, text.as_bytes(&mut itoa::Buffer::new()));
-            return self.sent(ExpectedReply::Key);
+            return self.sent(ExpectedReply::Key(record.db, record.key.clone()));
         }
         let (value, is_whole) = payload(record, self.is_redoubt)?;
         if !is_whole {
@@ -133,7 +134,7 @@ impl KeySender {
             ..RestoreCall::replacing(&record.key, &value, record.expire_ms)
         };
         call.with_words(|words| frame(&mut self.out, words));
-        self.sent(ExpectedReply::Key)
+        self.sent(ExpectedReply::Key(record.db, record.key.clone()))
     }
 
     /// Queues a SET that restores a string key. Most keys are strings, and SET needs no payload with a checksum.
@@ -160,7 +161,7 @@ impl KeySender {
             if self.existing == ExistingKeyPolicy::Replaced { b"RENAME" } else { b"RENAMENX" };
         let renamed = made.and_then(|()| {
             frame(&mut self.out, &[rename, name.as_bytes(), &record.key]);
-            self.sent(ExpectedReply::Key)?;
+            self.sent(ExpectedReply::Key(record.db, record.key.clone()))?;
             self.settle(0)
         });
         // Gone already, unless something went wrong or the key was there.
@@ -222,7 +223,7 @@ impl KeySender {
 
     fn flush(&mut self) -> Result<(), String> {
         self.bytes += self.out.len();
-        let sent = self.client.send_calls(&self.out).map_err(|error| error.to_string());
+        let sent = self.client.send_calls(&self.out).map_err(String::from);
         self.out.clear();
         self.out.shrink_to(2 * SEND_BYTES);
         sent
@@ -233,30 +234,33 @@ impl KeySender {
         self.flush()?;
         let mut refusal = None;
         while self.awaited.len() > if refusal.is_none() { most } else { 0 } {
-            let reply = self.client.receive().map_err(|error| error.to_string())?;
-            let is_key = matches!(self.awaited.pop_front(), Some(ExpectedReply::Key));
-            match &reply {
+            let reply = self.client.receive()?;
+            let exists = match &reply {
                 // So RENAMENX and SET say that there is such a key.
-                Frame::Integer(0) | Frame::Null if is_key && self.existing == ExistingKeyPolicy::Kept => {
+                Frame::Integer(0) | Frame::Null => true,
+                Frame::Error(error) => RefusalKind::of(error) == RefusalKind::KeyExists,
+                _ => false,
+            };
+            match self.awaited.pop_front() {
+                Some(ExpectedReply::Key(db, key)) if exists && self.existing == ExistingKeyPolicy::Kept => {
                     self.kept += 1;
+                    // The restore goes on if the reader has gone.
+                    let _ = writeln!(
+                        std::io::stdout(),
+                        "'{}' of database {db} is there already and stays as it is",
+                        key.escape_ascii()
+                    );
                 }
-                Frame::Integer(0) | Frame::Null if is_key => {
+                Some(ExpectedReply::Key(..)) if exists => {
                     refusal.get_or_insert_with(|| "BUSYKEY Target key name already exists.".to_owned());
                 }
-                Frame::Error(error)
-                    if self.existing == ExistingKeyPolicy::Kept && error.starts_with("BUSYKEY") =>
-                {
-                    self.kept += 1;
-                }
-                Frame::Error(_) => {
-                    refusal.get_or_insert_with(|| text(&reply));
-                }
+                _ if matches!(reply, Frame::Error(_)) => refusal = refusal.or(Some(text(&reply))),
                 _ => {}
             }
         }
         self.bytes = 0;
         let Some(why) = refusal else { return Ok(()) };
-        let hint = match why.starts_with("BUSYKEY") {
+        let hint = match RefusalKind::of(&why) == RefusalKind::KeyExists {
             true => ". Somebody writes there: add --merge to keep such keys, or --replace to replace them",
             false => "",
         };

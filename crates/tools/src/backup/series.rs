@@ -2,11 +2,10 @@
 //! others.
 
 use super::s3::S3Folder;
-use super::{connect, save};
+use super::{TransferOptions, connect, save};
 use redoubt_fsync::sync_folder;
 use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::{Reader, Record};
-use redoubt_server::remote::{Frame, text};
 use redoubt_server::store::EncodingLimits;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -130,8 +129,14 @@ impl BackupStore {
     }
 
     /// Saves the data into `folder`, and from there into this store. Returns the names of the RDB files.
-    fn write(&self, server: &Source, folder: &Path, backup: &str) -> Result<Vec<String>, String> {
-        let paths = save::run(server, Some(&folder.join("dump.rdb").to_string_lossy()))?;
+    fn write(
+        &self,
+        server: &Source,
+        folder: &Path,
+        backup: &str,
+        options: &TransferOptions,
+    ) -> Result<Vec<String>, String> {
+        let paths = save::run(server, Some(&folder.join("dump.rdb").to_string_lossy()), options)?;
         let files: Vec<String> =
             paths.iter().filter_map(|path| path.rsplit('/').next()).map(str::to_owned).collect();
         let (list, part) = (folder.join(COMPLETE), folder.join("list.part"));
@@ -156,7 +161,12 @@ impl BackupStore {
 }
 
 /// Adds a backup to the series, removes the oldest beyond `keep`, and tells the server the time.
-pub(super) fn add(server: &Source, place: &str, keep: usize) -> Result<(), String> {
+pub(super) fn add(
+    server: &Source,
+    place: &str,
+    keep: usize,
+    options: &TransferOptions,
+) -> Result<(), String> {
     let (store, now) = (BackupStore::open(place)?, jiff::Timestamp::now());
     let backup = now.strftime(NAME).to_string();
     let folder = match &store {
@@ -167,7 +177,7 @@ pub(super) fn add(server: &Source, place: &str, keep: usize) -> Result<(), Strin
         BackupStore::S3(_) => store.list().map(|_| std::env::temp_dir().join(&backup))?,
     };
     fs::create_dir(&folder).map_err(at(&folder))?;
-    let written = store.write(server, &folder, &backup);
+    let written = store.write(server, &folder, &backup, options);
     if written.is_err() || matches!(store, BackupStore::S3(_)) {
         let _ = fs::remove_dir_all(&folder);
     }
@@ -175,13 +185,12 @@ pub(super) fn add(server: &Source, place: &str, keep: usize) -> Result<(), Strin
     eprintln!("{}/{backup} is complete", place.trim_end_matches('/'));
     store.prune(&backup, &written, keep)?;
     let time = now.as_second().to_string();
-    let call = ["CONFIG", "SET", "last-backup-time", &time];
-    match connect(server).and_then(|mut client| client.call(&call).map_err(|error| error.to_string())) {
-        Ok(refusal @ Frame::Error(_)) => {
-            eprintln!("The server keeps no time of its last backup: {}", text(&refusal))
+    match connect(server).and_then(|mut client| client.set("last-backup-time", &time)) {
+        Err(why) if why.refusal().is_some() => {
+            eprintln!("The server keeps no time of its last backup: {why}")
         }
         Err(why) => eprintln!("The server was not told the time of its last backup: {why}"),
-        Ok(_) => {}
+        Ok(()) => {}
     }
     Ok(())
 }

@@ -9,6 +9,15 @@ use std::path::Path;
 /// Name of the auxiliary field with the label. Servers pass over it.
 const LABEL_FIELD: &[u8] = b"redoubt-backup";
 
+/// Returns an auxiliary field as a record of an RDB file.
+pub(super) fn aux_record(name: &[u8], value: &str) -> Result<Vec<u8>, String> {
+    let (mut writer, mut bytes) =
+        (Writer::records(Options::default()).map_err(|error| error.to_string())?, Vec::new());
+    writer.aux(name, value.as_bytes()).map_err(|error| error.to_string())?;
+    writer.take_into(&mut bytes);
+    Ok(bytes)
+}
+
 /// The backup that a file belongs to, the file's number from 1 on, and the number of files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ShardLabel {
@@ -26,12 +35,10 @@ impl ShardLabel {
     /// Returns the label and the slots of the shard as a record of an RDB file.
     pub(super) fn record(&self, slots: &[(u16, u16)]) -> Result<Vec<u8>, String> {
         let slots: Vec<String> = slots.iter().map(|(first, last)| format!("{first}-{last}")).collect();
-        let (text, mut bytes) =
-            (format!("{} {}/{} {}", self.backup, self.number, self.count, slots.join(",")), Vec::new());
-        let mut writer = Writer::records(Options::default()).map_err(|error| error.to_string())?;
-        writer.aux(LABEL_FIELD, text.as_bytes()).map_err(|error| error.to_string())?;
-        writer.take_into(&mut bytes);
-        Ok(bytes)
+        aux_record(
+            LABEL_FIELD,
+            &format!("{} {}/{} {}", self.backup, self.number, self.count, slots.join(",")),
+        )
     }
 
     fn parse(text: &str) -> Option<(ShardLabel, Vec<(u16, u16)>)> {

@@ -7,10 +7,12 @@ use redoubt_server::config::os_reason;
 use redoubt_server::disk::DiskFolder;
 use redoubt_server::persistence::aof::{CommandReader, Directory, Manifest};
 use redoubt_server::persistence::{Error, ErrorKind, rdb as format};
+use std::cell::Cell;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Cursor, Read, Seek};
+use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 /// Bytes of a manifest that are read.
 const MANIFEST_MAX: u64 = 64 << 20;
@@ -85,7 +87,8 @@ fn manifest_of(path: &Path) -> Result<Option<Manifest>, String> {
 fn check_alone(path: &Path, action: AofCheckMode, console: &mut Console<'_>) -> AofCheckResult {
     console.say("Start checking Old-Style AOF");
     let empty =
-        AofFileCheck { path, shown: path.display().to_string(), last: true }.check(action, console)?;
+        AofFileCheck { path, shown: path.display().to_string(), last: true, is_dated: &Cell::new(false) }
+            .check(action, console)?;
     let state = if empty { "empty" } else { "valid" };
     console.say(format_args!("AOF {} is {state}", path.display()));
     Ok(())
@@ -101,9 +104,15 @@ fn check_all(
     refuse_unlisted(path)?;
     let folder = path.parent().unwrap_or(Path::new(""));
     let last = manifest.files().last().map(|entry| entry.name.clone());
+    let is_dated = &Cell::new(false);
     let check = |name: &str, what: &str, console: &mut Console<'_>| {
         let file = folder.join(name);
-        let one = AofFileCheck { path: &file, shown: name.to_owned(), last: last.as_deref() == Some(name) };
+        let one = AofFileCheck {
+            path: &file,
+            shown: name.to_owned(),
+            last: last.as_deref() == Some(name),
+            is_dated,
+        };
         let empty = one.check(action, console)?;
         console.say(format_args!("{what} AOF {name} is {}", if empty { "empty" } else { "valid" }));
         Ok::<(), String>(())
@@ -148,6 +157,8 @@ struct AofFileCheck<'o> {
     shown: String,
     /// No file follows: only this one may be cut.
     last: bool,
+    /// True while the files so far end in a state that is known to be no later than the time asked for.
+    is_dated: &'o Cell<bool>,
 }
 
 /// Result of scanning one append-only file: its size, the end of its intact part, any damage, and where to cut it by time.
@@ -160,6 +171,12 @@ struct AofScan {
     damage: Option<Error>,
     /// Place of the first annotation of a later time than asked for.
     later: Option<u64>,
+    /// The time of the snapshot that the file begins with.
+    created: Option<i64>,
+    /// True if an annotation up to the time asked for was met.
+    has_stamp: bool,
+    /// True if there are commands before `later`.
+    has_commands: bool,
 }
 
 impl AofFileCheck<'_> {
@@ -172,6 +189,9 @@ impl AofFileCheck<'_> {
             return Err(format!("{} is empty: it has lost its data", self.shown));
         }
         if size == 0 {
+            if let AofCheckMode::TruncateTo(at) = action {
+                self.check_time(None, at)?;
+            }
             return Ok(true);
         }
         let scan = self.scan(file, size, action, console)?;
@@ -215,17 +235,51 @@ impl AofFileCheck<'_> {
             return Ok(scan_commands(file, 0, size, action));
         }
         console.say(format_args!("[offset 0] Checking RDB file {}", self.shown));
-        let Some((bytes, rest, file)) = rdb::check(file, false, console) else {
+        let Some(snapshot) = rdb::check(file, false, console) else {
             return Err(format!(
                 "RDB preamble of AOF file is not sane, aborting. {} cannot be repaired here.",
                 self.shown
             ));
         };
         console.say("RDB preamble is OK, proceeding with AOF tail...");
-        Ok(scan_commands(Cursor::new(rest).chain(file), bytes, size, action))
+        Ok(AofScan {
+            created: snapshot.created,
+            ..scan_commands(snapshot.rest, snapshot.bytes, size, action)
+        })
+    }
+
+    /// Notes whether the state at the end of this file, or at its cut, is known to be no later than `at`. Fails if it is known to
+    /// be later, or if this is the last file and nothing is known. An empty file has no `scan`.
+    fn check_time(&self, scan: Option<&AofScan>, at: i64) -> AofCheckResult {
+        let created = scan.and_then(|scan| scan.created);
+        if let Some(created) = created.filter(|created| *created > at) {
+            return Err(format!(
+                "AOF {} has the data of timestamp {created}, and nothing from before. Use that time or a later one, or a backup.",
+                self.shown
+            ));
+        }
+        // A file that has not changed since then needs no timestamps.
+        let changed = fs::metadata(self.path).and_then(|file| file.modified()).ok();
+        let is_older = changed
+            .and_then(|time| time.duration_since(UNIX_EPOCH).ok())
+            .is_some_and(|time| time.as_secs() as i64 <= at);
+        let (has_stamp, has_commands) =
+            scan.map_or((false, false), |scan| (scan.has_stamp, scan.has_commands));
+        self.is_dated
+            .set(is_older || has_stamp || (!has_commands && (created.is_some() || self.is_dated.get())));
+        if self.last && !self.is_dated.get() {
+            return Err(format!(
+                "AOF {} has nothing that is known to be from before timestamp {at}: the last rewrite is later, or aof-timestamp-enabled was off.",
+                self.shown
+            ));
+        }
+        Ok(())
     }
 
     fn truncate_to(&self, scan: &AofScan, at: i64, console: &mut Console<'_>) -> AofCheckResult {
+        if scan.later != Some(0) {
+            self.check_time(Some(scan), at)?;
+        }
         let Some(offset) = scan.later else {
             console.say(format_args!("Truncate nothing in AOF {} to timestamp {at}", self.shown));
             return Ok(());
@@ -324,14 +378,23 @@ impl AofFileCheck<'_> {
 
 fn scan_commands(source: impl Read, offset: u64, size: u64, action: AofCheckMode) -> AofScan {
     let mut reader = CommandReader::new(source, offset, size);
-    let mut scan = AofScan { size, intact: offset, line: 1, damage: None, later: None };
+    let mut scan = AofScan {
+        size,
+        intact: offset,
+        line: 1,
+        damage: None,
+        later: None,
+        created: None,
+        has_stamp: false,
+        has_commands: false,
+    };
     // Lines up to `intact`; those of a MULTI that is open do not count yet.
     let (mut lines, mut counted) = (1, offset);
     loop {
-        let (start, timestamp, found) = match reader.next_chunk() {
+        let (start, timestamp, found, commands) = match reader.next_chunk() {
             Ok(Some(chunk)) => {
                 let found = memchr::memchr_iter(b'\n', chunk.bytes).count() as u64;
-                (chunk.offset, chunk.timestamp, found)
+                (chunk.offset, chunk.timestamp, found, chunk.commands)
             }
             Ok(None) => break,
             Err(error) => {
@@ -345,6 +408,8 @@ fn scan_commands(source: impl Read, offset: u64, size: u64, action: AofCheckMode
             scan.later = Some(start);
             break;
         }
+        scan.has_stamp |= timestamp.is_some();
+        scan.has_commands |= commands > 0;
         lines += found + u64::from(timestamp.is_some());
         if reader.intact() > counted {
             (scan.line, counted) = (lines, reader.intact());

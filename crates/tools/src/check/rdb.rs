@@ -5,7 +5,7 @@ use redoubt_server::persistence::rdb::{KeyRecord, Reader, Record};
 use redoubt_server::persistence::{Error, ErrorKind};
 use redoubt_server::store::EncodingLimits;
 use std::fs::File;
-use std::io::Read;
+use std::io::{Chain, Cursor, Read};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The option that skips keys of unknown types.
@@ -23,6 +23,8 @@ pub(super) struct Statistics {
     empty: u64,
     /// Keys left out because their types are not known.
     unknown: u64,
+    /// The field `ctime`.
+    created: Option<i64>,
 }
 
 impl Statistics {
@@ -81,9 +83,21 @@ pub(super) fn run(name: &str, args: &[String], console: &mut Console<'_>) -> boo
     }
 }
 
-/// Checks the RDB data in `source` and prints the findings. If it is valid, returns its length, the bytes that were
-/// read beyond it, and the source. With `skips`, keys of unknown types are no error.
-pub(super) fn check<R: Read>(source: R, skips: bool, console: &mut Console<'_>) -> Option<(u64, Vec<u8>, R)> {
+/// A valid snapshot at the beginning of a file.
+pub(super) struct CheckedSnapshot<R> {
+    pub(super) bytes: u64,
+    /// Unix seconds, if it records them.
+    pub(super) created: Option<i64>,
+    /// The bytes behind it.
+    pub(super) rest: Chain<Cursor<Vec<u8>>, R>,
+}
+
+/// Checks the RDB data in `source`, prints the findings, and returns them if they are valid. With `skips`, keys of unknown types are no error.
+pub(super) fn check<R: Read>(
+    source: R,
+    skips: bool,
+    console: &mut Console<'_>,
+) -> Option<CheckedSnapshot<R>> {
     let mut statistics = Statistics::default();
     let mut last = None;
     let outcome = Reader::new(source, EncodingLimits::default()).and_then(|mut reader| {
@@ -98,7 +112,11 @@ pub(super) fn check<R: Read>(source: R, skips: bool, console: &mut Console<'_>) 
             statistics.empty = reader.empty_keys();
             statistics.tell(console);
             let (rest, source) = reader.into_rest();
-            Some((offset, rest, source))
+            Some(CheckedSnapshot {
+                bytes: offset,
+                created: statistics.created,
+                rest: Cursor::new(rest).chain(source),
+            })
         }
         Err(Error { offset, kind }) => {
             console.say("--- RDB ERROR DETECTED ---");
@@ -129,7 +147,14 @@ fn read<R: Read>(
         match record {
             // Megabytes of links tell a reader nothing.
             Record::Aux(name, _) if name == redoubt_server::store::search::codec::IMAGE_FIELD => {}
+            // The hashes of passwords do not belong into a log.
+            Record::Aux(name, _) if name == crate::backup::SETUP_FIELD => {
+                console.say(format_args!("[offset {offset}] AUX FIELD {} (not shown)", name.escape_ascii()));
+            }
             Record::Aux(name, value) => {
+                if name == b"ctime" {
+                    statistics.created = str::from_utf8(&value).ok().and_then(|time| time.parse().ok());
+                }
                 let (name, value) = (name.escape_ascii(), value.escape_ascii());
                 console.say(format_args!("[offset {offset}] AUX FIELD {name} = '{value}'"));
             }

@@ -1,9 +1,10 @@
 //! Polls the nodes' status, and describes the changes between two polls.
 
 use super::node::DemoNode;
-use redoubt_server::remote::{Client, fields};
+use crate::connection::{InfoFacts, RemoteError, RemoteServer};
+use redoubt_server::config::Source;
+use redoubt_status::ServerInfo;
 use std::collections::BTreeMap;
-use std::io;
 use std::time::Duration;
 
 /// A node that does not answer within this time does not answer.
@@ -85,28 +86,27 @@ impl DemoSnapshot {
 }
 
 impl DemoNodeStatus {
-    fn from(facts: &BTreeMap<String, String>) -> DemoNodeStatus {
-        let number = |name: &str| facts.get(name).and_then(|text| text.parse().ok());
+    fn from(facts: &ServerInfo) -> DemoNodeStatus {
+        let number = |name: &str| facts.number(name);
         DemoNodeStatus {
             serving: number("ha_serving") == Some(1),
             epoch: number("ha_epoch").unwrap_or(0),
             in_sync: number("ha_in_sync").unwrap_or(0),
-            cause: facts.get("ha_last_cause").cloned().unwrap_or_default(),
+            cause: facts.get("ha_last_cause").into(),
             took_ms: number("ha_last_failover_took_ms"),
         }
     }
 }
 
 /// INFO ha of the node at this port.
-fn facts(port: u16) -> io::Result<BTreeMap<String, String>> {
-    let mut client = Client::connect("127.0.0.1", port, TIMEOUT)?;
-    Ok(fields(&client.call(&["INFO", "ha"])?))
+fn facts(port: u16) -> Result<ServerInfo, RemoteError> {
+    let address = Source { hosts: vec![("127.0.0.1".into(), port)], ..Source::default() };
+    RemoteServer::new(&address).open_within(TIMEOUT)?.info("ha")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use redis_protocol::resp2::types::OwnedFrame;
 
     fn snapshot(nodes: &[(&str, bool, u64, u64)]) -> DemoSnapshot {
         let mut snapshot = DemoSnapshot::default();
@@ -145,9 +145,7 @@ mod tests {
 
     #[test]
     fn fields_of_info() {
-        let frame = OwnedFrame::BulkString(b"# Ha\r\nha_serving:1\r\nha_epoch:7\r\n".to_vec());
-        let seen = DemoNodeStatus::from(&fields(&frame));
+        let seen = DemoNodeStatus::from(&ServerInfo::parse("# Ha\r\nha_serving:1\r\nha_epoch:7\r\n"));
         assert_eq!((seen.serving, seen.epoch), (true, 7));
-        assert!(fields(&OwnedFrame::Null).is_empty());
     }
 }

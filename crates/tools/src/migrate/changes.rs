@@ -1,12 +1,11 @@
 //! Follows the changes at one source of a copy by keyspace events, and notices those that no event has reported.
 
-use super::info::InfoFields;
-use super::server::RemoteServer;
+use crate::connection::{InfoFacts, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::commands::{spec::Flags, table};
-use redoubt_server::remote::{Client, text};
+use redoubt_server::remote::text;
+use redoubt_status::{ServerInfo, parts};
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
 use std::time::{Duration, Instant};
 
@@ -30,7 +29,7 @@ pub(super) struct ChangeListener {
     /// The former `notify-keyspace-events`, if it had to be changed.
     setting: Option<String>,
     /// INFO commandstats at the beginning.
-    calls: InfoFields,
+    calls: ServerInfo,
     /// The epoch of a deployment at the beginning.
     epoch: Option<String>,
     /// True if all changes cause events; `None` while neither the setting nor an event has shown it.
@@ -44,7 +43,7 @@ impl ChangeListener {
     pub(super) fn start(source: &RemoteServer) -> Result<ChangeListener, String> {
         let mut source = source.reopened();
         let calls = source.info("commandstats")?;
-        let epoch = source.info("ha")?.remove("ha_epoch");
+        let epoch = source.info("ha")?.field("ha_epoch").map(String::from);
         // Where CONFIG is forbidden the service has a setting of its own.
         let before = source.setting(EVENTS_SETTING).ok();
         let has_events = before.as_ref().map(|setting| EVENTS.chars().all(|class| setting.contains(class)));
@@ -53,9 +52,14 @@ impl ChangeListener {
         if let (Some(false), Some(before)) = (has_events, before)
             && own.source.order(&["CONFIG", "SET", EVENTS_SETTING, &format!("{before}{EVENTS}")]).is_ok()
         {
+            println!(
+                "{} sends all keyspace events during the copy, also to other subscribers. If this command is killed, run CONFIG SET \
+                 {EVENTS_SETTING} \"{before}\" there.",
+                own.source.shown()
+            );
             (own.setting, own.has_events) = (Some(before), Some(true));
         }
-        let mut client = own.source.open_with(LISTEN)?;
+        let mut client = own.source.open()?.with_timeout(LISTEN)?;
         let reply = call(&mut client, &["PSUBSCRIBE", "__keyspace@*__:*"], &mut BTreeSet::new());
         if let OwnedFrame::Error(_) = reply.map_err(|error| format!("PSUBSCRIBE: {error}"))? {
             own.has_events = Some(false);
@@ -92,7 +96,7 @@ impl ChangeListener {
         let (now, shown) = (self.source.info("commandstats")?, self.source.address.shown());
 
         let was_called = |name: &str| count(&now, name) != count(&self.calls, name);
-        if self.source.info("ha")?.remove("ha_epoch") != self.epoch {
+        if self.source.info("ha")?.field("ha_epoch") != self.epoch.as_deref() {
             return Err(format!(
                 "{shown} has failed over meanwhile, so changes may be missing. Begin again with --replace"
             ));
@@ -118,14 +122,15 @@ impl ChangeListener {
     }
 }
 
-fn count(info: &InfoFields, name: &str) -> u64 {
-    info.get(name).and_then(|line| redoubt_status::parts(line).get("calls")?.parse().ok()).unwrap_or(0)
+fn count(info: &ServerInfo, name: &str) -> u64 {
+    parts(info.get(name)).get("calls").and_then(|calls| calls.parse().ok()).unwrap_or(0)
 }
 
 /// Returns the number of writes in INFO commandstats.
-pub(super) fn write_calls(info: &InfoFields) -> u64 {
+pub(super) fn write_calls(info: &ServerInfo) -> u64 {
     let command = |name: &str| table().lookup_full(name.trim_start_matches("cmdstat_").as_bytes());
-    info.keys()
+    info.fields()
+        .map(|(name, _)| name)
         .filter(|name| command(name).is_some_and(|command| command.spec.flags.has(Flags::WRITE)))
         .map(|name| count(info, name))
         .sum()
@@ -142,10 +147,10 @@ impl Drop for ChangeListener {
 
 /// Records the keys of events, and hands them over at each request. Ends with the connection or the requests.
 fn listen(
-    mut client: Client,
+    mut client: RemoteServer,
     requests: &Receiver<()>,
     answer: &Sender<BTreeSet<SourceKey>>,
-) -> io::Result<()> {
+) -> Result<(), String> {
     let mut keys = BTreeSet::new();
     loop {
         match requests.try_recv() {
@@ -161,7 +166,11 @@ fn listen(
 }
 
 /// Returns the reply to a command, and records the keys of the events that come before it.
-fn call(client: &mut Client, words: &[&str], keys: &mut BTreeSet<SourceKey>) -> io::Result<OwnedFrame> {
+fn call(
+    client: &mut RemoteServer,
+    words: &[&str],
+    keys: &mut BTreeSet<SourceKey>,
+) -> Result<OwnedFrame, String> {
     client.send(words)?;
     let end = Instant::now() + TIMEOUT;
     while Instant::now() < end {
@@ -172,13 +181,13 @@ fn call(client: &mut Client, words: &[&str], keys: &mut BTreeSet<SourceKey>) -> 
         }
         keys.extend(changed(&frame));
     }
-    Err(io::ErrorKind::TimedOut.into())
+    Err(format!("{} does not answer in time", client.shown()))
 }
 
-fn receive(client: &mut Client) -> io::Result<Option<OwnedFrame>> {
+fn receive(client: &mut RemoteServer) -> Result<Option<OwnedFrame>, String> {
     match client.receive() {
-        Err(error) if error.kind() == io::ErrorKind::TimedOut => Ok(None),
-        outcome => outcome.map(Some),
+        Err(error) if error.is_timeout() => Ok(None),
+        outcome => Ok(Some(outcome?)),
     }
 }
 

@@ -5,17 +5,14 @@ use super::changes::{ChangeListener, LISTEN, SourceKey, write_calls};
 use super::fence::SourceWriteStop;
 
 use super::indexes;
-use super::info::databases;
 use super::libraries::{self, NamedLibraries};
 use super::nodes::{ClusterWriter, TRIES_MAX, primaries, refuse_moving_slots, select};
-use super::plan::{BATCH, CheckedMigration, receive_value, request_values, scan, with_hint};
-use super::requirements::{UNKNOWN, without_evictions};
-use super::server::RemoteServer;
+use super::plan::{BATCH, CheckedMigration, receive_value, request_values, scan};
+use super::requirements::{with_hint, without_evictions};
+use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::persistence::rdb::{RestoreCall, RestoreExpiry};
-use redoubt_server::remote::Client;
 use std::collections::BTreeSet;
-use std::io;
 use std::time::{Duration, Instant};
 
 /// Warning about the limits of copying key by key.
@@ -31,7 +28,7 @@ const UNKNOWN_NAMED: usize = 100;
 
 /// Copies keys from one source server to the target of a migration.
 struct Copier<'s> {
-    from: Client,
+    from: RemoteServer,
     to: ClusterWriter<'s>,
     db: Option<u32>,
     /// Keys that have changed on the old server since they were copied.
@@ -77,15 +74,16 @@ impl Copier<'_> {
                         .with_words(|words| to.send(words))
                 }
                 None => to.send(&[b"DEL".as_slice(), key]),
-            }
-            .map_err(in_words)?;
+            }?;
         }
         let (mut elsewhere, mut unknown) = (Vec::new(), Vec::new());
         for (key, connection) in keys.iter().zip(connections) {
-            match self.to.client(connection).receive().map_err(in_words)? {
+            match self.to.client(connection).receive()? {
                 OwnedFrame::Error(error) if self.to.learn(&error)? => elsewhere.push(key.clone()),
                 // What was there under this name is not what is there now.
-                OwnedFrame::Error(error) if self.left_out.is_some() && error.contains(UNKNOWN) => {
+                OwnedFrame::Error(error)
+                    if self.left_out.is_some() && RefusalKind::of(&error) == RefusalKind::UnknownFormat =>
+                {
                     unknown.push((key, connection));
                 }
                 OwnedFrame::Error(error) => {
@@ -95,8 +93,8 @@ impl Copier<'_> {
             }
         }
         for (key, connection) in unknown {
-            self.to.client(connection).send(&[b"DEL".as_slice(), key]).map_err(in_words)?;
-            self.to.client(connection).receive().map_err(in_words)?;
+            self.to.client(connection).send(&[b"DEL".as_slice(), key])?;
+            self.to.client(connection).receive()?;
             let left_out = self.left_out.get_or_insert_default();
             if left_out.insert((db, key.clone())) && left_out.len() <= UNKNOWN_NAMED {
                 println!("'{}' of database {db} is left out: its type is not known", key.escape_ascii());
@@ -118,11 +116,6 @@ impl Copier<'_> {
     }
 }
 
-#[allow(clippy::needless_pass_by_value, reason = "an error is turned into another")]
-fn in_words(error: io::Error) -> String {
-    error.to_string()
-}
-
 /// The function libraries and search indexes that have been copied. No event reports their changes.
 #[derive(Default)]
 struct CopiedDefinitions {
@@ -140,11 +133,11 @@ impl CopiedDefinitions {
         libraries.retain(|name, code| self.libraries.get(name) != Some(code));
         let mut names = indexes::names(&mut from, plan.options().skips_unknown)?;
         names.retain(|name| !self.indexes.contains(name));
-        let definitions = indexes::definitions(&mut from.open()?, &names).map_err(in_words)?;
-        indexes::name_existing(&mut to.open()?, &definitions).map_err(in_words)?;
+        let definitions = indexes::definitions(&mut from.open()?, &names)?;
+        indexes::name_existing(&mut to.open()?, &definitions)?;
         for mut primary in primaries(&mut to)? {
             libraries::load(&mut primary, &libraries)?;
-            self.refused += indexes::define(&mut primary.open()?, &definitions).map_err(in_words)?;
+            self.refused += indexes::define(&mut primary.open()?, &definitions)?;
         }
         self.libraries.extend(libraries);
         self.indexes.extend(names);
@@ -180,7 +173,7 @@ fn copy(
     for source in &sources {
         let (changes, left_out) = (ChangeListener::start(source)?, options.skips_unknown.then(BTreeSet::new));
         copiers.push(Copier {
-            from: source.open()?,
+            from: source.open_for_reading()?,
             to: ClusterWriter::new(&to)?,
             db: None,
             changes,
@@ -236,7 +229,7 @@ fn copy_all(sources: &mut [RemoteServer], copiers: &mut [Copier<'_>]) -> Result<
     let total = sources.iter_mut().map(RemoteServer::keys).sum::<Result<u64, _>>()?;
     let (mut copied, mut line) = (0, Instant::now());
     for (source, copier) in sources.iter_mut().zip(copiers) {
-        for (db, _) in databases(&source.info("keyspace")?) {
+        for (db, _) in source.info("keyspace")?.databases() {
             scan(&mut source.open()?, db, |_, keys| {
                 if line.elapsed() >= LINE {
                     line = Instant::now();

@@ -1,8 +1,7 @@
 //! Makes the new server write its data to disk, before the old one becomes its replica and would copy their loss.
 
-use super::info::{InfoFields, has, number};
-use super::server::RemoteServer;
-use redoubt_server::remote::{Frame, fields, text};
+use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
+use redoubt_status::ServerInfo;
 use std::time::{Duration, Instant};
 
 /// Time between two looks at a save.
@@ -20,7 +19,7 @@ pub(super) struct StoreMethod {
 /// Returns the way in which a server stores its data; `None` if it has no persistence.
 pub(super) fn method(server: &mut RemoteServer) -> Result<Option<StoreMethod>, String> {
     // WAITAOF would not do: it covers only the writes of its own connection, and Redis 7.0 lacks it.
-    Ok(if has(&server.info("persistence")?, "aof_enabled", "1") {
+    Ok(if server.info("persistence")?.is("aof_enabled", "1") {
         Some(StoreMethod {
             command: "BGREWRITEAOF",
             count: "aof_rewrites",
@@ -41,20 +40,18 @@ impl StoreMethod {
         // A save that is running already may lack the last writes.
         let before = loop {
             let before = until_idle(server)?;
-            match server.call(&[self.command])? {
-                Frame::Error(error) if error.contains("in progress") || error.contains("is active") => {
-                    std::thread::sleep(LOOK)
-                }
-                Frame::Error(error) => return failed(&error),
-                _ => break number(&before, self.count),
+            match server.order(&[self.command]) {
+                Err(error) if error.refusal() == Some(RefusalKind::Saving) => std::thread::sleep(LOOK),
+                Err(error) => return failed(&error.to_string()),
+                Ok(()) => break before.number(self.count).unwrap_or(0),
             }
         };
         let began = Instant::now();
         loop {
             let info = until_idle(server)?;
             // Versions before 7 do not count their saves.
-            let has_run = !info.contains_key(self.count) || number(&info, self.count) > before;
-            if has_run && has(&info, self.status, "ok") {
+            let has_run = info.number(self.count).is_none_or(|count| count > before);
+            if has_run && info.is(self.status, "ok") {
                 return Ok(());
             }
             if began.elapsed() > START {
@@ -66,17 +63,16 @@ impl StoreMethod {
 }
 
 /// Waits until no save or rewrite runs, and returns INFO persistence. Fails if the connection breaks, as at a restart.
-fn until_idle(server: &mut RemoteServer) -> Result<InfoFields, String> {
+fn until_idle(server: &mut RemoteServer) -> Result<ServerInfo, String> {
     const BUSY: [&str; 3] = ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled"];
     loop {
-        let reply = server.call(&["INFO", "persistence"])?;
-        let info = fields(&reply);
-        if !info.contains_key(BUSY[0]) {
-            return Err(format!("{} does not report its saves: {}", server.address.shown(), text(&reply)));
+        let info = server.info_once("persistence")?;
+        if !info.has(BUSY[0]) {
+            return Err(format!("{} does not report its saves", server.shown()));
         }
         // A rewrite that fails stays scheduled.
-        let fields = if has(&info, "aof_last_bgrewrite_status", "err") { &BUSY[..2] } else { &BUSY[..] };
-        if !fields.iter().any(|name| has(&info, name, "1")) {
+        let fields = if info.is("aof_last_bgrewrite_status", "err") { &BUSY[..2] } else { &BUSY[..] };
+        if !fields.iter().any(|name| info.is(name, "1")) {
             return Ok(info);
         }
         std::thread::sleep(LOOK);

@@ -1,9 +1,10 @@
 //! Finds out whether a change at the target of a migration would also change its source.
 
-use super::info::{InfoFields, has, members};
-use super::nodes::{primaries, probe_key, shards};
-use super::server::RemoteServer;
+use super::nodes::{primaries, shards};
+use crate::connection::{InfoFacts, RemoteServer, probe_key};
+use redoubt_server::config::host_and_port;
 use redoubt_server::remote::Frame;
+use redoubt_status::ServerInfo;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
@@ -13,11 +14,8 @@ const LOOK: Duration = Duration::from_millis(20);
 /// Milliseconds after which a probe key expires, if this program is killed before it has deleted the key.
 const PROBE_TTL_MS: &[u8] = b"10000";
 
-fn describe(server: &mut RemoteServer) -> Result<InfoFields, String> {
-    let mut info = server.info("server")?;
-    info.extend(server.info("replication")?);
-    info.extend(server.info("ha")?);
-    Ok(info)
+fn describe(server: &mut RemoteServer) -> Result<ServerInfo, String> {
+    Ok(server.info_of(&["server", "replication", "ha"])?)
 }
 
 /// Fails if both addresses reach one server, deployment or cluster, or if the source replicates the target.
@@ -33,13 +31,12 @@ pub(super) fn refuse_same_data(
     let same = |why: &str| Err(format!("{both} reach the same data: {why}"));
     let mut sources = primaries(from)?;
     let described = sources.iter_mut().map(describe).collect::<Result<Vec<_>, _>>()?;
-    let follows =
-        described.iter().any(|source| has(source, "role", "slave") || source.contains_key("ha_follows"));
-    let mut have_ids = described.iter().all(|source| source.contains_key("run_id"));
+    let follows = described.iter().any(|source| source.is("role", "slave") || source.has("ha_follows"));
+    let mut have_ids = described.iter().all(|source| source.has("run_id"));
     let mut targets = shards(to)?;
     for (target, _) in &mut targets {
         let (info, address) = (describe(target)?, target.host_and_port()?);
-        have_ids &= info.contains_key("run_id");
+        have_ids &= info.has("run_id");
         if let Some(why) = described.iter().find_map(|source| relation(source, &info, &address)) {
             return same(why);
         }
@@ -68,8 +65,8 @@ pub(super) fn refuse_same_data(
 }
 
 /// Returns how the source depends on the target at `address`, if their INFO shows that it does.
-fn relation(source: &InfoFields, target: &InfoFields, address: &(String, u16)) -> Option<&'static str> {
-    let share = |name: &str| source.get(name).is_some_and(|id| !id.is_empty() && has(target, name, id));
+fn relation(source: &ServerInfo, target: &ServerInfo, address: &(String, u16)) -> Option<&'static str> {
+    let share = |name: &str| source.field(name).is_some_and(|id| !id.is_empty() && target.is(name, id));
     if share("run_id") {
         return Some("they are one server");
     }
@@ -78,10 +75,15 @@ fn relation(source: &InfoFields, target: &InfoFields, address: &(String, u16)) -
     }
     let resolve = |address: (String, u16)| address.to_socket_addrs().into_iter().flatten();
     let upstream: Vec<SocketAddr> =
-        resolve((source.get("master_host")?.clone(), source.get("master_port")?.parse().ok()?)).collect();
-    let mut nodes = members(target, "").chain([address.clone()]).flat_map(resolve);
-    let follows = (share("master_replid") && has(target, "role", "master"))
-        || nodes.any(|node| upstream.contains(&node));
+        resolve((source.field("master_host")?.into(), source.field("master_port")?.parse().ok()?)).collect();
+    let mut nodes = target
+        .members()
+        .into_iter()
+        .filter_map(|node| host_and_port(&node.address))
+        .chain([address.clone()])
+        .flat_map(resolve);
+    let follows =
+        (share("master_replid") && target.is("role", "master")) || nodes.any(|node| upstream.contains(&node));
     follows.then_some("the source is a replica of the target")
 }
 

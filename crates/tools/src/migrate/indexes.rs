@@ -1,15 +1,14 @@
 //! Creating the search indexes of a snapshot or of another server.
 
-use super::server::RemoteServer;
-use redoubt_server::remote::{Client, Frame, text};
+use crate::connection::{RefusalKind, RemoteError, RemoteServer};
+use redoubt_server::remote::{Frame, text};
 use redoubt_server::store::search::{OwnedCall, shown_call};
-use std::io;
 
 const CREATE: &str = "FT._CREATEIFNX";
 const ALIAS_ADD: &str = "FT._ALIASADDIFNX";
 
 /// Sends calls that define indexes, and returns how many were refused. These are named, and the others go on: the keys matter more.
-pub(crate) fn define(client: &mut Client, calls: &[OwnedCall]) -> io::Result<usize> {
+pub(crate) fn define(client: &mut RemoteServer, calls: &[OwnedCall]) -> Result<usize, RemoteError> {
     let mut refused = 0;
     for call in calls {
         if let Frame::Error(error) = client.call(call)? {
@@ -41,12 +40,12 @@ pub(crate) fn check_support(server: &mut RemoteServer) -> Result<(), String> {
 /// Returns the names of a server's indexes; none if it has no search. Fails if it refuses to show them, unless `skips_unknown`.
 pub(super) fn names(server: &mut RemoteServer, skips_unknown: bool) -> Result<Vec<String>, String> {
     let found = match server.call(&["FT._LIST"])? {
-        Frame::Error(error) if error.contains("unknown command") => Ok(Vec::new()),
+        Frame::Error(error) if RefusalKind::of(&error) == RefusalKind::UnknownCommand => Ok(Vec::new()),
         Frame::Error(error) => Err(error),
         list => items(&list)
             .iter()
             .map(text)
-            .map(|name| server.order(&["FT.INFO", &name]).map(|()| name))
+            .map(|name| server.order(&["FT.INFO", &name]).map(|()| name).map_err(String::from))
             .collect(),
     };
     found.or_else(|why| match skips_unknown {
@@ -56,7 +55,7 @@ pub(super) fn names(server: &mut RemoteServer, skips_unknown: bool) -> Result<Ve
 }
 
 /// Names the indexes and aliases among these calls that a server has already, since `define` leaves them as they are.
-pub(crate) fn name_existing(client: &mut Client, calls: &[OwnedCall]) -> io::Result<()> {
+pub(crate) fn name_existing(client: &mut RemoteServer, calls: &[OwnedCall]) -> Result<(), RemoteError> {
     for call in calls {
         let (kind, name) = match &call[..] {
             [command, name, ..] if command == CREATE.as_bytes() => ("search index", name),
@@ -75,7 +74,10 @@ pub(crate) fn name_existing(client: &mut Client, calls: &[OwnedCall]) -> io::Res
 }
 
 /// Returns calls that create these indexes and their aliases as FT.INFO shows them, and names what it does not show.
-pub(super) fn definitions(client: &mut Client, names: &[String]) -> io::Result<Vec<OwnedCall>> {
+pub(super) fn definitions(
+    client: &mut RemoteServer,
+    names: &[String],
+) -> Result<Vec<OwnedCall>, RemoteError> {
     let mut calls = Vec::new();
     for index in names {
         let info = client.call(&["FT.INFO", index])?;

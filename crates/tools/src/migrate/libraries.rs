@@ -1,7 +1,6 @@
 //! The function libraries of a server.
 
-use super::info::number;
-use super::server::RemoteServer;
+use crate::connection::{InfoFacts, RemoteServer};
 use redoubt_server::persistence::rdb::restore_functions;
 use redoubt_server::remote::{Frame, text};
 use std::collections::BTreeMap;
@@ -22,7 +21,7 @@ pub(crate) fn name_of(code: &[u8]) -> String {
 pub(crate) fn read(server: &mut RemoteServer) -> Result<NamedLibraries, String> {
     let all = match server.call(&["FUNCTION", "DUMP"])? {
         Frame::BulkString(payload) => restore_functions(&payload).map_err(|error| error.to_string()),
-        _ if number(&server.info("memory")?, "number_of_libraries") == 0 => Ok(Vec::new()),
+        _ if server.info("memory")?.number("number_of_libraries").unwrap_or(0) == 0 => Ok(Vec::new()),
         refusal => Err(text(&refusal)),
     };
     let all =
@@ -32,7 +31,7 @@ pub(crate) fn read(server: &mut RemoteServer) -> Result<NamedLibraries, String> 
 
 /// Fails if there are libraries to load, and the server has no functions or forbids them.
 pub(crate) fn check_support(server: &mut RemoteServer, wanted: &NamedLibraries) -> Result<(), String> {
-    if wanted.is_empty() { Ok(()) } else { server.order(&["FUNCTION", "LIST"]) }
+    if wanted.is_empty() { Ok(()) } else { Ok(server.order(&["FUNCTION", "LIST"])?) }
 }
 
 /// Fails if loading `wanted` would overwrite other code on the server.

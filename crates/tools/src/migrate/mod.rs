@@ -7,25 +7,22 @@ mod durability;
 mod fence;
 mod identity;
 pub(crate) mod indexes;
-pub(crate) mod info;
 pub(crate) mod libraries;
 pub(crate) mod nodes;
 mod plan;
-mod primary;
 mod profile;
 mod report;
 pub(crate) mod requirements;
 mod sentinels;
-pub(crate) mod server;
+mod server;
 mod steps;
+mod way_back;
 
+use crate::connection::{InfoFacts, LoginArgs, RemoteServer};
 use crate::encryption::TlsArgs;
 use crate::error::ToolError;
-use info::members;
 use plan::CheckedMigration;
 use redoubt_server::config::Source;
-
-use server::RemoteServer;
 use steps::{CutoverStage, ServerMigration};
 
 /// Policy for switching a migration over to the new server: after confirmation, automatically, or never.
@@ -67,6 +64,8 @@ pub(crate) struct MigrateOptions {
     #[arg(long = "skip-unknown")]
     skips_unknown: bool,
     #[command(flatten)]
+    login: LoginArgs,
+    #[command(flatten)]
     tls: TlsArgs,
 }
 
@@ -74,6 +73,7 @@ pub(crate) struct MigrateOptions {
 pub(crate) fn run(mut options: MigrateOptions) -> Result<(), ToolError> {
     options.tls.install(options.to.iter().chain([&options.from]))?;
     options.to.take_if(|_| options.check);
+    options.to.iter_mut().chain([&mut options.from]).for_each(|server| options.login.complete(server));
     migrate(&options).map_err(ToolError::Transfer)
 }
 
@@ -83,6 +83,7 @@ fn migrate(options: &MigrateOptions) -> Result<(), String> {
     if let Some(to) = &options.to
         && steps::has_moved(&options.from, to, &profile)?
     {
+        steps::finish(&RemoteServer::new(&options.from), &RemoteServer::new(to))?;
         println!("{} follows {} already: nothing is left to do.", options.from.shown(), to.shown());
         return Ok(());
     }
@@ -114,7 +115,7 @@ fn migrate(options: &MigrateOptions) -> Result<(), String> {
         return Err(format!("\n{verdict} With --force the data are moved all the same."));
     }
     let limit: u64 = RemoteServer::new(to).setting("maxmemory")?.parse().unwrap_or(0);
-    let used: u64 = profile.info.get("used_memory").and_then(|used| used.parse().ok()).unwrap_or(0);
+    let used = profile.info.number("used_memory").unwrap_or(0);
     if limit != 0 && used > limit && !options.forced {
         return Err(format!(
             "{} may use {limit} bytes of memory (maxmemory), and the old server uses {used}: raise it, or add --force",
@@ -138,12 +139,13 @@ fn source_address(options: &MigrateOptions) -> Result<Source, String> {
     let mut from = RemoteServer::new(&options.from);
     // This comes first because it does not wait for a server that is not there.
     let leading = from.leading_address()?;
-    let nodes: Vec<_> = members(&from.info("ha")?, ",down=0").map(|node| from.at(node)).collect();
+    let ha = from.info("ha")?;
+    let nodes =
+        Vec::from_iter(ha.members().iter().filter(|node| !node.down).map(|node| from.at_member(node)));
     if let Some(mut to) = options.to.as_ref().filter(|_| !nodes.is_empty()).map(RemoteServer::new) {
         to.open()?;
-        let deployment = from.info("ha")?.remove("ha_cluster_id");
         for mut node in [from].into_iter().chain(nodes) {
-            if to.is_set_to_follow(&node)? && node.belongs_to(deployment.as_ref()) {
+            if to.is_set_to_follow(&node)? && node.belongs_to(ha.get("ha_cluster_id")) {
                 return Ok(node.address);
             }
         }
@@ -161,14 +163,14 @@ fn move_to(plan: &CheckedMigration<'_>, to: &Source) -> Result<(), String> {
     }
     let mut all = ServerMigration::begin(plan)?;
     match all.stage {
-        CutoverStage::TakenOver => return all.demote(None),
+        CutoverStage::TakenOver => return all.demote(&[]),
         CutoverStage::LastStep => {
             all.catch_up()?;
             return all.switch();
         }
         CutoverStage::Follows => {}
     }
-    println!("{} follows {}.", to.shown(), options.from.shown());
+    println!("{} is set to follow {}.", to.shown(), options.from.shown());
     all.catch_up()?;
     if options.cutover == Cutover::Never || !ServerMigration::await_cutover(options.cutover) {
         println!("{} goes on following. The same command with --cutover auto lets it take over.", to.shown());

@@ -1,11 +1,10 @@
 //! The primaries of a cluster: keys are read from all of them, and each is written to the one that has its slot. A server that is no cluster
 //! is its only primary.
 
-use super::server::RemoteServer;
+use crate::connection::RemoteServer;
 use redoubt_server::config::host_and_port;
-use redoubt_server::remote::{Client, Frame, slot_of, text};
+use redoubt_server::remote::{slot_of, text};
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, RandomState};
 
 /// Most redirections that are followed for one key.
 pub(super) const TRIES_MAX: u32 = 20;
@@ -24,43 +23,48 @@ pub(crate) fn shards(server: &mut RemoteServer) -> Result<Vec<RemoteShard>, Stri
         return Ok(vec![(server.reopened(), vec![(0, u16::MAX)])]);
     }
     let (host, _) = server.host_and_port()?;
-    let nodes = text(&server.call(&["CLUSTER", "NODES"])?);
+    let nodes = text(&server.run(&["CLUSTER", "NODES"])?);
     let found: Vec<_> =
         nodes.lines().filter_map(|line| Some((server.at(primary(line, &host)?), slots(line)))).collect();
     if found.is_empty() { Err(format!("no node of the cluster at {host} has slots")) } else { Ok(found) }
 }
 
-/// Fails if a slot of a cluster is being migrated, so that its keys are on two nodes. Otherwise returns the slots of each shard.
-pub(crate) fn refuse_moving_slots(server: &mut RemoteServer) -> Result<BTreeSet<Vec<(u16, u16)>>, String> {
-    let (is_cluster, mut owners) = (server.is_cluster()?, BTreeSet::new());
-    for (mut primary, slots) in shards(server)? {
-        // A node shows only its own migrations.
-        if is_cluster && text(&primary.call(&["CLUSTER", "NODES"])?).contains("->-") {
-            return Err(format!(
-                "slots are moving away from {}: try again when they have arrived",
-                primary.address.shown()
-            ));
-        }
-        owners.insert(slots);
-    }
-    Ok(owners)
+/// The owners of the slots of a cluster at one moment.
+pub(crate) struct SlotLayout {
+    /// The slots of each shard.
+    pub(crate) owners: BTreeSet<Vec<(u16, u16)>>,
+    /// A primary that is giving slots away, so that their keys are on two nodes.
+    pub(crate) giver: Option<RemoteServer>,
 }
 
-/// Returns a random key name in `slot`. It begins as `like` does, since a user may be limited to such keys. A hash tag in
-/// `like` must be of that slot.
-pub(super) fn probe_key(like: &[u8], slot: u16) -> Vec<u8> {
-    let (prefix, random) = (&like[..like.len().min(128)], RandomState::new().hash_one(slot));
-    let mut names =
-        (0u64..).map(|number| [prefix, format!(":probe:{random:x}:{number}").as_bytes()].concat());
-    names.find(|name| slot_of(name) == slot).expect("the numbers reach every slot")
+impl SlotLayout {
+    pub(crate) fn read(server: &mut RemoteServer) -> Result<SlotLayout, String> {
+        let (is_cluster, mut layout) =
+            (server.is_cluster()?, SlotLayout { owners: BTreeSet::new(), giver: None });
+        for (mut primary, slots) in shards(server)? {
+            // A node shows only its own migrations.
+            if is_cluster && text(&primary.run(&["CLUSTER", "NODES"])?).contains("->-") {
+                layout.giver = Some(primary);
+            }
+            layout.owners.insert(slots);
+        }
+        Ok(layout)
+    }
+}
+
+/// Fails if a slot of a cluster is being migrated. Otherwise returns the slots of each shard.
+pub(crate) fn refuse_moving_slots(server: &mut RemoteServer) -> Result<BTreeSet<Vec<(u16, u16)>>, String> {
+    match SlotLayout::read(server)? {
+        SlotLayout { giver: Some(giver), .. } => {
+            Err(format!("slots are moving away from {}: try again when they have arrived", giver.shown()))
+        }
+        SlotLayout { owners, .. } => Ok(owners),
+    }
 }
 
 /// Selects a database.
-pub(super) fn select(client: &mut Client, db: u32) -> Result<(), String> {
-    match client.call(&["SELECT", &db.to_string()]).map_err(|error| error.to_string())? {
-        Frame::Error(error) => Err(format!("database {db}: {error}")),
-        _ => Ok(()),
-    }
+pub(super) fn select(client: &mut RemoteServer, db: u32) -> Result<(), String> {
+    client.order(&["SELECT", &db.to_string()]).map_err(|error| format!("database {db}: {error}"))
 }
 
 /// Returns the slot ranges in a line of CLUSTER NODES.
@@ -87,7 +91,7 @@ fn primary(line: &str, asked: &str) -> Option<(String, u16)> {
 pub(super) struct ClusterWriter<'s> {
     start: &'s RemoteServer,
     addresses: Vec<(String, u16)>,
-    clients: Vec<Client>,
+    clients: Vec<RemoteServer>,
     /// The database of all connections.
     db: u32,
     /// Index of the connection for each slot, as far as learned from MOVED errors.
@@ -111,7 +115,7 @@ impl ClusterWriter<'_> {
         self.clients.iter_mut().try_for_each(|client| select(client, db))
     }
 
-    pub(super) fn client(&mut self, number: usize) -> &mut Client {
+    pub(super) fn client(&mut self, number: usize) -> &mut RemoteServer {
         &mut self.clients[number]
     }
 

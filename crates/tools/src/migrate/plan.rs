@@ -1,13 +1,13 @@
 //! The checks before a migration. The steps that change a server take a `CheckedMigration`, which only these checks make.
 
-use super::info::{databases, has};
+use super::fence::lift_unless_failed;
 use super::nodes::primaries;
-use super::requirements::{CheckExemptions, TargetRequirements, UNKNOWN, ValueTransfer, check_databases};
-use super::server::RemoteServer;
+use super::requirements::{CheckExemptions, TargetRequirements, ValueTransfer, check_databases};
 use super::{MigrateOptions, identity, indexes, libraries};
+use crate::connection::{InfoFacts, RemoteServer};
 use crate::progress::ProgressLine;
 use redoubt_server::config::Source;
-use redoubt_server::remote::{Client, Frame, text};
+use redoubt_server::remote::{Frame, text};
 
 /// Keys read in one go.
 pub(super) const BATCH: usize = 200;
@@ -26,7 +26,15 @@ impl<'o> CheckedMigration<'o> {
         identity::refuse_same_data(&mut from, &mut to, options.copies && options.replaces)?;
         primaries(&mut from)?.iter_mut().try_for_each(RemoteServer::refuse_loading)?;
         if options.copies {
-            check_copy(&mut from, &mut to, options)?;
+            let mut targets = primaries(&mut to)?;
+            for target in &mut targets {
+                target.refuse_replica()?;
+                if !options.replaces {
+                    refuse_keys(target)?;
+                }
+            }
+            // On the way back the target has the fence of the move away from it, which would refuse the trial writes.
+            lift_unless_failed(&mut targets, || check_copy(&mut from, &mut to, options))?;
         } else if to.is_cluster()? {
             return Err(format!(
                 "{} is a node of a cluster, which cannot follow another server. With --copy its keys are written into the cluster, one \
@@ -35,7 +43,7 @@ impl<'o> CheckedMigration<'o> {
             ));
         } else {
             refuse_lost_login(&mut from, &mut to)?;
-            check_databases(&to, databases(&from.info("keyspace")?).map(|(db, _)| db.into()))?;
+            check_databases(&to, from.info("keyspace")?.databases().map(|(db, _)| db.into()))?;
         }
         Ok(plan)
     }
@@ -99,13 +107,11 @@ fn check_copy(
     let (wanted, has_indexes) =
         (libraries::read(from)?, !indexes::names(from, options.skips_unknown)?.is_empty());
     for mut target in primaries(to)? {
-        target.refuse_replica()?;
         libraries::check_support(&mut target, &wanted)?;
         if has_indexes && !options.skips_unknown {
             indexes::check_support(&mut target)?;
         }
         if !options.replaces {
-            refuse_keys(&target)?;
             libraries::refuse_overwriting(&mut target, &wanted)?;
         }
     }
@@ -113,11 +119,11 @@ fn check_copy(
     let mut requirements = TargetRequirements::new(to)?;
     let (mut read, mut progress) = (0, ProgressLine::new());
     for mut source in primaries(from)? {
-        if has(&source.info("ha")?, "ha_role", "witness") {
+        if source.info("ha")?.is("ha_role", "witness") {
             return Err(format!("{} is a witness, which has no data", source.address.shown()));
         }
-        for (db, _) in databases(&source.info("keyspace")?) {
-            let mut client = source.open()?;
+        for (db, _) in source.info("keyspace")?.databases() {
+            let mut client = source.open_for_reading()?;
             scan(&mut client, db, |client, keys| {
                 read += keys.len();
                 progress.tell(|| format!("{read} keys read"));
@@ -134,33 +140,19 @@ fn check_copy(
         ignores_maxmemory: options.forced,
         skips_unknown: options.skips_unknown,
     };
-    requirements.check(exemptions).map_err(|error| with_hint(&error))
-}
-
-/// Adds the remedy to a target's refusal of a value, if one is known.
-pub(super) fn with_hint(error: &str) -> String {
-    let hint = if error.contains("DUMP payload version") {
-        "\nOlder servers read what Redoubt has after CONFIG SET rdb-version 10 there"
-    } else if error.contains(UNKNOWN) {
-        "\nThe new server may not know its type: --skip-unknown leaves such keys out"
-    } else {
-        ""
-    };
-    format!("{error}{hint}")
+    requirements.check(exemptions)
 }
 
 /// Selects a database, and passes all its keys to `each` in batches.
 pub(super) fn scan(
-    client: &mut Client,
+    client: &mut RemoteServer,
     db: u32,
-    mut each: impl FnMut(&mut Client, &[Vec<u8>]) -> Result<(), String>,
+    mut each: impl FnMut(&mut RemoteServer, &[Vec<u8>]) -> Result<(), String>,
 ) -> Result<(), String> {
     super::nodes::select(client, db)?;
     let mut cursor = "0".to_owned();
     loop {
-        let found = client
-            .call(&["SCAN", &cursor, "COUNT", &BATCH.to_string()])
-            .map_err(|error| error.to_string())?;
+        let found = client.call(&["SCAN", &cursor, "COUNT", &BATCH.to_string()])?;
         let Frame::Array(parts) = found else { return Err(format!("SCAN: {}", text(&found))) };
         let [next, Frame::Array(keys)] = &parts[..] else { return Err("SCAN: no answer".into()) };
         let name = |key: &Frame| if let Frame::BulkString(name) = key { Some(name.clone()) } else { None };
@@ -173,13 +165,13 @@ pub(super) fn scan(
 }
 
 /// Asks for the values of keys, which `receive_value` then returns in order.
-pub(super) fn request_values(client: &mut Client, keys: &[Vec<u8>]) -> Result<(), String> {
+pub(super) fn request_values(client: &mut RemoteServer, keys: &[Vec<u8>]) -> Result<(), String> {
     let mut calls = keys.iter().flat_map(|key| [[b"PTTL".as_slice(), key], [b"DUMP".as_slice(), key]]);
-    calls.try_for_each(|call| client.send(&call)).map_err(|error| error.to_string())
+    Ok(calls.try_for_each(|call| client.send(&call))?)
 }
 
 /// Returns the TTL in milliseconds, 0 for none, and the DUMP payload of a key; `None` if the key is gone.
-pub(super) fn receive_value(client: &mut Client, key: &[u8]) -> Result<Option<(i64, Vec<u8>)>, String> {
+pub(super) fn receive_value(client: &mut RemoteServer, key: &[u8]) -> Result<Option<(i64, Vec<u8>)>, String> {
     let failed = |why: String| format!("'{}' cannot be read: {why}", key.escape_ascii());
     let mut receive = || client.receive().map_err(|error| failed(error.to_string()));
     match (receive()?, receive()?) {

@@ -1,15 +1,14 @@
 //! Asks a running server about itself. Only commands that read, and none that takes long there.
 
 use super::fence::{MIN_REPLICAS, is_fence};
-use super::info::has;
-use super::server::RemoteServer;
+use crate::connection::{InfoFacts, RemoteError, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::{Config, Source};
 use redoubt_server::persistence::{Error, ErrorKind, rdb};
-use redoubt_server::remote::{Client, fields, text};
+use redoubt_server::remote::text;
 use redoubt_server::store::{EncodingLimits, ValueRef};
+use redoubt_status::ServerInfo;
 use std::collections::BTreeMap;
-use std::io;
 use std::time::{Duration, Instant};
 
 /// Settings that change what clients see, or what a crash costs, and that the new server should therefore have, too.
@@ -38,7 +37,7 @@ const VALUE_BYTES_MAX: i64 = 8192;
 #[derive(Debug, Default)]
 pub(super) struct ServerProfile {
     /// All fields of INFO.
-    pub(super) info: BTreeMap<String, String>,
+    pub(super) info: ServerInfo,
     /// Settings; none where CONFIG is forbidden.
     pub(super) settings: Option<BTreeMap<String, String>>,
     /// Names of modules.
@@ -76,18 +75,15 @@ pub(super) fn defaults() -> BTreeMap<String, String> {
 
 /// Inspects a server. The error is for the operator.
 pub(super) fn inspect(from: &Source) -> Result<ServerProfile, String> {
-    let failed = |error: io::Error| format!("{} could not be looked at: {error}", from.shown());
-    let mut client = RemoteServer::primary_of(from).connect().map_err(failed)?;
-    let info = client.call(&["INFO", "everything"]).map_err(failed)?;
-    if let OwnedFrame::Error(error) = &info {
-        return Err(format!("{} does not tell about itself: {error}", from.shown()));
-    }
-    let mut profile = ServerProfile { info: fields(&info), ..ServerProfile::default() };
+    let failed = |error: RemoteError| format!("{} could not be looked at: {error}", from.shown());
+    let mut client = RemoteServer::primary_of(from).open().map_err(failed)?;
+    let mut profile =
+        ServerProfile { info: client.info("everything").map_err(failed)?, ..ServerProfile::default() };
     ask(&mut client, &mut profile).map_err(failed)?;
     Ok(profile)
 }
 
-fn ask(client: &mut Client, profile: &mut ServerProfile) -> io::Result<()> {
+fn ask(client: &mut RemoteServer, profile: &mut ServerProfile) -> Result<(), RemoteError> {
     if let OwnedFrame::Array(pairs) = client.call(&["CONFIG", "GET", "*"])? {
         let pairs = pairs.chunks_exact(2).map(|pair| (text(&pair[0]), text(&pair[1])));
         profile.settings = Some(pairs.collect());
@@ -102,17 +98,14 @@ fn ask(client: &mut Client, profile: &mut ServerProfile) -> io::Result<()> {
     if let OwnedFrame::Array(users) = client.call(&["ACL", "USERS"])? {
         profile.users = users.iter().map(text).filter(|user| user != "default").collect();
     }
-    // Each of them listens there to the others.
-    if let OwnedFrame::Array(counts) = client.call(&["PUBSUB", "NUMSUB", "__sentinel__:hello"])? {
-        profile.sentinels = counts.get(1).and_then(|count| text(count).parse().ok()).unwrap_or(0);
-    }
+    profile.sentinels = super::sentinels::count(client)?;
     // A command that was renamed or forbidden has no entry.
     if let OwnedFrame::Array(found) = client.call(&["COMMAND", "INFO", "psync"])? {
         profile.feeds_replicas = matches!(found.first(), Some(OwnedFrame::Array(_)));
     }
     // After a failover, a fenced deployment cannot commit, and holds the replies to reads.
     let min_replicas = profile.settings.as_ref().and_then(|settings| settings.get(MIN_REPLICAS));
-    if has(&profile.info, "ha_enabled", "1") && min_replicas.is_some_and(|value| is_fence(value)) {
+    if profile.info.is("ha_enabled", "1") && min_replicas.is_some_and(|value| is_fence(value)) {
         return Ok(());
     }
     sample_types(client, profile)
@@ -124,19 +117,18 @@ fn count(found: &mut BTreeMap<String, (usize, String)>, kind: String, key: &[u8]
 }
 
 /// True if the server has values that TYPE does not tell apart: sets of redis 8.12 whose members expire.
-fn has_kinds_of_sets(info: &BTreeMap<String, String>) -> bool {
-    let version = info.get("redis_version").map_or("", String::as_str);
-    let mut numbers = version.split('.').map(|number| number.parse::<u32>().unwrap_or(0));
+fn has_kinds_of_sets(info: &ServerInfo) -> bool {
+    let mut numbers = info.get("redis_version").split('.').map(|number| number.parse::<u32>().unwrap_or(0));
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= (8, 12)
 }
 
 /// Dumps some small values, and records in `profile` those of a known type whose encoding Redoubt cannot read.
 fn sample_values(
-    client: &mut Client,
+    client: &mut RemoteServer,
     keys: &[Vec<u8>],
     kinds: &[String],
     profile: &mut ServerProfile,
-) -> io::Result<()> {
+) -> Result<(), RemoteError> {
     let some = || keys.iter().zip(kinds).take(VALUES_PER_CALL);
     for (key, _) in some() {
         client.send(&[b"MEMORY".as_slice(), b"USAGE", key])?;
@@ -166,7 +158,7 @@ fn sample_values(
 }
 
 /// Samples the types of keys in the first database.
-fn sample_types(client: &mut Client, profile: &mut ServerProfile) -> io::Result<()> {
+fn sample_types(client: &mut RemoteServer, profile: &mut ServerProfile) -> Result<(), RemoteError> {
     let (mut cursor, mut seen) = ("0".to_owned(), 0);
     let end = Instant::now() + KEYS_WITHIN;
     while seen < KEYS_MAX && Instant::now() < end {

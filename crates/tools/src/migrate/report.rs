@@ -1,8 +1,9 @@
 //! Turns the inspection of a server into findings about migrating it. No I/O.
 
 use super::MigrateOptions;
-use super::info::{can_follow, databases, keys, major};
 use super::profile::{CARRIED, ServerProfile};
+use super::server::can_follow;
+use crate::connection::InfoFacts;
 use redoubt_server::commands::specs::module::BUILT_IN;
 use redoubt_server::commands::table;
 use redoubt_server::config::Source;
@@ -32,11 +33,11 @@ impl Display for MigrationFinding {
 
 /// Summarizes the server's identity and data in a few lines.
 pub(super) fn summary(address: &str, profile: &ServerProfile) -> String {
-    let field = |name: &str| profile.info.get(name).map_or("?", String::as_str);
-    let name = profile.info.get("server_name").map_or("redis", String::as_str);
-    let version = profile.info.get("valkey_version").map_or_else(|| field("redis_version"), String::as_str);
-    let keys = keys(&profile.info);
-    let count = databases(&profile.info).count();
+    let field = |name: &str| profile.info.field(name).unwrap_or("?");
+    let name = profile.info.field("server_name").unwrap_or("redis");
+    let version = profile.info.field("valkey_version").unwrap_or(field("redis_version"));
+    let keys = profile.info.keys();
+    let count = profile.info.databases().count();
     format!(
         "{address}: {name} {version}, {}\n{keys} keys in {count} database{}, {} in memory\n{} clients connected, {} commands per second\n",
         field("role"),
@@ -81,13 +82,9 @@ pub(super) fn findings(
     if !missing.is_empty() {
         add(false, format!("Clients have used commands that Redoubt does not have: {}.", missing.join(", ")));
     }
-    let is_on = |all: &BTreeMap<String, String>, name: &str| {
-        all.get(name).is_some_and(|value| value == "yes" || value == "1")
-    };
-    let copies_users = !copies
-        && is_on(&profile.info, "ha_enabled")
-        && is_on(own, "ha-enabled")
-        && is_on(own, "ha-follow-users");
+    let is_on = |name: &str| own.get(name).is_some_and(|value| value == "yes");
+    let copies_users =
+        !copies && profile.info.is("ha_enabled", "1") && is_on("ha-enabled") && is_on("ha-follow-users");
     if !profile.users.is_empty() && !copies_users {
         add(false, format!("Users are not copied: {}.", profile.users.join(", ")));
     }
@@ -113,7 +110,7 @@ pub(super) fn findings(
 
 /// Adds findings that keep the new server from replicating this one, or this one from replicating it later.
 fn about_following(profile: &ServerProfile, from: &Source, copies: bool, add: &mut dyn FnMut(bool, String)) {
-    let field = |name: &str| profile.info.get(name).map_or("", String::as_str);
+    let field = |name: &str| profile.info.get(name);
     let is_cluster = field("redis_mode") == "cluster";
     if field("role") == "slave" && !(is_cluster && copies) {
         let (host, port) = (field("master_host"), field("master_port"));
@@ -132,7 +129,7 @@ fn about_following(profile: &ServerProfile, from: &Source, copies: bool, add: &m
              are told: --from sentinel://host:26379/name.".into(),
         );
     }
-    if !can_follow(major(&profile.info), OURS) && !copies {
+    if !can_follow(profile.info.major(), OURS) && !copies {
         add(
             false,
             "This version is too old to follow the new server. After the takeover it keeps its data as they are then, and refuses \
@@ -154,11 +151,10 @@ fn is_of_somebody(name: &&str) -> bool {
 
 /// Returns the commands that were called successfully on the old server and that Redoubt does not have.
 fn missing_commands(profile: &ServerProfile) -> Vec<String> {
-    let called = profile.info.iter().filter_map(|(name, value)| {
+    let called = profile.info.fields().filter_map(|(name, value)| {
         let name = name.strip_prefix("cmdstat_")?;
         let figure = |what: &str| {
-            let part = value.split(',').find_map(|part| part.strip_prefix(what)?.strip_prefix('='));
-            part.and_then(|part| part.parse::<u64>().ok()).unwrap_or(0)
+            redoubt_status::parts(value).get(what).and_then(|part| part.parse::<u64>().ok()).unwrap_or(0)
         };
         (figure("calls") > figure("failed_calls")).then_some(name)
     });
@@ -188,16 +184,17 @@ mod tests {
         options
     }
 
+    /// Gives a field of INFO another value.
+    fn report(profile: &mut ServerProfile, name: &str, value: &str) {
+        profile.info.sections[0].1.insert(0, (name.into(), value.into()));
+    }
+
     fn profile() -> ServerProfile {
         ServerProfile {
-            info: map(&[
-                ("redis_version", "7.2.4"),
-                ("role", "master"),
-                ("db0", "keys=10,expires=1"),
-                ("db3", "keys=5,expires=0"),
-                ("cmdstat_get", "calls=5,usec=1,failed_calls=0"),
-                ("cmdstat_client|setname", "calls=5,usec=1,failed_calls=0"),
-            ]),
+            info: redoubt_status::ServerInfo::parse(
+                "redis_version:7.2.4\nrole:master\ndb0:keys=10,expires=1\ndb3:keys=5,expires=0\n\
+                 cmdstat_get:calls=5,usec=1,failed_calls=0\ncmdstat_client|setname:calls=5,usec=1,failed_calls=0",
+            ),
             settings: Some(map(&[("maxmemory", "0"), ("databases", "16")])),
             types: [("string".to_owned(), (15, "a".to_owned()))].into(),
             feeds_replicas: true,
@@ -221,20 +218,11 @@ mod tests {
             assert_eq!(findings.len(), 1, "{findings:?}");
             findings[0].to_string()
         };
-        assert!(
-            found(|profile| drop(profile.info.insert("role".into(), "slave".into())))
-                .starts_with("[stop] This is a replica")
-        );
-        assert!(
-            found(|profile| drop(profile.info.insert("redis_mode".into(), "cluster".into())))
-                .starts_with("[stop]")
-        );
+        assert!(found(|profile| report(profile, "role", "slave")).starts_with("[stop] This is a replica"));
+        assert!(found(|profile| report(profile, "redis_mode", "cluster")).starts_with("[stop]"));
         assert!(found(|profile| profile.sentinels = 3).starts_with("[stop] Sentinels watch"));
         assert!(found(|profile| profile.feeds_replicas = false).contains("PSYNC"));
-        assert!(
-            found(|profile| drop(profile.info.insert("redis_version".into(), "6.2.14".into())))
-                .contains("no way back")
-        );
+        assert!(found(|profile| report(profile, "redis_version", "6.2.14")).contains("no way back"));
         let graph = found(|profile| drop(profile.types.insert("graphdata".into(), (2, "g:1".into()))));
         assert_eq!(
             graph,
@@ -246,9 +234,7 @@ mod tests {
         assert!(found(|profile| profile.modules.push("graph".into())).starts_with("[note] Modules"));
         assert!(found(|profile| profile.users.push("app".into())).contains("app"));
         assert!(found(|profile| profile.settings = None).contains("CONFIG"));
-        let used = found(|profile| {
-            drop(profile.info.insert("cmdstat_ft.profile".into(), "calls=3,failed_calls=1".into()))
-        });
+        let used = found(|profile| report(profile, "cmdstat_ft.profile", "calls=3,failed_calls=1"));
         assert!(used.ends_with("FT.PROFILE."), "{used}");
         let policy = found(|profile| {
             profile.settings = Some([("maxmemory-policy".to_owned(), "allkeys-lfu".to_owned())].into());
@@ -267,7 +253,7 @@ mod tests {
         let mut profile = profile();
         profile.types.insert("MBbloom--".into(), (1, "visitors".into()));
         profile.modules.push("bf".into());
-        profile.info.insert("cmdstat_bf.add".into(), "calls=3,failed_calls=0".into());
+        report(&mut profile, "cmdstat_bf.add", "calls=3,failed_calls=0");
         assert_eq!(findings(&profile), []);
     }
 
@@ -285,7 +271,7 @@ mod tests {
     #[test]
     fn commands_that_only_failed_are_not_missed() {
         let mut profile = profile();
-        profile.info.insert("cmdstat_no.such".into(), "calls=3,failed_calls=3".into());
+        report(&mut profile, "cmdstat_no.such", "calls=3,failed_calls=3");
         assert_eq!(findings(&profile), []);
     }
 }

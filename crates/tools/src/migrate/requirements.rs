@@ -1,13 +1,10 @@
 //! Collects what the data of a restore or a copy need from their target, and checks the target without changing it.
 
-use super::info::number;
-use super::nodes::{RemoteShard, probe_key, refuse_moving_slots, shards};
-use super::server::RemoteServer;
+use super::nodes::{RemoteShard, refuse_moving_slots, shards};
+use crate::connection::{InfoFacts, RefusalKind, RemoteServer, probe_key};
 use redoubt_server::remote::{Frame, slot_of};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Part of a server's reply to a value that it cannot read.
-pub(super) const UNKNOWN: &str = "Bad data format";
 /// The type byte of a DUMP payload that a module's id of nine bytes follows.
 const MODULE_TYPE: u8 = 7;
 
@@ -111,7 +108,7 @@ impl ShardRequirements {
 
     fn check_sizes(&self, server: &mut RemoteServer, exemptions: CheckExemptions) -> Result<(), String> {
         let shown = server.address.shown();
-        let limit = number(&server.info("memory")?, "maxmemory");
+        let limit = server.info("memory")?.number("maxmemory").unwrap_or(0);
         if limit != 0 && self.bytes > limit && !exemptions.ignores_maxmemory {
             return Err(format!(
                 "{shown} may use {limit} bytes (maxmemory), and the data have {}",
@@ -134,15 +131,32 @@ impl TrialCall {
         let name = probe_key(&self.key, slot_of(&self.key));
         let mut words = vec![self.command.as_bytes(), &name];
         words.extend(self.arguments.iter().map(Vec::as_slice));
-        match server.call(&words)? {
-            Frame::Error(error) if exemptions.is_emptied && error.starts_with("OOM") => Ok(()),
-            Frame::Error(error) if exemptions.skips_unknown && error.contains(UNKNOWN) => Ok(()),
-            Frame::Error(error) => {
-                Err(format!("{} would refuse '{}': {error}", server.address.shown(), self.key.escape_ascii()))
-            }
-            _ => Ok(()),
+        let Frame::Error(error) = server.call(&words)? else { return Ok(()) };
+        match RefusalKind::of(&error) {
+            RefusalKind::OutOfMemory if exemptions.is_emptied => Ok(()),
+            RefusalKind::UnknownFormat if exemptions.skips_unknown => Ok(()),
+            _ => Err(format!(
+                "{} would refuse '{}': {}",
+                server.shown(),
+                self.key.escape_ascii(),
+                with_hint(&error)
+            )),
         }
     }
+}
+
+/// Adds the remedy to a target's refusal of a value, if one is known.
+pub(super) fn with_hint(reply: &str) -> String {
+    let hint = match RefusalKind::of(reply) {
+        RefusalKind::LaterFormat => {
+            ". Older servers read what Redoubt has after CONFIG SET rdb-version 10 there"
+        }
+        RefusalKind::UnknownFormat => {
+            ". The target may not know its type: migrate --skip-unknown leaves such keys out"
+        }
+        _ => "",
+    };
+    format!("{reply}{hint}")
 }
 
 /// Returns the bytes of a DUMP payload that name its type and its version.
@@ -169,7 +183,9 @@ pub(crate) fn without_evictions(
     write: impl FnOnce() -> Result<(), String>,
 ) -> Result<(), String> {
     let evicted = || -> Result<u64, String> {
-        let count = |(shard, _): RemoteShard| Ok(number(&shard.data_node().info("stats")?, "evicted_keys"));
+        let count = |(shard, _): RemoteShard| {
+            Ok(shard.data_node().info("stats")?.number("evicted_keys").unwrap_or(0))
+        };
         shards(&mut RemoteServer::new(&target.address))?.into_iter().map(count).sum()
     };
     let before = evicted()?;

@@ -1,13 +1,14 @@
 //! Moving: the new server follows the old one, takes over when told, and the old one follows it then.
 
-use super::fence::{FENCES, MIN_REPLICAS, fence, fence_of, is_fence, lift_fence, wait_for_running_writes};
-use super::info::{can_follow, has, keys, number};
+use super::fence::{
+    FENCES, FormerSettings, MIN_REPLICAS, fence, fence_of, former_settings, is_fence, lift_fence,
+    wait_for_running_writes,
+};
 use super::plan::CheckedMigration;
 use super::profile::ServerProfile;
-use super::sentinels;
-use super::server::{ENCRYPTS, RemoteServer};
-use super::{Cutover, durability};
-
+use super::server::{ENCRYPTS, can_follow};
+use super::{Cutover, durability, sentinels, way_back};
+use crate::connection::{InfoFacts, RemoteServer};
 use redoubt_server::config::Source;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -27,20 +28,19 @@ const LAST_BYTES: Duration = Duration::from_millis(2500);
 /// True if the old server follows the new one: an earlier run has finished the migration, or nearly so.
 pub(super) fn has_moved(from: &Source, to: &Source, facts: &ServerProfile) -> Result<bool, String> {
     let (host, port) = RemoteServer::new(to).host_and_port()?;
-    let is = |name: &str, value: &str| facts.info.get(name).is_some_and(|found| found == value);
+    let is = |name: &str, value: &str| facts.info.is(name, value);
     let follows = is("role", "slave") && is("master_host", &host) && is("master_port", &port.to_string());
     let mut from = RemoteServer::primary_of(from);
-    let follows =
-        follows || (facts.info.contains_key("ha_follows") && from.follows(&RemoteServer::new(to))?);
+    let follows = follows || (facts.info.has("ha_follows") && from.follows(&RemoteServer::new(to))?);
     if follows && is_fence(&from.setting(MIN_REPLICAS)?) {
-        lift_fence(&mut from, None)?;
+        lift_fence(&mut from, &[])?;
         from.keep_settings()?;
     }
     if follows {
         // The last call may have been interrupted before it did. Nothing is paused there if this is refused.
         let _ = from.call(&["CLIENT", "UNPAUSE"]);
     }
-    if follows && !is("master_link_status", "up") && RemoteServer::new(to).stored_keys()? < keys(&facts.info)
+    if follows && !is("master_link_status", "up") && RemoteServer::new(to).stored_keys()? < facts.info.keys()
     {
         return Err(format!(
             "{} is a replica of {}, but its link is down and that server has fewer keys. REPLICAOF NO ONE at the replica keeps them",
@@ -49,6 +49,11 @@ pub(super) fn has_moved(from: &Source, to: &Source, facts: &ServerProfile) -> Re
         ));
     }
     Ok(follows)
+}
+
+/// Checks the outcome of a takeover: the new server takes writes, and the old one has copied it.
+pub(super) fn finish(old: &RemoteServer, new: &RemoteServer) -> Result<(), String> {
+    new.await_writes().and_then(|()| way_back::await_open(old, new))
 }
 
 /// Replication progress of the new server in a migration: the key counts of both servers, and the bytes it lags behind.
@@ -82,7 +87,9 @@ pub(super) struct ServerMigration {
     is_forced: bool,
     pub(super) stage: CutoverStage,
     /// Settings of the new server that are others while it follows, as they were; none if an earlier call changed them.
-    login: Vec<(&'static str, String)>,
+    login: FormerSettings,
+    /// True if `login` has the settings that hide the new server from Sentinels.
+    has_hidden: bool,
 }
 
 impl ServerMigration {
@@ -98,6 +105,7 @@ impl ServerMigration {
             is_forced,
             stage: CutoverStage::Follows,
             login: Vec::new(),
+            has_hidden: false,
         };
         let setting = all.from.setting(MIN_REPLICAS)?;
         let is_fenced = is_fence(&setting);
@@ -136,27 +144,33 @@ impl ServerMigration {
             }
             plan.allow_full_sync()?;
         }
-        if has(&all.to.info("ha")?, "ha_role", "witness") {
-            return Err(format!("{} is a witness: name a node that holds data", all.to.address.shown()));
-        }
-        if durability::method(&mut all.to.data_node())?.is_none() {
-            println!(
-                "{} has no persistence (appendonly, save): after a restart it is empty, and so is each server that follows it.",
-                all.to.address.shown()
-            );
-        }
-        if plan.options().skips_unknown {
-            all.to.order(&["CONFIG", "SET", "load-skip-unknown", "yes"])?;
-            println!(
-                "{} leaves out what it does not know (load-skip-unknown), and names it in its log. Keep that setting until the \
-                 append-only file has been rewritten after the takeover: it has the old server's commands.",
-                all.to.address.shown()
-            );
-        }
+        all.prepare_target(plan.options().skips_unknown)?;
         if !is_fenced && !follows {
             all.follow()?;
         }
         Ok(all)
+    }
+
+    /// Checks that the new server can hold the data, and tells it to leave out unknown types if that was asked for.
+    fn prepare_target(&mut self, skips_unknown: bool) -> Result<(), String> {
+        if self.to.info("ha")?.is("ha_role", "witness") {
+            return Err(format!("{} is a witness: name a node that holds data", self.to.address.shown()));
+        }
+        if durability::method(&mut self.to.data_node())?.is_none() {
+            println!(
+                "{} has no persistence (appendonly, save): after a restart it is empty, and so is each server that follows it.",
+                self.to.address.shown()
+            );
+        }
+        if skips_unknown {
+            self.to.order(&["CONFIG", "SET", "load-skip-unknown", "yes"])?;
+            println!(
+                "{} leaves out what it does not know (load-skip-unknown), and names it in its log. Keep that setting until the \
+                 append-only file has been rewritten after the takeover: it has the old server's commands.",
+                self.to.address.shown()
+            );
+        }
+        Ok(())
     }
 
     /// Fails if the new server has restarted since the old one took its last write: it may have loaded older data.
@@ -186,7 +200,11 @@ impl ServerMigration {
     /// Makes the new server a replica of the old one.
     fn follow(&mut self) -> Result<(), String> {
         if self.is_deployment {
-            return self.to.order(&["CONFIG", "SET", "ha-follow", &self.from.address.to_string()]);
+            return Ok(self.to.set("ha-follow", &self.from.address.to_string())?);
+        }
+        if sentinels::watch(&mut self.from)? {
+            self.login.extend(sentinels::hide(&mut self.to)?);
+            self.has_hidden = true;
         }
         let (host, port) = self.from.host_and_port()?;
         let login = [("masteruser", &self.from.address.user), ("masterauth", &self.from.address.password)];
@@ -198,41 +216,23 @@ impl ServerMigration {
         if let Some(before) = self.to.encrypt_replication(self.from.address.tls)? {
             self.login.push((ENCRYPTS, before));
         }
-        self.to.order(&["REPLICAOF", &host, &port.to_string()])
+        Ok(self.to.order(&["REPLICAOF", &host, &port.to_string()])?)
     }
 
     /// Returns the new server's offset in the old one's replication stream; `None` until it has the stream with this id.
-    fn reached(&mut self, id: Option<&String>) -> Result<Option<u64>, String> {
-        let number = |text: Option<&String>| text.and_then(|text| text.parse().ok());
-        if self.is_deployment {
-            let ha = self.to.info("ha")?;
-            // A standby that has lost its link keeps its offset, in a stream that the source may have left.
-            let is_same_stream =
-                ha.get("ha_follows_replid").zip(id).is_none_or(|(followed, id)| followed == id);
-            let reached = number(ha.get("ha_follows_offset")).filter(|_| is_same_stream);
-            if reached.is_none() && self.to.setting("ha-follow")?.is_empty() {
-                return Err(self.follows_no_more());
-            }
-            return Ok(reached);
+    fn reached(&mut self, id: Option<&str>) -> Result<Option<u64>, String> {
+        let reached = self.to.offset_in(id)?;
+        if reached.is_none() && self.to.followed_address()?.is_none() {
+            return Err(format!("{} does not follow {} any more", self.to.shown(), self.from.shown()));
         }
-        let info = self.to.info("replication")?;
-        if info.get("role").is_some_and(|role| role == "master") {
-            return Err(self.follows_no_more());
-        }
-        let is_up = info.get("master_link_status").is_some_and(|status| status == "up");
-        Ok(number(info.get("master_repl_offset")).filter(|_| is_up))
-    }
-
-    /// Returns the error for a new server that has stopped following, after a restart or a command.
-    fn follows_no_more(&self) -> String {
-        format!("{} does not follow {} any more", self.to.address.shown(), self.from.address.shown())
+        Ok(reached)
     }
 
     fn progress(&mut self) -> Result<CatchUpProgress, String> {
-        let (id, end) = self.end()?;
-        let reached = self.reached(id.as_ref())?;
+        let (id, end) = self.from.stream_end()?;
+        let reached = self.reached(id.as_deref())?;
         if reached.is_none()
-            && let Some(why) = self.to.data_node().info("ha")?.remove("ha_follow_stopped")
+            && let Some(why) = self.to.data_node().info("ha")?.field("ha_follow_stopped")
         {
             return Err(format!("{}: {why}", self.to.address.shown()));
         }
@@ -241,14 +241,6 @@ impl ServerMigration {
             of: self.from.keys()?,
             lacks: reached.map(|reached| end.saturating_sub(reached)),
         })
-    }
-
-    /// Returns the old server's replication id and offset.
-    fn end(&mut self) -> Result<(Option<String>, u64), String> {
-        let info = self.from.info("replication")?;
-        info.get("master_repl_offset")
-            .and_then(|offset| Some((info.get("master_replid").cloned(), offset.parse().ok()?)))
-            .ok_or_else(|| format!("{} does not say how far it is", self.from.address.shown()))
     }
 
     /// Waits until the new server has nearly everything, and shows how that goes.
@@ -291,8 +283,8 @@ impl ServerMigration {
         }
         let (mut primary, began) = (self.to.data_node(), Instant::now());
         // The copy that ends next may have begun too early.
-        let wanted = number(&primary.info("ha")?, "ha_follow_user_syncs") + 2;
-        while number(&primary.info("ha")?, "ha_follow_user_syncs") < wanted {
+        let wanted = primary.info("ha")?.number("ha_follow_user_syncs").unwrap_or(0) + 2;
+        while primary.info("ha")?.number("ha_follow_user_syncs").unwrap_or(0) < wanted {
             if began.elapsed() > USERS_TIMEOUT {
                 return Err(format!(
                     "{} has not copied the users: see 'redoubt-server status' there, or add --force",
@@ -326,9 +318,10 @@ impl ServerMigration {
         // Versions before 6.2 cannot hold writes up: they refuse them from the beginning.
         let waits = !is_fenced && self.from.order(&["CLIENT", "PAUSE", PAUSE_MS, "WRITE"]).is_ok();
         let mut arrived = if waits { self.arrived() } else { Ok(true) };
-        let mut before = None;
+        let mut before = FormerSettings::new();
         if matches!(arrived, Ok(true)) {
-            before = fence(&mut self.from, &mut self.to)?;
+            before = former_settings(&mut self.from)?;
+            fence(&mut self.from, &mut self.to)?;
             // The pause may have run out if a node was away meanwhile. The fence does not.
             arrived = wait_for_running_writes(&mut self.from).and_then(|()| self.arrived());
             arrived = arrived.and_then(|arrived| Ok(arrived && self.from.primary_id()? == primary));
@@ -341,8 +334,8 @@ impl ServerMigration {
             ));
         }
         if !matches!(arrived, Ok(true)) {
-            if before.is_some() {
-                lift_fence(&mut self.from, before.as_deref())?;
+            if !before.is_empty() {
+                lift_fence(&mut self.from, &before)?;
             }
             // Nothing is paused there if it was refused.
             let _ = self.from.call(&["CLIENT", "UNPAUSE"]);
@@ -364,7 +357,7 @@ impl ServerMigration {
             self.to.address.shown(),
             began.elapsed().as_millis()
         );
-        self.demote(before.as_deref())
+        self.demote(&before)
     }
 
     /// Has the new server store its data. Returns the reason why the old server must not follow it, if there is one.
@@ -388,11 +381,14 @@ impl ServerMigration {
     }
 
     /// Makes the old server a replica of the new one, which has taken over, once that has stored the data.
-    pub(super) fn demote(&mut self, before: Option<&str>) -> Result<(), String> {
+    pub(super) fn demote(&mut self, before: &[(&str, String)]) -> Result<(), String> {
         // On the way back, the new server may still have the mark of the move away from it.
         if is_fence(&self.to.setting(MIN_REPLICAS)?) {
-            lift_fence(&mut self.to, None)?;
+            lift_fence(&mut self.to, &[])?;
             self.to.keep_settings()?;
+        }
+        if !self.is_deployment && !self.has_hidden && sentinels::watch(&mut self.from)? {
+            sentinels::show(&mut self.to)?;
         }
         if !self.from.is_deployment()? {
             self.from.pin()?;
@@ -400,9 +396,10 @@ impl ServerMigration {
         }
         if let Some(reason) = self.secure()? {
             // The fence stays.
-            return self.release(&format!(
+            self.release(&format!(
                 "{reason}. It keeps the data of that moment, and refuses writes ({MIN_REPLICAS})"
-            ));
+            ))?;
+            return self.to.await_writes();
         }
         if self.from.is_deployment()? {
             // Its nodes have a login of their own in the settings.
@@ -418,7 +415,11 @@ impl ServerMigration {
             self.from.order(&["REPLICAOF", &host, &port.to_string()])?;
         }
         lift_fence(&mut self.from, before)?;
-        self.release("follows it, so clients that still write there get READONLY, and the way back is open")
+        self.release("is set to follow it, so clients that still write there get READONLY")?;
+        let old = self.from.at(self.from.host_and_port()?);
+        finish(&old, &self.to)?;
+        println!("{} has copied it: the way back is open.", old.shown());
+        Ok(())
     }
 
     /// Ends the pause of the old server, prints its `state`, and has it save its settings.
@@ -437,8 +438,8 @@ impl ServerMigration {
 
     /// Waits until the new server has all earlier writes. False on timeout.
     fn arrived(&mut self) -> Result<bool, String> {
-        let ((id, end), until) = (self.end()?, Instant::now() + LAST_BYTES);
-        while self.reached(id.as_ref())?.is_none_or(|reached| reached < end) {
+        let ((id, end), until) = (self.from.stream_end()?, Instant::now() + LAST_BYTES);
+        while self.reached(id.as_deref())?.is_none_or(|reached| reached < end) {
             if Instant::now() > until {
                 return Ok(false);
             }

@@ -2,7 +2,7 @@
 
 mod checks;
 
-use crate::connection::{NodeConnection, NodeOptions, seconds};
+use crate::connection::{InfoFacts, NodeOptions, RefusalKind, RemoteError, RemoteServer, seconds};
 use crate::error::ToolError;
 use crate::progress::ProgressLine;
 use redoubt_server::config::host_and_port;
@@ -54,15 +54,15 @@ pub(crate) struct PromoteOptions {
 }
 
 /// Connects to a node that reaches a majority, and returns its INFO ha too.
-fn open(options: &NodeOptions) -> Result<(NodeConnection, ServerInfo), ToolError> {
+fn open(options: &NodeOptions) -> Result<(RemoteServer, ServerInfo), ToolError> {
     let mut connection = options.connect()?;
     let info = connection.info("ha")?;
     match info.get("ha_majority") {
         "1" => Ok((connection.with_timeout(REPLY_TIMEOUT)?, info)),
         "0" => {
-            Err(ToolError::Unsafe(format!("{} reaches no majority of its deployment", connection.address)))
+            Err(ToolError::Unsafe(format!("{} reaches no majority of its deployment", connection.shown())))
         }
-        _ => Err(ToolError::Usage(format!("{} is no node of a deployment", connection.address))),
+        _ => Err(ToolError::Usage(format!("{} is no node of a deployment", connection.shown()))),
     }
 }
 
@@ -128,7 +128,7 @@ pub(crate) fn fail_over(options: &FailoverOptions) -> Result<(), ToolError> {
 /// Moves the primary of a shard, and waits until the new one serves.
 fn hand_over(
     options: &NodeOptions,
-    mut connection: NodeConnection,
+    mut connection: RemoteServer,
     shard: &str,
     to: Option<&NodeStatus>,
 ) -> Result<(), ToolError> {
@@ -145,7 +145,7 @@ fn hand_over(
             "{subject} no replica that is up, is in sync and has a replica-priority above 0"
         )));
     };
-    if connection.info("cluster")?.get("cluster_enabled") == "1" {
+    if connection.is_cluster()? {
         options.connect_to(fit)?.run(&["CLUSTER", "FAILOVER"])?;
     } else {
         let (host, port) = host_and_port(&fit.address).unwrap_or_default();
@@ -166,10 +166,18 @@ fn hand_over(
     Ok(())
 }
 
+/// Returns the members, with slow replicas as in sync. A node that stops waits for them to return if they are needed.
+fn counted_members(info: &ServerInfo) -> Vec<NodeStatus> {
+    info.members()
+        .into_iter()
+        .map(|node| NodeStatus { in_sync: node.in_sync || info.is_slow(&node), ..node })
+        .collect()
+}
+
 pub(crate) fn remove_node(options: &RemoveOptions) -> Result<(), ToolError> {
     let (mut first, info) = open(&options.node)?;
-    let (node, members) = (find(&info, &options.name)?, info.members());
-    let is_cluster = first.info("cluster")?.get("cluster_enabled") == "1";
+    let (node, members) = (find(&info, &options.name)?, counted_members(&info));
+    let is_cluster = first.is_cluster()?;
     let min_replicas = first.setting("min-replicas-to-write")?.parse().ok();
     if let Some(why) = checks::removal_obstacle(&node, &members, is_cluster, min_replicas, options.force) {
         return Err(ToolError::Unsafe(why));
@@ -185,7 +193,8 @@ pub(crate) fn remove_node(options: &RemoveOptions) -> Result<(), ToolError> {
     let connect = || {
         let mut connections = others().map(|other| options.node.connect_to(other));
         let first = connections.next().expect("the checks leave a running node");
-        first.or_else(|error| connections.flatten().next().ok_or(error))?.with_timeout(REPLY_TIMEOUT)
+        let connection = first.or_else(|error| connections.flatten().next().ok_or(error))?;
+        connection.with_timeout(REPLY_TIMEOUT).map_err(ToolError::from)
     };
     if !node.down {
         // A node counts as down only after a timeout, so each has to answer now.
@@ -240,7 +249,7 @@ fn stop_when_drained(options: &RemoveOptions, node: &NodeStatus, is_cluster: boo
                 "the other shards lack {bytes} bytes. Raise maxmemory"
             )));
         }
-        let (now, members) = (find(&info, &node.id)?, info.members());
+        let (now, members) = (find(&info, &node.id)?, counted_members(&info));
 
         // The primary of a shard without slots keeps its vote.
         let is_free = if is_cluster {
@@ -258,7 +267,7 @@ fn stop_when_drained(options: &RemoveOptions, node: &NodeStatus, is_cluster: boo
     })?;
     // SHUTDOWN has no reply unless it fails. The caller waits until the others miss the node.
     match options.node.connect_to(node)?.with_timeout(options.wait)?.run(&["SHUTDOWN"]) {
-        Err(refusal @ ToolError::Reply(..)) => Err(refusal),
+        Err(refusal @ RemoteError::Refused { .. }) => Err(refusal.into()),
         _ => Ok(()),
     }
 }
@@ -274,8 +283,19 @@ pub(crate) fn promote(options: &PromoteOptions) -> Result<(), ToolError> {
     if source.is_empty() {
         return Err(ToolError::Usage(format!("{} is no standby", primary.address)));
     }
-    if info.get("ha_follows_offset").is_empty() {
-        return Err(ToolError::Unsafe(format!("this standby has no complete copy of {source}")));
+    // A former source has data of its own until its first full sync. Reads are refused while an import is incomplete.
+    let (has_copied, keys) = (info.has("ha_follows_offset"), connection.keys()?);
+    if !has_copied {
+        let is_partial =
+            connection.run(&["DBSIZE"]).is_err_and(|error| error.refusal() == Some(RefusalKind::Loading));
+        if is_partial || keys == 0 {
+            return Err(ToolError::Unsafe(format!("this standby has no complete copy of {source}")));
+        }
+        if !options.force {
+            return Err(ToolError::Unsafe(format!(
+                "this standby has no complete copy of {source}, only its own {keys} keys from before it began to follow. --force goes on with those"
+            )));
+        }
     }
     // The checks of the source may fail although its stream still arrives.
     let silence = connection.info("replication")?.get("master_last_io_seconds_ago").parse::<u64>();
@@ -286,14 +306,23 @@ pub(crate) fn promote(options: &PromoteOptions) -> Result<(), ToolError> {
         )));
     }
     connection.run(&["CONFIG", "SET", "ha-follow", ""])?;
-    wait_until("the primary takes writes", REPLY_TIMEOUT, || {
+    wait_until("the primary stops following", REPLY_TIMEOUT, || {
         Ok((options.node.connect_to(&primary)?.info("replication")?.get("role") == "master").then_some(()))
     })?;
-    let more = if info.get("ha_follow_lag_known") == "1" { "" } else { ", and any number of earlier ones," };
-    println!(
-        "{} takes writes. Those of the last {} s at {source}{more} may be missing. Keep clients away from there.",
-        primary.address,
-        info.get("ha_follow_lag_seconds")
-    );
+    let failed = |why: String| ToolError::Unhealthy(format!("The standby follows {source} no more. {why}"));
+    if !has_copied && connection.data_node().keys()? == 0 {
+        return Err(failed("A full sync had just begun to replace its keys, so it is empty.".into()));
+    }
+    connection.await_writes().map_err(failed)?;
+    let missing = match (has_copied, info.get("ha_follow_lag_seconds")) {
+        (false, _) => format!("It has its own {keys} keys, and none of the writes at {source}"),
+        (_, lag) if info.is("ha_follow_lag_known", "1") => {
+            format!("Those of the last {lag} s at {source} may be missing")
+        }
+        (_, lag) => {
+            format!("Those of the last {lag} s at {source}, and any number of earlier ones, may be missing")
+        }
+    };
+    println!("{} takes writes. {missing}. Keep clients away from there.", primary.address);
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! The status as a table, and as JSON.
 
 use super::survey::{DeploymentSurvey, SurveyedNode};
-use redoubt_status::{HealthLevel, NodeStatus, verdict};
+use redoubt_status::{HealthLevel, NodeStatus, ServerInfo, WriteVerdict, verdict};
 use serde_json::{Value, json};
 
 fn role(node: &NodeStatus) -> &'static str {
@@ -12,12 +12,25 @@ fn role(node: &NodeStatus) -> &'static str {
     }
 }
 
-fn state(node: &NodeStatus) -> &'static str {
+fn state(node: &NodeStatus, survey: &DeploymentSurvey) -> &'static str {
     match node {
         NodeStatus { down: true, .. } => "down",
         NodeStatus { in_sync: true, .. } => "in sync",
+        _ if survey.info.is_slow(node) => "slow",
         _ if node.is_behind() => "behind",
         _ => "up",
+    }
+}
+
+/// Returns a primary's verdict on writes; null for other nodes.
+fn writes(info: &ServerInfo) -> Value {
+    match WriteVerdict::of(info) {
+        WriteVerdict::Runs => json!({"status": "ok"}),
+        WriteVerdict::Unknown => json!({"status": "unknown"}),
+        WriteVerdict::Stopped(stop) => {
+            json!({"status": info.get("redoubt_write_status"), "cause": stop.cause, "error": stop.error, "remedy": stop.remedy})
+        }
+        _ => Value::Null,
     }
 }
 
@@ -46,16 +59,17 @@ pub(super) fn text(survey: &DeploymentSurvey) -> String {
             &member.id,
             &member.shard,
             role(member),
-            state(member),
+            state(member, survey),
             &member.zone,
             info.get("redoubt_version"),
+            info.get("redis_build_id"),
             &lag,
             info.get("used_memory_human"),
         ]
         .map(String::from)
     });
     let mut lines =
-        table(["NODE", "ID", "SHARD", "ROLE", "STATE", "ZONE", "VERSION", "LAG", "MEMORY"], nodes);
+        table(["NODE", "ID", "SHARD", "ROLE", "STATE", "ZONE", "VERSION", "BUILD", "LAG", "MEMORY"], nodes);
     let (failovers, info) = (survey.failovers(), &survey.info);
     if !failovers.is_empty() {
         let rows = failovers.into_iter().map(|past| {
@@ -88,8 +102,9 @@ pub(super) fn json(survey: &DeploymentSurvey) -> Value {
     let nodes = survey.nodes.iter().map(|SurveyedNode { member, info, .. }| {
         json!({
             "address": member.address, "id": member.id, "shard": number(&member.shard), "role": role(member),
-            "state": state(member), "zone": member.zone, "voter": member.is_voter, "lag_bytes": survey.lag(member),
+            "state": state(member, survey), "zone": member.zone, "voter": member.is_voter, "lag_bytes": survey.lag(member),
             "version": Some(info.get("redoubt_version")).filter(|version| !version.is_empty()),
+            "build": Some(info.get("redis_build_id")).filter(|build| !build.is_empty()), "writes": writes(info),
             "used_memory": number(info.get("used_memory")), "maxmemory": number(info.get("maxmemory")),
             "files_differ": Vec::from_iter(info.get("ha_files_differ").split_terminator(", ")),
         })

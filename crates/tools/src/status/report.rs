@@ -10,7 +10,7 @@ const REMOVED: &str = "(removed)";
 /// Sections of INFO in which users choose no name of a field. Errorstats and Search are not among them.
 const SECTIONS: &str = "Server,Clients,Memory,Persistence,Stats,Replication,CPU,Cluster,Cluster info,Ha,Keyspace,Commandstats,Latencystats";
 /// Beginnings and ends of the names of fields whose text the server makes without users' input, apart from addresses and zones.
-const SAFE_PREFIXES: &str = "cmdstat_ latency_percentiles_ db slave ha_node ha_failover ha_follows ha_raft ha_primary ha_last_ ha_acks ha_catch_up mem_allocator os";
+const SAFE_PREFIXES: &str = "cmdstat_ latency_percentiles_ db slave ha_node ha_failover ha_follows ha_raft ha_primary ha_last_ ha_acks ha_catch_up mem_allocator os redoubt_write_cause";
 const SAFE_SUFFIXES: &str = "version _id replid _status _state _human _perc _policy _mode role";
 
 fn redact(info: &mut ServerInfo) {

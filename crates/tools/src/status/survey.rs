@@ -1,10 +1,10 @@
 //! Collects the answers of all nodes.
 
-use crate::connection::{NodeConnection, NodeOptions};
+use crate::connection::{NodeOptions, RefusalKind, RemoteError, RemoteServer};
 use crate::error::ToolError;
 use redoubt_server::remote::text;
 use redoubt_status::{
-    HealthFinding, HealthLevel, NodeStatus, PastFailover, ServerInfo, findings, of_this_node,
+    HealthFinding, HealthLevel, MemberAnswer, NodeStatus, PastFailover, ServerInfo, findings_of_all,
 };
 
 /// A member, and what it says about itself.
@@ -15,6 +15,8 @@ pub(super) struct SurveyedNode {
     pub(super) info: ServerInfo,
     pub(super) settings: Vec<(String, String)>,
     pub(super) error: Option<String>,
+    /// True if other clients would meet that error too.
+    has_failed: bool,
 }
 
 /// The view of the node that was named, and the answers of all members.
@@ -24,33 +26,44 @@ pub(super) struct DeploymentSurvey {
     pub(super) nodes: Vec<SurveyedNode>,
 }
 
-fn ask(connection: &mut NodeConnection, with_settings: bool) -> Result<SurveyedNode, ToolError> {
+fn ask(connection: &mut RemoteServer, with_settings: bool) -> Result<SurveyedNode, RemoteError> {
     let mut info = connection.info("everything")?;
-    if info.get("loading").is_empty() {
-        return Err(ToolError::Usage(format!(
-            "{} is no data server: name the port for clients",
-            connection.address
-        )));
-    }
     if info.get("cluster_enabled") == "1" && info.get("loading") == "0" {
         info.add_cluster(
             &text(&connection.run(&["CLUSTER", "INFO"])?),
             &text(&connection.run(&["CLUSTER", "NODES"])?),
         );
     }
+    let me = info.members().into_iter().find(|node| node.id == info.get("ha_node_id"));
+    let slot = me.and_then(|me| info.slots.get(&me.address)?.split([' ', '-']).next()?.parse().ok());
+    connection.try_write(&mut info, slot.unwrap_or(0))?;
     // CONFIG may be renamed or forbidden. The report then has no settings.
     let settings = with_settings.then(|| connection.settings("*").ok()).flatten().unwrap_or_default();
     Ok(SurveyedNode { info, settings, ..SurveyedNode::default() })
+}
+
+/// Describes a node that has not given its INFO.
+fn unanswered(error: RemoteError) -> SurveyedNode {
+    let is_for_all =
+        |kind| !matches!(kind, RefusalKind::Login | RefusalKind::Forbidden | RefusalKind::UnknownCommand);
+    let has_failed = error.is_timeout() || error.refusal().is_some_and(is_for_all);
+    SurveyedNode { error: Some(ToolError::from(error).to_string()), has_failed, ..SurveyedNode::default() }
 }
 
 impl DeploymentSurvey {
     pub(super) fn take(options: &NodeOptions, with_settings: bool) -> Result<DeploymentSurvey, ToolError> {
         let mut connection = options.connect()?;
         let first = ask(&mut connection, with_settings)?;
+        if first.info.get("loading").is_empty() {
+            return Err(ToolError::Usage(format!(
+                "{} is no data server: name the port for clients",
+                connection.shown()
+            )));
+        }
         let (info, members) = (first.info.clone(), first.info.members());
         if members.is_empty() {
             let member = NodeStatus {
-                address: connection.address,
+                address: connection.shown(),
                 leads: info.get("role") == "master",
                 ..NodeStatus::default()
             };
@@ -59,15 +72,11 @@ impl DeploymentSurvey {
         let survey = &|member: &NodeStatus| {
             let answer = match member.id == info.get("ha_node_id") {
                 true => Ok(first.clone()),
-                false => {
-                    options.connect_to(member).and_then(|mut connection| ask(&mut connection, with_settings))
-                }
+                false => connection
+                    .open_member(member)
+                    .and_then(|mut connection| ask(&mut connection, with_settings)),
             };
-            let node = answer.unwrap_or_else(|error| SurveyedNode {
-                error: Some(error.to_string()),
-                ..SurveyedNode::default()
-            });
-            SurveyedNode { member: member.clone(), ..node }
+            SurveyedNode { member: member.clone(), ..answer.unwrap_or_else(unanswered) }
         };
         // Side by side, so that the timeouts of silent nodes do not add up.
         let nodes = std::thread::scope(|scope| {
@@ -84,19 +93,16 @@ impl DeploymentSurvey {
 
     /// Returns the findings of all nodes, the worst first. There is always one.
     pub(super) fn findings(&self) -> Vec<HealthFinding> {
-        let mut all = findings(&self.info);
-        for SurveyedNode { member, info, error, .. } in &self.nodes {
-            let mut own = of_this_node(info);
-            own.retain(|finding| !all.contains(finding));
-            all.extend(own.into_iter().map(|(level, text)| (level, format!("{}: {text}", member.address))));
-            all.extend(
-                error
-                    .iter()
-                    .filter(|_| !member.down)
-                    .map(|error| (HealthLevel::Warning, format!("A node could not be asked: {error}."))),
-            );
-        }
-        all.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
+        let others =
+            self.nodes.iter().filter(|node| node.member.id != self.info.get("ha_node_id")).map(|node| {
+                let answer = match &node.error {
+                    None => MemberAnswer::Info(&node.info),
+                    Some(error) if node.has_failed => MemberAnswer::Failed(error),
+                    Some(error) => MemberAnswer::NotAsked(error),
+                };
+                (&node.member, answer)
+            });
+        let mut all = findings_of_all(&self.info, &Vec::from_iter(others));
         all.truncate(all.iter().filter(|(level, _)| *level != HealthLevel::Good).count().max(1));
         all
     }

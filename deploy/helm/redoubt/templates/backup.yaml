@@ -22,6 +22,11 @@ containers:
       {{- toYaml $words | nindent 6 }}
       - {{ .Values.tls.enabled | ternary "rediss" "redis" }}://default:@{{ $name }}.{{ .Release.Namespace }}.svc:{{ include "redoubt.servicePort" . }}
       - {{ list (tpl ($s3.url | default "/backups") . | trimSuffix "/") $values.name | compact | join "/" | quote }}
+      {{- range list "users" "settings" }}
+      {{- if get $values . }}
+      - --{{ . }}
+      {{- end }}
+      {{- end }}
       {{- if .Values.tls.enabled }}
       {{- toYaml (list "--cacert" "/tls/ca.crt" "--cert" "/tls/tls.crt" "--key" "/tls/tls.key") | nindent 6 }}
       {{- end }}

@@ -1,0 +1,146 @@
+//! A migration does no harm to its source, and reports only the outcome that it has checked.
+
+use crate::backup_checks::{QUICK, assert_fails, tool, url};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::replication::follow;
+use redoubt_tests::sentinel::RealSentinel;
+use redoubt_tests::wait::{field, info_field, until};
+use redoubt_tests::{ServerKind, TestServer, moving};
+use std::io::Write;
+use std::process::Stdio;
+
+fn migrate(options: &str, from: &str, to: &TestNode) -> Result<String, String> {
+    tool(&format!("migrate {options} --from {from} --to {}", url(to)), b"")
+}
+
+fn setting(server: &TestNode, name: &str) -> String {
+    server.client().run(&format!("CONFIG GET {name}")).list()[1].text()
+}
+
+#[test]
+fn the_sentinels_of_the_source_promote_no_follower_of_ours() {
+    // Its priority would lose against the default of ours.
+    let start = || TestServer::start(ServerKind::Redis7, &[QUICK, ("replica-priority", "200")]);
+    let (Some(mut old), Some(replica)) = (start(), start()) else { return };
+    follow(&replica, old.port);
+    let Some(sentinel) = RealSentinel::start(old.port) else { return };
+    let (deployment, single) = (TestDeployment::on_localhost(&[]), TestServer::ours(&[]));
+    let from = format!("sentinel://{}/mymaster", sentinel.address);
+    for new in [&deployment.nodes[0], &*single] {
+        migrate("--cutover never", &from, new).unwrap();
+    }
+    for node in deployment.nodes.iter().chain([&*single]) {
+        assert_eq!(
+            ["slave_priority", "replica_announced"].map(|name| field(node, "replication", name)),
+            ["0"; 2]
+        );
+    }
+    // The Sentinel reads the list of replicas at once, instead of in ten seconds.
+    sentinel.client().run("SENTINEL RESET mymaster");
+    until("the Sentinel has read INFO of all replicas", || {
+        let has_all = info_field(&mut sentinel.client(), "sentinel", "master0").contains("slaves=3");
+        has_all && sentinel.replicas() == 1
+    });
+    old.kill();
+    until("the Redis replica is promoted", || sentinel.primary() == replica.port);
+
+    // The Sentinel still knows the nodes after the trial has ended.
+    deployment.nodes[0].client().run("REPLICAOF NO ONE");
+    let mut client = deployment.other().client();
+    until("the node follows no more", || info_field(&mut client, "replication", "slave_priority") == "100");
+    client.run("CLIENT SETNAME sentinel-12345678-cmd");
+    assert_eq!(info_field(&mut client, "replication", "slave_priority"), "0");
+
+    until("the Sentinel has moved the single server", || {
+        single.field("replication", "master_port") == replica.port.to_string()
+    });
+    migrate("--cutover auto", &from, &single).unwrap();
+    assert_eq!(setting(&single, "replica-priority"), "100");
+}
+
+#[test]
+fn the_way_back_is_open_only_when_the_old_server_has_copied_the_new_one() {
+    let [east, west] = [(); 2].map(|()| TestDeployment::start(1, &[QUICK]));
+    let (east, west) = (&east.nodes[0], &west.nodes[0]);
+    east.client().run("SET k v");
+    west.client().run("ACL SETUSER default -psync -sync");
+    let said = migrate("--cutover auto --replace", &url(east), west).unwrap_err();
+    assert!(said.contains("the way back is not open") && said.contains("NOPERM"), "{said}");
+    west.client().run("SET later 1");
+    let promote = format!("promote -h {}", east.ip);
+    assert_fails(tool(&promote, b""), "Nothing was changed");
+    assert!(tool(&format!("{promote} --force"), b"").unwrap().contains("none of the writes"));
+    assert_eq!(east.client().run("GETSET k w").text(), "v");
+
+    west.client().run("ACL SETUSER default +@all");
+    east.client().run(&format!("CONFIG SET ha-follow {}", url(west)));
+    assert!(migrate("--cutover auto", &url(east), west).unwrap().contains("nothing is left to do"));
+    assert_eq!(east.client().run("GET later").text(), "1");
+}
+
+#[test]
+fn a_takeover_by_a_server_that_refuses_writes_is_no_success() {
+    let (old, new) = (TestServer::ours(&[QUICK]), TestServer::ours(&[QUICK, ("min-replicas-to-write", "2")]));
+    assert_fails(migrate("--cutover auto", &url(&old), &new), "refuses writes: NOREPLICAS");
+    new.client().run("CONFIG SET min-replicas-to-write 0");
+    migrate("--cutover auto", &url(&old), &new).unwrap();
+}
+
+#[test]
+fn the_fence_gives_back_both_of_its_settings() {
+    let old = TestServer::ours(&[QUICK, ("min-replicas-to-write", "1"), ("min-replicas-max-lag", "0")]);
+    migrate("--cutover auto", &url(&old), &TestServer::ours(&[QUICK])).unwrap();
+    old.client().run_all(&["REPLICAOF NO ONE", "SET k v"]);
+    assert_eq!(
+        ["to-write", "max-lag"].map(|name| setting(&old, &format!("min-replicas-{name}"))),
+        ["1", "0"]
+    );
+}
+
+#[test]
+fn a_copy_leaves_the_frequencies_of_keys() {
+    let (old, new) = (
+        TestServer::ours(&[("maxmemory-policy", "allkeys-lfu"), ("lfu-decay-time", "0")]),
+        TestServer::ours(&[]),
+    );
+    old.client().run("SET k v");
+    let before = old.client().run("OBJECT FREQ k").int();
+    migrate("--copy --cutover auto", &url(&old), &new).unwrap();
+    assert_eq!(old.client().run("OBJECT FREQ k").int(), before);
+}
+
+#[test]
+fn a_copy_is_undone_through_its_fence() {
+    let (single, all) = (TestServer::ours(&[]), TestDeployment::start(3, &[]));
+    for old in [&*single, &all.nodes[1]] {
+        let new = TestServer::ours(&[("databases", "20")]);
+        old.client().run("SET k v");
+        let mut command = moving::command(&["--copy", "--from", &url(old), "--to", &url(&new)]);
+        let mut copying = command.stdin(Stdio::piped()).spawn().unwrap();
+        until("the key is copied", || new.client().run("EXISTS k").int() == 1);
+        old.client().run("SET k during");
+        copying.stdin.take().unwrap().write_all(b"\n").unwrap();
+        assert!(copying.wait().unwrap().success());
+        new.client().run_all(&["SET k after", "SELECT 19", "SET far 1"]);
+        for (options, reason) in [("", "add --replace"), ("--replace", "database 19")] {
+            assert_fails(migrate(&format!("--copy --cutover auto {options}"), &url(&new), old), reason);
+            until("the fence stands", || old.client().line("SET k stray").text().starts_with("NOREPLICAS"));
+        }
+        new.client().run_all(&["SELECT 19", "FLUSHDB"]);
+        migrate("--copy --cutover auto --replace", &url(&new), old).unwrap();
+        assert_eq!(old.client().run("GETSET k again").text(), "after");
+    }
+}
+
+#[test]
+fn the_password_may_be_an_option() {
+    let (old, new) = (TestServer::ours(&[QUICK, ("requirepass", "secret")]), TestServer::ours(&[QUICK]));
+    old.client().run_all(&["AUTH secret", "SET k v"]);
+    assert_fails(migrate("--cutover auto -a wrong", &url(&old), &new), "WRONGPASS");
+    let file = format!("{}/b.rdb", new.dir.display());
+    tool(&format!("backup -a secret --from {} {file}", url(&old)), b"").unwrap();
+    tool(&format!("restore --merge --user default --pass secret --to {} {file}", url(&old)), b"").unwrap();
+    migrate("--cutover auto -a secret", &url(&old), &new).unwrap();
+    assert_eq!(new.client().run("GET k").text(), "v");
+}
