@@ -13,6 +13,10 @@ pub(crate) static IS_ON: AtomicBool = AtomicBool::new(false);
 static PASSES: AtomicUsize = AtomicUsize::new(0);
 static ALARM: OnceLock<String> = OnceLock::new();
 
+pub(crate) fn is_on() -> bool {
+    IS_ON.load(Relaxed)
+}
+
 /// A thread that asks for one pass after the other, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Comparer(Arc<AtomicBool>, Option<JoinHandle<()>>);
@@ -32,7 +36,7 @@ impl Comparer {
                 std::thread::sleep(Duration::from_millis(100));
             }
         };
-        Comparer(is_over, IS_ON.load(Relaxed).then(|| std::thread::spawn(work)))
+        Comparer(is_over, is_on().then(|| std::thread::spawn(work)))
     }
 }
 

@@ -1,9 +1,10 @@
 //! A deployment: its nodes, its network, and waiting for what it should come to.
 
-use crate::comparison::{Comparer, find_alarm};
+use crate::comparison::{self, Comparer, find_alarm};
 use crate::disk::SmallDisk;
 use crate::facts::InfoHa;
 use crate::network::E2eNetwork;
+use crate::verdicts::VerdictWatch;
 use anyhow::{Result, bail};
 use redoubt_tests::TestClient;
 use redoubt_tests::data::TestDir;
@@ -177,6 +178,7 @@ pub struct E2eDeployment {
     system: Option<SlowSystem>,
     pub(crate) witness: Option<usize>,
     comparer: Option<Comparer>,
+    verdicts: Option<VerdictWatch>,
 }
 
 impl E2eDeployment {
@@ -223,6 +225,8 @@ impl E2eDeployment {
         let (dir, away) = (folder.0.clone(), (options.founders..options.nodes).collect());
         let mut deployment = E2eDeployment {
             comparer: Some(Comparer::start(nodes.iter().map(TestNode::address).collect())),
+            verdicts: comparison::is_on()
+                .then(|| VerdictWatch::start(program, nodes.iter().map(TestNode::address).collect())),
             nodes,
             network,
             disks: Vec::new(),
@@ -416,7 +420,7 @@ impl Drop for E2eDeployment {
     fn drop(&mut self) {
         // Nodes end before their folders, disks and network go; those that wait for a disk do not end.
         self.disks.iter().for_each(SmallDisk::thaw);
-        drop(self.comparer.take());
+        drop((self.comparer.take(), self.verdicts.take()));
         for log in self.nodes.iter().map(TestNode::log) {
             crate::returns::count(&log);
             self.keep |= find_alarm(&log);

@@ -24,6 +24,7 @@ mod returns;
 pub mod scenario;
 mod slow;
 pub mod torture;
+pub mod verdicts;
 pub mod waiting;
 pub mod watch;
 

@@ -11,6 +11,7 @@ mod members;
 mod migration;
 mod operations;
 mod survivors;
+mod verdicts;
 mod workers;
 
 /// A file that no line above names would not be run.

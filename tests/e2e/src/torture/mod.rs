@@ -97,12 +97,16 @@ pub fn run(settings: &TortureOptions) -> Result<()> {
             _ => rounds::run(&RoundPlan::random(settings, seed, subject == Subject::Cluster)),
         };
         let passes = comparison::passes().with_context(|| format!("seed {seed}"))?;
+        let [running, failing] = crate::verdicts::compared().with_context(|| format!("seed {seed}"))?;
         let done = done.with_context(|| format!("seed {seed}"))?;
         println!("seed {seed}: {done} ({:.1} s)", begun.elapsed().as_secs_f64());
         seed += 1;
         if Instant::now() > end {
             println!("{}", crate::returns::summary());
             println!("{passes} complete comparisons of a shard, without a difference");
+            println!(
+                "status was right {running} times while writes ran, and {failing} times while they failed"
+            );
             println!("{} rounds, nothing was violated", seed - first);
             return Ok(());
         }

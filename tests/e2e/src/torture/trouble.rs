@@ -33,10 +33,12 @@ pub enum Trouble {
     WritesPause,
     /// All clients are disconnected.
     ClientsDisconnect,
+    /// Writes are refused for so long that `status` has to say so.
+    WritesStop,
 }
 
 /// All kinds; the first two only in clusters.
-const ALL: [Trouble; 11] = [
+const ALL: [Trouble; 12] = [
     Trouble::SlotsMove,
     Trouble::TargetIsFlushed,
     Trouble::MemoryFills,
@@ -48,6 +50,7 @@ const ALL: [Trouble; 11] = [
     Trouble::SettingsChange,
     Trouble::WritesPause,
     Trouble::ClientsDisconnect,
+    Trouble::WritesStop,
 ];
 
 /// Commands of operators; `|` stands for a blank in a word.
@@ -144,6 +147,13 @@ impl FaultInjector<'_> {
             }
             Trouble::WritesPause => self.everywhere(&["CLIENT", "PAUSE", "300", "WRITE"]),
             Trouble::ClientsDisconnect => self.everywhere(&["CLIENT", "KILL", "USER", USER]),
+            Trouble::WritesStop => {
+                let ways = [("maxmemory", "1", "0"), ("min-replicas-to-write", "2345678", "auto")];
+                let (name, bad, good) = ways[self.rng.usize(0..ways.len())];
+                tell(self.deployment, &["CONFIG", "SET", name, bad])?;
+                self.pause(5500, 6500);
+                tell(self.deployment, &["CONFIG", "SET", name, good])
+            }
         }
     }
 
