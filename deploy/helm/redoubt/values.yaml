@@ -55,15 +55,15 @@ appendfsync: everysec
 snapshots:
   everySeconds: 0
   keep: 7
-  # Adds the users, with the hashes of their passwords, and the settings of the deployment.
-  users: false
-  settings: false
 
 # A CronJob that writes a checked backup, and keeps the newest. Set claim or s3.url.
 backup:
   enabled: false
   schedule: "17 3 * * *"
   keep: 7
+  # Adds the users, with the hashes of their passwords, and the settings of the deployment.
+  users: false
+  settings: false
   # A PersistentVolumeClaim that is there already.
   claim: ""
   s3:
