@@ -5,6 +5,9 @@ use redoubt_resp::write_request;
 /// Prefix of the PING message that begins an epoch. Replicas that are not Redoubt see a plain PING.
 const EPOCH_MARK: &str = "redoubt-epoch:";
 
+/// Prefix of the PING message that records the outcome of a forwarded call.
+pub(crate) const OUTCOME_MARK: &[u8] = b"redoubt-call:";
+
 /// The effect of a command on the position in its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamEffect {
@@ -76,7 +79,7 @@ fn effect_of([name, argument]: [&[u8]; 2]) -> StreamEffect {
     let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
     match name.len() {
         4 if is("PING") && argument.first().is_none_or(|byte| *byte == b' ') => StreamEffect::Transient,
-        4 if crate::is_outcome_record(name, argument) => StreamEffect::Outcome,
+        4 if is_outcome_record(name, argument) => StreamEffect::Outcome,
         4 if is("PING") => said_epoch(argument).map_or(StreamEffect::Data, StreamEffect::Epoch),
         4 if is("EXEC") => StreamEffect::Exec,
         5 if is("MULTI") => StreamEffect::Multi,
@@ -85,6 +88,12 @@ fn effect_of([name, argument]: [&[u8]; 2]) -> StreamEffect {
         8 if is("SPUBLISH") || is("REPLCONF") => StreamEffect::Transient,
         _ => StreamEffect::Data,
     }
+}
+
+/// True if a command of a stream with these two words is the record of an outcome.
+#[inline]
+pub fn is_outcome_record(name: &[u8], message: &[u8]) -> bool {
+    name == b"PING" && message.starts_with(OUTCOME_MARK)
 }
 
 fn number<N: std::str::FromStr>(digits: &[u8]) -> Option<N> {

@@ -38,11 +38,9 @@ pub use window::SendWindow;
 
 #[doc(hidden)]
 pub use {
-    commands::{StreamEffect, epoch_record, said_epoch, stream_commands},
+    commands::{StreamEffect, epoch_record, is_outcome_record, said_epoch, stream_commands},
     copy_state::{CopyEvent, CopyState},
-    outcomes::{
-        CallRecorder, ForwardedSessionId, OutcomeInquiry, OutcomeTable, is_outcome_record, recorded_replies,
-    },
+    outcomes::{CallRecorder, ForwardedSessionId, OutcomeInquiry, OutcomeTable, recorded_replies},
     outside_stream::{OutsideStream, SOURCE_MARK, without_records},
     position::{PositionTrail, StreamPosition, position_at},
     resync::ResyncRemedy,

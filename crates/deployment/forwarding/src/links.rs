@@ -102,7 +102,7 @@ pub async fn serve_link(
     let name_place = |view: &View| {
         // The other node takes no frame before it has opened a session.
         if !is_legacy && link.has_admitted() {
-            driver.0.send_place(place_of(context, view, link.id));
+            driver.0.send_place(place_of(context, view, link.id()));
         }
     };
     let accept = |session| {

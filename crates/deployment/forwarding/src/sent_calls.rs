@@ -10,7 +10,7 @@ const UNCONFIRMED_BYTES_MAX: usize = 8 * 1024;
 
 /// The inquiry that would follow the loss of a session, and the replies that its primary has yet to hear of.
 pub(crate) struct SentCalls {
-    pub(crate) inquiry: OutcomeInquiry,
+    inquiry: OutcomeInquiry,
     confirmed: u64,
     unconfirmed_bytes: usize,
 }
@@ -27,6 +27,10 @@ impl SentCalls {
             ..OutcomeInquiry::default()
         };
         Some(SentCalls { inquiry, confirmed: 0, unconfirmed_bytes: 0 })
+    }
+
+    pub(crate) fn inquiry(&self) -> OutcomeInquiry {
+        self.inquiry
     }
 
     /// Prepares the sending of requests. `is_first`: no other is under way, so all run behind the place that the primary has named.

@@ -23,7 +23,7 @@ struct ServedSessions {
 
 /// A link that another node has opened to this one.
 pub struct ServedLink {
-    pub(crate) id: u64,
+    id: u64,
     sessions: Mutex<ServedSessions>,
     /// Counts the requests for the sessions' offsets.
     round: AtomicU64,
@@ -76,6 +76,10 @@ impl ServedLink {
         }
         sessions.clients.insert(number, Some(Arc::clone(client)));
         Some(ServedSession { link: Arc::clone(self), number, round: self.round.load(Relaxed) })
+    }
+
+    pub(crate) fn id(&self) -> u64 {
+        self.id
     }
 
     pub(crate) fn has_admitted(&self) -> bool {

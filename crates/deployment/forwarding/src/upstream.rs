@@ -13,6 +13,7 @@ use super::upstream_event::UpstreamEvent;
 use crate::ForwardingContext;
 use redoubt_engine::session::Session;
 use redoubt_node::{Endpoint, Route, View};
+use redoubt_replication::OutcomeInquiry;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -175,8 +176,9 @@ impl Upstreams {
         self.upstream.as_mut()?.state.as_mut()
     }
 
-    fn calls(&self) -> Option<&SentCalls> {
-        self.upstream.as_ref()?.calls.as_ref()
+    /// Returns the inquiry that the loss of the present session would lead to.
+    fn next_inquiry(&self) -> Option<OutcomeInquiry> {
+        self.upstream.as_ref()?.calls.as_ref().map(SentCalls::inquiry)
     }
 
     /// Notes what the queue has made of this many bytes of replies.
@@ -190,8 +192,7 @@ impl Upstreams {
 
     /// Closes the session, and asks what has become of its writes. False, and nothing is done, if it has none or no inquiry can tell.
     pub(super) fn inquire(&mut self) -> bool {
-        let Some(inquiry) = self.calls().map(|calls| calls.inquiry).filter(|_| self.queue.in_doubt() > 0)
-        else {
+        let Some(inquiry) = self.next_inquiry().filter(|_| self.queue.in_doubt() > 0) else {
             return false;
         };
         self.hang_up();
@@ -325,7 +326,7 @@ impl Upstreams {
         let is_due = self.changed && self.queue.is_ready() && !self.queue.is_in_flight();
         let mut wanted = if is_due { UpstreamState::of(session) } else { return };
         wanted.watches &= self.watches();
-        wanted.recorded_in = self.calls().map(|calls| (calls.inquiry.shard, calls.inquiry.epoch));
+        wanted.recorded_in = self.next_inquiry().map(|inquiry| (inquiry.shard, inquiry.epoch));
         self.changed = false;
         let Some(upstream) =
             self.upstream.as_mut().filter(|upstream| upstream.state.as_ref() != Some(&wanted))

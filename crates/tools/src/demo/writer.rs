@@ -1,6 +1,8 @@
 //! Clients that write all the time, one at each node, and check each reply. None of them retries.
 
-use redoubt_server::remote::{Client, Frame};
+use crate::connection::RemoteServer;
+use redoubt_server::config::Source;
+use redoubt_server::remote::Frame;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -69,8 +71,9 @@ fn write(
     tell: &mpsc::Sender<String>,
 ) {
     let (key, mut client) = (format!("demo:writes:{port}"), None);
+    let address = Source { hosts: vec![("127.0.0.1".into(), port)], ..Source::default() };
     while !stops.load(Relaxed) {
-        client = client.or_else(|| Client::connect("127.0.0.1", port, TIMEOUT).ok());
+        client = client.or_else(|| RemoteServer::new(&address).open_within(TIMEOUT).ok());
         match client.as_mut().map(|client| client.call(&["INCR", &key])) {
             Some(Ok(Frame::Integer(value))) => {
                 count.fetch_add(1, Relaxed);

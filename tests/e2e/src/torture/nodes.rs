@@ -191,11 +191,8 @@ pub(super) fn round(settings: &TortureOptions, seed: u64) -> Result<String> {
         return Err(error.context(format!("history in {}", file.display())));
     }
     let failed = history.records.iter().filter(|record| record.note.is_some()).count();
-    Ok(format!(
-        "{} writes acknowledged, {failed} requests failed, {:.0} ms without writes at most",
-        history.acked(),
-        clock::ms(history.longest_gap(begun, ended))
-    ))
+    let (acked, gap) = (history.acked(), clock::ms(history.longest_gap(begun, ended)));
+    Ok(format!("{acked} writes acknowledged, {failed} requests failed, {gap:.0} ms without writes at most"))
 }
 
 struct Round {

@@ -31,7 +31,7 @@ pub enum SurvivorShape {
 /// A failure of a primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PrimaryFailure {
-    /// It is lost to the others in this way.
+    /// The primary is lost to the others in this way.
     Outage(NodeOutage),
     /// SIGSTOP until another node leads.
     Freeze,

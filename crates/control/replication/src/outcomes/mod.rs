@@ -9,7 +9,7 @@ mod replies;
 mod table;
 
 pub use inquiry::OutcomeInquiry;
-pub use record::{CallRecorder, ForwardedSessionId, is_outcome_record};
+pub use record::{CallRecorder, ForwardedSessionId};
 pub use replies::recorded_replies;
 pub use table::OutcomeTable;
 

@@ -1,15 +1,14 @@
 //! The record of a call's outcome, and the primary's state for writing those of one session.
 //!
-//! A record is `PING <message>`. The message has `MARK`, the session's link (8 bytes) and number (4), the number of the first
+//! A record is `PING <message>`. The message has `OUTCOME_MARK`, the session's link (8 bytes) and number (4), the number of the first
 //! reply (8), the count of earlier replies that are not confirmed (4), and the replies. Numbers are little-endian.
 
 use super::replies::ReplyRun;
 use super::take;
+use crate::commands::OUTCOME_MARK;
 use redoubt_resp::Reply;
 
-/// The start of a record's message.
-pub(super) const MARK: &[u8] = b"redoubt-call:";
-const HEADER_BYTES: usize = MARK.len() + 24;
+const HEADER_BYTES: usize = OUTCOME_MARK.len() + 24;
 /// Most bytes of replies that wait for a record, but for small ones. Flow control keeps them below that while the forwarder reads.
 const UNRECORDED_BYTES_MAX: usize = 4 << 20;
 const SMALL_REPLY_BYTES: usize = 32;
@@ -22,12 +21,6 @@ pub struct ForwardedSessionId {
     pub link: u64,
     /// The number of the session on that link.
     pub number: u32,
-}
-
-/// True if a command of a stream with these two words is the record of an outcome.
-#[inline]
-pub fn is_outcome_record(name: &[u8], message: &[u8]) -> bool {
-    name == b"PING" && message.starts_with(MARK)
 }
 
 /// A record as a node reads it from the stream.
@@ -44,7 +37,7 @@ impl OutcomeRecord<'_> {
     #[inline]
     pub(super) fn parse(command: &[u8]) -> Option<OutcomeRecord<'_>> {
         let bulk = command.strip_prefix(PING)?.strip_suffix(b"\r\n")?;
-        let mut rest = bulk[bulk.iter().position(|byte| *byte == b'\n')? + 1..].strip_prefix(MARK)?;
+        let mut rest = bulk[bulk.iter().position(|byte| *byte == b'\n')? + 1..].strip_prefix(OUTCOME_MARK)?;
         let (link, number) = (u64::from_le_bytes(take(&mut rest)?), u32::from_le_bytes(take(&mut rest)?));
         let first = u64::try_from(i64::from_le_bytes(take(&mut rest)?)).ok()?;
         let confirmed = first.checked_sub(u32::from_le_bytes(take(&mut rest)?).into())?;
@@ -96,7 +89,7 @@ impl CallRecorder {
         let at = out.len();
         Reply::new(out, false).array(HEADER_BYTES + bytes.len());
         out[at] = b'$';
-        out.extend_from_slice(MARK);
+        out.extend_from_slice(OUTCOME_MARK);
         out.extend_from_slice(&self.session.link.to_le_bytes());
         out.extend_from_slice(&self.session.number.to_le_bytes());
         out.extend_from_slice(&first.to_le_bytes());

@@ -11,15 +11,39 @@ const TURN_BYTES: usize = 2 << 20;
 /// Turns of one generation.
 const TURNS: u64 = 8;
 /// Memory of a session in a generation, besides its replies.
-const SESSION_BYTES: usize = 96;
+const SESSION_BYTES: usize = 128;
 
 /// The replies that were recorded during `TURNS` turns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct OutcomeGeneration {
-    sessions: BTreeMap<ForwardedSessionId, ReplyRun>,
+    /// The index in `runs` of each session, and of the one that had the last record. A pipeline has many in a row.
+    sessions: BTreeMap<ForwardedSessionId, usize>,
+    last: Option<(ForwardedSessionId, usize)>,
+    runs: Vec<ReplyRun>,
     bytes: usize,
     /// The epoch and offset behind its last record.
     end: (u64, u64),
+}
+
+impl OutcomeGeneration {
+    /// Returns the index of a session's replies, and adds the session if it is new.
+    #[inline]
+    fn index_of(&mut self, session: ForwardedSessionId) -> usize {
+        if let Some((_, index)) = self.last.filter(|(last, _)| *last == session) {
+            return index;
+        }
+        let index = *self.sessions.entry(session).or_insert(self.runs.len());
+        if index == self.runs.len() {
+            self.runs.push(ReplyRun::default());
+            self.bytes += SESSION_BYTES;
+        }
+        self.last = Some((session, index));
+        index
+    }
+
+    fn run_of(&self, session: ForwardedSessionId) -> Option<&ReplyRun> {
+        Some(&self.runs[*self.sessions.get(&session)?])
+    }
 }
 
 /// The replies in the records of a stream, until they are confirmed or too old. A function of that stream and of `end_turn`.
@@ -65,10 +89,8 @@ impl OutcomeTable {
     fn store(&mut self, end: StreamPosition) {
         let young = &mut self.young;
         if let Some(record) = OutcomeRecord::parse(&self.waiting) {
-            let run = young.sessions.entry(record.session).or_insert_with(|| {
-                young.bytes += SESSION_BYTES;
-                ReplyRun::default()
-            });
+            let index = young.index_of(record.session);
+            let run = &mut young.runs[index];
             young.bytes -= run.bytes.capacity();
             // Replies between two records are confirmed, or in the old generation.
             run.drop_before(if run.end == record.first { record.confirmed } else { record.first });
@@ -116,7 +138,7 @@ impl OutcomeTable {
     pub fn answer(&self, inquiry: &OutcomeInquiry) -> Option<Vec<u8>> {
         let mut is_complete = self.complete_from <= (inquiry.epoch, inquiry.since);
         let (mut replies, mut next) = (Vec::new(), inquiry.first);
-        for run in [&self.old, &self.young].into_iter().filter_map(|it| it.sessions.get(&inquiry.session)) {
+        for run in [&self.old, &self.young].into_iter().filter_map(|it| it.run_of(inquiry.session)) {
             if run.first > next {
                 return None;
             }
@@ -131,9 +153,9 @@ impl OutcomeTable {
 
 #[cfg(test)]
 mod tests {
-    use super::super::record::MARK;
     use super::super::replies::REPLY_BYTES_MAX;
     use super::*;
+    use crate::commands::OUTCOME_MARK;
     use crate::{CallRecorder, stream_commands};
     use proptest::prelude::*;
 
@@ -241,7 +263,7 @@ mod tests {
         #[test]
         fn any_message_is_harmless(bytes in prop::collection::vec(prop::sample::select(vec![0, 1, 4, 127, 255]), 0..60)) {
             let (mut node, mut frames) = (Node::default(), Vec::new());
-            redoubt_resp::write_request(&mut frames, &[b"PING", &[MARK, &bytes].concat()]);
+            redoubt_resp::write_request(&mut frames, &[b"PING", &[OUTCOME_MARK, &bytes].concat()]);
             node.append(&[&frames, SET].concat().repeat(2));
             prop_assert!(node.table.memory() < 1000);
         }

@@ -1,23 +1,23 @@
 //! The state of a forwarded session whose outcomes go into the log (docs/decisions/0053-exactly-once.md).
 
 use crate::core::Core;
-use redoubt_locks::Mutex;
+use redoubt_locks::{Mutex, MutexGuard};
 use redoubt_replication::{CallRecorder, ForwardedSessionId};
 use std::sync::Arc;
 
 /// A session's recorder, and the epoch in which alone its calls may run. A parked call shares it, because another thread commits that.
-pub(crate) struct RecordedSession {
-    pub(crate) recorder: Mutex<CallRecorder>,
+struct RecordedSession {
+    recorder: Mutex<CallRecorder>,
     epoch: u64,
-    /// The run of the log. Another may belong to another shard, with the same number of its epoch.
-    run: u64,
+    /// The restarts of the log so far. After another it may belong to another shard, with the same number of its epoch.
+    restarts: u64,
 }
 
 /// A request of a recorded session.
 #[derive(Clone)]
 pub(crate) struct RecordedCall {
-    pub(crate) session: Arc<RecordedSession>,
-    pub(crate) number: u64,
+    session: Arc<RecordedSession>,
+    number: u64,
 }
 
 impl RecordedCall {
@@ -25,17 +25,30 @@ impl RecordedCall {
     pub(crate) fn first(id: ForwardedSessionId, epoch: u64, core: &Core) -> RecordedCall {
         let recorder = Mutex::new(CallRecorder::new(id));
         RecordedCall {
-            session: Arc::new(RecordedSession { recorder, epoch, run: core.log.run() }),
+            session: Arc::new(RecordedSession { recorder, epoch, restarts: core.log.restarts() }),
             number: 0,
         }
     }
 
-    /// Notes the reply, unless there is none yet.
+    /// Goes on to the session's next request.
     #[inline]
-    pub(crate) fn note(&self, reply: &[u8]) {
+    pub(crate) fn advance(&mut self) {
+        self.number += 1;
+    }
+
+    #[inline]
+    pub(crate) fn recorder(&self) -> MutexGuard<'_, CallRecorder> {
+        self.session.recorder.lock()
+    }
+
+    /// Notes the reply, unless there is none yet, and returns the recorder.
+    #[inline]
+    pub(crate) fn note(&self, reply: &[u8]) -> MutexGuard<'_, CallRecorder> {
+        let mut recorder = self.recorder();
         if !reply.is_empty() {
-            self.session.recorder.lock().note(self.number, reply);
+            recorder.note(self.number, reply);
         }
+        recorder
     }
 
     /// True if the call must not run, because the primary of another epoch may have said that it has not.
@@ -44,6 +57,6 @@ impl RecordedCall {
         let (epoch, own) = (core.log.position().0, &self.session);
         let leads = || core.gate.as_ref().is_some_and(|gate| gate.leads());
         // A node that is about to lead lets the call wait.
-        epoch > own.epoch || (epoch < own.epoch && leads()) || core.log.run() != own.run
+        epoch > own.epoch || (epoch < own.epoch && leads()) || core.log.restarts() != own.restarts
     }
 }

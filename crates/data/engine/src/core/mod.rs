@@ -160,7 +160,7 @@ impl Core {
         workers: usize,
         gate: Option<Arc<Gate>>,
     ) -> Core {
-        let values = config.values();
+        let (values, memory) = (config.values(), Memory::default());
         let acl = Acl::new(&values.requirepass);
         let mut rng = fastrand::Rng::new();
         let run_id = (0..40).map(|_| char::from(b"0123456789abcdef"[rng.usize(0..16)])).collect();
@@ -173,7 +173,6 @@ impl Core {
         }
         // Each node of a deployment counts from another place, so ids are unique among them. They stay exact in a double.
         let first_client = if gate.is_some() { rng.u64(1 << 32..1 << 52) } else { 1 };
-        let memory = Memory::default();
         Core {
             keyspace,
             values: RwLock::new(Arc::new(values)),

@@ -468,6 +468,12 @@ impl Log {
         self.publish_end(&inner);
     }
 
+    /// Returns a number that changes with each restart. Unlike `run`, it takes no lock.
+    #[inline]
+    pub(crate) fn restarts(&self) -> u64 {
+        self.moves.load(Acquire)
+    }
+
     /// Returns the number of the current run: how often the log was restarted.
     pub fn run(&self) -> u64 {
         self.holds.run()

@@ -154,7 +154,7 @@ impl Session {
             return;
         }
         self.publish_call(permit, ctx, call.recorded.as_ref().map(|recorded| (recorded, &frames[..])));
-        call.recorded.iter().for_each(|recorded| recorded.note(&frames));
+        call.recorded.iter().for_each(|recorded| drop(recorded.note(&frames)));
         reach(CallStage::Committed, call.command.full_name);
         ctx.txn.effects.enable(recorded);
         call.state.end();

@@ -108,6 +108,7 @@ impl Session {
 
     #[inline(never)]
     fn commit_changes(&mut self, permit: &Permit, ctx: &mut Context<'_>, reply: &[u8]) {
+        self.is_recorded_done |= !ctx.txn.effects.is_empty();
         self.publish_call(permit, ctx, self.recorded.as_ref().map(|call| (call, reply)));
         if !ctx.txn.signalled.is_empty() {
             // A transaction may have taken long, and what it left may have expired.
@@ -141,10 +142,9 @@ impl Session {
         }
         let _order = self.record_events(ctx);
         let mut recorder = recorded.map(|(call, reply)| {
-            call.note(reply);
             // A record counts with the next command or transaction of the stream.
             ctx.txn.effects.set_apart(false);
-            call.session.recorder.lock()
+            call.note(reply)
         });
         if let Some(end) = commit::append_call(&self.core, permit, &mut ctx.txn, recorder.as_deref_mut()) {
             self.written.set(end);

@@ -247,7 +247,7 @@ pub struct Session {
     no_loop: u64,
     /// The running, parked or next request, if another node forwards the client and its outcomes go into the log.
     recorded: Option<RecordedCall>,
-    /// True if that request has run or was parked.
+    /// True if that request has committed effects, has run or was parked.
     is_recorded_done: bool,
     /// True if it has changed the script cache, which goes into the log ahead of its commit.
     needs_record: bool,

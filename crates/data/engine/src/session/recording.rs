@@ -24,13 +24,13 @@ impl Session {
     #[doc(hidden)]
     #[inline]
     pub fn confirm_replies(&self, count: u64) {
-        self.recorded.iter().for_each(|call| call.session.recorder.lock().confirm(count));
+        self.recorded.iter().for_each(|call| call.recorder().confirm(count));
     }
 
     /// Notes the reply of the call that has waited. Does nothing for an empty one.
     #[doc(hidden)]
     pub fn note_late_reply(&self, reply: &[u8]) {
-        self.recorded.iter().for_each(|call| call.note(reply));
+        self.recorded.iter().for_each(|call| drop(call.note(reply)));
     }
 
     /// Returns an offset before which no call has run whose reply is not in the output yet. `None` while a parked call is being served.
@@ -44,8 +44,10 @@ impl Session {
     /// Gives the next request its number. One that had to wait keeps it.
     #[inline]
     pub(super) fn begin_recorded(&mut self) {
-        if let Some(call) = &mut self.recorded {
-            call.number += u64::from(std::mem::take(&mut self.is_recorded_done));
+        if let Some(call) = &mut self.recorded
+            && std::mem::take(&mut self.is_recorded_done)
+        {
+            call.advance();
         }
     }
 
@@ -53,10 +55,11 @@ impl Session {
     #[inline]
     pub(super) fn end_recorded(&mut self, status: RunStatus, reply: &[u8]) {
         let has_reply = status == RunStatus::Done && !reply.is_empty();
-        self.is_recorded_done = has_reply || status == RunStatus::Parked;
-        if has_reply {
+        // A commit with effects has noted the reply.
+        if has_reply && !self.is_recorded_done {
             self.note_late_reply(reply);
         }
+        self.is_recorded_done = has_reply || status == RunStatus::Parked;
     }
 
     /// Gives a call an effect if it has none left for its commit, because a record counts only with one.
@@ -75,6 +78,6 @@ impl Session {
     }
 
     pub(super) fn recorder_memory(&self) -> usize {
-        self.recorded.as_ref().map_or(0, |call| call.session.recorder.lock().memory())
+        self.recorded.as_ref().map_or(0, |call| call.recorder().memory())
     }
 }
