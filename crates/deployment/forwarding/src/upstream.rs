@@ -50,7 +50,7 @@ pub(super) struct Upstreams {
     upstream: Option<Upstream>,
     /// Set between the loss of a session and the answer about its requests, which count as in flight until then.
     inquiry: Option<PendingInquiry>,
-    /// That answer, until the forwarder takes it.
+    /// The answer to the inquiry, until the forwarder takes it.
     pub(super) recorded: Option<Option<Vec<u8>>>,
     /// In a cluster: the slot of the keys that requests are about. Otherwise they are for the primary of this node's shard.
     slot: Option<u16>,

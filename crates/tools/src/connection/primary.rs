@@ -8,7 +8,7 @@ use std::iter::repeat_n;
 use std::time::{Duration, Instant};
 
 /// Further connections to the given address before the one that the primary announces, which may be out of reach from here.
-/// They cover a round-robin balancer with five nodes.
+/// These tries cover a round-robin balancer with five nodes.
 const FIRST_TRIES: usize = 4;
 /// Connections to the given address after that, for a balancer that chooses at random.
 const LAST_TRIES: usize = 28;

@@ -15,7 +15,7 @@ pub(crate) use release::sample;
 pub use release::{Hold, ReleaseGate, ReplyWait};
 
 use crate::client::Client;
-use outcomes::LoggedOutcomes;
+use outcomes::{LoggedOutcomes, OutcomeFigures};
 use redoubt_ha::release::ReleaseSource;
 use redoubt_locks::{Condvar, Mutex, MutexGuard};
 use redoubt_replication::{CallRecorder, PositionTrail, StreamEffect, StreamPosition, stream_commands};
@@ -107,7 +107,7 @@ impl LogAppendState {
             self.outcomes.table.pass(command, effect, || self.trail.end());
             has_transient |= effect == StreamEffect::Transient;
         }
-        self.outcomes.report_memory();
+        self.outcomes.report();
         let piece = LogPiece { frames, start, end: self.trail.end(), has_transient };
         self.attached.iter().for_each(|consumer| consumer.append_piece(&piece));
     }
@@ -171,6 +171,7 @@ pub struct Log {
     woken_at: AtomicU64,
     inner: Mutex<LogAppendState>,
     thawed: Condvar,
+    outcome_figures: Arc<OutcomeFigures>,
     holds: Arc<ReleaseGates>,
     reader: OnceLock<Arc<dyn Reader>>,
     /// The reader wants to be woken, and also wants commands that change no data (PUBLISH).
@@ -430,7 +431,7 @@ impl Log {
     pub fn restart_at(&self, trail: PositionTrail) {
         let mut inner = self.inner.lock();
         inner.outcomes.table.restart(trail.end());
-        inner.outcomes.report_memory();
+        inner.outcomes.report();
         (inner.trail, inner.fresh) = (trail, true);
         self.moves.fetch_add(1, AcqRel);
         let offset = self.publish_end(&inner);
