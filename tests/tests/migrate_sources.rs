@@ -45,12 +45,24 @@ fn the_sentinels_of_the_source_promote_no_follower_of_ours() {
     old.kill();
     until("the Redis replica is promoted", || sentinel.primary() == replica.port);
 
-    // The Sentinel still knows the nodes after the trial has ended.
-    deployment.nodes[0].client().run("REPLICAOF NO ONE");
-    let mut client = deployment.other().client();
-    until("the node follows no more", || info_field(&mut client, "replication", "slave_priority") == "100");
-    client.run("CLIENT SETNAME sentinel-12345678-cmd");
-    assert_eq!(info_field(&mut client, "replication", "slave_priority"), "0");
+    // The Sentinel still knows the nodes after the trial has ended. Each of its attempts to reconfigure one kills the clients there.
+    until("the trial has ended", || {
+        deployment.nodes[0].ask("REPLICAOF NO ONE").is_some_and(|reply| !reply.is_error())
+    });
+    for (name, priority) in [("operator", "100"), ("sentinel-12345678-cmd", "0")] {
+        until(&format!("{name} is told priority {priority}"), || {
+            let mut client = deployment.nodes[1..]
+                .iter()
+                .find(|node| node.field("ha", "ha_role") == "replica")
+                .map(TestNode::client);
+            client.as_mut().is_some_and(|client| {
+                let info = client
+                    .try_call(&["CLIENT", "SETNAME", name])
+                    .and_then(|_| client.try_call(&["INFO", "replication"]));
+                info.is_ok_and(|info| info.text().contains(&format!("slave_priority:{priority}\r\n")))
+            })
+        });
+    }
 
     until("the Sentinel has moved the single server", || {
         single.field("replication", "master_port") == replica.port.to_string()

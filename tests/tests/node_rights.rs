@@ -31,7 +31,7 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
             "slot-stream" | "slots" => format!("{deployment} 0 1 9000 9000 1 1"),
             "slots-end" => "9000 9000".into(),
             "slots-digest" => "0 0 0".into(),
-            "slots-seal" => "0".into(),
+            "slots-seal" | "outcomes" => "0".into(),
             "slots-kept" => "0 1 0".into(),
             _ => panic!("{verb} needs a call here"),
         };

@@ -349,7 +349,8 @@ fn the_outcome_stays_unknown_beside_a_released_primary_or_successor() {
 
 #[test]
 fn redis_follows_a_stream_with_records_and_loads_its_files() {
-    let all = TestDeployment::start(3, &[("appendonly", "yes"), ("appendfsync", "always")]);
+    let all =
+        TestDeployment::start(3, &[("appendonly", "yes"), ("appendfsync", "always"), ("rdb-version", "10")]);
     let primary = &all.nodes[all.primary()];
     let address = format!("{} {}", primary.ip, primary.port);
     let Some(redis) = TestServer::start(ServerKind::Redis7, &[]) else { return };

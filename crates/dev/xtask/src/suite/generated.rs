@@ -50,9 +50,11 @@ const GENERATED: &[&str] = &[
     "tests/servers random_scripts::",
     "tests/servers role_changes::three_",
     "tests/servers search::beside_redis::",
+    "tests/servers sessions::once::the_outcome_stays_unknown_beside",
     "tests/servers sessions::random::",
     "tests/servers sessions::sessions_move_between",
     "tests/servers time_series::exchange::",
+    "tests/servers verdicts::builds_are_told_apart",
     "tests/servers witness::a_witness_joins_released_servers",
     "timeseries/unit tests::",
 ];
