@@ -4,6 +4,8 @@ use redoubt_e2e::E2eOptions;
 use redoubt_e2e::torture::{PrimaryFailure, SurvivorShape, SurvivorsPlan, run_survivors};
 
 fn survive(shape: SurvivorShape, failures: u32) {
+    // Without root a kill stands in for each isolation, so the test runs and counts as skipped.
+    redoubt_tests::needs::root();
     // A busy machine must not cause a second failure.
     let options = E2eOptions::default().with("ha-node-timeout", "1000");
     let failures = redoubt_effort::sample_of(PrimaryFailure::ALL, failures);
