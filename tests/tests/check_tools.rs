@@ -9,6 +9,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Both tools of a name: ours, and that of the reference if it is on this machine.
 struct Tools {
@@ -232,6 +233,12 @@ fn files_are_not_cut_to_a_time_that_they_cannot_show() {
         server.stop();
         let manifest = format!("{}/appendonlydir/appendonly.aof.manifest", server.dir.display());
         let cut = |at: i64| run(&tools.ours, &["--truncate-to-timestamp", &at.to_string(), &manifest], "");
+        if last != "PING" {
+            // A write just after a full second can get a time just before it.
+            let stamped = UNIX_EPOCH + Duration::from_millis(rewritten as u64 * 1000 + 996);
+            let file = fs::File::open(server.dir.join("appendonlydir/appendonly.aof.2.incr.aof")).unwrap();
+            file.set_modified(stamped).unwrap();
+        }
         for at in [before].into_iter().chain((timestamps == "no" && last != "PING").then_some(rewritten)) {
             let (good, text) = cut(at);
             assert!(!good && !text.contains("Successfully"), "{preamble} {timestamps} {at}: {text}");

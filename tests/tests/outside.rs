@@ -309,9 +309,10 @@ fn a_failover_during_the_first_copy_begins_it_again() {
     source.client().line("CONFIG SET rdb-key-save-delay 0");
     node.signal("CONT");
     for number in 0..3 {
-        until("it has everything", || {
-            deployment.nodes[number].field("keyspace", "db0").starts_with("keys=300000,")
-        });
+        // INFO counts the keys before the copy is complete, while commands are still refused.
+        let mut client = deployment.nodes[number].client();
+        client.line("READONLY");
+        until("it has everything", || client.line("DBSIZE").text() == "300000");
     }
     let epoch: u64 = node.field("ha", "ha_epoch").parse().unwrap();
     assert!(epoch <= 4, "{epoch}\n{}", node.log());

@@ -12,7 +12,10 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// The time of a file's last change may be this much too early, because the kernel takes it from a clock that moves in ticks.
+const FILE_CLOCK_LAG: Duration = Duration::from_millis(10);
 
 /// Bytes of a manifest that are read.
 const MANIFEST_MAX: u64 = 64 << 20;
@@ -262,7 +265,7 @@ impl AofFileCheck<'_> {
         let changed = fs::metadata(self.path).and_then(|file| file.modified()).ok();
         let is_older = changed
             .and_then(|time| time.duration_since(UNIX_EPOCH).ok())
-            .is_some_and(|time| time.as_secs() as i64 <= at);
+            .is_some_and(|time| (time + FILE_CLOCK_LAG).as_secs() as i64 <= at);
         let (has_stamp, has_commands) =
             scan.map_or((false, false), |scan| (scan.has_stamp, scan.has_commands));
         self.is_dated
