@@ -8,15 +8,16 @@ use crate::host::{AbortReason, ScriptHost};
 use crate::json::CjsonSettings;
 use crate::libraries::{Libraries, key};
 use crate::library::Library;
+use crate::reply::text;
 use crate::return_value::ReturnValueWriter;
 use crate::stack::ScriptStack;
 use crate::state::{LIBRARY, LOOK_EVERY, MEMORY_MAX, RegisteredFunction, SCRIPT, ScriptState};
+use foldhash::HashMap;
 use mlua::chunk::ChunkMode;
 use mlua::debug::Debug;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, VmState};
 use redoubt_resp::Reply;
 use std::cell::Cell;
-use std::collections::HashMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -84,11 +85,11 @@ impl Engine {
             load,
             call,
             library_globals,
-            functions: HashMap::new(),
+            functions: HashMap::default(),
             libraries: Libraries::default(),
-            library_sizes: HashMap::new(),
+            library_sizes: HashMap::default(),
             functions_memory: 0,
-            compiled: HashMap::new(),
+            compiled: HashMap::default(),
             json,
             stack: ScriptStack::new(Rc::clone(&state.suspension)),
             script_name: String::new(),
@@ -308,9 +309,7 @@ impl Engine {
         self.json.set(CjsonSettings::default());
         let table = |words: &[&[u8]]| {
             let table = lua.create_table_with_capacity(words.len(), 0)?;
-            for (at, word) in words.iter().enumerate() {
-                table.raw_set(at + 1, lua.create_string(word)?)?;
-            }
+            (1..).zip(words).try_for_each(|(at, word)| table.raw_set(at, text(&lua, word)?))?;
             Ok::<Table, mlua::Error>(table)
         };
         let (keys, args) = (table(call.keys)?, table(call.args)?);
@@ -325,8 +324,7 @@ impl Engine {
             let mut answer = Vec::new();
             if ok {
                 let reply = &mut Reply::new(&mut answer, resp3);
-                ReturnValueWriter { lua: &lua, host: &state.host, reply, resp3: state.resp3.get() }
-                    .value(&value, 0)?;
+                ReturnValueWriter { lua: &lua, state: &state, reply }.value(&value, 0)?;
                 state.failure.take();
             } else if state.failure.borrow().is_none() {
                 // Without memory nobody is told where it happened.

@@ -2,7 +2,8 @@
 
 use crate::fault::{Arguments, RaisedError, type_name};
 use crate::number::{self, general};
-use crate::state::converts;
+use crate::reply::text;
+use crate::state::{ScriptState, state_of};
 use mlua::{LightUserData, Lua, MultiValue, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -57,6 +58,7 @@ impl Default for CjsonSettings {
 /// Encoder of Lua values as JSON text, for `cjson.encode`.
 struct CjsonEncoder<'l> {
     lua: &'l Lua,
+    state: Rc<ScriptState>,
     settings: CjsonSettings,
     out: Vec<u8>,
 }
@@ -114,7 +116,8 @@ impl CjsonEncoder<'_> {
             return Ok(Some(table.raw_len() as i64));
         }
         let (mut max, mut count) = (0i32, 0i64);
-        for pair in table.pairs::<Value, Value>() {
+        // As a `bool`, a value needs no handle.
+        for pair in table.pairs::<Value, bool>() {
             match pair?.0 {
                 // What does not fit is the least there is, and so makes an object.
                 Value::Integer(key) if key > i64::from(max) => max = i32::try_from(key).unwrap_or(i32::MIN),
@@ -176,7 +179,7 @@ impl CjsonEncoder<'_> {
     }
 
     fn value(&mut self, value: &Value, depth: i32) -> mlua::Result<()> {
-        converts(self.lua, self.out.len())?;
+        self.state.converts(self.lua, self.out.len())?;
         match value {
             Value::String(text) => self.text(&text.as_bytes()),
             Value::Integer(_) | Value::Number(_) => self.number(number::of(value).unwrap_or_default())?,
@@ -234,6 +237,7 @@ impl CjsonToken {
 /// Parser of JSON text into Lua values, for `cjson.decode`.
 struct CjsonDecoder<'l> {
     lua: &'l Lua,
+    state: Rc<ScriptState>,
     data: &'l [u8],
     at: usize,
     /// Offset of the start of the last token.
@@ -352,7 +356,7 @@ impl CjsonDecoder<'_> {
     }
 
     fn value(&mut self, token: CjsonToken, depth: i32) -> mlua::Result<Value> {
-        converts(self.lua, 0)?;
+        self.state.converts(self.lua, 0)?;
         if depth >= self.settings.decode_nesting.min(NESTING_MAX)
             && matches!(token, CjsonToken::ObjectBegin | CjsonToken::ArrayBegin)
         {
@@ -384,7 +388,8 @@ impl CjsonDecoder<'_> {
                 return self.expected("colon", &colon);
             }
             let first = self.token();
-            table.raw_set(self.lua.create_string(key)?, self.value(first, depth)?)?;
+            let key = text(self.lua, &key)?;
+            table.raw_set(key, self.value(first, depth)?)?;
             match self.token() {
                 CjsonToken::ObjectEnd => return Ok(Value::Table(table)),
                 CjsonToken::Comma => token = self.token(),
@@ -484,7 +489,8 @@ fn decode(lua: &Lua, text: &[u8], settings: CjsonSettings) -> mlua::Result<Value
     }
     let array_metatable =
         settings.marks_arrays.then(|| lua.create_table_from([(ARRAY_MARK, true)])).transpose()?;
-    let mut decoder = CjsonDecoder { lua, data: text, at: 0, began: 0, array_metatable, settings };
+    let mut decoder =
+        CjsonDecoder { lua, state: state_of(lua), data: text, at: 0, began: 0, array_metatable, settings };
     let first = decoder.token();
     let value = decoder.value(first, 0)?;
     match decoder.token() {
@@ -597,7 +603,8 @@ pub(crate) fn library(lua: &Lua, settings: &Rc<Cell<CjsonSettings>>) -> mlua::Re
         let (Some(value), 1) = (values.front(), values.len()) else {
             return Err(Arguments { lua, values: &values }.wrong(1, "expected 1 argument"));
         };
-        let mut encoder = CjsonEncoder { lua, settings: own.get(), out: Vec::with_capacity(256) };
+        let mut encoder =
+            CjsonEncoder { lua, state: state_of(lua), settings: own.get(), out: Vec::with_capacity(256) };
         encoder.value(value, 0)?;
         lua.create_string(encoder.out)
     })?;

@@ -1,6 +1,16 @@
 //! Converts RESP replies to Lua values.
 
-use mlua::{Lua, Table, Value};
+use mlua::{Either, Lua, Table, Value};
+
+/// Returns bytes as a value for a table. `mlua` puts a `str` straight onto Lua's stack, and needs a handle for other bytes.
+#[inline]
+pub(crate) fn text<'t>(lua: &Lua, bytes: &'t [u8]) -> mlua::Result<Either<&'t str, mlua::LuaString>> {
+    const CHECKED_BYTES_MAX: usize = 1024;
+    match (bytes.len() <= CHECKED_BYTES_MAX).then(|| str::from_utf8(bytes)) {
+        Some(Ok(text)) => Ok(Either::Left(text)),
+        _ => lua.create_string(bytes).map(Either::Right),
+    }
+}
 
 /// Decodes the RESP reply to a script's command into Lua values. These are the server's own replies, which are always
 /// complete and well formed.
@@ -27,7 +37,9 @@ impl<'r> ReplyDecoder<'r> {
     }
 
     fn number(&mut self) -> i64 {
-        std::str::from_utf8(self.line()).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
+        let line = self.line();
+        let (sign, digits) = line.strip_prefix(b"-").map_or((1, line), |digits| (-1, digits));
+        digits.iter().fold(0, |number, digit| number * 10 + sign * i64::from(digit - b'0'))
     }
 
     fn text(&mut self, len: i64) -> &'r [u8] {
@@ -39,7 +51,7 @@ impl<'r> ReplyDecoder<'r> {
     /// Decodes the next RESP reply into a Lua value.
     pub(crate) fn value(&mut self, lua: &Lua) -> mlua::Result<Value> {
         Ok(match self.take(1).first().copied().unwrap_or(b'_') {
-            b'+' => named(lua, "ok", lua.create_string(self.line())?)?,
+            b'+' => named(lua, "ok", text(lua, self.line())?)?,
             b'-' => named(lua, "err", lua.create_string(self.line())?)?,
             b':' => Value::Number(self.number() as f64),
             b'$' => match self.number() {
@@ -51,7 +63,13 @@ impl<'r> ReplyDecoder<'r> {
                 len => {
                     let table = lua.create_table_with_capacity(usize::try_from(len).unwrap_or(0), 0)?;
                     for at in 1..=len {
-                        table.raw_set(at, self.value(lua)?)?;
+                        if self.bytes.starts_with(b"$") && !self.bytes.starts_with(b"$-") {
+                            self.take(1);
+                            let len = self.number();
+                            table.raw_set(at, text(lua, self.text(len))?)?;
+                        } else {
+                            table.raw_set(at, self.value(lua)?)?;
+                        }
                     }
                     Value::Table(table)
                 }

@@ -1,9 +1,8 @@
 //! Converts the return value of a script to a RESP reply.
 
 use crate::fault::{COUNTED_MARK, line};
-use crate::host::HostCell;
 use crate::number::{self, to_int};
-use crate::state::converts;
+use crate::state::ScriptState;
 use mlua::{Lua, Table, Value};
 use redoubt_resp::{DoubleBuffer, Reply};
 
@@ -13,20 +12,18 @@ const NESTING_MAX: usize = 1000;
 /// Writes the return value of a script as a RESP reply.
 pub(crate) struct ReturnValueWriter<'a, 'r> {
     pub(crate) lua: &'a Lua,
-    pub(crate) host: &'a HostCell,
+    pub(crate) state: &'a ScriptState,
     pub(crate) reply: &'a mut Reply<'r>,
-    /// The script asked for RESP3 itself.
-    pub(crate) resp3: bool,
 }
 
 impl ReturnValueWriter<'_, '_> {
     pub(crate) fn value(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
-        converts(self.lua, self.reply.position())?;
+        self.state.converts(self.lua, self.reply.position())?;
         match value {
             Value::String(text) => self.reply.bulk(&text.as_bytes()),
             Value::Integer(value) => self.reply.int(*value),
             Value::Number(value) => self.reply.int(to_int(*value)),
-            Value::Boolean(value) if self.resp3 => self.reply.boolean(*value),
+            Value::Boolean(value) if self.state.resp3.get() => self.reply.boolean(*value),
             Value::Boolean(true) => self.reply.int(1),
             Value::Table(_) if depth > NESTING_MAX => self.reply.error("ERR reached lua stack limit"),
             Value::Table(table) => return self.table(table, depth + 1),
@@ -41,7 +38,7 @@ impl ReturnValueWriter<'_, '_> {
             let text = text.as_bytes();
             let end = text.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n')).map_or(0, |at| at + 1);
             let (text, is_counted) = (line(&text[..end]), table.raw_get::<bool>(COUNTED_MARK)?);
-            self.host.borrow(|host| host.note_error((!is_counted).then_some(&text)));
+            self.state.host.borrow(|host| host.note_error((!is_counted).then_some(&text)));
             self.line(b'-', &text);
         } else if let Value::String(text) = field("ok") {
             self.line(b'+', &line(&text.as_bytes()));

@@ -92,6 +92,16 @@ impl ScriptState {
         }
     }
 
+    /// Counts the conversion of one value outside Lua as a step of work. Fails if the script must be aborted, or if
+    /// `taken`, the bytes of all converted values, exceeds the memory limit.
+    #[inline]
+    pub(crate) fn converts(&self, lua: &Lua, taken: usize) -> mlua::Result<()> {
+        if !self.may_build(taken) {
+            return Err(RaisedError::OUT_OF_MEMORY.raised());
+        }
+        self.tick(lua)
+    }
+
     /// Records an error's text and its line in the script. Called where the error is raised, while the Lua stack still
     /// exists.
     pub(crate) fn fail(&self, lua: &Lua, fault: &RaisedError) {
@@ -124,14 +134,14 @@ impl ScriptState {
     }
 }
 
-/// Counts the conversion of one value outside Lua as a step of work. Fails if the script must be aborted, or if
-/// `taken`, the bytes of all converted values, exceeds the memory limit.
+/// Returns the state of the script that runs in an interpreter.
+pub(crate) fn state_of(lua: &Lua) -> Rc<ScriptState> {
+    Rc::clone(&lua.app_data_ref().expect("an engine gives its interpreter a state"))
+}
+
+/// Calls `ScriptState::converts` for the script that runs in an interpreter.
 pub(crate) fn converts(lua: &Lua, taken: usize) -> mlua::Result<()> {
-    let Some(state) = lua.app_data_ref::<Rc<ScriptState>>() else { return Ok(()) };
-    if !state.may_build(taken) {
-        return Err(RaisedError::OUT_OF_MEMORY.raised());
-    }
-    state.tick(lua)
+    state_of(lua).converts(lua, taken)
 }
 
 /// Runs `work`, which adds at most so many bytes to Lua's heap. If they are sure to fit, it runs without the memory limit, under which
