@@ -44,11 +44,14 @@ pub struct Heartbeat {
     /// The nodes that the sender misses.
     #[doc(hidden)]
     pub contacts: ContactReport,
+    /// The sender's place in its shard's queue for automatic snapshots; 0 if it has none.
+    #[doc(hidden)]
+    pub snapshot_turn: u64,
 }
 
 record!(Heartbeat {
     required: 1 from, 2 seq, 3 sent, 4 announcement, 5 position, 6 stalled_for, 7 writable, 8 leading;
-    optional: 9 max_format, 10 unix_ms, 11 lost, 12 slow, 13 storage, 14 contacts
+    optional: 9 max_format, 10 unix_ms, 11 lost, 12 slow, 13 storage, 14 contacts, 15 snapshot_turn
 });
 
 /// The part of a heartbeat that only a primary sends: its shard and epoch, replicas that have caught up or lag, and its

@@ -47,6 +47,7 @@ pub use value::{OutputLimit, Value, ValueKind, os_reason};
 use redoubt_acl::User;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::LazyLock;
 use table::WITH_MAXMEMORY;
 
 /// A server's configuration: the value of every setting, the path of its file, and the renamed commands and users in it.
@@ -212,7 +213,7 @@ impl Config {
                 let shown =
                     patterns.iter().find_map(|pattern| shown_as(pattern.as_ref(), name, setting.hidden));
                 if let Some(shown) = shown {
-                    found.push((shown, self.in_effect(&self.values[index]).print(&setting.kind)));
+                    found.push((shown, self.in_effect(index).print(&setting.kind)));
                 }
             }
         }
@@ -224,10 +225,21 @@ impl Config {
         table::find(name).is_some_and(|(index, _)| self.values[index].print(&SETTINGS[index].kind) == value)
     }
 
-    /// Returns a value, or what it stands for if it is a default that follows another setting.
-    fn in_effect<'c>(&self, value: &'c Value) -> &'c Value {
+    /// Returns a setting's value, or what it stands for if it is a default that follows another setting.
+    fn in_effect(&self, index: usize) -> &Value {
+        static HOURLY: LazyLock<Value> = LazyLock::new(|| Value::Pairs(vec![(3600, 1)]));
         static FLAGS: [Value; 2] = [Value::Bool(false), Value::Bool(true)];
+        let (setting, value) = (&SETTINGS[index], &self.values[index]);
+        let is_default = || !self.named[index] && *value == default_value(setting);
         match value {
+            // The append-only file has the writes, so more snapshots would only load the disk.
+            _ if setting.kind == ValueKind::Save
+                && is_default()
+                && self.is_node()
+                && self.flag("appendonly") =>
+            {
+                &HOURLY
+            }
             Value::Choice(WITH_MAXMEMORY) => &FLAGS[usize::from(*self.value("maxmemory") != Value::Bytes(0))],
             value => value,
         }
@@ -353,7 +365,7 @@ impl Config {
     /// The value of the setting called `name` (today's name).
     pub fn value(&self, name: &str) -> &Value {
         let (index, _) = table::find(name).expect("callers name settings of the table");
-        self.in_effect(&self.values[index])
+        self.in_effect(index)
     }
 
     /// Parses and checks a setting's value from the single text that CONFIG SET gives. A list is split at blanks and

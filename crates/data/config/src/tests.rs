@@ -41,7 +41,7 @@ fn names_are_unique_and_lower_case() {
 fn every_default_reads_prints_and_reads_again() {
     let config = Config::new();
     for (index, setting) in SETTINGS.iter().enumerate() {
-        for line in config.in_effect(&config.values[index]).lines(&setting.kind) {
+        for line in config.in_effect(index).lines(&setting.kind) {
             read(&format!("{} {line}", setting.name))
                 .unwrap_or_else(|error| panic!("{}: {error}", setting.name));
         }

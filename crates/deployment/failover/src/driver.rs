@@ -348,6 +348,8 @@ impl HaDriver {
         };
         let blocked = self.probes.follow(&self.context.ha, &Vec::from_iter(self.node.probed_members()));
         self.node.set_blocked_ports(blocked);
+        let (snapshots, settle) = (&self.context.server.snapshots, self.timing.idle_heartbeat().times(3));
+        self.node.exchange_snapshot_turns(|others| snapshots.exchange_places(others, settle.into()));
         self.step(NodeInput::Tick(status)).await;
         self.follow_contacts();
     }

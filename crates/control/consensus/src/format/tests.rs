@@ -69,6 +69,7 @@ fn heartbeat(max_format: ControlFormat) -> ControlMessage {
         lost: None,
         storage: None,
         contacts: Default::default(),
+        snapshot_turn: 0,
         slow: Vec::new(),
         max_format,
     }))

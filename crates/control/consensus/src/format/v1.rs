@@ -167,6 +167,7 @@ impl V1Record for ControlMessage {
             lost: None,
             storage: None,
             contacts: Default::default(),
+            snapshot_turn: 0,
             slow: Vec::new(),
         };
         Ok(ControlMessage::Heartbeat(Box::new(heartbeat)))

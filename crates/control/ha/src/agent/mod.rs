@@ -399,6 +399,7 @@ impl Agent {
             lost: None,
             storage: None,
             contacts: Default::default(),
+            snapshot_turn: 0,
             slow,
         })));
     }

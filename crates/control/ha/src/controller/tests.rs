@@ -134,6 +134,7 @@ impl ControllerFixture {
             lost: None,
             storage: None,
             contacts: Default::default(),
+            snapshot_turn: 0,
             slow: Vec::new(),
             from,
             seq: self.seq,

@@ -35,6 +35,23 @@ impl HaNode {
         self.storage = Some(StorageReport { persistence, is_ephemeral, holds: None });
     }
 
+    /// Passes the places of the shard's other running nodes in the queue for automatic snapshots to `exchange`, each with true if that
+    /// node wins a tie. Its result is this node's place.
+    #[doc(hidden)]
+    pub fn exchange_snapshot_turns(&mut self, exchange: impl FnOnce(Vec<(u64, bool)>) -> u64) {
+        let own = self.me().node;
+        let is_up = |node: &&NodeId| {
+            **node != own
+                && self.heard.get(node).is_some_and(|heard| self.ticked.since(heard.at) <= self.timing.lease)
+        };
+        let others =
+            self.topology.shard_of(own).into_iter().flat_map(|(_, shard)| &shard.replicas).filter(is_up);
+        let turn = exchange(
+            others.map(|node| (self.snapshot_turns.get(node).copied().unwrap_or(0), *node < own)).collect(),
+        );
+        self.snapshot_turns.insert(own, turn);
+    }
+
     /// Returns the data that this node has; `None` while they load.
     pub(super) fn held_data(&self) -> Option<HeldData> {
         Some(match self.held {

@@ -95,6 +95,7 @@ impl HaNode {
         let (process, position) = (heartbeat.from, heartbeat.position);
         self.heard.insert(process.node, Heard { at: now, process, position });
         self.contacts.take_report(now, (process.node, self.me().node), &heartbeat.contacts);
+        self.snapshot_turns.insert(process.node, heartbeat.snapshot_turn);
         self.reported_slow.extend(heartbeat.slow.iter().map(|slow| (*slow, now)));
         self.controller_input(controller::ControllerInput::Heartbeat(heartbeat));
     }
@@ -108,6 +109,7 @@ impl HaNode {
     ) {
         (heartbeat.max_format, heartbeat.lost) = (self.max_format, self.lost);
         heartbeat.storage = self.storage.map(|storage| StorageReport { holds: self.held_data(), ..storage });
+        heartbeat.snapshot_turn = self.snapshot_turns.get(&self.me().node).copied().unwrap_or(0);
         heartbeat.contacts.clone_from(&self.contacts.report);
         heartbeat.unix_ms = self.clock_origin.map(|origin| origin + (now.0 / 1000) as i64);
         if self.roll_calls.contains_key(&self.me().node) {

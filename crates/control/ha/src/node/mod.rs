@@ -290,6 +290,8 @@ pub struct HaNode {
     missing: MissingCopies,
     guard: DataGuard,
     storage: Option<StorageReport>,
+    /// The places of the nodes, this one included, in their queues for automatic snapshots.
+    snapshot_turns: BTreeMap<NodeId, u64>,
     /// The last number of an order or a drain.
     asked: u64,
     done: u64,
@@ -371,6 +373,7 @@ impl HaNode {
             missing: MissingCopies::default(),
             guard: DataGuard::default(),
             storage: None,
+            snapshot_turns: BTreeMap::new(),
             contacts: Contacts::default(),
             silent_listed: None,
             transferred_at: None,
@@ -561,6 +564,7 @@ impl HaNode {
 
     fn on_applied(&mut self, topology: Arc<Topology>, effects: &mut Vec<NodeEffect>) {
         let before = std::mem::replace(&mut self.topology, Arc::clone(&topology));
+        self.snapshot_turns.retain(|node, _| topology.members.contains_key(node));
         self.contacts.retain(|node| topology.members.contains_key(node));
         // This node may be elsewhere than it was when its data were looked at.
         self.accept_data_position(effects);

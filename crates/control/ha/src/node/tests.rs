@@ -280,6 +280,7 @@ fn says(fixture: &mut NodeFixture, node: u64, incarnation: u64, offset: u64) {
         lost: None,
         storage: None,
         contacts: Default::default(),
+        snapshot_turn: 0,
         slow: Vec::new(),
     };
     fixture.tell(NodeInput::Message(sender(node, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
@@ -392,6 +393,7 @@ fn who_is_left_goes_on_under_another_name() {
             lost: None,
             storage: None,
             contacts: Default::default(),
+            snapshot_turn: 0,
             slow: Vec::new(),
         };
         let message = ControlMessage::Heartbeat(Box::new(heartbeat));
@@ -512,6 +514,7 @@ impl NodeFixture {
                 lost: None,
                 storage: None,
                 contacts: Default::default(),
+                snapshot_turn: 0,
                 slow: Vec::new(),
             };
             effects.extend(self.tell(NodeInput::Message(

@@ -7,7 +7,7 @@ use super::*;
 pub(super) const GROUP: Group = Group { title: "Persistence", rows: ROWS };
 
 const ROWS: &[Setting] = &[
-    Setting::new("save", ValueKind::Save, "3600 1 300 100 60 10000").about("a snapshot is saved when one pair's seconds have passed with at least its changes; empty: never"),
+    Setting::new("save", ValueKind::Save, "3600 1 300 100 60 10000").about("a snapshot is saved when one pair's seconds have passed with at least its changes; empty: never; unless it is set, a node of a deployment with `appendonly yes` uses `3600 1`"),
     Setting::new(
         "dbfilename",
         ValueKind::FileName("dbfilename can't be a path, just a filename"),

@@ -175,7 +175,9 @@ pub fn look(shared: &Arc<Storage>) {
     }
     let base = aof.figures.base_bytes.load(Relaxed).max(1);
     let growth = (u128::from(size) * 100 / u128::from(base)).saturating_sub(100);
-    if growth >= u128::from(values.auto_aof_rewrite_percentage) {
+    if growth >= u128::from(values.auto_aof_rewrite_percentage)
+        && shared.snapshots.shard_queue.may_begin(steady_ms())
+    {
         tracing::info!("Starting automatic rewriting of AOF on {growth}% growth");
         let _ = begin(shared);
     }

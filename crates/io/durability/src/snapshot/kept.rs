@@ -2,7 +2,7 @@
 //! `snapshot-keep`).
 
 use crate::Storage;
-use redoubt_clock::unix_ms;
+use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_config::Values;
 use std::fs;
 use std::io;
@@ -39,7 +39,7 @@ impl KeptSnapshots {
         let before = self.before.load(Relaxed);
         if before == NOBODY {
             let newest = kept(&folder).pop().filter(|(at, _)| !is_future(*at)).map_or(0, |(at, _)| at);
-            if unix_ms() / 1000 - newest >= every {
+            if unix_ms() / 1000 - newest >= every && shared.snapshots.shard_queue.may_begin(steady_ms()) {
                 self.before.store(saves.succeeded(), Relaxed);
                 saves.schedule();
             }

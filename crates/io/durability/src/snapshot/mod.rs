@@ -5,6 +5,7 @@ mod file;
 mod kept;
 mod run;
 mod saves;
+mod shard_queue;
 mod shutdown_state;
 mod sink;
 
@@ -152,9 +153,17 @@ pub struct Snapshots {
     pub kept: KeptSnapshots,
     /// The end of the server, if it has begun.
     pub ending: ShutdownState,
+    pub(crate) shard_queue: shard_queue::ShardSnapshotQueue,
 }
 
 impl Snapshots {
+    /// Takes the places of the shard's other nodes in the queue for automatic snapshots, and returns this node's; 0 is none. Each comes
+    /// with true if its node wins a tie. `settle`: the time in which the nodes learn of each other's places.
+    #[doc(hidden)]
+    pub fn exchange_places(&self, others: Vec<(u64, bool)>, settle: Duration) -> u64 {
+        self.shard_queue.exchange(steady_ms(), self.running().is_some(), others, settle.as_millis() as i64)
+    }
+
     /// Begins a snapshot for these targets. `aux` is asked at the cut, with the log's offset there; for commands it is
     /// not used. Nothing of the targets was called if one is running.
     ///

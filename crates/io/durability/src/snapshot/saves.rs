@@ -173,6 +173,8 @@ impl Saves {
         let changes = self.changes(shared);
         let since = seconds_since(&self.last_ms);
         let due = values.snapshot.save.iter().find(|(seconds, least)| changes >= *least && since > *seconds);
+        // Writes may be refused until a failed save has been repeated.
+        let due = due.filter(|_| self.has_failed() || shared.snapshots.shard_queue.may_begin(steady_ms()));
         if let Some((seconds, least)) = due {
             tracing::info!("{least} changes in {seconds} seconds. Saving...");
         }
