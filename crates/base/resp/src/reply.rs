@@ -3,6 +3,7 @@
 //! Format: <https://redis.io/docs/latest/develop/reference/protocol-spec/>
 
 use crate::double::DoubleBuffer;
+use bytes::Bytes;
 
 /// Writes replies of one connection to its output buffer, in the protocol version the client chose.
 ///
@@ -13,6 +14,8 @@ pub struct Reply<'a> {
     /// Length of the output from which on byte strings are refused.
     end: usize,
     is_over_limit: bool,
+    /// Strings that are left out of `out`, each with the position at which it belongs.
+    shared: Option<&'a mut Vec<(usize, Bytes)>>,
 }
 
 /// The output position at which the header of an array, set or map is inserted once its length is known; see `Reply::open`.
@@ -25,7 +28,15 @@ pub struct DeferredHeader {
 impl<'a> Reply<'a> {
     /// A writer that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>, resp3: bool) -> Reply<'a> {
-        Reply { out, resp3, end: usize::MAX, is_over_limit: false }
+        Reply { out, resp3, end: usize::MAX, is_over_limit: false, shared: None }
+    }
+
+    /// Has `bulk_shared` add its strings to `shared` instead of copying them. The caller inserts each at its position of the output.
+    /// It discards them with the output, and after `truncate` or `open` they do not fit it.
+    #[doc(hidden)]
+    #[inline]
+    pub fn share_into(&mut self, shared: Option<&'a mut Vec<(usize, Bytes)>>) {
+        self.shared = shared;
     }
 
     /// Takes no further byte string once so many bytes have been written from here on. One string may be of any length.
@@ -105,6 +116,21 @@ impl<'a> Reply<'a> {
         // For longer copies glibc uses `rep movsb`. AMD's Zen 3 and 4 run that several times slower if the target is a few bytes further
         // into its page than the source, as it is behind this header.
         bytes.chunks(2048).for_each(|piece| self.out.extend_from_slice(piece));
+        self.out.extend_from_slice(b"\r\n");
+    }
+
+    /// Writes a byte string, without a copy if the output can share it.
+    #[doc(hidden)]
+    pub fn bulk_shared(&mut self, bytes: Bytes) {
+        if self.shared.is_none() || self.out.len() >= self.end {
+            return self.bulk(&bytes);
+        }
+        self.number(b'$', bytes.len() as i64);
+        // It counts against the limit like a copy.
+        self.end = self.end.saturating_sub(bytes.len()).max(self.out.len());
+        if let Some(shared) = &mut self.shared {
+            shared.push((self.out.len(), bytes));
+        }
         self.out.extend_from_slice(b"\r\n");
     }
 

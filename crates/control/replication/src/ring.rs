@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// Size of a block, bytes. What is dropped is dropped in blocks.
+/// Size of a block of copied bytes. What is dropped is dropped in blocks.
 const BLOCK_BYTES: usize = 64 * 1024;
 
 /// Handle of one replica's read position in the backlog.
@@ -21,8 +21,8 @@ pub struct Overrun;
 /// not connected: a slow replica is bounded by its output limit, not by the size of the backlog.
 #[derive(Debug)]
 pub struct BacklogRing {
-    /// The full blocks, which replicas are sent without a copy.
-    blocks: VecDeque<Bytes>,
+    /// The complete blocks, which replicas are sent without a copy, each with the offset after it.
+    blocks: VecDeque<(Bytes, u64)>,
     /// The bytes after them.
     last: Vec<u8>,
     /// Offset of the first byte of the first block.
@@ -97,7 +97,7 @@ impl BacklogRing {
 
     /// Returns the backlog's memory use, in bytes.
     pub fn memory(&self) -> usize {
-        self.blocks.len() * BLOCK_BYTES + self.last.capacity()
+        self.len() as usize - self.last.len() + self.last.capacity()
     }
 
     /// Returns the memory used beyond `size` for data that a replica has yet to read, in bytes.
@@ -109,18 +109,42 @@ impl BacklogRing {
 
     /// Appends to the stream.
     pub fn append(&mut self, mut bytes: &[u8]) {
-        self.end += bytes.len() as u64;
         while !bytes.is_empty() {
             if self.last.len() == BLOCK_BYTES {
-                self.blocks.push_back(std::mem::take(&mut self.last).into());
+                self.blocks.push_back((std::mem::take(&mut self.last).into(), self.end));
                 self.trim();
             }
             let room = BLOCK_BYTES - self.last.len();
             let (now, later) = bytes.split_at(room.min(bytes.len()));
             self.last.reserve_exact(room);
             self.last.extend_from_slice(now);
+            self.end += now.len() as u64;
             bytes = later;
         }
+    }
+
+    /// Appends to the stream without a copy. The bytes become one block.
+    #[doc(hidden)]
+    pub fn append_shared(&mut self, bytes: Bytes) {
+        if !self.last.is_empty() {
+            self.blocks.push_back((Bytes::copy_from_slice(&self.last), self.end));
+            self.last.clear();
+        }
+        self.end += bytes.len() as u64;
+        self.blocks.push_back((bytes, self.end));
+        self.trim();
+    }
+
+    /// Returns the index of the block that has an offset of the ring, and the number of bytes before it there. For `last` that is the
+    /// number of blocks.
+    fn find(&self, offset: u64) -> (usize, usize) {
+        let last_start = self.end - self.last.len() as u64;
+        if offset >= last_start {
+            return (self.blocks.len(), (offset - last_start) as usize);
+        }
+        let index = self.blocks.partition_point(|(_, after)| *after <= offset);
+        let (block, after) = &self.blocks[index];
+        (index, block.len() - (after - offset) as usize)
     }
 
     /// Forgets everything; the next byte is the one at offset `start`. Cursors are behind or ahead of it then.
@@ -169,10 +193,10 @@ impl BacklogRing {
         Ok(count)
     }
 
-    /// Returns the bytes from the cursor to the end of their block, and moves it there; `None` unless that block is a full one.
+    /// Returns the bytes from the cursor to the end of their block, and moves it there; `None` unless that block is complete.
     pub fn share(&mut self, cursor: BacklogCursor) -> Option<Bytes> {
-        let skip = self.place(cursor).checked_sub(self.first)? as usize;
-        let part = self.blocks.get(skip / BLOCK_BYTES)?.slice(skip % BLOCK_BYTES..);
+        let (index, skip) = self.find(Some(self.place(cursor)).filter(|place| *place >= self.first)?);
+        let part = self.blocks.get(index)?.0.slice(skip..);
         self.cursors[cursor.0] = Some(self.place(cursor) + part.len() as u64);
         Some(part)
     }
@@ -187,12 +211,8 @@ impl BacklogRing {
         }
         let wanted = most.min((self.end - from) as usize);
         let mut left = wanted;
-        let mut skip = (from - self.first) as usize;
-        let full = skip / BLOCK_BYTES;
-        skip %= BLOCK_BYTES;
-        for block in
-            self.blocks.range(full.min(self.blocks.len())..).map(|block| &block[..]).chain([&self.last[..]])
-        {
+        let (index, mut skip) = self.find(from);
+        for block in self.blocks.range(index..).map(|(block, _)| &block[..]).chain([&self.last[..]]) {
             let part = &block[skip..block.len().min(skip + left)];
             out.extend_from_slice(part);
             left -= part.len();
@@ -206,8 +226,7 @@ impl BacklogRing {
 
     /// Drops the blocks that exceed the backlog size and that no replica needs.
     fn trim(&mut self) {
-        while let Some(block) = self.blocks.front() {
-            let after = self.first + block.len() as u64;
+        while let Some(&(_, after)) = self.blocks.front() {
             let mut places = self.cursors.iter().flatten().chain([&self.needed]);
             if self.end.saturating_sub(after) < self.size || places.any(|place| *place < after) {
                 break;
@@ -226,7 +245,9 @@ mod tests {
     /// One random operation on a `BacklogRing` in the property test.
     #[derive(Clone, Debug)]
     enum BacklogOp {
-        Append(usize),
+        /// Bytes, and true if they are shared.
+        Append(usize, bool),
+        Share(usize),
         Open(usize),
         Close(usize),
         Read(usize, usize),
@@ -235,7 +256,8 @@ mod tests {
 
     fn steps() -> impl Strategy<Value = Vec<BacklogOp>> {
         let step = prop_oneof![
-            4 => (0..200_000usize).prop_map(BacklogOp::Append),
+            4 => (0..200_000usize, any::<bool>()).prop_map(|(count, shared)| BacklogOp::Append(count, shared)),
+            2 => (0..4usize).prop_map(BacklogOp::Share),
             1 => (0..300_000usize).prop_map(BacklogOp::Open),
             1 => (0..4usize).prop_map(BacklogOp::Close),
             4 => (0..4usize, 0..150_000usize).prop_map(|(cursor, most)| BacklogOp::Read(cursor, most)),
@@ -253,9 +275,9 @@ mod tests {
             let mut assured = 0;
             for step in steps {
                 match step {
-                    BacklogOp::Append(count) => {
+                    BacklogOp::Append(count, shared) => {
                         let bytes: Vec<u8> = (0..count).map(|at| (stream.len() + at) as u8 ^ ((stream.len() + at) >> 8) as u8).collect();
-                        ring.append(&bytes);
+                        if shared && count > 0 { ring.append_shared(bytes.clone().into()) } else { ring.append(&bytes) }
                         stream.extend(bytes);
                         assured = ring.size().min(assured + count as u64);
                     }
@@ -275,11 +297,19 @@ mod tests {
                         *place += expected.len() as u64;
                         prop_assert_eq!(ring.place(*cursor), *place);
                     }
+                    BacklogOp::Share(which) if which < open.len() => {
+                        let (cursor, place) = &mut open[which];
+                        let part = ring.share(*cursor).unwrap_or_default();
+                        prop_assert!(stream[(*place - start) as usize..].starts_with(&part));
+                        *place += part.len() as u64;
+                        prop_assert_eq!(ring.read(*cursor, &mut Vec::new(), 0), Ok(0));
+                        prop_assert_eq!(ring.place(*cursor), *place);
+                    }
                     BacklogOp::Resize(size) => {
                         ring.resize(size);
                         assured = assured.min(size);
                     }
-                    BacklogOp::Close(_) | BacklogOp::Read(..) => {}
+                    BacklogOp::Close(_) | BacklogOp::Read(..) | BacklogOp::Share(_) => {}
                 }
                 prop_assert_eq!(ring.end(), start + stream.len() as u64);
                 let kept = open.iter().map(|(_, place)| *place).min().unwrap_or(ring.end());

@@ -1,6 +1,9 @@
 //! The deterministic commands that a transaction appends to the replication log, in order.
 
+use crate::entry::EMBED_BYTES_MAX;
+use bytes::Bytes;
 use smallvec::SmallVec;
+use std::ops::RangeInclusive;
 
 /// Memory that is kept for what comes next, bytes.
 const KEPT_BYTES_MAX: usize = 1 << 20;
@@ -12,12 +15,18 @@ pub struct Effects {
     enabled: bool,
     /// True if the commands are independent, so a replica may see one without the next.
     apart: bool,
-    /// Database of each command and where it ends.
+    /// The first command, if it is long enough to be shared instead of copied.
+    shared: Option<Bytes>,
+    /// Database of each command and where it ends in `frames`; 0 for the shared one.
     commands: SmallVec<[(usize, usize); 4]>,
     frames: Vec<u8>,
 }
 
 impl Effects {
+    /// Lengths of the commands that the readers of the log share. A longer one would outlast its key in a small backlog.
+    #[doc(hidden)]
+    pub const SHARED_BYTES: RangeInclusive<usize> = EMBED_BYTES_MAX..=1 << 20;
+
     /// True if effects are recorded.
     #[inline]
     pub fn is_enabled(&self) -> bool {
@@ -60,23 +69,49 @@ impl Effects {
     }
 
     fn record(&mut self, db: usize, words: &[&[u8]]) {
-        let bytes: usize = words.iter().map(|word| word.len()).sum();
-        // The count lines of words that are not long, and the line ends.
-        let bytes = bytes + 8 * words.len() + 16;
+        let bytes = frame_bytes(words);
+        if bytes > EMBED_BYTES_MAX
+            && let Some(frame) = self.long_frame(words)
+        {
+            return self.push_frame(db, frame);
+        }
         // Room for the next few commands of a script too.
         self.frames.reserve(if self.frames.is_empty() { bytes.max(1024) } else { bytes });
-        count(&mut self.frames, b'*', words.len());
-        for word in words {
-            count(&mut self.frames, b'$', word.len());
-            self.frames.extend_from_slice(word);
-            self.frames.extend_from_slice(b"\r\n");
+        write_frame(&mut self.frames, words);
+        self.commands.push((db, self.frames.len()));
+    }
+
+    /// Returns the frame of a command in a buffer of its own, if `push_frame` would share that.
+    #[cold]
+    pub(crate) fn long_frame(&self, words: &[&[u8]]) -> Option<Bytes> {
+        let bytes = frame_bytes(words);
+        (self.enabled && self.is_empty() && Effects::SHARED_BYTES.contains(&bytes)).then(|| {
+            let mut frame = Vec::with_capacity(bytes + 4 * words.len());
+            write_frame(&mut frame, words);
+            frame.into()
+        })
+    }
+
+    /// Records the result of `long_frame`.
+    pub(crate) fn push_frame(&mut self, db: usize, frame: Bytes) {
+        if self.is_empty() {
+            self.shared = Some(frame);
+        } else {
+            self.frames.extend_from_slice(&frame);
         }
         self.commands.push((db, self.frames.len()));
     }
 
+    /// Returns the frame of the first command, if it can be shared.
+    #[doc(hidden)]
+    #[inline]
+    pub fn shared(&self) -> Option<&Bytes> {
+        self.shared.as_ref()
+    }
+
     /// Forgets everything, and keeps the memory unless it is uncommonly much.
     pub fn clear(&mut self) {
-        self.apart = false;
+        (self.apart, self.shared) = (false, None);
         self.commands.clear();
         self.frames.clear();
         if self.frames.capacity() > KEPT_BYTES_MAX {
@@ -88,7 +123,7 @@ impl Effects {
     pub fn frames(&self) -> impl Iterator<Item = (usize, &[u8])> {
         let mut from = 0;
         self.commands.iter().map(move |(db, end)| {
-            let frame = &self.frames[from..*end];
+            let frame = self.shared.as_deref().filter(|_| *end == 0).unwrap_or(&self.frames[from..*end]);
             from = *end;
             (*db, frame)
         })
@@ -96,18 +131,36 @@ impl Effects {
 
     /// Database and words of each command, in order.
     pub fn iter(&self) -> impl Iterator<Item = (usize, Vec<&[u8]>)> {
-        self.frames().map(|(db, frame)| {
-            let mut rest = frame;
-            let count = number(&mut rest);
-            let word = |_| {
-                let len = number(&mut rest);
-                let word = &rest[..len];
-                rest = &rest[len + 2..];
-                word
-            };
-            (db, (0..count).map(word).collect())
-        })
+        self.frames().map(|(db, frame)| (db, words_of(frame)))
     }
+}
+
+/// Returns about the length of a command's frame: its words, their count lines if they are short, and the line ends.
+#[inline]
+fn frame_bytes(words: &[&[u8]]) -> usize {
+    words.iter().map(|word| word.len()).sum::<usize>() + 8 * words.len() + 16
+}
+
+#[inline]
+fn write_frame(out: &mut Vec<u8>, words: &[&[u8]]) {
+    count(out, b'*', words.len());
+    for word in words {
+        count(out, b'$', word.len());
+        out.extend_from_slice(word);
+        out.extend_from_slice(b"\r\n");
+    }
+}
+
+/// Returns the words in the output of `write_frame`.
+pub(crate) fn words_of(mut rest: &[u8]) -> Vec<&[u8]> {
+    let count = number(&mut rest);
+    let word = |_| {
+        let len = number(&mut rest);
+        let word = &rest[..len];
+        rest = &rest[len + 2..];
+        word
+    };
+    (0..count).map(word).collect()
 }
 
 /// Appends a RESP length line such as `*12\r\n` or `$12\r\n`.

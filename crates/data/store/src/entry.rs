@@ -1,6 +1,6 @@
 //! One key with its value: a single allocation. It has one of two layouts, by kind.
 //!
-//! *Flat*: integers, strings up to 64 KiB, small collections. Nothing is aligned but `meta`:
+//! *Flat*: integers, strings up to 16 KiB, small collections. Nothing is aligned but `meta`:
 //! `meta u32 | [expire_ms i64] | key length | value length | key | value`. The lengths have a byte each, or four where one
 //! of them needs more. An integer has 8 bytes; a small collection begins with the number of its elements in a byte.
 //!
@@ -20,7 +20,7 @@ use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::{self, NonNull};
 
 /// Longest value stored inside the entry; longer ones get a buffer of their own.
-pub(crate) const EMBED_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const EMBED_BYTES_MAX: usize = 16 * 1024;
 
 const CLOCK_MASK: u32 = 0x00ff_ffff;
 const KIND_SHIFT: u32 = 24;
@@ -52,7 +52,7 @@ pub(crate) enum EntryKind {
     SmallExtension = 7,
     Raw = 8,
     Collection = 9,
-    Received = 10,
+    Shared = 10,
 }
 
 /// An owned value of any type but string.
@@ -102,6 +102,13 @@ impl<'a> Str<'a> {
         }
     }
 
+    /// True if the string is too long to be stored inside its key's entry.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_long(&self) -> bool {
+        matches!(self, Str::Bytes(bytes) if bytes.len() > EMBED_BYTES_MAX)
+    }
+
     /// True if the string is empty.
     pub fn is_empty(&self) -> bool {
         matches!(self, Str::Bytes([]))
@@ -129,8 +136,8 @@ pub(crate) enum InitialPayload<'a> {
     Embedded(&'a [u8]),
     Small(InlineCollection<'a>),
     Raw(Vec<u8>),
-    /// A long text in the buffer of the request that brought it.
-    Received(Bytes),
+    /// A long string whose bytes replies, the log or its request may share, so that they never change.
+    Shared(Bytes),
     Collection(Collection),
 }
 
@@ -209,8 +216,8 @@ impl KeyEntry {
                 KeyEntry::flat(meta, small.kind, key, [&[small.count], small.bytes], expire_ms)
             }
             InitialPayload::Raw(bytes) => KeyEntry::aligned(meta, EntryKind::Raw, key, bytes, expire_ms),
-            InitialPayload::Received(bytes) => {
-                KeyEntry::aligned(meta, EntryKind::Received, key, bytes, expire_ms)
+            InitialPayload::Shared(bytes) => {
+                KeyEntry::aligned(meta, EntryKind::Shared, key, bytes, expire_ms)
             }
             InitialPayload::Collection(value) => {
                 KeyEntry::aligned(meta, EntryKind::Collection, key, value, expire_ms)
@@ -321,7 +328,7 @@ impl KeyEntry {
             6 => EntryKind::SmallSortedSet,
             7 => EntryKind::SmallExtension,
             8 => EntryKind::Raw,
-            10 => EntryKind::Received,
+            10 => EntryKind::Shared,
             _ => EntryKind::Collection,
         }
     }
@@ -363,7 +370,7 @@ impl KeyEntry {
     fn payload_len(self) -> usize {
         match self.kind() {
             EntryKind::Raw => size_of::<Vec<u8>>(),
-            EntryKind::Received => size_of::<Bytes>(),
+            EntryKind::Shared => size_of::<Bytes>(),
             _ => size_of::<Collection>(),
         }
     }
@@ -467,7 +474,7 @@ impl KeyEntry {
             // SAFETY: the kind says what was written; lifetime as in `key`.
             EntryKind::Raw => Some(Str::Bytes(unsafe { self.payload().cast::<Vec<u8>>().as_ref() })),
             // SAFETY: as above.
-            EntryKind::Received => Some(Str::Bytes(unsafe { self.payload().cast::<Bytes>().as_ref() })),
+            EntryKind::Shared => Some(Str::Bytes(unsafe { self.payload().cast::<Bytes>().as_ref() })),
             _ => None,
         }
     }
@@ -522,13 +529,19 @@ impl KeyEntry {
         (self.kind() == EntryKind::Raw).then(|| unsafe { self.payload().cast::<Vec<u8>>().as_mut() })
     }
 
+    /// Returns another handle to the bytes of a shared string.
+    pub(crate) fn shared(self) -> Option<Bytes> {
+        // SAFETY: as in `as_str`.
+        (self.kind() == EntryKind::Shared).then(|| unsafe { self.payload().cast::<Bytes>().as_ref() }.clone())
+    }
+
     /// Bytes that the buffer of a string has room for, if it has one of its own; 0 for other entries.
     pub(crate) fn text_capacity(self) -> usize {
         match self.kind() {
             // SAFETY: as in `as_str`.
             EntryKind::Raw => unsafe { self.payload().cast::<Vec<u8>>().as_ref() }.capacity(),
             // SAFETY: as above.
-            EntryKind::Received => unsafe { self.payload().cast::<Bytes>().as_ref() }.len(),
+            EntryKind::Shared => unsafe { self.payload().cast::<Bytes>().as_ref() }.len(),
             _ => 0,
         }
     }
@@ -541,7 +554,7 @@ impl KeyEntry {
             InitialPayload::Int(value) => self.overwrite_flat(EntryKind::Int, [&value.to_ne_bytes(), &[]]),
             InitialPayload::Embedded(bytes) => self.overwrite_flat(EntryKind::Embedded, [bytes, &[]]),
             InitialPayload::Small(small) => self.overwrite_flat(small.kind, [&[small.count], small.bytes]),
-            InitialPayload::Raw(_) | InitialPayload::Received(_) | InitialPayload::Collection(_) => false,
+            InitialPayload::Raw(_) | InitialPayload::Shared(_) | InitialPayload::Collection(_) => false,
         }
     }
 
@@ -583,7 +596,7 @@ impl KeyEntry {
             let payload = match (kind, self.as_str()) {
                 (EntryKind::Int, Some(Str::Int(value))) => InitialPayload::Int(value),
                 (EntryKind::Raw, _) => InitialPayload::Raw(self.payload().cast::<Vec<u8>>().read()),
-                (EntryKind::Received, _) => InitialPayload::Received(self.payload().cast::<Bytes>().read()),
+                (EntryKind::Shared, _) => InitialPayload::Shared(self.payload().cast::<Bytes>().read()),
                 (EntryKind::Collection, _) => {
                     InitialPayload::Collection(self.payload().cast::<Collection>().read())
                 }
@@ -606,7 +619,7 @@ impl KeyEntry {
         unsafe {
             match self.kind() {
                 EntryKind::Raw => ptr::drop_in_place(self.payload().cast::<Vec<u8>>().as_ptr()),
-                EntryKind::Received => ptr::drop_in_place(self.payload().cast::<Bytes>().as_ptr()),
+                EntryKind::Shared => ptr::drop_in_place(self.payload().cast::<Bytes>().as_ptr()),
                 EntryKind::Collection => ptr::drop_in_place(self.payload().cast::<Collection>().as_ptr()),
                 _ => {}
             }

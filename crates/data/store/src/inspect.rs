@@ -58,7 +58,7 @@ impl KeyEntry {
     /// True if the value takes long to drop, copy or write.
     pub(crate) fn is_heavy(self) -> bool {
         match self.kind() {
-            EntryKind::Raw | EntryKind::Received => true,
+            EntryKind::Raw | EntryKind::Shared => true,
             // SAFETY: read under the partition's lock, no mutable reference lives.
             EntryKind::Collection => unsafe { self.collection() }.is_some_and(Collection::is_heavy),
             _ => false,
@@ -69,7 +69,7 @@ impl KeyEntry {
     /// bytes, other strings as 0.
     pub(crate) fn elements(self) -> usize {
         match (self.kind(), self.as_str()) {
-            (EntryKind::Raw | EntryKind::Received, Some(text)) => text.len() / BYTES_EACH,
+            (EntryKind::Raw | EntryKind::Shared, Some(text)) => text.len() / BYTES_EACH,
             // SAFETY: read under the partition's lock, no mutable reference lives.
             (EntryKind::Collection, _) => unsafe { self.collection() }.map_or(0, Collection::elements),
             _ => self.as_small().map_or(0, |small| small.elements()),
@@ -143,7 +143,7 @@ impl KeyEntry {
 
     pub(crate) fn memory_estimate(self, samples: usize) -> usize {
         let beside = match self.kind() {
-            EntryKind::Raw | EntryKind::Received => alloc_size(self.text_capacity()),
+            EntryKind::Raw | EntryKind::Shared => alloc_size(self.text_capacity()),
             // SAFETY: read under the partition's lock, no mutable reference lives.
             _ => unsafe { self.collection() }.map_or(0, |collection| collection.memory(samples)),
         };

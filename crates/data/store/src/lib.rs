@@ -62,6 +62,8 @@ pub use redoubt_search as search;
 pub use slot_scan::Lasting;
 pub use slot_set::{SlotSet, SlotSnapshot};
 pub use table::free_replaced_arrays;
+#[doc(hidden)]
+pub use txn::PreparedKey;
 pub use txn::{Access, Counters, Expiry, GivenExpiry, SuspendedTxn, Txn};
 pub use types::hash::{Hash, TimedField};
 pub use types::list::List;

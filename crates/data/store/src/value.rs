@@ -128,7 +128,7 @@ impl Value {
             Value::Raw(bytes) => InitialPayload::Raw(std::mem::take(bytes)),
             Value::Bytes(bytes) => match bytes.len() {
                 0..=EMBED_BYTES_MAX => InitialPayload::Embedded(bytes),
-                _ => InitialPayload::Raw(std::mem::take(bytes)),
+                _ => InitialPayload::Shared(std::mem::take(bytes).into()),
             },
             Value::List(list) => InitialPayload::Collection(Collection::List(std::mem::take(list))),
             Value::Hash(hash) => InitialPayload::Collection(Collection::Hash(std::mem::take(hash))),
@@ -150,7 +150,7 @@ impl Value {
             InitialPayload::Int(value) => Value::Int(value),
             InitialPayload::Embedded(bytes) => Value::Bytes(bytes.to_vec()),
             InitialPayload::Raw(bytes) => Value::Raw(bytes),
-            InitialPayload::Received(bytes) => Value::Bytes(bytes.into()),
+            InitialPayload::Shared(bytes) => Value::Bytes(bytes.into()),
             InitialPayload::Small(small) => small.to_collection().into(),
             InitialPayload::Collection(collection) => collection.into(),
         }
@@ -220,7 +220,9 @@ impl StrMut<'_> {
     pub fn set_bytes(&mut self, bytes: &[u8]) {
         match crate::number::parse_i64(bytes) {
             Some(value) => self.set_int(value),
-            None if bytes.len() > EMBED_BYTES_MAX => self.replace(InitialPayload::Raw(bytes.to_vec())),
+            None if bytes.len() > EMBED_BYTES_MAX => {
+                self.replace(InitialPayload::Shared(bytes.to_vec().into()))
+            }
             None if self.location.entry().overwrite(&InitialPayload::Embedded(bytes)) => {}
             None => self.replace(InitialPayload::Embedded(bytes)),
         }
@@ -230,7 +232,14 @@ impl StrMut<'_> {
     pub fn make_raw(&mut self) -> &mut Vec<u8> {
         // SAFETY: `borrow` makes this the only reference into the entry.
         if unsafe { self.location.entry().raw_mut() }.is_none() {
-            let text = self.get().to_vec();
+            let text = match self.location.entry().shared() {
+                Some(bytes) => {
+                    // Without the entry's handle, the bytes are copied only if something else still uses them.
+                    self.replace(InitialPayload::Int(0));
+                    bytes.into()
+                }
+                None => self.get().to_vec(),
+            };
             self.replace(InitialPayload::Raw(text));
         }
         // SAFETY: as above.

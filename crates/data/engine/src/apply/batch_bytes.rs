@@ -1,6 +1,8 @@
 //! Tracks how much of a stream has been applied, and relays the applied bytes.
 
 use crate::session::StreamProgress;
+use bytes::Bytes;
+use redoubt_store::Effects;
 
 /// Receives the bytes of a stream, in order and without gaps, after their commands have been applied.
 ///
@@ -10,6 +12,12 @@ pub trait Relay: Send {
     /// Receives `bytes`, complete requests that have just been applied, to pass them on. Must only queue them. `db` is the
     /// database selected after them, and the partitions they touched are still held. Returns the end of the log after them.
     fn applied(&mut self, bytes: &[u8], db: usize) -> u64;
+
+    /// Like `applied`, for bytes that may be kept instead of a copy.
+    #[doc(hidden)]
+    fn applied_shared(&mut self, bytes: &Bytes, db: usize) -> u64 {
+        self.applied(bytes, db)
+    }
 }
 
 /// A `StreamProgress` that only counts the requests of a batch that have run, and relays no bytes.
@@ -31,6 +39,8 @@ impl StreamProgress for RequestCounter {
 /// The raw bytes of a batch of replicated commands, and how many of them have been passed on.
 pub(super) struct BatchBytes<'b> {
     bytes: &'b [u8],
+    /// The same bytes, if they are in a buffer of their own.
+    shared: Option<&'b Bytes>,
     /// Positions after each request.
     ends: &'b [usize],
     /// The request that runs.
@@ -43,13 +53,13 @@ pub(super) struct BatchBytes<'b> {
 
 impl<'b> BatchBytes<'b> {
     pub(super) fn new(
-        bytes: &'b [u8],
+        (bytes, shared): (&'b [u8], Option<&'b Bytes>),
         ends: &'b [usize],
         withheld: &'b mut Vec<u8>,
         relay: Option<&'b mut (dyn Relay + 'static)>,
     ) -> BatchBytes<'b> {
         let relay = relay.map(|relay| relay as &mut dyn Relay);
-        BatchBytes { bytes, ends, running: 0, handed: 0, withheld, relay }
+        BatchBytes { bytes, shared, ends, running: 0, handed: 0, withheld, relay }
     }
 
     /// Returns the total length in bytes of the batch's requests that have run.
@@ -71,7 +81,10 @@ impl<'b> BatchBytes<'b> {
         let relay = self.relay.as_deref_mut().filter(|_| !bytes.is_empty())?;
         self.handed = end;
         if self.withheld.is_empty() {
-            return Some(relay.applied(bytes, db));
+            return Some(match self.shared.filter(|_| Effects::SHARED_BYTES.contains(&bytes.len())) {
+                Some(shared) => relay.applied_shared(&shared.slice_ref(bytes), db),
+                None => relay.applied(bytes, db),
+            });
         }
         self.withheld.extend_from_slice(bytes);
         let end = relay.applied(self.withheld, db);

@@ -16,9 +16,11 @@ use crate::core::Core;
 use crate::session::local::{BATCH, WorkerLocal, recycled};
 use crate::session::{CommandStream, Flow, Host, Session, StreamProgress};
 use batch_bytes::BatchBytes;
+use bytes::Bytes;
 use redoubt_clock::unix_ms;
 use redoubt_replication::is_outcome_record;
 use redoubt_resp::{ParseStatus, ProtocolError, RequestLimits, RequestParser, WordSpan};
+use redoubt_store::Effects;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -209,7 +211,10 @@ impl StreamApplier {
             let start = self.parser.consumed();
             let failed = self.parse(buffer).err();
             let end = self.parser.consumed();
-            self.run_batch(&buffer[start..end], start)?;
+            // One copy of a long request serves its key, the backlog and the append-only file.
+            let shared =
+                self.is_one_long_request(start, end).then(|| Bytes::copy_from_slice(&buffer[start..end]));
+            self.run_batch((shared.as_deref().unwrap_or(&buffer[start..end]), shared.as_ref()), start)?;
             if let Some(kind) = failed {
                 return Err(ApplyError { offset: self.position + end as u64, kind });
             }
@@ -219,7 +224,17 @@ impl StreamApplier {
         }
     }
 
-    /// Parses up to a batch of requests.
+    /// True if the batch between these positions is relayed, and nearly all of it is its last request, of a length that is shared.
+    #[inline]
+    fn is_one_long_request(&self, start: usize, end: usize) -> bool {
+        let others_end = || self.batch.iter().rev().nth(1).map_or(start, |request| request.end);
+        Effects::SHARED_BYTES.contains(&(end - start))
+            && self.relay.is_some()
+            && !self.in_transaction()
+            && others_end() - start < (end - start) / 16
+    }
+
+    /// Parses up to a batch of requests. A long request ends it.
     fn parse(&mut self, buffer: &mut [u8]) -> Result<(), ApplyErrorKind> {
         self.spans.clear();
         self.batch.clear();
@@ -244,24 +259,33 @@ impl StreamApplier {
                 }
                 ParseStatus::Complete { end } => {
                     self.batch.push(StreamRequest { from, to: self.spans.len(), end });
+                    if end - at >= *Effects::SHARED_BYTES.start() {
+                        break;
+                    }
                 }
             }
         }
         Ok(())
     }
 
-    /// Runs the requests parsed, which are `bytes` and stand at `start` of the buffer.
-    fn run_batch(&mut self, bytes: &[u8], start: usize) -> Result<(), ApplyError> {
+    /// Runs the requests parsed, which are `bytes` and stand at `start` of the buffer. `shared`: those bytes, if they may be kept.
+    fn run_batch(
+        &mut self,
+        (bytes, shared): (&[u8], Option<&Bytes>),
+        start: usize,
+    ) -> Result<(), ApplyError> {
         let mut words: Vec<&[u8]> = recycled(std::mem::take(&mut self.local.words));
         words.extend(self.spans.iter().map(|span| WordSpan { start: span.start - start, ..*span }.of(bytes)));
         let ranges: SmallVec<[_; BATCH]> =
             self.batch.iter().map(|request| (request.from, request.to)).collect();
         let ends: SmallVec<[_; BATCH]> = self.batch.iter().map(|request| request.end - start).collect();
-        let mut batch_bytes = BatchBytes::new(bytes, &ends, &mut self.withheld, self.relay.as_deref_mut());
+        let mut batch_bytes =
+            BatchBytes::new((bytes, shared), &ends, &mut self.withheld, self.relay.as_deref_mut());
         let mut flow = Flow::Continue;
         if !ranges.is_empty() {
             let source = Some(&mut batch_bytes as &mut dyn StreamProgress);
             let (local, output) = (&mut self.local, &mut self.output);
+            local.request = shared.cloned();
             (_, flow) = self.session.run_from(local, &words, &ranges, output, &mut *self.host, source);
             self.output.discard();
         }

@@ -1,6 +1,6 @@
 //! Output of one connection: one buffer, sent in one write, whose tail may have to wait for the log.
 //!
-//! Large messages that many connections receive are not copied: they stand in front of the buffer, shared.
+//! Long stored strings, and large messages that many connections receive, are not copied: they stand in front of the buffer, shared.
 
 use bytes::Bytes;
 use redoubt_ha::release::{Released, ReplyWait};
@@ -24,6 +24,9 @@ pub fn empty<T>(buffer: &mut Vec<T>) {
         buffer.shrink_to(KEPT_BYTES / size_of::<T>());
     }
 }
+
+/// Stored strings that a reply leaves out, each with its position in the buffer.
+pub(crate) type SharedStrings = Vec<(usize, Bytes)>;
 
 /// The bytes that one connection has yet to send.
 #[derive(Default)]
@@ -81,11 +84,20 @@ impl Output {
 
     /// Discards the bytes written after position `end`. False if some may already have been sent.
     pub fn revoke(&mut self, end: u64) -> bool {
-        let extra = (self.end() - end) as usize;
-        if extra > self.buffer.len() - self.sent {
+        if end < self.next {
             return false;
         }
-        self.buffer.truncate(self.buffer.len() - extra);
+        let mut extra = (self.end() - end) as usize;
+        let of_buffer = extra.min(self.buffer.len() - self.sent);
+        self.buffer.truncate(self.buffer.len() - of_buffer);
+        extra -= of_buffer;
+        self.front_bytes -= extra;
+        while let Some(last) = self.front.pop_back_if(|last| last.len() <= extra) {
+            extra -= last.len();
+        }
+        if let Some(last) = self.front.back_mut() {
+            last.truncate(last.len() - extra);
+        }
         while self.holds.pop_back_if(|(offset, _)| *offset >= end).is_some() {}
         true
     }
@@ -129,6 +141,21 @@ impl Output {
         self.sent = 0;
         self.front_bytes += bytes.len();
         self.front.push_back(bytes);
+    }
+
+    /// Inserts strings without copying them, each at its position of `buffer`, and returns their bytes. Positions noted before are
+    /// void. No hold may begin behind the first string.
+    #[cold]
+    pub(crate) fn insert_shared(&mut self, strings: &mut SharedStrings) -> usize {
+        let (mut from, before) = (std::mem::take(&mut self.sent), self.front_bytes);
+        let start = from;
+        for (at, string) in strings.drain(..) {
+            self.front_bytes += at - from + string.len();
+            self.front.extend([Bytes::copy_from_slice(&self.buffer[from..at]), string]);
+            from = at;
+        }
+        self.buffer.drain(..from);
+        self.front_bytes - before - (from - start)
     }
 
     /// True if the pending bytes are in several chunks. `parts` then returns all, `sendable` only the first.
@@ -293,6 +320,25 @@ mod tests {
         assert_eq!(text(output.sendable(released(10))), "e|");
         assert!(output.revoke(output.end()) && output.waits_for().is_none());
         assert!(!output.revoke(0));
+    }
+
+    #[test]
+    fn shared_strings_count_as_pending_and_can_be_revoked_at_any_byte() {
+        let all = "ne|<first>,<second>|";
+        for end in 1..=all.len() + 1 {
+            let mut output = Output::default();
+            output.buffer.extend_from_slice(b"one|<>,<>|");
+            output.advance(1);
+            assert_eq!(output.insert_shared(&mut vec![(5, "first".into()), (8, "second".into())]), 11);
+            assert_eq!(output.pending(), all.len());
+            assert!(output.revoke(end as u64));
+            let mut sent = String::new();
+            while output.pending() > 0 {
+                sent += text(&output.sendable(released(0))[..1]);
+                output.advance(1);
+            }
+            assert_eq!(sent, all[..end - 1]);
+        }
     }
 
     #[test]

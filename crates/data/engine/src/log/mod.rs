@@ -15,6 +15,7 @@ pub(crate) use release::sample;
 pub use release::{Hold, ReleaseGate, ReplyWait};
 
 use crate::client::Client;
+use bytes::Bytes;
 use outcomes::{LoggedOutcomes, OutcomeFigures};
 use redoubt_ha::release::ReleaseSource;
 use redoubt_locks::{Condvar, Mutex, MutexGuard};
@@ -35,6 +36,8 @@ const COPIED_BYTES_MAX: usize = 1024;
 pub struct LogPiece<'f> {
     /// The commands.
     pub frames: &'f [u8],
+    /// The same bytes, if a consumer may keep them instead of a copy.
+    pub shared: Option<&'f Bytes>,
     /// The position before them.
     pub start: StreamPosition,
     /// The position after them.
@@ -100,7 +103,8 @@ struct LogAppendState {
 
 impl LogAppendState {
     /// Moves the position past whole commands, and passes them to the consumers. Every byte of the log goes through here.
-    fn hand_on(&mut self, frames: &[u8]) {
+    fn hand_on(&mut self, frames: &[u8], shared: Option<&Bytes>) {
+        debug_assert!(shared.is_none_or(|shared| std::ptr::eq(&**shared, frames)), "both are the same bytes");
         let (start, mut has_transient) = (self.trail.end(), false);
         for (command, effect) in stream_commands(frames) {
             self.trail.pass(command, effect);
@@ -108,7 +112,7 @@ impl LogAppendState {
             has_transient |= effect == StreamEffect::Transient;
         }
         self.outcomes.report();
-        let piece = LogPiece { frames, start, end: self.trail.end(), has_transient };
+        let piece = LogPiece { frames, shared, start, end: self.trail.end(), has_transient };
         self.attached.iter().for_each(|consumer| consumer.append_piece(&piece));
     }
 
@@ -128,13 +132,13 @@ impl LogAppendState {
                     select(&mut frames, db);
                 }
                 if !frames.is_empty() {
-                    self.hand_on(&frames);
+                    self.hand_on(&frames, None);
                 }
-                self.hand_on(frame);
+                self.hand_on(frame, effects.shared());
             }
             _ => {
                 compose(&mut frames, selected, effects);
-                self.hand_on(&frames);
+                self.hand_on(&frames, None);
             }
         }
         self.fresh &= effects.is_empty();
@@ -317,7 +321,7 @@ impl Log {
         match (effects.len(), effects.frames().next()) {
             _ if inner.foreign => inner.pass_local_change(self.end(), effects),
             (1, Some((db, frame))) if inner.selected() == Some(db) && recorder.is_none() => {
-                inner.hand_on(frame)
+                inner.hand_on(frame, effects.shared())
             }
             _ => inner.compose_and_append(effects, recorder),
         }
@@ -362,13 +366,19 @@ impl Log {
     /// Appends frames as they are: a command that belongs to no database (PING), or bytes of the stream that this server
     /// follows. `db` is `Some` for frames that may rely on the selected database. Returns the offset after them.
     pub fn append_frames(&self, frames: &[u8], db: Option<usize>) -> u64 {
+        self.append_shared_frames(frames, None, db)
+    }
+
+    /// Like `append_frames`. `shared`: the same bytes, which consumers may keep.
+    #[doc(hidden)]
+    pub fn append_shared_frames(&self, frames: &[u8], shared: Option<&Bytes>, db: Option<usize>) -> u64 {
         let mut inner = self.lock_to_append();
         if db.is_some() && std::mem::take(&mut inner.fresh) {
             let mut frames = Vec::new();
             select(&mut frames, inner.trail.end().db.unwrap_or(0));
             inner.attached.iter().for_each(|consumer| consumer.begin(&frames));
         }
-        inner.hand_on(frames);
+        inner.hand_on(frames, shared);
         self.publish_end(&inner)
     }
 
@@ -376,7 +386,7 @@ impl Log {
     pub fn append_word(&self, frames: &[u8]) {
         let mut inner = self.lock_to_append();
         if !inner.foreign {
-            inner.hand_on(frames);
+            inner.hand_on(frames, None);
             self.publish_end(&inner);
         }
     }

@@ -3,6 +3,7 @@
 
 use super::{Batch, OpResult, RunStatus, Session};
 use crate::admission::errors::CANCELLED;
+use crate::client::output::SharedStrings;
 use crate::commit::permit::Permit;
 use crate::commit::stages::{CallStage, reach};
 use redoubt_commands::keys::{KeyList, keys_of};
@@ -102,7 +103,10 @@ impl Session {
         let own = own.as_deref().map(Args::new);
         let args = own.as_ref().unwrap_or(sent);
         let Counters { dirty, hits, misses, .. } = batch.ctx.txn.counters;
-        match self.call(&mut batch.ctx, command, args, self.resp3, &mut batch.output.buffer) {
+        // Only a connection sends its output in parts, and a reply that is recorded or muted is read from the buffer.
+        let shares = self.may_leave && !self.records_outcomes() && !self.mutes();
+        let out = (&mut batch.output.buffer, shares.then_some(&mut batch.shared_strings));
+        match self.call_sharing(&mut batch.ctx, command, args, self.resp3, out) {
             Ok(None) => {}
             Ok(Some(CommandError::OverBudget)) => {
                 take_back(batch, position, (hits, misses));
@@ -204,6 +208,19 @@ impl Session {
         resp3: bool,
         out: &mut Vec<u8>,
     ) -> Result<Option<CommandError>, ()> {
+        self.call_sharing(ctx, command, args, resp3, (out, None))
+    }
+
+    /// Like `call`. With `shared`, long stored strings are put there and left out of `out`.
+    #[inline]
+    fn call_sharing(
+        &self,
+        ctx: &mut Context<'_>,
+        command: &'static Command,
+        args: &Args<'_>,
+        resp3: bool,
+        (out, mut shared): (&mut Vec<u8>, Option<&mut SharedStrings>),
+    ) -> Result<Option<CommandError>, ()> {
         let Run::Data(handler) = command.spec.run else { unreachable!("only data commands are called") };
         reach(CallStage::Locked, command.full_name);
         ctx.txn.begin_call();
@@ -216,6 +233,7 @@ impl Session {
         } else {
             // The reply of a write may have the only copy of what it has removed.
             reply.limit_to(ctx.call_bytes);
+            reply.share_into(shared.as_deref_mut());
         }
         let called = catch_unwind(AssertUnwindSafe(|| match handler(ctx, args, &mut reply) {
             Ok(()) if reply.is_over_limit() => Err(CommandError::over_memory()),
@@ -228,6 +246,7 @@ impl Session {
         }
         let written = out.len() - position;
         out.truncate(position);
+        shared.into_iter().for_each(Vec::clear);
         let Ok(Err(error)) = called else {
             self.panicked(ctx.txn.touched && command.spec.is_write(), command);
             return Err(());

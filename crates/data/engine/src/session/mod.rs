@@ -174,6 +174,8 @@ pub struct Batch<'b> {
     pub clock: &'b quanta::Clock,
     /// Output buffer for the replies.
     pub output: &'b mut Output,
+    /// Stored strings that the running request's reply leaves out, with their positions in `output`.
+    shared_strings: crate::client::output::SharedStrings,
     /// The bytes of the requests, where they are handed on.
     source: Option<&'b mut dyn StreamProgress>,
     /// Away while it runs a command.
@@ -546,6 +548,7 @@ impl<'b> Batch<'b> {
             worker: local.index,
             clock: &local.clock,
             output,
+            shared_strings: Vec::new(),
             source: None,
             host: None,
             noted_nanos: account::noted_nanos(values),

@@ -108,7 +108,10 @@ impl Session {
                 self.long.iter_mut().for_each(|long| long.spent = batch.clock.raw().saturating_sub(started));
                 return (index, Flow::Long);
             }
-            let reply = batch.output.buffer.len().saturating_sub(position) as u64;
+            let mut reply = batch.output.buffer.len().saturating_sub(position) as u64;
+            if !batch.shared_strings.is_empty() {
+                reply += batch.output.insert_shared(&mut batch.shared_strings) as u64;
+            }
             if reply.max(about_bytes(&plan.args)) >= batch.noted_bytes {
                 self.note_large(self.ran, &plan.args, reply);
             }

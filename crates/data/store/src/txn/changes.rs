@@ -2,6 +2,7 @@
 #![allow(unsafe_code)]
 
 use super::{ChangedPart, Expiry, GivenExpiry, Txn};
+use crate::effects::words_of;
 use crate::entry::{EMBED_BYTES_MAX, InitialPayload, KeyEntry};
 use crate::events::Class;
 use crate::garbage::{Garbage, RemovedValue};
@@ -12,6 +13,17 @@ use crate::number;
 use crate::table::EntryLocation;
 use crate::value::{StrMut, Value, ValueMut, ValueRef};
 use bytes::Bytes;
+
+/// A key with its value that is in no table yet. Making it needs no lock.
+#[doc(hidden)]
+pub struct PreparedKey(KeyEntry);
+
+impl Drop for PreparedKey {
+    fn drop(&mut self) {
+        // SAFETY: the entry is in no table, and this is its only handle.
+        unsafe { self.0.free() };
+    }
+}
 
 // SAFETY note for the whole file: as in `txn`.
 impl<'k> Txn<'k> {
@@ -68,12 +80,32 @@ impl<'k> Txn<'k> {
     /// Like `set_string`, for a value derived from the previous one: emits no overwrite event.
     #[inline]
     pub fn renew_string(&mut self, key: &Key<'_>, bytes: &[u8], expiry: Expiry) {
-        let payload = match number::parse_i64(bytes) {
+        self.put(key, self.text(bytes), expiry);
+    }
+
+    /// Sets a string to the third word of a SET, and records that command. A long string shares its bytes with the record.
+    #[doc(hidden)]
+    #[inline]
+    pub fn set_logged_string(&mut self, key: &Key<'_>, words: &[&[u8]], expiry: Expiry) {
+        let Some(frame) =
+            (words[2].len() > EMBED_BYTES_MAX).then(|| self.effects.long_frame(words)).flatten()
+        else {
+            self.set_string(key, words[2], expiry);
+            return self.effect(words);
+        };
+        let request = self.request.replace(frame.clone());
+        self.set_string(key, words_of(&frame)[2], expiry);
+        self.request = request;
+        self.effects.push_frame(self.db, frame);
+    }
+
+    #[inline]
+    fn text<'b>(&self, bytes: &'b [u8]) -> InitialPayload<'b> {
+        match number::parse_i64(bytes) {
             Some(value) => InitialPayload::Int(value),
             None if bytes.len() <= EMBED_BYTES_MAX => InitialPayload::Embedded(bytes),
             None => self.long_text(bytes),
-        };
-        self.put(key, payload, expiry);
+        }
     }
 
     /// Builds the payload for a string that is too long to be stored inline. Shares the request's buffer if the string
@@ -85,8 +117,8 @@ impl<'k> Txn<'k> {
             whole.start <= part.start && part.end <= whole.end && bytes.len() > request.len() / 16 * 15
         };
         match self.request.as_ref().filter(is_in) {
-            Some(request) => InitialPayload::Received(request.slice_ref(bytes)),
-            None => InitialPayload::Raw(bytes.to_vec()),
+            Some(request) => InitialPayload::Shared(request.slice_ref(bytes)),
+            None => InitialPayload::Shared(Bytes::copy_from_slice(bytes)),
         }
     }
 
@@ -105,6 +137,34 @@ impl<'k> Txn<'k> {
         if wakes {
             self.signal(key);
         }
+    }
+
+    /// Prepares a key with a string for `insert_prepared`. No partition need be held.
+    #[doc(hidden)]
+    pub fn prepare_string(&self, name: &[u8], bytes: &[u8], expire_ms: Option<i64>) -> PreparedKey {
+        PreparedKey(KeyEntry::new(name, self.text(bytes), expire_ms, self.clock.initial()))
+    }
+
+    /// Like `prepare_string`, for a value of any type.
+    #[doc(hidden)]
+    pub fn prepare(&self, name: &[u8], mut value: Value, expire_ms: Option<i64>) -> PreparedKey {
+        PreparedKey(KeyEntry::new(name, value.payload(), expire_ms, self.clock.initial()))
+    }
+
+    /// Inserts a prepared key while data are loaded, and wakes no client. If the key exists, it `replaces` that, or else returns false.
+    #[doc(hidden)]
+    pub fn insert_prepared(&mut self, key: &Key<'_>, prepared: PreparedKey, replaces: bool) -> bool {
+        assert!(prepared.0.key() == key.bytes && !self.keep_expired, "a key is in its table only once");
+        if let Some(location) = self.find(key) {
+            if !replaces {
+                return false;
+            }
+            self.detach(key, location, false);
+        }
+        let entry = std::mem::ManuallyDrop::new(prepared).0;
+        entry.set_phase(self.space.cuts.phase());
+        self.link(key, entry);
+        true
     }
 
     fn put(&mut self, key: &Key<'_>, payload: InitialPayload<'_>, expiry: Expiry) {

@@ -10,6 +10,8 @@ mod reads;
 mod suspended;
 mod views;
 
+pub use changes::PreparedKey;
+
 use crate::access::AccessClock;
 use crate::effects::Effects;
 use crate::entry::KeyEntry;

@@ -2,10 +2,12 @@
 #![allow(unsafe_code)]
 
 use super::{Access, Txn};
+use crate::entry::Str;
 use crate::events::Class;
 use crate::key::Key;
 use crate::prefetch::{SOON, prefetch};
 use crate::value::ValueRef;
+use bytes::Bytes;
 use redoubt_datatype::alloc_size::SAMPLES;
 
 // SAFETY note for the whole file: as in `txn`.
@@ -62,6 +64,16 @@ impl Txn<'_> {
         live.then(|| self.view_of(&location))
     }
 
+    /// Returns the bytes of the string at a key that this call has already looked up. They stay as they are when the key changes.
+    ///
+    /// # Errors
+    /// The string itself, if it cannot be shared because it is short or was changed in place.
+    #[doc(hidden)]
+    pub fn shared_string(&self, key: &Key<'_>) -> Result<Bytes, Option<Str<'_>>> {
+        let entry = self.find_raw(key).ok_or(None)?.entry();
+        entry.shared().ok_or_else(|| entry.as_str())
+    }
+
     /// Returns the number of elements of the key's value, or 0 if the key is missing. A long string counts in
     /// proportion to its length. No access is counted.
     pub fn elements(&self, key: &Key<'_>) -> usize {
@@ -92,7 +104,9 @@ impl Txn<'_> {
 
     /// Sets when an existing key was last used, or how often it is, whichever the policy looks at.
     pub fn set_access(&mut self, key: &Key<'_>, idle_seconds: Option<u64>, frequency: Option<u8>) {
-        if let (Some(location), Some(bits)) = (self.find(key), self.clock.known(idle_seconds, frequency)) {
+        if let Some(bits) = self.clock.known(idle_seconds, frequency)
+            && let Some(location) = self.find(key)
+        {
             location.entry().set_clock(bits);
         }
     }

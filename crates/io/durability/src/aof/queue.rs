@@ -1,10 +1,11 @@
-//! Queue between the log and the writer of the append-only file. A commit only copies its bytes into it.
+//! Queue between the log and the writer of the append-only file. A commit only copies its bytes into it, or shares them.
 //!
 //! It has no limit: whoever commits holds partitions and must not wait for a disk. If the disk is too slow,
 //! `aof_buffer_length` of INFO shows what has gathered. A primary refuses writes while its disk does; a replica's link stops
 //! reading while too much has gathered.
 
 use crate::aof::ticket::RotationTicket;
+use bytes::Bytes;
 use redoubt_clock::unix_ms;
 use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::log::{Consumer, LogPiece};
@@ -20,11 +21,16 @@ use std::time::{Duration, Instant};
 const WAYPOINT_BYTES: u64 = 256 * 1024;
 /// A step is left out if a write has ended within so many bytes before it.
 const WAYPOINT_GAP_BYTES: u64 = 1024;
+/// Shared bytes in a batch from which on commands are copied. `maxmemory` counts shared ones as data, also when their key has changed.
+const SHARED_BYTES_MAX: usize = 8 << 20;
 
 /// Whole commands to be written to the append-only file in one go, with the log offset at which they end.
 #[derive(Default)]
 pub(super) struct AofBatch {
     pub(super) bytes: Vec<u8>,
+    /// Long commands that were not copied, each with its position in `bytes`, and the sum of their lengths.
+    shared: Vec<(usize, Bytes)>,
+    shared_bytes: usize,
     /// Run of the log they end in, and its offset after them.
     pub(super) run: u64,
     pub(super) end: u64,
@@ -38,7 +44,31 @@ pub(super) struct AofBatch {
 
 impl AofBatch {
     fn is_empty(&self) -> bool {
-        self.bytes.is_empty() && self.then.is_none() && !self.passed
+        self.size() == 0 && self.then.is_none() && !self.passed
+    }
+
+    /// Returns the number of bytes to write.
+    pub(super) fn size(&self) -> usize {
+        self.bytes.len() + self.shared_bytes
+    }
+
+    /// Returns the bytes to write, in order.
+    pub(super) fn parts(&self) -> impl Iterator<Item = &[u8]> {
+        let (mut from, rest) = (0, self.shared.last().map_or(0, |(at, _)| *at));
+        let parts = self
+            .shared
+            .iter()
+            .flat_map(move |(at, shared)| [&self.bytes[std::mem::replace(&mut from, *at)..*at], &shared[..]]);
+        parts.chain([&self.bytes[rest..]]).filter(|part| !part.is_empty())
+    }
+
+    /// Copies the shared commands into `bytes`, and returns that.
+    pub(super) fn joined(&mut self) -> &mut Vec<u8> {
+        if !self.shared.is_empty() {
+            self.bytes = Vec::from_iter(self.parts()).concat();
+            (self.shared, self.shared_bytes) = (Vec::new(), 0);
+        }
+        &mut self.bytes
     }
 }
 
@@ -87,7 +117,7 @@ impl Consumer for AofQueue {
     fn append(&self, offset: u64, frames: &[u8]) {
         let at = |offset| StreamPosition { offset, ..StreamPosition::default() };
         let (start, end) = (at(offset), at(offset + frames.len() as u64));
-        self.append_piece(&LogPiece { frames, start, end, has_transient: true });
+        self.append_piece(&LogPiece { frames, shared: None, start, end, has_transient: true });
     }
 
     fn append_piece(&self, piece: &LogPiece<'_>) {
@@ -99,14 +129,14 @@ impl Consumer for AofQueue {
                 position.pass(command, effect);
                 if effect != StreamEffect::Transient {
                     // A file may be cut at a timestamp, so none stands inside a transaction.
-                    inner.add(command, (start, position), std::mem::take(&mut timestamps));
+                    inner.add((command, None), (start, position), std::mem::take(&mut timestamps));
                 } else if start.offset / WAYPOINT_BYTES < position.offset / WAYPOINT_BYTES {
                     inner.add_waypoint(position);
                 }
             }
             inner.current.passed = true;
         } else {
-            inner.add(piece.frames, (piece.start, piece.end), timestamps);
+            inner.add((piece.frames, piece.shared), (piece.start, piece.end), timestamps);
         }
         (inner.current.end, inner.end) = (piece.end.offset, piece.end);
         self.note_memory(&inner);
@@ -177,9 +207,14 @@ impl AofQueueState {
         Some(std::mem::replace(&mut self.current, next))
     }
 
-    /// Queues commands of the stream, which lie between these positions.
+    /// Queues commands of the stream, which lie between these positions. `shared`: the same bytes, if they may be kept.
     #[inline]
-    fn add(&mut self, frames: &[u8], (start, end): (StreamPosition, StreamPosition), timestamps: bool) {
+    fn add(
+        &mut self,
+        (frames, shared): (&[u8], Option<&Bytes>),
+        (start, end): (StreamPosition, StreamPosition),
+        timestamps: bool,
+    ) {
         if timestamps {
             self.annotate();
         }
@@ -191,7 +226,14 @@ impl AofQueueState {
             self.annotate_place(start);
         }
         self.longest = self.longest.max(frames.len());
-        self.current.bytes.extend_from_slice(frames);
+        let batch = &mut self.current;
+        match shared.filter(|_| batch.shared_bytes < SHARED_BYTES_MAX) {
+            Some(shared) => {
+                batch.shared.push((batch.bytes.len(), shared.clone()));
+                batch.shared_bytes += shared.len();
+            }
+            None => batch.bytes.extend_from_slice(frames),
+        }
         (self.expected, self.unstated) = (Some(end.offset), Some(end));
         (self.current.data_end, self.data_end) = (end.offset, end.offset);
     }
@@ -202,7 +244,11 @@ impl AofQueueState {
     fn add_waypoint(&mut self, end: StreamPosition) {
         let ping = NOT_DATA[0];
         if self.stream.is_some() && end.offset > self.data_end + WAYPOINT_GAP_BYTES {
-            self.add(ping, (StreamPosition { offset: end.offset - ping.len() as u64, ..end }, end), false);
+            self.add(
+                (ping, None),
+                (StreamPosition { offset: end.offset - ping.len() as u64, ..end }, end),
+                false,
+            );
         }
     }
 
@@ -363,6 +409,6 @@ impl AofQueue {
     /// Bytes that wait.
     pub(super) fn len(&self) -> usize {
         let inner = self.inner.lock();
-        inner.current.bytes.len() + inner.sealed.iter().map(|batch| batch.bytes.len()).sum::<usize>()
+        inner.current.size() + inner.sealed.iter().map(AofBatch::size).sum::<usize>()
     }
 }

@@ -141,7 +141,7 @@ impl AofWriter {
         if let Err(error) = ended {
             let figures = &self.shared.aof.figures;
             figures.doubted.store(figures.files.load(Relaxed), Relaxed);
-            let lost = self.queue.len() + self.pending.as_ref().map_or(0, |batch| batch.bytes.len());
+            let lost = self.queue.len() + self.pending.as_ref().map_or(0, AofBatch::size);
             let reason = os_reason(&error);
             tracing::error!("the append-only file was not completed, {lost} bytes are lost: {reason}");
         }
@@ -205,13 +205,15 @@ impl AofWriter {
     }
 
     fn begin(&mut self, mut batch: AofBatch) -> io::Result<()> {
-        if !batch.bytes.is_empty() {
-            self.checksum.iter_mut().for_each(|checksum| checksum.cover(&batch.bytes));
+        if batch.size() > 0 {
+            if let Some(checksum) = &mut self.checksum {
+                batch.parts().for_each(|part| checksum.cover(part));
+            }
             self.checksum
-                .get_or_insert_with(|| RunningChecksum::start(&mut batch.bytes))
+                .get_or_insert_with(|| RunningChecksum::start(batch.joined()))
                 .seal(&mut batch.bytes);
         }
-        self.shared.aof.figures.pending_bytes.store(batch.bytes.len() as u64, Relaxed);
+        self.shared.aof.figures.pending_bytes.store(batch.size() as u64, Relaxed);
         self.pending = Some(batch);
         self.written = false;
         self.advance()
@@ -270,11 +272,11 @@ impl AofWriter {
             self.torn = false;
         }
         if !self.written {
-            self.write(&batch.bytes)?;
+            self.write(batch)?;
             self.written = true;
         }
         if always && self.size > self.synced && !self.shared.aof.spares_sync(&self.shared) {
-            let before = self.size - batch.bytes.len() as u64;
+            let before = self.size - batch.size() as u64;
             let started = Instant::now();
             let synced = self.sync();
             self.shared.note_latency("aof-fsync-always", started);
@@ -298,9 +300,9 @@ impl AofWriter {
         }
     }
 
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+    fn write(&mut self, batch: &AofBatch) -> io::Result<()> {
         let started = Instant::now();
-        let written = self.file.write_all(bytes);
+        let written = batch.parts().try_for_each(|part| self.file.write_all(part));
         let shared = &self.shared;
         shared.note_latency("aof-write", started);
         let meanwhile = if self.running.is_some() {
@@ -316,7 +318,7 @@ impl AofWriter {
             self.torn = self.file.truncate(self.size).is_err();
             return Err(error);
         }
-        self.size += bytes.len() as u64;
+        self.size += batch.size() as u64;
         self.shared.aof.figures.last_bytes.store(self.size, Relaxed);
         Ok(())
     }

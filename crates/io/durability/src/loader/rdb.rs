@@ -2,13 +2,13 @@
 
 use super::error::LoadError;
 use super::failure::RdbContentError;
-use super::workers::{DecodePool, HashedRawKey, KeyInserter, KeyLoadStatus};
+use super::workers::{DecodePool, KeyInserter, KeyLoadStatus};
 use crate::Storage;
 use redoubt_clock::unix_ms;
 use redoubt_engine::background::indexes;
 use redoubt_engine::data::loading::Loaded;
 use redoubt_persistence::Error;
-use redoubt_persistence::rdb::{KeyRecord, Part, RawKey, Reader, Record};
+use redoubt_persistence::rdb::{KeyRecord, Part, Reader, Record};
 use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -145,7 +145,8 @@ impl RdbLoader<'_, '_> {
         while let Some(part) = reader.next_part() {
             match part? {
                 Part::Key(raw) => {
-                    self.raw_key(reader, raw)?;
+                    self.check_database(raw.db, Reader::position(reader))?;
+                    self.pool.add(raw);
                     self.delay.key();
                     if self.delay.micros == 0 {
                         continue;
@@ -167,14 +168,6 @@ impl RdbLoader<'_, '_> {
                 return Err(RdbLoadFailure::Load(LoadError::Stopped));
             }
         }
-        Ok(())
-    }
-
-    fn raw_key<R: Read>(&mut self, reader: &Reader<R>, raw: RawKey) -> Result<(), RdbLoadFailure> {
-        self.check_database(raw.db, Reader::position(reader))?;
-        let key = self.shared.keyspace.key(reader.name_of(&raw));
-        let (hash, slot) = (key.hash, key.slot);
-        self.pool.add(HashedRawKey { raw, hash, slot });
         Ok(())
     }
 

@@ -1,26 +1,30 @@
-//! Threads that decode values and put them into the keyspace, each for partitions of its own.
+//! Threads that decode the blocks of an RDB file and put their keys into the keyspace.
+//!
+//! Our snapshots are sorted by partition, so all threads work on the same one. They build the entries without its lock.
 
 use super::error::LoadError;
 use super::failure::{RdbContentError, is_empty};
 use crate::Storage;
 use redoubt_config::Values;
 use redoubt_persistence::rdb::{Block, KeyRecord, RawKey, RawValue};
-use redoubt_store::{Expiry, Key, Lookahead, Txn};
+use redoubt_store::{Key, PreparedKey, Txn};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{Scope, ScopedJoinHandle};
 
 /// Blocks that wait for a thread before the reading one waits for it.
-const BLOCKS_WAITING: usize = 4;
-/// Keys whose memory is fetched ahead together.
-const AHEAD: usize = 16;
+const BLOCKS_WAITING: usize = 2;
+/// Keys that are decoded before they are inserted.
+const KEYS_AT_ONCE: usize = 256;
+/// Keys ahead of the one being inserted whose bucket is fetched.
+const AHEAD: usize = 8;
 
-/// An undecoded key of a block, with its hash and slot.
-pub(super) struct HashedRawKey {
-    pub(super) raw: RawKey,
-    pub(super) hash: u64,
-    pub(super) slot: u16,
+/// A key of a block whose entry is built.
+struct DecodedKey<'b> {
+    raw: &'b RawKey,
+    key: Key<'b>,
+    entry: PreparedKey,
 }
 
 /// Result of loading one key: inserted, or skipped because it has expired.
@@ -82,91 +86,99 @@ impl<'i> KeyInserter<'i> {
         Ok(KeyLoadStatus::Loaded)
     }
 
-    /// Decodes and inserts one key of a block.
-    fn placed(
+    /// Builds the entry of one key of a block; `None` if it is left out.
+    fn decode<'b>(
         &self,
-        txn: &mut Txn<'_>,
-        block: &Block,
-        placed: &HashedRawKey,
-    ) -> Result<Option<KeyLoadStatus>, RdbContentError> {
-        let raw = &placed.raw;
+        txn: &Txn<'_>,
+        (block, raw): (&'b Block, &'b RawKey),
+        counts: &mut LoadCounts,
+    ) -> Result<Option<DecodedKey<'b>>, RdbContentError> {
         if self.has_expired(raw.expire_ms) {
-            return Ok(Some(KeyLoadStatus::Expired));
+            counts.expired += 1;
+            return Ok(None);
         }
-        let key = Key { bytes: raw.name(block), hash: placed.hash, slot: placed.slot };
-        let value = match raw.value(block, &self.values.commands.encoding) {
-            Ok(value) => value,
-            Err(error) if is_empty(&error) => return Ok(None),
+        let name = raw.name(block);
+        let entry = match raw.value(block, &self.values.commands.encoding) {
+            Ok(RawValue::Text(text)) => txn.prepare_string(name, text, raw.expire_ms),
+            Ok(RawValue::Value(value, repaired)) => {
+                redoubt_engine::data::loading::tell_repaired(raw.db, name, repaired);
+                txn.prepare(name, value, raw.expire_ms)
+            }
+            Err(error) if is_empty(&error) => {
+                counts.empty += 1;
+                return Ok(None);
+            }
             Err(error) => return Err(RdbContentError::File(error)),
         };
-        txn.set_db(raw.db as usize);
-        txn.acquire_one(self.shared.keyspace.partition_of(placed.slot));
-        if !self.replace && txn.contains(&key) {
+        Ok(Some(DecodedKey { raw, key: self.shared.keyspace.key(name), entry }))
+    }
+
+    /// Inserts keys of the transaction's database, and keeps a partition locked for as long as the next key is in it.
+    fn insert(
+        &self,
+        txn: &mut Txn<'_>,
+        (block, decoded): (&Block, &mut Vec<DecodedKey<'_>>),
+        counts: &mut LoadCounts,
+    ) -> Result<(), RdbContentError> {
+        let keyspace = &self.shared.keyspace;
+        let ahead = keyspace.lookahead(txn.db());
+        decoded.iter().for_each(|next| ahead.slot(&next.key));
+        decoded.iter().take(AHEAD).for_each(|next| ahead.bucket(&next.key));
+        let mut rest = decoded.drain(..);
+        while let Some(DecodedKey { raw, key, entry }) = rest.next() {
+            rest.as_slice().get(AHEAD - 1).into_iter().for_each(|next| ahead.bucket(&next.key));
+            let partition = keyspace.partition_of(key.slot);
+            if !txn.holds_only(partition) {
+                txn.release();
+                txn.acquire_one(partition);
+            }
+            if !txn.insert_prepared(&key, entry, self.replace) {
+                let key = key.bytes.to_vec();
+                return Err(RdbContentError::Duplicate { key, db: raw.db, offset: raw.offset(block) });
+            }
+            txn.set_access(&key, raw.idle_s, raw.frequency);
+            counts.keys += 1;
+        }
+        Ok(())
+    }
+
+    /// Decodes and inserts the keys of a block, up to its first error.
+    fn block(&self, block: &Block, keys: &[RawKey], counts: &mut LoadCounts) -> Result<(), RdbContentError> {
+        let (mut txn, mut decoded) = (self.txn(), Vec::with_capacity(KEYS_AT_ONCE));
+        for keys in keys.chunk_by(|a, b| a.db == b.db).flat_map(|keys| keys.chunks(KEYS_AT_ONCE)) {
+            txn.set_db(keys[0].db as usize);
+            let all_decoded = keys.iter().try_for_each(|raw| {
+                decoded.extend(self.decode(&txn, (block, raw), counts)?);
+                Ok(())
+            });
+            let inserted = self.insert(&mut txn, (block, &mut decoded), counts);
             txn.release();
-            let key = key.bytes.to_vec();
-            return Err(RdbContentError::Duplicate { key, db: raw.db, offset: raw.offset(block) });
+            // Nobody is told of keys that were there before.
+            txn.events.clear();
+            txn.signalled.clear();
+            inserted.and(all_decoded)?;
         }
-        match value {
-            RawValue::Text(text) => {
-                txn.set_string(&key, text, raw.expire_ms.map_or(Expiry::Clear, Expiry::At));
-            }
-            RawValue::Value(value, repaired) => {
-                redoubt_engine::data::loading::tell_repaired(raw.db, key.bytes, repaired);
-                txn.insert(&key, value, raw.expire_ms);
-            }
-        }
-        txn.set_access(&key, raw.idle_s, raw.frequency);
-        txn.release();
-        Ok(Some(KeyLoadStatus::Loaded))
-    }
-
-    /// Inserts one thread's share of the keys of a block.
-    fn block(&self, block: &Block, keys: &[HashedRawKey], counts: &mut LoadCounts) {
-        let mut txn = self.txn();
-        for keys in keys.chunk_by(|a, b| a.raw.db == b.raw.db) {
-            let ahead = self.shared.keyspace.lookahead(keys[0].raw.db as usize);
-            for keys in keys.chunks(AHEAD) {
-                fetch(&ahead, keys);
-                for placed in keys {
-                    match self.placed(&mut txn, block, placed) {
-                        Ok(Some(KeyLoadStatus::Loaded)) => counts.keys += 1,
-                        Ok(Some(KeyLoadStatus::Expired)) => counts.expired += 1,
-                        Ok(None) => counts.empty += 1,
-                        Err(failure) => {
-                            counts.failed.get_or_insert(failure);
-                            return;
-                        }
-                    }
-                }
-            }
-        }
-        // Nobody is told of keys that were there before.
-        txn.events.clear();
-        txn.signalled.clear();
+        Ok(())
     }
 }
 
-fn fetch(ahead: &Lookahead<'_>, keys: &[HashedRawKey]) {
-    let key = |placed: &HashedRawKey| Key { bytes: &[], hash: placed.hash, slot: placed.slot };
-    keys.iter().for_each(|placed| ahead.slot(&key(placed)));
-    keys.iter().for_each(|placed| ahead.bucket(&key(placed)));
-}
+/// Work for one decoding thread: a block of the RDB file, and the keys in it.
+type DecodeJob = (Block, Vec<RawKey>);
 
-/// Work for one decoding thread: a block of the RDB file, and the keys in it that the thread is to decode and insert.
-type DecodeJob = (Arc<Block>, Vec<HashedRawKey>);
-
-/// The RDB reader's handle to one decoding thread: its job queue, the keys collected for its next job, and its join handle.
+/// The RDB reader's handle to one decoding thread: its job queue and its join handle.
 struct DecodeWorker<'p> {
     jobs: SyncSender<DecodeJob>,
-    /// Keys of the block that is being read.
-    keys: Vec<HashedRawKey>,
     thread: ScopedJoinHandle<'p, LoadCounts>,
 }
 
-/// The threads that decode and insert the keys of an RDB file while it loads, each for partitions of its own.
+/// The threads that decode and insert the keys of an RDB file while it loads. They get its blocks in turn.
 pub(super) struct DecodePool<'p> {
     pub(super) insert: &'p KeyInserter<'p>,
     workers: Vec<DecodeWorker<'p>>,
+    /// Keys of the block that is being read.
+    keys: Vec<RawKey>,
+    /// Blocks handed out so far.
+    blocks: usize,
     failed: Arc<AtomicBool>,
 }
 
@@ -183,29 +195,25 @@ impl<'p> DecodePool<'p> {
             let thread = redoubt_threads::spawn_scoped(&format!("load-{number}"), scope, move || {
                 work(insert, &inbox, &failed)
             })?;
-            Ok(DecodeWorker { jobs, keys: Vec::new(), thread })
+            Ok(DecodeWorker { jobs, thread })
         };
         let workers = (0..threads).map(worker).collect::<Result<_, _>>().map_err(LoadError::Thread)?;
-        Ok(DecodePool { insert, workers, failed })
+        Ok(DecodePool { insert, workers, keys: Vec::new(), blocks: 0, failed })
     }
 
-    /// Assigns a key of the next block to the thread that handles its partition.
-    pub(super) fn add(&mut self, placed: HashedRawKey) {
-        let partition = self.insert.shared.keyspace.partition_of(placed.slot);
-        let number = partition % self.workers.len();
-        self.workers[number].keys.push(placed);
+    /// Notes a key of the next block.
+    pub(super) fn add(&mut self, raw: RawKey) {
+        self.keys.push(raw);
     }
 
     pub(super) fn send(&mut self, block: Block) {
-        let block = Arc::new(block);
-        for worker in &mut self.workers {
-            let room = Vec::with_capacity(worker.keys.len() + worker.keys.len() / 8);
-            let keys = std::mem::replace(&mut worker.keys, room);
-            if !keys.is_empty() && worker.jobs.send((Arc::clone(&block), keys)).is_err() {
-                // It panicked, which `finish` passes on.
-                self.failed.store(true, Relaxed);
-            }
+        let room = Vec::with_capacity(self.keys.len() + self.keys.len() / 8);
+        let keys = std::mem::replace(&mut self.keys, room);
+        if self.workers[self.blocks % self.workers.len()].jobs.send((block, keys)).is_err() {
+            // It panicked, which `finish` passes on.
+            self.failed.store(true, Relaxed);
         }
+        self.blocks += 1;
     }
 
     /// True if a thread has found an error.
@@ -234,7 +242,7 @@ fn work(insert: &KeyInserter<'_>, inbox: &Receiver<DecodeJob>, failed: &AtomicBo
     // After a mistake what is left is let go by: another thread may yet find one before it.
     for (block, keys) in inbox {
         if counts.failed.is_none() {
-            insert.block(&block, &keys, &mut counts);
+            counts.failed = insert.block(&block, &keys, &mut counts).err();
             insert.shared.memory.report();
         }
         if counts.failed.is_some() {

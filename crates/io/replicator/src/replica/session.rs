@@ -12,6 +12,7 @@ use crate::link::wire::{PrimarySocket, SessionError};
 use crate::link::{PrimaryLinkPhase, PrimaryLinkState};
 use crate::outside::{self, import};
 use crate::shared_settings;
+use bytes::Bytes;
 use redoubt_client::remote::Remote;
 use redoubt_clock::unix_ms;
 use redoubt_config::Values;
@@ -491,12 +492,22 @@ struct LogRelay {
 
 impl Relay for LogRelay {
     fn applied(&mut self, bytes: &[u8], db: usize) -> u64 {
+        self.append(bytes, None, db)
+    }
+
+    fn applied_shared(&mut self, bytes: &Bytes, db: usize) -> u64 {
+        self.append(bytes, Some(bytes), db)
+    }
+}
+
+impl LogRelay {
+    fn append(&self, bytes: &[u8], shared: Option<&Bytes>, db: usize) -> u64 {
         let (log, replication) = (&self.shared.log, &self.shared.replication);
         if self.state.outside().is_some() && replication.outside.has_records.swap(false, Relaxed) {
             return log.append_frames(&without_records(bytes), Some(db));
         }
         let (epoch, start) = log.position();
-        let end = log.append_frames(bytes, Some(db));
+        let end = log.append_shared_frames(bytes, shared, Some(db));
         if log.position().0 != epoch {
             replication.history.lock().begin_epoch(start);
         }

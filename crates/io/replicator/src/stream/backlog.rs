@@ -1,16 +1,21 @@
 //! The backlog as a consumer of the log.
 
+use bytes::Bytes;
 use redoubt_engine::admission::situation::{SharedSituation, Situation};
 use redoubt_engine::client::output::Output;
 use redoubt_engine::core::Core;
 use redoubt_engine::data::memory::Buffers;
-use redoubt_engine::log::Consumer;
+use redoubt_engine::log::{Consumer, LogPiece};
 use redoubt_ha::release::ReleaseSource;
 use redoubt_locks::Mutex;
 use redoubt_replication::{BacklogCursor, BacklogRing, Overrun, PositionTrail};
 use std::sync::Arc;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// Excess of the backlog from which on long commands are copied. `maxmemory` does not count the excess, so it would miss the keys
+/// that share it.
+const SHARED_EXCESS_BYTES: u64 = 8 << 20;
 
 /// The replication backlog as a consumer of the log: the ring that replicas are fed from, while there is one, the
 /// offset from which it must be kept, and the offset at which writes wait.
@@ -30,6 +35,16 @@ pub(crate) struct Backlog {
 
 impl Consumer for Backlog {
     fn append(&self, offset: u64, frames: &[u8]) {
+        self.add(offset, frames, None);
+    }
+
+    fn append_piece(&self, piece: &LogPiece<'_>) {
+        self.add(piece.start.offset, piece.frames, piece.shared);
+    }
+}
+
+impl Backlog {
+    fn add(&self, offset: u64, frames: &[u8], shared: Option<&Bytes>) {
         if offset + frames.len() as u64 > self.ceiling.load(Relaxed) {
             self.situation.set(Situation::HANDOVER, true);
         }
@@ -39,12 +54,15 @@ impl Consumer for Backlog {
             if ring.end() != offset {
                 ring.restart(offset);
             }
-            ring.append(frames);
+            let allowed =
+                || self.core.upgrade().map_or(0, |core| core.memory.buffer_max(SHARED_EXCESS_BYTES));
+            match shared.filter(|_| ring.excess() as u64 <= allowed()) {
+                Some(shared) => ring.append_shared(shared.clone()),
+                None => ring.append(frames),
+            }
         });
     }
-}
 
-impl Backlog {
     pub(crate) fn new(core: &Arc<Core>) -> Backlog {
         Backlog {
             ring: Mutex::default(),

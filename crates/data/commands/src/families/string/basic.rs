@@ -6,15 +6,27 @@ use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
-use redoubt_store::{Class, Expiry, ValueRef};
+use redoubt_store::{Class, Expiry, Key, ValueRef};
 use std::borrow::Cow;
 
 /// GET key. <https://redis.io/docs/latest/commands/get/>
 #[inline]
 pub fn get(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let key = ctx.key(args.get(1));
-    reply_opt(reply, ctx.string(&key)?);
+    match ctx.string(&key)? {
+        Some(string) if string.is_long() => reply_long(ctx, &key, reply),
+        string => reply_opt(reply, string),
+    }
     Ok(())
+}
+
+/// Writes the long string at a key that was just read, without a copy if its bytes can be shared.
+#[inline(never)]
+fn reply_long(ctx: &Context<'_>, key: &Key<'_>, reply: &mut Reply<'_>) {
+    match ctx.txn.shared_string(key) {
+        Ok(bytes) => reply.bulk_shared(bytes),
+        Err(string) => reply_opt(reply, string),
+    }
 }
 
 /// GETDEL key. <https://redis.io/docs/latest/commands/getdel/>
@@ -97,6 +109,7 @@ pub fn mget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
     for bytes in keys {
         let key = ctx.key(bytes);
         match ctx.txn.get(&key) {
+            Some(ValueRef::Str(string)) if string.is_long() => reply_long(ctx, &key, reply),
             Some(ValueRef::Str(string)) => reply_str(reply, string),
             _ => reply.null(),
         }

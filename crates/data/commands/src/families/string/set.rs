@@ -16,9 +16,8 @@ pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
         return set_with_options(ctx, args, reply);
     }
     let key = ctx.key(args.get(1));
-    ctx.txn.set_string(&key, args.get(2), Expiry::Clear);
+    ctx.txn.set_logged_string(&key, args.words(), Expiry::Clear);
     ctx.txn.changed(&key, Class::String, "set");
-    ctx.txn.effect(args.words());
     reply.ok();
     Ok(())
 }
@@ -40,15 +39,14 @@ fn set_with_options(
         }
         return Ok(());
     }
-    store(ctx, &key, args.get(2), expiry);
     match (expiry, options.condition) {
-        (Expiry::At(at), _) => effect_with_deadline(ctx, &key, args.get(2), at),
+        (Expiry::At(at), _) => store_until(ctx, &key, args.get(2), at),
         // Old replicas know no others, and what was compared is no part of the state.
         (_, SetCondition::Always | SetCondition::Missing | SetCondition::Present) if !options.get => {
-            ctx.txn.effect(args.words());
+            store_logged(ctx, &key, args.words(), expiry);
         }
-        (Expiry::Keep, _) => ctx.txn.effect(&[b"SET", key.bytes, args.get(2), b"KEEPTTL"]),
-        (Expiry::Clear, _) => ctx.txn.effect(&[b"SET", key.bytes, args.get(2)]),
+        (Expiry::Keep, _) => store_logged(ctx, &key, &[b"SET", key.bytes, args.get(2), b"KEEPTTL"], expiry),
+        (Expiry::Clear, _) => store_logged(ctx, &key, &[b"SET", key.bytes, args.get(2)], expiry),
     }
     if !options.get {
         reply.ok();
@@ -96,18 +94,27 @@ pub(super) fn holds(
     })
 }
 
-fn store(ctx: &mut Context<'_>, key: &Key<'_>, value: &[u8], expiry: Expiry) {
-    ctx.txn.set_string(key, value, expiry);
+fn store(ctx: &mut Context<'_>, key: &Key<'_>, value: &[u8]) {
+    ctx.txn.set_string(key, value, Expiry::Clear);
     ctx.txn.changed(key, Class::String, "set");
-    if matches!(expiry, Expiry::At(_)) {
-        ctx.txn.event(key, Class::Generic, "expire");
-    }
 }
 
-/// Logs `SET key value PXAT at`. The time is absolute because a relative one would mean another moment on a replica.
-fn effect_with_deadline(ctx: &mut Context<'_>, key: &Key<'_>, value: &[u8], at: i64) {
+/// Stores the value of the SET in `words`, and logs that command.
+fn store_logged(ctx: &mut Context<'_>, key: &Key<'_>, words: &[&[u8]], expiry: Expiry) {
+    ctx.txn.set_logged_string(key, words, expiry);
+    ctx.txn.changed(key, Class::String, "set");
+}
+
+/// Stores a value, and logs `SET key value PXAT at`. The time is absolute because a relative one would mean another moment on a replica.
+fn store_until(ctx: &mut Context<'_>, key: &Key<'_>, value: &[u8], at: i64) {
     let mut buffer = itoa::Buffer::new();
-    ctx.txn.effect(&[b"SET", key.bytes, value, b"PXAT", buffer.format(at).as_bytes()]);
+    store_logged(
+        ctx,
+        key,
+        &[b"SET", key.bytes, value, b"PXAT", buffer.format(at).as_bytes()],
+        Expiry::At(at),
+    );
+    ctx.txn.event(key, Class::Generic, "expire");
 }
 
 /// SETNX key value. <https://redis.io/docs/latest/commands/setnx/>
@@ -115,7 +122,7 @@ pub fn setnx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
     let key = ctx.key(args.get(1));
     let missing = !ctx.txn.contains(&key);
     if missing {
-        store(ctx, &key, args.get(2), Expiry::Clear);
+        store(ctx, &key, args.get(2));
     }
     reply.int(i64::from(missing));
     Ok(())
@@ -140,8 +147,7 @@ fn set_for(
 ) -> Result<(), CommandError> {
     let at = unit.deadline(ctx, args.get(2), command)?;
     let key = ctx.key(args.get(1));
-    store(ctx, &key, args.get(3), Expiry::At(at));
-    effect_with_deadline(ctx, &key, args.get(3), at);
+    store_until(ctx, &key, args.get(3), at);
     reply.ok();
     Ok(())
 }
@@ -167,11 +173,10 @@ pub fn msetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     }
     for [bytes, value] in pairs {
         let key = ctx.key(bytes);
-        store(ctx, &key, value, expiry);
         match expiry {
-            Expiry::At(at) => effect_with_deadline(ctx, &key, value, at),
-            Expiry::Keep => ctx.txn.effect(&[b"SET", bytes, value, b"KEEPTTL"]),
-            Expiry::Clear => {}
+            Expiry::At(at) => store_until(ctx, &key, value, at),
+            Expiry::Keep => store_logged(ctx, &key, &[b"SET", bytes, value, b"KEEPTTL"], expiry),
+            Expiry::Clear => store(ctx, &key, value),
         }
     }
     if expiry == Expiry::Clear && ctx.txn.effects.is_enabled() {
