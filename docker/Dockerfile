@@ -2,19 +2,23 @@
 #   docker build -f docker/Dockerfile -t redoubt .
 # With sh, redis-cli, redis-sentinel and the tools that scripts of charts for Redis need:
 #   docker build -f docker/Dockerfile --target compat -t redoubt:compat .
+# The profile dist builds twice, for profile-guided optimization. --build-arg PROFILE=release is much quicker.
 FROM rust:1.95-slim-trixie AS build
 ARG PROFILE=dist
 RUN apt-get update && apt-get install --yes --no-install-recommends make gcc libc6-dev && rm -rf /var/lib/apt/lists/*
+# The image of docker/build-local.sh has no rustup.
+RUN if [ "$PROFILE" = dist ] && command -v rustup; then rustup component add llvm-tools; fi
 WORKDIR /source
 COPY . .
 # Packages and what was built before stay in caches of the builder: a second build compiles what has changed.
 # Every name is the same program, which looks at how it was called.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
-    cargo build --profile "$PROFILE" --locked --package redoubt-daemon --bin redoubt-server \
+    case "$PROFILE" in dist) folder=programs/pgo ;; dev) folder=debug ;; *) folder=$PROFILE ;; esac \
+    && if [ "$PROFILE" = dist ]; then cargo xtask pgo; \
+        else cargo build --profile "$PROFILE" --locked --package redoubt-daemon --bin redoubt-server; fi \
     && mkdir -p /image/usr/local/bin /image/data \
     && cargo xtask licenses /image/usr/share/doc/redoubt \
-    && strip --output-file /image/usr/local/bin/redoubt-server \
-        "target/$([ "$PROFILE" = dev ] && echo debug || echo "$PROFILE")/redoubt-server" \
+    && strip --output-file /image/usr/local/bin/redoubt-server "target/$folder/redoubt-server" \
     && cd /image/usr/local/bin \
     && ln -s redoubt-server redis-server \
     && ln -s redoubt-server redis-check-rdb \

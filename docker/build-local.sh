@@ -3,7 +3,8 @@
 # is. The images that the file begins with are made of Debian's packages. As root, with buildah:
 #   docker/build-local.sh PROGRAM    the small image, with this server
 #   docker/build-local.sh            both images, from the sources, with this machine's Rust; needs debootstrap. PROFILE=dev is quicker, and
-#                                    STORAGE_DRIVER=overlay needs less room.
+#                                    STORAGE_DRIVER=overlay needs less room. The profile dist needs rustup's llvm-tools, or those that
+#                                    'cargo xtask pgo' has installed.
 # ARCHIVE=FILE:NAME:TAG also writes the small image into a file, as 'docker save' does.
 set -eu
 cd "$(dirname "$0")/.."
@@ -64,13 +65,15 @@ else
     distroless "$store/debian/var/cache/apt/archives"
     if ! images inspect --type image docker.io/library/rust:1.95-slim-trixie > /dev/null 2>&1; then
         image "$store/debian" docker.io/library/debian:trixie-slim
-        image "$store/debian" docker.io/library/rust:1.95-slim-trixie PATH=/usr/local/rust/bin:/usr/sbin:/usr/bin \
-            CARGO_HOME=/usr/local/cargo
+        image "$store/debian" docker.io/library/rust:1.95-slim-trixie CARGO_HOME=/usr/local/cargo \
+            PATH=/usr/local/rust/bin:/usr/sbin:/usr/bin:/usr/local/llvm/bin
     fi
+    mkdir -p target/tools/llvm
     for stage in server compat; do
         # The build trusts whom this machine trusts. The second takes over what the first has compiled.
         build "$stage" --layers --network host --build-arg "PROFILE=${PROFILE:-dist}" \
-            --volume "$(rustc --print sysroot):/usr/local/rust:ro" --volume /etc/ssl/certs:/etc/ssl/certs:ro
+            --volume "$(rustc --print sysroot):/usr/local/rust:ro" --volume /etc/ssl/certs:/etc/ssl/certs:ro \
+            --volume "$PWD/target/tools/llvm:/usr/local/llvm:ro"
     done
 fi
 if [ -n "${ARCHIVE:-}" ]; then

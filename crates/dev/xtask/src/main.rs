@@ -50,10 +50,18 @@ enum XtaskCommand {
     },
     /// Makes tarballs, Debian packages, wheels, an npm package, the chart, an SBOM and their checksums
     Dist(dist::DistOptions),
+    /// Builds only the server with profile-guided optimization, with this machine's C compiler, into target/programs/pgo
+    Pgo,
     /// Writes the licences of the server and of its libraries into a folder, for images
     Licenses { folder: PathBuf },
-    /// Tests the finished packages on Debian 11, and those for ARM64 in an emulator. Needs root, debootstrap and qemu-user
+    /// Does what check-server does, then tests the finished packages on Debian 11, and those for ARM64 in an emulator. Needs root,
+    /// debootstrap and qemu-user
     CheckDist,
+    /// Runs the conversations and a short torture on a finished server
+    CheckServer {
+        /// The program, instead of the one in this machine's tarball in target/packages
+        program: Option<PathBuf>,
+    },
     /// Runs unit tests for ARM64 in the emulator
     TestArm64 {
         /// The packages to test, instead of those with code for one processor
@@ -91,8 +99,10 @@ fn run(command: XtaskCommand) -> Result<ExitCode> {
         }
         XtaskCommand::Peers { folder } => needs::peers(folder),
         XtaskCommand::Dist(options) => dist::run(options),
+        XtaskCommand::Pgo => dist::pgo::run(),
         XtaskCommand::Licenses { folder } => dist::write_licenses(&folder),
         XtaskCommand::CheckDist => dist::check::run(),
+        XtaskCommand::CheckServer { program } => dist::check::server(program),
         XtaskCommand::TestArm64 { packages } => dist::check::unit_tests(&packages),
     }?;
     Ok(ExitCode::SUCCESS)

@@ -1,8 +1,8 @@
-//! `cargo xtask check-dist`: the finished packages on an old distribution, and those for ARM64 in an emulator.
+//! `cargo xtask check-dist`: the server that is shipped, its packages on an old distribution, and those for ARM64 in an emulator.
 
-use super::cross;
 use super::program::ARM64;
-use crate::process::{find_program, root, run as run_program, target_dir};
+use super::{cross, staging};
+use crate::process::{find_program, root, run as run_program, target_dir, whole};
 use anyhow::{Context, Result, ensure};
 use std::path::PathBuf;
 use std::process::Command;
@@ -18,14 +18,43 @@ const LOW: [&str; 3] = ["redoubt-store", "redoubt-vectors", "redoubt-script"];
 /// # Errors
 /// When a test fails, or a tool is missing.
 pub(crate) fn run() -> Result<()> {
-    let packages = target_dir().join("packages");
-    ensure!(packages.exists(), "there is no {}: `cargo xtask dist` makes it", packages.display());
+    let packages = packages()?;
+    server(None)?;
     let old = debian("old-root", &["--include=python3-pip"])?;
     unit_tests(&[])?;
     let mut tests = Command::new(std::env::current_exe()?);
     tests.args(["test", "packages::"]).current_dir(root());
     tests.env("REDOUBT_PACKAGES", packages);
     run_program(tests.env("REDOUBT_OLD_ROOT", old).env("REDOUBT_ARM64_ROOT", arm64_root()?))
+}
+
+fn packages() -> Result<PathBuf> {
+    let packages = target_dir().join("packages");
+    ensure!(packages.exists(), "there is no {}: `cargo xtask dist` makes it", packages.display());
+    Ok(packages)
+}
+
+/// Runs the conversations and a short torture on this program, or on the one that is shipped. The other tests run a build without LTO
+/// and PGO, so they would not notice a fault of these.
+///
+/// # Errors
+/// When a reply differs, or the torture finds a violation.
+pub(crate) fn server(program: Option<PathBuf>) -> Result<()> {
+    let program =
+        std::fs::canonicalize(program.map_or_else(shipped, Ok)?).context("there is no such program")?;
+    let mut conversations = whole("test");
+    conversations.args(["--test", "conversations", "--", "--quiet", "--skip", "::reference"]);
+    run_program(conversations.env("REDOUBT_SERVER", &program))?;
+    crate::e2e::torture(vec!["--minutes=2".into(), format!("--server={}", program.display())])
+}
+
+/// Unpacks the tarball for this machine, and returns the path of its program.
+fn shipped() -> Result<PathBuf> {
+    let (name, folder) = (super::tarball::name(std::env::consts::ARCH), staging("shipped")?);
+    run_program(
+        Command::new("tar").arg("-xf").arg(packages()?.join(format!("{name}.tar.gz"))).current_dir(&folder),
+    )?;
+    Ok(folder.join(name).join("redoubt-server"))
 }
 
 /// Runs the unit tests of these packages for ARM64 in an emulator; without names, those of `LOW`.

@@ -1,6 +1,8 @@
 //! Building the server for other machines, and for older systems than this one.
 
+use super::pgo::GuidedBuilder;
 use super::program::{Architecture, Program};
+use super::{SERVER, keep};
 use crate::apt::Apt;
 use crate::needs::python::environment;
 use crate::process::{output, root, run as run_program, target_dir};
@@ -14,14 +16,24 @@ const GLIBC: &str = "2.17";
 /// Zig is a C compiler and linker for all machines, with the libraries of all versions of glibc.
 const PACKAGES: [&str; 2] = ["ziglang==0.17.1", "cargo-zigbuild==0.24.1"];
 
-/// Builds the server with this profile, without symbols.
+/// Builds the server with this profile, and with PGO if there is a builder for that. Returns a copy without symbols.
 ///
 /// # Errors
 /// When it does not compile, or what it needs cannot be had.
-pub(super) fn build(machine: &'static Architecture, profile: &str) -> Result<Program> {
+pub(super) fn build(
+    machine: &'static Architecture,
+    profile: &str,
+    guided: Option<&GuidedBuilder>,
+) -> Result<Program> {
     let mut build = zigbuild("zigbuild", machine, profile)?;
-    run_program(build.args(["--package", "redoubt-daemon", "--bin", "redoubt-server"]))?;
-    Program::read(&build_folder().join(machine.target()).join(profile).join("redoubt-server"))
+    build.args(SERVER);
+    let built = build_folder().join(machine.target()).join(profile).join("redoubt-server");
+    match guided {
+        Some(builder) => builder.build(build, &built)?,
+        None => run_program(&mut build)?,
+    }
+    let kind = if guided.is_some() { "pgo" } else { profile };
+    Program::read(&keep(&built, &format!("{}-{kind}", machine.name), guided.is_some())?)
 }
 
 /// Returns the folder of these builds. In the usual one, they and the builds for this machine would replace each other's build scripts.
@@ -53,8 +65,8 @@ fn zigbuild(command: &str, machine: &Architecture, profile: &str) -> Result<Comm
     build.current_dir(root()).env("PATH", path);
     build.args([command, "--locked", "--target", &format!("{target}.{GLIBC}")]);
     build.args(["--profile", profile, "--target-dir"]).arg(build_folder());
-    // The profile `dist` inherits both.
-    build.env("CARGO_PROFILE_RELEASE_STRIP", "symbols").env("CARGO_PROFILE_RELEASE_DEBUG", "false");
+    // The profile `dist` inherits it.
+    build.env("CARGO_PROFILE_RELEASE_STRIP", "symbols");
     if !has_library(&target)? {
         // Cargo builds Rust's library too, from this folder.
         build

@@ -5,13 +5,16 @@ mod cross;
 mod debian;
 mod licenses;
 mod npm;
+pub(crate) mod pgo;
 mod program;
 mod sbom;
 mod tarball;
+mod training;
 mod wheel;
 
 use crate::process::{output, root, run as run_program, target_dir};
 use anyhow::{Context, Result};
+use pgo::GuidedBuilder;
 use program::{Architecture, MACHINES, Program};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,9 +26,12 @@ pub(crate) struct DistOptions {
     /// Builds for this processor only
     #[arg(long, value_parser = MACHINES.map(|machine| machine.name))]
     machine: Option<String>,
-    /// The profile of the build
+    /// The profile of the build. With dist, the program for this machine's processor gets profile-guided optimization (PGO)
     #[arg(long, default_value = "dist", value_parser = ["dist", "release"])]
     profile: String,
+    /// Leaves out PGO, which takes a second build and a training
+    #[arg(long = "no-pgo")]
+    no_pgo: bool,
     /// Packs this program instead of building one. Give it once for each processor
     #[arg(long, value_name = "PATH")]
     server: Vec<PathBuf>,
@@ -39,6 +45,9 @@ const THIRD_PARTY: &str = "LICENSE-THIRD-PARTY";
 
 const OWN_LICENSES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
 
+/// The arguments of cargo that choose the server.
+const SERVER: [&str; 4] = ["--package", "redoubt-daemon", "--bin", "redoubt-server"];
+
 /// The version of all packages.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -47,16 +56,10 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// # Errors
 /// When a program cannot be built, or a tool that packs is missing.
 pub(crate) fn run(options: DistOptions) -> Result<()> {
-    let out = options.out.map_or_else(|| Ok(target_dir().join("packages")), std::path::absolute)?;
+    let out = options.out.as_ref().map_or_else(|| Ok(target_dir().join("packages")), std::path::absolute)?;
     output(helm().arg("version")).context("the chart needs Helm")?;
-    let is_chosen =
-        |machine: &&Architecture| options.machine.as_ref().is_none_or(|name| name == machine.name);
     let programs: Vec<Program> = match &options.server[..] {
-        [] => MACHINES
-            .iter()
-            .filter(is_chosen)
-            .map(|machine| cross::build(machine, &options.profile))
-            .collect::<Result<_>>()?,
+        [] => build(&options)?,
         built => built.iter().map(|path| stripped(Program::read(path)?)).collect::<Result<_>>()?,
     };
     // What an earlier version left there has no place among the checksums.
@@ -77,6 +80,45 @@ pub(crate) fn run(options: DistOptions) -> Result<()> {
     fs::write(out.join("SHA256SUMS"), &sums)?;
     println!("{sums}in {}", out.display());
     Ok(())
+}
+
+/// Builds a program for each chosen processor.
+fn build(options: &DistOptions) -> Result<Vec<Program>> {
+    let is_chosen =
+        |machine: &&Architecture| options.machine.as_ref().is_none_or(|name| name == machine.name);
+    let machines = Vec::from_iter(MACHINES.iter().filter(is_chosen));
+    let wants_pgo = options.profile == "dist" && !options.no_pgo;
+    // Before any build, so that a missing tool costs none.
+    let is_here = machines.iter().any(|machine| machine.name == std::env::consts::ARCH);
+    let builder = (wants_pgo && is_here).then(GuidedBuilder::new).transpose()?;
+    let build = |machine: &'static Architecture| {
+        let guided = builder.as_ref().filter(|builder| builder.target == machine.target());
+        let program = cross::build(machine, &options.profile, guided)?;
+        eprintln!("Built {}", program.path.display());
+        if wants_pgo && guided.is_none() {
+            eprintln!(
+                "warning: the program for {0} has no PGO, because its training cannot run here. Run `cargo xtask dist --machine {0}` \
+                 on such a machine with Linux, and pack its target/programs/{0}-pgo/redoubt-server with --server.",
+                machine.name
+            );
+        }
+        Ok(program)
+    };
+    machines.into_iter().map(build).collect()
+}
+
+/// Copies a built program to `target/programs/<name>`, where builds with other flags do not replace it. The copy loses its symbols.
+fn keep(built: &Path, name: &str, has_symbols: bool) -> Result<PathBuf> {
+    let folder = target_dir().join("programs").join(name);
+    // A program that runs cannot be overwritten.
+    let _ = fs::remove_dir_all(&folder);
+    fs::create_dir_all(&folder)?;
+    let copy = folder.join("redoubt-server");
+    fs::copy(built, &copy)?;
+    if has_symbols {
+        run_program(Command::new("strip").arg(&copy))?;
+    }
+    Ok(copy)
 }
 
 /// Returns the Helm that the tests have installed, or else that of the system.

@@ -8,12 +8,17 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
+/// Returns the name of the folder for a processor.
+pub(super) fn name(machine: &str) -> String {
+    format!("redoubt-{VERSION}-linux-{machine}")
+}
+
 /// Writes `redoubt-<version>-linux-<machine>.tar.gz`.
 ///
 /// # Errors
 /// When files cannot be written, or GNU tar is missing.
 pub(super) fn pack(program: &Program, out: &Path) -> Result<()> {
-    let name = format!("redoubt-{VERSION}-linux-{}", program.machine.name);
+    let name = name(program.machine.name);
     let parent = staging("tarball")?;
     let folder = parent.join(&name);
     copy_licenses(&folder)?;

@@ -5,12 +5,12 @@ use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-pub(super) fn installer() -> Option<PathBuf> {
+pub(crate) fn installer() -> Option<PathBuf> {
     ["micromamba", "mamba", "conda"].into_iter().find_map(find_program)
 }
 
 /// Creates an environment with these packages, and leaves nothing in the user's home folder.
-pub(super) fn create(folder: &Path, packages: &[&str]) -> Result<()> {
+pub(crate) fn create(folder: &Path, packages: &[&str]) -> Result<()> {
     let mut create = Command::new(installer().context("there is no micromamba")?);
     let cache = target_dir().join("downloads/conda");
     create.env("MAMBA_ROOT_PREFIX", &cache).env("CONDA_PKGS_DIRS", cache.join("pkgs"));

@@ -1,6 +1,6 @@
 //! Installs the reference servers, client libraries and tools that the tests need, below `target/` wherever they work from there.
 
-mod conda;
+pub(crate) mod conda;
 mod debian;
 mod languages;
 mod modules;

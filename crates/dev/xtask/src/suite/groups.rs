@@ -16,6 +16,9 @@ pub(crate) enum TestGroup {
 /// Folders of the packages whose tests start servers.
 const WITH_SERVERS: [&str; 6] = ["consensus", "e2e", "programs", "redoubt", "server", "tests"];
 
+/// The only test of this package that starts servers.
+const TRAINING: &str = "xtask/unit dist::training::";
+
 const ALONE: [&str; 4] = [
     // The eight programs of Kubernetes give up on each other when they get no processor.
     "kubernetes/short a_release_without_persistence_keeps_its_data_through_a_rollout_and_a_scale_down",
@@ -34,6 +37,7 @@ const SLOW: &[&str] = &[
     "tests/servers ",
     "::reference",
     "::through_nodes",
+    TRAINING,
     "persistence/all damage::",
     "persistence/all parts::damaged_files",
     "server/inside guards::",
@@ -62,7 +66,9 @@ impl TestGroup {
             TestGroup::Alone
         } else if name.starts_with("e2e/deployments ") || name.contains(" client_restarts::rolling") {
             TestGroup::Faults
-        } else if name.split_once('/').is_some_and(|(package, _)| WITH_SERVERS.contains(&package)) {
+        } else if name.split_once('/').is_some_and(|(package, _)| WITH_SERVERS.contains(&package))
+            || name.starts_with(TRAINING)
+        {
             TestGroup::Servers
         } else {
             TestGroup::Computing
