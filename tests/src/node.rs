@@ -31,6 +31,8 @@ pub struct TestNode {
     pub program: Vec<OsString>,
     /// Further variables of its environment.
     pub environment: Vec<(&'static str, PathBuf)>,
+    /// True unless a benchmark wants the product's defaults instead of the settings that all tests get.
+    pub has_test_settings: bool,
     arguments: Vec<String>,
 }
 
@@ -52,6 +54,7 @@ impl TestNode {
             dir,
             program: vec![program.into()],
             environment: Vec::new(),
+            has_test_settings: true,
             arguments: arguments.map(str::to_owned).into(),
         }
     }
@@ -118,6 +121,16 @@ impl TestNode {
         assert!(self.has_ended(), "{} is running already", self.address());
         let log = File::options().create(true).append(true).open(&self.log_file).expect("a log");
         command.args(&self.arguments).envs(self.environment.iter().cloned()).stdin(Stdio::null());
+        if self.has_test_settings {
+            self.add_test_settings(&mut command);
+        }
+        command.stdout(log.try_clone().expect("a second handle of the log")).stderr(log);
+        let child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+        self.child = Some(ChildGuard(child));
+        self.is_suspended.store(false, Relaxed);
+    }
+
+    fn add_test_settings(&self, command: &mut Command) {
         let setting =
             |name: &str| self.arguments.windows(2).rfind(|pair| pair[0] == name).map(|pair| &pair[1]);
         // Beside other tests any replica is slow now and then. A test that wants it removed then sets this to 0, the default.
@@ -132,10 +145,6 @@ impl TestNode {
         {
             command.args(["--io-threads", "2"]);
         }
-        command.stdout(log.try_clone().expect("a second handle of the log")).stderr(log);
-        let child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        self.child = Some(ChildGuard(child));
-        self.is_suspended.store(false, Relaxed);
     }
 
     /// Ends the process with SIGKILL, as a crash does, and waits until it is gone.

@@ -3,7 +3,7 @@
 use super::SERVER_CORE;
 use super::options::BenchOptions;
 use super::report::MarkdownTable;
-use super::server::{BenchDir, Contender};
+use super::server::Contender;
 use super::speed;
 use anyhow::Result;
 use std::time::Duration;
@@ -29,8 +29,7 @@ pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<
     let mut table = MarkdownTable::new(&["appendfsync"], &names);
     for (policy, requests) in RUNS {
         let requests = (requests * options.scale).max(1000.0) as u64;
-        let samples = measure(options, contenders, policy, requests)?;
-        table.row(&[(*policy).to_owned()], &speed::cells(&samples));
+        speed::add_row(&mut table, &[(*policy).to_owned()], &measure(options, contenders, policy, requests)?);
     }
     Ok(table.with_caption(caption))
 }
@@ -41,26 +40,13 @@ fn measure(
     policy: &str,
     requests: u64,
 ) -> Result<Vec<speed::SpeedSamples>> {
-    let mut started = Vec::new();
-    for contender in contenders {
-        let folder = BenchDir::new(&format!("aof-{}-{policy}", contender.name))?;
-        let path = folder.path().display().to_string();
-        let settings = [
-            "--appendonly",
-            "yes",
-            "--appendfsync",
-            policy,
-            "--auto-aof-rewrite-percentage",
-            "0",
-            "--dir",
-            &path,
-        ];
-        started.push((contender.start_on(SERVER_CORE, &settings)?, folder));
-    }
+    let settings = ["--appendonly", "yes", "--appendfsync", policy, "--auto-aof-rewrite-percentage", "0"];
+    let started =
+        Vec::from_iter(contenders.iter().map(|contender| contender.start_on(SERVER_CORE, &settings)));
     let mut samples: Vec<speed::SpeedSamples> =
         started.iter().map(|_| speed::SpeedSamples::default()).collect();
     for repeat in 0..options.repeats {
-        for ((server, _), samples) in started.iter().zip(&mut samples) {
+        for (server, samples) in started.iter().zip(&mut samples) {
             eprintln!("appendfsync {policy}: {} {}/{}", server.name, repeat + 1, options.repeats);
             let before = server.cpu_us()?;
             samples.rate.push(speed::set(server, PIPELINE, VALUE_BYTES, options.keys, requests)?);

@@ -3,10 +3,11 @@
 use super::BOTH_CORES;
 use super::link::BenchClient;
 use super::options::BenchOptions;
-use super::persistence::{LOOK_EVERY, StopLoadGuard, key, probe};
+use super::persistence::{LOOK_EVERY, key, probe};
 use super::report::{MarkdownTable, median_of};
-use super::server::{BenchDir, Contender};
+use super::server::Contender;
 use anyhow::{Result, ensure};
+use redoubt_tests::process::StopGuard;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Instant;
 
@@ -96,10 +97,8 @@ pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
 }
 
 fn measure(ours: &Contender, shape: &BigKeyCase, elements: u64) -> Result<SaveLatencies> {
-    let folder = BenchDir::new("big")?;
-    let path = folder.path().display().to_string();
-    let settings = [&["--dir", &path, "--io-threads", "2"], shape.settings].concat();
-    let server = ours.start_on(BOTH_CORES, &settings)?;
+    let settings = [&["--io-threads", "2"], shape.settings].concat();
+    let server = ours.start_on(BOTH_CORES, &settings);
     let mut link = BenchClient::open(server.port)?;
     link.fill(SMALL, |number| vec!["SET".into(), key(number), "value".into()])?;
     (shape.fill)(&mut link, elements)?;
@@ -120,7 +119,7 @@ fn others(
 ) -> Result<SaveLatencies> {
     let (stop, saving) = (AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
-        let _stop = StopLoadGuard(&stop);
+        let _stop = StopGuard(&stop);
         let probe = scope.spawn(|| probe(server.port, SMALL, &stop, &saving));
         std::thread::sleep(std::time::Duration::from_secs(1));
         saving.store(true, Relaxed);

@@ -2,7 +2,7 @@
 
 use super::link::{BenchClient, encoded};
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, in_turns, median, median_and_p99, row};
+use super::report::{MarkdownTable, in_turns, median, median_and_p99};
 use super::server::{BenchServer, Contender};
 use super::speed::knows;
 use anyhow::{Result, bail};
@@ -50,7 +50,7 @@ fn words(words: &[&str]) -> Vec<String> {
 
 /// Measures and prints the table.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
+    let servers = Vec::from_iter(contenders.iter().map(Contender::start));
     println!("Blocked clients, median of {}:\n", options.repeats);
     let mut table =
         MarkdownTable::new(&["test"], &servers.iter().map(|server| server.name).collect::<Vec<_>>());
@@ -64,9 +64,8 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
             wake(server, waking)
         })?;
         let values: Vec<_> = runs.iter().map(|runs| median_and_p99(runs)).collect();
-        let cells =
-            row(&values, |times| times.0, |(middle, late)| format!("{middle:.0} us, p99 {late:.0} us"));
-        table.row(&[format!("{} woken, {WAITING} blocked", waking.name)], &cells);
+        let text = |(middle, late): &(f64, f64)| format!("p99 {late:.0} us, median {middle:.0} us");
+        table.compare(&[format!("{} woken, {WAITING} blocked", waking.name)], &values, |times| times.0, text);
     }
     for count in TIMED_OUT {
         let costs = in_turns(options.repeats, &servers, |server, _| {
@@ -74,8 +73,8 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
             time_out(server, count)
         })?;
         let values: Vec<f64> = costs.iter().map(|costs| median(costs)).collect();
-        let cells = row(&values, |cost| *cost, |cost| format!("{cost:.1} us CPU each"));
-        table.row(&[format!("BLPOP of {count} clients, timed out")], &cells);
+        let text = |cost: &f64| format!("{cost:.1} us CPU each");
+        table.compare(&[format!("BLPOP of {count} clients, timed out")], &values, |cost| *cost, text);
     }
     println!("{table}");
     Ok(())

@@ -4,7 +4,7 @@ use super::BOTH_CORES;
 use super::link::BenchClient;
 use super::nodes::NodeGroup;
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, in_turns, median, names, row};
+use super::report::{MarkdownTable, in_turns, median, names};
 use super::server::{BenchServer, Contender};
 use crate::process::output;
 use anyhow::Result;
@@ -23,8 +23,8 @@ pub(super) fn idle(options: &BenchOptions, contenders: &[Contender]) -> Result<M
     eprintln!("idle nodes");
     let mut groups = Vec::new();
     for contender in contenders {
-        groups.push(NodeGroup::single(contender, BOTH_CORES, &[])?);
-        groups.push(NodeGroup::three(contender, BOTH_CORES, &[])?);
+        groups.push(NodeGroup::apart(contender, 1, BOTH_CORES, &[]));
+        groups.push(NodeGroup::three(contender, BOTH_CORES, false, &[])?);
         groups.push(NodeGroup::cluster(contender, BOTH_CORES)?);
     }
     std::thread::sleep(SETTLE);
@@ -37,18 +37,19 @@ pub(super) fn idle(options: &BenchOptions, contenders: &[Contender]) -> Result<M
             shares.push((after - before) / began.elapsed().as_micros() as f64);
         }
     }
-    let mut table = MarkdownTable::new(&["idle"], &names(contenders));
+    let mut table = MarkdownTable::new(&["idle", ""], &names(contenders));
     let kinds = ["single server", "a primary and two replicas", "cluster of six"];
     for (first, kind) in kinds.into_iter().enumerate() {
         let figures = groups.iter().zip(&shares).skip(first).step_by(kinds.len()).map(|(group, shares)| {
             Ok((group.total(BenchServer::resident_bytes)? / group.nodes.len() as f64, median(shares)))
         });
-        let text = |(bytes, share): &(f64, f64)| format!("{:.1} MB, {:.2}%", bytes / 1e6, share * 100.0);
-        table.row(&[kind.into()], &row(&figures.collect::<Result<Vec<_>>>()?, |figures| figures.1, text));
+        let figures = figures.collect::<Result<Vec<(f64, f64)>>>()?;
+        let memory = [kind.into(), "resident memory of one node".into()];
+        table.compare(&memory, &figures, |(bytes, _)| *bytes, |(bytes, _)| format!("{:.1} MB", bytes / 1e6));
+        let cpu = [String::new(), "CPU time of all nodes, of one core".into()];
+        table.compare(&cpu, &figures, |(_, share)| *share, |(_, share)| format!("{:.2}%", share * 100.0));
     }
-    Ok(table.with_caption(
-        "Resident memory of one node, and CPU time of all nodes as a share of one core:".into(),
-    ))
+    Ok(table)
 }
 
 /// Measures and prints the table of SET in a cluster.
@@ -57,15 +58,15 @@ pub(super) fn writes(options: &BenchOptions, contenders: &[Contender]) -> Result
     let clusters = contenders.iter().map(start).collect::<Result<Vec<_>>>()?;
     let mut table = MarkdownTable::new(&["`ha-acks`", "-P"], &names(contenders));
     for acks in ["in-sync", "local"] {
-        for (cluster, _) in clusters.iter().zip(contenders).filter(|(_, contender)| contender.is_redoubt()) {
+        for (cluster, _) in clusters.iter().zip(contenders).filter(|(_, contender)| contender.is_redoubt) {
             BenchClient::open(cluster.nodes[0].port)?.call(&["CONFIG", "SET", "ha-acks", acks])?;
         }
         for pipeline in &options.pipelines {
             eprintln!("cluster: ha-acks {acks}, -P {pipeline}");
             let runs =
                 in_turns(options.repeats, &clusters, |cluster, _| set_us(options, cluster, *pipeline))?;
-            let cells = row(&runs, |runs| median(runs), |runs| format!("{:.1} µs", median(runs)));
-            table.row(&[format!("`{acks}`"), pipeline.to_string()], &cells);
+            let leading = [format!("`{acks}`"), pipeline.to_string()];
+            table.compare(&leading, &runs, |runs| median(runs), |runs| format!("{:.1} µs", median(runs)));
         }
     }
     println!("CPU time of all six nodes of a cluster for one SET, median of {}:\n\n{table}", options.repeats);

@@ -1,186 +1,198 @@
-//! The cost of SET and GET on three nodes with failover, beside Valkey with two replicas.
+//! The cost of what applications send to three nodes with failover, beside Valkey's primary with two replicas.
 //!
-//! All servers and the load share two cores. The load comes from `load`, because `redis-benchmark` cannot send a WAIT after its SETs.
+//! All servers and the load share two cores.
 
 use super::link::BenchClient;
-use super::load::{self, ExpectedCall, KEYS, Looper, RANDOM_KEY};
 use super::nodes::NodeGroup;
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, cell, in_turns, median_and_p99, median_of};
+use super::report::{MarkdownTable, in_turns, median_of};
 use super::server::{BenchServer, Contender};
-use super::{BOTH_CORES, cluster, speed};
-use anyhow::Result;
-use std::rc::Rc;
-use std::time::{Duration, Instant};
+use super::{BOTH_CORES, manual, speed};
+use crate::process::output;
+use anyhow::{Context, Result};
+use redoubt_tests::scripts;
+use redoubt_tests::wait::{until, until_some};
+use std::process::Command;
 
-const SET: ExpectedCall = ExpectedCall { words: &["SET", RANDOM_KEY, "xxxxxxxxxxxxxxxx"], reply: "+OK\r\n" };
-const GET: ExpectedCall = ExpectedCall { words: &["GET", RANDOM_KEY], reply: "$16\r\nxxxxxxxxxxxxxxxx\r\n" };
-const WAIT: ExpectedCall = ExpectedCall { words: &["WAIT", "2", "0"], reply: ":2\r\n" };
-/// Length of one measurement at `--scale 1`.
-const RUN: Duration = Duration::from_secs(1);
+const LIMITER: &str =
+    "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('PEXPIRE', KEYS[1], 1000) end return n";
+const JOB: &str = "local id = redis.call('INCR', KEYS[1]) local job = cjson.decode(ARGV[1]) job.id = id \
+    redis.call('HSET', 'job:' .. id, 'data', cjson.encode(job), 'tries', 0) redis.call('LPUSH', KEYS[2], id) \
+    redis.call('XADD', KEYS[3], 'MAXLEN', '~', 1000, '*', 'event', 'added', 'id', id) \
+    return redis.call('DEL', 'job:' .. redis.call('RPOP', KEYS[2]))";
 
-/// The shape of a load: its name, its connections, and the requests in each pipeline.
+/// One row of the table.
+struct DeploymentLoad {
+    /// Its name for `--only`.
+    name: &'static str,
+    title: &'static str,
+    /// The requests of one run, which takes about a second.
+    requests: u32,
+    client: LoadClient,
+}
+
+/// The program that sends a load, with 50 connections unless its arguments say otherwise.
 #[derive(Clone, Copy)]
-struct LoadShape(&'static str, usize, usize);
+enum LoadClient {
+    /// `redis-benchmark` with these arguments, on so many keys that have values of this size already.
+    Strings(&'static str, u64, u64),
+    /// `redis-benchmark` with these arguments.
+    Call(&'static str),
+    /// `redis-benchmark` with EVALSHA of this script, and these keys and arguments.
+    Script(&'static str, &'static str),
+    BullMq,
+}
 
-const ONE: LoadShape = LoadShape("1 connection", 1, 1);
-const FIFTY: LoadShape = LoadShape("50 connections", 50, 1);
-const PIPELINED: LoadShape = LoadShape("50 connections, `-P 16`", 50, 16);
+const fn load(name: &'static str, title: &'static str, requests: u32, client: LoadClient) -> DeploymentLoad {
+    DeploymentLoad { name, title, requests, client }
+}
 
-/// A column of a table: the servers whose work is counted, and the way in which clients use them.
-#[derive(Clone)]
-struct LoadTarget {
+const LOADS: [DeploymentLoad; 11] = {
+    use LoadClient::*;
+    let job = r#"3 ids queue events {"to":"someone","items":[1,2,3]}"#;
+    [
+        load("set", "SET", 20_000, Strings("-t set", 5000, 3)),
+        load("get", "GET", 30_000, Strings("-t get", 5000, 3)),
+        load("set-pipelined", "SET, `-P 16`", 100_000, Strings("-t set -P 16", 5000, 3)),
+        load("set-alone", "SET, one connection", 2000, Strings("-t set -c 1", 5000, 3)),
+        load("set-4k", "SET of 4 kB", 8000, Strings("-t set", 5000, 4096)),
+        load("publish", "PUBLISH", 16_000, Call("PUBLISH news hello")),
+        load("limiter", "rate limiter", 14_000, Script(LIMITER, "1 limit:__rand_int__")),
+        load("job", "job script", 6000, Script(JOB, job)),
+        load("bullmq", "BullMQ: a job added and done", 700, BullMq),
+        // Last, so that no other load pays for rewrites of their values. A run of SET writes 100 MB to each node's file.
+        load("get-100k", "GET of 100 kB", 3500, Strings("-t get", 500, 100_000)),
+        load("set-100k", "SET of 100 kB", 1000, Strings("-t set", 500, 100_000)),
+    ]
+};
+
+/// A column: the servers whose work is counted, and the role of the node that clients connect to.
+struct LoadTarget<'g> {
     title: String,
-    group: Rc<NodeGroup>,
-    /// The node that clients connect to.
-    node: usize,
-    /// True if each pipeline ends with a WAIT for both replicas.
-    waits: bool,
+    group: &'g NodeGroup,
+    role: &'static str,
+    /// The column of Valkey that this one is compared with.
+    base: Option<usize>,
 }
 
-impl LoadTarget {
-    /// Creates the keys, and returns a column for clients of the primary.
-    fn filled(contender: &Contender, group: NodeGroup) -> Result<LoadTarget> {
-        speed::prefill_texts(&group.nodes[0], KEYS, 16)?;
-        Ok(LoadTarget { title: contender.name.into(), group: Rc::new(group), node: 0, waits: false })
-    }
-
-    /// Returns another column for the same servers.
-    fn named(&self, variant: &str) -> LoadTarget {
-        LoadTarget { title: format!("{}, {variant}", self.title), ..self.clone() }
-    }
-}
-
-/// The result of one measurement. CPU time and context switches are those of all servers, for one request.
-struct RequestCost {
-    cpu_us: f64,
-    switches: f64,
-    per_second: f64,
-    /// Median and 99th percentile of the microseconds until a pipeline is answered.
-    latency: (f64, f64),
-}
-
-/// Measures and prints the tables.
-pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    let tables = [
-        ("set", writes as fn(_, _) -> _),
-        ("get", reads),
-        ("applications", super::applications::table),
-        ("idle", cluster::idle),
-    ];
-    let mut chosen = tables.into_iter().filter(|(name, _)| options.wants(name));
-    chosen.try_for_each(|(_, table)| table(options, contenders).map(MarkdownTable::print))
-}
-
-/// Measures SET, and returns the table.
-pub(super) fn writes(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
-    let mut targets = Vec::new();
-    for contender in peers_last(contenders) {
-        let three = LoadTarget::filled(contender, NodeGroup::three(contender, BOTH_CORES, &[])?)?;
-        if contender.is_redoubt() {
-            let local = NodeGroup::three(contender, BOTH_CORES, &["--ha-acks", "local"])?;
-            targets.extend([three, LoadTarget::filled(contender, local)?.named("`ha-acks local`")]);
-        } else {
-            targets.extend([
-                LoadTarget { waits: true, ..three.named("SET and `WAIT 2 0`") },
-                three.named("SET alone"),
-            ]);
+/// Measures, and returns the table.
+pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
+    let (ours, peers): (Vec<_>, Vec<_>) = contenders.iter().partition(|contender| contender.is_redoubt);
+    let mut groups = Vec::new();
+    for is_persistent in [false, true].into_iter().filter(|is| !(*is && options.without_persistence)) {
+        for contender in peers.iter().chain(&ours) {
+            groups.push((
+                *contender,
+                is_persistent,
+                NodeGroup::three(contender, BOTH_CORES, is_persistent, &[])?,
+            ));
         }
     }
-    table(options, SET, &[ONE, FIFTY, PIPELINED], &targets)
-}
-
-/// Measures GET, and returns the table.
-pub(super) fn reads(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
-    let mut targets = Vec::new();
-    for contender in peers_last(contenders) {
-        let three = LoadTarget::filled(contender, NodeGroup::three(contender, BOTH_CORES, &[])?)?;
-        targets.push(three.named("at the primary"));
-        if contender.is_redoubt() {
-            let single = LoadTarget::filled(contender, NodeGroup::single(contender, BOTH_CORES, &[])?)?;
-            targets.extend([
-                LoadTarget { node: 1, ..three.named("through a replica") },
-                single.named("single server"),
-            ]);
+    let targets = columns(&groups);
+    let mut table =
+        MarkdownTable::new(&["load"], &Vec::from_iter(targets.iter().map(|target| &*target.title)));
+    for load in LOADS.iter().filter(|load| options.wants(load.name)) {
+        if matches!(load.client, LoadClient::BullMq) && scripts::node_interpreter().is_none() {
+            continue;
         }
-    }
-    table(options, GET, &[FIFTY], &targets)
-}
-
-/// Orders the servers for a table whose last column is the one that the others are compared with.
-fn peers_last(contenders: &[Contender]) -> impl Iterator<Item = &Contender> {
-    let (ours, peers): (Vec<_>, Vec<_>) = contenders.iter().partition(|contender| contender.is_redoubt());
-    ours.into_iter().chain(peers)
-}
-
-fn table(
-    options: &BenchOptions,
-    call: ExpectedCall,
-    shapes: &[LoadShape],
-    targets: &[LoadTarget],
-) -> Result<MarkdownTable> {
-    let command = call.words[0];
-    let titles: Vec<&str> = targets.iter().map(|target| target.title.as_str()).collect();
-    let mut table = MarkdownTable::new(&[command, ""], &titles);
-    for shape in shapes {
-        eprintln!("deployment: {command}, {}", shape.0);
-        let runs = in_turns(options.repeats, targets, |target, _| {
-            measure(target, call, *shape, RUN.mul_f64(options.scale))
-        })?;
-        let mut row = |load: &str, figure: &str, text: &dyn Fn(&[RequestCost]) -> String| {
-            table.row(&[load.into(), figure.into()], &Vec::from_iter(runs.iter().map(|runs| text(runs))));
+        if let LoadClient::Strings(_, keys, size) = load.client {
+            groups
+                .iter()
+                .try_for_each(|(.., group)| speed::prefill_texts(with_role(group, "master"), keys, size))?;
+            groups.iter().try_for_each(|(.., group)| finish_work(group))?;
+        }
+        let requests = (f64::from(load.requests) * options.scale).max(100.0).round();
+        let runs = in_turns(options.repeats, &targets, |target, _| measure(target, load.client, requests))?;
+        let cpu_us = |column: usize| median_of(&runs[column], |run| run.0);
+        let cell = |(column, target): (usize, &LoadTarget<'_>)| {
+            let ratio = target.base.map(|base| format!(" (**{:.2}x**)", cpu_us(column) / cpu_us(base)));
+            let rate = median_of(&runs[column], |run| run.1) / 1e3;
+            format!("{:.1} µs{}, {rate:.1}k/s", cpu_us(column), ratio.unwrap_or_default())
         };
-        let last = &runs[runs.len() - 1][..];
-        row(shape.0, "CPU, µs", &|runs| {
-            let [own, base] = [runs, last].map(|runs| median_of(runs, |run| run.cpu_us));
-            cell(&format!("{own:.1}"), (!std::ptr::eq(runs, last)).then_some(own / base))
-        });
-        row("", "requests per second", &|runs| {
-            format!("{:.1}k", median_of(runs, |run| run.per_second) / 1e3)
-        });
-        row("", "latency p50, p99, µs", &|runs| {
-            format!(
-                "{:.0}, {:.0}",
-                median_of(runs, |run| run.latency.0),
-                median_of(runs, |run| run.latency.1)
-            )
-        });
-        row("", "context switches", &|runs| format!("{:.3}", median_of(runs, |run| run.switches)));
+        let cells = Vec::from_iter(targets.iter().enumerate().map(cell));
+        eprintln!("{}: {}", load.title, cells.join(" | "));
+        table.row(&[load.title.into()], &cells);
     }
     Ok(table.with_caption(format!(
-        "CPU time and context switches of all servers for one {command}, median of {}; bold is relative to the last column:",
+        "CPU time of all three servers and their children for one request, and requests per second; medians of {}. Bold is relative \
+         to the CPU time of the Valkey to its left:",
         options.repeats
     )))
 }
 
-fn measure(
-    target: &LoadTarget,
-    call: ExpectedCall,
-    LoadShape(_, connections, pipeline): LoadShape,
-    time: Duration,
-) -> Result<RequestCost> {
-    let group = &target.group;
-    let mut calls = vec![call; pipeline];
-    calls.extend(target.waits.then_some(WAIT));
-    let open = |_| Looper::open(group.nodes[target.node].port, &calls);
-    let loopers = (0..connections).map(open).collect::<Result<_>>()?;
-    let mut link = BenchClient::open(group.nodes[0].port)?;
-    // Work that replicas have yet to do belongs to the run that caused it.
-    let mut await_replicas = || {
-        link.call(&["SET", "mark", ""])?;
-        link.call(&["WAIT", &(group.nodes.len() - 1).to_string(), "0"])
+/// Returns a column for each group's primary, and one for a replica of the build under measurement.
+fn columns<'g>(groups: &'g [(&Contender, bool, NodeGroup)]) -> Vec<LoadTarget<'g>> {
+    let (mut targets, mut base) = (Vec::new(), None);
+    for (contender, is_persistent, group) in groups {
+        let persistence = match (is_persistent, contender.is_redoubt) {
+            (false, _) => "no persistence",
+            (true, false) => "`everysec`",
+            (true, true) => "default persistence",
+        };
+        let title = format!("{}, {persistence}", manual::title(contender.name));
+        if !contender.is_redoubt {
+            base = Some(targets.len());
+            targets.push(LoadTarget { title, group, role: "master", base: None });
+            continue;
+        }
+        targets.push(LoadTarget { title: format!("{title}, at the primary"), group, role: "master", base });
+        if contender.name == "redoubt" {
+            targets.push(LoadTarget {
+                title: format!("{title}, through a replica"),
+                group,
+                role: "slave",
+                base,
+            });
+        }
+    }
+    targets
+}
+
+/// Looks each time, because a stalled disk may have caused a failover.
+fn with_role<'g>(group: &'g NodeGroup, role: &str) -> &'g BenchServer {
+    until_some(role, || group.nodes.iter().find(|node| node.field("replication", "role") == role))
+}
+
+/// Waits for what the replicas and the saves have yet to do. That belongs to the run that caused it, and would disturb the next.
+fn finish_work(group: &NodeGroup) -> Result<()> {
+    let mut link = BenchClient::open(with_role(group, "master").port)?;
+    link.call(&["SET", "mark", ""])?;
+    link.call(&["WAIT", "2", "0"])?;
+    let busy = ["aof_rewrite_in_progress:1", "aof_rewrite_scheduled:1", "rdb_bgsave_in_progress:1"];
+    let is_idle = |node: &BenchServer| {
+        node.ask("INFO persistence").is_some_and(|info| !busy.iter().any(|line| info.text().contains(line)))
     };
-    await_replicas()?;
-    let (switches, cpu_us) = (group.total(BenchServer::context_switches)?, group.total(BenchServer::cpu_us)?);
-    let began = Instant::now();
-    let times = load::drive(loopers, time)?;
-    let seconds = began.elapsed().as_secs_f64();
-    await_replicas()?;
-    let requests = (times.iter().map(Vec::len).sum::<usize>() * pipeline) as f64;
-    Ok(RequestCost {
-        cpu_us: (group.total(BenchServer::cpu_us)? - cpu_us) / requests,
-        switches: (group.total(BenchServer::context_switches)? - switches) / requests,
-        per_second: requests / seconds,
-        latency: median_and_p99(&[times.concat()]),
-    })
+    until("no node saves", || group.nodes.iter().all(is_idle));
+    Ok(())
+}
+
+/// Returns the microseconds of CPU for one request, and the requests per second.
+fn measure(target: &LoadTarget<'_>, client: LoadClient, requests: f64) -> Result<(f64, f64)> {
+    let port = with_role(target.group, target.role).port;
+    let benchmark = |arguments: &str| {
+        let mut command = Command::new("redis-benchmark");
+        command.args(format!("--csv -p {port} -n {requests} {arguments}").split(' '));
+        command
+    };
+    let mut command = match client {
+        LoadClient::Strings(arguments, keys, size) => benchmark(&format!("-r {keys} -d {size} {arguments}")),
+        LoadClient::Call(arguments) => benchmark(arguments),
+        LoadClient::Script(script, arguments) => {
+            let hash = BenchClient::open(port)?.call(&["SCRIPT", "LOAD", script])?;
+            benchmark(&format!("-r 5000 EVALSHA {hash} {arguments}"))
+        }
+        LoadClient::BullMq => {
+            let mut node = scripts::node("bullmq_rate.js").context("BullMQ is not installed")?;
+            node.args([port.to_string(), requests.to_string()]);
+            node
+        }
+    };
+    // Valkey rewrites its file in a child.
+    let cpu_us = || target.group.total(|node| Ok(node.cpu_us()? + node.children_cpu_us()?));
+    let before = cpu_us()?;
+    let csv = output(&mut command).with_context(|| target.title.clone())?;
+    finish_work(target.group)?;
+    // The name comes first, and may have any character.
+    let rate = csv.trim().rsplit(',').nth(6).and_then(|text| text.trim_matches('"').parse().ok());
+    Ok(((cpu_us()? - before) / requests, rate.with_context(|| format!("the load printed {csv}"))?))
 }

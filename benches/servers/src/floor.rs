@@ -25,7 +25,7 @@ struct FloorConnection {
 
 /// This program, as that server.
 pub(super) fn contender() -> Result<Contender> {
-    Ok(Contender { name: "floor", program: std::env::current_exe()?, command: Some("floor") })
+    Ok(Contender { command: Some("floor"), ..Contender::new("floor", std::env::current_exe()?, false) })
 }
 
 /// Serves until it is killed.

@@ -3,17 +3,17 @@
 //! One deployment of three; the load goes through a replica, then through HAProxy in tcp mode. The table has the CPU time of
 //! the process in between. A replica also applies the writes, so the CPU time of the other replica is subtracted.
 
-use super::link::BenchClient;
-use super::nodes::{NodeGroup, eventually};
+use super::nodes::NodeGroup;
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, cell, median};
+use super::report::{MarkdownTable, median};
 use super::server::{Contender, cpu_us_of};
 use super::{LOAD_CORE, SERVER_CORE};
 use crate::process::{find_program, output};
 use anyhow::{Context, Result, bail};
-use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use redoubt_tests::data::TestDir;
+use redoubt_tests::ports::free_port;
+use redoubt_tests::process::ChildGuard;
+use std::process::Command;
 
 /// Connections of the load generator.
 const CONNECTIONS: &str = "50";
@@ -23,9 +23,9 @@ const REQUESTS: f64 = 300_000.0;
 /// Measures, and returns the table.
 pub(super) fn table(options: &BenchOptions, ours: &Contender) -> Result<MarkdownTable> {
     let program = find_program("haproxy").context("haproxy is not in PATH")?;
-    let group = NodeGroup::three(ours, SERVER_CORE, &[])?;
+    let group = NodeGroup::three(ours, SERVER_CORE, false, &[])?;
     let [primary, through, beside] = &group.nodes[..] else { bail!("a node is missing") };
-    let proxy = HaproxyProcess::start(&program, primary.port)?;
+    let proxy = HaproxyProcess::start(&program, primary.port);
     let caption = format!(
         "CPU time of the replica or the proxy, µs per request, {CONNECTIONS} connections, median of {}:",
         options.repeats
@@ -46,10 +46,13 @@ pub(super) fn table(options: &BenchOptions, ours: &Contender) -> Result<Markdown
                 load(proxy.port, test, pipeline, requests)?;
                 haproxy.push((proxy.cpu_us()? - before) / requests as f64);
             }
-            let (node, haproxy) = (median(&node), median(&haproxy));
-            let cells =
-                [cell(&format!("{node:.2}"), None), cell(&format!("{haproxy:.2}"), Some(node / haproxy))];
-            table.row(&[test.to_owned(), pipeline.to_string()], &cells);
+            let costs = [median(&node), median(&haproxy)];
+            table.compare(
+                &[test.to_owned(), pipeline.to_string()],
+                &costs,
+                |us| *us,
+                |us| format!("{us:.2}"),
+            );
         }
     }
     Ok(table.with_caption(caption))
@@ -75,38 +78,25 @@ fn load(port: u16, test: &str, pipeline: u64, requests: u64) -> Result<()> {
 
 /// HAProxy in front of a server; killed when dropped.
 struct HaproxyProcess {
-    child: Child,
+    child: ChildGuard,
     port: u16,
-    config: PathBuf,
 }
 
 impl HaproxyProcess {
-    fn start(program: &std::path::Path, server: u16) -> Result<HaproxyProcess> {
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
-        let config = std::env::temp_dir().join(format!("redoubt-bench-haproxy-{port}.cfg"));
+    fn start(program: &std::path::Path, server: u16) -> HaproxyProcess {
+        let (port, folder) = (free_port(), TestDir::empty());
         let text = format!(
             "global\n  nbthread 1\n  maxconn 4000\ndefaults\n  mode tcp\n  timeout connect 5s\n  timeout client 1m\n  \
              timeout server 1m\nlisten redis\n  bind 127.0.0.1:{port}\n  server primary 127.0.0.1:{server}\n"
         );
-        std::fs::write(&config, text)?;
         let mut command = Command::new("taskset");
-        command.args(["-c", SERVER_CORE]).arg(program).arg("-db").arg("-f").arg(&config);
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        let proxy = HaproxyProcess { child, port, config };
-        eventually(|| BenchClient::open(port)?.call(&["PING"])).context("haproxy does not start")?;
-        Ok(proxy)
+        command.args(["-c", SERVER_CORE]).arg(program).args(["-db", "-f", &folder.file("haproxy.cfg", text)]);
+        let mut child = ChildGuard::start(&mut command);
+        child.client(port);
+        HaproxyProcess { child, port }
     }
 
     fn cpu_us(&self) -> Result<f64> {
-        cpu_us_of(self.child.id())
-    }
-}
-
-impl Drop for HaproxyProcess {
-    fn drop(&mut self) {
-        // It is gone already if this fails.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        let _ = std::fs::remove_file(&self.config);
+        cpu_us_of(self.child.0.id())
     }
 }

@@ -1,10 +1,10 @@
 //! JSON documents: bytes for each, and CPU per request.
 
 use super::link::BenchClient;
-use super::memory::{CallGenerator, measure};
+use super::memory::{CallGenerator, Growth, measure};
 use super::options::BenchOptions;
 use super::push::{TrafficPattern, Workload, compare, words};
-use super::report::{MarkdownTable, cell};
+use super::report::MarkdownTable;
 use super::server::Contender;
 use anyhow::Result;
 
@@ -51,20 +51,17 @@ pub(super) fn memory(options: &BenchOptions, contenders: &[Contender]) -> Result
             options.keys / 20,
         ),
     ];
-    let caption = "Bytes per key: resident memory / `used_memory`".to_owned();
+    let caption = "Bytes per key, in resident memory and in `used_memory`:".to_owned();
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
     let mut table = MarkdownTable::new(&["value", "keys"], &names);
     for (name, call, count) in shapes.into_iter().filter(|shape| options.wants(shape.0)) {
-        let mut cells = Vec::new();
-        let mut ours = None;
-        for contender in contenders {
-            eprintln!("{name}: {}", contender.name);
-            let growth = measure(contender, count, &[call])?;
-            let ratio = ours.map(|ours: f64| ours / growth.used);
-            ours.get_or_insert(growth.used);
-            cells.push(cell(&format!("{:.0} / {:.0}", growth.resident, growth.used), ratio));
-        }
-        table.row(&[name.to_string(), count.to_string()], &cells);
+        eprintln!("{name}");
+        let growths = contenders
+            .iter()
+            .map(|contender| measure(contender, count, &[call]))
+            .collect::<Result<Vec<_>>>()?;
+        let text = |growth: &Growth| format!("{:.0} resident, {:.0} used", growth.resident, growth.used);
+        table.compare(&[name.to_string(), count.to_string()], &growths, |growth| growth.used, text);
     }
     Ok(table.with_caption(caption))
 }
@@ -85,7 +82,7 @@ fn prepare(link: &mut BenchClient, _: u64) -> Result<()> {
 
 /// Measures the CPU time per request.
 pub(super) fn speed(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
-    let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
+    let servers = Vec::from_iter(contenders.iter().map(Contender::start));
     compare(options, "JSON documents", WORKLOADS, &servers)
 }
 

@@ -6,7 +6,7 @@
 use super::link::BenchClient;
 use super::load::{ExpectedCall, Looper, drive};
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, in_turns, median_and_p99, row};
+use super::report::{MarkdownTable, in_turns, median_and_p99};
 use super::server::{BenchServer, Contender};
 use anyhow::Result;
 use std::time::Duration;
@@ -47,12 +47,11 @@ impl BackgroundLoad {
 
 /// Measures and prints the table.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    let servers = contenders
-        .iter()
-        .map(|contender| contender.start_on(super::SERVER_CORE, &["--enable-debug-command", "yes"]))
-        .collect::<Result<Vec<_>>>()?;
+    let settings = ["--enable-debug-command", "yes"];
+    let servers =
+        Vec::from_iter(contenders.iter().map(|contender| contender.start_on(super::SERVER_CORE, &settings)));
     println!(
-        "GET over {READERS} connections on one core, us until a batch is answered: median, p99; median of {}:\n",
+        "GET over {READERS} connections on one core, us until a batch is answered; median of {}:\n",
         options.repeats
     );
     let names: Vec<_> = servers.iter().map(|server| server.name).collect();
@@ -63,8 +62,8 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
             watch(server, beside, pipeline)
         })?;
         let values: Vec<_> = runs.iter().map(|runs| median_and_p99(runs)).collect();
-        let cells = row(&values, |times| times.0, |(middle, late)| format!("{middle:.0}, {late:.0}"));
-        table.row(&[beside.name.to_string(), pipeline.to_string()], &cells);
+        let text = |(middle, late): &(f64, f64)| format!("p99 {late:.0}, median {middle:.0}");
+        table.compare(&[beside.name.to_string(), pipeline.to_string()], &values, |times| times.0, text);
     }
     println!("{table}");
     Ok(())

@@ -8,10 +8,6 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-/// A word that stands for a random one of the first [`KEYS`] keys that `speed::prefill_texts` creates.
-pub(super) const RANDOM_KEY: &str = "key:0000000?????";
-/// The number of keys that [`RANDOM_KEY`] chooses from: one decimal digit for each question mark.
-pub(super) const KEYS: u64 = 100_000;
 /// A server that answers nothing for so long has failed.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -26,8 +22,6 @@ pub(super) struct ExpectedCall {
 pub(super) struct Looper {
     stream: TcpStream,
     batch: Vec<u8>,
-    /// Positions in the batch that get a random digit each time.
-    digits: Vec<usize>,
     replies: Vec<u8>,
     /// Bytes of `replies` that have arrived.
     received: usize,
@@ -45,7 +39,6 @@ impl Looper {
         calls.iter().for_each(|call| encode(&mut batch, call.words));
         Ok(Looper {
             stream: TcpStream::from_std(stream),
-            digits: memchr::memchr_iter(b'?', &batch).collect(),
             batch,
             replies: calls.iter().flat_map(|call| call.reply.bytes()).collect(),
             received: 0,
@@ -54,8 +47,7 @@ impl Looper {
         })
     }
 
-    fn send(&mut self, rng: &mut fastrand::Rng) -> Result<()> {
-        self.digits.iter().for_each(|at| self.batch[*at] = rng.u8(b'0'..=b'9'));
+    fn send(&mut self) -> Result<()> {
         (self.received, self.sent) = (0, Instant::now());
         // A batch is smaller than the socket's buffer.
         self.stream.write_all(&self.batch).context("sending a batch")
@@ -83,12 +75,12 @@ impl Looper {
 /// Drives the connections for this long, and then until their last batches are answered. Returns for each connection the
 /// microseconds of each batch.
 pub(super) fn drive(mut loopers: Vec<Looper>, time: Duration) -> Result<Vec<Vec<f64>>> {
-    let (mut poll, mut events, mut rng) = (Poll::new()?, Events::with_capacity(1024), fastrand::Rng::new());
+    let (mut poll, mut events) = (Poll::new()?, Events::with_capacity(1024));
     let mut buffer = vec![0; loopers.iter().map(|looper| looper.replies.len()).fold(1024, usize::max)];
     let (end, mut running) = (Instant::now() + time, loopers.len());
     for (number, looper) in loopers.iter_mut().enumerate() {
         poll.registry().register(&mut looper.stream, Token(number), Interest::READABLE)?;
-        looper.send(&mut rng)?;
+        looper.send()?;
     }
     while running > 0 {
         poll.poll(&mut events, Some(TIMEOUT))?;
@@ -99,7 +91,7 @@ pub(super) fn drive(mut loopers: Vec<Looper>, time: Duration) -> Result<Vec<Vec<
                 let now = Instant::now();
                 looper.times.push((now - looper.sent).as_secs_f64() * 1e6);
                 if now < end {
-                    looper.send(&mut rng)?;
+                    looper.send()?;
                 } else {
                     running -= 1;
                 }

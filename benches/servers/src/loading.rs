@@ -4,9 +4,10 @@ use super::BOTH_CORES;
 use super::link::BenchClient;
 use super::options::BenchOptions;
 use super::persistence::{VALUE_BYTES, key, value};
-use super::report::{MarkdownTable, cell, in_turns, median_of};
-use super::server::{BenchDir, Contender};
+use super::report::{MarkdownTable, in_turns, median_of};
+use super::server::Contender;
 use anyhow::{Result, ensure};
+use redoubt_tests::data::TestDir;
 use std::time::{Duration, Instant};
 
 /// Longest that loading may take.
@@ -65,20 +66,21 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
     );
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
     let mut table = MarkdownTable::new(&["data", ""], &names);
-    for shape in SHAPES {
-        let folder = BenchDir::new("loading")?;
-        let path = folder.path().display().to_string();
-        let keys = make(options, &contenders[0], shape, &path)?;
+    for shape in SHAPES.iter().filter(|shape| options.wants(shape.name)) {
+        let folder = TestDir::empty();
+        let keys = make(options, &contenders[0], shape, folder.path())?;
         let runs = in_turns(options.repeats, contenders, |contender, repeat| {
             eprintln!("load {}: {} {}", shape.name, repeat + 1, contender.name);
-            load(contender, &path, keys)
+            load(contender, folder.path(), keys)
         })?;
         let mut row = |unit: &str, of: fn(&LoadTiming) -> f64| {
             let all: Vec<f64> = runs.iter().map(|runs| median_of(runs, of)).collect();
-            let cells = all.iter().enumerate().map(|(index, value)| {
-                cell(&format!("{value:.3}"), (index > 0 && *value > 0.0).then(|| all[0] / value))
-            });
-            table.row(&[shape.name.to_owned(), unit.to_owned()], &cells.collect::<Vec<_>>());
+            table.compare(
+                &[shape.name.to_owned(), unit.to_owned()],
+                &all,
+                |value| *value,
+                |value| format!("{value:.3}"),
+            );
         };
         row("s", |load| load.seconds);
         row("s of CPU", |load| load.cpu_seconds);
@@ -89,7 +91,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
 
 /// Has a server save the data; returns how many keys there are.
 fn make(options: &BenchOptions, contender: &Contender, shape: &LoadingCase, path: &str) -> Result<u64> {
-    let server = contender.start_on(BOTH_CORES, &["--dir", path, "--rdb-version", VERSION])?;
+    let server = contender.start_on(BOTH_CORES, &["--dir", path, "--rdb-version", VERSION]);
     let mut link = BenchClient::open(server.port)?;
     let elements = ((options.keys as f64 * options.scale) as u64).max(shape.elements);
     let keys = elements / shape.elements;
@@ -106,7 +108,7 @@ fn make(options: &BenchOptions, contender: &Contender, shape: &LoadingCase, path
 /// Starts a server on the folder and waits until everything is there.
 fn load(contender: &Contender, path: &str, keys: u64) -> Result<LoadTiming> {
     let started = Instant::now();
-    let server = contender.begin(BOTH_CORES, &["--dir", path])?;
+    let server = contender.begin(BOTH_CORES, &["--dir", path]);
     let found = loop {
         ensure!(started.elapsed() < WITHIN, "{} does not load it", contender.name);
         if let Ok(found) = BenchClient::open(server.port).and_then(|mut link| link.call(&["DBSIZE"])) {

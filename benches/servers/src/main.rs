@@ -5,10 +5,10 @@
 //! hold medians.
 
 mod append;
-mod applications;
 mod big_saves;
 mod blocked;
 mod cache;
+mod chart;
 mod cluster;
 mod deployment;
 mod failover;
@@ -43,9 +43,10 @@ mod workers;
 
 use anyhow::{Context, Result};
 use options::{BenchOptions, BenchPart, HelperProcess};
-use process::{build, find_program, pin, target_dir};
+use process::{build, find_program, pin};
+use redoubt_tests::ServerKind;
 use server::Contender;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 /// Core the servers run on.
@@ -111,6 +112,7 @@ fn run_part(options: &BenchOptions, part: BenchPart, contenders: &[Contender]) -
             big_saves::run(options, ours)?;
             append::table(options, contenders)?.print();
         }
+        Loading => loading::run(options, contenders)?,
         Forward if find_program("haproxy").is_none() => eprintln!("forward: haproxy is not on this machine"),
         Forward => forward::table(options, ours)?.print(),
         Cluster => {
@@ -122,7 +124,9 @@ fn run_part(options: &BenchOptions, part: BenchPart, contenders: &[Contender]) -
         Latency => latency::run(options, contenders)?,
         Push => push::run(options, contenders)?,
         Blocked => blocked::run(options, contenders)?,
-        Deployment => deployment::run(options, contenders)?,
+        Deployment => deployment::table(options, contenders)?.print(),
+        Idle => cluster::idle(options, contenders)?.print(),
+        Chart => options.chart.iter().try_for_each(|file| chart::draw(ours, file))?,
         Failover => failover::table(options, ours, false)?.print(),
         Rejoin => rejoin::table(options, ours)?.print(),
         Cache => cache::run(options, contenders)?,
@@ -141,15 +145,14 @@ fn run_part(options: &BenchOptions, part: BenchPart, contenders: &[Contender]) -
 
 /// Returns the servers that a benchmark measures: Redoubt first, then the chosen peers that are installed.
 fn contenders(options: &BenchOptions, part: BenchPart, ours: &Path) -> Result<Vec<Contender>> {
-    let folder = std::env::var_os("REDOUBT_PEERS").map_or_else(|| target_dir().join("peers"), PathBuf::from);
-    let peer = |name, program| (name, std::path::absolute(folder.join(program)).ok());
-    let valkey = peer("valkey9", "valkey9/valkey-server");
-    let modules = peer("redis8-modules", "redis8-modules/redis-server");
+    let valkey = ("valkey9", ServerKind::Valkey9);
+    let modules = ("redis8-modules", ServerKind::Redis8Modules);
     let peers = match part {
         BenchPart::Workers
         | BenchPart::Stall
         | BenchPart::Forward
         | BenchPart::Rejoin
+        | BenchPart::Chart
         | BenchPart::Failover => Vec::new(),
         BenchPart::Json
         | BenchPart::Sketches
@@ -159,23 +162,23 @@ fn contenders(options: &BenchOptions, part: BenchPart, ours: &Path) -> Result<Ve
             vec![modules]
         }
         // Debian's builds cannot defragment.
-        BenchPart::Cache => vec![peer("redis8", "redis8.8/bin/redis-server"), valkey],
-        BenchPart::Deployment => vec![valkey],
+        BenchPart::Cache => vec![("redis8", ServerKind::Redis88), valkey],
+        BenchPart::Deployment | BenchPart::Idle => vec![valkey],
         BenchPart::Manual => vec![valkey, modules],
-        _ => vec![("redis7", find_program("redis-server")), peer("redis8", "redis8/redis-server"), valkey],
+        _ => vec![("redis7", ServerKind::Redis7), ("redis8", ServerKind::Redis8), valkey],
     };
-    let mut contenders = vec![Contender::new("redoubt", ours.into())];
+    let mut contenders = vec![Contender::new("redoubt", ours.into(), true)];
     let is_chosen = |name| {
         options.peers.as_ref().is_none_or(|chosen| chosen.iter().any(|peer| peer.eq_ignore_ascii_case(name)))
     };
-    for (name, program) in peers.into_iter().filter(|(name, _)| is_chosen(*name)) {
-        match program.filter(|path| path.exists()) {
-            Some(program) => contenders.push(Contender::new(name, program)),
+    for (name, kind) in peers.into_iter().filter(|(name, _)| is_chosen(*name)) {
+        match kind.program() {
+            Some(program) => contenders.push(Contender::new(name, program, false)),
             None => eprintln!("{name} is not on this machine: `cargo xtask peers` gets it"),
         }
     }
     for path in options.peers.iter().flatten().filter(|peer| peer.contains('/')) {
-        contenders.push(Contender::new("other build", std::path::absolute(path)?));
+        contenders.push(Contender::new(path.clone().leak(), std::path::absolute(path)?, true));
     }
     Ok(contenders)
 }

@@ -5,9 +5,7 @@ use super::process::{find_program, pin};
 use super::report::MarkdownTable;
 use super::server::Contender;
 use super::{BOTH_CORES, LOAD_CORE};
-use super::{
-    append, cluster, deployment, failover, forward, json, memory, persistence, replication, resharding,
-};
+use super::{append, cluster, failover, forward, json, memory, persistence, replication, resharding};
 use super::{search, sketches, speed, vectors};
 use anyhow::{Result, bail, ensure};
 use std::time::Instant;
@@ -15,6 +13,11 @@ use std::time::Instant;
 /// The page's names for the servers.
 const TITLES: [(&str, &str); 3] =
     [("redoubt", "Redoubt"), ("valkey9", "Valkey 9.1"), ("redis8-modules", "Redis 8.2")];
+
+/// Returns the page's name for a server.
+pub(super) fn title(name: &str) -> &str {
+    TITLES.iter().find(|(known, _)| *known == name).map_or(name, |(_, title)| title)
+}
 
 /// One table of the page, and the options of the benchmark that makes it.
 struct PageTable {
@@ -48,7 +51,7 @@ const fn table(
 }
 
 /// Together they take less than 8 minutes on two cores.
-const TABLES: [PageTable; 15] = [
+const TABLES: [PageTable; 13] = [
     PageTable {
         rows: &["set", "get", "incr", "lpush", "hset", "zadd", "lrange_100", "script_limit"],
         ..table("speed", 0.15, |options, servers| speed::table(options, servers, 16))
@@ -58,8 +61,6 @@ const TABLES: [PageTable; 15] = [
         keys: 400_000,
         ..table("memory", 1.0, memory::table)
     },
-    table("set", 0.7, deployment::writes),
-    table("get", 0.7, deployment::reads),
     table("idle", 0.7, cluster::idle),
     table("forwarding", 0.15, |options, servers| forward::table(options, &servers[0])),
     table("failover", 1.0, |options, servers| failover::table(options, &servers[0], true)),

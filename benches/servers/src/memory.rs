@@ -3,9 +3,10 @@
 use super::SERVER_CORE;
 use super::link::BenchClient;
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, row};
-use super::server::{BenchDir, BenchServer, Contender};
-use anyhow::{Context, Result};
+use super::report::MarkdownTable;
+use super::server::{BenchServer, Contender};
+use anyhow::Result;
+use redoubt_tests::data::TestDir;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
@@ -88,15 +89,16 @@ pub(super) struct Growth {
 
 impl Growth {
     fn text(&self) -> String {
-        let restarted = self.restarted.map(|bytes| format!(" / {bytes:.0}")).unwrap_or_default();
-        format!("{:.0} / {:.0}{restarted}", self.resident, self.used)
+        let restarted =
+            self.restarted.map(|bytes| format!(" ({bytes:.0} after a restart)")).unwrap_or_default();
+        format!("{:.0} used{restarted}, {:.0} resident", self.used, self.resident)
     }
 }
 
 /// Measures, and returns the table. Each shape has a server of its own.
 pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
     let caption = format!(
-        "Bytes per key or element, {} of them: resident memory / `used_memory` / the same after a restart",
+        "Bytes per key or element, {} of them, in `used_memory` and in resident memory:",
         options.keys
     );
     let mut table = MarkdownTable::new(
@@ -109,18 +111,15 @@ pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<
             eprintln!("{name}: {}", contender.name);
             growths.push(measure(contender, options.keys, calls)?);
         }
-        table.row(&[(*name).to_string()], &cells(&growths));
+        table.compare(&[(*name).to_string()], &growths, |growth| growth.resident, Growth::text);
     }
     if options.wants("connection") {
         let clients: Vec<Growth> =
-            contenders.iter().map(|contender| per_client(&contender.start()?)).collect::<Result<_>>()?;
-        table.row(&[format!("connection that waits, of {CLIENTS}")], &cells(&clients));
+            contenders.iter().map(|contender| per_client(&contender.start())).collect::<Result<_>>()?;
+        let title = format!("connection that waits, of {CLIENTS}");
+        table.compare(&[title], &clients, |growth| growth.resident, Growth::text);
     }
     Ok(table.with_caption(caption))
-}
-
-fn cells(growths: &[Growth]) -> Vec<String> {
-    row(growths, |growth| growth.resident, Growth::text)
 }
 
 fn per_client(server: &BenchServer) -> Result<Growth> {
@@ -143,9 +142,9 @@ fn per_client(server: &BenchServer) -> Result<Growth> {
 
 /// Measures the memory growth per key or element.
 pub(super) fn measure(contender: &Contender, count: u64, calls: &[CallGenerator]) -> Result<Growth> {
-    let folder = BenchDir::new("memory")?;
-    let settings = ["--dir", folder.path().to_str().context("a path that is text")?];
-    let server = contender.start_on(SERVER_CORE, &settings)?;
+    let folder = TestDir::empty();
+    let settings = ["--dir", folder.path()];
+    let server = contender.start_on(SERVER_CORE, &settings);
     // What is needed once, whatever the number of elements: pages of the program, counters of the command.
     let mut link = BenchClient::open(server.port)?;
     let mut fill = |count| calls.iter().try_for_each(|call| link.fill(count, call));
@@ -157,7 +156,7 @@ pub(super) fn measure(contender: &Contender, count: u64, calls: &[CallGenerator]
     let (resident, grown) = (each(at_rest(&server)? - resident), each(server.used_bytes()? - used));
     BenchClient::open(server.port)?.call(&["SAVE"])?;
     drop(server);
-    let server = contender.start_on(SERVER_CORE, &settings)?;
+    let server = contender.start_on(SERVER_CORE, &settings);
     at_rest(&server)?;
     Ok(Growth { resident, used: grown, restarted: Some(each(server.used_bytes()? - used)) })
 }

@@ -1,136 +1,103 @@
 //! Groups of servers under measurement: a deployment with failover, a primary with replicas, or a cluster.
 
 use super::link::BenchClient;
-use super::server::{BenchDir, BenchServer, Contender};
+use super::server::{BenchServer, Contender};
 use crate::process::output;
-use anyhow::{Context, Result, ensure};
-use std::net::{Ipv4Addr, TcpListener};
+use anyhow::Result;
+use redoubt_tests::data::TestDir;
+use redoubt_tests::deployment::prepare_nodes;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::ports::free_port;
+use redoubt_tests::wait::{until, until_some};
+use std::net::Ipv4Addr;
 use std::process::Command;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
-/// Time for nodes to start, or to agree on a change.
-const TIMEOUT: Duration = Duration::from_secs(30);
-/// Nodes listen for each other on their client port plus this.
-const PEER_PORT_OFFSET: u16 = 10_000;
 /// Saves the seconds that a primary waits for further replicas before a full sync.
 pub(super) const SYNC_AT_ONCE: [&str; 2] = ["--repl-diskless-sync-delay", "0"];
 
-/// Running servers that belong together, with the folder for their files. Primaries come first.
+/// Running servers that belong together. Primaries come first.
 pub(super) struct NodeGroup {
     pub(super) nodes: Vec<BenchServer>,
-    _folder: BenchDir,
 }
 
 impl NodeGroup {
-    /// Starts a server on each port, all with the same settings.
-    fn start(contender: &Contender, ports: &[u16], cores: &str, settings: &[&str]) -> Result<NodeGroup> {
-        let folder = BenchDir::new(&format!("nodes-{}", ports[0]))?;
-        let start = |port: &u16| {
-            let own = folder.path().join(port.to_string());
-            std::fs::create_dir_all(&own)?;
-            contender.start_at(*port, cores, &[&["--dir", &own.to_string_lossy()], settings].concat())
-        };
-        let group = NodeGroup { nodes: ports.iter().map(start).collect::<Result<_>>()?, _folder: folder };
-        group.await_info(&["uptime_in_seconds"])?;
-        Ok(group)
+    /// Starts servers that know nothing of each other, all with the same settings.
+    pub(super) fn apart(contender: &Contender, count: usize, cores: &str, settings: &[&str]) -> NodeGroup {
+        NodeGroup { nodes: (0..count).map(|_| contender.start_on(cores, settings)).collect() }
     }
 
-    /// Starts one server.
-    pub(super) fn single(contender: &Contender, cores: &str, settings: &[&str]) -> Result<NodeGroup> {
-        NodeGroup::start(contender, &free_ports(1)?, cores, settings)
-    }
-
-    /// Starts a primary and two replicas, and waits until they are in sync. Redoubt's nodes have failover.
-    pub(super) fn three(contender: &Contender, cores: &str, settings: &[&str]) -> Result<NodeGroup> {
-        let ports = free_ports(3)?;
-        if !contender.is_redoubt() {
-            let group = NodeGroup::start(contender, &ports, cores, &[&SYNC_AT_ONCE, settings].concat())?;
+    /// Starts a primary and two replicas, and waits until they are in sync. Redoubt's nodes have failover. If `is_persistent`, they keep
+    /// their default persistence, and the peers get an append-only file with `everysec`.
+    pub(super) fn three(
+        contender: &Contender,
+        cores: &str,
+        is_persistent: bool,
+        settings: &[&str],
+    ) -> Result<NodeGroup> {
+        let group = if contender.is_redoubt {
+            NodeGroup::deployment(contender, cores, is_persistent, settings)
+        } else {
+            let file: &[&str] =
+                if is_persistent { &["--appendonly", "yes", "--appendfsync", "everysec"] } else { &[] };
+            let group = NodeGroup::apart(contender, 3, cores, &[&SYNC_AT_ONCE, file, settings].concat());
             for replica in &group.nodes[1..] {
-                BenchClient::open(replica.port)?.call(&["REPLICAOF", "127.0.0.1", &ports[0].to_string()])?;
+                let primary = group.nodes[0].port.to_string();
+                BenchClient::open(replica.port)?.call(&["REPLICAOF", "127.0.0.1", &primary])?;
             }
-            group.await_info(&["state=online", "master_link_status:up"])?;
-            return Ok(group);
-        }
-        let ha =
-            ["--ha-enabled", "yes", "--ha-sentinel-port", "0", "--ha-peers", &addresses(&ports).join(",")];
-        let mut group = NodeGroup::start(contender, &ports, cores, &[&ha, settings].concat())?;
-        group.await_info(&["ha_in_sync:3"])?;
-        group.find_primary()?;
+            group.await_info(&["state=online", "master_link_status:up"]);
+            group
+        };
+        group.await_info(&[if is_persistent { "aof_enabled:1" } else { "aof_enabled:0" }]);
         Ok(group)
+    }
+
+    fn deployment(contender: &Contender, cores: &str, is_persistent: bool, settings: &[&str]) -> NodeGroup {
+        let start = |(mut node, folder): (TestNode, _)| {
+            node.set("ha-sentinel-port", "0");
+            if is_persistent {
+                // Naming it switches the default off.
+                node.unset("save");
+            }
+            contender.launch(node, folder, cores, settings)
+        };
+        let (addresses, folder) = ([(); 3].map(|()| (Ipv4Addr::LOCALHOST, free_port())), TestDir::empty());
+        let nodes = prepare_nodes(&contender.program, &addresses, 3, &folder.0);
+        let folders = std::iter::repeat(Arc::new(folder));
+        let mut group = NodeGroup { nodes: nodes.into_iter().zip(folders).map(start).collect() };
+        group.await_info(&["ha_in_sync:3"]);
+        group.find_primary();
+        group
     }
 
     /// Starts a cluster of three shards with a replica each.
     pub(super) fn cluster(contender: &Contender, cores: &str) -> Result<NodeGroup> {
-        let ports = free_ports(6)?;
-        let settings = [["--cluster-enabled", "yes"], SYNC_AT_ONCE].concat();
-        let group = NodeGroup::start(contender, &ports, cores, &settings)?;
-        let replicas = ["--cluster-replicas", "1", "--cluster-yes"];
-        output(
-            Command::new("redis-cli").args(["--cluster", "create"]).args(addresses(&ports)).args(replicas),
-        )?;
-        group.await_info(&["state=online", "master_link_status:up"])?;
+        let group =
+            NodeGroup::apart(contender, 6, cores, &[["--cluster-enabled", "yes"], SYNC_AT_ONCE].concat());
+        let mut create = Command::new("redis-cli");
+        create.args(["--cluster", "create"]).args(group.nodes.iter().map(|node| node.address().to_string()));
+        output(create.args(["--cluster-replicas", "1", "--cluster-yes"]))?;
+        group.await_info(&["state=online", "master_link_status:up"]);
         Ok(group)
     }
 
     /// Waits until a node of a deployment serves, and puts it first.
-    pub(super) fn find_primary(&mut self) -> Result<()> {
-        let serves = |node: &BenchServer| node.info().is_ok_and(|info| info.contains("ha_serving:1"));
-        let primary = eventually(|| self.nodes.iter().position(serves).context("no node serves"))?;
+    pub(super) fn find_primary(&mut self) {
+        let serves = |node: &BenchServer| node.field("ha", "ha_serving") == "1";
+        let primary = until_some("a node serves", || self.nodes.iter().position(serves));
         self.nodes.swap(0, primary);
-        Ok(())
     }
 
     /// Waits until INFO of each node has one of these texts.
-    fn await_info(&self, texts: &[&str]) -> Result<()> {
-        self.nodes.iter().try_for_each(|node| {
-            eventually(|| {
-                let info = node.info()?;
-                ensure!(
-                    texts.iter().any(|text| info.contains(text)),
-                    "INFO of {} lacks {texts:?}",
-                    node.name
-                );
-                Ok(())
-            })
-        })
+    fn await_info(&self, texts: &[&str]) {
+        let has_one = |info: String| texts.iter().any(|text| info.contains(text));
+        until(&format!("INFO of each node of {} has one of {texts:?}", self.nodes[0].name), || {
+            self.nodes.iter().all(|node| node.info().is_ok_and(has_one))
+        });
     }
 
     /// Adds up a figure of all nodes.
     pub(super) fn total(&self, figure: fn(&BenchServer) -> Result<f64>) -> Result<f64> {
         self.nodes.iter().map(figure).sum()
-    }
-}
-
-/// Returns a free client port whose port for other nodes is free too. Both lie below those of outgoing connections.
-pub(super) fn free_port() -> Result<u16> {
-    const PORTS: u32 = 2600;
-    // A port is not bound until its server has started, so no port is offered twice in a row.
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    let next = |_| 20_100 + ((std::process::id() * 100 + TRIED.fetch_add(1, Relaxed)) % PORTS) as u16;
-    let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    (0..PORTS)
-        .map(next)
-        .find(|port| is_free(*port) && is_free(port + PEER_PORT_OFFSET))
-        .context("no port is free")
-}
-
-fn free_ports(count: usize) -> Result<Vec<u16>> {
-    (0..count).map(|_| free_port()).collect()
-}
-
-fn addresses(ports: &[u16]) -> Vec<String> {
-    ports.iter().map(|port| format!("127.0.0.1:{port}")).collect()
-}
-
-/// Repeats an attempt until it succeeds, or returns its last error after a timeout.
-pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let end = Instant::now() + TIMEOUT;
-    loop {
-        match attempt() {
-            Ok(value) => return Ok(value),
-            Err(error) if Instant::now() > end => return Err(error),
-            Err(_) => std::thread::sleep(Duration::from_millis(20)),
-        }
     }
 }

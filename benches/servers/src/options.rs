@@ -9,7 +9,8 @@ use std::path::PathBuf;
 #[command(bin_name = "cargo xtask bench", args_override_self = true)]
 pub(super) struct BenchOptions {
     /// Only these rows, by their names in the table, such as get,set. With --search: flat, hnsw, text. With --vectors: q8-128, bin-768
-    /// and so on. With --cache: hits, resident, waits. With --deployment: set, get, idle. With --manual: the names of its tables
+    /// and so on. With --cache: hits, resident, waits. With --deployment: set, get, set-pipelined, set-alone, set-4k, publish, limiter,
+    /// job, bullmq, get-100k, set-100k. With --loading: strings, hashes and so on. With --manual: the names of its tables
     #[arg(long, value_delimiter = ',')]
     pub(super) only: Option<Vec<String>>,
     /// Requests in flight on each connection
@@ -33,13 +34,19 @@ pub(super) struct BenchOptions {
     /// Factor on the length of each measurement
     #[arg(long, default_value = "1.0")]
     pub(super) scale: f64,
-    /// Measures this program instead of building one with the profile `dist`
+    /// Measures this program instead of building one with the profile `dist`, which lacks the PGO of `cargo xtask dist`
     // Absolute, because servers run in folders of their own.
     #[arg(long, value_parser = |path: &str| std::fs::canonicalize(path))]
     pub(super) server: Option<PathBuf>,
     /// Faults of each kind, for --failover-only
     #[arg(long, default_value = "20", value_parser = positive)]
     pub(super) rounds: usize,
+    /// With --deployment: only the columns without persistence
+    #[arg(long = "without-persistence")]
+    pub(super) without_persistence: bool,
+    /// Kills the primary of three nodes under writes, and draws the writes over time into this SVG file
+    #[arg(long = "failover-chart", value_name = "FILE")]
+    pub(super) chart: Option<PathBuf>,
     #[arg(skip)]
     pub(super) parts: Vec<BenchPart>,
     #[command(subcommand)]
@@ -59,7 +66,7 @@ pub(super) enum HelperProcess {
     },
 }
 
-/// A benchmark. Each has a flag of its name.
+/// A benchmark. Each but the chart has a flag of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(super) enum BenchPart {
     /// Throughput and CPU time of redis-benchmark's tests, and of scripts
@@ -101,8 +108,15 @@ pub(super) enum BenchPart {
     /// Blocked clients
     #[value(name = "blocked-only")]
     Blocked,
-    /// SET, GET and idle cost of three nodes, beside Valkey with two replicas
+    /// The cost of requests on three nodes, beside Valkey with two replicas; takes about 6 minutes
     Deployment,
+    /// Memory and CPU time of idle servers, beside Valkey
+    Idle,
+    /// The time to load a snapshot
+    Loading,
+    /// Chosen by --failover-chart.
+    #[value(skip)]
+    Chart,
     /// The pause and the errors that a failover causes
     #[value(name = "failover-only")]
     Failover,
@@ -120,14 +134,14 @@ pub(super) enum BenchPart {
     Search,
     /// Time series, beside Redis with its modules
     TimeSeries,
-    /// The tables of docs/performance.md, in less than 8 minutes
+    /// The tables of docs/performance.md but that of --deployment, in less than 8 minutes
     Manual,
 }
 
 impl BenchOptions {
     /// Reads the command line, or prints the help and exits.
     pub(super) fn read() -> BenchOptions {
-        let flag = |part: &BenchPart| part.to_possible_value().expect("no variant is skipped");
+        let flag = |part: &BenchPart| part.to_possible_value().expect("it is listed");
         let all = BenchPart::value_variants();
         let flags = all.iter().map(flag).map(|flag| {
             // Clap keeps names for the life of the program.
@@ -143,6 +157,7 @@ impl BenchOptions {
         let matches = BenchOptions::command().next_help_heading(heading).args(flags).get_matches();
         let mut options = BenchOptions::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         options.parts = all.iter().copied().filter(|part| matches.get_flag(flag(part).get_name())).collect();
+        options.parts.extend(options.chart.as_ref().map(|_| BenchPart::Chart));
         if options.parts.is_empty() {
             options.parts = all.iter().copied().filter(|part| *part <= BenchPart::Blocked).collect();
         }

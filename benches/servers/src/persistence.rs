@@ -3,9 +3,10 @@
 use super::BOTH_CORES;
 use super::link::{BenchClient, encode};
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, cell, in_turns, median_of};
-use super::server::{BenchDir, BenchServer, Contender};
+use super::report::{MarkdownTable, in_turns, median_of};
+use super::server::{BenchServer, Contender};
 use anyhow::Result;
+use redoubt_tests::process::StopGuard;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -48,10 +49,8 @@ pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<
     let mut table = MarkdownTable::new(&["", ""], &names);
     let mut row = |name: &str, unit: &str, of: fn(&SaveCost) -> f64, compared: bool| {
         let all: Vec<f64> = runs.iter().map(|runs| median_of(runs, of)).collect();
-        let cells = all.iter().enumerate().map(|(index, value)| {
-            cell(&format!("{value:.2}"), (compared && index > 0).then(|| all[0] / value))
-        });
-        table.row(&[name.to_owned(), unit.to_owned()], &cells.collect::<Vec<_>>());
+        let measure = |value: &f64| if compared { *value } else { f64::NAN };
+        table.compare(&[name.to_owned(), unit.to_owned()], &all, measure, |value| format!("{value:.2}"));
     };
     row("time of the save", "s", |save| save.seconds, true);
     row("memory before", "MB", |save| save.memory.0 / 1e6, true);
@@ -63,16 +62,13 @@ pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<
 }
 
 fn save_under_load(options: &BenchOptions, contender: &Contender) -> Result<SaveCost> {
-    let folder = BenchDir::new(contender.name)?;
-    let path = folder.path().display().to_string();
-    let threads: &[&str] = if contender.name == "redoubt" { &["--io-threads", "2"] } else { &[] };
-    let settings: Vec<&str> = ["--dir", &path].iter().chain(threads).copied().collect();
-    let server = contender.start_on(BOTH_CORES, &settings)?;
+    let threads: &[&str] = if contender.is_redoubt { &["--io-threads", "2"] } else { &[] };
+    let server = contender.start_on(BOTH_CORES, threads);
     let keys = options.keys;
     BenchClient::open(server.port)?.fill(keys, |number| vec!["SET".into(), key(number), value(number)])?;
     let (stop, saving) = (AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
-        let _stop = StopLoadGuard(&stop);
+        let _stop = StopGuard(&stop);
         let writers: Vec<_> = (0..WRITERS as u64)
             .map(|writer| {
                 let (stop, saving, port) = (&stop, &saving, server.port);
@@ -102,15 +98,6 @@ fn save_under_load(options: &BenchOptions, contender: &Contender) -> Result<Save
         anyhow::ensure!(status.contains("rdb_last_bgsave_status:ok"), "the save failed");
         Ok(SaveCost { seconds, memory, stall, writes: written as f64 / seconds })
     })
-}
-
-/// Guard that sets the stop flag of a benchmark's other threads when dropped.
-pub(super) struct StopLoadGuard<'s>(pub(super) &'s AtomicBool);
-
-impl Drop for StopLoadGuard<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
-    }
 }
 
 pub(super) fn key(number: u64) -> String {

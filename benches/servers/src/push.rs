@@ -6,7 +6,7 @@
 
 use super::link::{BenchClient, encode, encoded};
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, cell, median};
+use super::report::{MarkdownTable, median};
 use super::server::{BenchServer, Contender};
 use super::speed::knows;
 use anyhow::Result;
@@ -144,7 +144,7 @@ struct PushSamples {
 
 /// Measures and prints the table.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
+    let servers = Vec::from_iter(contenders.iter().map(Contender::start));
     compare(options, "Streams, geo, field expiry and push", WORKLOADS, &servers).map(MarkdownTable::print)
 }
 
@@ -175,7 +175,8 @@ pub(super) fn compare(
                     measure(workload, server, pipeline, options.scale, samples)?;
                 }
             }
-            table.row(&[workload.name.to_string(), pipeline.to_string()], &cells(&samples));
+            let leading = [workload.name.to_string(), pipeline.to_string()];
+            table.compare(&leading, &samples, |samples| median(&samples.cpu_us), cell);
         }
     }
     Ok(table.with_caption(caption))
@@ -304,15 +305,9 @@ fn subscribe(link: &mut BenchClient, channel: &str, bulks: &mut Vec<String>) -> 
     link.reply(bulks)
 }
 
-fn cells(samples: &[PushSamples]) -> Vec<String> {
-    let ours = median(&samples[0].cpu_us);
-    let text = |(index, samples): (usize, &PushSamples)| {
-        if samples.rate.is_empty() {
-            return "-".to_string();
-        }
-        let (rate, cpu) = (median(&samples.rate), median(&samples.cpu_us));
-        let ratio = if index == 0 { None } else { Some(ours / cpu) };
-        cell(&format!("{:.0}k/s, {cpu:.2} µs", rate / 1000.0), ratio)
-    };
-    samples.iter().enumerate().map(text).collect()
+fn cell(samples: &PushSamples) -> String {
+    if samples.rate.is_empty() {
+        return "-".into();
+    }
+    format!("{:.0}k/s, {:.2} µs", median(&samples.rate) / 1000.0, median(&samples.cpu_us))
 }

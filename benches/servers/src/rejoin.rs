@@ -6,6 +6,7 @@ use super::options::BenchOptions;
 use super::report::MarkdownTable;
 use super::server::{BenchServer, Contender};
 use anyhow::{Result, ensure};
+use redoubt_tests::process::StopGuard;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -27,10 +28,11 @@ const EVENTS: [RejoinEvent; 4] = [
 ];
 
 fn freeze(group: &mut NodeGroup) -> Result<()> {
-    group.find_primary()?;
-    group.nodes[0].signal("STOP")?;
+    group.find_primary();
+    group.nodes[0].signal("STOP");
     sleep(2 * SECOND);
-    group.nodes[0].signal("CONT")
+    group.nodes[0].signal("CONT");
+    Ok(())
 }
 
 fn field(node: &BenchServer, name: &str) -> Option<f64> {
@@ -80,7 +82,7 @@ fn write(
 /// Measures each event once, with `--keys` values of 200 bytes.
 pub(super) fn table(options: &BenchOptions, ours: &Contender) -> Result<MarkdownTable> {
     let cores = format!("0-{}", std::thread::available_parallelism()?.get() - 1);
-    let mut group = NodeGroup::three(ours, &cores, &["--appendonly", "yes"])?;
+    let mut group = NodeGroup::three(ours, &cores, true, &["--appendonly", "yes", "--save", ""])?;
     BenchClient::open(group.nodes[0].port)?
         .fill(options.keys / 10, |batch| mset(batch * 10..batch * 10 + 10))?;
     await_all(&group, &[("aof_rewrite_in_progress", 0.0), ("ha_in_sync", 3.0)])?;
@@ -96,12 +98,11 @@ pub(super) fn table(options: &BenchOptions, ours: &Contender) -> Result<Markdown
         for port in group.nodes.iter().map(|node| node.port) {
             scope.spawn(move || write(port, options.keys, (began, last_ms, pause_ms), is_over));
         }
-        let outcome = EVENTS.iter().try_for_each(|(name, event)| {
+        let _stop = StopGuard(is_over);
+        EVENTS.iter().try_for_each(|(name, event)| {
             measure(&mut group, *event, pause_ms)
                 .map(|figures| table.row(&[(*name).into()], &figures.map(|figure| format!("{figure:.1}"))))
-        });
-        is_over.store(true, Relaxed);
-        outcome
+        })
     })?;
     Ok(table)
 }
@@ -112,7 +113,7 @@ fn measure(
     pause_ms: &AtomicU64,
 ) -> Result<[f64; 4]> {
     sleep(2 * SECOND);
-    group.find_primary()?;
+    group.find_primary();
     group
         .nodes
         .iter()

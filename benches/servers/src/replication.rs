@@ -6,12 +6,13 @@ use super::BOTH_CORES;
 use super::link::{BenchClient, encode};
 use super::nodes::SYNC_AT_ONCE;
 use super::options::BenchOptions;
-use super::persistence::{StopLoadGuard, key, probe, value, watch};
-use super::report::{MarkdownTable, cell, in_turns, median, median_of};
-use super::server::{BenchDir, BenchServer, Contender};
+use super::persistence::{key, probe, value, watch};
+use super::report::{MarkdownTable, in_turns, median, median_of};
+use super::server::{BenchServer, Contender};
 use super::{LOAD_CORE, SERVER_CORE, proxy::CuttableProxy};
 use crate::process::output;
 use anyhow::{Context, Result, bail};
+use redoubt_tests::process::StopGuard;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -58,10 +59,10 @@ impl<'c> ReplicationResults<'c> {
         let mut table = MarkdownTable::new(&["", ""], &self.names);
         for (index, (name, unit, compared)) in rows.iter().enumerate() {
             let all: Vec<f64> = self.runs.iter().map(|runs| median_of(runs, |run| run[index])).collect();
-            let cells = all.iter().enumerate().map(|(index, value)| {
-                cell(&format!("{value:.2}"), (*compared && index > 0 && *value > 0.0).then(|| all[0] / value))
+            let measure = |value: &f64| if *compared { *value } else { f64::NAN };
+            table.compare(&[(*name).to_owned(), (*unit).to_owned()], &all, measure, |value| {
+                format!("{value:.2}")
             });
-            table.row(&[(*name).to_owned(), (*unit).to_owned()], &cells.collect::<Vec<_>>());
         }
         table
     }
@@ -92,8 +93,7 @@ fn under_load(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
 }
 
 fn load(contender: &Contender, requests: u64, keys: u64) -> Result<Vec<f64>> {
-    let folder = BenchDir::new("replicas")?;
-    let primary = start(contender, SERVER_CORE, &folder, &[])?;
+    let primary = contender.start_on(SERVER_CORE, &[]);
     let benchmark = || {
         let (port, count, keys) = (primary.port.to_string(), requests.to_string(), keys.to_string());
         let args = ["-p", &port, "-t", "set", "-n", &count, "-r", &keys, "-P", "16", "-c", "50", "-q"];
@@ -103,13 +103,13 @@ fn load(contender: &Contender, requests: u64, keys: u64) -> Result<Vec<f64>> {
     let before = primary.cpu_us()?;
     benchmark()?;
     let alone = per_call(before, primary.cpu_us()?);
-    let replica = start(contender, LOAD_CORE, &folder, &["--repl-diskless-sync-delay", "0"])?;
+    let replica = contender.start_on(LOAD_CORE, &["--repl-diskless-sync-delay", "0"]);
     follow(&replica, primary.port)?;
     await_equal(&primary, &replica)?;
     let (on_primary, on_replica) = (primary.cpu_us()?, replica.cpu_us()?);
     let stop = AtomicBool::new(false);
     let (seconds, lags) = std::thread::scope(|scope| -> Result<(f64, Vec<f64>)> {
-        let _stop = StopLoadGuard(&stop);
+        let _stop = StopGuard(&stop);
         let lags = scope.spawn(|| lags(&primary, &replica, &stop));
         let started = Instant::now();
         benchmark()?;
@@ -177,14 +177,12 @@ pub(super) fn full_syncs(options: &BenchOptions, contenders: &[Contender]) -> Re
 }
 
 fn full_sync(contender: &Contender, keys: u64, count: usize) -> Result<Vec<f64>> {
-    let folder = BenchDir::new("replicas")?;
-    let primary = start(contender, BOTH_CORES, &folder, if count == 1 { &SYNC_AT_ONCE } else { &[] })?;
+    let primary = contender.start_on(BOTH_CORES, if count == 1 { &SYNC_AT_ONCE } else { &[] });
     BenchClient::open(primary.port)?.fill(keys, |number| vec!["SET".into(), key(number), value(number)])?;
-    let replicas =
-        (0..count).map(|_| start(contender, BOTH_CORES, &folder, &[])).collect::<Result<Vec<_>>>()?;
+    let replicas = Vec::from_iter((0..count).map(|_| contender.start_on(BOTH_CORES, &[])));
     let (stop, syncing) = (AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
-        let _stop = StopLoadGuard(&stop);
+        let _stop = StopGuard(&stop);
         let probe = scope.spawn(|| probe(primary.port, keys, &stop, &syncing));
         let watch = scope.spawn(|| watch(&primary, &stop, &syncing));
         std::thread::sleep(Duration::from_secs(1));
@@ -236,15 +234,14 @@ fn cuts(contenders: &[Contender]) -> Result<()> {
 
 fn cut(contender: &Contender, pace: u64, backlog: &str) -> Result<(&'static str, f64)> {
     let settings = ["--repl-diskless-sync-delay", "0", "--repl-backlog-size", backlog];
-    let folder = BenchDir::new("replicas")?;
-    let primary = start(contender, BOTH_CORES, &folder, &settings)?;
-    let replica = start(contender, BOTH_CORES, &folder, &settings)?;
+    let primary = contender.start_on(BOTH_CORES, &settings);
+    let replica = contender.start_on(BOTH_CORES, &settings);
     let proxy = CuttableProxy::new(primary.port)?;
     follow(&replica, proxy.port)?;
     await_equal(&primary, &replica)?;
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let _stop = StopLoadGuard(&stop);
+        let _stop = StopGuard(&stop);
         let writer = scope.spawn(|| write_at(primary.port, pace, &stop));
         std::thread::sleep(Duration::from_secs(1));
         let mut here = BenchClient::open(primary.port)?;
@@ -284,13 +281,6 @@ fn write_at(port: u16, pace: u64, stop: &AtomicBool) -> Result<()> {
         std::thread::sleep(next.saturating_duration_since(Instant::now()));
     }
     Ok(())
-}
-
-/// Starts a server with files in a folder that goes with the measurement: replicas of Redis keep what they are sent.
-fn start(contender: &Contender, cores: &str, folder: &BenchDir, settings: &[&str]) -> Result<BenchServer> {
-    let path = folder.path().display().to_string();
-    let all: Vec<&str> = ["--dir", path.as_str()].iter().chain(settings).copied().collect();
-    contender.start_on(cores, &all)
 }
 
 fn follow(replica: &BenchServer, port: u16) -> Result<()> {

@@ -8,6 +8,8 @@ use std::fmt;
 pub(super) struct MarkdownTable {
     /// Text that is printed above the table.
     caption: Option<String>,
+    /// The titles of the servers' columns.
+    servers: Vec<String>,
     lines: Vec<String>,
 }
 
@@ -17,13 +19,18 @@ impl MarkdownTable {
         let rule = vec!["---"; titles.len()];
         MarkdownTable {
             caption: None,
+            servers: servers.iter().map(|name| (*name).into()).collect(),
             lines: vec![format!("| {} |", titles.join(" | ")), format!("|{}|", rule.join("|"))],
         }
     }
 
     /// Takes a table that another program has printed.
     pub(super) fn from_text(text: &str) -> MarkdownTable {
-        MarkdownTable { caption: None, lines: text.trim().lines().map(str::to_owned).collect() }
+        MarkdownTable {
+            caption: None,
+            servers: Vec::new(),
+            lines: text.trim().lines().map(str::to_owned).collect(),
+        }
     }
 
     pub(super) fn with_caption(self, caption: String) -> MarkdownTable {
@@ -48,6 +55,28 @@ impl MarkdownTable {
         let all: Vec<&str> = leading.iter().chain(cells).map(String::as_str).collect();
         self.lines.push(format!("| {} |", all.join(" | ")));
     }
+
+    /// Adds a row with one value for each server. The first cell, Redoubt's, also has its measure divided by that of each other one.
+    pub(super) fn compare<T>(
+        &mut self,
+        leading: &[String],
+        values: &[T],
+        measure: impl Fn(&T) -> f64,
+        text: impl Fn(&T) -> String,
+    ) {
+        let ratio = |(value, server): (&T, &String)| {
+            let ratio = measure(&values[0]) / measure(value);
+            let name = if values.len() > 2 { format!(" {server}") } else { String::new() };
+            // A server that lacks the feature has no measure.
+            ratio.is_normal().then(|| format!("**{ratio:.2}x**{name}"))
+        };
+        let ratios = Vec::from_iter(values.iter().zip(&self.servers).skip(1).filter_map(ratio));
+        let mut cells = Vec::from_iter(values.iter().map(text));
+        if !ratios.is_empty() {
+            cells[0] += &format!(" ({})", ratios.join(", "));
+        }
+        self.row(leading, &cells);
+    }
 }
 
 impl fmt::Display for MarkdownTable {
@@ -60,21 +89,6 @@ impl fmt::Display for MarkdownTable {
 /// Returns the titles of the servers' columns.
 pub(super) fn names(contenders: &[Contender]) -> Vec<&'static str> {
     contenders.iter().map(|contender| contender.name).collect()
-}
-
-/// Formats a table cell: a measurement and, if given, the ratio of Redoubt's to it. Below 1 is better.
-pub(super) fn cell(text: &str, ratio: Option<f64>) -> String {
-    match ratio {
-        Some(ratio) => format!("{text} (**{ratio:.2}x**)"),
-        None => text.to_string(),
-    }
-}
-
-/// A row's cells, one per server, with what the first one's measure is relative to each.
-pub(super) fn row<T>(values: &[T], measure: impl Fn(&T) -> f64, text: impl Fn(&T) -> String) -> Vec<String> {
-    let ours = values.first().map_or(0.0, &measure);
-    let ratio = |index: usize, value: &T| (index > 0).then(|| ours / measure(value));
-    values.iter().enumerate().map(|(index, value)| cell(&text(value), ratio(index, value))).collect()
 }
 
 /// The middle value; the mean of the two middle ones of an even number, 0 of none.
@@ -122,7 +136,19 @@ pub(super) fn median_and_p99(runs: &[Vec<f64>]) -> (f64, f64) {
 
 #[cfg(test)]
 mod tests {
-    use super::median;
+    use super::{MarkdownTable, median};
+
+    #[test]
+    fn ratios_stand_in_the_first_column() {
+        let row = |values: &[f64]| {
+            let mut table = MarkdownTable::new(&[], &["ours", "one", "other"][..values.len()]);
+            table.compare(&[], values, |value| *value, f64::to_string);
+            table.lines.pop().unwrap()
+        };
+        assert_eq!(row(&[1.0, 2.0]), "| 1 (**0.50x**) | 2 |");
+        assert_eq!(row(&[1.0, 2.0, 4.0]), "| 1 (**0.50x** one, **0.25x** other) | 2 | 4 |");
+        assert_eq!(row(&[1.0, 0.0]), "| 1 | 0 |");
+    }
 
     #[test]
     fn medians() {

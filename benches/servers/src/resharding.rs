@@ -1,13 +1,12 @@
 //! Benchmark of moving a quarter of a cluster's slots to another node: its duration and its effect on a client.
 
 use super::link::BenchClient;
-use super::nodes::{eventually, free_port};
 use super::options::BenchOptions;
 use super::report::MarkdownTable;
-use super::server::{BenchDir, BenchServer, Contender};
+use super::server::{BenchServer, Contender};
 use crate::process::output;
 use anyhow::{Context, Result, bail};
-use std::fs;
+use redoubt_tests::wait::until;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -20,7 +19,6 @@ const MOVED: u64 = SLOTS / 4;
 struct BenchCluster {
     nodes: [BenchServer; 2],
     ids: [String; 2],
-    _folder: BenchDir,
 }
 
 /// The method by which the benchmark moves slots: `redis-cli --cluster reshard` or CLUSTER MIGRATESLOTS.
@@ -98,33 +96,22 @@ fn measure(
 
 impl BenchCluster {
     fn start(contender: &Contender) -> Result<BenchCluster> {
-        let folder = BenchDir::new("resharding")?;
-        let start = |core: &str| -> Result<BenchServer> {
-            let own = folder.path().join(core);
-            fs::create_dir_all(&own)?;
-            let settings =
-                ["--cluster-enabled", "yes", "--dir", own.to_str().context("a path that is text")?];
-            let node = contender.start_at(free_port()?, core, &settings)?;
-            eventually(|| BenchClient::open(node.port)?.call(&["PING"]))?;
-            Ok(node)
-        };
-        let nodes = [start("0")?, start("1")?];
+        let nodes = ["0", "1"].map(|core| contender.start_on(core, &["--cluster-enabled", "yes"]));
         let mut links = [BenchClient::open(nodes[0].port)?, BenchClient::open(nodes[1].port)?];
         let half = (SLOTS / 2).to_string();
         let ranges = [["0".to_owned(), (SLOTS / 2 - 1).to_string()], [half, (SLOTS - 1).to_string()]];
         for (link, [first, last]) in links.iter_mut().zip(&ranges) {
-            eventually(|| link.call(&["CLUSTER", "ADDSLOTSRANGE", first, last]))?;
+            until("it takes its slots", || link.call(&["CLUSTER", "ADDSLOTSRANGE", first, last]).is_ok());
         }
         links[0].call(&["CLUSTER", "MEET", "127.0.0.1", &nodes[1].port.to_string()])?;
         for link in &mut links {
-            eventually(|| {
-                let info = link.call(&["CLUSTER", "INFO"])?;
-                let is_whole = info.contains("cluster_state:ok") && info.contains("cluster_known_nodes:2");
-                if is_whole { Ok(()) } else { bail!("the cluster is not whole: {info}") }
-            })?;
+            until("the cluster is whole", || {
+                let info = link.call(&["CLUSTER", "INFO"]).unwrap_or_default();
+                info.contains("cluster_state:ok") && info.contains("cluster_known_nodes:2")
+            });
         }
         let ids = [links[0].call(&["CLUSTER", "MYID"])?, links[1].call(&["CLUSTER", "MYID"])?];
-        Ok(BenchCluster { nodes, ids, _folder: folder })
+        Ok(BenchCluster { nodes, ids })
     }
 
     fn fill(&mut self, keys: u64) -> Result<()> {

@@ -4,10 +4,11 @@
 use super::SERVER_CORE;
 use super::link::{BenchClient, encode_bytes};
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, row};
+use super::report::MarkdownTable;
 use super::server::{BenchServer, Contender};
 use super::vectors::{COMPARED, NEAREST, VectorDataset, blob};
 use anyhow::{Result, ensure};
+use redoubt_tests::data::TestDir;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -95,7 +96,7 @@ fn write_latency(server: &BenchServer, query: Option<(&str, &[Vec<f32>])>) -> Re
 
 /// Measures how long searches in texts hold up a writer. Each document has 20 of 50,000 words.
 fn measure_texts(contender: &Contender, data: &VectorDataset) -> Result<NamedFigures> {
-    let server = contender.start()?;
+    let server = contender.start();
     let mut link = BenchClient::open(server.port)?;
     link.call(&["FT.CREATE", "i", "SCHEMA", "text", "TEXT", "n", "NUMERIC"])?;
     link.fill(data.elements.len() as u64, |number| {
@@ -118,10 +119,10 @@ fn measure(
     algorithm: &str,
     data: &VectorDataset,
     truth: &[Vec<usize>],
-    folder: &str,
 ) -> Result<NamedFigures> {
-    let settings = ["--dir", folder, "--rdbcompression", "no"];
-    let server = contender.start_on(SERVER_CORE, &settings)?;
+    let folder = TestDir::empty();
+    let settings = ["--dir", folder.path(), "--rdbcompression", "no"];
+    let server = contender.start_on(SERVER_CORE, &settings);
     let (mut link, count) = (BenchClient::open(server.port)?, data.elements.len() as f64);
     let create = format!(
         "FT.CREATE i SCHEMA t TAG n NUMERIC v VECTOR {algorithm} 6 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC COSINE"
@@ -156,7 +157,7 @@ fn measure(
     ));
     link.call(&["SAVE"])?;
     drop(server);
-    let (began, server) = (Instant::now(), contender.begin(SERVER_CORE, &settings)?);
+    let (began, server) = (Instant::now(), contender.begin(SERVER_CORE, &settings));
     while search(&server, "*=>[KNN 1 @v $v]", &data.sought[..1], truth).is_err() {
         ensure!(
             began.elapsed() < Duration::from_secs(3600),
@@ -184,24 +185,18 @@ pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<
         &["index", "figure"],
         &contenders.iter().map(|contender| contender.name).collect::<Vec<_>>(),
     );
-    let folder = std::env::temp_dir().join(format!("redoubt-bench-search-{}", std::process::id()));
     for algorithm in ["FLAT", "HNSW", "TEXT"].into_iter().filter(|kind| options.wants(kind)) {
         let mut all = Vec::new();
         for contender in contenders {
             eprintln!("{algorithm}: {}", contender.name);
-            std::fs::create_dir(&folder)?;
-            let figures = match algorithm {
-                "TEXT" => measure_texts(contender, &data),
-                _ => measure(contender, algorithm, &data, &truth, &folder.to_string_lossy()),
-            };
-            std::fs::remove_dir_all(&folder)?;
-            all.push(figures?);
+            all.push(match algorithm {
+                "TEXT" => measure_texts(contender, &data)?,
+                _ => measure(contender, algorithm, &data, &truth)?,
+            });
         }
         for (at, (name, _)) in all[0].iter().enumerate() {
-            table.row(
-                &[algorithm.into(), name.clone()],
-                &row(&all, |figures| figures[at].1, |figures| format!("{:.1}", figures[at].1)),
-            );
+            let text = |figures: &NamedFigures| format!("{:.1}", figures[at].1);
+            table.compare(&[algorithm.into(), name.clone()], &all, |figures| figures[at].1, text);
         }
     }
     Ok(table.with_caption(caption))

@@ -3,36 +3,39 @@
 use super::SERVER_CORE;
 use super::link::BenchClient;
 use crate::process::output;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
+use redoubt_tests::data::TestDir;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::ports::free_port;
+use redoubt_tests::wait::until;
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::net::Ipv4Addr;
+use std::ops::{Deref, DerefMut};
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Room for the blocked clients of `blocked`.
 const MAX_CLIENTS: &str = "12000";
-const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time for a server to end, which may save gigabytes first.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A server program that the benchmarks compare: its name, executable and subcommand.
 #[derive(Clone, Debug)]
 pub(super) struct Contender {
     pub(super) name: &'static str,
     pub(super) program: PathBuf,
+    pub(super) is_redoubt: bool,
     /// The subcommand of the server that does nothing, which takes none of the usual settings.
     pub(super) command: Option<&'static str>,
 }
 
 impl Contender {
-    pub(super) fn new(name: &'static str, program: PathBuf) -> Contender {
-        Contender { name, program, command: None }
-    }
-
-    /// True for builds of Redoubt.
-    pub(super) fn is_redoubt(&self) -> bool {
-        matches!(self.name, "redoubt" | "other build")
+    pub(super) fn new(name: &'static str, program: PathBuf, is_redoubt: bool) -> Contender {
+        Contender { name, program, is_redoubt, command: None }
     }
 
     /// Returns the output of `--version`.
@@ -41,53 +44,48 @@ impl Contender {
     }
 
     /// Starts it on the core of all measurements, without persistence.
-    pub(super) fn start(&self) -> Result<BenchServer> {
+    pub(super) fn start(&self) -> BenchServer {
         self.start_on(SERVER_CORE, &[])
     }
 
     /// Starts it on these cores with further settings, without persistence.
-    pub(super) fn start_on(&self, cores: &str, settings: &[&str]) -> Result<BenchServer> {
-        let mut running = self.begin(cores, settings)?;
-        let deadline = Instant::now() + START_TIMEOUT;
-        while BenchClient::open(running.port).and_then(|mut link| link.call(&["PING"])).is_err() {
-            if running.child.try_wait()?.is_some() || Instant::now() > deadline {
-                bail!("{} does not start", self.program.display());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        Ok(running)
+    ///
+    /// # Panics
+    /// When it does not come up.
+    pub(super) fn start_on(&self, cores: &str, settings: &[&str]) -> BenchServer {
+        let mut server = self.begin(cores, settings);
+        until(&format!("{} has started", self.name), || {
+            assert!(!server.has_ended(), "{} ended at once; its log:\n{}", self.name, server.log());
+            server.ask("PING").is_some_and(|reply| !reply.is_error())
+        });
+        server
     }
 
     /// As `start_on`, without waiting until it answers.
-    pub(super) fn begin(&self, cores: &str, settings: &[&str]) -> Result<BenchServer> {
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
-        self.start_at(port, cores, settings)
+    pub(super) fn begin(&self, cores: &str, settings: &[&str]) -> BenchServer {
+        let folder = TestDir::empty();
+        let mut node = TestNode::new(&self.program, (Ipv4Addr::LOCALHOST, free_port()), folder.0.clone());
+        match self.command {
+            Some(_) => ["bind", "dir", "save"].into_iter().for_each(|name| node.unset(name)),
+            None => node.set("maxclients", MAX_CLIENTS),
+        }
+        self.launch(node, Arc::new(folder), cores, settings)
     }
 
-    /// As `start_on`, on this port.
-    pub(super) fn start_at(&self, port: u16, cores: &str, settings: &[&str]) -> Result<BenchServer> {
-        let mut command = Command::new("taskset");
-        command.args(["-c", cores]).arg(&self.program).args(self.command).args(["--port", &port.to_string()]);
-        if self.command.is_none() {
-            command.args([
-                "--save",
-                "",
-                "--appendonly",
-                "no",
-                "--bind",
-                "127.0.0.1",
-                "--maxclients",
-                MAX_CLIENTS,
-            ]);
-        }
-        command.args(settings);
-        command
-            .current_dir(std::env::temp_dir())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
-        let child = command.spawn().with_context(|| self.program.display().to_string())?;
-        Ok(BenchServer { name: self.name, child, port, command })
+    /// Starts a node of the tests' harness on these cores, with the product's defaults for all but its own and these settings.
+    pub(super) fn launch(
+        &self,
+        mut node: TestNode,
+        folder: Arc<TestDir>,
+        cores: &str,
+        settings: &[&str],
+    ) -> BenchServer {
+        node.program.splice(..0, ["taskset", "-c", cores].map(Into::into));
+        node.program.extend(self.command.map(Into::into));
+        node.has_test_settings = false;
+        settings.chunks(2).for_each(|pair| node.set(pair[0].trim_start_matches("--"), pair[1]));
+        node.start();
+        BenchServer { name: self.name, node, _folder: folder }
     }
 }
 
@@ -97,46 +95,48 @@ pub(super) fn cpu_us_of(pid: u32) -> Result<f64> {
     Ok(Duration::from(clock.now()?).as_secs_f64() * 1e6)
 }
 
-/// A running server process under measurement, with its name and port; killed when dropped.
+/// A running server under measurement. On drop it is killed, and its folder is removed once no other node has its files there.
 pub(super) struct BenchServer {
     pub(super) name: &'static str,
-    pub(super) port: u16,
-    child: Child,
-    command: Command,
+    node: TestNode,
+    _folder: Arc<TestDir>,
+}
+
+impl Deref for BenchServer {
+    type Target = TestNode;
+
+    fn deref(&self) -> &TestNode {
+        &self.node
+    }
+}
+
+impl DerefMut for BenchServer {
+    fn deref_mut(&mut self) -> &mut TestNode {
+        &mut self.node
+    }
 }
 
 impl BenchServer {
     /// CPU time of all its threads so far, ended ones too, user and system, in microseconds. By the clock of the process, as
     /// `/proc/<pid>/stat` counts in ticks of 10 ms.
     pub(super) fn cpu_us(&self) -> Result<f64> {
-        cpu_us_of(self.child.id())
+        cpu_us_of(self.pid())
     }
 
-    /// Context switches of the threads that it has now, voluntary or not.
-    pub(super) fn context_switches(&self) -> Result<f64> {
-        let mut switches = 0.0;
-        for thread in fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
-            // A thread may have ended by now.
-            let status = fs::read_to_string(thread?.path().join("status")).unwrap_or_default();
-            for (_, count) in status.lines().filter_map(|line| line.split_once("_ctxt_switches:")) {
-                switches += count.trim().parse::<f64>()?;
-            }
-        }
-        Ok(switches)
-    }
-
-    /// Sends a signal, such as `STOP`.
-    pub(super) fn signal(&self, name: &str) -> Result<()> {
-        crate::process::output(Command::new("kill").args(["-s", name, &self.child.id().to_string()]))
-            .map(drop)
+    /// CPU time of its children that have ended, in microseconds.
+    pub(super) fn children_cpu_us(&self) -> Result<f64> {
+        let status = fs::read_to_string(format!("/proc/{}/stat", self.pid()))?;
+        // `cutime` and `cstime` are the fields 16 and 17, and the name ends the second.
+        let fields = status.rsplit(')').next().unwrap_or_default().split_whitespace();
+        fields.skip(13).take(2).map(|ticks| Ok(ticks.parse::<f64>()? * 10_000.0)).sum()
     }
 
     /// Ends the process by a signal, and starts it again after a pause.
     pub(super) fn restart(&mut self, signal: &str, pause: Duration) -> Result<()> {
-        self.signal(signal)?;
-        self.child.wait()?;
+        self.signal(signal);
+        self.wait_exit(EXIT_TIMEOUT)?;
         std::thread::sleep(pause);
-        self.child = self.command.spawn()?;
+        self.start();
         Ok(())
     }
 
@@ -147,7 +147,7 @@ impl BenchServer {
 
     /// Resident memory, bytes.
     pub(super) fn resident_bytes(&self) -> Result<f64> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid()))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
         let kilobytes: f64 = line.trim().trim_end_matches("kB").trim().parse()?;
         Ok(kilobytes * 1024.0)
@@ -155,7 +155,7 @@ impl BenchServer {
 
     /// Memory of it and its children, bytes; what several processes share is counted once.
     pub(super) fn proportional_bytes(&self) -> Result<f64> {
-        let own = self.child.id().to_string();
+        let own = self.pid().to_string();
         let children = fs::read_to_string(format!("/proc/{own}/task/{own}/children")).unwrap_or_default();
         let mut kilobytes = 0.0;
         for pid in std::iter::once(own.as_str()).chain(children.split_whitespace()) {
@@ -174,34 +174,5 @@ impl BenchServer {
         let line =
             info.lines().find_map(|line| line.strip_prefix("used_memory:")).context("no used_memory")?;
         Ok(line.trim().parse()?)
-    }
-}
-
-impl Drop for BenchServer {
-    fn drop(&mut self) {
-        // It is gone already if this fails.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// A folder for a server's files, removed when dropped.
-pub(super) struct BenchDir(PathBuf);
-
-impl BenchDir {
-    pub(super) fn new(name: &str) -> Result<BenchDir> {
-        let path = std::env::temp_dir().join(format!("redoubt-bench-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&path)?;
-        Ok(BenchDir(path))
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for BenchDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
     }
 }

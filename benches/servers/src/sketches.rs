@@ -3,7 +3,7 @@
 use super::link::{BenchClient, encode};
 use super::options::BenchOptions;
 use super::push::{TrafficPattern, Workload, compare, words};
-use super::report::{MarkdownTable, cell};
+use super::report::MarkdownTable;
 use super::server::{BenchServer, Contender};
 use anyhow::Result;
 
@@ -64,26 +64,28 @@ const fn workload(name: &'static str, call: fn(u64) -> Vec<String>) -> Workload 
 
 /// Measures the CPU time per request.
 pub(super) fn speed(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
-    let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
+    let servers = Vec::from_iter(contenders.iter().map(Contender::start));
     compare(options, "Sketches", WORKLOADS, &servers)
 }
 
 /// Measures and prints the tables.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     speed(options, contenders)?.print();
-    let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
+    let servers = Vec::from_iter(contenders.iter().map(Contender::start));
     println!("Error and bytes (MEMORY USAGE) after {} items:\n", options.keys);
     let names: Vec<&str> = servers.iter().map(|server| server.name).collect();
     let mut table = MarkdownTable::new(&["sketch", "error"], &names);
     let measured = servers.iter().map(|server| measure(server, options.keys)).collect::<Result<Vec<_>>>()?;
     for (at, (key, meaning)) in SKETCHES.iter().enumerate() {
-        let ours = measured[0][at].bytes;
-        let text = |(server, figures): (usize, &Vec<SketchResults>)| {
-            let SketchResults { error, bytes } = figures[at];
-            cell(&format!("{error:.5}, {bytes} bytes"), (server > 0).then(|| ours / bytes))
+        let text = |figures: &Vec<SketchResults>| {
+            format!("error {:.5}, {} bytes", figures[at].error, figures[at].bytes)
         };
-        let cells: Vec<String> = measured.iter().enumerate().map(text).collect();
-        table.row(&[(*key).to_string(), (*meaning).to_string()], &cells);
+        table.compare(
+            &[(*key).to_string(), (*meaning).to_string()],
+            &measured,
+            |figures| figures[at].bytes,
+            text,
+        );
     }
     println!("{table}");
     Ok(())

@@ -3,7 +3,7 @@
 use super::LOAD_CORE;
 use super::link::BenchClient;
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, median, names, row};
+use super::report::{MarkdownTable, median, names};
 use super::server::{BenchServer, Contender};
 use crate::process::output;
 use anyhow::{Context, Result};
@@ -98,7 +98,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
 /// Measures with values of one size, and returns the table.
 pub(super) fn table(options: &BenchOptions, contenders: &[Contender], size: u64) -> Result<MarkdownTable> {
     let keys = options.keys.min(PREFILL_BYTES_MAX / size.max(1));
-    let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
+    let servers = Vec::from_iter(contenders.iter().map(Contender::start));
     for server in &servers {
         eprintln!("filling {} with {keys} keys of {size} bytes", server.name);
         prefill(server, keys, size)?;
@@ -111,7 +111,7 @@ pub(super) fn table(options: &BenchOptions, contenders: &[Contender], size: u64)
                 continue;
             }
             let samples = measure(options, &servers, test, pipeline, size, keys)?;
-            table.row(&[test.name.to_string(), pipeline.to_string()], &cells(&samples));
+            add_row(&mut table, &[test.name.to_string(), pipeline.to_string()], &samples);
         }
     }
     Ok(table.with_caption(format!(
@@ -222,9 +222,10 @@ pub(super) fn knows(server: &BenchServer, command: &str) -> Result<bool> {
     Ok(answer.map_or_else(|error| !error.to_string().contains("unknown command"), |_| true))
 }
 
-pub(super) fn cells(samples: &[SpeedSamples]) -> Vec<String> {
+/// Adds a row with the rate and the CPU time of each server.
+pub(super) fn add_row(table: &mut MarkdownTable, leading: &[String], samples: &[SpeedSamples]) {
     let cpu = |samples: &SpeedSamples| median(&samples.cpu_us);
-    row(samples, cpu, |samples| {
+    table.compare(leading, samples, cpu, |samples| {
         format!("{:.0}k/s, {:.2} µs", median(&samples.rate) / 1000.0, median(&samples.cpu_us))
-    })
+    });
 }

@@ -37,7 +37,7 @@ impl Latencies {
     fn cell(&self) -> String {
         let ms = |at: usize| self.0.get(at).map_or(f64::NAN, |latency| latency.as_secs_f64() * 1e3);
         let last = self.0.len().saturating_sub(1);
-        format!("{:.2} / {:.2} ({} probes)", ms(self.0.len() / 2), ms(last), self.0.len())
+        format!("median {:.2}, longest {:.2} ({} probes)", ms(self.0.len() / 2), ms(last), self.0.len())
     }
 }
 
@@ -45,10 +45,10 @@ impl Latencies {
 pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
     let clients = CLIENTS.to_string();
     let server = ours
-        .start_on("0,1", &["--io-threads", "2", "--maxclients", &clients, "--enable-debug-command", "yes"])?;
+        .start_on("0,1", &["--io-threads", "2", "--maxclients", &clients, "--enable-debug-command", "yes"]);
     BenchClient::open(server.port)?
         .fill(options.keys, |number| vec!["SET".into(), format!("key:{number:012}"), "value".into()])?;
-    println!("Milliseconds, median / longest, {} keys, 2 workers on 2 cores:\n", options.keys);
+    println!("Milliseconds, {} keys, 2 workers on 2 cores:\n", options.keys);
     let mut table =
         MarkdownTable::new(&["meanwhile", "took, ms"], &["PING on another worker", "control thread"]);
     let mut slow = BenchClient::open(server.port)?;

@@ -3,7 +3,7 @@
 use super::link::BenchClient;
 use super::options::BenchOptions;
 use super::push::{TrafficPattern, Workload, compare, words};
-use super::report::{MarkdownTable, row};
+use super::report::MarkdownTable;
 use super::server::{BenchServer, Contender};
 use anyhow::Result;
 
@@ -126,13 +126,13 @@ fn bytes_each(server: &BenchServer, (name, options, value, (series, samples)): &
 
 /// Measures and prints the tables.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
+    let servers = Vec::from_iter(contenders.iter().map(Contender::start));
     compare(options, "Time series", WORKLOADS, &servers)?.print();
     let mut table =
         MarkdownTable::new(&["bytes for each"], &Vec::from_iter(servers.iter().map(|server| server.name)));
     for shape in SHAPES.iter().filter(|_| options.wants("memory")) {
         let bytes = servers.iter().map(|server| bytes_each(server, shape)).collect::<Result<Vec<_>>>()?;
-        table.row(&[shape.0.to_owned()], &row(&bytes, |bytes| *bytes, |bytes| format!("{bytes:.2}")));
+        table.compare(&[shape.0.to_owned()], &bytes, |bytes| *bytes, |bytes| format!("{bytes:.2}"));
     }
     table.print();
     Ok(())

@@ -2,7 +2,7 @@
 
 use super::link::{BenchClient, encode_bytes};
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, row};
+use super::report::MarkdownTable;
 use super::server::{BenchServer, Contender};
 use anyhow::Result;
 
@@ -106,7 +106,7 @@ fn measure(
 
 /// Measures, and returns the table.
 pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<MarkdownTable> {
-    let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
+    let servers = Vec::from_iter(contenders.iter().map(Contender::start));
     let count = options.keys.min(ELEMENTS_MAX);
     let caption = format!("Vector sets of {count} elements, CPU time in microseconds:");
     let names: Vec<&str> = servers.iter().map(|server| server.name).collect();
@@ -121,8 +121,8 @@ pub(super) fn table(options: &BenchOptions, contenders: &[Contender]) -> Result<
             let figures = servers.iter().map(|server| measure(server, &data, kind, &truth));
             let figures = figures.collect::<Result<Vec<VectorResults>>>()?;
             let mut add = |name: &str, of: fn(&VectorResults) -> f64, digits: usize| {
-                let cells = row(&figures, of, |figures| format!("{:.digits$}", of(figures)));
-                table.row(&[format!("{dimensions} numbers, `{kind}`"), name.to_string()], &cells);
+                let leading = [format!("{dimensions} numbers, `{kind}`"), name.to_string()];
+                table.compare(&leading, &figures, of, |figures| format!("{:.digits$}", of(figures)));
             };
             add("`VADD`", |figures| figures.insertion_us, 0);
             add("`VSIM`", |figures| figures.search_us, 0);

@@ -21,7 +21,7 @@ pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
     let mut servers: Vec<BenchServer> = Vec::new();
     for contender in &contenders {
         for count in COUNTS {
-            let server = contender.start_on(&cores, &["--io-threads", count])?;
+            let server = contender.start_on(&cores, &["--io-threads", count]);
             prefill_texts(&server, options.keys, VALUE_BYTES)?;
             servers.push(server);
         }

@@ -96,7 +96,7 @@ impl CacheUser<'_> {
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
     println!(
-        "Hits before and after a failover in percent, and the primary's resident MB, median of {}:\n",
+        "Hits before and after a failover, and the primary's resident memory, median of {}:\n",
         options.repeats
     );
     let (mut table, zipf) = (MarkdownTable::new(&["`maxmemory-policy`", "keys"], &names), Zipf::new());
@@ -109,7 +109,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
             })?;
             let cell = |runs: &Vec<[f64; 3]>| {
                 let [before, after, resident] = [0, 1, 2].map(|at| median_of(runs, |run| run[at]));
-                format!("{before:.1}, {after:.1} ({resident:.0})")
+                format!("{before:.1}% before, {after:.1}% after, {resident:.0} MB")
             };
             table.row(&[format!("`{policy}`"), keys.into()], &Vec::from_iter(runs.iter().map(cell)));
         }
@@ -121,13 +121,13 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
 /// Returns the hits before and after a failover, and the resident MB before.
 fn measure(contender: &Contender, policy: &str, mut user: CacheUser<'_>) -> Result<[f64; 3]> {
     let settings = ["--maxmemory", MAXMEMORY, "--maxmemory-policy", policy, "--repl-backlog-size", "1mb"];
-    let mut group = NodeGroup::three(contender, SERVER_CORE, &settings)?;
+    let mut group = NodeGroup::three(contender, SERVER_CORE, false, &settings)?;
     let primary = group.nodes.remove(0);
     user.hits(&primary, REQUESTS[0])?;
     let (before, resident) = (user.hits(&primary, REQUESTS[1])?, primary.resident_bytes()?);
     drop(primary);
-    if contender.is_redoubt() {
-        group.find_primary()?;
+    if contender.is_redoubt {
+        group.find_primary();
     } else {
         BenchClient::open(group.nodes[0].port)?.call(&["REPLICAOF", "NO", "ONE"])?;
     }

@@ -39,15 +39,14 @@ fn measure(contender: &Contender) -> Result<Vec<String>> {
     eprintln!("resident memory: {}", contender.name);
     let limit = format!("{MAXMEMORY_MB}mb");
     let server =
-        contender.start_on(SERVER_CORE, &["--maxmemory", &limit, "--maxmemory-policy", "allkeys-lru"])?;
+        contender.start_on(SERVER_CORE, &["--maxmemory", &limit, "--maxmemory-policy", "allkeys-lru"]);
     let (mut link, idle) = (BenchClient::open(server.port)?, server.resident_bytes()?);
-    let note =
-        if contender.name == "redoubt" || defragment(&mut link) { "" } else { " (no defragmentation)" };
+    let note = if contender.is_redoubt || defragment(&mut link) { "" } else { " (no defragmentation)" };
     let multiple = |bytes: f64| (bytes - idle) / MB / MAXMEMORY_MB as f64;
     let cell = |phase| {
         let highest = write_phase(&server, &mut link, phase)?;
         std::thread::sleep(SETTLE);
-        Ok(format!("{:.2}, {:.2}{note}", multiple(highest), multiple(server.resident_bytes()?)))
+        Ok(format!("highest {:.2}, later {:.2}{note}", multiple(highest), multiple(server.resident_bytes()?)))
     };
     (0..SIZES.len()).map(cell).collect()
 }

@@ -24,14 +24,12 @@ enum Upkeep {
 /// Measures and prints the table.
 pub(super) fn run(contenders: &[Contender]) -> Result<()> {
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
-    println!(
-        "Wait of GET beside work on {KEYS} keys, ms: 99.9th percentile and longest; and seconds of the work:\n"
-    );
+    println!("Wait of GET beside work on {KEYS} keys, and the time of the work:\n");
     let mut table = MarkdownTable::new(&["work", "keys"], &names);
     for work in [Upkeep::Expiry, Upkeep::Eviction, Upkeep::Defragmentation] {
         for (prefix, keys) in [("key:", "spread"), ("{a}:", "under one tag")] {
             eprintln!("{work:?}, {keys}");
-            let cells = contenders.iter().map(|contender| measure(&contender.start()?, work, prefix));
+            let cells = contenders.iter().map(|contender| measure(&contender.start(), work, prefix));
             table
                 .row(&[format!("{work:?}").to_lowercase(), keys.into()], &cells.collect::<Result<Vec<_>>>()?);
         }
@@ -79,5 +77,5 @@ fn measure(server: &BenchServer, work: Upkeep, prefix: &str) -> Result<String> {
     }
     waits.sort_by(f64::total_cmp);
     let (high, longest) = (waits[waits.len() * 999 / 1000], waits[waits.len() - 1]);
-    Ok(format!("{high:.2}, {longest:.1}; {:.1}", began.elapsed().as_secs_f64()))
+    Ok(format!("p99.9 {high:.2} ms, longest {longest:.1} ms, work {:.1} s", began.elapsed().as_secs_f64()))
 }

@@ -77,7 +77,7 @@ fn shortest(contender: &Contender, workload: &GrowthWorkload, repeats: usize) ->
     for _ in 0..repeats {
         for (size, count) in [workload.count, 10 * workload.count].into_iter().enumerate() {
             let databases = if workload.things == "databases" { count + 1 } else { 16 }.to_string();
-            let server = contender.start_on(super::SERVER_CORE, &["--databases", &databases])?;
+            let server = contender.start_on(super::SERVER_CORE, &["--databases", &databases]);
             let times = measure(&server, workload.steps, count)?;
             shortest.iter_mut().zip(times).for_each(|(least, time)| least[size] = least[size].min(time));
         }
@@ -91,9 +91,7 @@ fn growth([once, tenfold]: [f64; 2]) -> f64 {
 
 /// Measures and prints the table.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    println!(
-        "Time at a number of things and at ten times the number, milliseconds, and what it has grown by\n"
-    );
+    println!("Time at a number of things and at ten times the number, and what it has grown by\n");
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
     let mut table = MarkdownTable::new(&["things", "calls"], &names);
     let (mut rows, mut faster) = (0, Vec::new());
@@ -103,8 +101,9 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
         let times = times.collect::<Result<Vec<_>>>()?;
         for (at, step) in workload.steps.iter().enumerate() {
             let row: Vec<[f64; 2]> = times.iter().map(|times| times[at]).collect();
-            let cell =
-                |times: &[f64; 2]| format!("{:.2}, {:.2} (**{:.0}x**)", times[0], times[1], growth(*times));
+            let cell = |times: &[f64; 2]| {
+                format!("from {:.2} to {:.2} ms ({:.0}-fold)", times[0], times[1], growth(*times))
+            };
             let cells: Vec<String> = row.iter().map(cell).collect();
             table.row(&[format!("{} {}", workload.count, workload.things), step.to_string()], &cells);
             rows += 1;

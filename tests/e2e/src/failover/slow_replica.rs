@@ -166,6 +166,6 @@ fn waits(mut client: TestClient, start: &str, after: &[&str]) -> Result<String> 
         }
         times.sort();
         let [median, p99] = [50, 99].map(|rank| times[times.len() * rank / 100].as_secs_f64() * 1000.0);
-        Ok(format!("{median:.2}; {p99:.1}"))
+        Ok(format!("median {median:.2}, p99 {p99:.1}"))
     })
 }
