@@ -8,6 +8,9 @@ use crate::wait::{until, until_some};
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+/// The settings with which the service port presents a deployment as one server.
+pub const ONE_SERVER: &[(&str, &str)] = &[("ha-service-port", "6380"), ("ha-one-server", "yes")];
+
 /// Prepares the nodes of one deployment, each with a folder below `dir`. The first `founders` of them form it.
 pub fn prepare_nodes(
     program: &Path,
@@ -173,5 +176,20 @@ impl Drop for TestDeployment {
                 eprintln!("{}:\n{info}\n{}", node.address(), node.log_tail(LOG_LINES));
             }
         }
+    }
+}
+
+impl TestNode {
+    /// Returns the address of the service port in [`ONE_SERVER`].
+    pub fn service_address(&self) -> std::net::SocketAddr {
+        (self.ip, 6380).into()
+    }
+
+    /// Connects to that port.
+    ///
+    /// # Panics
+    /// When the node does not listen there.
+    pub fn service(&self) -> crate::TestClient {
+        crate::TestClient::connect(self.service_address()).expect("the node has a service port")
     }
 }

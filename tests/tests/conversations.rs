@@ -10,6 +10,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+/// The clusters among which the files are divided.
+const CLUSTERS: usize = 4;
+
 fn main() -> ExitCode {
     let arguments = Arguments::from_args();
     let bless = std::env::var_os("REDOUBT_BLESS").is_some_and(|value| value == "1");
@@ -22,9 +25,17 @@ fn main() -> ExitCode {
         let (folder, files) = (name(&root, files[0].parent().unwrap_or(&root)), files.to_vec());
         Trial::test(format!("{folder}::through_nodes"), move || check_through_nodes(&files))
     });
+    let through_cluster = (0..CLUSTERS).filter(|_| !bless).map(|part| {
+        let files = Vec::from_iter(files.iter().skip(part).step_by(CLUSTERS).cloned());
+        Trial::test(format!("one_server_{part}::through_nodes"), move || check_through_cluster(&files))
+    });
     let files = files.iter().map(|path| (name(&root, path), path));
     let files = files.filter(|(name, _)| only.is_none_or(|test| test.starts_with(name)));
-    let trials = files.flat_map(|(name, path)| trials(name, path, bless)).chain(through_nodes).collect();
+    let trials = files
+        .flat_map(|(name, path)| trials(name, path, bless))
+        .chain(through_nodes)
+        .chain(through_cluster)
+        .collect();
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
@@ -69,6 +80,16 @@ fn check_through_nodes(files: &[PathBuf]) -> Result<(), Failed> {
         let found = conversation::load(path).and_then(|file| runner.run(&file));
         failures.extend(found.unwrap_or_else(|error| vec![format!("{}: {error:#}", path.display())]));
     }
+    if failures.is_empty() { Ok(()) } else { Err(Failed::from(failures.join("\n"))) }
+}
+
+fn check_through_cluster(paths: &[PathBuf]) -> Result<(), Failed> {
+    let files: anyhow::Result<Vec<_>> = paths.iter().map(|path| conversation::load(path)).collect();
+    let files = files.map_err(|error| format!("{error:#}"))?;
+    let (failures, steps) = conversation::run_on_cluster(&files).map_err(|error| format!("{error:#}"))?;
+    let all: usize = files.iter().map(|file| file.steps.len()).sum();
+    println!("{steps} of {all} steps ran");
+    assert!(steps > all / 2, "the exceptions leave only {steps} of {all} steps");
     if failures.is_empty() { Ok(()) } else { Err(Failed::from(failures.join("\n"))) }
 }
 

@@ -74,6 +74,7 @@ mod node_passwords;
 mod node_rights;
 mod notifications;
 mod object_stores;
+mod one_address;
 mod one_server;
 mod option_orders;
 mod outside;

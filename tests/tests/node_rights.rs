@@ -32,6 +32,9 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
             "slots-end" => "9000 9000".into(),
             "slots-digest" => "0 0 0".into(),
             "slots-seal" | "outcomes" => "0".into(),
+            "shown-slots" => String::new(),
+            "part" => format!("{deployment} 2 SLOWLOG LEN"),
+            "listen" => format!("{deployment} calls"),
             "slots-kept" => "0 1 0".into(),
             _ => panic!("{verb} needs a call here"),
         };

@@ -2,7 +2,10 @@
 //! them in `REDOUBT_REDIS_PY`.
 
 use redoubt_tests::TestServer;
+use redoubt_tests::deployment::{ONE_SERVER, TestDeployment};
 use redoubt_tests::needs;
+use redoubt_tests::node::TestNode;
+use std::net::SocketAddr;
 use std::process::Command;
 
 /// Names of the tests to run, or their beginnings, without `test_`.
@@ -61,9 +64,14 @@ const NOT_HERE: &str = "with_cluster_client";
 
 /// Runs these tests of the client's, and returns how many have passed. None where they are not.
 fn passed(server: &TestServer, arguments: &[&str]) -> Option<u32> {
+    passed_at(server, server.address(), arguments)
+}
+
+/// Like `passed`, at one port of a node.
+fn passed_at(server: &TestNode, address: SocketAddr, arguments: &[&str]) -> Option<u32> {
     let (python, source) =
         (needs::variable("REDOUBT_REDIS_PY_PYTHON")?, needs::variable("REDOUBT_REDIS_PY")?);
-    let address = format!("redis://127.0.0.1:{}/0", server.port);
+    let address = format!("redis://{address}/0");
     let output = Command::new(python)
         .current_dir(source)
         .args(["-m", "pytest", "-q", "-p", "no:cacheprovider", "-W", "ignore", "--tb=short"])
@@ -130,4 +138,17 @@ fn search_passes_the_clients_own_tests() {
         let count = passed(&server, &["--protocol", protocol, "-k", &chosen, "tests/test_search.py"]);
         assert!(count.is_none_or(|count| count >= 70), "{count:?}");
     }
+}
+
+#[test]
+fn a_replica_that_is_one_server_passes_the_tests_of_operators_commands() {
+    let all = TestDeployment::start(3, ONE_SERVER);
+    let arguments = [
+        "-k",
+        "monitor or slowlog or acl_log or latency or client_pause",
+        "tests/test_commands.py",
+        "tests/test_monitor.py",
+    ];
+    let count = passed_at(all.other(), all.other().service_address(), &arguments);
+    assert!(count.is_none_or(|count| count >= 12), "{count:?}");
 }

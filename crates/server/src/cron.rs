@@ -155,6 +155,7 @@ fn each_second(shared: &Arc<Shared>, values: &Values, aged: &mut Instant) {
     let Some(node) = &shared.node else { return };
     clean(&node.cluster);
     redoubt_forwarding::subscribers::follow_members(&node.forwarding);
+    redoubt_forwarding::listening::follow_clients(&node.forwarding);
     rebalance(&node.cluster);
     announce_name(&node.cluster);
 }

@@ -7,11 +7,10 @@ use redoubt_commands::search_call::ShardCaller;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
-use redoubt_engine::client::flag;
 use redoubt_engine::commit::permit::Permit;
 use redoubt_engine::session::{Admission, Batch, Host, OpResult, Session};
 use redoubt_forwarding::route_call;
-use redoubt_forwarding::{ForwardingState, may_split};
+use redoubt_forwarding::{ForwardingState, may_spread};
 use redoubt_replicator::ReplicaState;
 use std::sync::Arc;
 
@@ -72,8 +71,7 @@ impl Host for ClientState {
     }
 
     fn spreads(&self, session: &Session, (command, args): (&Command, &Args<'_>), values: &Values) -> bool {
-        let is_free = session.multi().is_none() && !session.client().has(flag::TRACKING);
-        self.forwarding.forwards(session.client(), values) && is_free && may_split(command, args)
+        self.forwarding.forwards(session.client(), values) && may_spread(session, command, args)
     }
 
     fn published(&mut self, channel: &[u8], message: &[u8]) {

@@ -1,9 +1,11 @@
 //! Conversation files: calls and the replies they must get. CONTRIBUTING.md describes the format for writers.
 
 mod nodes;
+mod one_server;
 mod run;
 
 pub use nodes::NodeRunner;
+pub use one_server::run_on_cluster;
 pub use run::{ConversationResult, run};
 
 use crate::server::ServerKind;

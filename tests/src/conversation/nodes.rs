@@ -10,14 +10,14 @@ use anyhow::Result;
 use std::collections::BTreeMap;
 
 /// The setting that the deployment has beside those of a file.
-const DEBUG: (&str, &str) = ("enable-debug-command", "yes");
+pub(super) const DEBUG: (&str, &str) = ("enable-debug-command", "yes");
 
 /// Calls that are an exception together. Each is a command and further words that the call must have.
-type Exception = Vec<Vec<String>>;
+pub(super) type Exception = Vec<Vec<String>>;
 
 /// Reads the first column of the manual's list, which has entries such as `A B`, `C` with `D`.
-fn read_exceptions() -> Vec<Exception> {
-    let page = std::fs::read_to_string(root().join("docs/forwarding.md")).expect("the manual has this page");
+pub(super) fn read_exceptions(page: &str) -> Vec<Exception> {
+    let page = std::fs::read_to_string(root().join(page)).expect("the manual has this page");
     let (_, section) = page.split_once("### Exceptions\n").expect("it has a list of exceptions");
     let rows = section.lines().take_while(|line| !line.starts_with('#'));
     let cells = rows.filter_map(|row| row.strip_prefix("| `")?.split_once("` |"));
@@ -42,42 +42,43 @@ pub struct NodeRunner {
 
 impl Default for NodeRunner {
     fn default() -> NodeRunner {
-        NodeRunner { exceptions: read_exceptions(), deployment: None }
+        NodeRunner { exceptions: read_exceptions("docs/forwarding.md"), deployment: None }
     }
 }
 
-fn words_of(action: &StepAction) -> &[Vec<u8>] {
+pub(super) fn words_of(action: &StepAction) -> &[Vec<u8>] {
     match action {
         StepAction::Call(words, _) | StepAction::Send(words) => words,
         _ => &[],
     }
 }
 
-fn is_call(words: &[Vec<u8>], pattern: &[impl AsRef<str>]) -> bool {
+pub(super) fn is_call(words: &[Vec<u8>], pattern: &[impl AsRef<str>]) -> bool {
     let is = |word: &Vec<u8>, at: usize| word.eq_ignore_ascii_case(pattern[at].as_ref().as_bytes());
     words.first().is_some_and(|name| is(name, 0))
         && (1..pattern.len()).all(|at| words[1..].iter().any(|word| is(word, at)))
 }
 
-impl NodeRunner {
-    fn steps_before_exception(&self, file: &Conversation) -> usize {
-        let settings = file.config.iter().map(|(name, _)| ["CONFIG", "SET", name].map(Vec::from).to_vec());
-        let mut calls: Vec<Vec<Vec<u8>>> = settings.collect();
-        let is_ordinary = |step: &&ConversationStep| {
-            calls.push(words_of(&step.action).to_vec());
-            let is_made = |pattern: &Vec<String>| calls.iter().any(|words| is_call(words, pattern));
-            !self.exceptions.iter().any(|exception| exception.iter().all(is_made))
-        };
-        file.steps.iter().take_while(is_ordinary).count()
-    }
+/// Returns the number of steps before the first that makes an exception complete.
+pub(super) fn steps_before_exception(exceptions: &[Exception], file: &Conversation) -> usize {
+    let settings = file.config.iter().map(|(name, _)| ["CONFIG", "SET", name].map(Vec::from).to_vec());
+    let mut calls: Vec<Vec<Vec<u8>>> = settings.collect();
+    let is_ordinary = |step: &&ConversationStep| {
+        calls.push(words_of(&step.action).to_vec());
+        let is_made = |pattern: &Vec<String>| calls.iter().any(|words| is_call(words, pattern));
+        !exceptions.iter().any(|exception| exception.iter().all(is_made))
+    };
+    file.steps.iter().take_while(is_ordinary).count()
+}
 
+impl NodeRunner {
     /// Runs a file, and returns one message for each difference.
     ///
     /// # Errors
     /// When talking to a node fails in a way that is not a reply.
     pub fn run(&mut self, file: &Conversation) -> Result<Vec<String>> {
         let mut file = file.clone();
-        file.steps.truncate(self.steps_before_exception(&file));
+        file.steps.truncate(steps_before_exception(&self.exceptions, &file));
         let is_for_cluster = file.config.iter().any(|(name, _)| name == "cluster-enabled");
         if is_for_cluster || file.steps.iter().all(|step| words_of(&step.action).is_empty()) {
             return Ok(Vec::new());
@@ -97,8 +98,13 @@ impl NodeRunner {
             let primary = nodes.nodes[nodes.primary()].address();
             let mut clients = vec![others[0].address(), others[1].address()];
             clients.insert(if resp3 { 2 } else { 1 }, primary);
-            let target =
-                ConversationTarget { name: "three nodes", clients, primary, indexes_in_background: false };
+            let target = ConversationTarget {
+                name: "three nodes",
+                clients,
+                primary,
+                indexes_in_background: false,
+                known_errors: &[],
+            };
             let found = run_on(&file, &target, resp3)?.failures;
             if own.is_empty() && !changes_logins && found.is_empty() {
                 deployment.reset();

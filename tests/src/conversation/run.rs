@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 pub struct ConversationResult {
     /// One message per difference, file and line first.
     pub failures: Vec<String>,
+    /// The number of steps that ran.
+    pub steps: usize,
     /// Lines to write in place of the expectation: index of the first line, number of lines, new lines.
     pub rewrites: Vec<(usize, usize, String)>,
 }
@@ -30,6 +32,8 @@ pub(super) struct ConversationTarget {
     pub(super) primary: SocketAddr,
     /// True if it answers queries while it still scans the existing keys for an index, as Redis does.
     pub(super) indexes_in_background: bool,
+    /// Errors that the manual lists for it. A conversation ends without a failure where it gets one unexpectedly.
+    pub(super) known_errors: &'static [&'static str],
 }
 
 /// Runs in one protocol version against a fresh server. None if that server is not on this machine.
@@ -45,6 +49,7 @@ pub fn run(conversation: &Conversation, kind: ServerKind, resp3: bool) -> Result
         clients: vec![server.address()],
         primary: server.address(),
         indexes_in_background: kind == ServerKind::Redis8Modules,
+        known_errors: &[],
     };
     run_on(conversation, &target, resp3).map(Some)
 }
@@ -72,6 +77,11 @@ pub(super) fn run_on(
             session.outcome.failures.push(message);
             break;
         }
+        let is_known = |failure: &mut String| target.known_errors.iter().any(|error| failure.contains(error));
+        if session.outcome.failures.pop_if(is_known).is_some() {
+            break;
+        }
+        session.outcome.steps += 1;
     }
     let unexpected = |(name, push)| {
         format!("{}: {name} got a push that is not in the file:\n{push}", conversation.path.display())

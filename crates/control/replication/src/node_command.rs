@@ -75,6 +75,13 @@ pub enum NodeCommand {
     Gap,
     /// `<inquiry>`: answered with the recorded replies of a lost session. The requests behind them have not run, and never will.
     Outcomes,
+    /// Answered with the receiver's shard, and the ranges of slots whose keys it shows. Its WAIT then covers the whole log.
+    ShownSlots,
+    /// `<deployment> 2|3 <command> <argument>...`: answered with the receiver's part of a call that concerns all nodes, in that protocol.
+    Part,
+    /// `<deployment> calls|messages|keys`: after the reply, the receiver sends its clients' calls, its shard's messages or its shard's
+    /// changed keys.
+    Listen,
 }
 
 /// The right that the sender of a verb needs. A node has all of them.
@@ -89,7 +96,7 @@ enum VerbRight {
 }
 
 /// Each verb with its option in version 0, and the right that it needs.
-const VERBS: [(NodeCommand, &str, VerbRight); 26] = [
+const VERBS: [(NodeCommand, &str, VerbRight); 29] = [
     (NodeCommand::Member, "redoubt-member", VerbRight::Node),
     (NodeCommand::Forward, "redoubt-relay", VerbRight::Node),
     (NodeCommand::User, "redoubt-user", VerbRight::Node),
@@ -116,6 +123,9 @@ const VERBS: [(NodeCommand, &str, VerbRight); 26] = [
     (NodeCommand::Redirect, "redoubt-redirect", VerbRight::Node),
     (NodeCommand::Gap, "redoubt-gap", VerbRight::Node),
     (NodeCommand::Outcomes, "redoubt-outcomes", VerbRight::Forwarder),
+    (NodeCommand::ShownSlots, "redoubt-shown-slots", VerbRight::Forwarder),
+    (NodeCommand::Part, "redoubt-part", VerbRight::Node),
+    (NodeCommand::Listen, "redoubt-listen", VerbRight::Node),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.

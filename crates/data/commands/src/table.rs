@@ -128,6 +128,31 @@ pub struct Command {
 }
 
 impl Command {
+    /// Returns the value of a tip of the row, such as `all_shards` for `request_policy`.
+    #[doc(hidden)]
+    pub fn tip(&self, name: &str) -> Option<&'static str> {
+        self.spec.tips.iter().find_map(|tip| tip.strip_prefix(name)?.strip_prefix(':'))
+    }
+
+    /// True for a command without keys on the data of all shards, whose handler sees only those of its own.
+    #[doc(hidden)]
+    pub fn concerns_all_shards(&self) -> bool {
+        self.spec.keys.is_empty()
+            && self.needs.intersects(Needs::DATA)
+            && !self.spec.flags.has(crate::spec::internal::ALL_SHARDS)
+            && self.tip("request_policy").is_some()
+    }
+
+    /// Returns the slot at which a scan over keys goes on; `None` for other commands.
+    #[doc(hidden)]
+    pub fn scanned_slot(&self, args: &Args<'_>) -> Option<u16> {
+        (self.concerns_all_shards() && self.tip("request_policy") == Some("special")).then(|| {
+            let cursor = args.words().get(1 + usize::from(self.parent.is_some()));
+            // The handler refuses a bad cursor on any node.
+            cursor.and_then(|cursor| crate::families::scan::slot_of_cursor(cursor)).unwrap_or(0)
+        })
+    }
+
     /// The subcommand of this name, any case.
     pub fn subcommand(&self, name: &[u8]) -> Option<&Command> {
         self.subcommands.iter().find(|sub| sub.spec.name.as_bytes().eq_ignore_ascii_case(name))

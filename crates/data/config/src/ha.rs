@@ -62,6 +62,8 @@ pub struct HaValues {
     /// True if this node votes and holds no data.
     pub is_witness: bool,
     pub route: Routing,
+    /// True if the service port presents the deployment as one standalone server.
+    pub one_server: bool,
     /// `host:port`; empty: found out.
     pub announce_clients: String,
     /// `host:port`; empty: found out.
@@ -102,6 +104,7 @@ impl Config {
             drain_timeout: Duration::from_millis(self.number("ha-drain-timeout")),
             timing: self.timing(),
             is_witness: self.flag("ha-witness"),
+            one_server: self.flag("ha-one-server"),
             route: match self.choice("ha-route") {
                 _ if self.flag("ha-witness") => Routing::Forward,
                 "forward" => Routing::Forward,

@@ -251,16 +251,38 @@ impl Txn<'_> {
         })
     }
 
-    fn scan_entries(&mut self, cursor: u64, count: usize, mut visit: impl FnMut(KeyEntry)) -> u64 {
+    fn scan_entries(&mut self, cursor: u64, count: usize, visit: impl FnMut(KeyEntry)) -> u64 {
+        const SLOTS: usize = crate::key::SLOTS;
+        let (first, hidden) = ((cursor & 0x3fff) as usize, self.space.hidden());
+        let is_on = self.scans_one_range;
+        let first_hidden =
+            |end: usize| (first..if is_on { end } else { 0 }).find(|slot| hidden.has(*slot as u16));
+        let end = first_hidden(SLOTS).unwrap_or(SLOTS);
+        let (slot, place) = self.scan_slots(cursor, (end, count), visit);
+        // A slot may have left while it was scanned.
+        match first_hidden(end.min(slot + 1)) {
+            Some(slot) => slot as u64,
+            None if slot >= end => (end % SLOTS) as u64,
+            None => place << 14 | slot as u64,
+        }
+    }
+
+    /// Scans the slots before `end`. Returns the next slot, and the place in it.
+    fn scan_slots(
+        &mut self,
+        cursor: u64,
+        (end, count): (usize, usize),
+        mut visit: impl FnMut(KeyEntry),
+    ) -> (usize, u64) {
         let walks = self.held().is_empty();
         if !walks {
             self.assert_all_held();
         }
-        let Some(database) = self.database_of(self.db) else { return 0 };
+        let Some(database) = self.database_of(self.db) else { return (end, 0) };
         let mut lapsed = std::mem::take(&mut self.lapsed);
         let (mut slot, mut bucket_cursor) = ((cursor & 0x3fff) as usize, table_cursor(cursor >> 14));
         let (mut seen, mut buckets) = (0, 0);
-        while slot < crate::key::SLOTS {
+        while slot < end {
             self.walk_to(slot, walks);
             let table = database.table(slot as u16);
             if table.len() > 0 && !self.space.hidden().has(slot as u16) {
@@ -293,7 +315,7 @@ impl Txn<'_> {
             }
         }
         self.lapsed = lapsed;
-        if slot >= crate::key::SLOTS { 0 } else { place_of(bucket_cursor) << 14 | slot as u64 }
+        (slot, place_of(bucket_cursor))
     }
 
     /// Number of keys of the current database in a slot. Either all partitions are held or none.

@@ -44,6 +44,12 @@ pub struct ForwardingState {
     pub redirect_targets: BTreeMap<u64, usize>,
     /// The client's subscriptions have changed, and the other nodes may not know yet.
     pub has_unreported: bool,
+    /// The client's last command is confirmed only once this node gets such news from the others.
+    #[doc(hidden)]
+    pub awaited_news: Vec<crate::listening::NodeNews>,
+    /// The running command is this node's part of a call that concerns all nodes.
+    #[doc(hidden)]
+    pub is_part: bool,
     /// The answers of the other nodes to the CLIENT command in progress.
     pub answers: Option<Arc<Mutex<Vec<Vec<u8>>>>>,
     /// A slot whose keys are watched on another node.

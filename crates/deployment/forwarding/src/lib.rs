@@ -7,13 +7,16 @@
 //! - `upstream`: its sessions on other nodes, with the session's `state` on them.
 //! - `queue`: requests and replies on their way, and what a lost primary means for them; pure.
 //! - `action`: where requests go now; pure.
-//! - `split`: a call on keys of several hash slots, in a cluster; pure.
+//! - `lanes`: requests for several shards at once, in a cluster.
+//! - `spread`, `split`, `all_shards`, `merge`: a call that several shards run, and its one reply; pure.
+//! - `listening`: the calls, messages and changed keys of other nodes, for clients that see one server.
 //! - `link`, `links`: the sessions of a worker's clients in one socket. `legacy` has what nodes of bfea3006 need.
 //! - `sent_calls`, `inquiry`, `served`: the outcomes of the calls of a lost session.
 //! - `blocked`: the deadline of a call that moves. `outage`: the clients of a node without a primary.
 //! - `redirects`: invalidations for a client of another node.
 
 mod action;
+mod all_shards;
 mod blocked;
 mod figures;
 mod forwarder;
@@ -22,6 +25,10 @@ mod inquiry;
 mod legacy;
 mod link;
 mod links;
+#[doc(hidden)]
+pub mod listening;
+#[doc(hidden)]
+pub mod merge;
 mod outage;
 mod queue;
 #[doc(hidden)]
@@ -33,6 +40,7 @@ mod sent_calls;
 mod served;
 mod slot_route;
 mod split;
+mod spread;
 mod state;
 pub mod subscribers;
 mod traits;
@@ -54,8 +62,8 @@ pub use traits::traits_of;
 pub use upstream_event::UpstreamEvent;
 #[doc(hidden)]
 pub use {
-    inquiry::answer_inquiry, link::LinkSession, links::may_forward, links::serve_link, served::ServedLink,
-    served::ServedSession, state::adopt_state,
+    all_shards::shown_slots, inquiry::answer_inquiry, link::LinkSession, links::may_forward,
+    links::serve_link, served::ServedLink, served::ServedSession, spread::may_spread, state::adopt_state,
 };
 
 use redoubt_config::{Routing, Values};
@@ -74,6 +82,7 @@ pub struct ForwardingContext {
     outage: outage::PrimaryOutage,
     redirects: redirects::RedirectRelays,
     served: served::ServedLinks,
+    listeners: listening::NodeListeners,
 }
 
 impl ForwardingContext {
@@ -81,12 +90,14 @@ impl ForwardingContext {
     pub fn new(core: Arc<Core>, ha: Ha, figures: Arc<Figures>) -> Arc<ForwardingContext> {
         let own = Arc::downgrade(&core);
         let follow = move |values: &Values| {
-            own.upgrade().into_iter().for_each(|core| core.hub.others().switch(is_one_server(values)));
+            own.upgrade().into_iter().for_each(|core| {
+                core.hub.others().switch(is_one_server(values) || (values.ha.enabled && values.ha.one_server))
+            });
         };
         follow(&core.values());
         core.on_settings(follow);
-        let (reports, outage, redirects, served) = Default::default();
-        Arc::new(ForwardingContext { core, ha, figures, reports, outage, redirects, served })
+        let (reports, outage, redirects, served, listeners) = Default::default();
+        Arc::new(ForwardingContext { core, ha, figures, reports, outage, redirects, served, listeners })
     }
 }
 

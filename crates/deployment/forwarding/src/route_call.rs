@@ -95,7 +95,7 @@ impl<'p> CallRouter<'p> {
             reads_replicas: self.state.reads_here
                 && !self.values.ha.is_witness
                 && !self.view.awaits_first_sync,
-            tracks: session.client().has(flag::TRACKING),
+            tracks: session.client().has(flag::TRACKING) && !session.client().has(flag::ONE_SERVER),
             knows_redirect: session.client().has(flag::CAPA_REDIRECT),
         }
     }

@@ -2,22 +2,27 @@
 //! they came in. Any other call passes the session first, when nothing is under way, and is answered before the next.
 //!
 //! In a cluster, requests for one shard go together, and those for the next when these are answered. So replies keep their order.
+//! The calls of a client that sees one server go to all shards at once, through `lanes`.
 
 use super::forwarder::{ClientSide, ExclusiveRequest, Forwarder};
 use super::queue::RequestTraits;
 use super::split::SplitCall;
+use super::spread::SpreadCall;
 use super::state::SetupCommands;
 use super::traits::{acts_outside, bound_in, is_accepted, is_plainly_queued, is_same_everywhere, traits_of};
+use crate::all_shards::AllShardsCall;
 use crate::blocked::with_timeout;
 use crate::forwarding_state::ForwardingState;
 use crate::route_call::CallRouter;
 use crate::routing::Placement;
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_commands::Args;
+use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
 use redoubt_config::Values;
+use redoubt_engine::client::flag;
 use redoubt_engine::session::Session;
 use redoubt_engine::session::local::BATCH;
 use redoubt_resp::write_request;
@@ -35,6 +40,8 @@ pub struct RequestRun {
     /// Length and traits of each.
     requests: SmallVec<[(usize, RequestTraits); BATCH]>,
     last: Option<&'static Command>,
+    /// True if each request goes into the lane of its shard.
+    is_for_lanes: bool,
 }
 
 impl Forwarder {
@@ -43,13 +50,22 @@ impl Forwarder {
     pub fn plan_run<'w, W: Iterator<Item = &'w [u8]>>(
         &self,
         (session, state, values): (&Session, &ForwardingState, &Values),
-        mut calls: impl Iterator<Item = (usize, &'static Command, W)>,
+        calls: impl Iterator<Item = (usize, &'static Command, W)>,
     ) -> RequestRun {
         let (mut run, view) = (RequestRun::default(), self.upstreams.view());
         if session.sees_every_call() {
             return run;
         }
         let placer = CallRouter::new(&self.context, &view, state, values);
+        let mut calls = calls.peekable();
+        let has_lanes = self.context.core.slots.is_some() && session.client().has(flag::ONE_SERVER);
+        let suits_first = calls.peek().is_some_and(|(_, command, _)| suits_lane(command));
+        if !self.lanes.is_idle() || (has_lanes && suits_first && self.is_idle()) {
+            return match self.lanes.takes_more(&view.topology) {
+                true => self.plan_for_lanes(session, &placer, calls),
+                false => run,
+            };
+        }
         let shard_of = |slot: Option<u16>| slot.map(|slot| view.topology.owner_of(slot));
         let mut shard = (!self.is_idle()).then(|| shard_of(self.upstreams.slot()));
         while let Some((mut len, mut command, words)) = calls.next() {
@@ -73,6 +89,28 @@ impl Forwarder {
                 RequestTraits { slot, ..self.traits_of(command) }
             };
             run.requests.push((len, traits));
+            run.last = Some(command);
+        }
+        run
+    }
+
+    /// Returns the leading `calls` that may be under way to all shards at once.
+    fn plan_for_lanes<'w, W: Iterator<Item = &'w [u8]>>(
+        &self,
+        session: &Session,
+        placer: &CallRouter<'_>,
+        calls: impl Iterator<Item = (usize, &'static Command, W)>,
+    ) -> RequestRun {
+        let mut run = RequestRun { is_for_lanes: true, ..RequestRun::default() };
+        for (len, command, words) in calls.take_while(|(_, command, _)| suits_lane(command)) {
+            let Some(slot) = self.slot_if_unchanged(session, command, words) else { break };
+            match placer.place(session, command, slot) {
+                Ok(Placement::Forward) => {}
+                // To run here, it would have to wait for the replies before it.
+                Ok(Placement::Here) if !(self.is_idle() && run.requests.is_empty()) => {}
+                _ => break,
+            }
+            run.requests.push((len, RequestTraits { slot, ..self.traits_of(command) }));
             run.last = Some(command);
         }
         run
@@ -152,10 +190,19 @@ impl Forwarder {
     /// Takes a run off the front of the input. Returns the number of its calls.
     pub fn send_run(&mut self, run: &RequestRun, input: &mut Vec<u8>, session: &Session) -> usize {
         let (Some((_, first)), Some(last)) = (run.requests.first(), run.last) else { return 0 };
-        if self.is_idle() {
-            self.upstreams.aim(first.slot);
+        if run.is_for_lanes {
+            let mut end = 0;
+            for (len, traits) in &run.requests {
+                self.send_in_lane(&input[end..end + len], *traits);
+                end += len;
+            }
+            input.drain(..end);
+        } else {
+            if self.is_idle() {
+                self.upstreams.aim(first.slot);
+            }
+            self.upstreams.queue.push_run(input, &run.requests);
         }
-        self.upstreams.queue.push_run(input, &run.requests);
         let calls = run.requests.iter().map(|(_, traits)| 1 + traits.skips).sum();
         self.count(calls, Some(last), session);
         calls
@@ -169,10 +216,13 @@ impl Forwarder {
             (Args::new(words), RequestTraits { muted: self.is_muted, ..self.traits_of(command) });
         let slot =
             if self.context.core.slots.is_some() { client.session.slot_of(command, &args) } else { Ok(None) };
-        let Ok(slot) = slot else {
-            return SplitCall::new(command, words)
-                .into_iter()
-                .for_each(|split| self.send_parts(Box::new(split), client));
+        let sees_one = self.context.core.slots.is_some() && client.session.client().has(flag::ONE_SERVER);
+        let slot = match slot {
+            Ok(slot) if slot.is_some() || !(sees_one && command.concerns_all_shards()) => slot,
+            _ => {
+                let spread = self.spread(command, words, client.session);
+                return spread.into_iter().for_each(|call| self.send_parts(call, &[], client));
+            }
         };
         match command.spec.run {
             Run::Engine(EngineOp::Exec) => {
@@ -270,25 +320,26 @@ impl Forwarder {
         self.exclusive = Some(ExclusiveRequest::Transaction(multi));
     }
 
-    /// Sends the parts of a split call that go to the next shard, or answers the call if none are left.
-    pub(super) fn send_parts(&mut self, mut split: Box<SplitCall>, client: &mut ClientSide<'_>) {
-        split.take_replies();
-        let Some(slot) = split.next_slot() else {
-            // After a last part for this node, the forwarder would end and take the watches along.
-            if client.session.transaction().has_remote_watches() {
-                self.upstreams.aim(client.state.watched);
-            }
-            return self.reply(client).into_iter().for_each(|mut reply| split.answer(&mut reply));
-        };
-        self.upstreams.aim(Some(slot));
-        let view = self.upstreams.view();
-        let owner = view.topology.owner_of(slot);
-        for (request, traits) in
-            split.requests(|other| other == slot || view.topology.owner_of(other) == owner)
-        {
-            self.upstreams.queue.push(&request, traits);
+    /// Returns the parts of a call that `may_spread` has accepted.
+    fn spread(
+        &self,
+        command: &'static Command,
+        words: &[&[u8]],
+        session: &mut Session,
+    ) -> Option<SpreadCall> {
+        if matches!(command.spec.run, Run::Engine(EngineOp::Exec)) {
+            return SpreadCall::of_deletions(&session.take_multi()?);
         }
-        self.exclusive = Some(ExclusiveRequest::Split(split));
+        if !command.concerns_all_shards() {
+            return SplitCall::new(command, words).map(SpreadCall::Split);
+        }
+        let (mut request, renames) = (Vec::new(), self.context.core.renamed.as_ref());
+        write_request(&mut request, words);
+        Some(SpreadCall::AllShards(Box::new(AllShardsCall::new(
+            command,
+            (request, self.traits_of(command)),
+            renames,
+        ))))
     }
 
     /// Counts forwarded calls for INFO and CLIENT LIST.
@@ -299,4 +350,9 @@ impl Forwarder {
         client.commands.store(client.commands.load(Relaxed) + calls as u64, Relaxed);
         last.into_iter().for_each(|command| client.last_command.store(command.id + 1, Relaxed));
     }
+}
+
+/// True for a call that later ones for other shards need not wait for.
+fn suits_lane(command: &Command) -> bool {
+    command.needs.intersects(Needs::DATA) && !command.spec.keys.is_empty() && !traits_of(command).blocks
 }

@@ -1,13 +1,13 @@
 //! A call on keys of several hash slots, done slot by slot, and its parts' replies made into one. No sockets.
 
+use super::merge::{elements, integer, next_frame, payload};
 use super::queue::RequestTraits;
 use super::traits::traits_of;
 use redoubt_commands::Args;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::spec::Flags;
 use redoubt_commands::table::Command;
-use redoubt_engine::client::output::Output;
-use redoubt_resp::{Reply, ReplyScanner};
+use redoubt_resp::Reply;
 use redoubt_store::slot_of;
 use std::collections::HashMap;
 
@@ -39,8 +39,6 @@ pub(crate) struct SplitCall {
     parts: Vec<SlotRequest>,
     /// The parts whose replies come next.
     in_flight: Vec<usize>,
-    /// Replies received for the parts in flight.
-    pub(super) replies: Output,
     values: Vec<Vec<u8>>,
     sum: i64,
     error: Option<String>,
@@ -52,6 +50,11 @@ pub fn may_split(command: &Command, args: &Args<'_>) -> bool {
     let are_found = keys_of(command.spec, args, &mut keys).is_ok() && !keys.is_empty();
     // One that lacks a value fails as a whole.
     join_of(command).is_some() && are_found && (args.len() - 1).is_multiple_of(keys.len())
+}
+
+/// True for a command that removes each of its keys, and counts them.
+pub(crate) fn deletes_keys(command: &Command) -> bool {
+    command.spec.is_write() && join_of(command) == Some(ResponsePolicy::Sum)
 }
 
 fn join_of(command: &Command) -> Option<ResponsePolicy> {
@@ -99,7 +102,6 @@ impl SplitCall {
             name: words[0].to_vec(),
             parts,
             in_flight: Vec::new(),
-            replies: Output::default(),
             values: vec![Vec::new(); keys.len()],
             sum: 0,
             error: None,
@@ -130,13 +132,10 @@ impl SplitCall {
         requests
     }
 
-    /// Takes the replies to what was under way.
-    pub(crate) fn take_replies(&mut self) {
-        let replies = std::mem::take(&mut self.replies.buffer);
-        self.replies.discard();
-        let mut rest = &replies[..];
+    /// Takes the replies to the last requests off the front of `replies`.
+    pub(crate) fn take_replies(&mut self, replies: &mut &[u8]) {
         for number in std::mem::take(&mut self.in_flight) {
-            let Some(frame) = next_frame(&mut rest) else {
+            let Some(frame) = next_frame(replies) else {
                 self.error.get_or_insert_with(|| "ERR a part of the call was not answered".into());
                 return;
             };
@@ -145,22 +144,18 @@ impl SplitCall {
     }
 
     fn take_reply(&mut self, part: usize, frame: &[u8]) {
-        let line = |frame: &[u8]| {
-            let end = frame.iter().position(|byte| *byte == b'\r').unwrap_or(frame.len());
-            String::from_utf8_lossy(&frame[1..end]).into_owned()
-        };
         match (self.join, frame[0]) {
             (_, b'-') => {
-                self.error.get_or_insert_with(|| line(frame));
+                self.error.get_or_insert_with(|| String::from_utf8_lossy(payload(frame)).into_owned());
             }
-            (ResponsePolicy::Sum, _) => self.sum += line(frame).parse().unwrap_or(0),
+            (ResponsePolicy::Sum, _) => self.sum += integer(frame),
             (ResponsePolicy::Ok, _) => {}
             (ResponsePolicy::Values, _) => {
-                let header = frame.iter().position(|byte| *byte == b'\n').map_or(frame.len(), |end| end + 1);
-                let mut rest = &frame[header..];
-                for key in &self.parts[part].keys {
-                    self.values[*key] = next_frame(&mut rest).unwrap_or_default().to_vec();
-                }
+                self.parts[part]
+                    .keys
+                    .iter()
+                    .zip(elements(frame))
+                    .for_each(|(key, value)| self.values[*key] = value.to_vec());
             }
         }
     }
@@ -180,14 +175,6 @@ impl SplitCall {
     }
 }
 
-/// Removes and returns the first complete RESP frame of `rest`, if there is one.
-fn next_frame<'f>(rest: &mut &'f [u8]) -> Option<&'f [u8]> {
-    let end = ReplyScanner::default().next(rest).ok().flatten()?;
-    let (frame, behind) = rest.split_at(end);
-    *rest = behind;
-    Some(frame)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -205,12 +192,13 @@ mod tests {
         while let Some(slot) = split.next_slot() {
             let requests = split.requests(|other| (other < border) == (slot < border));
             assert!(!requests.is_empty());
+            let mut replies = Vec::new();
             for (request, _) in requests {
                 let text = String::from_utf8(request).unwrap();
                 let words: Vec<&str> = text.split("\r\n").skip(2).step_by(2).collect();
-                split.replies.buffer.extend(answer(&words.join(" ")).bytes());
+                replies.extend(answer(&words.join(" ")).bytes());
             }
-            split.take_replies();
+            split.take_replies(&mut &replies[..]);
         }
         let mut out = Vec::new();
         split.answer(&mut Reply::new(&mut out, false));

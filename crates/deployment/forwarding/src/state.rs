@@ -30,6 +30,8 @@ pub(super) struct UpstreamState {
     pub(super) watches: bool,
     /// The client's id if it has CLIENT TRACKING NOLOOP, and 0 otherwise.
     pub(super) no_loop: u64,
+    /// With `ha-one-server`: the client's address, and true if it sees the deployment as one server.
+    pub(super) origin: Option<(String, bool)>,
     /// The shard and the epoch of the session, if its outcomes are to be recorded.
     pub(super) recorded_in: Option<(u64, u64)>,
 }
@@ -89,6 +91,8 @@ impl UpstreamState {
             } else {
                 0
             },
+            origin: (session.core().values().ha.one_server)
+                .then(|| (client.addr.clone(), client.has(flag::ONE_SERVER))),
             recorded_in: None,
         }
     }
@@ -101,6 +105,9 @@ impl UpstreamState {
         add(&[b"session", &(self.db as u64).to_be_bytes(), &self.no_loop.to_be_bytes(), &switches]);
         add(&[b"names", &self.name, &self.library[0], &self.library[1]]);
         self.user.iter().for_each(|user| add(&[b"user", user]));
+        if let Some((addr, sees_one)) = &self.origin {
+            add(&[b"origin", addr.as_bytes(), &[u8::from(*sees_one)]]);
+        }
         if let Some((shard, epoch)) = self.recorded_in {
             add(&[b"recorded", &shard.to_be_bytes(), &epoch.to_be_bytes()]);
         }
@@ -127,6 +134,9 @@ impl UpstreamState {
                     (state.name, state.library) = (name.into(), [library.into(), version.into()])
                 }
                 [b"user", user] => state.user = Some(user.into()),
+                [b"origin", addr, &[sees_one]] => {
+                    state.origin = Some((str::from_utf8(addr).ok()?.into(), sees_one == 1))
+                }
                 [b"recorded", shard, epoch] => state.recorded_in = Some((number(shard)?, number(epoch)?)),
                 [b"fieldset", name, ref fields @ ..] => state
                     .fieldsets
@@ -162,6 +172,7 @@ pub fn adopt_state(
         fieldsets,
         watches,
         no_loop,
+        origin,
         recorded_in,
     } = UpstreamState::decode(frame)?;
     if let Some((shard, epoch)) = recorded_in.filter(|_| !session.records_outcomes()) {
@@ -187,6 +198,8 @@ pub fn adopt_state(
     {
         *field.lock() = value;
     }
+    client.set(flag::ONE_SERVER, origin.as_ref().is_some_and(|(_, sees_one)| *sees_one));
+    origin.into_iter().for_each(|(addr, _)| client.show_addr(addr));
     client.set(flag::NO_EVICT, flags[0]);
     client.set(flag::NO_TOUCH, flags[1]);
     Some(())
@@ -208,6 +221,7 @@ mod tests {
             fieldsets: Fieldsets::default(),
             watches: true,
             no_loop: 1 << 50,
+            origin: Some(("10.0.0.1:5000".into(), true)),
             recorded_in: Some((0, 7)),
         };
         state.fieldsets.add(b"set", vec![Box::from(&b"field"[..])]);

@@ -108,6 +108,11 @@ impl Upstreams {
         }
     }
 
+    /// Creates another way to the nodes for the same client.
+    pub(super) fn sibling(&self) -> Upstreams {
+        Upstreams::new(&self.context, &self.links)
+    }
+
     /// Returns the present view of the deployment.
     pub(super) fn view(&self) -> Arc<View> {
         Arc::clone(&self.views.borrow())
@@ -226,12 +231,12 @@ impl Upstreams {
     }
 
     /// Chooses the next action from the current view of the deployment. `serving`: this node is its shard's primary.
-    /// `is_split`: the requests are parts of a call, which go over a connection even to this node. `is_patient`: they wait
+    /// `is_lane`: the requests go over a connection even to this node. `is_patient`: they wait
     /// also while this node has no majority.
     pub(super) fn next_action(
         &mut self,
         serving: bool,
-        is_split: bool,
+        is_lane: bool,
         is_patient: bool,
         now: Instant,
     ) -> ForwardAction {
@@ -259,10 +264,10 @@ impl Upstreams {
             self.others.retain(|other| view.leads(other.endpoint.node));
         }
         self.follow_first_request(&view);
-        let is_home = self.is_home && !is_split;
+        let is_home = self.is_home && !is_lane;
         self.route = match view.route_of(self.slot) {
             _ if serving && is_home => Route::Local,
-            // The gate opens in a moment, or this is part of a call.
+            // The gate opens in a moment, or this is a lane.
             Route::Local => view.endpoint(view.me.node).filter(|_| !is_home).map_or(Route::Wait, Route::To),
             Route::Down(_) if is_patient && view.is_cut_off => Route::Wait,
             route => route,

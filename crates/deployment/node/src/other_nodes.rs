@@ -92,6 +92,43 @@ impl Ha {
         self.ask_some(|_| true, &self.node_request(command, arguments))
     }
 
+    /// Sends a request to every node that is up, to this one too if `with_own`, and blocks for all their answers.
+    ///
+    /// # Errors
+    /// The text for a client, if a node answers with an error, or has neither answered nor counts as down at the deadline.
+    pub fn ask_all(&self, request: &[u8], with_own: bool, deadline: Instant) -> Result<Vec<Vec<u8>>, String> {
+        let is_up = |node| !self.view().is_down(node, redoubt_consensus::now());
+        let view = self.view();
+        let mut left =
+            Vec::from_iter(view.endpoint(view.me.node).filter(|_| with_own).into_iter().chain(view.others()));
+        let mut answers = Vec::new();
+        loop {
+            left.retain(|to| is_up(to.node));
+            let requests = left.iter().map(|to| (to.clone(), request.to_vec()));
+            let outcomes =
+                self.ask_each(Vec::from_iter(requests), |node| is_up(node) && Instant::now() < deadline);
+            for (to, outcome) in std::mem::take(&mut left).into_iter().zip(outcomes) {
+                match outcome {
+                    Ok(answer) => answers.push(answer),
+                    Err(why)
+                        if matches!(why, PeerError::Reply(_))
+                            || (Instant::now() >= deadline && is_up(to.node)) =>
+                    {
+                        return Err(format!(
+                            "CLUSTERDOWN The node {}:{} has not taken part: {why}",
+                            to.host, to.port
+                        ));
+                    }
+                    Err(_) => left.push(to),
+                }
+            }
+            if left.is_empty() {
+                return Ok(answers);
+            }
+            std::thread::sleep(CHECK_INTERVAL);
+        }
+    }
+
     /// Blocks until the other nodes have put into effect every decision that this node knows, so that a client who is told of one
     /// finds it on every node. A node that is down or too slow is left out.
     pub fn await_decisions(&self) {

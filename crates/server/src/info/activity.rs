@@ -4,6 +4,7 @@
 
 use super::{InfoContext, InfoPage, PerSecond};
 use redoubt_commands::table::{self, Command};
+use redoubt_engine::client::flag;
 use redoubt_engine::pubsub::ChannelKind;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -14,7 +15,13 @@ fn all_commands() -> impl Iterator<Item = &'static Command> {
 
 pub(super) fn clients(context: &InfoContext<'_>, page: &mut InfoPage) {
     let totals = context.shared.client_totals();
-    page.field("connected_clients", context.shared.clients.len().saturating_sub(totals.replicas));
+    let clients = &context.shared.clients;
+    let own =
+        || clients.iter().filter(|client| client.is_application() && !client.has(flag::FORWARDED)).count();
+    page.field(
+        "connected_clients",
+        if context.is_part { own() } else { clients.len().saturating_sub(totals.replicas) },
+    );
     page.field("cluster_connections", 0);
     page.field("maxclients", context.values.maxclients);
     page.field("client_recent_max_input_buffer", totals.input_max);
@@ -34,8 +41,11 @@ pub(super) fn stats(context: &InfoContext<'_>, page: &mut InfoPage) {
     let totals = context.shared.totals();
     let rates = context.shared.rates.per_second();
     page.field("total_connections_received", stats.connections.load(Relaxed));
-    page.field("total_commands_processed", totals.commands);
-    page.field("instantaneous_ops_per_sec", rates.commands.round() as u64);
+    let of_clients = || all_commands().map(|command| stats.command_of(command.id, false).0).sum();
+    page.field("total_commands_processed", if context.is_part { of_clients() } else { totals.commands });
+    // A replica's rate is mostly its primary's writes.
+    let counts = !context.is_part || context.shared.serves();
+    page.field("instantaneous_ops_per_sec", if counts { rates.commands.round() as u64 } else { 0 });
     page.field("total_net_input_bytes", totals.net_in);
     page.field("total_net_output_bytes", totals.net_out);
     page.field("total_net_repl_input_bytes", totals.repl_in);
@@ -124,7 +134,7 @@ fn activity(context: &InfoContext<'_>, rates: &PerSecond, page: &mut InfoPage) {
 /// `calls`, time and errors of every command that was called or refused.
 pub(super) fn command_stats(context: &InfoContext<'_>, page: &mut InfoPage) {
     for command in all_commands() {
-        let (calls, ticks, rejected, failed) = context.shared.stats.command(command.id);
+        let (calls, ticks, rejected, failed) = context.shared.stats.command_of(command.id, !context.is_part);
         if calls == 0 && rejected == 0 {
             continue;
         }
@@ -155,7 +165,7 @@ pub(super) fn latency_stats(context: &InfoContext<'_>, page: &mut InfoPage) {
         return;
     }
     for command in all_commands() {
-        let times = context.shared.stats.latency(command.id);
+        let times = context.shared.stats.latency_of(command.id, !context.is_part);
         if times.total() == 0 {
             continue;
         }

@@ -8,10 +8,12 @@ mod ha;
 mod memory;
 mod node;
 mod sentinel;
+mod sums;
 
 pub(crate) use memory::{AllocatorStats, ratio, resident_bytes};
-pub(crate) use node::mode;
+pub(crate) use node::{mode, shows_cluster};
 pub use redoubt_engine::monitoring::rates::{PerSecond, Rates, Totals};
+pub(crate) use sums::{is_summed, sum_parts};
 
 use crate::state::Shared;
 use redoubt_config::Values;
@@ -42,6 +44,8 @@ pub(crate) struct InfoContext<'a> {
     pub(crate) client: &'a Client,
     /// Asked of a Sentinel.
     pub(crate) sentinel: bool,
+    /// True if the figures are added to those of the other nodes, so that traffic between nodes must not count.
+    pub(crate) is_part: bool,
 }
 
 impl InfoContext<'_> {

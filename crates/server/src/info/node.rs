@@ -6,6 +6,7 @@ use super::{InfoContext, InfoPage};
 use redoubt_commands::specs::module::BUILT_IN;
 use redoubt_config::Values;
 use redoubt_durability::snapshot::Purpose;
+use redoubt_engine::client::{Client, flag};
 use redoubt_engine::version::{REDOUBT_VERSION, announced, build_id};
 use redoubt_node::Role;
 use redoubt_os::page::escape_part;
@@ -23,7 +24,7 @@ pub(super) fn server(context: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("redis_git_sha1", "00000000");
     page.field("redis_git_dirty", 0);
     page.field("redis_build_id", build_id());
-    page.field("redis_mode", mode(context.values, context.sentinel));
+    page.field("redis_mode", mode(context.values, context.client, context.sentinel));
     page.field("os", operating_system());
     page.field("arch_bits", usize::BITS);
     page.field("monotonic_clock", "POSIX clock_gettime");
@@ -256,16 +257,21 @@ pub(super) fn cpu(context: &InfoContext<'_>, page: &mut InfoPage) {
 }
 
 /// Returns the server's mode: "standalone", "cluster" or "sentinel".
-pub(crate) fn mode(values: &Values, sentinel: bool) -> &'static str {
-    match (sentinel, values.ha.cluster.enabled) {
+pub(crate) fn mode(values: &Values, client: &Client, sentinel: bool) -> &'static str {
+    match (sentinel, shows_cluster(values, client)) {
         (true, _) => "sentinel",
         (false, true) => "cluster",
         (false, false) => "standalone",
     }
 }
 
+/// True if this client is to see a cluster.
+pub(crate) fn shows_cluster(values: &Values, client: &Client) -> bool {
+    values.ha.cluster.enabled && !client.has(flag::ONE_SERVER)
+}
+
 pub(super) fn cluster(context: &InfoContext<'_>, page: &mut InfoPage) {
-    page.field("cluster_enabled", u8::from(context.values.ha.cluster.enabled));
+    page.field("cluster_enabled", u8::from(shows_cluster(context.values, context.client)));
 }
 
 pub(super) fn keyspace(context: &InfoContext<'_>, page: &mut InfoPage) {

@@ -153,6 +153,7 @@ pub(super) fn tracking(call: &mut ServerCall<'_, '_>) -> OpResult {
     } else if call.args.is(2, "ON") {
         let state = options.join(call.session.tracking().options())?;
         call.session.track(Some(state));
+        call.await_news(redoubt_forwarding::listening::NodeNews::Keys);
         if let Some(node) = remote {
             redirects::redirect(&shared.node()?.forwarding, call.client(), (node, target));
         }

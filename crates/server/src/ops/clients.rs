@@ -55,7 +55,7 @@ impl<'a> ClientQuery<'a> {
         let is_unknown = |id: i64| !call.shared.clients.contains_key(&(id as u64));
         match self {
             ClientQuery::List(filter) => filter.ids().next().is_none() || filter.ids().any(is_unknown),
-            ClientQuery::Kill(filter) => filter.ids().any(is_unknown),
+            ClientQuery::Kill(filter) => filter.ids().any(is_unknown) || call.client().has(flag::ONE_SERVER),
             ClientQuery::Unblock { id, .. } => is_unknown(*id),
         }
     }
@@ -105,7 +105,8 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
     call.session.job_done().transpose()?;
     let args = call.args;
     let query = ClientQuery::parse(call, op, args)?;
-    let is_one = is_one_server(call.batch.values) && !call.session.is_sentinel();
+    let is_one = call.client().has(flag::ONE_SERVER)
+        || (is_one_server(call.batch.values) && !call.session.is_sentinel());
     // A transaction cannot wait.
     if answers.is_none() && is_one && call.batch.ctx.may_block && query.reaches_beyond(call) {
         return Ok(ask_others(call));
@@ -141,10 +142,16 @@ fn ask_others(call: &mut ServerCall<'_, '_>) -> RunStatus {
     let (shared, answers) = (Arc::clone(call.shared), Arc::new(Mutex::new(Vec::new())));
     let words: Vec<Box<[u8]>> = call.args.rest(1).iter().map(|word| Box::from(*word)).collect();
     call.forwarding.answers = Some(Arc::clone(&answers));
+    let needs_all = call.client().has(flag::ONE_SERVER);
     call.session.wait_for("clients", move || {
         let Some(ha) = &shared.ha else { return Ok(()) };
-        *answers.lock() =
-            ha.ask_others(NodeCommand::Client, &Vec::from_iter(words.iter().map(|word| &**word)));
+        let request = ha.node_request(NodeCommand::Client, &Vec::from_iter(words.iter().map(|word| &**word)));
+        *answers.lock() = match needs_all {
+            true => ha
+                .ask_all(&request, false, super::all_nodes::deadline(&ha.view()))
+                .map_err(CommandError::owned)?,
+            false => ha.ask_some(|_| true, &request),
+        };
         Ok(())
     })
 }

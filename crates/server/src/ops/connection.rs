@@ -177,7 +177,8 @@ fn greet(call: &mut ServerCall<'_, '_>) {
     let is_primary =
         shows_sole_primary(shared, call.client()) || reported_role(shared) == ReportedRole::Primary;
     let role = if is_primary { "master" } else { "replica" };
-    let (mode, version) = (mode(call.batch.values, sentinel), announced(call.batch.values).to_owned());
+    let (mode, version) =
+        (mode(call.batch.values, call.client(), sentinel), announced(call.batch.values).to_owned());
     let zone = Some(call.batch.values.ha.availability_zone.clone()).filter(|zone| !zone.is_empty());
     let mut reply = call.reply();
     reply.map(7 + usize::from(!sentinel) + usize::from(zone.is_some()));

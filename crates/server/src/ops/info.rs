@@ -25,6 +25,7 @@ pub(super) fn text(call: &mut ServerCall<'_, '_>, sections: &[&[u8]], sentinel: 
         clock: call.batch.clock,
         client: call.session.client(),
         sentinel,
+        is_part: call.forwarding.is_part,
     };
     report(&context, sections)
 }

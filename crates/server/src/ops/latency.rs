@@ -6,6 +6,7 @@ use redoubt_commands::table::{self, Command};
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
 use redoubt_engine::core::Core;
+use redoubt_engine::monitoring::histogram::Distribution;
 use redoubt_engine::monitoring::latency::{self, DoctorSettings, LatencyMonitor};
 use redoubt_engine::monitoring::stats::Stats;
 use redoubt_resp::Reply;
@@ -14,7 +15,7 @@ pub(super) fn run(
     core: &Core,
     values: &Values,
     op: LatencyOp,
-    args: &Args<'_>,
+    (args, is_part): (&Args<'_>, bool),
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
     let monitor = &core.latency;
@@ -45,7 +46,7 @@ pub(super) fn run(
             };
             reply.verbatim("txt", latency::doctor(&monitor.all(), settings).as_bytes());
         }
-        LatencyOp::Histogram => histograms(&core.stats, args, reply),
+        LatencyOp::Histogram => histograms(&core.stats, (args, is_part), reply),
     }
     Ok(())
 }
@@ -64,7 +65,7 @@ fn latest(monitor: &LatencyMonitor, reply: &mut Reply<'_>) {
 }
 
 /// Replies to LATENCY HISTOGRAM. Commands that were never called are left out; a container stands for all its subcommands.
-fn histograms(stats: &Stats, args: &Args<'_>, reply: &mut Reply<'_>) {
+fn histograms(stats: &Stats, (args, is_part): (&Args<'_>, bool), reply: &mut Reply<'_>) {
     let table = table::table();
     let mut chosen: Vec<&Command> = Vec::new();
     if args.len() == 2 {
@@ -77,13 +78,12 @@ fn histograms(stats: &Stats, args: &Args<'_>, reply: &mut Reply<'_>) {
     let open = reply.open();
     let mut count = 0;
     for command in chosen {
-        count += usize::from(histogram(stats, command, reply));
+        count += usize::from(histogram(&stats.latency_of(command.id, !is_part), command, reply));
     }
     reply.close_map(open, count);
 }
 
-fn histogram(stats: &Stats, command: &Command, reply: &mut Reply<'_>) -> bool {
-    let latency = stats.latency(command.id);
+fn histogram(latency: &Distribution, command: &Command, reply: &mut Reply<'_>) -> bool {
     if latency.total() == 0 {
         return false;
     }

@@ -2,6 +2,7 @@
 //! the only list of the groups.
 
 mod acl;
+mod all_nodes;
 mod client;
 mod client_filter;
 mod client_tracking;
@@ -20,6 +21,7 @@ mod latency;
 mod memory;
 mod migrate;
 mod module;
+mod parts;
 mod persistence;
 mod pubsub;
 mod replication;
@@ -31,8 +33,10 @@ use redoubt_commands::operation::ServerOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::client::Client;
 use redoubt_engine::commit::permit::Permit;
+use redoubt_engine::pubsub::gets_foreign;
 use redoubt_engine::session::{Batch, OpResult, RunStatus, Session};
 use redoubt_forwarding::ForwardingState;
+use redoubt_forwarding::listening::NodeNews;
 use redoubt_replicator::ReplicaState;
 use redoubt_resp::Reply;
 use std::sync::Arc;
@@ -65,6 +69,14 @@ impl ServerCall<'_, '_> {
         self.session.client()
     }
 
+    /// Has a client that sees one server wait for this kind of news from the other nodes, before it gets its reply.
+    fn await_news(&mut self, kind: NodeNews) {
+        let has_sources = kind == NodeNews::Calls || self.shared.slots.is_some();
+        if has_sources && gets_foreign(self.client()) && !self.forwarding.awaited_news.contains(&kind) {
+            self.forwarding.awaited_news.push(kind);
+        }
+    }
+
     /// Returns the result of this command's background job, and replies OK if it succeeded; `None` if no job has finished.
     fn job_answered(&mut self) -> Option<OpResult> {
         let outcome = self.session.job_done()?;
@@ -77,7 +89,12 @@ impl ServerCall<'_, '_> {
 
 /// Runs a server command.
 pub(crate) fn run(op: ServerOp, call: &mut ServerCall<'_, '_>) -> OpResult {
-    let (shared, args) = (call.shared, call.args);
+    if all_nodes::is_due(call, op) { all_nodes::run(call, op) } else { run_here(op, call) }
+}
+
+/// Runs a server command on this node alone.
+fn run_here(op: ServerOp, call: &mut ServerCall<'_, '_>) -> OpResult {
+    let (shared, args, is_part) = (call.shared, call.args, call.forwarding.is_part);
     let values = call.batch.values;
     let outcome: Result<(), CommandError> = match op {
         ServerOp::Acl(op) => return acl::run(call, op),
@@ -87,13 +104,13 @@ pub(crate) fn run(op: ServerOp, call: &mut ServerCall<'_, '_>) -> OpResult {
             let call_bytes = call.batch.ctx.call_bytes;
             introspect::run(call.session.seen(), op, args, (&mut call.reply(), call_bytes))
         }
-        ServerOp::CommandLog(op) => slowlog::run_kinds(shared, op, args, &mut call.reply()),
+        ServerOp::CommandLog(op) => slowlog::run_kinds(shared, op, (args, is_part), &mut call.reply()),
         ServerOp::Config(op) => return config::run(call, op),
         ServerOp::Connection(op) => return connection::run(call, op),
         ServerOp::Debug => return debug::run(call),
         ServerOp::Hotkeys(op) => hotkeys::run(call, op),
         ServerOp::Info => info::run(call),
-        ServerOp::Latency(op) => latency::run(shared, values, op, args, &mut call.reply()),
+        ServerOp::Latency(op) => latency::run(shared, values, op, (args, is_part), &mut call.reply()),
         ServerOp::Lolwut => debug::lolwut(call),
         ServerOp::Memory(op) => memory::run(call, op),
         ServerOp::Migrate => return migrate::run(call),
@@ -102,7 +119,7 @@ pub(crate) fn run(op: ServerOp, call: &mut ServerCall<'_, '_>) -> OpResult {
         ServerOp::Pubsub(op) => pubsub::run(call, op),
         ServerOp::Replication(op) => return replication::run(call, op),
         ServerOp::Sentinel(op) => return sentinel::run(call, op),
-        ServerOp::Slowlog(op) => slowlog::run(&shared.slowlog, op, args, &mut call.reply()),
+        ServerOp::Slowlog(op) => slowlog::run(&shared.slowlog, op, (args, is_part), &mut call.reply()),
         ServerOp::Time => connection::time(call.permit.time(), &mut call.reply()),
     };
     outcome.map(|()| RunStatus::Done)

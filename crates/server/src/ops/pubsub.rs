@@ -4,7 +4,8 @@ use super::ServerCall;
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::PubsubOp;
 use redoubt_engine::client::flag;
-use redoubt_engine::pubsub::ChannelKind;
+use redoubt_engine::pubsub::{ChannelKind, Hub, may_get_foreign};
+use redoubt_forwarding::listening::NodeNews;
 
 pub(super) fn run(call: &mut ServerCall<'_, '_>, op: PubsubOp) -> Result<(), CommandError> {
     let shared = call.shared;
@@ -22,7 +23,8 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: PubsubOp) -> Result<(), Com
         PubsubOp::Numsub => numsub(call, ChannelKind::Channel),
         PubsubOp::Shardnumsub => numsub(call, ChannelKind::Shard),
         PubsubOp::Numpat => {
-            let count = shared.hub.all_pattern_count();
+            let count =
+                if counts_all(call) { shared.hub.all_pattern_count() } else { shared.hub.pattern_count() };
             call.reply().int(count as i64);
         }
         PubsubOp::Monitor => monitor(call)?,
@@ -30,9 +32,16 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: PubsubOp) -> Result<(), Com
     Ok(())
 }
 
+fn counts_all(call: &ServerCall<'_, '_>) -> bool {
+    call.session.counts_other_nodes(call.batch.values)
+}
+
 fn subscribe(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) {
     for name in call.args.rest(1) {
         let count = call.session.subscribe(kind, name);
+        if may_get_foreign(kind, name) {
+            call.await_news(NodeNews::Messages);
+        }
         confirm(call, word, Some(name), count);
     }
     call.forwarding.has_unreported = true;
@@ -66,7 +75,11 @@ fn channels(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) -> Res
         )));
     }
     let pattern = (args.len() == 3).then(|| args.get(2));
-    let names = shared.hub.all_channels(kind, pattern);
+    let names = if counts_all(call) {
+        shared.hub.all_channels(kind, pattern)
+    } else {
+        shared.hub.channels(kind, pattern)
+    };
     let mut reply = call.reply();
     reply.bulk_array(&names);
     Ok(())
@@ -74,12 +87,13 @@ fn channels(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) -> Res
 
 fn numsub(call: &mut ServerCall<'_, '_>, kind: ChannelKind) {
     let (shared, args) = (call.shared, call.args);
-    let channels = args.rest(2);
+    let (channels, count) =
+        (args.rest(2), if counts_all(call) { Hub::all_subscribers } else { Hub::subscribers });
     let mut reply = call.reply();
     reply.array(channels.len() * 2);
     for channel in channels {
         reply.bulk(channel);
-        reply.int(shared.hub.all_subscribers(kind, channel) as i64);
+        reply.int(count(&shared.hub, kind, channel) as i64);
     }
 }
 
@@ -91,6 +105,7 @@ fn monitor(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     if !call.client().has(flag::MONITOR) {
         call.reply().ok();
         call.session.monitor();
+        call.await_news(NodeNews::Calls);
     }
     Ok(())
 }

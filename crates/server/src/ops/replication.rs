@@ -79,7 +79,7 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
         return Ok(RunStatus::Done);
     }
     if args.len() == 3 && args.is(1, "SERVICE-VIEW") && args.is(2, "NO") {
-        call.client().set(flag::SERVICE, false);
+        call.client().set(flag::SERVICE | flag::ONE_SERVER, false);
         call.reply().ok();
         return Ok(RunStatus::Done);
     }
@@ -149,6 +149,13 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         }),
         (NodeCommand::Redirect, [deployment, _, _, ..]) => check_deployment(call, deployment)
             .and_then(|()| super::client_tracking::run_for_node(call, first + 1)),
+        (NodeCommand::ShownSlots, []) => super::all_nodes::show_slots(call, &ha.view()),
+        (NodeCommand::Part, [deployment, _, _, ..]) => {
+            check_deployment(call, deployment).and_then(|()| super::all_nodes::run_part(call, first + 1))
+        }
+        (NodeCommand::Listen, [deployment, kind]) => {
+            check_deployment(call, deployment).and_then(|()| super::all_nodes::send_news(call, kind))
+        }
         (NodeCommand::Gap, [deployment, _]) => check_deployment(call, deployment).and_then(|()| {
             let until_ms = unix_ms().saturating_sub(call.args.int(first + 1)?);
             call.shared.send_away(|client| client.has(flag::PUBSUB) && client.created_ms <= until_ms);

@@ -14,12 +14,12 @@ const BAD_COUNT: CommandError = CommandError::text("ERR count should be greater 
 pub(super) fn run(
     log: &SlowLog,
     op: SlowlogOp,
-    args: &Args<'_>,
+    (args, is_part): (&Args<'_>, bool),
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
     match op {
-        SlowlogOp::Get => get(log, args, reply)?,
-        SlowlogOp::Len => reply.int(log.len() as i64),
+        SlowlogOp::Get => get(log, (args, is_part), reply)?,
+        SlowlogOp::Len => reply.int(len(log, is_part)),
         SlowlogOp::Reset => {
             log.reset();
             reply.ok();
@@ -32,7 +32,7 @@ pub(super) fn run(
 pub(super) fn run_kinds(
     core: &Core,
     op: CommandLogOp,
-    args: &Args<'_>,
+    (args, is_part): (&Args<'_>, bool),
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
     const NO_KIND: CommandError =
@@ -44,9 +44,9 @@ pub(super) fn run_kinds(
     match op {
         CommandLogOp::Get => {
             let count = args.int(2).ok().filter(|count| *count >= -1).ok_or(BAD_COUNT)?;
-            entries(found()?, count, reply)?;
+            entries(found()?, (count, is_part), reply)?;
         }
-        CommandLogOp::Len => reply.int(found()?.len() as i64),
+        CommandLogOp::Len => reply.int(len(found()?, is_part)),
         CommandLogOp::Reset => {
             found()?.reset();
             reply.ok();
@@ -55,25 +55,33 @@ pub(super) fn run_kinds(
     Ok(())
 }
 
-fn get(log: &SlowLog, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+fn len(log: &SlowLog, is_part: bool) -> i64 {
+    (if is_part { log.newest_of_applications(usize::MAX).len() } else { log.len() }) as i64
+}
+
+fn get(log: &SlowLog, (args, is_part): (&Args<'_>, bool), reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let count = match args.len() {
         2 => SLOWLOG_GET_COUNT,
         3 => args.int(2).map_err(|_| BAD_COUNT)?,
         _ => return Err(CommandError::WrongArity("slowlog|get".into())),
     };
-    entries(log, count, reply)
+    entries(log, (count, is_part), reply)
 }
 
-fn entries(log: &SlowLog, count: i64, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+/// Writes the newest entries. As a part of the list of all nodes, each has its time in microseconds as its id.
+fn entries(log: &SlowLog, (count, is_part): (i64, bool), reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let count = match count {
         -1 => usize::MAX,
         count => usize::try_from(count).map_err(|_| BAD_COUNT)?,
     };
-    let entries = log.newest(count);
+    let entries = match is_part {
+        true => log.newest_of_applications(count),
+        false => log.newest(count).into_iter().map(|entry| (entry.id as i64, entry)).collect(),
+    };
     reply.array(entries.len());
-    for entry in entries {
+    for (id, entry) in entries {
         reply.array(6);
-        reply.int(entry.id as i64);
+        reply.int(id);
         reply.int(entry.time);
         reply.int(entry.micros as i64);
         reply.bulk_array(&entry.args);

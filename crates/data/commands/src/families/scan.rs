@@ -65,7 +65,16 @@ pub(crate) fn over_keys<'t>(
     let slot = |cursor: u64| cursor % (1 << SLOT_BITS);
     let (tag, position) = CursorTag::resume(ctx, cursor >> SLOT_BITS);
     let next = step(&mut ctx.txn, position << SLOT_BITS | slot(cursor));
+    if next == 0 && slot(cursor) == 0 && ctx.txn.scans_one_range && ctx.txn.keyspace().hidden().has(0) {
+        // The first slot has just left, and 0 would end the scan.
+        return 1 << SLOT_BITS;
+    }
     tag.cursor(next >> SLOT_BITS) << SLOT_BITS | slot(next)
+}
+
+/// Returns the slot in the cursor of a scan over keys.
+pub(crate) fn slot_of_cursor(word: &[u8]) -> Option<u16> {
+    cursor(word).ok().map(|cursor| (cursor % (1 << SLOT_BITS)) as u16)
 }
 
 /// Answers the next cursor and the keys that were found.

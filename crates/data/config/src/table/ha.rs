@@ -77,6 +77,8 @@ Setting::new("ha-drain-timeout", int(0, 3_600_000), "3000")
         .about("milliseconds that a connection which is to close may go on running requests"),
     Setting::new("ha-route", ValueKind::Choice(&["auto", "forward", "redirect", "off"]), "auto")
         .about("what a replica does with commands for the primary: [forwarding](forwarding.md)"),
+    Setting::new("ha-one-server", ValueKind::Bool, "no")
+        .about("the service port presents the whole deployment as [one standalone server](one-server.md)"),
     Setting::new("ha-announce-clients", ValueKind::Text, "")
         .at_start()
         .about("`host:port` where clients reach this node, if not where it listens"),

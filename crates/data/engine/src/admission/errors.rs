@@ -76,3 +76,8 @@ pub fn refusal_padding(frame: &[u8]) -> Option<usize> {
     let padding = text.strip_prefix(NOT_PRIMARY.as_bytes())?;
     padding.iter().all(|byte| *byte == b' ').then_some(padding.len())
 }
+
+/// The answer to a command on all shards inside a transaction or a script, for a client that sees one server.
+pub(crate) const ACROSS_SHARDS: CommandError = CommandError::text(
+    "CROSSSLOT This command concerns all shards, so it cannot be part of a transaction or a script",
+);

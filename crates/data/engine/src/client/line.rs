@@ -44,7 +44,7 @@ pub fn describe(client: &Client, now_ms: i64) -> String {
         line,
         "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} multi={} watch={}",
         client.id,
-        client.addr,
+        client.shown_addr(),
         client.laddr,
         client.fd,
         text(&client.name.lock()),

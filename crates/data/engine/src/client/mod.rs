@@ -210,6 +210,9 @@ pub mod flag {
         /// Has sent a command that another node had to run.
         #[doc(hidden)]
         NEEDS_PRIMARY,
+        /// Sees the deployment as one server (`ha-one-server`), or is a node that forwards or listens for such clients.
+        #[doc(hidden)]
+        ONE_SERVER,
     }
 }
 
@@ -276,11 +279,32 @@ pub struct Client {
     pub commands: AtomicU64,
     /// The call it is parked in.
     pub parked: Mutex<Option<Arc<dyn Blocked>>>,
+    /// The address of another node's client whose calls this session runs.
+    forwarded_addr: OnceLock<String>,
     /// Callback that closes a connection that has no task of its own.
     cutter: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl Client {
+    /// Has MONITOR and the logs show this address for a forwarded session.
+    #[doc(hidden)]
+    pub fn show_addr(&self, addr: String) {
+        self.forwarded_addr.get_or_init(|| addr);
+    }
+
+    /// Returns the address that MONITOR and the logs show.
+    pub(crate) fn shown_addr(&self) -> &str {
+        self.forwarded_addr.get().unwrap_or(&self.addr)
+    }
+
+    /// True if its calls are an application's, here or through another node, and not the deployment's own traffic.
+    #[doc(hidden)]
+    pub fn is_application(&self) -> bool {
+        let own =
+            flag::NODE | flag::PRIMARY | flag::REPLICA | flag::INTERNAL | flag::FILLS_SLOTS | flag::SENTINEL;
+        self.has(flag::FORWARDED) || !self.has(own)
+    }
+
     /// A new connection.
     pub fn new(id: u64, addr: String, laddr: String, fd: i32, now_ms: i64) -> Client {
         Client {
@@ -314,6 +338,7 @@ impl Client {
             net_out: AtomicU64::new(0),
             commands: AtomicU64::new(0),
             parked: Mutex::default(),
+            forwarded_addr: OnceLock::new(),
             cutter: OnceLock::new(),
         }
     }

@@ -1,9 +1,11 @@
 //! The log of slow calls behind SLOWLOG: <https://redis.io/docs/latest/commands/slowlog-get/>
 
+use crate::client::Client;
 use redoubt_config::Config;
 use redoubt_locks::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The limits of a log and of its entries.
 #[derive(Clone, Copy, Debug)]
@@ -42,8 +44,8 @@ pub struct Entry {
 /// The state behind the lock of a `SlowLog`: its entries and the next id.
 #[derive(Default)]
 struct SlowLogRing {
-    /// Newest first.
-    entries: VecDeque<Arc<Entry>>,
+    /// Newest first. An application's call has its Unix time in microseconds.
+    entries: VecDeque<(Arc<Entry>, Option<i64>)>,
     next_id: u64,
 }
 
@@ -70,7 +72,27 @@ impl SlowLog {
         name: &[u8],
         limits: impl Into<SlowLogLimits>,
     ) {
-        let limits = limits.into();
+        self.add((time, None), micros, args, (addr, name), limits.into());
+    }
+
+    /// Logs a call that a client has just made.
+    pub(crate) fn push_call(&self, client: &Client, micros: u64, args: &[&[u8]], limits: SlowLogLimits) {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        // A forwarding node adds its own questions to a client's calls.
+        let is_shown = client.is_application() && !args[0].eq_ignore_ascii_case(b"REPLCONF");
+        let (times, name) =
+            ((now.as_secs() as i64, is_shown.then_some(now.as_micros() as i64)), client.name.lock().clone());
+        self.add(times, micros, args, (client.shown_addr(), &name), limits);
+    }
+
+    fn add(
+        &self,
+        (time, exact): (i64, Option<i64>),
+        micros: u64,
+        args: &[&[u8]],
+        (addr, name): (&str, &[u8]),
+        limits: SlowLogLimits,
+    ) {
         if limits.entries == 0 {
             return;
         }
@@ -78,13 +100,24 @@ impl SlowLog {
         let mut ring = self.ring.lock();
         let id = ring.next_id;
         ring.next_id += 1;
-        ring.entries.push_front(Arc::new(Entry { id, time, micros, args, addr, name }));
+        ring.entries.push_front((Arc::new(Entry { id, time, micros, args, addr, name }), exact));
         ring.entries.truncate(limits.entries);
     }
 
     /// The newest `count` entries, newest first.
     pub fn newest(&self, count: usize) -> Vec<Arc<Entry>> {
-        self.ring.lock().entries.iter().take(count).cloned().collect()
+        self.ring.lock().entries.iter().take(count).map(|(entry, _)| Arc::clone(entry)).collect()
+    }
+
+    /// Like `newest`, for the calls of applications, each with its Unix time in microseconds.
+    #[doc(hidden)]
+    pub fn newest_of_applications(&self, count: usize) -> Vec<(i64, Arc<Entry>)> {
+        let ring = self.ring.lock();
+        ring.entries
+            .iter()
+            .filter_map(|(entry, time)| Some(((*time)?, Arc::clone(entry))))
+            .take(count)
+            .collect()
     }
 
     /// Number of entries.

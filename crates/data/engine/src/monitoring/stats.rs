@@ -83,7 +83,7 @@ pub struct Stats {
     net_in: AtomicU64,
     net_out: AtomicU64,
     /// Histograms as they were at the last reset, by command; each has one writer, so they cannot be cleared.
-    times_before: Mutex<Vec<Distribution>>,
+    times_before: Mutex<Vec<[Distribution; 2]>>,
 }
 
 #[inline]
@@ -120,7 +120,7 @@ impl Stats {
             blocked: AtomicI64::new(0),
             net_in: AtomicU64::new(0),
             net_out: AtomicU64::new(0),
-            times_before: Mutex::new(vec![Distribution::default(); table::table().len()]),
+            times_before: Mutex::new(vec![Default::default(); table::table().len()]),
         }
     }
 
@@ -159,23 +159,34 @@ impl Stats {
 
     /// Returns the latency distribution of a command since the last reset.
     pub fn latency(&self, command: usize) -> Distribution {
-        let mut times = self.latency_ever(command);
-        times.subtract(&self.times_before.lock()[command]);
+        self.latency_of(command, true)
+    }
+
+    /// Like `latency`. The commands that a replica applies count only `with_stream`.
+    #[doc(hidden)]
+    pub fn latency_of(&self, command: usize, with_stream: bool) -> Distribution {
+        let mut times = self.latency_ever(command, with_stream);
+        times.subtract(&self.times_before.lock()[command][usize::from(with_stream)]);
         times
     }
 
-    fn latency_ever(&self, command: usize) -> Distribution {
+    fn latency_ever(&self, command: usize, with_stream: bool) -> Distribution {
         let mut times = Distribution::default();
-        let histograms = self.workers.iter().filter_map(|worker| worker.commands[command].times.get());
+        let histograms = self.slots(with_stream).filter_map(|worker| worker.commands[command].times.get());
         histograms.for_each(|histogram| histogram.add_to(&mut times));
         times
+    }
+
+    fn slots(&self, with_stream: bool) -> impl Iterator<Item = &WorkerStats> {
+        let slots = self.workers.iter().enumerate();
+        slots.filter(move |(slot, _)| with_stream || *slot != self.stream()).map(|(_, worker)| worker)
     }
 
     /// Forgets how long commands took.
     pub fn reset_latency(&self) {
         let mut before = self.times_before.lock();
         for (command, before) in before.iter_mut().enumerate() {
-            *before = self.latency_ever(command);
+            *before = [false, true].map(|with_stream| self.latency_ever(command, with_stream));
         }
     }
 
@@ -315,8 +326,14 @@ impl Stats {
 
     /// Returns a command's totals over all workers: calls, clock ticks spent, rejected calls and failed calls.
     pub fn command(&self, id: usize) -> (u64, u64, u64, u64) {
-        let of = |pick: fn(&CommandStats) -> &AtomicU64| {
-            self.sum(|worker| pick(&worker.commands[id]).load(Relaxed))
+        self.command_of(id, true)
+    }
+
+    /// Like `command`. The commands that a replica applies count only `with_stream`.
+    #[doc(hidden)]
+    pub fn command_of(&self, id: usize, with_stream: bool) -> (u64, u64, u64, u64) {
+        let of = |pick: fn(&CommandStats) -> &AtomicU64| -> u64 {
+            self.slots(with_stream).map(|worker| pick(&worker.commands[id]).load(Relaxed)).sum()
         };
         (of(|c| &c.calls), of(|c| &c.ticks), of(|c| &c.rejected), of(|c| &c.failed))
     }

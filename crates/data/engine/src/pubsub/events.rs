@@ -56,14 +56,19 @@ impl Hub {
             let db = digits.format(db).as_bytes();
             if keyspace {
                 name(&mut channel, b"__keyspace@", db, key);
-                self.publish(delivery, &channel, event, hold);
+                self.publish_event(delivery, &channel, event, hold);
             }
             if keyevent {
                 name(&mut channel, b"__keyevent@", db, event);
-                self.publish(delivery, &channel, key, hold);
+                self.publish_event(delivery, &channel, key, hold);
             }
         }
         delivery.name = channel;
+    }
+
+    fn publish_event(&self, delivery: &mut Delivery, channel: &[u8], message: &[u8], hold: ReplyWait) {
+        self.tell_taps(delivery, [b"message", channel, message], true, hold);
+        self.publish_here(delivery, channel, message, hold);
     }
 }
 

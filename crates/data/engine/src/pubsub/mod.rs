@@ -6,6 +6,7 @@
 
 pub mod event_record;
 mod events;
+mod foreign;
 mod monitor;
 mod other_nodes;
 mod subscriptions;
@@ -13,6 +14,8 @@ mod taps;
 mod tracking;
 
 pub use crate::client::inbox;
+#[doc(hidden)]
+pub use foreign::{gets_foreign, may_get_foreign};
 pub use monitor::Caller;
 pub use other_nodes::{ChangedName, OtherSubscribers};
 pub use subscriptions::Subscriptions;
@@ -199,7 +202,7 @@ impl Hub {
     /// Sends a message to the subscribers of a channel and of the patterns it fits; returns how many times it was
     /// delivered. `hold`: what must be released before anybody may see it.
     pub fn publish(&self, delivery: &mut Delivery, channel: &[u8], message: &[u8], hold: ReplyWait) -> usize {
-        self.tell_taps(delivery, [b"message", channel, message], hold);
+        self.tell_taps(delivery, [b"message", channel, message], false, hold);
         self.publish_here(delivery, channel, message, hold)
     }
 
@@ -236,7 +239,7 @@ impl Hub {
         hold: ReplyWait,
     ) -> usize {
         let limit = self.subscriber_bytes_max.load(Relaxed);
-        self.tell_taps(delivery, [b"smessage", channel, message], hold);
+        self.tell_taps(delivery, [b"smessage", channel, message], true, hold);
         send(&self.shards, delivery, [b"smessage", channel, message], limit, hold)
     }
 

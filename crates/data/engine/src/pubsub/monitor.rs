@@ -62,7 +62,19 @@ impl Hub {
         let words = without_secrets(command.full_name, words);
         delivery.message.encode(|line| write_line(line, (client, caller), db, &words));
         let limit = self.monitor_bytes_max.load(Relaxed);
-        self.monitors.0.read().iter().for_each(|monitor| delivery.give(monitor, limit, ReplyWait::default()));
+        // One server has no replicas that repeat its writes.
+        let sees = |monitor: &&Arc<Client>| client.is_application() || !monitor.has(flag::ONE_SERVER);
+        let monitors = self.monitors.0.read();
+        monitors.iter().filter(sees).for_each(|monitor| delivery.give(monitor, limit, ReplyWait::default()));
+    }
+
+    /// Sends the line of another node's call to the monitors that see one server.
+    #[doc(hidden)]
+    pub fn show_foreign(&self, delivery: &mut Delivery, line: &[u8]) {
+        delivery.message.encode(|frame| frame.extend_from_slice(line));
+        let (limit, monitors) = (self.monitor_bytes_max.load(Relaxed), self.monitors.0.read());
+        let monitors = monitors.iter().filter(|monitor| super::gets_foreign(monitor));
+        monitors.for_each(|monitor| delivery.give(monitor, limit, ReplyWait::default()));
     }
 }
 
@@ -73,7 +85,7 @@ fn write_line(line: &mut Vec<u8>, (client, caller): (&Client, Caller), db: usize
     let address = match client.addr.strip_suffix(":0").filter(|_| client.has(flag::UNIX)) {
         _ if caller == Caller::Script => "lua".to_owned(),
         Some(path) => format!("unix:{path}"),
-        None => client.addr.clone(),
+        None => client.shown_addr().to_owned(),
     };
     // Writing to a vector does not fail.
     let _ = write!(line, "+{seconds}.{micros:06} [{db} {address}]");

@@ -1,7 +1,8 @@
 //! Taps: clients that get every published message, and count as no subscribers. A witness passes the messages on to its own.
+//! A node of another shard gets only those that stay within this shard.
 
 use super::{Delivery, Hub, write_frame};
-use crate::client::Client;
+use crate::client::{Client, flag};
 use redoubt_ha::release::ReplyWait;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,12 +28,21 @@ impl Hub {
         self.taps.0.read().list.iter().map(|(_, client)| client.id).collect()
     }
 
+    /// Sends a message to the taps. `is_of_shard`: it is a keyspace event or on a sharded channel.
     #[inline]
-    pub(super) fn tell_taps(&self, delivery: &mut Delivery, words: [&[u8]; 3], hold: ReplyWait) {
+    pub(super) fn tell_taps(
+        &self,
+        delivery: &mut Delivery,
+        words: [&[u8]; 3],
+        is_of_shard: bool,
+        hold: ReplyWait,
+    ) {
         if self.is_tapped.load(Relaxed) {
             let limit = self.subscriber_bytes_max.load(Relaxed);
             delivery.message.encode(|frame| write_frame(frame, &words));
-            self.taps.0.read().list.iter().for_each(|(_, client)| delivery.give(client, limit, hold));
+            let taps = self.taps.0.read();
+            let taps = taps.list.iter().filter(|(_, client)| is_of_shard || !client.has(flag::ONE_SERVER));
+            taps.for_each(|(_, client)| delivery.give(client, limit, hold));
         }
     }
 }

@@ -114,17 +114,27 @@ impl Tracking {
             return self.tell_emptied(delivery, clients);
         }
         let keys: BTreeSet<&[u8]> = changed().map(|event| &*event.key).collect();
-        if keys.is_empty() {
-            return;
+        if !keys.is_empty() {
+            self.tell_keys(delivery, clients, &Vec::from_iter(keys), (by, keeps), |_| true);
         }
+    }
+
+    /// Tells the readers of these keys, and the clients in broadcast mode that are chosen.
+    fn tell_keys(
+        &self,
+        delivery: &mut Delivery,
+        clients: &Clients,
+        keys: &[&[u8]],
+        (by, keeps): (u64, bool),
+        is_chosen: impl Fn(&u64) -> bool,
+    ) {
         keys.iter().for_each(|key| self.invalidate_readers(delivery, clients, key, (by, keeps)));
         let prefixes = self.prefixes.read();
         for (prefix, followers) in &*prefixes {
             let names: Vec<&[u8]> = keys.iter().copied().filter(|key| key.starts_with(prefix)).collect();
             if !names.is_empty() {
-                followers
-                    .iter()
-                    .for_each(|id| self.send_invalidation(delivery, clients, *id, Some(&names), by));
+                let followers = followers.iter().filter(|id| is_chosen(id));
+                followers.for_each(|id| self.send_invalidation(delivery, clients, *id, Some(&names), by));
             }
         }
     }
@@ -147,6 +157,21 @@ impl Tracking {
         for reader in readers.into_iter().filter(reads) {
             self.send_invalidation(delivery, clients, reader, Some(&[key]), by);
         }
+    }
+
+    /// Sends the clients that see one server the invalidation of these keys of another shard, or of all.
+    #[doc(hidden)]
+    pub fn tell_foreign(&self, delivery: &mut Delivery, clients: &Clients, keys: Option<&[&[u8]]>) {
+        let sees_them =
+            |id: &u64| self.trackers.get(id).is_some_and(|tracker| super::gets_foreign(&tracker.client));
+        let Some(keys) = keys else {
+            let all: Vec<u64> = self.trackers.iter().map(|tracker| *tracker.key()).collect();
+            return all
+                .into_iter()
+                .filter(sees_them)
+                .for_each(|id| self.send_invalidation(delivery, clients, id, None, 0));
+        };
+        self.tell_keys(delivery, clients, keys, (0, false), sees_them);
     }
 
     /// Invalidates all keys for all tracking clients.
@@ -235,8 +260,8 @@ impl Tracking {
 fn give(delivery: &mut Delivery, to: &Arc<Client>, keys: Option<&[&[u8]]>, is_redirected: bool) {
     let resp3 = to.resp.load(Relaxed) == 3;
     let is_subscribed = is_redirected && to.has(flag::PUBSUB);
-    // A node would take a push for a part of a reply.
-    if !(resp3 || is_subscribed) || to.has(flag::NODE) {
+    // A node would take a push for a part of a reply, unless it has asked for changed keys.
+    if !(resp3 || is_subscribed) || (to.has(flag::NODE) && !to.has(flag::BROADCAST)) {
         return;
     }
     delivery.message.encode(|frame| {

@@ -72,6 +72,14 @@ impl Session {
         txn.clock.log_factor = values.lfu_log_factor;
         txn.clock.decay_minutes = values.lfu_decay_time;
         txn.clock.touch = !self.client.has(flag::NO_TOUCH);
+        // A client that listens keeps its view, because it has not waited for the messages of the other nodes.
+        if self.client.has(flag::SERVICE)
+            && self.client.has(flag::ONE_SERVER) != values.ha.one_server
+            && !self.subscriber.listens()
+        {
+            self.client.set(flag::ONE_SERVER, values.ha.one_server);
+        }
+        txn.scans_one_range = self.client.has(flag::ONE_SERVER);
         self.record(txn);
         txn.lazy = values.lazy();
         // A replica's data expire when its primary says so. Admission decides this anew for each call of a client.
@@ -184,9 +192,7 @@ impl Session {
         for (at, size) in [request_bytes(args), reply].into_iter().enumerate() {
             if size >= values.larger_than[at] {
                 let words = without_secrets(command.full_name, args.words());
-                let (now, name) = (unix_ms() / 1000, self.client.name.lock().clone());
-                let log = &self.core.large_calls[at];
-                log.push(now, size, &words, &self.client.addr, &name, values.max_len[at]);
+                self.core.large_calls[at].push_call(&self.client, size, &words, values.max_len[at].into());
             }
         }
     }
@@ -237,14 +243,13 @@ impl Session {
         self.core.latency.record(event, nanos / 1_000_000, values.latency_monitor_threshold, now);
         let logged = !command.spec.flags.has(Flags::SKIP_SLOWLOG) && !self.client.has(flag::INTERNAL);
         if logged && SlowLog::is_slow(values.slowlog_log_slower_than, nanos / 1000) {
-            let name = self.client.name.lock().clone();
             let limits = SlowLogLimits {
                 entries: values.slowlog_max_len,
                 args: values.slowlog_args_max,
                 arg_bytes: values.slowlog_arg_bytes_max,
             };
             let words = without_secrets(command.full_name, args.words());
-            self.core.slowlog.push(now, nanos / 1000, &words, &self.client.addr, &name, limits);
+            self.core.slowlog.push_call(&self.client, nanos / 1000, &words, limits);
         }
     }
 

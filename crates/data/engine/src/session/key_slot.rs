@@ -1,9 +1,10 @@
 //! Routing of commands in a cluster: all keys of a call are in one hash slot, which determines the server that runs it.
 
 use super::{Admission, Batch, Session};
-use crate::admission::errors::CROSS_SLOT;
+use crate::admission::errors::{ACROSS_SHARDS, CROSS_SLOT};
+use crate::client::flag;
 use redoubt_commands::keys::{KeyList, keys_of};
-use redoubt_commands::operation::EngineOp;
+use redoubt_commands::operation::{EngineOp, ServerOp};
 use redoubt_commands::spec::{CommandSpec, Run};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
@@ -40,12 +41,17 @@ impl Session {
         batch: &mut Batch<'_>,
     ) -> Result<Option<Admission>, CommandError> {
         let values = batch.values;
-        let slot = match self.slot_of(command, args) {
-            Err(_) if batch.host.as_ref().is_some_and(|host| host.spreads(self, (command, args), values)) => {
-                return Ok(Some(Admission::Forward));
-            }
-            slot => slot?,
-        };
+        let concerns_all = self.client.has(flag::ONE_SERVER) && command.concerns_all_shards();
+        if concerns_all && self.multi().is_some() {
+            return Err(ACROSS_SHARDS);
+        }
+        let slot = self.slot_of(command, args);
+        if slot.as_ref().map_or(true, |slot| concerns_all && slot.is_none())
+            && batch.host.as_ref().is_some_and(|host| host.spreads(self, (command, args), values))
+        {
+            return Ok(Some(Admission::Forward));
+        }
+        let slot = slot?;
         // What is watched on another server is compared there.
         let watches = matches!(command.spec.run, Run::Engine(EngineOp::Exec | EngineOp::Watch));
         if serves
@@ -58,13 +64,17 @@ impl Session {
     }
 
     /// Returns the hash slot of a call's keys, or `None` if it has no keys. For EXEC, uses the keys of the queued commands.
+    /// For a client that sees one server, a scan has the slot of its cursor.
     ///
     /// # Errors
     /// When there are several.
     pub fn slot_of(&self, command: &Command, args: &Args<'_>) -> Result<Option<u16>, CommandError> {
         match command.spec.run {
             Run::Engine(EngineOp::Exec) => self.slot_of_queue(),
-            _ => slot_of_call(command.spec, args),
+            _ if !self.client.has(flag::ONE_SERVER) => slot_of_call(command.spec, args),
+            // Its node gets the sharded channels of all shards.
+            Run::Server(ServerOp::Pubsub(_)) => Ok(None),
+            _ => Ok(slot_of_call(command.spec, args)?.or_else(|| command.scanned_slot(args))),
         }
     }
 

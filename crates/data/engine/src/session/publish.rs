@@ -1,10 +1,12 @@
 //! PUBLISH and SPUBLISH: <https://redis.io/docs/latest/commands/publish/>
 
 use super::{Batch, Session};
+use crate::client::flag;
 use crate::commit::permit::Permit;
 use crate::log::ReplyWait;
 use crate::pubsub::ChannelKind::{Channel, Shard};
 use redoubt_commands::{Args, CommandError, Context};
+use redoubt_config::{Routing, Values};
 
 impl Session {
     /// Runs PUBLISH, or SPUBLISH if `sharded`: delivers the message, propagates it, and replies with the number of
@@ -24,15 +26,12 @@ impl Session {
         let (hub, hold) = (&self.core.hub, self.hold_of_message(&batch.ctx));
         let (channel, message) = (args.get(1), args.get(2));
         let count = {
-            let (mut delivery, others) = (self.delivery(), hub.others());
+            let (mut delivery, kind) = (self.delivery(), if sharded { Shard } else { Channel });
+            let elsewhere =
+                if self.counts_other_nodes(batch.values) { hub.others().receivers(kind, channel) } else { 0 };
             match sharded {
-                false => {
-                    hub.publish(&mut delivery, channel, message, hold) + others.receivers(Channel, channel)
-                }
-                true => {
-                    hub.publish_shard(&mut delivery, channel, message, hold)
-                        + others.receivers(Shard, channel)
-                }
+                false => hub.publish(&mut delivery, channel, message, hold) + elsewhere,
+                true => hub.publish_shard(&mut delivery, channel, message, hold) + elsewhere,
             }
         };
         match &mut batch.host {
@@ -48,6 +47,12 @@ impl Session {
         }
         self.reply(batch).int(count as i64);
         Ok(())
+    }
+
+    /// True if the client's counts of subscribers include those of the other nodes.
+    #[doc(hidden)]
+    pub fn counts_other_nodes(&self, values: &Values) -> bool {
+        values.ha.route == Routing::Forward || self.client.has(flag::ONE_SERVER)
     }
 
     /// Returns the wait condition of a published message: the sender's own writes, including a transaction not yet

@@ -294,6 +294,9 @@ impl SessionScriptHost<'_, '_> {
         let ignored = if self.limits.allows_oom { Needs::MEMORY } else { Needs::empty() };
         session.check_permit(self.permit, command.needs - ignored)?;
         if let Some((slots, own)) = self.limits.slots.as_deref() {
+            if session.client.has(crate::client::flag::ONE_SERVER) && command.concerns_all_shards() {
+                return Err(crate::admission::errors::ACROSS_SHARDS);
+            }
             let slot = slot_of_call(command.spec, args).map_err(|_| FOREIGN_KEY)?;
             if slot != *own && slot.is_some_and(|slot| !slots.has(slot)) {
                 return Err(FOREIGN_KEY);

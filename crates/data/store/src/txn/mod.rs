@@ -146,6 +146,9 @@ pub struct Txn<'k> {
     pub touched: bool,
     /// The request that runs, if it is a long one: a string may keep its buffer.
     pub request: Option<Bytes>,
+    /// True if a scan ends at the first slot of another shard, whose number it returns as its cursor, instead of skipping it.
+    #[doc(hidden)]
+    pub scans_one_range: bool,
     /// Records the touched keys, for tests.
     pub recorder: Recorder,
 }
@@ -186,6 +189,7 @@ impl<'k> Txn<'k> {
             own_expiries: None,
             touched: false,
             request: None,
+            scans_one_range: false,
             recorder: Recorder::default(),
         }
     }

@@ -12,6 +12,8 @@ use redoubt_commands::table::Command;
 use redoubt_engine::client::flag;
 use redoubt_engine::session::Flow;
 use redoubt_engine::session::local::BATCH;
+use redoubt_forwarding::listening::await_news;
+use redoubt_forwarding::subscribers::await_reported;
 use redoubt_forwarding::{ClientSide, Forwarder, Steering, UpstreamEvent, traits_of, unblock_request};
 use redoubt_resp::{ProtocolError, Reply};
 use smallvec::SmallVec;
@@ -49,6 +51,23 @@ impl ClientConnection {
     /// Closes the connection after the replies that it has, and leaves the forwarded requests unanswered.
     pub(super) fn abandon_forwarded(&mut self) {
         (self.forwarder, self.closing) = (None, true);
+    }
+
+    /// Waits until a client that gets its confirmation is counted by every node, and misses nothing of them. False if that fails.
+    pub(super) async fn await_other_nodes(&mut self) -> bool {
+        let state = &mut self.state.forwarding;
+        let (has_unreported, kinds) =
+            (std::mem::take(&mut state.has_unreported), std::mem::take(&mut state.awaited_news));
+        let Some(node) = &self.state.shared.node else { return true };
+        if has_unreported {
+            await_reported(&node.forwarding).await;
+        }
+        for kind in kinds {
+            if !await_news(&node.forwarding, kind).await {
+                return false;
+            }
+        }
+        true
     }
 
     /// Has the forwarder follow the deployment.

@@ -52,7 +52,7 @@ impl ClientConnection {
 
     /// Slots have gone to others: a parked call goes where its keys are, and channels are left.
     fn follow_slot(&mut self) {
-        if self.session.subscriber().is_subscribed() {
+        if self.session.subscriber().is_subscribed() && !self.client.has(flag::ONE_SERVER) {
             // What was published before comes first.
             self.read_inbox();
             let foreign = self.state.shared.keyspace.hidden();

@@ -26,7 +26,6 @@ use redoubt_engine::client::output::{self, FLUSH_BYTES};
 use redoubt_engine::client::{Client, DrainLimits, flag};
 use redoubt_engine::session::local::{BATCH, recycled};
 use redoubt_engine::session::{Flow, Rights, Session, SessionStart};
-use redoubt_forwarding::subscribers::await_reported;
 use redoubt_forwarding::{Forwarder, UpstreamEvent};
 use redoubt_os::socket::Socket;
 use redoubt_resp::{Reply, RequestLimits};
@@ -378,11 +377,11 @@ impl ClientConnection {
                     return false;
                 }
             }
-            if std::mem::take(&mut self.state.forwarding.has_unreported) {
-                // A client that has its confirmation is counted by every node.
-                if let Some(node) = &self.state.shared.node {
-                    Box::pin(await_reported(&node.forwarding)).await;
-                }
+            let forwarding = &self.state.forwarding;
+            if (forwarding.has_unreported || !forwarding.awaited_news.is_empty())
+                && !Box::pin(self.await_other_nodes()).await
+            {
+                return false;
             }
             requests += self.requests.batch.len();
             let has_more = if goes_on { !self.requests.is_empty() } else { self.read_on() };

@@ -47,7 +47,9 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClusterOp) -> OpResult {
         ClusterOp::Help => introspect::help("cluster", &mut call.reply()),
         ClusterOp::Myid => call.reply().bulk(run_id(view.me.node).as_bytes()),
         ClusterOp::Reset if !call.batch.values.ha.cluster.is_by_hand() => reset(call)?,
-        _ if !call.batch.values.ha.cluster.enabled => return Err(CommandError::NO_CLUSTER),
+        _ if !crate::info::shows_cluster(call.batch.values, call.client()) => {
+            return Err(CommandError::NO_CLUSTER);
+        }
         _ => return describe(call, &view, op),
     }
     Ok(RunStatus::Done)

@@ -1,16 +1,18 @@
 //! Forwards one client's requests and brings the replies back. This file has what happens to requests that are under way,
 //! and `sending` how they get there.
 
-use super::action::ForwardAction;
-use super::links::WorkerLinks;
-use super::queue::{ForwardQueue, ReceiveStatus};
-use super::split::SplitCall;
-use super::state::exec_request;
-use super::upstream::Upstreams;
-use super::upstream_event::UpstreamEvent;
+mod lanes;
+
+use crate::action::ForwardAction;
 use crate::forwarding_state::ForwardingState;
+use crate::links::WorkerLinks;
+use crate::queue::ReceiveStatus;
 use crate::routing::LATE;
+use crate::state::exec_request;
+use crate::upstream::Upstreams;
+use crate::upstream_event::UpstreamEvent;
 use crate::{ForwardingContext, down};
+use lanes::ShardLanes;
 use redoubt_engine::client::flag;
 use redoubt_engine::client::output::Output;
 use redoubt_engine::session::{Multi, ReplyMode, Session};
@@ -46,23 +48,25 @@ pub enum Steering {
 }
 
 /// A request that must be answered before the next one is taken.
-pub(super) enum ExclusiveRequest {
+pub(crate) enum ExclusiveRequest {
     /// A call that the session has seen, or that was parked here.
     Call,
     Watch,
     /// EXEC, which was sent together with its queue.
     Transaction(Multi),
-    /// A call that runs shard by shard.
-    Split(Box<SplitCall>),
 }
 
 /// Forwards one client's requests to the nodes that run them, and the replies back.
 pub struct Forwarder {
-    pub(super) context: Arc<ForwardingContext>,
-    pub(super) upstreams: Upstreams,
-    pub(super) exclusive: Option<ExclusiveRequest>,
+    pub(crate) context: Arc<ForwardingContext>,
+    pub(crate) upstreams: Upstreams,
+    pub(crate) exclusive: Option<ExclusiveRequest>,
     /// The client wants no reply to the exclusive request.
-    pub(super) is_muted: bool,
+    pub(crate) is_muted: bool,
+    /// Requests for several shards. Either these or those of `upstreams` are under way, never both.
+    pub(crate) lanes: ShardLanes,
+    /// True for the forwarder of a lane. It watches no keys, and sends its requests over a link even to this node.
+    pub(crate) is_lane: bool,
 }
 
 impl Forwarder {
@@ -77,19 +81,24 @@ impl Forwarder {
         session.client().set(flag::NEEDS_PRIMARY, true);
         context.figures.clients.fetch_add(1, Relaxed);
         context.figures.total.fetch_add(1, Relaxed);
-        Box::new(Forwarder { context: Arc::clone(context), upstreams, exclusive: None, is_muted: false })
+        Box::new(Forwarder::over(context, upstreams, false))
+    }
+
+    fn over(context: &Arc<ForwardingContext>, upstreams: Upstreams, is_lane: bool) -> Forwarder {
+        let (context, lanes) = (Arc::clone(context), ShardLanes::default());
+        Forwarder { context, upstreams, exclusive: None, is_muted: false, lanes, is_lane }
     }
 
     /// True if all requests are answered.
     #[inline]
     pub fn is_idle(&self) -> bool {
-        self.upstreams.queue.is_idle()
+        self.upstreams.queue.is_idle() && self.lanes.is_idle()
     }
 
     /// True if so many bytes are unanswered that the connection reads no more.
     #[inline]
     pub fn is_backlogged(&self) -> bool {
-        self.upstreams.queue.unanswered() >= UNDER_WAY_BYTES_MAX
+        self.all().map(|own| own.upstreams.queue.unanswered()).sum::<usize>() >= UNDER_WAY_BYTES_MAX
     }
 
     #[doc(hidden)]
@@ -101,19 +110,22 @@ impl Forwarder {
     /// True if the client's next request may be looked at.
     #[inline]
     pub fn takes_more(&self) -> bool {
-        self.exclusive.is_none() && !self.is_backlogged() && (self.is_idle() || !self.is_home())
+        self.exclusive.is_none()
+            && self.lanes.spread.is_none()
+            && !self.is_backlogged()
+            && (self.upstreams.queue.is_idle() || !self.is_home())
     }
 
     /// True if an unanswered request may wait for a key.
     #[inline]
     pub fn may_block(&self) -> bool {
-        self.upstreams.queue.may_block()
+        self.all().any(|own| own.upstreams.queue.may_block())
     }
 
     /// True if the oldest request was sent and may wait for a key.
     #[inline]
     pub fn is_blocked(&self) -> bool {
-        self.upstreams.queue.is_blocked()
+        self.all().any(|own| own.upstreams.queue.is_blocked())
     }
 
     /// True if the client has got part of a reply, so that no other output may be inserted.
@@ -125,12 +137,18 @@ impl Forwarder {
     /// Returns the memory of its buffers, bytes.
     #[inline]
     pub fn memory(&self) -> usize {
-        self.upstreams.queue.memory() + self.upstreams.replies.capacity() + size_of::<Forwarder>()
+        self.upstreams.queue.memory()
+            + self.upstreams.replies.capacity()
+            + self.lanes.memory()
+            + size_of::<Forwarder>()
     }
 
     /// Returns the time at which `steer` is due, unless something else happens.
     #[inline]
     pub fn wakes_at(&self) -> Option<Instant> {
+        if !self.lanes.is_idle() {
+            return self.lanes.forwarders().filter_map(Forwarder::wakes_at).min();
+        }
         if self.upstreams.is_settled(false) { None } else { self.upstreams.wakes_at(Instant::now()) }
     }
 
@@ -157,6 +175,7 @@ impl Forwarder {
     /// Passes CLIENT UNBLOCK on to the node where the client's call waits.
     pub fn unblock(&mut self, with_error: bool) {
         self.upstreams.queue.unblock(with_error);
+        self.lanes.forwarders_mut().for_each(|lane| lane.unblock(with_error));
     }
 
     /// Returns the argument of `unblock` if its call has no reply yet. After `Steering::Home` that call is the first request.
@@ -168,7 +187,10 @@ impl Forwarder {
     /// Waits for the other node. Reads only if there is `room` for replies.
     #[inline]
     pub fn poll(&mut self, cx: &mut Context<'_>, room: bool) -> Poll<UpstreamEvent> {
-        self.upstreams.poll(cx, room)
+        match self.upstreams.poll(cx, room) {
+            Poll::Pending => self.lanes.poll(cx, room),
+            event => event,
+        }
     }
 
     /// Writes what the link takes at once.
@@ -177,6 +199,7 @@ impl Forwarder {
     pub fn write(&mut self, cx: &mut Context<'_>) {
         self.upstreams.write(cx);
         self.upstreams.queue.note_time(Instant::now);
+        self.lanes.forwarders_mut().for_each(|lane| lane.write(cx));
     }
 
     #[doc(hidden)]
@@ -190,20 +213,28 @@ impl Forwarder {
     fn closes_instead(&self, session: &Session) -> bool {
         self.context.outage.closes_instead(session.client(), || self.may_block())
             && self.upstreams.queue.is_repeatable()
-            && !self.is_split()
+            && !self.is_lane
     }
 
-    fn is_split(&self) -> bool {
-        matches!(self.exclusive, Some(ExclusiveRequest::Split(_)))
+    /// Returns this forwarder and those of its lanes.
+    #[inline]
+    fn all(&self) -> impl Iterator<Item = &Forwarder> {
+        std::iter::once(self).chain(self.lanes.forwarders())
     }
 
     /// True if this node itself serves the pending requests.
     fn is_home(&self) -> bool {
-        self.context.ha.gate.is_serving() && self.upstreams.is_home() && !self.is_split()
+        self.context.ha.gate.is_serving() && self.upstreams.is_home() && !self.is_lane
     }
 
     /// Connects, disconnects or fails requests as the deployment requires. `is_held_up`: the client reads no replies.
     pub fn steer(&mut self, client: &mut ClientSide<'_>, is_held_up: bool) -> Steering {
+        if !self.steer_lanes(client, is_held_up) {
+            return Steering::Close;
+        }
+        if !self.lanes.is_idle() {
+            return Steering::Stay;
+        }
         loop {
             self.upstreams.note_held_up(is_held_up);
             if self.upstreams.is_settled(self.is_home()) {
@@ -211,8 +242,7 @@ impl Forwarder {
             }
             let now = Instant::now();
             let closes = self.closes_instead(client.session);
-            match self.upstreams.next_action(self.context.ha.gate.is_serving(), self.is_split(), closes, now)
-            {
+            match self.upstreams.next_action(self.context.ha.gate.is_serving(), self.is_lane, closes, now) {
                 ForwardAction::Keep => {
                     self.upstreams.adjust(client.session);
                     return Steering::Stay;
@@ -222,6 +252,10 @@ impl Forwarder {
                 ForwardAction::Connect(endpoint) => self.upstreams.connect(endpoint),
                 ForwardAction::Fail(LATE) if closes => return Steering::Close,
                 ForwardAction::Fail(why) => self.fail(why, client),
+                // The sessions of the lanes serve the next calls.
+                ForwardAction::ExecuteLocally if self.is_idle() && self.keeps_lanes(client) => {
+                    return Steering::Stay;
+                }
                 ForwardAction::ExecuteLocally => return Steering::Home(self.take_back(client)),
             }
         }
@@ -229,6 +263,11 @@ impl Forwarder {
 
     /// Handles an event of `poll`. False if the client must be disconnected.
     pub fn handle(&mut self, event: UpstreamEvent, client: &mut ClientSide<'_>) -> bool {
+        if let Some(lane) = self.lanes.polled.take() {
+            return self.in_lanes(client, |number, forwarder, client| {
+                number != lane || forwarder.handle(event, client)
+            });
+        }
         match event {
             UpstreamEvent::Wrote => {}
             UpstreamEvent::Connected => self.upstreams.greet(client.session),
@@ -246,21 +285,13 @@ impl Forwarder {
         true
     }
 
-    /// Returns the queue and the output for its replies: the client's, or the buffer of the split call in progress.
-    fn answering<'r>(&'r mut self, client: &'r mut Output) -> (&'r mut ForwardQueue, &'r mut Output) {
-        match &mut self.exclusive {
-            Some(ExclusiveRequest::Split(split)) => (&mut self.upstreams.queue, &mut split.replies),
-            _ => (&mut self.upstreams.queue, client),
-        }
-    }
-
     fn take_replies(&mut self, client: &mut ClientSide<'_>) -> bool {
         #[cfg(debug_assertions)]
         if self.upstreams.loses_replies() && self.upstreams.inquire() {
             return true;
         }
         let mut replies = std::mem::take(&mut self.upstreams.replies);
-        let (queue, output) = self.answering(client.output);
+        let (queue, output) = (&mut self.upstreams.queue, &mut *client.output);
         let (before, bytes) = (output.pending(), replies.len());
         let received = queue.received(&mut replies, output);
         if output.pending() != before {
@@ -291,7 +322,7 @@ impl Forwarder {
     /// Answers requests with the replies that an inquiry has brought, and has the others sent again. False if the client must be
     /// disconnected.
     fn take_recorded(&mut self, recorded: Option<&[u8]>, client: &mut ClientSide<'_>) -> bool {
-        let (queue, output) = self.answering(client.output);
+        let (queue, output) = (&mut self.upstreams.queue, &mut *client.output);
         let in_doubt = queue.in_doubt();
         let Some(omitted) = recorded.and_then(|recorded| queue.recover(recorded, output)) else {
             return self.leave_unknown(client);
@@ -313,6 +344,9 @@ impl Forwarder {
 
     /// Answers all requests with errors, as if the other node were lost. False if the client must be disconnected.
     pub fn give_up(&mut self, client: &mut ClientSide<'_>) -> bool {
+        if !self.lanes.is_idle() {
+            return self.in_lanes(client, |_, lane, client| lane.give_up(client)) && self.is_idle();
+        }
         let goes_on = self.leave_unknown(client) && (self.is_idle() || !self.closes_instead(client.session));
         if goes_on && !self.is_idle() {
             self.fail(LATE, client);
@@ -324,7 +358,7 @@ impl Forwarder {
     fn fail(&mut self, why: &str, client: &mut ClientSide<'_>) {
         let text = self.context.ha.explain(down(why)).to_string();
         self.context.figures.failed.fetch_add(1, Relaxed);
-        let (queue, output) = self.answering(client.output);
+        let (queue, output) = (&mut self.upstreams.queue, &mut *client.output);
         queue.fail(&text, output);
         self.end_exclusive(false, client);
     }
@@ -339,7 +373,7 @@ impl Forwarder {
         if self.upstreams.is_ending() {
             return false;
         }
-        let (queue, output) = self.answering(client.output);
+        let (queue, output) = (&mut self.upstreams.queue, &mut *client.output);
         // Workers exit at an error, and recover from a closed connection, which is what a crash of Redis gives them.
         if queue.would_fail_blocked()
             && queue.is_repeatable()
@@ -356,6 +390,9 @@ impl Forwarder {
     /// Closes the connection with its watches, and aborts a pending transaction that relied on them.
     fn hang_up(&mut self, client: &mut ClientSide<'_>) {
         self.upstreams.hang_up();
+        if self.is_lane {
+            return;
+        }
         let watched = client.session.transaction().has_remote_watches();
         lose_watches(&self.context, client.session);
         if watched && matches!(self.exclusive, Some(ExclusiveRequest::Transaction(_))) && !self.is_idle() {
@@ -368,7 +405,7 @@ impl Forwarder {
     }
 
     /// Returns the writer of the reply to the exclusive request, unless the client wants none.
-    pub(super) fn reply<'c>(&self, client: &'c mut ClientSide<'_>) -> Option<Reply<'c>> {
+    pub(crate) fn reply<'c>(&self, client: &'c mut ClientSide<'_>) -> Option<Reply<'c>> {
         (!self.is_muted).then(|| Reply::new(&mut client.output.buffer, client.session.resp3()))
     }
 
@@ -393,7 +430,6 @@ impl Forwarder {
     fn end_exclusive(&mut self, succeeded: bool, client: &mut ClientSide<'_>) {
         match self.exclusive.take() {
             None => return,
-            Some(ExclusiveRequest::Split(split)) => return self.send_parts(split, client),
             Some(ExclusiveRequest::Call) => {}
             // A client that got an error sends no UNWATCH.
             Some(ExclusiveRequest::Watch) if !succeeded && !self.is_muted => {}
@@ -426,6 +462,6 @@ fn lose_watches(context: &ForwardingContext, session: &mut Session) {
 
 impl Drop for Forwarder {
     fn drop(&mut self) {
-        self.context.figures.clients.fetch_sub(1, Relaxed);
+        self.context.figures.clients.fetch_sub(usize::from(!self.is_lane), Relaxed);
     }
 }

@@ -1,0 +1,84 @@
+//! The kinds of calls that several shards run. No sockets, no clock.
+
+use crate::all_shards::AllShardsCall;
+use crate::queue::RequestTraits;
+use crate::split::{SplitCall, deletes_keys, may_split};
+use redoubt_commands::Args;
+use redoubt_commands::operation::EngineOp;
+use redoubt_commands::spec::Run;
+use redoubt_commands::table::Command;
+use redoubt_engine::client::flag;
+use redoubt_engine::session::{Multi, Session};
+use redoubt_ha::topology::Topology;
+use redoubt_resp::Reply;
+use std::time::Instant;
+
+/// A call with parts for several shards, and its result so far.
+pub(crate) enum SpreadCall {
+    /// A call on keys of several slots.
+    Split(SplitCall),
+    /// A transaction that only deletes keys. It runs as a DEL of all of them does.
+    Deletions(Vec<SplitCall>),
+    /// A call without keys.
+    AllShards(Box<AllShardsCall>),
+}
+
+/// True if a call whose keys are in several slots, or that concerns all shards, can run in parts for this client.
+pub fn may_spread(session: &Session, command: &Command, args: &Args<'_>) -> bool {
+    let (client, watches) = (session.client(), session.transaction());
+    let sees_one = client.has(flag::ONE_SERVER) && !session.subscriber().is_restricted();
+    match session.multi() {
+        Some(multi) => {
+            let is_watching =
+                watches.has_watches() || watches.has_remote_watches() || watches.has_lost_watches();
+            matches!(command.spec.run, Run::Engine(EngineOp::Exec))
+                && sees_one
+                && !is_watching
+                && multi.queue().iter().all(|queued| deletes_keys(queued.command()))
+        }
+        None if command.concerns_all_shards() => sees_one,
+        None => (sees_one || !client.has(flag::TRACKING)) && may_split(command, args),
+    }
+}
+
+impl SpreadCall {
+    pub(crate) fn of_deletions(multi: &Multi) -> Option<SpreadCall> {
+        let calls = multi.queue().iter().map(|queued| SplitCall::new(queued.command(), &queued.words()));
+        calls.collect::<Option<_>>().map(SpreadCall::Deletions)
+    }
+
+    /// Takes the replies to the last requests, and returns the next ones; none once the call can be answered. Unless they go `at_once`,
+    /// they are for one shard.
+    pub(crate) fn next_requests(
+        &mut self,
+        mut replies: &[u8],
+        topology: &Topology,
+        at_once: bool,
+        now: Instant,
+    ) -> Vec<(Vec<u8>, RequestTraits)> {
+        let calls = match self {
+            SpreadCall::AllShards(call) => return call.next_requests(replies, topology, now),
+            SpreadCall::Split(call) => std::slice::from_mut(call),
+            SpreadCall::Deletions(calls) => calls,
+        };
+        let mut requests = Vec::new();
+        for call in calls {
+            call.take_replies(&mut replies);
+            if let Some(shard) = call.next_slot().map(|slot| topology.owner_of(slot)) {
+                requests.extend(call.requests(|slot| at_once || topology.owner_of(slot) == shard));
+            }
+        }
+        requests
+    }
+
+    pub(crate) fn answer(&self, reply: &mut Reply<'_>) {
+        match self {
+            SpreadCall::Split(call) => call.answer(reply),
+            SpreadCall::AllShards(call) => call.answer(reply),
+            SpreadCall::Deletions(calls) => {
+                reply.array(calls.len());
+                calls.iter().for_each(|call| call.answer(reply));
+            }
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Programs that know nothing of clusters, while the cluster grows and loses a primary.
+
+use redoubt_tests::deployment::{ONE_SERVER, TestDeployment};
+use redoubt_tests::node::TestNode;
+use redoubt_tests::wait::until;
+use redoubt_tests::{needs, scripts};
+use std::collections::BTreeSet;
+use std::process::Command;
+
+fn printed(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && !errors.contains("rror"), "{command:?}: {errors}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[test]
+fn django_and_the_tools_of_redis_work_while_the_cluster_grows_and_loses_a_primary() {
+    let (Some(cli), Some(benchmark), Some(_)) =
+        (needs::program("redis-cli"), needs::program("redis-benchmark"), scripts::python_interpreter())
+    else {
+        return;
+    };
+    let mut cluster = TestDeployment::start_part_of_cluster((2, 1), 2, ONE_SERVER);
+    let address = cluster.nodes[cluster.replica_of(0)].service_address();
+    let at = ["-h", &address.ip().to_string(), "-p", "6380"].map(str::to_owned);
+    let round = || {
+        // It clears the cache, and leaves 300 keys.
+        printed(scripts::python("django_cache.py").unwrap().arg(format!("redis://{address}")));
+        assert_eq!(
+            BTreeSet::from_iter(printed(Command::new(&cli).args(&at).arg("--scan")).lines()).len(),
+            300
+        );
+        assert!(printed(Command::new(&cli).args(&at).arg("--bigkeys")).contains(":1:largest"));
+        printed(
+            Command::new(&benchmark)
+                .args(&at)
+                .args("-q -c 4 -n 800 -P 8 -r 999 -t set,get,incr,lpush,mset".split(' ')),
+        );
+    };
+    std::thread::scope(|scope| {
+        let events = scope.spawn(|| {
+            cluster.nodes[4..].iter_mut().for_each(TestNode::start);
+            until("the new shard has its share", || {
+                let counts = cluster.slot_counts();
+                counts.len() == 3 && counts.iter().all(|count| *count > 5400)
+            });
+            cluster.wait_cluster();
+            let victim = cluster.primary_of(16383);
+            cluster.nodes[victim].kill();
+        });
+        while !events.is_finished() {
+            round();
+        }
+    });
+    round();
+}
