@@ -62,13 +62,13 @@ impl Prometheus {
 
 /// The manual explains each metric of our own as the server does.
 fn check_manual(metrics: &str) {
-    let manual = std::fs::read_to_string(root().join("docs/operations.md")).unwrap();
+    let manual = std::fs::read_to_string(root().join("docs/metrics.md")).unwrap();
     let own: Vec<&str> = metrics.lines().filter_map(|line| line.strip_prefix("# HELP redoubt_")).collect();
     assert!(own.len() > 12, "{own:?}");
     for line in own {
         let (name, about) = line.split_once(' ').unwrap();
         let row = format!("| `redoubt_{name}` | {about} |");
-        assert!(manual.contains(&row), "docs/operations.md lacks {row}");
+        assert!(manual.contains(&row), "docs/metrics.md lacks {row}");
     }
 }
 

@@ -93,7 +93,7 @@ fn no_change_of_logins_keeps_nodes_apart() {
     settle(&all, "a restart of all");
 }
 
-/// The steps of docs/operations.md.
+/// The steps of docs/security.md.
 #[test]
 fn the_password_of_all_nodes_changes() {
     let mut all = TestDeployment::new(3, &[("requirepass", "s"), ("masterauth", "s")]);

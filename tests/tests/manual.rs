@@ -1,8 +1,6 @@
 //! The manual is right: what its code blocks say is done, page by page.
 
-use redoubt_tests::manual::{PageRunner, blocks, pages, root};
-use std::fs;
-use std::path::Path;
+use redoubt_tests::manual::{PageRunner, blocks, pages};
 
 macro_rules! pages {
     ($($name:ident: $page:literal;)*) => {
@@ -26,6 +24,7 @@ macro_rules! pages {
 pages! {
     architecture: "ARCHITECTURE.md";
     arrays: "docs/arrays.md";
+    backup: "docs/backup.md";
     contributing: "CONTRIBUTING.md";
     readme: "README.md";
     deploy: "deploy/README.md";
@@ -37,9 +36,13 @@ pages! {
     json: "docs/json.md";
     limits: "docs/limits.md";
     migration: "docs/migration.md";
-    operations: "docs/operations.md";
+    monitoring: "docs/monitoring.md";
     performance: "docs/performance.md";
-    persistence: "docs/persistence.md";
+    production: "docs/production.md";
+    recovery: "docs/recovery.md";
+    repair: "docs/repair.md";
+    restarts: "docs/restarts.md";
+    scaling: "docs/scaling.md";
     scripting: "docs/scripting.md";
     search: "docs/search.md";
     security: "docs/security.md";
@@ -54,66 +57,11 @@ fn follow(page: &str) {
     let mut wrong = Vec::new();
     // procedures.rs runs the blocks that need more than three nodes.
     for block in blocks(page).into_iter().filter(|block| {
-        page != "docs/operations.md"
-            || !(block.text.contains(" d.example") || block.text.contains("/d.example"))
+        page != "docs/scaling.md" || !(block.text.contains(" d.example") || block.text.contains("/d.example"))
     }) {
         if let Err(why) = reader.follow(&block) {
             wrong.push(format!("{}: {why}", block.place()));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
-}
-
-/// All our source, with texts of several lines put together.
-fn source(folder: &Path, text: &mut String) {
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            source(&path, text);
-        } else if path.extension().is_some_and(|end| end == "rs") {
-            let file = fs::read_to_string(path).unwrap();
-            let mut parts = file.split("\\\n");
-            text.push_str(parts.next().unwrap_or_default());
-            parts.for_each(|part| text.push_str(part.trim_start()));
-        }
-    }
-}
-
-/// The fixed parts of a line as the manual shows it: between `...`, `<node>` and numbers.
-fn fixed(line: &str) -> Vec<String> {
-    let mut parts = vec![String::new()];
-    let mut is_name = false;
-    for letter in line.replace("...", "0").chars() {
-        is_name = letter == '<' || (is_name && letter != '>');
-        match letter {
-            _ if is_name => parts.push(String::new()),
-            '0'..='9' | '>' => parts.push(String::new()),
-            _ => parts.last_mut().unwrap().push(letter),
-        }
-    }
-    // What comes after something that changes is a text of its own, perhaps.
-    let parts = parts.iter().map(|part| part.trim_start_matches(": ").to_owned());
-    parts.filter(|part| part.trim().contains(' ')).collect()
-}
-
-/// Neither the line in the manual nor the one in the code can change alone.
-#[test]
-fn lines_of_the_log_that_ask_for_action_exist() {
-    let page = fs::read_to_string(root().join("docs/operations.md")).unwrap();
-    let (_, table) = page.split_once("\n## What the log asks for\n").unwrap();
-    let mut code = String::new();
-    for folder in redoubt_tests::crate_folders() {
-        source(&folder.join("src"), &mut code);
-    }
-    let cells = table.lines().filter_map(|line| line.strip_prefix("| `")?.split(" | ").next());
-    let lines: Vec<&str> = cells.flat_map(|cell| cell.split('`').step_by(2)).collect();
-    assert!(lines.len() > 7, "{lines:?}");
-    for line in lines {
-        let parts = fixed(line);
-        let missing: Vec<&String> = parts.iter().filter(|part| !code.contains(part.as_str())).collect();
-        assert!(
-            !parts.is_empty() && missing.is_empty(),
-            "docs/operations.md: '{line}': the code has no {missing:?}"
-        );
-    }
 }

@@ -113,7 +113,7 @@ fn a_dead_node_is_replaced_at_its_address() {
     assert_tool(&format!("remove-node -h {a} --force {a}"), 1, "is down");
     all.nodes[2].empty();
     all.nodes[2].start();
-    follow("operations.md", "Replacing a node", &lettered(&all.nodes));
+    follow("scaling.md", "Replacing a node", &lettered(&all.nodes));
     assert_eq!(number(&all.nodes[0], "ha", "ha_members"), 3);
     writer.await_writes();
     writer.assert_all_at(&all.nodes[2]);
@@ -137,7 +137,7 @@ fn grown_to(count: u8) -> (TestDeployment, ListWriter) {
 #[test]
 fn a_deployment_moves_to_three_new_machines() {
     let (mut all, writer) = grown_to(6);
-    follow("operations.md", "Moving to new machines", &lettered(&all.nodes));
+    follow("scaling.md", "Moving to new machines", &lettered(&all.nodes));
     until("the old nodes have ended", || all.nodes[..3].iter_mut().all(TestNode::has_ended));
     until("the new nodes vote", || all.nodes[4].field("ha", "ha_survives_node_loss") == "1");
     assert_eq!(number(&all.nodes[4], "ha", "ha_members"), 3);
@@ -156,7 +156,7 @@ fn a_dead_node_is_removed() {
         tool(&format!("status -h {}", all.nodes[0].ip)).1.contains("goes on with 3 of 4")
     });
     writer.await_writes();
-    follow("operations.md", "Fewer nodes", &lettered(&all.nodes));
+    follow("scaling.md", "Fewer nodes", &lettered(&all.nodes));
     until("the node is forgotten", || number(&all.nodes[0], "ha", "ha_members") == 3);
     writer.assert_all_at(&all.nodes[0]);
 }
@@ -171,7 +171,7 @@ fn three_nodes_become_a_cluster() {
         "0",
     ]);
     let writer = ListWriter::start(&old.nodes);
-    follow("operations.md", "From three nodes to a cluster", &[("a", old.other()), ("d", &new.nodes[0])]);
+    follow("scaling.md", "From three nodes to a cluster", &[("a", old.other()), ("d", &new.nodes[0])]);
     assert!(old.nodes[0].client().line("SET late 1").text().starts_with("NOREPLICAS"));
     let slot = new.nodes[0].client().run("CLUSTER KEYSLOT written").int();
     let replica = &new.nodes[new.replica_of(slot)];

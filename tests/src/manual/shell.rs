@@ -24,7 +24,7 @@ use std::process::{Command, Stdio};
 /// Nodes of a deployment, by their names in the manual.
 const NODES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 /// Pages whose commands go to "any node" where they name none.
-const ABOUT_DEPLOYMENTS: [&str; 1] = ["docs/operations.md"];
+const ABOUT_DEPLOYMENTS: [&str; 3] = ["docs/backup.md", "docs/monitoring.md", "docs/recovery.md"];
 /// Seconds that the commands of a block may take.
 const PATIENCE: &str = "100";
 
@@ -206,7 +206,7 @@ impl PageRunner {
         }
         let is_own =
             |name: &str| !["ha-enabled", "ha-peers", "bind", "requirepass", "masterauth"].contains(&name);
-        let is_cluster = self.settings.contains("cluster-enabled yes") || script.contains("--cluster import");
+        let is_cluster = self.settings.contains("cluster-enabled yes") || script.contains("--cluster ");
         let settings = self.settings.lines().filter_map(|line| line.split_once(' '));
         let settings: Vec<(&str, &str)> =
             settings.filter(|(name, _)| is_own(name) && *name != "cluster-enabled").collect();

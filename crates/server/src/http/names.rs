@@ -206,7 +206,7 @@ pub(super) const OWN_GAUGES: &[(&str, &str, f64)] = &[
     ("redoubt_memory_limit", "redoubt_memory_limit_bytes", 1.0),
 ];
 
-/// Descriptions of the `redoubt_*` metrics. docs/operations.md has the same lines.
+/// Descriptions of the `redoubt_*` metrics. docs/metrics.md has the same lines.
 pub(super) const ABOUT: &[(&str, &str)] = &[
     (
         "redoubt_writes_stopped",

@@ -1,4 +1,4 @@
-//! Settings: failover built in. They are Redoubt's own; docs/failover.md explains them together.
+//! Settings: failover built in. They are Redoubt's own; docs/failover.md and docs/membership.md explain them together.
 
 use super::*;
 
@@ -41,7 +41,7 @@ const ROWS: &[Setting] = &[
     Setting::new("ha-follow-users", ValueKind::Bool, "yes").about("a standby copies the [users](standby.md#users) of the deployment that it follows"),
     Setting::new("ha-follow-nodes", ValueKind::Text, "").passing().about("the id and the nodes of the followed deployment; a standby sets it itself"),
     Setting::new("ha-follow-copied", ValueKind::Text, "").passing().about("the users that a standby has copied; it sets this itself"),
-    Setting::new("ha-last-loss-time", int(0, i64::MAX), "0").passing().about("Unix time at which the deployment [may have lost acknowledged writes](operations.md#lost-writes); it sets this itself, and 0 ends the warning"),
+    Setting::new("ha-last-loss-time", int(0, i64::MAX), "0").passing().about("Unix time at which the deployment [may have lost acknowledged writes](recovery.md#lost-writes); it sets this itself, and 0 ends the warning"),
     Setting::new("ha-acks", ValueKind::Choice(&["in-sync", "local"]), "in-sync")
         .about("when a write is acknowledged: when all nodes in sync have it, or at once"),
     Setting::new("ha-node-timeout", int(100, 600_000), "500")
@@ -49,7 +49,7 @@ const ROWS: &[Setting] = &[
         .about("milliseconds of silence after which a node counts as dead"),
     Setting::new("ha-replica-timeout", int(0, 600_000), "0")
         .at_start()
-        .about("milliseconds that writes wait for a replica that lags; 0: twice `ha-node-timeout`, or [less](failover.md#a-slow-replica) if it can be spared"),
+        .about("milliseconds that writes wait for a replica that lags; 0: twice `ha-node-timeout`, or [less](failures.md#a-slow-replica) if it can be spared"),
     Setting::new("ha-stall-timeout", int(0, 3_600_000), "0")
         .at_start()
         .about("milliseconds that the threads for clients may hang; 0: 20 times `ha-node-timeout`"),
@@ -63,16 +63,16 @@ const ROWS: &[Setting] = &[
         .at_start()
         .about("a new text here turns [copied folders](membership.md#copies-of-a-deployment) into a deployment of their own"),
     Setting::new("ha-backlog-max", ValueKind::Memory { min: 0, max: i64::MAX as _ }, "0")
-        .about("the most writes that are kept for a [member that is away](failover.md#a-node-that-returns); 0: by the data and the free memory"),
+        .about("the most writes that are kept for a [member that is away](failures.md#a-node-that-returns); 0: by the data and the free memory"),
     Setting::new("ha-script-timeout", int(-1, 86_400_000), "-1")
         .about("milliseconds after which a primary is replaced whose script has written and still runs; -1: 6 times `busy-reply-threshold`, at least 30000; 0: never"),
     Setting::new("ha-verify-interval", int(0, 31_536_000), "3600")
         .about("seconds between two [comparisons](repair.md#copies-that-differ) of a shard's copies; 0: only on request"),
     Setting::new("ha-control-format", int(1, 3), "3")
-        .about("the latest format that this node lets its deployment switch to; an earlier one keeps a [rollback](operations.md#rolling-back) possible"),
+        .about("the latest format that this node lets its deployment switch to; an earlier one keeps a [rollback](upgrading.md#rolling-back) possible"),
     Setting::new("ha-drain-delay", int(-1, 3_600_000), "-1")
-        .about("milliseconds that a [stopping node](operations.md#stopping-a-node) serves while unready; -1: 3000 with an `http-port`, else 0"),
-    Setting::new("ha-dns-cache", int(0, 3_600_000), "0").about("milliseconds after the start of a node before a [stopping primary](operations.md#stopping-a-node) hands over"),
+        .about("milliseconds that a [stopping node](restarts.md#stopping-a-node) serves while unready; -1: 3000 with an `http-port`, else 0"),
+    Setting::new("ha-dns-cache", int(0, 3_600_000), "0").about("milliseconds after the start of a node before a [stopping primary](restarts.md#stopping-a-node) hands over"),
 Setting::new("ha-drain-timeout", int(0, 3_600_000), "3000")
         .about("milliseconds that a connection which is to close may go on running requests"),
     Setting::new("ha-route", ValueKind::Choice(&["auto", "forward", "redirect", "off"]), "auto")

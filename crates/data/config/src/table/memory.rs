@@ -53,9 +53,8 @@ const ROWS: &[Setting] = &[
     Setting::new("activerehashing", ValueKind::Bool, "yes")
         .no_effect("writes move the keys of a large table that is resized")
         .holds(&["no"]),
-    Setting::new("activedefrag", ValueKind::Bool, WITH_MAXMEMORY).about(
-        "without a value, on while `maxmemory` is set: [memory](operations.md#a-cache-and-its-memory)",
-    ),
+    Setting::new("activedefrag", ValueKind::Bool, WITH_MAXMEMORY)
+        .about("without a value, on while `maxmemory` is set: [memory](sizing.md#a-cache-and-its-memory)"),
     Setting::new("active-defrag-ignore-bytes", memory(1, I64), "104857600").about(
         "the least waste for which defragmentation begins, unless the waste takes the process beyond \
          `maxmemory`",

@@ -1,4 +1,4 @@
-//! Checksums in a file of commands, as annotations that other servers skip (docs/persistence.md#format).
+//! Checksums in a file of commands, as annotations that other servers skip (docs/formats.md).
 //!
 //! A writer begins with `START`. Each checksum line then has the length and the CRC-32C of all bytes since. The lines follow their
 //! bytes, so a file stays valid when it is cut after any command, or when a server without checksums appends to it.
