@@ -53,6 +53,7 @@ mod limits;
 mod linters;
 mod loading;
 mod loading_aof;
+mod log_messages;
 mod logins;
 mod long_calls;
 mod long_strings;

@@ -42,6 +42,24 @@ pub fn pages() -> Vec<String> {
     found
 }
 
+/// Returns all files in `folder` of `top` and below it, as paths relative to `top`.
+///
+/// # Panics
+/// When a folder cannot be read.
+pub fn files_below(top: &Path, folder: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(top.join(folder)).expect("a folder") {
+        let path = Path::new(folder).join(entry.expect("a file").file_name());
+        let name = path.to_str().expect("plain names");
+        if top.join(name).is_dir() {
+            found.extend(files_below(top, name));
+        } else {
+            found.push(name.to_owned());
+        }
+    }
+    found
+}
+
 /// The code blocks of a page, in order.
 ///
 /// # Panics

@@ -4,7 +4,7 @@ mod block;
 mod elsewhere;
 mod shell;
 
-pub use block::{CodeBlock, blocks, pages};
+pub use block::{CodeBlock, blocks, files_below, pages};
 pub use shell::PageRunner;
 
 use std::path::{Path, PathBuf};
