@@ -8,6 +8,7 @@ groups:
         annotations:
           summary: "The last backup of {{ $labels.job }} is {{ $value | printf \"%.0f\" }} hours old"
           description: "The log of the last job that backs it up says why it has failed."
+          runbook: "docs/backup.md#a-series-of-backups"
       # A single server forgets the time when it restarts.
       - alert: RedoubtNoBackup
         expr: absent(redoubt_last_backup_timestamp_seconds{})
@@ -16,3 +17,4 @@ groups:
         annotations:
           summary: "No backup has succeeded for too long"
           description: "The log of the last job that backs Redoubt up says why it has failed."
+          runbook: "docs/backup.md#a-series-of-backups"
