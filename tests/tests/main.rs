@@ -59,6 +59,7 @@ mod long_calls;
 mod long_strings;
 mod machines;
 mod manual;
+mod manual_site;
 mod matrix;
 mod maxmemory;
 mod membership;

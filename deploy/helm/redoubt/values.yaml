@@ -127,7 +127,7 @@ witness:
 
 tls:
   enabled: false
-  # Who has to use TLS: all, nodes or none. A running release takes the steps in README.md. A standalone server always has all.
+  # Who has to use TLS: all, nodes or none. A running release takes the steps in README.md#tls. A standalone server always has all.
   required: all
   # A Secret with tls.crt, tls.key and ca.crt, as cert-manager makes it. New certificates are used without a restart.
   secret: ""
@@ -138,7 +138,7 @@ service:
   # Leads to every node that is ready; each takes every command to the primary.
   type: ClusterIP
   # In modes ha and witness: whether it leads to port 6380 of the pods, where every node shows itself as the primary. auto: yes,
-  # with the exceptions in README.md.
+  # with the exceptions in README.md#the-service.
   asPrimary: auto
   annotations: {}
   labels: {}

@@ -201,8 +201,8 @@ pub(super) const TOOLS: &[Need] = &[
     },
     Need {
         folder: "tools/conda",
-        source: NeedSource::Conda(&["kubernetes-helm=3.19.0", "cargo-deny=0.19.0", "rclone"]),
-        provides: &["helm", "cargo-deny", "rclone"],
+        source: NeedSource::Conda(&["kubernetes-helm=3.19.0", "cargo-deny=0.19.0", "rclone", "mdbook=0.5.2"]),
+        provides: &["helm", "cargo-deny", "rclone", "mdbook"],
     },
     Need {
         folder: "tools/redis-py",
