@@ -22,16 +22,17 @@ fn random_call(rng: &mut fastrand::Rng) -> String {
         "RPUSH l x",
         "LPOP l",
         "BLPOP l 0.001",
-        "EVAL \"return redis.call('INCRBY', KEYS[1], 3)\" 1 k",
+        "EVAL return(redis.call('INCRBY',KEYS[1],3)) 1 k",
         "MGET k k k k",
         "MSET k 1 k 2 k 3",
         "DEL k k l",
         "PING",
     ];
-    let form = match rng.usize(..120) {
+    let form = match rng.usize(..1000) {
+        // Rare, because it fails the move that is under way.
         0 => "FLUSHALL",
-        1..4 => "DBSIZE",
-        4..6 => "KEYS *",
+        1..25 => "DBSIZE",
+        25..40 => "KEYS *",
         _ => forms[rng.usize(..forms.len())],
     };
     let words = form
@@ -67,7 +68,11 @@ fn random_pipelines_get_the_replies_of_one_redis_while_slots_move_and_a_primary_
         ours.send_raw(&encode_lines(&Vec::from_iter(calls.iter().map(String::as_str)))).unwrap();
         event();
         for call in &calls {
-            assert_eq!(sorted(call, ours.read().unwrap()), sorted(call, theirs.line(call)), "{call}");
+            assert_eq!(
+                sorted(call, ours.read().unwrap()),
+                sorted(call, theirs.call(&Vec::from_iter(call.split(' ')))),
+                "{call}"
+            );
         }
     };
     std::thread::scope(|scope| {
@@ -168,6 +173,9 @@ fn commands_without_keys_cover_all_shards_or_fail() {
         ("standalone".into(), "0".into())
     );
     assert!(client.line("CLUSTER SLOTS").is_error());
+    for call in ["SYNC", "PSYNC ? -1"] {
+        assert!(client.line(call).text().contains("one shard of several"), "{call}");
+    }
     let mut ordinary = cluster.nodes[own].client();
     assert_eq!(
         (ordinary.run("DBSIZE").int(), number(&cluster.nodes[own], "cluster", "cluster_enabled")),
@@ -213,4 +221,20 @@ fn transactions_and_scripts_across_shards_are_refused_before_anything_runs() {
         assert_eq!(client.run("EXEC").list(), [1, 0, 1].map(TestReply::Int));
         assert_eq!(client.run("DBSIZE").int(), 1);
     }
+}
+
+#[test]
+fn a_large_reply_is_passed_on_while_it_arrives() {
+    let cluster = cluster(&[]);
+    let mut client = cluster.nodes[cluster.primary_of(0)].service();
+    let value = "v".repeat(1 << 20);
+    client.call(&["MSET", "a", &value, "c", &value]);
+    let mget = format!("MGET{}", " a".repeat(40));
+    client.send_raw(&encode_lines(&["GET c", &mget, "GET c", "STRLEN a"])).unwrap();
+    assert!(client.read().unwrap().text() == value);
+    let node = &cluster.nodes[cluster.primary_of(0)];
+    let before = number(node, "memory", "used_memory");
+    assert!(client.read().unwrap().list().iter().all(|each| each.text() == value));
+    assert!(client.read().unwrap().text() == value && client.read().unwrap().int() == 1 << 20);
+    assert!(number(node, "memory", "used_memory_peak") < before + (20 << 20));
 }

@@ -1,6 +1,7 @@
 //! Keyspace events, sharded channels and invalidations of other shards.
 
 use super::{KEYS, cluster, move_slots};
+use redoubt_tests::deployment::{ONE_SERVER, TestDeployment};
 use redoubt_tests::{TestClient, TestReply};
 
 /// Returns the words of the next message, without the first.
@@ -69,5 +70,18 @@ fn a_client_that_caches_hears_of_changes_in_every_shard() {
         }
         cluster.nodes[cluster.primary_of(16383)].client().run("FLUSHALL");
         assert!(reader.read().unwrap().list()[1].is_nil());
+    }
+}
+
+#[test]
+fn a_subscriber_may_not_write_through_any_node() {
+    for all in [cluster(&[]), TestDeployment::start(3, ONE_SERVER)] {
+        for node in &all.nodes {
+            let mut subscriber = node.service();
+            subscriber.run("SUBSCRIBE news");
+            for call in ["SET a 1", "GET b", "FLUSHALL"] {
+                assert!(subscriber.line(call).text().starts_with("ERR Can't execute"), "{call}");
+            }
+        }
     }
 }

@@ -164,6 +164,10 @@ impl AllShardsCall {
         self.parts.iter().all(&mut is_new)
     }
 
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.parts.iter().map(|part| part.reply.len()).sum()
+    }
+
     pub(crate) fn answer(&self, reply: &mut Reply<'_>) {
         match &self.error {
             Some(error) => reply.raw(error),

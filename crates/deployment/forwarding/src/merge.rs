@@ -61,6 +61,10 @@ pub fn merge(command: &Command, parts: &[&[u8]], reply: &mut Reply<'_>) {
     match policy {
         Some("agg_sum") => reply.int(parts.iter().map(|part| integer(part)).sum()),
         Some("agg_min" | "agg_logical_and") => least(parts, reply),
+        // FUNCTION STATS is longest where a function runs.
+        Some("special") if !elements(parts[0]).is_empty() => {
+            parts.iter().max_by_key(|part| part.len()).into_iter().for_each(|part| reply.raw(part))
+        }
         // Any part will do, but a shard without keys has no random one.
         Some("special") => {
             let found = Vec::from_iter(parts.iter().filter(|part| !matches!(**part, b"$-1\r\n" | b"_\r\n")));

@@ -8,8 +8,8 @@ use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
-use redoubt_config::{Values, join_host_port};
-use redoubt_engine::admission::errors::{NOT_PRIMARY, READ_ONLY};
+use redoubt_config::{Routing, Values, join_host_port};
+use redoubt_engine::admission::errors::{NOT_PRIMARY, READ_ONLY, subscribers_only};
 use redoubt_engine::client::flag;
 use redoubt_engine::commit::stages::{CallStage, reach};
 use redoubt_engine::session::{Admission, Multi, Session};
@@ -56,6 +56,11 @@ impl<'p> CallRouter<'p> {
         }
         let (call, client) = (traits_of_call(session, command, slot), self.traits_of_client(session));
         let routing = routing_of(session.client(), values);
+        // The node that would run the call does not know that its client has subscribed.
+        let is_subscriber = session.subscriber().is_subscribed() && !session.resp3();
+        if is_subscriber && routing == Routing::Forward && command.needs.intersects(Needs::REPLY) {
+            return Err(subscribers_only(command.full_name));
+        }
         let Some(slot) = slot else {
             if command.needs.intersects(Needs::HEALTH) && self.asks_primary_for_health(session) {
                 // A subscriber's reply has another form, and this node's disk does not concern it.

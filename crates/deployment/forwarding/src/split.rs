@@ -40,6 +40,8 @@ pub(crate) struct SplitCall {
     /// The parts whose replies come next.
     in_flight: Vec<usize>,
     values: Vec<Vec<u8>>,
+    /// The bytes in `values`.
+    held_bytes: usize,
     sum: i64,
     error: Option<String>,
 }
@@ -103,6 +105,7 @@ impl SplitCall {
             parts,
             in_flight: Vec::new(),
             values: vec![Vec::new(); keys.len()],
+            held_bytes: 0,
             sum: 0,
             error: None,
         })
@@ -151,6 +154,7 @@ impl SplitCall {
             (ResponsePolicy::Sum, _) => self.sum += integer(frame),
             (ResponsePolicy::Ok, _) => {}
             (ResponsePolicy::Values, _) => {
+                self.held_bytes += frame.len();
                 self.parts[part]
                     .keys
                     .iter()
@@ -158,6 +162,10 @@ impl SplitCall {
                     .for_each(|(key, value)| self.values[*key] = value.to_vec());
             }
         }
+    }
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.held_bytes
     }
 
     /// Writes the combined reply of all parts, or their error.

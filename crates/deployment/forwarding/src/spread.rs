@@ -71,6 +71,15 @@ impl SpreadCall {
         requests
     }
 
+    /// Returns the bytes of the replies that it holds.
+    pub(crate) fn memory(&self) -> usize {
+        match self {
+            SpreadCall::Split(call) => call.held_bytes(),
+            SpreadCall::AllShards(call) => call.held_bytes(),
+            SpreadCall::Deletions(_) => 0,
+        }
+    }
+
     pub(crate) fn answer(&self, reply: &mut Reply<'_>) {
         match self {
             SpreadCall::Split(call) => call.answer(reply),

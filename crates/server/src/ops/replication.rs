@@ -41,6 +41,9 @@ const FAILING_OVER: CommandError = CommandError::text("ERR REPLICAOF not allowed
 const NO_REPLICAOF: CommandError = CommandError::text("ERR REPLICAOF not allowed in cluster mode.");
 const NO_FAILOVER: CommandError =
     CommandError::text("ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.");
+const ONE_SHARD: CommandError = CommandError::text(
+    "ERR SYNC and PSYNC would copy one shard of several. Use 'redoubt-server backup' or 'redoubt-server migrate'",
+);
 const PENDING: CommandError = CommandError::text("ERR SYNC and PSYNC are invalid with pending output");
 const WAIT_ON_REPLICA: &str = "cannot be used with replica instances. Please also note that since Redis 4.0 if a replica \
     is configured to be writable (which is not the default) writes to replicas are just local and are not propagated.";
@@ -49,6 +52,11 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ReplicationOp) -> OpResult 
     let args = call.args;
     match op {
         ReplicationOp::Replconf => return replconf(call),
+        ReplicationOp::Psync | ReplicationOp::Sync
+            if call.batch.values.ha.cluster.enabled && call.client().has(flag::ONE_SERVER) =>
+        {
+            return Err(ONE_SHARD);
+        }
         ReplicationOp::Psync => {
             let wanted = args.int(2)?;
             if args.len() > 3 && args.get(3).eq_ignore_ascii_case(b"failover") {

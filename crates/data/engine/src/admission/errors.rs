@@ -50,7 +50,8 @@ pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 /// A data command from a replica or a MONITOR client.
 pub const OBSERVES: CommandError = CommandError::text("ERR Replica can't interact with the keyspace");
 /// Returns the error for a command that is not allowed while subscribed.
-pub(crate) fn subscribers_only(command: &str) -> CommandError {
+#[doc(hidden)]
+pub fn subscribers_only(command: &str) -> CommandError {
     CommandError::owned(format!(
         "ERR Can't execute '{command}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
     ))

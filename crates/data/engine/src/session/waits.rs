@@ -22,8 +22,10 @@ struct PostponedCall {
 /// Everything but keys that a client may be waiting for. Times are those of `steady_ms`.
 #[derive(Default)]
 pub(super) struct SessionWaits {
-    /// The client counts as blocked, for a pause, a job or a long call.
+    /// The client is shown as blocked, for a pause, a job or a long call.
     is_held: bool,
+    /// True while that counts in `blocked_clients`.
+    is_counted: bool,
     /// End of the pause that delays the client.
     paused_until: Option<i64>,
     /// A write waits for the end of a handover.
@@ -157,10 +159,15 @@ impl Session {
 
     /// Marks the client as blocked, or not, for CLIENT LIST.
     pub(super) fn show_held(&mut self) {
-        let is = self.waits.paused_until.is_some() || self.waits.job.is_some() || self.long.is_some();
+        let is_held_up = self.waits.paused_until.is_some() || self.long.is_some();
+        let is = is_held_up || self.waits.job.is_some();
         if std::mem::replace(&mut self.waits.is_held, is) != is {
             self.client.set(flag::HELD, is);
-            self.core.stats.parked(if is { 1 } else { -1 });
+        }
+        // An INFO that waits for the other nodes would count itself.
+        let counts = is && (is_held_up || !self.client.has(flag::ONE_SERVER));
+        if std::mem::replace(&mut self.waits.is_counted, counts) != counts {
+            self.core.stats.parked(if counts { 1 } else { -1 });
         }
     }
 

@@ -38,6 +38,8 @@ pub(crate) struct ShardLanes {
     order: VecDeque<usize>,
     /// The assignment of slots by which those requests got their lanes.
     topology: Option<Arc<Topology>>,
+    /// True if the client has got the start of the oldest request's reply.
+    pub(super) is_within_reply: bool,
     /// The lane of the event that `poll` has returned.
     pub(super) polled: Option<usize>,
     /// The call whose parts are under way, with their replies so far.
@@ -67,7 +69,8 @@ impl ShardLanes {
     }
 
     pub(crate) fn memory(&self) -> usize {
-        self.lanes.iter().map(|lane| lane.forwarder.memory() + lane.replies.memory()).sum()
+        let lanes = self.lanes.iter().map(|lane| lane.forwarder.memory() + lane.replies.memory());
+        lanes.chain(self.spread.as_ref().map(|spread| spread.0.memory() + spread.1.capacity())).sum()
     }
 
     fn has_room(&self, number: usize) -> bool {
@@ -89,11 +92,17 @@ impl ShardLanes {
 
     /// Moves the replies that are next in order to `out`, or to the call whose parts they answer.
     fn merge(&mut self, out: &mut Vec<u8>) {
+        let is_for_client = self.spread.is_none();
         let out = self.spread.as_mut().map_or(out, |spread| &mut spread.1);
-        while let Some(lane) = self.order.front().map(|number| &mut self.lanes[*number])
-            && let Ok(Some(end)) = lane.scanner.next(&lane.replies.buffer)
-        {
-            out.extend_from_slice(&lane.replies.buffer[std::mem::replace(&mut lane.taken, end)..end]);
+        while let Some(lane) = self.order.front().map(|number| &mut self.lanes[*number]) {
+            let is_whole = matches!(lane.scanner.next(&lane.replies.buffer), Ok(Some(_)));
+            // A lane has the start of a reply only if that is too large to wait for.
+            let (start, end) = (std::mem::replace(&mut lane.taken, lane.scanner.at()), lane.scanner.at());
+            out.extend_from_slice(&lane.replies.buffer[start..end]);
+            self.is_within_reply = is_for_client && !is_whole && (self.is_within_reply || start < end);
+            if !is_whole {
+                break;
+            }
             self.order.pop_front();
         }
         for lane in self.lanes.iter_mut().filter(|lane| lane.taken > 0) {

@@ -131,7 +131,7 @@ impl Forwarder {
     /// True if the client has got part of a reply, so that no other output may be inserted.
     #[inline]
     pub fn is_within_reply(&self) -> bool {
-        self.upstreams.queue.is_within_reply()
+        self.upstreams.queue.is_within_reply() || self.lanes.is_within_reply
     }
 
     /// Returns the memory of its buffers, bytes.
