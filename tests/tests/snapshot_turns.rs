@@ -21,12 +21,13 @@ fn a_node_with_the_append_only_file_saves_hourly_unless_save_is_set() {
     client.run("CONFIG SET appendonly no");
     assert_eq!(save_rules(&mut client), OF_REDIS);
     client.call(&["CONFIG", "SET", "appendonly", "yes", "save", OF_REDIS]);
-    assert_eq!(save_rules(&mut client), OF_REDIS);
+    deployment.nodes.iter().for_each(|node| assert_eq!(save_rules(&mut node.client()), OF_REDIS));
 
     let mut alone = TestServer::ours(&[("appendonly", "yes")]);
     alone.stop();
     alone.unset("save");
     alone.start();
+    until("it has started", || alone.ask("PING").is_some());
     assert_eq!(save_rules(&mut alone.client()), OF_REDIS);
 }
 

@@ -222,7 +222,9 @@ impl Config {
 
     /// True if the setting has this value, as `of_deployment` prints it. A default that follows another setting is no value.
     pub fn holds(&self, name: &str, value: &str) -> bool {
-        table::find(name).is_some_and(|(index, _)| self.values[index].print(&SETTINGS[index].kind) == value)
+        table::find(name).is_some_and(|(index, _)| {
+            self.is_explicit(index) && self.values[index].print(&SETTINGS[index].kind) == value
+        })
     }
 
     /// Returns a setting's value, or what it stands for if it is a default that follows another setting.
@@ -269,7 +271,8 @@ impl Config {
         }
         let mut changed = Changed::default();
         for (index, value) in parsed {
-            if self.values[index] != value {
+            if self.values[index] != value || !self.is_explicit(index) {
+                self.named[index] = true;
                 changed.before.push((index, std::mem::replace(&mut self.values[index], value)));
             }
         }
@@ -287,6 +290,11 @@ impl Config {
     /// True if a setting holds a password, so that its value is not logged.
     pub fn is_secret(name: &str) -> bool {
         table::find(name).is_some_and(|(index, _)| SETTINGS[index].secret)
+    }
+
+    /// False if naming the setting would change its meaning even with its present value.
+    fn is_explicit(&self, index: usize) -> bool {
+        self.named[index] || SETTINGS[index].kind != ValueKind::Save
     }
 
     /// True if both names refer to the same setting.
