@@ -17,6 +17,8 @@ x-node: &node
     - node-1:6379,node-2:6379,node-3:6379
     - --ha-service-port
     - "6380"
+    - --ha-one-server
+    - "yes"
     - --appendonly
     - "yes"
     - --http-port

@@ -181,6 +181,8 @@ spec:
         - $(POD_NAME).redoubt-nodes.$(POD_NAMESPACE).svc:16379
         - --ha-service-port
         - '6380'
+        - --ha-one-server
+        - 'yes'
         env:
         - name: POD_NAME
           valueFrom:

@@ -183,12 +183,17 @@ def service_port():
         ({"service": {"asPrimary": False}}, 6379),
         ({"mode": "standalone", "service": {"asPrimary": True}}, 6379),
         ({"mode": "cluster"}, 6379),
+        ({"mode": "cluster", "service": {"oneServer": True}}, 6380),
+        ({"config": "ha-route off", "service": {"oneServer": True}}, 6380),
+        ({"mode": "standalone", "service": {"oneServer": True}}, 6379),
     ]:
         objects = render(PASSWORD | values)
         target = objects["Service demo-redoubt"]["spec"]["ports"][0]["targetPort"]
         assert resolve(target, objects["StatefulSet demo-redoubt"]) == expected, values
         assert ("--ha-service-port" in pod(objects)["containers"][0]["args"]) == (expected == 6380), values
-        assert not re.search("ha-service-port|ha-drain", settings(objects)), "older pods read the ConfigMap too"
+        is_one = expected == 6380 and "oneServer" in values.get("service", {})
+        assert ("--ha-one-server" in pod(objects)["containers"][0]["args"]) == is_one, values
+        assert not re.search("ha-service-port|ha-one-server|ha-drain", settings(objects)), "older pods read the ConfigMap too"
 
 
 def mixed_pods():
@@ -206,7 +211,7 @@ def mixed_pods():
 
 def manifests():
     """Those without Helm are what the chart makes."""
-    values = {"fullnameOverride": "redoubt", "auth": {"existingSecret": "redoubt-password"}}
+    values = {"fullnameOverride": "redoubt", "auth": {"existingSecret": "redoubt-password"}, "service": {"oneServer": True}}
     made = render(values)
     # It is optional, and applying an empty one would delete the users of one that was made by hand.
     del made["Secret redoubt-users"]

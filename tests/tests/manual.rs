@@ -37,6 +37,7 @@ pages! {
     limits: "docs/limits.md";
     migration: "docs/migration.md";
     monitoring: "docs/monitoring.md";
+    one_server: "docs/one-server.md";
     performance: "docs/performance.md";
     production: "docs/production.md";
     recovery: "docs/recovery.md";

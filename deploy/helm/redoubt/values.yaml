@@ -140,6 +140,8 @@ service:
   # In modes ha and witness: whether it leads to port 6380 of the pods, where every node shows itself as the primary. auto: yes,
   # with the exceptions in README.md#the-service.
   asPrimary: auto
+  # That port presents all pods as one standalone server, in mode cluster too (docs/one-server.md). The image must know ha-one-server.
+  oneServer: false
   annotations: {}
   labels: {}
   # Fixed ports of the machines, with type NodePort or LoadBalancer: redis, sentinel, http.

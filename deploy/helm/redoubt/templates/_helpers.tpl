@@ -102,7 +102,10 @@ the nodes can leave during a rollback to that mode. */}}
 {{- /* Whether the pods have the service port. */}}
 {{- define "redoubt.asPrimary" -}}
 {{- $wanted := dig "asPrimary" "auto" .Values.service | toString -}}
-{{- if and (eq (include "redoubt.kind" .) "ha") (not .isWitness) (ne $wanted "false") -}}
+{{- if and .Values.service.oneServer (ne .Values.mode "standalone") -}}
+{{- if eq $wanted "false" }}{{ fail "service.oneServer needs the port that service.asPrimary=false switches off" }}{{ end -}}
+{{- if not .isWitness }}yes{{ end -}}
+{{- else if and (eq (include "redoubt.kind" .) "ha") (not .isWitness) (ne $wanted "false") -}}
 {{- $own := printf "%s\n%s" (regexReplaceAll "(?m)^\\s*#.*" .Values.config "") (toJson (list .Values.container .Values.pod)) -}}
 {{- $conflicts := regexMatch "(?i)ha-route\\W+(off|redirect)|port\\W+6380\\b|ha-service-port" $own -}}
 {{- if or (eq $wanted "true") (not (or $conflicts (include "redoubt.keepsImage" .))) }}yes{{ end -}}

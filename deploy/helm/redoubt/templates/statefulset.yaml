@@ -23,6 +23,10 @@ args:
   - --ha-service-port
   - "6380"
   {{- end }}
+  {{- if and .Values.service.oneServer (ne .Values.mode "standalone") }}
+  - --ha-one-server
+  - "yes"
+  {{- end }}
 env:
   - name: POD_NAME
     valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -85,6 +85,8 @@ pub(super) const LIBRARIES: &[Need] = &[
             "valkey-glide==2.6.2",
             "rq==3.1.0",
             "celery[redis]==5.7.0",
+            "django==5.2.20",
+            "django-redis==7.0.0",
             "pytest==9.2.0",
             "kubernetes-validate==1.37.0",
             "PyYAML",
