@@ -238,3 +238,13 @@ fn a_large_reply_is_passed_on_while_it_arrives() {
     assert!(client.read().unwrap().text() == value && client.read().unwrap().int() == 1 << 20);
     assert!(number(node, "memory", "used_memory_peak") < before + (20 << 20));
 }
+
+#[test]
+fn an_index_that_is_created_again_right_after_a_flush_stays() {
+    let cluster = cluster(&[]);
+    let mut client = cluster.nodes[0].service();
+    for round in 0..10 {
+        client.run_all(&["FLUSHALL", "FT.CREATE i SCHEMA t TAG"]);
+        assert_eq!(client.run("FT._LIST").list().len(), 1, "round {round}");
+    }
+}

@@ -44,7 +44,10 @@ pub fn change_agreed(
         change(&mut catalog)?;
         let mut next =
             AgreedDefinitions { version: agreed.version, calls: Some(catalog.definitions().into()) };
-        if next != agreed {
+        // A flush stands until the next version, also if the change restores the same definitions.
+        let is_flushed =
+            catalogs.iter().any(|(standing, _)| *standing == CatalogStanding::ChangedSince(agreed.version));
+        if next != agreed || is_flushed {
             next.version += 1;
             if !shards.agree(&next)? {
                 continue;
