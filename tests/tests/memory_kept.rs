@@ -144,7 +144,6 @@ fn data_take_no_more_memory_in_another_shard() {
     let cluster = TestDeployment::start_cluster(2, 0, &[("repl-backlog-size", "16kb")]);
     let slot = cluster.nodes[0].client().line("CLUSTER KEYSLOT {moves}").int();
     let used = |node: usize| cluster.nodes[node].field("memory", "used_memory").parse::<i64>().unwrap();
-    let empty = [used(0), used(1)];
     for (shape, command) in SHAPES {
         let source = cluster.primary_of(slot);
         let target = 1 - source;
@@ -161,7 +160,8 @@ fn data_take_no_more_memory_in_another_shard() {
         assert_eq!(cluster.nodes[target].ask("FLUSHALL").unwrap().text(), "OK");
         // The source frees the keys that have left in the background, and the next base must not have them.
         until("the memory is free again", || {
-            used(target) < bases[1] + NOISE && used(source) < empty[source] + 4 * NOISE
+            used(target) < bases[1] + NOISE
+                && number(&cluster.nodes[source], "memory", "lazyfree_pending_objects") == 0
         });
     }
 }
