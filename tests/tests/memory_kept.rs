@@ -143,7 +143,11 @@ fn data_take_no_more_memory_elsewhere() {
 fn data_take_no_more_memory_in_another_shard() {
     let cluster = TestDeployment::start_cluster(2, 0, &[("repl-backlog-size", "16kb")]);
     let slot = cluster.nodes[0].client().line("CLUSTER KEYSLOT {moves}").int();
-    let used = |node: usize| cluster.nodes[node].field("memory", "used_memory").parse::<i64>().unwrap();
+    // The backlog keeps a long command as one block, whatever its size.
+    let used = |node: usize| {
+        let figure = |name| number(&cluster.nodes[node], "memory", name);
+        figure("used_memory") - figure("mem_total_replication_buffers")
+    };
     for (shape, command) in SHAPES {
         let source = cluster.primary_of(slot);
         let target = 1 - source;
@@ -158,10 +162,8 @@ fn data_take_no_more_memory_in_another_shard() {
             "{shape} take {taken} bytes in another shard, and {written} where they were written"
         );
         assert_eq!(cluster.nodes[target].ask("FLUSHALL").unwrap().text(), "OK");
+        until("the memory is free again", || used(target) < bases[1] + NOISE);
         // The source frees the keys that have left in the background, and the next base must not have them.
-        until("the memory is free again", || {
-            used(target) < bases[1] + NOISE
-                && number(&cluster.nodes[source], "memory", "lazyfree_pending_objects") == 0
-        });
+        settled(|| used(source), bases[0] + NOISE);
     }
 }
