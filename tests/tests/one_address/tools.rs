@@ -25,7 +25,7 @@ fn django_and_the_tools_of_redis_work_while_the_cluster_grows_and_loses_a_primar
     let address = cluster.nodes[cluster.replica_of(0)].service_address();
     let at = ["-h", &address.ip().to_string(), "-p", "6380"].map(str::to_owned);
     let round = || {
-        // It clears the cache, and leaves 300 keys.
+        // The script clears Django's cache and then leaves 300 keys in it.
         printed(scripts::python("django_cache.py").unwrap().arg(format!("redis://{address}")));
         assert_eq!(
             BTreeSet::from_iter(printed(Command::new(&cli).args(&at).arg("--scan")).lines()).len(),

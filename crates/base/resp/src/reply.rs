@@ -32,7 +32,7 @@ impl<'a> Reply<'a> {
     }
 
     /// Has `bulk_shared` add its strings to `shared` instead of copying them. The caller inserts each at its position of the output.
-    /// It discards them with the output, and after `truncate` or `open` they do not fit it.
+    /// A caller that discards the reply must clear `shared` too. `truncate` and `open` invalidate the recorded positions.
     #[doc(hidden)]
     #[inline]
     pub fn share_into(&mut self, shared: Option<&'a mut Vec<(usize, Bytes)>>) {
@@ -126,7 +126,7 @@ impl<'a> Reply<'a> {
             return self.bulk(&bytes);
         }
         self.number(b'$', bytes.len() as i64);
-        // It counts against the limit like a copy.
+        // A shared string counts against the reply's size limit as if it were copied.
         self.end = self.end.saturating_sub(bytes.len()).max(self.out.len());
         if let Some(shared) = &mut self.shared {
             shared.push((self.out.len(), bytes));

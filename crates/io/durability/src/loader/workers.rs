@@ -153,7 +153,7 @@ impl<'i> KeyInserter<'i> {
             });
             let inserted = self.insert(&mut txn, (block, &mut decoded), counts);
             txn.release();
-            // Nobody is told of keys that were there before.
+            // Loading sends no keyspace events and wakes no blocked clients.
             txn.events.clear();
             txn.signalled.clear();
             inserted.and(all_decoded)?;
@@ -210,7 +210,7 @@ impl<'p> DecodePool<'p> {
         let room = Vec::with_capacity(self.keys.len() + self.keys.len() / 8);
         let keys = std::mem::replace(&mut self.keys, room);
         if self.workers[self.blocks % self.workers.len()].jobs.send((block, keys)).is_err() {
-            // It panicked, which `finish` passes on.
+            // The decoding thread has panicked. `finish` propagates that panic.
             self.failed.store(true, Relaxed);
         }
         self.blocks += 1;

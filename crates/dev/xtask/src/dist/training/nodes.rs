@@ -25,7 +25,7 @@ struct TrainingNode {
 
 impl Drop for TrainingNode {
     fn drop(&mut self) {
-        // It is gone already if this fails.
+        // `kill` fails only if the server process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
