@@ -105,3 +105,23 @@ fn replies_take_no_copies_but_count_against_the_output_limit() {
     reader.send(&[&["MGET"][..], &["k"; 30]].concat()).unwrap();
     until("it is closed", || number(&server, "stats", "client_output_buffer_limit_disconnections") == 1);
 }
+
+#[test]
+fn the_backlog_for_an_absent_replica_shares_the_bytes_of_keys_unless_maxmemory_is_set() {
+    const WRITTEN: i64 = 24 << 20;
+    for (maxmemory, shares) in [("0", true), ("1gb", false)] {
+        let options = [("save", ""), ("repl-backlog-size", "1mb"), ("maxmemory", maxmemory)];
+        let mut deployment = TestDeployment::start(3, &options);
+        let primary = deployment.wait_ready();
+        deployment.nodes[(primary + 1) % 3].kill();
+        let node = &deployment.nodes[primary];
+        let (mut client, before) = (node.client(), number(node, "memory", "used_memory"));
+        for key in 0..WRITTEN >> 19 {
+            let reply = client.call(&[&b"SET"[..], key.to_string().as_bytes(), &vec![b'v'; 1 << 19]]);
+            assert!(!reply.is_error(), "{reply}");
+        }
+        assert!(number(node, "replication", "repl_backlog_histlen") >= WRITTEN);
+        let beside_keys = number(node, "memory", "used_memory") - before - WRITTEN;
+        assert_eq!(beside_keys < WRITTEN / 2, shares, "maxmemory {maxmemory}: {beside_keys} bytes");
+    }
+}

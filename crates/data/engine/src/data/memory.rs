@@ -149,10 +149,17 @@ impl Memory {
         }
     }
 
+    /// True if `maxmemory` is set.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_limited(&self) -> bool {
+        self.limit.load(Relaxed) != 0
+    }
+
     /// Calls `report` only if `maxmemory` is set.
     #[inline]
     pub fn report_if_limited(&self) {
-        if self.limit.load(Relaxed) != 0 {
+        if self.is_limited() {
             self.report();
         }
     }

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Excess of the backlog from which on long commands are copied. `maxmemory` does not count the excess, so it would miss the keys
-/// that share it.
+/// Excess of the backlog from which on long commands are copied while `maxmemory` is set. That limit does not count the excess, so it
+/// would miss the keys that share it.
 const SHARED_EXCESS_BYTES: u64 = 8 << 20;
 
 /// The replication backlog as a consumer of the log: the ring that replicas are fed from, while there is one, the
@@ -54,13 +54,17 @@ impl Backlog {
             if ring.end() != offset {
                 ring.restart(offset);
             }
-            let allowed =
-                || self.core.upgrade().map_or(0, |core| core.memory.buffer_max(SHARED_EXCESS_BYTES));
-            match shared.filter(|_| ring.excess() as u64 <= allowed()) {
+            match shared.filter(|_| self.may_share(ring.excess() as u64)) {
                 Some(shared) => ring.append_shared(shared.clone()),
                 None => ring.append(frames),
             }
         });
+    }
+
+    fn may_share(&self, excess: u64) -> bool {
+        self.core.upgrade().is_some_and(|core| {
+            !core.memory.is_limited() || excess <= core.memory.buffer_max(SHARED_EXCESS_BYTES)
+        })
     }
 
     pub(crate) fn new(core: &Arc<Core>) -> Backlog {
