@@ -11,6 +11,7 @@ mod comparison;
 mod delay;
 pub mod deployment;
 pub mod disk;
+pub mod endurance;
 pub mod facts;
 pub mod failover;
 pub mod heavy;

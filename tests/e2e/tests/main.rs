@@ -4,6 +4,7 @@ mod applications;
 mod copies;
 mod data;
 mod disks;
+mod endurance;
 mod faults;
 mod links;
 mod machines;

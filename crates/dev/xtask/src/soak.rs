@@ -1,4 +1,5 @@
-//! `cargo xtask soak`: rounds of the generated tests, the fuzzers and the torture, each round with the next seed.
+//! `cargo xtask soak`: rounds of the generated tests, the fuzzers and the torture, each round with the next seed, beside one
+//! deployment that lives throughout.
 
 use crate::fuzz::{self, FuzzTarget};
 use crate::needs::SetUp;
@@ -8,12 +9,22 @@ use crate::suite::{self, NeedsPolicy, TestGroup, TestJob};
 use anyhow::{Result, ensure};
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
-use std::process::ExitCode;
+use std::path::PathBuf;
+use std::process::{Child, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 /// The subjects of the torture, each of which is a job.
-const TORTURES: [&str; 5] =
-    ["torture/nodes", "torture/deployment", "torture/cluster", "torture/copies", "torture/links"];
+const TORTURES: [&str; 6] = [
+    "torture/nodes",
+    "torture/deployment",
+    "torture/cluster",
+    "torture/copies",
+    "torture/links",
+    "torture/survivors",
+];
+
+/// The name of the long-lived deployment.
+const ENDURANCE: &str = "endurance";
 
 /// Options of `cargo xtask soak`.
 #[derive(clap::Args)]
@@ -24,7 +35,10 @@ pub(crate) struct SoakOptions {
     /// The seed of the first round; each further round has the next [default: random]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1 << 31))]
     seed: Option<u32>,
-    /// Parts of the names of the jobs to run, such as sim/, matrix::, fuzz/rdb or torture
+    /// The program of the long-lived deployment [default: a release build]
+    #[arg(long)]
+    server: Option<PathBuf>,
+    /// Parts of the names of the jobs to run, such as sim/, matrix::, fuzz/rdb, torture or endurance
     names: Vec<String>,
 }
 
@@ -47,7 +61,11 @@ impl SoakJobs {
         fuzzers.retain(|name| suite::is_named(name, parts));
         let tortures = Vec::from_iter(TORTURES.into_iter().filter(|name| suite::is_named(name, parts)));
         let count = tests.len() + fuzzers.len() + tortures.len();
-        ensure!(count > 0, "no job of the soak has {} in its name", parts.join(" or "));
+        ensure!(
+            count > 0 || suite::is_named(ENDURANCE, parts),
+            "no job of the soak has {} in its name",
+            parts.join(" or ")
+        );
         if !tortures.is_empty() {
             build_own("redoubt-e2e")?;
             SetUp::libraries().install()?;
@@ -78,6 +96,13 @@ impl SoakJobs {
     }
 }
 
+fn start_endurance(options: &SoakOptions, seed: u32) -> Result<Child> {
+    let server = options.server.clone().map_or_else(|| crate::e2e::build(true), Ok)?;
+    let mut harness = build_own("redoubt-e2e")?;
+    harness.args([ENDURANCE, "--seed", &seed.to_string(), "--server"]).arg(server);
+    Ok(harness.stdin(Stdio::piped()).spawn()?)
+}
+
 /// Runs rounds until one fails or the time is over, and prints how to repeat each failure.
 ///
 /// # Errors
@@ -85,10 +110,17 @@ impl SoakJobs {
 pub(crate) fn run(options: &SoakOptions) -> Result<ExitCode> {
     let chosen = SoakJobs::build(&options.names)?;
     let first = options.seed.unwrap_or_else(|| 2 + (RandomState::new().hash_one(()) % (1 << 30)) as u32);
+    let is_chosen = suite::is_named(ENDURANCE, &options.names);
+    let mut endurance = is_chosen.then(|| start_endurance(options, first)).transpose()?;
     let (until, mut report, mut count) = (Instant::now() + options.minutes, TestReport::default(), 0);
-    for seed in (first..).take_while(|_| Instant::now() < until) {
+    let mut lives = || endurance.as_mut().is_none_or(|child| matches!(child.try_wait(), Ok(None)));
+    for seed in (first..).take_while(|_| Instant::now() < until && lives()) {
         let (jobs, commands): (Vec<TestJob>, Vec<String>) = chosen.round(seed)?.into_iter().unzip();
         count = jobs.len();
+        if count == 0 {
+            std::thread::sleep(Duration::from_secs(1));
+            continue;
+        }
         println!("Seed {seed}: {count} jobs");
         let round = suite::run(jobs.clone(), NeedsPolicy::Install, Some(until))?;
         for (job, again) in jobs.iter().zip(commands).filter(|(job, _)| round.failed().contains(&&*job.name))
@@ -100,7 +132,14 @@ pub(crate) fn run(options: &SoakOptions) -> Result<ExitCode> {
             break;
         }
     }
+    // `wait` closes its input, which ends it.
+    let has_endured = endurance.map_or(Ok(true), |mut child| child.wait().map(|status| status.success()))?;
+    if !has_endured {
+        println!(
+            "{ENDURANCE} has failed. To repeat it:\n    cargo xtask soak --minutes 120 --seed {first} {ENDURANCE}"
+        );
+    }
     let ran = BTreeSet::from_iter(report.names()).len();
     println!("\n{ran} of {count} jobs have run at least once\n{}", report.summary());
-    Ok(if report.failed().is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if has_endured && report.failed().is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
