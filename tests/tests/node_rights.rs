@@ -164,6 +164,8 @@ const RULES: &[&str] = &[
     "-dbsize",
     "-keys",
     "-scan",
+    "-eval",
+    "-evalsha",
     "~*",
     "~a*",
     "%R~b*",
@@ -175,6 +177,9 @@ const RULES: &[&str] = &[
     "db=0,1",
     "(+get ~b*)",
     "(+@write ~c*)",
+    "%RW~*",
+    "(~c(x) +get)",
+    "+set|a ~* +@all",
 ];
 
 /// `K` stands for a key of the user's hash slot, and `X` for a key of any slot.
@@ -224,6 +229,8 @@ const PLAIN_CALLS: &[&str] = &[
     "WAIT 0 0",
 ];
 
+const SCRIPT: &str = "return redis.call(unpack(ARGV))";
+
 fn words(rng: &mut Rng, calls: &[&str], tag: u8) -> Vec<String> {
     let call = calls[rng.usize(..calls.len())];
     let word = |word: &str| match word {
@@ -235,13 +242,13 @@ fn words(rng: &mut Rng, calls: &[&str], tag: u8) -> Vec<String> {
 }
 
 /// Returns a call by itself, in a script, or either of them in a transaction.
-fn requests(rng: &mut Rng, tag: u8) -> Vec<Vec<String>> {
+fn requests(rng: &mut Rng, tag: u8, sha: &str) -> Vec<Vec<String>> {
     if rng.u8(..3) == 0 {
         return vec![words(rng, PLAIN_CALLS, tag)];
     }
     let mut call = words(rng, CALLS, tag);
     if rng.bool() {
-        let script = ["EVAL".into(), "return redis.call(unpack(ARGV))".into()];
+        let script = [["EVAL", SCRIPT], ["EVALSHA", sha]][rng.usize(..2)].map(str::to_owned);
         call = [&script[..], &words(rng, &["1 K"], tag), &call].concat();
     }
     if rng.bool() { vec![call] } else { vec![vec!["MULTI".into()], call, vec!["EXEC".into()]] }
@@ -262,23 +269,27 @@ fn a_call_gets_the_same_verdict_through_every_node() {
     let addresses: Vec<_> = std::iter::once(single.address()).chain(nodes).collect();
     let mut admins = [single.client(), three.nodes[0].client(), cluster.nodes[0].client()];
     admins.iter_mut().for_each(|admin| drop(admin.run("FT.CREATE i PREFIX 1 a SCHEMA t TAG")));
-    let mut verdicts = [0, 0];
+    let load = |at: &_| TestClient::connect(*at).unwrap().call(&["SCRIPT", "LOAD", SCRIPT]).text();
+    let (sha, mut verdicts) = (Vec::from_iter(addresses.iter().map(load)).remove(0), [0, 0]);
     for seed in redoubt_effort::seeds(40) {
         let (rng, name) = (&mut Rng::with_seed(seed), format!("user{seed}"));
         let mut rules = vec!["ACL", "SETUSER", &name, "on", ">pw"];
         rules.extend(["+@all", "~*"].into_iter().filter(|_| rng.u8(..3) > 0));
+        rules.extend(["-eval"].into_iter().filter(|_| rng.u8(..6) == 0));
         rules.extend((0..rng.usize(2..8)).map(|_| RULES[rng.usize(..RULES.len())]));
-        // A pattern after `~*` is refused.
+        // A pattern after `~*` is refused, and in a deployment whatever ACL LIST cannot show.
         if admins.iter_mut().map(|admin| admin.call(&rules)).filter(TestReply::is_error).count() > 0 {
             continue;
         }
+        let shown = admins.each_mut().map(|admin| admin.call(&["ACL", "GETUSER", &name]));
+        assert!(shown.iter().all(|user| *user == shown[0]), "{rules:?}: {shown:?}");
         let mut clients: Vec<TestClient> =
             addresses.iter().map(|at| TestClient::connect(*at).unwrap()).collect();
         for client in &mut clients {
             until("the node knows the user", || !client.call(&["AUTH", &name, "pw"]).is_error());
         }
         let tag = rng.u8(..);
-        for request in (0..30).flat_map(|_| requests(rng, tag)) {
+        for request in (0..30).flat_map(|_| requests(rng, tag, &sha)) {
             let replies: Vec<TestReply> = clients.iter_mut().map(|client| client.call(&request)).collect();
             let verdict = is_denied(&replies[0]);
             verdicts[usize::from(verdict)] += 1;

@@ -6,7 +6,7 @@ use crate::ha;
 use crate::http;
 use crate::net::workers::Workers;
 use crate::net::{accept, worker};
-use crate::secrets::{SecretFiles, SecretsWatcher};
+use crate::secrets::{FollowedPassword, SecretFiles, SecretsWatcher};
 use crate::shutdown::{Shutdown, shut_down};
 use crate::state::Shared;
 use redoubt_config::{Config, ConfigError};
@@ -97,6 +97,7 @@ impl Builder {
     pub fn open(mut self) -> Result<Handle, StartError> {
         let refused = |why| StartError::Listen(std::io::Error::other(why));
         let users = self.config.listed_users().map_err(refused)?;
+        let password = FollowedPassword::open(&self.secrets, &mut self.config).map_err(refused)?;
         let contents = FileContents::open(&self.config, &users);
         ha::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
         settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
@@ -113,7 +114,7 @@ impl Builder {
         if let Some(node) = &shared.node {
             files::declare(&node.failover, contents);
         }
-        let secrets = SecretsWatcher::load(&shared, self.secrets, users).map_err(refused)?;
+        let secrets = SecretsWatcher::load(&shared, self.secrets, password, users).map_err(refused)?;
         self.disk.into_iter().for_each(|disk| shared.use_disk(disk));
         shared.ha.iter().for_each(|ha| ha.set_founders(self.founders));
         shared.loading.begin(0);

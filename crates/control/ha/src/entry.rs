@@ -103,6 +103,15 @@ pub enum TopologyEntry {
     },
     /// An operator moves slots, and they are to stay although the cluster evens its slots out.
     PinnedMove(SlotMove),
+    /// A change of an ACL user. Void unless the user is still the one that it was made of.
+    EditUser {
+        /// The user's name.
+        name: String,
+        /// The agreed rules before, if there were any.
+        former: Option<String>,
+        /// The new rules.
+        rules: String,
+    },
 }
 
 /// A change to one shard that a Raft entry carries, such as a new primary or a change of its in-sync set.
@@ -224,6 +233,9 @@ pub enum VoidReason {
     /// An automatic step would move what an operator has placed.
     #[error("an operator has placed it")]
     Pinned,
+    /// Another change of the user came first.
+    #[error("the user has changed meanwhile")]
+    UserChanged,
 }
 
 impl Topology {
@@ -244,6 +256,19 @@ impl Topology {
             debug_assert_eq!(self.violation().or(self.regression(&before)), None, "after {entry:?}");
         }
         outcome
+    }
+
+    fn edit_user(
+        &mut self,
+        name: &str,
+        former: Option<&String>,
+        rules: &str,
+    ) -> Result<TopologyChange, VoidReason> {
+        if self.users.get(name) != former {
+            return Err(VoidReason::UserChanged);
+        }
+        self.users.insert(name.into(), rules.into());
+        Ok(TopologyChange::Settings)
     }
 
     pub(crate) fn resolve(
@@ -291,6 +316,7 @@ impl Topology {
                 set_or_remove(&mut self.users, name.clone(), rules.clone());
                 Ok(TopologyChange::Settings)
             }
+            TopologyEntry::EditUser { name, former, rules } => self.edit_user(name, former.as_ref(), rules),
             TopologyEntry::MoveSlots { ranges, from, to, epochs } => {
                 self.move_slots(ranges, (*from, *to), epochs, rules)?;
                 ranges.iter().for_each(|range| self.pins.release_slots(*range));

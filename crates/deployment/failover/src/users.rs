@@ -3,8 +3,10 @@
 use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_commands::CommandError;
 use redoubt_engine::core::Core;
-use redoubt_ha::entry::TopologyEntry;
+use redoubt_ha::entry::{TopologyEntry, VoidReason};
+use redoubt_ha::{ControlFormat, Fact};
 use redoubt_node::Ha;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 
 /// A change of one ACL user: set or remove.
@@ -27,16 +29,75 @@ impl UserChange {
     /// Returns the Raft entry for the change. A removed user leaves a tombstone, since the files of nodes may still
     /// define it.
     pub fn entry(&self) -> Result<TopologyEntry, CommandError> {
+        self.texts().map(|(name, rules)| TopologyEntry::User { name, rules: Some(rules) })
+    }
+
+    /// Returns the name, and the rules from which each node makes the user.
+    fn texts(&self) -> Result<(String, String), CommandError> {
         const NOT_TEXT: CommandError =
             CommandError::text("ERR in a deployment, names and rules of users have to be UTF-8 text");
+        const AMBIGUOUS: CommandError = CommandError::text(
+            "ERR in a deployment, the rules that ACL LIST shows have to give the same user again: look for a blank or a parenthesis \
+             within a rule, or a pattern after one for all keys",
+        );
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).map_err(|_| NOT_TEXT);
-        Ok(match self {
+        match self {
+            UserChange::Remove(name) => Ok((text(name)?, String::new())),
             UserChange::Set(user) => {
-                TopologyEntry::User { name: text(user.name())?, rules: Some(text(&user.describe())?) }
+                let (name, rules) = (text(user.name())?, text(&user.describe())?);
+                let is_same = parse(&name, &rules).is_ok_and(|again| again.describe() == rules.as_bytes());
+                if is_same { Ok((name, rules)) } else { Err(AMBIGUOUS) }
             }
-            UserChange::Remove(name) => TopologyEntry::User { name: text(name)?, rules: Some(String::new()) },
-        })
+        }
     }
+}
+
+/// Commits the changes that `plan` makes of the latest users. If one of them has changed meanwhile, `plan` is asked again, so that no
+/// change undoes another. Returns when they hold here.
+///
+/// # Errors
+/// Returns the error of `plan`, or why the changes do not hold.
+#[doc(hidden)]
+pub fn edit(
+    core: &Core,
+    ha: &Ha,
+    plan: impl Fn(&Users) -> Result<Vec<UserChange>, CommandError>,
+) -> Result<(), CommandError> {
+    let failed = |why| CommandError::owned(format!("ERR {why}"));
+    loop {
+        // This node may have been away. The users that it runs with afterwards are no older than `topology`.
+        commit(ha, vec![TopologyEntry::Fact(Fact::Nothing)]).map_err(failed)?;
+        let (topology, index) = (Arc::clone(&ha.view().topology), ha.received());
+        ha.await_applied(|| ha.configured.load(Acquire) >= index).map_err(failed)?;
+        let entry = |change: &UserChange| {
+            let (name, rules) = change.texts()?;
+            Ok(match topology.users.get(&name).cloned() {
+                former if topology.format >= ControlFormat::V3 => {
+                    TopologyEntry::EditUser { name, former, rules }
+                }
+                _ => TopologyEntry::User { name, rules: Some(rules) },
+            })
+        };
+        let entries = plan(&core.acl.users())?.iter().map(entry).collect::<Result<_, CommandError>>()?;
+        match commit(ha, entries) {
+            Err(why) if why == VoidReason::UserChanged.to_string() => {}
+            outcome => return outcome.map_err(failed),
+        }
+    }
+}
+
+/// Like `edit`, for a change of the default user.
+///
+/// # Errors
+/// Returns why the change does not hold.
+#[doc(hidden)]
+pub fn edit_default(core: &Core, ha: &Ha, change: impl Fn(&mut Users)) -> Result<(), String> {
+    let plan = |users: &Users| {
+        let mut users = users.clone();
+        change(&mut users);
+        Ok(vec![UserChange::Set(User::clone(users.default_user()))])
+    };
+    edit(core, ha, plan).map_err(|error| error.to_string().trim_start_matches("ERR ").to_owned())
 }
 
 /// Commits changes of users through Raft. Returns when they hold on all nodes that answer.
@@ -59,6 +120,7 @@ pub fn commit(ha: &Ha, entries: Vec<TopologyEntry>) -> Result<(), String> {
 
 /// Commits this default user, if the deployment has agreed on one before. Those rules count more than `requirepass`, so a
 /// restart would bring the former password back otherwise.
+#[deprecated(note = "it may undo a concurrent change of the user")]
 pub fn renew_default(ha: &Ha, user: &User) -> Result<(), String> {
     if !ha.view().topology.users.contains_key(&*String::from_utf8_lossy(DEFAULT)) {
         return Ok(());
@@ -66,14 +128,16 @@ pub fn renew_default(ha: &Ha, user: &User) -> Result<(), String> {
     commit(ha, vec![UserChange::Set(user.clone()).entry().map_err(|error| error.to_string())?])
 }
 
-/// Makes this the only password in the agreed rules of the default user, if there are any.
+/// Makes this the only password in the agreed rules of the default user. Those count more than a line that ACL SAVE has written.
 ///
 /// # Errors
 /// As `agree`.
 pub fn agree_on_password(core: &Core, ha: &Ha, password: &str) -> Result<(), String> {
-    let mut users = Users::clone(&core.acl.users());
-    users.set_password(password);
-    renew_default(ha, users.default_user())
+    edit_default(core, ha, |users| users.set_password(password))
+}
+
+fn parse(name: &str, rules: &str) -> Result<User, String> {
+    Users::made_of(name.as_bytes(), &Vec::from_iter(rules.split(' ')), false)
 }
 
 /// Returns the change that gives a user these agreed rules. Without rules the user is removed.
@@ -81,11 +145,10 @@ pub(crate) fn read(name: &str, rules: &str) -> UserChange {
     if rules.is_empty() {
         return UserChange::Remove(name.into());
     }
-    let words: Vec<&str> = rules.split(' ').collect();
-    match Users::made_of(name.as_bytes(), &words, false) {
+    match parse(name, rules) {
         Ok(user) => UserChange::Set(user),
         Err(why) => {
-            // A newer node may know more commands. He may do nothing here rather than too much.
+            // A newer node may know more commands. The user gets no rights here rather than too many.
             tracing::warn!("The user {name} may do nothing through this node: {why}");
             UserChange::Set(User::new(name.as_bytes(), false))
         }

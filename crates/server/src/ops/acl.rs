@@ -8,7 +8,7 @@ use redoubt_commands::spec::CATEGORY_NAMES;
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_failover::files;
-use redoubt_failover::users::{UserChange, agree};
+use redoubt_failover::users::{UserChange, edit};
 use redoubt_resp::Reply;
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -63,9 +63,15 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: AclOp) -> OpResult {
             call.reply().bulk(&name);
         }
         AclOp::Log => log(call)?,
-        AclOp::Setuser => return set_user(call, users),
-        AclOp::Deluser => return remove_users(call, users),
-        AclOp::Load => return load(call, &users),
+        AclOp::Setuser | AclOp::Deluser | AclOp::Load => {
+            // While anybody looks at the users, a change copies all of them.
+            drop(users);
+            return match op {
+                AclOp::Setuser => set_user(call),
+                AclOp::Deluser => remove_users(call),
+                _ => load(call),
+            };
+        }
         AclOp::Save => save(call, &users)?,
     }
     Ok(RunStatus::Done)
@@ -206,7 +212,7 @@ fn log(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn set_user(call: &mut ServerCall<'_, '_>, users: Arc<Users>) -> OpResult {
+fn set_user(call: &mut ServerCall<'_, '_>) -> OpResult {
     let args = call.args;
     let name = args.get(2);
     if name.iter().any(|byte| byte.is_ascii_whitespace() || *byte == 0) {
@@ -217,60 +223,59 @@ fn set_user(call: &mut ServerCall<'_, '_>, users: Arc<Users>) -> OpResult {
         CommandError::owned(format!("ERR Unmatched parenthesis in acl selector starting at '{open}'."))
     })?;
     let all_channels = call.shared.config.read().all_channels_by_default();
-    let mut user = users.get(name).map_or_else(|| User::new(name, all_channels), |user| User::clone(user));
-    user.set_channels_by_default(all_channels);
-    for rule in rules {
-        user.apply(&rule).map_err(|error| {
-            let rule = String::from_utf8_lossy(&rule);
-            CommandError::owned(format!("ERR Error in ACL SETUSER modifier '{rule}': {error}"))
-        })?;
-    }
-    // While anybody looks at the users, a change copies all of them.
-    drop(users);
-    change(call, vec![UserChange::Set(user)], None, None)
+    let name = name.to_vec();
+    let plan = move |users: &Users| {
+        let mut user =
+            users.get(&name).map_or_else(|| User::new(&name, all_channels), |user| User::clone(user));
+        user.set_channels_by_default(all_channels);
+        for rule in &rules {
+            user.apply(rule).map_err(|error| {
+                let rule = String::from_utf8_lossy(rule);
+                CommandError::owned(format!("ERR Error in ACL SETUSER modifier '{rule}': {error}"))
+            })?;
+        }
+        Ok(vec![UserChange::Set(user)])
+    };
+    change(call, plan, false, None)
 }
 
-fn remove_users(call: &mut ServerCall<'_, '_>, users: Arc<Users>) -> OpResult {
-    let mut names: Vec<&[u8]> = call.args.rest(2).to_vec();
-    if names.contains(&DEFAULT) {
+fn remove_users(call: &mut ServerCall<'_, '_>) -> OpResult {
+    let names = BTreeSet::from_iter(call.args.rest(2).iter().map(|name| name.to_vec()));
+    if names.contains(DEFAULT) {
         return Err(CommandError::text("ERR The 'default' user cannot be removed"));
     }
-    names.sort_unstable();
-    names.dedup();
-    names.retain(|name| users.get(name).is_some());
-    let count = names.len();
-    drop(users);
-    change(call, names.into_iter().map(|name| UserChange::Remove(name.to_vec())).collect(), Some(count), None)
+    let plan = move |users: &Users| {
+        Ok(names.iter().filter(|name| users.get(name).is_some()).cloned().map(UserChange::Remove).collect())
+    };
+    change(call, plan, true, None)
 }
 
-/// Applies a client's changes to ACL users, through Raft in a deployment, and replies with `count`, or else OK. `loaded` has the
-/// users of the `aclfile`, if the changes come from there.
+/// Applies the changes that `plan` makes of the latest users, through Raft in a deployment. Replies with their number if it `counts`, or
+/// else OK. `loaded` has the users of the `aclfile`, if the changes come from there.
 fn change(
     call: &mut ServerCall<'_, '_>,
-    changes: Vec<UserChange>,
-    count: Option<usize>,
+    plan: impl Fn(&Users) -> Result<Vec<UserChange>, CommandError> + Send + 'static,
+    counts: bool,
     loaded: Option<Vec<User>>,
 ) -> OpResult {
     let shared = Arc::clone(call.shared);
-    if shared.ha.is_none() {
-        let own = call.session.client().id;
-        shared.change_users(Some(own), |users| changes.into_iter().for_each(|change| change.apply(users)));
-        answer(call, count);
+    let Some(ha) = shared.ha.clone() else {
+        let count = shared.change_users(Some(call.session.client().id), |users| {
+            plan(users).map(|changes| changes.into_iter().map(|change| change.apply(users)).count())
+        })?;
+        answer(call, counts.then_some(count));
         let is_there = shared.acl.users().get(&call.session.client().user.lock()).is_some();
         let goes_on = is_there && call.session.may_go_on_listening();
         return Ok(if goes_on { RunStatus::Done } else { RunStatus::Close });
-    }
+    };
+    let changes = plan(&shared.acl.users())?;
     if !call.batch.ctx.may_block {
         return Err(CommandError::text("ERR users of a deployment cannot be changed inside a transaction"));
     }
-    let entries = changes.iter().map(UserChange::entry).collect::<Result<Vec<_>, _>>()?;
-    call.forwarding.removed_users = count;
+    call.forwarding.removed_users = counts.then_some(changes.len());
     Ok(call.session.wait_for("users", move || {
-        shared
-            .ha
-            .as_ref()
-            .map_or(Ok(()), |ha| agree(ha, entries))
-            .map_err(|why| CommandError::owned(format!("ERR {why}")))?;
+        edit(&shared, &ha, plan)?;
+        ha.await_decisions();
         if let Some(users) = loaded {
             files::note_acl_file(&shared.node()?.failover, &users);
         }
@@ -285,7 +290,7 @@ fn answer(call: &mut ServerCall<'_, '_>, count: Option<usize>) {
     }
 }
 
-fn load(call: &mut ServerCall<'_, '_>, users: &Users) -> OpResult {
+fn load(call: &mut ServerCall<'_, '_>) -> OpResult {
     let config = call.shared.config.read().clone();
     if config.acl_file().is_none() {
         return Err(NO_FILE);
@@ -293,13 +298,16 @@ fn load(call: &mut ServerCall<'_, '_>, users: &Users) -> OpResult {
     let listed = config
         .listed_users()
         .map_err(|why| CommandError::owned(format!("ERR {why}. The users are unchanged.")))?;
-    // The default user stays as it is if the file does not name it.
-    let kept: BTreeSet<&[u8]> = listed.iter().map(User::name).chain([DEFAULT]).collect();
-    let gone = users.iter().filter(|user| !kept.contains(user.name()));
-    let mut changes: Vec<UserChange> = gone.map(|user| UserChange::Remove(user.name().to_vec())).collect();
-    let differs = |user: &&User| users.get(user.name()).is_none_or(|present| **present != **user);
-    changes.extend(listed.iter().filter(differs).cloned().map(UserChange::Set));
-    change(call, changes, None, Some(listed))
+    let loaded = listed.clone();
+    let plan = move |users: &Users| {
+        // The default user stays as it is if the file does not name it.
+        let kept: BTreeSet<&[u8]> = listed.iter().map(User::name).chain([DEFAULT]).collect();
+        let gone = users.iter().filter(|user| !kept.contains(user.name()));
+        let gone = gone.map(|user| UserChange::Remove(user.name().to_vec()));
+        let differs = |user: &&User| users.get(user.name()).is_none_or(|present| **present != **user);
+        Ok(gone.chain(listed.iter().filter(differs).cloned().map(UserChange::Set)).collect())
+    };
+    change(call, plan, false, Some(loaded))
 }
 
 fn save(call: &mut ServerCall<'_, '_>, users: &Users) -> Result<(), CommandError> {
@@ -307,6 +315,7 @@ fn save(call: &mut ServerCall<'_, '_>, users: &Users) -> Result<(), CommandError
     redoubt_config::replace_file(&path, &users.write()).map_err(|error| {
         CommandError::owned(format!("ERR the users could not be written to {}: {error}", path.display()))
     })?;
+    files::note_users_saved(&call.shared.values().dir);
     if let Some(node) = &call.shared.node {
         files::note_acl_file(&node.failover, &Vec::from_iter(users.iter().map(|user| User::clone(user))));
     }

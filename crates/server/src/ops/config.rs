@@ -26,6 +26,9 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ConfigOp) -> OpResult {
             shared.config.write().set_users(&shared.acl.users());
             let config = shared.config.read().clone();
             rewrite(&config)?;
+            if config.acl_file().is_none() {
+                files::note_users_saved(&shared.values().dir);
+            }
             shared.node.iter().for_each(|node| files::note_rewritten(&node.failover, &config));
             call.reply().ok();
         }

@@ -119,6 +119,8 @@ fn stored_records_of_format_3_are_read() {
     topology.pins.replicas.insert(NodeId(7));
     topology.pins.primaries.insert(NodeId(8));
     check(&topology, format, lines.next());
+    let edit = TopologyEntry::EditUser { name: "app".into(), former: Some("on".into()), rules: "off".into() };
+    check(&edit, format, lines.next());
 }
 
 #[test]

@@ -102,7 +102,8 @@ impl Session {
         Ok(RunStatus::Done)
     }
 
-    /// For EVALSHA or EVALSHA_RO of a cached script, returns the equivalent command (EVAL or EVAL_RO) and the script.
+    /// For EVALSHA or EVALSHA_RO of a cached script, returns the equivalent command (EVAL or EVAL_RO) and the script, if the user
+    /// may call both.
     pub fn script_by_hash(
         &self,
         command: &Command,
@@ -113,6 +114,11 @@ impl Session {
             Run::Engine(EngineOp::Script(ScriptOp::EvalshaRo)) => b"EVAL_RO",
             _ => return None,
         };
+        // Another node checks the call that it gets, and must come to the same verdict.
+        let equivalent = redoubt_commands::table::find(&Args::new(&[by_text])).ok()?;
+        if !(self.may_call(command, args) && self.may_call(equivalent, args)) {
+            return None;
+        }
         let sha = String::from_utf8(args.get(1).to_ascii_lowercase()).unwrap_or_default();
         self.core.scripts.get(&sha).map(|script| (by_text, script))
     }

@@ -39,9 +39,12 @@ impl HaDriver {
             Request::Settle { entry, done } => {
                 let group = self.group.clone();
                 tokio::spawn(async move {
-                    let outcome = group.propose_anywhere(&entry).await;
+                    let outcome = match group.propose_anywhere(&entry).await {
+                        Ok((_, Err(why @ VoidReason::UserChanged))) => Err(why.to_string()),
+                        outcome => outcome.map(|(index, _)| index).map_err(|error| error.to_string()),
+                    };
                     // Whoever asked may have given up waiting.
-                    let _ = done.send(outcome.map(|(index, _)| index).map_err(|error| error.to_string()));
+                    let _ = done.send(outcome);
                 });
                 return;
             }

@@ -2,7 +2,12 @@
 //! the node last read them applies to the deployment, what is unchanged undoes no command, and what differs is named
 //! (docs/decisions/0052-files-and-commands.md).
 
+mod passwords;
 mod record;
+mod single;
+
+pub use passwords::PasswordHistory;
+pub use single::{drop_outdated_lines, note_users_saved};
 
 use crate::FailoverContext;
 use crate::settings::{FOLLOW, FOLLOWED_NODES};
@@ -333,23 +338,22 @@ pub fn note_acl_file(context: &FailoverContext, users: &[User]) {
     compare(context);
 }
 
-/// Commits a new password of the password file for those of these settings that the deployment has agreed on. `default` is the
-/// default user that goes with it, if that changes. Returns why the deployment cannot agree now.
+/// Commits a new password of the password file for those of these settings that the deployment has agreed on. `rotate` gives it to
+/// the default user. Returns why the deployment cannot agree now.
 pub fn share_password(
     context: &FailoverContext,
     settings: &[(&str, &str)],
-    default: Option<&User>,
+    rotate: Option<&dyn Fn(&mut Users)>,
 ) -> Result<(), String> {
     let topology = &context.ha.view().topology;
     let is_agreed = topology.users.contains_key(DEFAULT) || topology.settings.contains_key(REQUIREPASS);
-    let default = default.filter(|_| is_agreed).map(|user| user_entry(DEFAULT, &rules_of(user)));
+    if let Some(rotate) = rotate.filter(|_| is_agreed) {
+        users::edit_default(&context.server, &context.ha, rotate)?;
+    }
     let agreed = settings
         .iter()
         .filter(|(name, value)| topology.settings.get(*name).is_some_and(|agreed| agreed != value));
-    commit(
-        &context.ha,
-        default.into_iter().chain(agreed.map(|(name, value)| set_entry(name, value))).collect(),
-    )?;
+    commit(&context.ha, agreed.map(|(name, value)| set_entry(name, value)).collect())?;
     let mut contents = context.files.contents.lock();
     settings.iter().for_each(|(name, value)| contents.settings.note(name, value));
     Ok(())
@@ -362,23 +366,8 @@ pub fn has_read_users_file(dir: &Path) -> bool {
 
 /// Takes the present users of the users file. A node proposes the edits, and a single server applies them at once.
 pub fn follow_users_file(core: &Core, node: Option<&FailoverContext>, users: &[User]) {
-    let open = || FileValues::open(core.values().dir.join(USERS_READ), rules_by_name(users));
-    if let Some(context) = node {
-        let mut contents = context.files.contents.lock();
-        contents.followed = Some(open());
-        return context.files.unsettle();
-    }
-    let mut file = open();
-    let contents = FileContents { followed: Some(file.clone()), ..FileContents::default() };
-    let edits = contents.user_edits(&Topology::default());
-    if !edits.is_empty() {
-        core.change_users(None, |all| {
-            edits.iter().for_each(|(name, rules)| users::read(name, rules).apply(all))
-        });
-        tracing::info!(
-            "Users have changed as their file has: {}",
-            listed(&Vec::from_iter(edits.into_keys()))
-        );
-    }
-    file.mark_read(&file.values.clone(), |_| false);
+    let Some(context) = node else { return single::follow(core, users) };
+    let mut contents = context.files.contents.lock();
+    contents.followed = Some(FileValues::open(core.values().dir.join(USERS_READ), rules_by_name(users)));
+    context.files.unsettle();
 }

@@ -22,7 +22,7 @@ pub(super) struct FileValues {
     record: PathBuf,
 }
 
-fn digest(value: &str) -> String {
+pub(super) fn digest(value: &str) -> String {
     hex(&Sha256::digest(value))
 }
 
@@ -43,8 +43,12 @@ pub(super) fn parse_record<'l>(lines: impl Iterator<Item = &'l str>) -> ByName {
 impl FileValues {
     /// Reads the record at this path.
     pub(super) fn open(record: PathBuf, values: ByName) -> FileValues {
-        let read = std::fs::read_to_string(&record).ok().map(|text| parse_record(text.lines()));
-        FileValues { values, read, is_recorded: false, record }
+        FileValues { values, read: read(&record), is_recorded: false, record }
+    }
+
+    /// Returns the record of a file with these values.
+    pub(super) fn digests(values: &ByName) -> ByName {
+        values.iter().map(|(name, value)| (name.clone(), digest(value))).collect()
     }
 
     /// True if the file had this value when it was last read.
@@ -88,17 +92,26 @@ impl FileValues {
     }
 
     fn store(&mut self, read: ByName) {
-        if self.read.as_ref() != Some(&read)
-            && let Err(error) = write(&self.record, &read)
-        {
-            tracing::warn!("{} cannot be written: {error}", self.record.display());
+        if self.read.as_ref() != Some(&read) {
+            write(&self.record, &read);
         }
         self.read = Some(read);
     }
 }
 
+pub(super) fn read(path: &Path) -> Option<ByName> {
+    std::fs::read_to_string(path).ok().map(|text| parse_record(text.lines()))
+}
+
+/// Writes a record, or logs why that is not possible.
+pub(super) fn write(path: &Path, read: &ByName) {
+    if let Err(error) = replace(path, read) {
+        tracing::warn!("{} cannot be written: {error}", path.display());
+    }
+}
+
 /// Replaces a record in one step: the lines that a torn one lacks would count as edits.
-fn write(path: &Path, read: &ByName) -> std::io::Result<()> {
+fn replace(path: &Path, read: &ByName) -> std::io::Result<()> {
     let (new, lines) =
         (path.with_extension("new"), read.iter().map(|(name, digests)| [name, " ", digests, "\n"].concat()));
     let mut file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;

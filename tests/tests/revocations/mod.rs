@@ -1,5 +1,7 @@
 //! A login that was withdrawn stays so, whether a command or an edit of a file has withdrawn it.
 
+mod histories;
+
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;

@@ -1,0 +1,98 @@
+//! The passwords that the password file has replaced. CONFIG REWRITE, ACL SAVE and the Raft log keep copies of a password, so a server
+//! records which ones a start must not bring back, and when their time of grace ends.
+
+use super::record::{ByName, digest, read, write};
+use redoubt_acl::User;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+const PASSWORDS_READ: &str = "passwords-read";
+/// In place of a time: the file has this password now.
+const PRESENT: i64 = i64::MAX;
+/// In place of a time: the running server and its deployment have dropped this password.
+const DROPPED: i64 = 0;
+
+/// The record of a server that follows a password file.
+pub struct PasswordHistory {
+    path: PathBuf,
+    /// For the digest of each password, the Unix time in milliseconds until which it is valid.
+    valid_until: BTreeMap<String, i64>,
+}
+
+impl PasswordHistory {
+    /// Reads the record in `dir`, at a start at which the file has this password. A start gives no grace, but one that has begun
+    /// may last until `latest_ms`.
+    pub fn open(dir: &Path, password: &str, (now_ms, latest_ms): (i64, i64)) -> PasswordHistory {
+        let path = dir.join(PASSWORDS_READ);
+        let parse = |(digest, time): (String, String)| match time.parse().unwrap_or(now_ms) {
+            PRESENT => (digest, PRESENT),
+            time => (digest, time.min(latest_ms)),
+        };
+        let valid_until = read(&path).unwrap_or_default().into_iter().map(parse).collect();
+        let mut history = PasswordHistory { path, valid_until };
+        history.replace(password, "", now_ms);
+        history
+    }
+
+    /// Records that `password` replaces the file's last one, and `other` if that is not empty. Both are valid until `until_ms`.
+    pub fn replace(&mut self, password: &str, other: &str, until_ms: i64) {
+        self.valid_until.values_mut().filter(|time| **time == PRESENT).for_each(|time| *time = until_ms);
+        self.valid_until.extend((!other.is_empty()).then(|| (digest(other), until_ms)));
+        self.valid_until.insert(digest(password), PRESENT);
+        self.store();
+    }
+
+    /// True if the file has replaced this password.
+    pub fn has_replaced(&self, password: &str) -> bool {
+        self.valid_until.get(&digest(password)).is_some_and(|time| *time != PRESENT)
+    }
+
+    /// Gives a user from a saved line the file's password in place of those that it has replaced.
+    pub fn renew(&self, user: &mut User, password: &str) {
+        let replaced = self.valid_until.iter().filter(|(_, time)| **time != PRESENT);
+        if remove_passwords(user, replaced.map(|(digest, _)| digest)) {
+            add_password(user, password);
+        }
+    }
+
+    /// True if the grace of a password has ended, and `note_dropped` has not been called since.
+    pub fn has_expired(&self, now_ms: i64) -> bool {
+        self.expired(now_ms).next().is_some()
+    }
+
+    /// Takes the expired passwords from a user, unless a command has made one the `requirepass` again. A user who has no other gets
+    /// `password`.
+    pub fn drop_expired(&self, user: &mut User, now_ms: i64, (requirepass, password): (&str, &str)) {
+        let kept = digest(requirepass);
+        if remove_passwords(user, self.expired(now_ms).filter(|digest| **digest != kept))
+            && user.passwords().is_empty()
+        {
+            add_password(user, password);
+        }
+    }
+
+    /// Records that the passwords which had expired by this time are gone. A command may give them to a user again.
+    pub fn note_dropped(&mut self, now_ms: i64) {
+        self.valid_until.values_mut().filter(|time| **time <= now_ms).for_each(|time| *time = DROPPED);
+        self.store();
+    }
+
+    fn expired(&self, now_ms: i64) -> impl Iterator<Item = &String> {
+        let is_expired = move |time: &i64| (DROPPED + 1..=now_ms).contains(time);
+        self.valid_until.iter().filter(move |(_, time)| is_expired(time)).map(|(digest, _)| digest)
+    }
+
+    fn store(&self) {
+        let lines = self.valid_until.iter().map(|(digest, time)| (digest.clone(), time.to_string()));
+        write(&self.path, &ByName::from_iter(lines));
+    }
+}
+
+/// Returns true if the user had one of these digests.
+fn remove_passwords<'d>(user: &mut User, digests: impl Iterator<Item = &'d String>) -> bool {
+    digests.filter(|digest| user.apply(format!("!{digest}").as_bytes()).is_ok()).count() > 0
+}
+
+fn add_password(user: &mut User, password: &str) {
+    user.apply(format!(">{password}").as_bytes()).expect("any text can be a password");
+}

@@ -1,0 +1,196 @@
+//! Random histories of changed passwords and users, saves and restarts. A withdrawn login never returns.
+
+use super::{ADMIN, UserSource, expect_logins, field, log_in, run};
+use fastrand::Rng;
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::wait::until;
+use redoubt_tests::{TestClient, TestServer};
+use std::sync::Barrier;
+
+/// The nodes of a deployment, or a single server, and the logins that they should have.
+struct LoginWorld {
+    all: TestDeployment,
+    rng: Rng,
+    /// True if the password comes from a file, and not from commands.
+    has_password_file: bool,
+    has_acl_file: bool,
+    password: String,
+    /// The password of `app` in the users file, if it has that user.
+    app: Option<String>,
+    withdrawn: Vec<String>,
+}
+
+fn replace_file(node: &TestNode, name: &str, text: &str) {
+    std::fs::write(node.dir.join("edited"), text).unwrap();
+    std::fs::rename(node.dir.join("edited"), node.dir.join(name)).unwrap();
+}
+
+impl LoginWorld {
+    fn start(count: u8, seed: u64) -> LoginWorld {
+        let (has_password_file, has_acl_file) = (seed % 4 < 3, seed % 2 == 1);
+        let mut all = TestDeployment::new(count, &[]);
+        for node in &mut all.nodes {
+            let source = if has_acl_file { UserSource::AclFile } else { UserSource::Configuration };
+            source.prepare(node, "");
+            if count == 1 {
+                ["ha-enabled", "ha-peers", "ha-bootstrap-expect"]
+                    .into_iter()
+                    .for_each(|name| node.unset(name));
+            }
+            replace_file(node, "apps", "");
+            node.environment.push(("REDOUBT_USERS_FILE", node.dir.join("apps")));
+            node.environment.push(("REDOUBT_PASSWORD_GRACE_MS", "1500".into()));
+            if has_password_file {
+                replace_file(node, "password", "first");
+                node.environment.push(("REDOUBT_PASSWORD_FILE", node.dir.join("password")));
+            } else {
+                replace_file(
+                    node,
+                    "redis.conf",
+                    &["requirepass first\n", if has_acl_file { "" } else { ADMIN }].concat(),
+                );
+            }
+            node.start();
+        }
+        let (rng, password) = (Rng::with_seed(seed), "first".into());
+        LoginWorld { all, rng, has_password_file, has_acl_file, password, app: None, withdrawn: Vec::new() }
+    }
+
+    fn wait_ready(&self) {
+        let is_ready = |node: &TestNode| match self.all.nodes.len() {
+            1 => log_in(node, "admin x").is_some(),
+            _ => field(node, "ha_ready").as_deref() == Some("1") && node.dir.join("users-read").exists(),
+        };
+        until("all are ready", || self.all.nodes.iter().all(is_ready));
+    }
+
+    fn save(&self, node: &TestNode) {
+        run(node, "CONFIG REWRITE");
+        if self.has_acl_file {
+            run(node, "ACL SAVE");
+        }
+    }
+
+    /// Changes the password, on nodes that run or not, and returns when those that run accept the new one.
+    fn change_password(&mut self) {
+        let new = format!("password{}", self.withdrawn.len());
+        self.withdrawn.push(std::mem::replace(&mut self.password, new));
+        let nodes = &self.all.nodes;
+        if self.has_password_file {
+            nodes.iter().for_each(|node| replace_file(node, "password", &self.password));
+        } else {
+            run(&nodes[0], &format!("CONFIG SET requirepass {}", self.password));
+            match nodes.as_slice() {
+                [single] => self.save(single),
+                _ => nodes.iter().for_each(|node| drop(run(node, "CONFIG REWRITE"))),
+            }
+        }
+        for node in nodes.iter().filter(|node| node.is_up()) {
+            expect_logins(std::slice::from_ref(node), &[&self.password], &[]);
+        }
+    }
+
+    fn edit_users_file(&mut self) {
+        let new =
+            (self.app.is_none() || self.rng.bool()).then(|| format!("secret{}", self.withdrawn.len() + 1));
+        let line = new.iter().map(|password| format!("user app on >{password}\n")).collect::<String>();
+        let old = std::mem::replace(&mut self.app, new).unwrap_or_else(|| "none".into());
+        self.withdrawn.push(format!("app {old}"));
+        self.all.nodes.iter().for_each(|node| replace_file(node, "apps", &line));
+    }
+
+    /// Restarts one node or all, and may change a file meanwhile.
+    fn restart(&mut self) {
+        let (one, stops_all) = (self.rng.usize(..self.all.nodes.len()), self.rng.bool());
+        let stopped = self.all.nodes.iter_mut().enumerate().filter(|(at, _)| stops_all || *at == one);
+        stopped.for_each(|(_, node)| node.kill());
+        match self.rng.u8(..4) {
+            0 if self.has_password_file => self.change_password(),
+            1 => self.edit_users_file(),
+            _ => {}
+        }
+        self.all.nodes.iter_mut().filter(|node| !node.is_up()).for_each(TestNode::start);
+        self.wait_ready();
+    }
+
+    fn check(&self) {
+        let app = self.app.as_ref().map(|password| format!("app {password}"));
+        let valid = Vec::from_iter(app.iter().chain([&self.password]).map(String::as_str));
+        expect_logins(&self.all.nodes, &valid, &Vec::from_iter(self.withdrawn.iter().map(String::as_str)));
+    }
+}
+
+/// Each round changes something and restarts. Saves come before the change, or during the grace of a password.
+fn live(count: u8, seed: u64) {
+    let mut world = LoginWorld::start(count, seed);
+    world.wait_ready();
+    for round in 0..3 {
+        println!("seed {seed}, round {round}");
+        let saves = [world.rng.u8(..3) > 0, world.rng.u8(..3) == 0];
+        world.all.nodes.iter().filter(|_| saves[0]).for_each(|node| world.save(node));
+        if round == 0 || world.rng.bool() {
+            world.edit_users_file();
+            world.check();
+        }
+        if count > 1 && world.rng.u8(..3) == 0 {
+            run(&world.all.nodes[0], "ACL SETUSER default -flushall");
+        }
+        world.change_password();
+        world.all.nodes.iter().filter(|_| saves[1]).for_each(|node| world.save(node));
+        world.restart();
+        world.check();
+    }
+}
+
+#[test]
+fn random_histories_of_a_single_server() {
+    redoubt_effort::seeds(4).for_each(|seed| live(1, seed));
+}
+
+#[test]
+fn random_histories_of_three_nodes() {
+    redoubt_effort::seeds(4).for_each(|seed| live(3, seed));
+}
+
+/// Two administrators change one user at the same moment, again and again. Each change must hold.
+fn change_at_once(admins: [TestClient; 2], rounds: usize) {
+    let start = Barrier::new(2);
+    let change = |(mut admin, prefix): (TestClient, &str)| {
+        for round in 0..rounds {
+            start.wait();
+            admin.call(&["ACL", "SETUSER", &format!("user{round}"), &format!("~{prefix}:*")]);
+        }
+        admin
+    };
+    let [mut admin, _] = std::thread::scope(|scope| {
+        let [first, second] = admins;
+        [(first, "a"), (second, "b")]
+            .map(|admin| scope.spawn(|| change(admin)))
+            .map(|thread| thread.join().unwrap())
+    });
+    for round in 0..rounds {
+        let user = admin.call(&["ACL", "GETUSER", &format!("user{round}")]).to_string();
+        assert!(user.contains("~a:*") && user.contains("~b:*"), "round {round}: {user}");
+    }
+}
+
+#[test]
+fn no_change_of_a_user_undoes_another() {
+    let single = TestServer::ours(&[]);
+    change_at_once([single.client(), single.client()], 2000);
+    let all = TestDeployment::start(3, &[]);
+    all.wait_newest_format();
+    change_at_once([all.nodes[0].client(), all.nodes[1].client()], 10);
+}
+
+#[test]
+fn a_new_password_in_its_file_gives_no_grace_to_one_that_a_command_has_withdrawn() {
+    for count in [1, 3] {
+        let mut world = LoginWorld::start(count, 0);
+        world.wait_ready();
+        run(&world.all.nodes[0], "ACL SETUSER default resetpass >other");
+        world.change_password();
+        assert!(world.all.nodes.iter().all(|node| log_in(node, "first").is_none()));
+    }
+}
