@@ -125,3 +125,26 @@ fn the_backlog_for_an_absent_replica_shares_the_bytes_of_keys_unless_maxmemory_i
         assert_eq!(beside_keys < WRITTEN / 2, shares, "maxmemory {maxmemory}: {beside_keys} bytes");
     }
 }
+
+#[test]
+fn long_strings_between_other_writes_take_as_much_memory_on_replicas_as_on_the_primary() {
+    let deployment = TestDeployment::start(3, &[("repl-backlog-size", "1mb")]);
+    let mut client = deployment.nodes[deployment.wait_ready()].client();
+    for (round, length) in (0..40).zip([20_000, 32_000].into_iter().cycle()) {
+        let pair = |key: usize| {
+            let name = format!("{round}:{key}");
+            [
+                encode(&["SET", "short", &"s".repeat(length / 25)]),
+                encode(&["SET", &name, &"l".repeat(length)]),
+            ]
+        };
+        client.send_raw(&Vec::from_iter((0..50).flat_map(pair)).concat()).unwrap();
+        (0..100).for_each(|_| assert!(!client.read().unwrap().is_error()));
+    }
+    let has_trimmed = |node| number(node, "replication", "repl_backlog_histlen") < 2 << 20;
+    until("the backlogs have shrunk", || deployment.nodes.iter().all(has_trimmed));
+    until("no node needs 5% more than another", || {
+        let all = Vec::from_iter(deployment.nodes.iter().map(|node| number(node, "memory", "used_memory")));
+        all.iter().max().unwrap() * 100 < all.iter().min().unwrap() * 105
+    });
+}

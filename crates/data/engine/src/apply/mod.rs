@@ -209,12 +209,13 @@ impl StreamApplier {
     fn run_all(&mut self, buffer: &mut [u8]) -> Result<(), ApplyError> {
         loop {
             let start = self.parser.consumed();
-            let failed = self.parse(buffer).err();
+            let (long_start, failed) =
+                self.parse(buffer).map_or_else(|kind| (None, Some(kind)), |at| (at, None));
             let end = self.parser.consumed();
-            // One copy of a long request serves its key, the backlog and the append-only file.
-            let shared =
-                self.is_one_long_request(start, end).then(|| Bytes::copy_from_slice(&buffer[start..end]));
-            self.run_batch((shared.as_deref().unwrap_or(&buffer[start..end]), shared.as_ref()), start)?;
+            match long_start {
+                Some(at) => self.run_with_long_request(buffer, [start, at, end])?,
+                None => self.run_batch((&buffer[start..end], None), start)?,
+            }
             if let Some(kind) = failed {
                 return Err(ApplyError { offset: self.position + end as u64, kind });
             }
@@ -224,18 +225,28 @@ impl StreamApplier {
         }
     }
 
-    /// True if the batch between these positions is relayed, and nearly all of it is its last request, of a length that is shared.
-    #[inline]
-    fn is_one_long_request(&self, start: usize, end: usize) -> bool {
-        let others_end = || self.batch.iter().rev().nth(1).map_or(start, |request| request.end);
-        Effects::SHARED_BYTES.contains(&(end - start))
-            && self.relay.is_some()
-            && !self.in_transaction()
-            && others_end() - start < (end - start) / 16
+    /// Runs a batch whose last request is long and begins at `at`. One copy of that request serves its key, the backlog and the
+    /// append-only file. The key keeps the whole copy, so the requests before it run by themselves.
+    #[cold]
+    fn run_with_long_request(
+        &mut self,
+        buffer: &[u8],
+        [start, at, end]: [usize; 3],
+    ) -> Result<(), ApplyError> {
+        if at > start {
+            let long = self.batch.pop().expect("the batch ends with the long request");
+            let spans = self.spans.split_off(long.from);
+            self.run_batch((&buffer[start..at], None), start)?;
+            self.batch.clear();
+            self.batch.push(StreamRequest { from: 0, to: spans.len(), end });
+            self.spans.extend(spans);
+        }
+        let shared = (!self.in_transaction()).then(|| Bytes::copy_from_slice(&buffer[at..end]));
+        self.run_batch((shared.as_deref().unwrap_or(&buffer[at..end]), shared.as_ref()), at)
     }
 
-    /// Parses up to a batch of requests. A long request ends it.
-    fn parse(&mut self, buffer: &mut [u8]) -> Result<(), ApplyErrorKind> {
+    /// Parses up to a batch of requests. One that can be shared with the relay ends the batch, and its position is returned.
+    fn parse(&mut self, buffer: &mut [u8]) -> Result<Option<usize>, ApplyErrorKind> {
         self.spans.clear();
         self.batch.clear();
         let limits = RequestLimits { bulk_len_max: WORD_BYTES_MAX, ..RequestLimits::default() };
@@ -259,13 +270,13 @@ impl StreamApplier {
                 }
                 ParseStatus::Complete { end } => {
                     self.batch.push(StreamRequest { from, to: self.spans.len(), end });
-                    if end - at >= *Effects::SHARED_BYTES.start() {
-                        break;
+                    if Effects::SHARED_BYTES.contains(&(end - at)) && self.relay.is_some() {
+                        return Ok(Some(at));
                     }
                 }
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Runs the requests parsed, which are `bytes` and stand at `start` of the buffer. `shared`: those bytes, if they may be kept.
