@@ -312,3 +312,24 @@ fn the_end_waits_for_the_first_append_only_file() {
         assert!(server.wait_exit(Duration::from_secs(10)).unwrap().is_some(), "{kind:?}: it does not end");
     }
 }
+
+#[test]
+fn a_save_that_has_failed_or_was_cancelled_is_repeated() {
+    let hourly = TestServer::ours(&[("save", "3600 1")]);
+    let periodic = [(); 2]
+        .map(|()| TestServer::ours(&[("rdb-key-save-delay", "1000000"), ("enable-debug-command", "yes")]));
+    let [failing, cancelled] = &periodic;
+    let obstacles = [&hourly, failing].map(|server| server.dir.join(format!("temp-{}.rdb", server.pid())));
+    obstacles.iter().for_each(|path| std::fs::create_dir(path).unwrap());
+    hourly.client().line("BGSAVE");
+    failing.client().run("CONFIG SET snapshot-every 3600");
+    cancelled.client().run_all(&["DEBUG POPULATE 1000", "CONFIG SET snapshot-every 3600"]);
+    until("it saves", || cancelled.field("persistence", "rdb_bgsave_in_progress") == "1");
+    cancelled.client().run("FLUSHALL");
+    for (server, obstacle) in [&hourly, failing].into_iter().zip(obstacles) {
+        until("the save fails", || server.field("persistence", "rdb_last_bgsave_status") == "err");
+        std::fs::remove_dir(obstacle).unwrap();
+    }
+    until("writes are accepted again", || !hourly.client().line("SET k v").is_error());
+    until("snapshots are kept", || periodic.iter().all(|server| server.dir.join("snapshots").exists()));
+}

@@ -36,7 +36,7 @@ impl KeptSnapshots {
         }
         let dir = shared.place();
         let folder = dir.join(FOLDER);
-        let before = self.before.load(Relaxed);
+        let (before, is_idle) = (self.before.load(Relaxed), shared.snapshots.running().is_none());
         if before == NOBODY {
             let newest = kept(&folder).pop().filter(|(at, _)| !is_future(*at)).map_or(0, |(at, _)| at);
             if unix_ms() / 1000 - newest >= every && shared.snapshots.shard_queue.may_begin(steady_ms()) {
@@ -49,6 +49,9 @@ impl KeptSnapshots {
             if let Err(error) = kept {
                 tracing::warn!("The snapshot could not be kept in {}: {error}", folder.display());
             }
+        } else if is_idle {
+            // The save may have failed, or FLUSHALL or a sync may have cancelled it.
+            saves.schedule();
         }
     }
 }

@@ -159,7 +159,7 @@ impl Saves {
         shared.refusal.set_snapshot(failure.failed && failure.stops_writes);
     }
 
-    /// Starts a background save if a `save` rule is due or a save was scheduled.
+    /// Starts a background save if a `save` rule is due, a save was scheduled, or the last one has failed.
     pub fn look(&self, shared: &Arc<Storage>, values: &Values) {
         // What is half loaded must not take the place of the file it comes from.
         let unready = !shared.lineage.is_whole(shared) || shared.snapshots.is_ending();
@@ -173,12 +173,13 @@ impl Saves {
         let changes = self.changes(shared);
         let since = seconds_since(&self.last_ms);
         let due = values.snapshot.save.iter().find(|(seconds, least)| changes >= *least && since > *seconds);
-        // Writes may be refused until a failed save has been repeated.
-        let due = due.filter(|_| self.has_failed() || shared.snapshots.shard_queue.may_begin(steady_ms()));
+        let due = due.filter(|_| shared.snapshots.shard_queue.may_begin(steady_ms()));
         if let Some((seconds, least)) = due {
             tracing::info!("{least} changes in {seconds} seconds. Saving...");
         }
-        if (due.is_some() || self.scheduled.load(Relaxed)) && save_in_background(shared).is_ok() {
+        // With `save` rules, writes may be refused until a failed save has been repeated.
+        let repeats = self.has_failed() && !values.snapshot.save.is_empty();
+        if (due.is_some() || repeats || self.scheduled.load(Relaxed)) && save_in_background(shared).is_ok() {
             self.scheduled.store(false, Relaxed);
         }
     }

@@ -116,6 +116,8 @@ impl GeneratedHistory {
                     [("rdb_last_bgsave_status", "BGSAVE"), ("aof_last_bgrewrite_status", "BGREWRITEAOF")];
                 retries
                     .iter()
+                    // With a `save` rule the node has to repeat a failed save by itself.
+                    .skip(usize::from(self.persistence == PersistenceChoice::Snapshots))
                     .filter(|(name, _)| info.has(name, "err"))
                     .for_each(|(_, line)| drop(node.ask(&[line])));
             }
