@@ -115,6 +115,7 @@ fn live(
     if time < JUDGED_TIME_MIN {
         return Ok(format!("{lived}; too short to judge the use of resources"));
     }
+    std::fs::write(deployment.dir.join("samples.txt"), history.lines())?;
     let (table, growing) = history.judge();
     ensure!(growing.is_empty(), "{table}\nstill growing: {}", growing.join(", "));
     Ok(format!("{table}\n{lived}; the use of all resources has levelled off"))

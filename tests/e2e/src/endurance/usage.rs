@@ -72,6 +72,14 @@ impl UsageHistory {
         }
     }
 
+    /// Returns one line of samples for each resource and node.
+    pub(super) fn lines(&self) -> String {
+        let line = |((index, node), samples): (&(usize, usize), &Vec<f64>)| {
+            format!("node {node}, {}: {samples:.0?}\n", RESOURCES[*index].name)
+        };
+        self.0.iter().map(line).collect()
+    }
+
     /// Returns a table of the levels in each third of the run, and the resources that are higher in the last than in the second.
     pub(super) fn judge(&self) -> (String, Vec<String>) {
         let (mut table, mut growing) =
