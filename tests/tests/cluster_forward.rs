@@ -217,10 +217,15 @@ fn plain_clients_see_neither_failover_nor_moves() {
 /// A client that has since read another shard's keys returns to a connection that may be gone, along with its WATCH.
 #[test]
 fn a_watch_is_lost_with_the_primary_that_kept_it() {
+    // On the replica of slot 15495, the client's own node takes that primary's place.
+    [3300, 15495].into_iter().for_each(lose_watch_at_replica_of);
+}
+
+fn lose_watch_at_replica_of(slot: i64) {
     let mut cluster = TestDeployment::start_cluster(2, 1, &[FORWARDS]);
     // Slots: a 15495, b 3300.
     let (near, far) = (cluster.primary_of(3300), cluster.primary_of(15495));
-    let mut client = cluster.nodes[cluster.replica_of(3300)].client();
+    let mut client = cluster.nodes[cluster.replica_of(slot)].client();
     let mut transact = |between: &mut dyn FnMut()| {
         for line in ["WATCH a", "GET b"] {
             assert!(!client.line(line).is_error(), "{line}");

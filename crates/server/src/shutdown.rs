@@ -99,7 +99,11 @@ fn close_clients(shared: &Shared, how: Shutdown, have_calls_ended: bool) {
     // Writes no longer run here, so only a node that forwards them has a reason to take more requests.
     let forwards = shared.ha.is_some() && !shared.serves();
     let timeout = if forwards { values.ha.drain_timeout } else { Duration::ZERO };
-    let is_chosen = |client: &Client| is_application(client) || client.has(flag::FORWARDED);
+    // Other nodes open their sessions again while this one still leads. Those wait here until it ends, and then go to its successor.
+    let last_ms = if shared.serves() { redoubt_clock::unix_ms() } else { i64::MAX };
+    let is_chosen = |client: &Client| {
+        is_application(client) || (client.has(flag::FORWARDED) && client.created_ms <= last_ms)
+    };
     close_connections(shared, is_chosen, timeout, is_hurried);
 }
 

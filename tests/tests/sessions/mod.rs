@@ -139,6 +139,29 @@ fn a_client_that_closes_its_side_is_served_as_at_the_primary() {
     }
 }
 
+/// The calls wait because no majority answers, and their clients leave meanwhile.
+#[test]
+fn a_blocking_call_that_is_held_up_takes_no_job_after_its_client_has_left() {
+    let all = TestDeployment::start(3, &[SERVICE]);
+    let (primary, others) = (&all.nodes[all.wait_ready()], all.others());
+    primary.client().run("RPUSH jobs a b");
+    others.iter().for_each(|node| node.signal("STOP"));
+    until("the majority is missed", || primary.field("ha", "ha_majority") == "0");
+    let workers = ["", "INCR started\r\n"].map(|before| {
+        let mut worker = service(primary);
+        worker.send_raw(format!("{before}BLPOP jobs 0\r\n").as_bytes()).unwrap();
+        worker.stream().shutdown(Shutdown::Write).unwrap();
+        worker
+    });
+    // Each worker thread has read what came before these.
+    (0..8).for_each(|_| drop(primary.client().run("CLIENT ID")));
+    others.iter().for_each(|node| node.signal("CONT"));
+    for mut worker in workers {
+        assert!(worker.drain(Duration::from_secs(60)).unwrap().1, "the connection closes");
+    }
+    assert_eq!(all.nodes[all.wait_ready()].client().run("LLEN jobs").int(), 2);
+}
+
 #[test]
 fn the_pipeline_of_a_client_that_has_left_runs_to_its_end() {
     let all = TestDeployment::start(3, &[]);

@@ -54,6 +54,10 @@ impl<'p> CallRouter<'p> {
         if state.is_forwarded && session.is_cut_off() {
             return Ok(Placement::SendBack { may_serve: false });
         }
+        // The session closes instead of running it.
+        if session.has_abandoned(command) {
+            return Ok(Placement::Here);
+        }
         let (call, client) = (traits_of_call(session, command, slot), self.traits_of_client(session));
         let routing = routing_of(session.client(), values);
         // The node that would run the call does not know that its client has subscribed.

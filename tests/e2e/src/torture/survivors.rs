@@ -37,16 +37,19 @@ pub enum PrimaryFailure {
     Freeze,
     /// SIGSTOP for about `ha-node-timeout`, so that its links may end although it stays the primary.
     Stutter,
+    /// SIGSTOP until its lease has just ended, and then SIGTERM.
+    StallAndStop,
 }
 
 impl PrimaryFailure {
     /// Each kind.
-    pub const ALL: [PrimaryFailure; 5] = [
+    pub const ALL: [PrimaryFailure; 6] = [
         PrimaryFailure::Outage(NodeOutage::Kill),
         PrimaryFailure::Freeze,
         PrimaryFailure::Outage(NodeOutage::Partition),
         PrimaryFailure::Stutter,
         PrimaryFailure::Outage(NodeOutage::SilentDeath),
+        PrimaryFailure::StallAndStop,
     ];
 }
 
@@ -90,12 +93,14 @@ enum SurvivorCalls {
     Script,
     /// A push on one connection, which serves a blocked pop on another.
     Queue,
+    /// A WATCH, a change on another connection, and a long transaction, which must not run.
+    Watch,
 }
 
 /// A client of a surviving node, and the number of its calls that have run.
 struct Survivor {
     client: TestClient,
-    /// The connection that pops.
+    /// The connection that pops, or changes a watched key.
     worker: TestClient,
     name: String,
     count: i64,
@@ -121,7 +126,7 @@ impl Survivor {
     fn round(&mut self, kind: SurvivorCalls, tag: &str) -> Result<()> {
         let (key, mut calls) = (format!("{tag}{}", self.name), Vec::new());
         let mut add = |line: String, reply: &dyn ToString| calls.push((line, reply.to_string()));
-        let depth = if matches!(kind, SurvivorCalls::Counter | SurvivorCalls::Queue) {
+        let depth = if matches!(kind, SurvivorCalls::Counter | SurvivorCalls::Queue | SurvivorCalls::Watch) {
             1
         } else {
             self.rng.i64(1..12)
@@ -150,6 +155,14 @@ impl Survivor {
                     add(format!("EVAL return(redis.call('incr',KEYS[1])) 1 {key}"), &next)
                 }
                 SurvivorCalls::Queue => add(format!("RPUSH {key} {next}"), &1),
+                SurvivorCalls::Watch => {
+                    expect(&mut self.client, &[(format!("WATCH {key}"), "OK".into())])?;
+                    expect(&mut self.worker, &[(format!("INCR {key}"), next.to_string())])?;
+                    add(format!("EVAL return(1) 1 {}far", TAGS[self.rng.usize(..TAGS.len())]), &1);
+                    add("MULTI".into(), &"OK");
+                    (0..self.rng.usize(1..200)).for_each(|_| add(format!("INCR {key}"), &"QUEUED"));
+                    add("EXEC".into(), &"nil");
+                }
             }
         }
         self.count += depth;
@@ -212,18 +225,28 @@ impl SurvivorsRound {
                 return self.all.begin_outage(node, outage);
             }
             PrimaryFailure::Outage(_) => return self.all.begin_outage(node, NodeOutage::Kill),
-            PrimaryFailure::Freeze | PrimaryFailure::Stutter => self.all.nodes[node].signal("STOP"),
+            _ => self.all.nodes[node].signal("STOP"),
         }
-        if failure == PrimaryFailure::Stutter {
-            std::thread::sleep(Duration::from_millis(self.node_timeout_ms * self.rng.u64(70..130) / 100));
-            self.all.nodes[node].signal("CONT");
+        let percent = match failure {
+            PrimaryFailure::Stutter => self.rng.u64(70..130),
+            PrimaryFailure::StallAndStop => self.rng.u64(76..92),
+            _ => return Ok(()),
+        };
+        std::thread::sleep(Duration::from_millis(self.node_timeout_ms * percent / 100));
+        let node = &mut self.all.nodes[node];
+        if failure == PrimaryFailure::StallAndStop {
+            node.signal("TERM");
+        }
+        node.signal("CONT");
+        if failure == PrimaryFailure::StallAndStop {
+            node.wait_exit(PATIENCE)?;
         }
         Ok(())
     }
 
     /// Has a primary fail while clients of two other nodes work, and return. Returns the number of outcomes that inquiries have brought.
     fn strike(&mut self, failure: PrimaryFailure) -> Result<u64> {
-        use SurvivorCalls::{Counter, Pipeline, Queue, Script, Transaction};
+        use SurvivorCalls::{Counter, Pipeline, Queue, Script, Transaction, Watch};
         let primaries = self.all.primaries();
         let (primary, _) = *self.rng.choice(&primaries).context("no node is the primary")?;
         println!("  {failure:?} of {primary}");
@@ -238,7 +261,7 @@ impl SurvivorsRound {
                 .sum()
         };
         let (before, mut clients) = (resolved(&self.all), Vec::new());
-        for kind in [Counter, Pipeline, Transaction, Script, Queue] {
+        for kind in [Counter, Pipeline, Transaction, Script, Queue, Watch] {
             for (node, tag) in others.iter().cycle().zip(TAGS) {
                 clients.push((
                     self.all.nodes[*node].address(),

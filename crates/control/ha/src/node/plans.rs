@@ -48,6 +48,7 @@ pub(super) struct WriteDrain {
 pub(super) struct PlannedFailover {
     epoch: Epoch,
     to: Option<NodeId>,
+    leaving: bool,
     until: Time,
 }
 
@@ -156,20 +157,18 @@ impl HaNode {
         };
         check.may_fail_over(to)?;
         let Some(shard) = self.topology.shard_for(self.me().node) else { return Ok(()) };
-        if shard.primary == self.me() {
-            self.begin_handover(now, to, leaving, effects);
-        } else {
-            self.plan =
-                Some(PlannedFailover { epoch: shard.epoch, to, until: now.plus(self.timing.handover) });
-            self.repeat_handover_request(now, effects);
-        }
+        let until = now.plus(self.timing.handover);
+        self.plan = Some(PlannedFailover { epoch: shard.epoch, to, leaving, until });
+        self.repeat_handover_request(now, effects);
         Ok(())
     }
 
-    /// Repeats the handover request until the epoch changes, because messages may be lost.
+    /// Repeats the handover request until the epoch changes, because messages may be lost, and a primary may be without its lease for
+    /// a moment.
     pub(super) fn repeat_handover_request(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
-        let Some(PlannedFailover { epoch, to, until }) = self.plan else { return };
+        let Some(PlannedFailover { epoch, to, leaving, until }) = self.plan else { return };
         match self.topology.shard_for(self.me().node).filter(|shard| shard.epoch == epoch && now < until) {
+            Some(shard) if shard.primary == self.me() => self.begin_handover(now, to, leaving, effects),
             Some(shard) => {
                 let order = HandoverRequest { primary: shard.primary, epoch, to };
                 effects.push(HaNode::tell(shard.primary.node, ControlMessage::HandOver(order)));
@@ -257,6 +256,7 @@ impl HaNode {
     }
 
     fn stay(&mut self, effects: &mut Vec<NodeEffect>) {
+        self.plan.take_if(|plan| plan.leaving);
         let shard = self.topology.shard_of(self.me().node).map(|(id, _)| id);
         if let (Some((primary, epoch)), Some(shard)) = (self.agent.follows(), shard) {
             self.order(DataOrder::Follow { me: self.me(), shard, primary, epoch }, effects);

@@ -129,7 +129,9 @@ impl Session {
             batch.output.append(&mut reply);
             return Ok(self.run_transaction(multi, (next, position), permit, batch));
         }
-        let runs = |multi: &&Multi| !multi.is_doomed() && !self.transaction.has_lost_watches();
+        // Keys that another node watches cannot be compared here.
+        let is_unchecked = self.transaction.has_lost_watches() || self.transaction.has_remote_watches();
+        let runs = |multi: &&Multi| !multi.is_doomed() && !is_unchecked;
         let partitions = self.multi().filter(runs).map(|multi| self.partitions_of_queue(multi));
         if let Some(status) = self.lock_unless_part(partitions.unwrap_or_default(), batch) {
             return Ok(status);
@@ -141,7 +143,7 @@ impl Session {
             self.unwatch_all();
             return Err(EXECABORT);
         }
-        if self.transaction.has_lost_watches() {
+        if is_unchecked {
             // As if a WATCHed key had changed: nobody knows whether one has.
             self.unwatch_all();
             self.reply(batch).null_array();

@@ -282,6 +282,9 @@ impl Session {
         if let Err(error) = command.check_arity(plan.args.len()) {
             return self.refuse(&error, Some(command), &plan.args, batch);
         }
+        if self.has_abandoned(command) {
+            return RunStatus::Close;
+        }
         match self.admit(command, plan, batch) {
             Ok(permit) => self.execute(command, plan, permit, batch),
             Err(status) => status,

@@ -6,6 +6,8 @@ use crate::client::flag;
 use crate::client::job::BackgroundJob;
 use redoubt_clock::steady_ms;
 use redoubt_commands::CommandError;
+use redoubt_commands::spec::Flags;
+use redoubt_commands::table::Command;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -35,6 +37,8 @@ pub(super) struct SessionWaits {
     /// The client waits for an event that the server will report: until when, if it has a limit.
     told: Option<Option<i64>>,
     postponed: Option<PostponedCall>,
+    /// True if the client has closed its side while its calls waited for a route or a handover.
+    has_left: bool,
 }
 
 impl SessionWaits {
@@ -94,6 +98,19 @@ impl Session {
     pub fn is_blocked(&mut self) -> Option<bool> {
         self.is_waiting()
             .then(|| self.is_parked() || self.awaits_notification() || self.waits.paused_until.is_some())
+    }
+
+    /// Notes that the client has closed its side.
+    #[doc(hidden)]
+    pub fn note_half_closed(&mut self) {
+        self.waits.has_left |= self.waits.handover || self.waits.postponed.is_some();
+    }
+
+    /// True for a blocking call that was held up until after its client had left. The call could take an element that came later.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_abandoned(&self, command: &Command) -> bool {
+        self.waits.has_left && command.spec.flags.has(Flags::BLOCKING) && self.multi().is_none()
     }
 
     /// Returns the time by `steady_ms` at which a paused client is admitted anew; `None` without a pause.

@@ -240,6 +240,7 @@ impl ClientConnection {
     /// blocking command is not waited for, since the element it got would be lost.
     fn note_half_closed(&mut self) -> bool {
         self.half_closed = true;
+        self.session.note_half_closed();
         let forwarder = self.forwarder.as_ref().filter(|forwarder| !forwarder.is_idle());
         let has_replies = self.replies.output.pending() > 0 && !self.session.subscriber().is_restricted();
         let is_blocked =
