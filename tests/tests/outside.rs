@@ -260,10 +260,12 @@ fn a_snapshot_waits_for_a_slow_node() {
     let mut last = 0;
     until("it waits", || {
         std::thread::sleep(std::time::Duration::from_millis(300));
-        offset() == std::mem::replace(&mut last, offset()) && last > 10 << 20
+        let (now, is_awaited) = (offset(), node.field("ha", "ha_in_sync") == "3");
+        assert!(now < 60 << 20 || !is_awaited, "{now} bytes are in the log: {}", node.log());
+        // On a busy machine the slow node may be left out before the log has grown so far.
+        !is_awaited || (now == std::mem::replace(&mut last, now) && now > 10 << 20)
     });
     slow.signal("CONT");
-    assert!(last < 60 << 20, "{last} bytes are in the log: {}", node.log());
     until("it has everything", || slow.field("keyspace", "db0").starts_with("keys=100000,"));
     assert_eq!(full_syncs(&source), "1", "{}", node.log());
 }

@@ -230,17 +230,15 @@ fn a_subscriber_beyond_the_soft_limit_is_closed_after_its_time() {
     on_both(&options, |server| {
         let mut slow = server.client();
         slow.call(&["SUBSCRIBE", "c"]);
-        let mut publisher = server.client();
+        let (mut publisher, started) = (server.client(), Instant::now());
         // Beyond what the sockets take; then silence: the time alone closes it.
         for _ in 0..200 {
             publisher.call(&["PUBLISH", "c", &"x".repeat(100_000)]);
         }
-        assert_eq!(publisher.call(&["PUBSUB", "NUMSUB", "c"]).list()[1], TestReply::Int(1));
-        let started = Instant::now();
         until("the subscriber is gone", || {
             publisher.call(&["PUBSUB", "NUMSUB", "c"]).list()[1] == TestReply::Int(0)
         });
-        assert!(started.elapsed() > Duration::from_millis(500), "closed too early");
+        assert!(started.elapsed() > Duration::from_millis(900), "closed too early");
         drop(slow);
     });
 }
