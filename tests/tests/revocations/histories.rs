@@ -194,3 +194,16 @@ fn a_new_password_in_its_file_gives_no_grace_to_one_that_a_command_has_withdrawn
         assert!(world.all.nodes.iter().all(|node| log_in(node, "first").is_none()));
     }
 }
+
+#[test]
+fn a_server_starts_from_a_rewritten_file_after_a_command_has_replaced_requirepass() {
+    for count in [1, 3] {
+        let mut world = LoginWorld::start(count, 0);
+        world.wait_ready();
+        run(&world.all.nodes[0], "ACL SETUSER default resetpass >other");
+        world.save(&world.all.nodes[0]);
+        world.all.nodes[0].kill();
+        world.all.nodes[0].start();
+        expect_logins(&world.all.nodes, &["other"], &["first"]);
+    }
+}

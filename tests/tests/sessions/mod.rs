@@ -147,14 +147,16 @@ fn a_blocking_call_that_is_held_up_takes_no_job_after_its_client_has_left() {
     primary.client().run("RPUSH jobs a b");
     others.iter().for_each(|node| node.signal("STOP"));
     until("the majority is missed", || primary.field("ha", "ha_majority") == "0");
-    let workers = ["", "INCR started\r\n"].map(|before| {
+    let mut idle = service(primary);
+    let mut workers = ["", "INCR started\r\n"].map(|before| {
         let mut worker = service(primary);
         worker.send_raw(format!("{before}BLPOP jobs 0\r\n").as_bytes()).unwrap();
         worker.stream().shutdown(Shutdown::Write).unwrap();
         worker
     });
-    // Each worker thread has read what came before these.
-    (0..8).for_each(|_| drop(primary.client().run("CLIENT ID")));
+    // A long outage closes all clients, but this one goes before that.
+    workers[0].expect_close();
+    (0..8).for_each(|_| drop(idle.run("CLIENT ID")));
     others.iter().for_each(|node| node.signal("CONT"));
     for mut worker in workers {
         assert!(worker.drain(Duration::from_secs(60)).unwrap().1, "the connection closes");
