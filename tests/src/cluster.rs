@@ -38,6 +38,14 @@ impl TestDeployment {
         more: u8,
         options: &[(&str, &str)],
     ) -> TestDeployment {
+        let mut deployment = TestDeployment::new_cluster((shards, replicas), more, options);
+        deployment.nodes.iter_mut().take((shards * (1 + replicas)).into()).for_each(TestNode::start);
+        deployment.wait_cluster();
+        deployment
+    }
+
+    /// Prepares the nodes of `start_part_of_cluster`, and starts none.
+    pub fn new_cluster((shards, replicas): (u8, u8), more: u8, options: &[(&str, &str)]) -> TestDeployment {
         let founders = shards * (1 + replicas);
         let (shards, replicas, expect) = (shards.to_string(), replicas.to_string(), founders.to_string());
         let own = [
@@ -52,8 +60,6 @@ impl TestDeployment {
         for node in &mut deployment.nodes {
             node.set("ha-joining", &later.join(","));
         }
-        deployment.nodes.iter_mut().take(founders.into()).for_each(TestNode::start);
-        deployment.wait_cluster();
         deployment
     }
 

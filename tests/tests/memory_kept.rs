@@ -141,7 +141,13 @@ fn data_take_no_more_memory_elsewhere() {
 /// Each kind of data goes to the other shard, and the next one back.
 #[test]
 fn data_take_no_more_memory_in_another_shard() {
-    let cluster = TestDeployment::start_cluster(2, 0, &[("repl-backlog-size", "16kb")]);
+    let mut cluster = TestDeployment::new_cluster((2, 0), 0, &[("repl-backlog-size", "16kb")]);
+    for node in &mut cluster.nodes {
+        // Free blocks in the caches of threads count as used, and those of a node vary by more than `NOISE`.
+        node.environment.push(("_RJEM_MALLOC_CONF", "tcache:false".into()));
+        node.start();
+    }
+    cluster.wait_cluster();
     let slot = cluster.nodes[0].client().line("CLUSTER KEYSLOT {moves}").int();
     // The backlog keeps a long command as one block, whatever its size.
     let used = |node: usize| {
