@@ -2,6 +2,7 @@
 //! partitions that a slow command may hold for long; it holds none for long itself.
 
 use crate::drain::ShownRoles;
+use crate::info::{AllocatorStats, resident_bytes};
 use crate::state::Shared;
 use redoubt_cluster::{LibraryFetcher, announce_name, clean, rebalance, reconcile_indexes};
 use redoubt_config::Values;
@@ -146,6 +147,9 @@ fn each_second(shared: &Arc<Shared>, values: &Values, aged: &mut Instant) {
         *aged = Instant::now();
         shared.log.age_outcomes();
     }
+    if redoubt_os::process::has_huge_pages() && has_filled_holes() {
+        redoubt_os::process::end_huge_pages();
+    }
     shared.shrink_idle();
     Txn::new(&shared.keyspace, 0, fastrand::Rng::new()).trim_databases();
     shared.count_clients();
@@ -158,6 +162,15 @@ fn each_second(shared: &Arc<Shared>, values: &Values, aged: &mut Instant) {
     redoubt_forwarding::listening::follow_clients(&node.forwarding);
     rebalance(&node.cluster);
     announce_name(&node.cluster);
+}
+
+/// True if the process has clearly more memory than its allocator: the kernel has made huge pages of ranges that were given back in part.
+fn has_filled_holes() -> bool {
+    /// Bytes of the program and of stacks, and the share of the rest that is tolerated.
+    const OTHER_BYTES: u64 = 64 << 20;
+    const TOLERATED_PART: u64 = 50;
+    let own = AllocatorStats::read().resident;
+    resident_bytes() > own + own / TOLERATED_PART + OTHER_BYTES
 }
 
 /// Takes a break if the work has gone on for a while `since` the last one. Clients may wait for the core or the partition.

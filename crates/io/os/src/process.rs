@@ -163,6 +163,12 @@ pub fn end_huge_pages() {
     }
 }
 
+/// True while the kernel may back this process with new huge pages because of `grown_to`.
+#[doc(hidden)]
+pub fn has_huge_pages() -> bool {
+    HAS_HUGE_PAGES.load(Relaxed)
+}
+
 fn permit_huge_pages(permitted: bool) {
     #[cfg(target_os = "linux")]
     // SAFETY: changes an attribute of this process, takes no pointers.
