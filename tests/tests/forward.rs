@@ -613,14 +613,22 @@ fn a_blocked_client_is_served_by_the_next_primary() {
     for client in &mut waiting {
         client.send(&["BLPOP", "queue", "0"]).unwrap();
     }
-    until("all wait", || number(&deployment.nodes[leads], "clients", "blocked_clients") == 3);
+    let mut muted: Vec<TestClient> = deployment.nodes.iter().map(|server| server.client()).collect();
+    for client in &mut muted {
+        client.send(&["CLIENT", "REPLY", "SKIP"]).unwrap();
+        client.send(&["BLPOP", "queue", "0"]).unwrap();
+    }
+    until("all wait", || number(&deployment.nodes[leads], "clients", "blocked_clients") == 6);
     assert_eq!(deployment.other().client().line("FAILOVER").text(), "OK");
     until("another leads", || deployment.primary() != leads);
     let now = deployment.primary();
-    until("all wait there", || number(&deployment.nodes[now], "clients", "blocked_clients") == 3);
-    assert_eq!(deployment.other().client().line("RPUSH queue a b c").int(), 3);
+    until("all wait there", || number(&deployment.nodes[now], "clients", "blocked_clients") == 6);
+    assert_eq!(deployment.other().client().line("RPUSH queue a b c d e f").int(), 6);
     for client in &mut waiting {
         assert_eq!(client.read().unwrap().list().len(), 2);
+    }
+    for client in &mut muted {
+        assert_eq!(client.line("LLEN queue"), TestReply::Int(0));
     }
 }
 

@@ -261,10 +261,10 @@ impl Forwarder {
 
     /// Takes a blocking call that was parked here until its keys went to another node.
     pub fn send_parked(&mut self, words: &[&[u8]], slot: Option<u16>, session: &Session) {
-        self.is_muted = false;
+        self.is_muted = session.mutes();
         self.count(1, None, session);
-        let traits =
-            RequestTraits { blocks: true, ..session.lookup(words[0]).map(traits_of).unwrap_or_default() };
+        let traits = session.lookup(words[0]).map(traits_of).unwrap_or_default();
+        let traits = RequestTraits { blocks: true, muted: self.is_muted, ..traits };
         self.send_exclusive(words, slot, traits, ExclusiveRequest::Call);
     }
 

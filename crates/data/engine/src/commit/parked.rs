@@ -27,6 +27,8 @@ pub(crate) struct ParkedCall {
     pub(crate) is_resolved: bool,
     pub(crate) db: usize,
     pub(crate) resp3: bool,
+    /// True if CLIENT REPLY has asked for no reply to it.
+    pub(crate) is_muted: bool,
     /// User whose rights apply; none: no limits.
     pub(crate) user: Option<Box<[u8]>>,
     /// Place in the queues of its keys.

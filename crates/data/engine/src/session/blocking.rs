@@ -3,7 +3,7 @@
 //! A call is parked under the locks of its keys. Whoever later signals one of them runs it there and then, under the
 //! same locks, before anybody else can touch the key: clients are served in the order in which they were parked.
 
-use super::{Batch, Flow, Session, StatsSlot};
+use super::{Batch, Flow, ReplyMode, Session, StatsSlot};
 use crate::admission::errors::{DEMOTED, UNBLOCKED};
 use crate::admission::situation::Situation;
 use crate::client::Mail;
@@ -56,6 +56,7 @@ impl Session {
             words: park.words.unwrap_or_else(|| args.words().iter().map(|word| Box::from(*word)).collect()),
             db: self.db,
             resp3: self.resp3,
+            is_muted: self.mutes(),
             order: self.core.next_order(),
             deadline_ms: steady_deadline(park.deadline, ctx.now_ms(), steady_ms()),
             needs_keys: park.needs_keys,
@@ -172,7 +173,7 @@ impl Session {
         if permit.is_void(&self.core) {
             return self.core.kill(&call.client);
         }
-        self.delivery().serve(&call.client, &frames, hold);
+        self.delivery().serve(&call.client, if call.is_muted { &[] } else { &frames }, hold);
     }
 
     /// Adds partitions to those held. If one is taken, everything is released and taken anew in order: in that gap
@@ -261,7 +262,15 @@ impl Session {
                 self.hold_reply(output, position, self.core.log.end(), self.core.refusal.append_fails());
             }
         }
+        self.end_late_reply(&call, output, position);
+    }
+
+    /// Records the reply of a parked call, which begins at `position`, and takes it back if the client wants none.
+    fn end_late_reply(&mut self, call: &ParkedCall, output: &mut Output, position: usize) {
         self.note_late_reply(&output.buffer[position..]);
+        if call.is_muted {
+            output.buffer.truncate(position);
+        }
     }
 
     /// Returns the deadline of the parked call, by `steady_ms`.
@@ -277,7 +286,7 @@ impl Session {
     }
 
     /// Cancels the parked call and returns its words, so that it can be forwarded. Returns `None` if there is none or
-    /// it was served.
+    /// it was served. The reply mode is that of the call again.
     pub fn take_parked(&mut self) -> Option<Vec<Box<[u8]>>> {
         let call = self.blocked.call().cloned()?;
         if !call.state.give_up() {
@@ -285,6 +294,9 @@ impl Session {
         }
         self.blocked.end(&self.core, &self.client);
         self.unpark(&call);
+        if call.is_muted {
+            self.reply_mode.skip(ReplyMode::SkipNext);
+        }
         Some(call.words.clone())
     }
 
@@ -337,7 +349,7 @@ impl Session {
             self.account_parked(call, failed.as_deref(), batch.stats_slot());
         }
         self.commit(permit, batch, position, None);
-        self.note_late_reply(&batch.output.buffer[position..]);
+        self.end_late_reply(call, batch.output, position);
         goes_on
     }
 

@@ -289,12 +289,15 @@ impl ClientConnection {
         let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
         if !self.state.forwarding.forwards(&self.client, &self.worker.local.borrow().values) {
             let error = self.state.forwarding.demoted(&mut self.session).to_string();
-            Reply::new(&mut self.replies.output.buffer, false).error(&error);
+            if !self.session.mutes() {
+                Reply::new(&mut self.replies.output.buffer, false).error(&error);
+            }
         } else if self.begin_forwarding()
             && let Some(forwarder) = &mut self.forwarder
         {
             forwarder.send_parked(&words, slot, &self.session);
             deadline.into_iter().for_each(|at| forwarder.keep_deadline(at, &self.session));
         }
+        self.session.reply_mode().step();
     }
 }
