@@ -100,3 +100,23 @@ fn a_shard_goes_with_its_only_node() {
     assert_eq!(cluster.slot_counts().len(), 2);
     filling.check(&cluster);
 }
+
+/// The source gives half of its slots to each of two shards, so half of its data would fit.
+#[test]
+fn a_hash_tag_that_no_target_has_room_for_stays() {
+    let options = [("maxmemory", "60mb"), ("maxmemory-policy", "volatile-lru")];
+    let cluster = TestDeployment::start_cluster(3, 0, &options);
+    let [source, targets @ ..] = [3300, 7365, 15495].map(|slot| &cluster.nodes[cluster.primary_of(slot)]);
+    for (node, tag) in [(source, "b"), (targets[0], "c"), (targets[1], "a")] {
+        let (mut client, value) = (node.client(), "x".repeat(100_000));
+        for key in 0..270 {
+            assert_eq!(client.call(&["SET", &format!("{{{tag}}}{key}"), &value, "EX", "9999"]).text(), "OK");
+        }
+    }
+    let id = source.client().run("CLUSTER MYID").text();
+    source.client().run(&format!("CONFIG SET cluster-drain {id}"));
+    until("it says what is missing", || source.log().contains("their targets lack"));
+    for node in &cluster.nodes {
+        assert_eq!(node.client().run("DBSIZE").int(), 270, "{}", node.address());
+    }
+}

@@ -286,7 +286,7 @@ fn nothing_that_was_acknowledged_is_lost_on_the_way() {
 }
 
 /// Moves a slot to and fro while this runs. Returns how often it has moved.
-fn while_moving(cluster: &TestDeployment, slot: i64, work: impl FnOnce()) -> usize {
+pub(crate) fn while_moving(cluster: &TestDeployment, slot: i64, work: impl FnOnce()) -> usize {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let moves = scope.spawn(|| {

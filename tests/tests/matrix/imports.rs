@@ -174,3 +174,15 @@ fn a_failover_of_the_target_after_the_seal_leaves_the_slot_with_the_source() {
     assert_eq!(site.outcome(), "failed one of the two shards has another primary");
     assert_eq!(keys_at(site.source()), KEYS);
 }
+
+#[test]
+fn the_source_holds_no_slot_for_a_target_that_was_replaced() {
+    let Some(site) = MoveSite::start(1, &[]) else { return };
+    let replica = site.cluster.replica_of(OTHER_SLOT);
+    let hold = site.hold(site.source(), Stage::Locked, "handover");
+    site.target().signal("STOP");
+    until("the replica has taken over", || site.cluster.try_primary_of(OTHER_SLOT) == Some(replica));
+    drop(hold);
+    assert_eq!(site.outcome(), "failed the other node is down, or no primary any more");
+    assert_eq!(site.source().client().run("GET {b}1").text(), "1");
+}

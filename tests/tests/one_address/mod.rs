@@ -2,6 +2,7 @@
 
 mod data;
 mod listeners;
+mod moves;
 mod operators;
 mod tools;
 
@@ -31,6 +32,7 @@ fn move_slots(cluster: &TestDeployment, (first, last): (i64, i64), to: i64) {
             let id = cluster.nodes[target].client().run("CLUSTER MYID").text();
             cluster.nodes[source].ask(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {start} {end} NODE {id}"));
         }
-        left.is_none()
+        // The search may have kept just behind a move that goes on.
+        left.is_none() && cluster.range_of(first).1 >= last
     });
 }

@@ -121,6 +121,10 @@ impl Topology {
                         self.format < ControlFormat::V3 || self.caches.contains(&process.node)
                     }
                     GiveUpReason::DiskIsGone => true,
+                    GiveUpReason::NoSlots => {
+                        self.format >= ControlFormat::V3
+                            && self.shard_of(process.node).is_some_and(|(id, _)| !self.has_slots(id))
+                    }
                 };
                 is_proved.then_some(()).ok_or(VoidReason::CostsCopy)
             }

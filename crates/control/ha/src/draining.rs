@@ -67,6 +67,11 @@ impl DrainPlan {
         if topology.kept_shards > 0 && !self.nodes.is_empty() { self.copies } else { wanted }
     }
 
+    /// Returns the number of copies that slots keep when they leave a shard. Only those that the drain moves may have fewer than `wanted`.
+    pub(crate) fn copies_after_move(&self, topology: &Topology, from: ShardId, wanted: usize) -> usize {
+        if self.shards.contains(&from) { self.copies_to_keep(topology, wanted) } else { wanted }
+    }
+
     /// Returns the nodes that a shard's primary should hand over to. A leaving primary hands over to a staying node. In
     /// a shard that has given up its slots it is the reverse, so that the staying node can join another shard.
     #[must_use]
@@ -196,6 +201,41 @@ mod tests {
             let all: usize = topology.slots.iter().map(|one| usize::from(one.last - one.first) + 1).sum();
             assert_eq!(all, 16384);
         }
+    }
+
+    #[test]
+    fn a_node_that_a_drain_has_left_without_slots_becomes_a_replica() {
+        let mut topology = deployment(3);
+        let ranges = vec![slots(ShardId(0), 3)];
+        let moved = TopologyEntry::MoveSlots {
+            ranges,
+            from: Some(ShardId(0)),
+            to: Some(ShardId(1)),
+            epochs: Vec::new(),
+        };
+        topology.apply(&moved, SafetyRules::default()).unwrap();
+        let spare = |topology: &Topology| use_spare(topology, |_| true, 2, &DrainPlan::default());
+        assert_eq!(spare(&topology), None, "a complete shard gets slots again");
+        let process = Process { node: NodeId(2), incarnation: Incarnation(1) };
+        let forget = TopologyEntry::Forget { mandate: Mandate(0), process, spares_copies: false };
+        topology.apply(&forget, SafetyRules::default()).unwrap();
+        assert_eq!(spare(&topology), Some((NodeId(1), ShardId(1))));
+    }
+
+    #[test]
+    fn a_shard_that_a_drain_keeps_with_one_copy_gets_no_slots_that_have_two() {
+        let mut topology = deployment(3);
+        let moved = TopologyEntry::MoveSlots {
+            ranges: vec![(0, 4000)],
+            from: Some(ShardId(0)),
+            to: Some(ShardId(1)),
+            epochs: Vec::new(),
+        };
+        topology.apply(&moved, SafetyRules::default()).unwrap();
+        drain(&mut topology, &[2]);
+        topology.kept_shards = 3;
+        topology.shards.get_mut(&ShardId(0)).unwrap().in_sync.remove(&NodeId(2));
+        assert_eq!(crate::placement::transfers_from(&topology, ShardId(1), 2, true), []);
     }
 
     #[test]

@@ -635,7 +635,8 @@ impl Topology {
         let is_current = |(id, epoch): &(ShardId, Epoch)| {
             self.shards.get(id).is_some_and(|shard| shard.epoch == *epoch && !shard.replicas.is_empty())
         };
-        if !epochs.iter().all(is_current) && rules.hold(SafetyRule::MoveInEpochs) {
+        let keeps_keys = epochs.is_empty() || to.is_none_or(|to| self.keeps_imports(to));
+        if !(epochs.iter().all(is_current) && keeps_keys) && rules.hold(SafetyRule::MoveInEpochs) {
             return Err(VoidReason::OldEpoch);
         }
         if to.is_some_and(|to| !self.shards.contains_key(&to)) {

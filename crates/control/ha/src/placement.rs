@@ -89,7 +89,8 @@ pub fn transfers_from(
     if !rebalances && !draining.shards.contains(&from) {
         return Vec::new();
     }
-    let (copies, mut all) = (draining.copies_to_keep(topology, wanted), even_out(topology, &draining.shards));
+    let (copies, mut all) =
+        (draining.copies_after_move(topology, from, wanted), even_out(topology, &draining.shards));
     all.retain(|(_, source, to)| *source == from && topology.check_target(from, *to, copies).is_ok());
     all
 }
@@ -176,7 +177,10 @@ pub(crate) fn place(
         }
         let need = |(id, nodes): &(&ShardId, &Vec<NodeId>)| {
             let alike = clashes(topology, nodes, node, node);
-            (nodes.iter().filter(|other| live(**other)).count(), nodes.len(), alike, **id)
+            // A shard without slots that has lost its nodes has nothing to give, and may wait for them.
+            let is_useless =
+                !topology.has_slots(**id) && !topology.shards[id].replicas.iter().any(|other| live(*other));
+            (is_useless, nodes.iter().filter(|other| live(**other)).count(), nodes.len(), alike, **id)
         };
         let Some(shard) = copies.iter().min_by_key(need).map(|(id, _)| *id) else { break };
         copies.entry(shard).or_default().push(node);
@@ -415,6 +419,18 @@ mod tests {
         let entry = TopologyEntry::Change { mandate: Mandate(0), shard: ShardId(1), epoch, change };
         topology.apply(&entry, SafetyRules::default()).unwrap();
         assert_eq!(newcomers(&topology, |_| true), [(ShardId(0), NodeId(4))]);
+        assert_eq!(
+            newcomers(&topology, |node| node == NodeId(1)),
+            [(ShardId(0), NodeId(4))],
+            "a dead shard without slots gets none"
+        );
+        let entry = TopologyEntry::MoveSlots {
+            ranges: vec![(0, 0)],
+            from: None,
+            to: Some(ShardId(1)),
+            epochs: Vec::new(),
+        };
+        topology.apply(&entry, SafetyRules::default()).unwrap();
         // A copy on a dead node is none.
         assert_eq!(newcomers(&topology, |node| node == NodeId(1)), [(ShardId(1), NodeId(4))]);
         let entry = TopologyEntry::Change {

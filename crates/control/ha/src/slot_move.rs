@@ -5,7 +5,7 @@ use crate::entry::{TopologyEntry, VoidReason};
 use crate::ids::{Epoch, ShardId};
 use crate::rules::SafetyRules;
 use crate::steps::AutomaticStep;
-use crate::topology::Topology;
+use crate::topology::{ControlFormat, Topology};
 
 pub use crate::steps::SlotMove;
 
@@ -44,13 +44,22 @@ impl SlotMove {
             return MoveOutcome::Moved;
         }
         // In the order of the log: if it had counted before the epoch changed, it would show.
-        if !stands(self.from) || !stands(self.to) {
+        if !stands(self.from) || !stands(self.to) || !topology.keeps_imports(self.to.0) {
             return MoveOutcome::Void("one of the two shards has another primary");
         }
         if !is_owner(self.from.0) {
             return MoveOutcome::Void("some of the slots were taken away meanwhile");
         }
         MoveOutcome::Open
+    }
+}
+
+impl Topology {
+    /// False once the primary that has got moving keys has restarted or was forgotten. Its shard may go on without them. Earlier formats
+    /// do not test this.
+    pub(crate) fn keeps_imports(&self, target: ShardId) -> bool {
+        self.format < ControlFormat::V3
+            || self.shards.get(&target).is_some_and(|shard| self.is_current(shard.primary))
     }
 }
 
@@ -90,7 +99,8 @@ impl MoveProposal {
             MoveCause::Operator => plan.entry(),
             MoveCause::Pinned => TopologyEntry::PinnedMove(plan),
             MoveCause::Automatic(wanted) => {
-                let copies = DrainPlan::new(topology, wanted).copies_to_keep(topology, wanted);
+                let copies =
+                    DrainPlan::new(topology, wanted).copies_after_move(topology, plan.from.0, wanted);
                 topology.entry_for(
                     AutomaticStep::MoveSlots(plan, topology.versions_of(&plan)),
                     copies,

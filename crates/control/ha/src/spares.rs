@@ -39,13 +39,14 @@ pub(crate) fn spare_move(
     draining: &DrainPlan,
     rules: SafetyRules,
 ) -> Option<(NodeId, ShardId)> {
+    let stranded = stranded_shard(topology, &live, wanted).filter(|_| draining.nodes.is_empty());
     let (mut spares, mut poorest) = (Vec::new(), None);
     let keeps_shards = topology.kept_shards > 0 && !draining.nodes.is_empty();
     let wanted = draining.copies_to_keep(topology, wanted);
     for (&id, shard) in &topology.shards {
         let counts = |node: &NodeId| live(*node) && !draining.nodes.contains(node);
         let mut there: Vec<NodeId> = shard.replicas.iter().copied().filter(counts).collect();
-        if draining.shards.contains(&id) {
+        if draining.shards.contains(&id) || stranded == Some(id) {
             // Its primary goes last.
             there.retain(|node| {
                 !topology.has_slots(id) && (*node != shard.primary.node || shard.replicas.len() == 1)
@@ -69,6 +70,21 @@ pub(crate) fn spare_move(
         _ if !draining.nodes.is_empty() || leaders < wanted.min(2) => None,
         _ => (spares.len() >= wanted).then(|| (first.node, topology.next_shard())),
     }
+}
+
+/// Returns a shard without slots that has too few copies to get any, while the cluster has too few nodes to complete it. Its nodes are spares.
+fn stranded_shard(topology: &Topology, live: impl Fn(NodeId) -> bool, wanted: usize) -> Option<ShardId> {
+    let copies = |shard: &Shard| shard.replicas.iter().filter(|node| live(**node)).count();
+    let (full, empty): (Vec<_>, Vec<_>) =
+        topology.shards.iter().partition(|(id, _)| topology.has_slots(**id));
+    let usual = full.iter().map(|(_, shard)| copies(shard)).max()?.min(wanted);
+    let lacks_nodes = topology.shards.values().map(copies).sum::<usize>() < wanted * (full.len() + 1);
+    let is_stranded = |shard: &Shard| {
+        let are_free =
+            shard.replicas.iter().all(|node| live(*node) && !topology.pins.replicas.contains(node));
+        lacks_nodes && are_free && (1..usual).contains(&shard.replicas.len())
+    };
+    empty.into_iter().find(|(_, shard)| is_stranded(shard)).map(|(id, _)| *id)
 }
 
 fn is_in_sync(topology: &Topology, shard: &Shard, node: NodeId) -> bool {

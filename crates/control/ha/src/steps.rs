@@ -36,4 +36,6 @@ pub enum GiveUpReason {
     NothingStored,
     /// The orchestrator says that a new node comes only when the old one's disk is gone.
     DiskIsGone,
+    /// The member's shard has no slots.
+    NoSlots,
 }

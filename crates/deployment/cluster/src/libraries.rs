@@ -1,11 +1,13 @@
-//! Fetches the function libraries of the other shards, for a shard that has slots which no move has brought.
+//! Brings a shard's function libraries in line with those of the others: before its first slots come, and if no move has brought them.
 
 use super::index_reconciler::leads_slots;
 use super::offered_code::load_library;
 use super::shard_calls::primary_of;
 use crate::ClusterContext;
 use crate::slot_stream::SlotStream;
+use redoubt_engine::scripting::functions::library_name;
 use redoubt_ha::{Epoch, ShardId};
+use redoubt_node::{Ha, View};
 use redoubt_persistence::rdb;
 use std::collections::BTreeSet;
 use std::io;
@@ -16,21 +18,59 @@ use std::time::Duration;
 const ATTEMPTS: usize = 30;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// Returns the libraries of those of these shards that answer, and the number of answers.
+fn libraries_of(ha: &Ha, shards: &BTreeSet<ShardId>) -> io::Result<(BTreeSet<Vec<u8>>, usize)> {
+    let view = ha.view();
+    let primaries = Vec::from_iter(shards.iter().filter_map(|shard| Some(primary_of(&view, *shard)?.node)));
+    let dumps = ha.ask_some(|node| primaries.contains(&node), &ha.peers.request(&[b"FUNCTION", b"DUMP"]));
+    let mut codes = BTreeSet::new();
+    for dump in &dumps {
+        codes.extend(rdb::restore_functions(dump).map_err(io::Error::other)?);
+    }
+    Ok((codes, dumps.len()))
+}
+
+fn others_with_slots(view: &View) -> BTreeSet<ShardId> {
+    let own = view.topology.shard_of(view.me.node).map(|(id, _)| id);
+    view.topology.slots.iter().map(|range| range.shard).filter(|shard| Some(*shard) != own).collect()
+}
+
+/// Deletes those libraries of a shard without slots that no shard with slots has: FUNCTION DELETE and FLUSH have passed it by.
+///
+/// # Errors
+/// When a shard does not say which it has.
+pub(super) fn delete_outdated(
+    context: &ClusterContext,
+    target: ShardId,
+    link: &mut SlotStream,
+) -> io::Result<()> {
+    let names_of = |shards: &BTreeSet<ShardId>| match libraries_of(&context.ha, shards)? {
+        (codes, answers) if answers == shards.len() => {
+            Ok(Vec::from_iter(codes.iter().map(|code| library_name(code))))
+        }
+        _ => Err(io::Error::other("a shard does not answer FUNCTION DUMP")),
+    };
+    let mut outdated = names_of(&[target].into())?;
+    let own = context.core.loading.functions().all();
+    outdated.retain(|name| own.iter().all(|code| library_name(code) != *name));
+    if outdated.is_empty() {
+        return Ok(());
+    }
+    let others = names_of(&others_with_slots(&context.ha.view()))?;
+    outdated.iter().filter(|name| !others.contains(name)).try_for_each(|name| {
+        // Another source may have come first.
+        link.call_despite("not found", &[b"FUNCTION", b"DELETE", name])
+    })
+}
+
 /// Gives this node's shard the libraries of the other shards that it lacks.
 fn try_fetch(context: &Arc<ClusterContext>) -> io::Result<()> {
-    let ha = &context.ha;
-    let view = ha.view();
+    let view = context.ha.view();
     let Some((own, _)) = view.topology.shard_of(view.me.node) else { return Ok(()) };
-    let others: BTreeSet<ShardId> =
-        view.topology.slots.iter().map(|range| range.shard).filter(|shard| *shard != own).collect();
-    let primaries = Vec::from_iter(others.iter().filter_map(|shard| Some(primary_of(&view, *shard)?.node)));
-    let dumps = ha.ask_some(|node| primaries.contains(&node), &ha.peers.request(&[b"FUNCTION", b"DUMP"]));
-    if dumps.is_empty() && !others.is_empty() {
+    let others = others_with_slots(&view);
+    let (codes, answers) = libraries_of(&context.ha, &others)?;
+    if answers == 0 && !others.is_empty() {
         return Err(io::Error::other("no other shard answers FUNCTION DUMP"));
-    }
-    let mut codes = BTreeSet::new();
-    for dump in dumps {
-        codes.extend(rdb::restore_functions(&dump).map_err(io::Error::other)?);
     }
     if codes.is_empty() {
         return Ok(());

@@ -64,8 +64,5 @@ impl OfferedCode {
 pub(super) fn load_library(link: &mut SlotStream, code: &[u8], replaces: bool) -> io::Result<()> {
     let words: &[&[u8]] =
         if replaces { &[b"FUNCTION", b"LOAD", b"REPLACE", code] } else { &[b"FUNCTION", b"LOAD", code] };
-    match link.call(words) {
-        Err(error) if error.to_string().contains("already exists") => link.settle(),
-        outcome => outcome,
-    }
+    link.call_despite("already exists", words)
 }

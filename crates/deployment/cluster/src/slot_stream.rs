@@ -1,12 +1,12 @@
 //! The connection that carries migrating slots: a pipeline with a limit for unanswered bytes.
 
-use redoubt_client::{Client, PeerClient, TIMEOUT, remote::Frame};
+use redoubt_client::{Client, PeerClient, PeerError, TIMEOUT, remote::Frame};
 use redoubt_node::Endpoint;
 use redoubt_replication::NodeCommand;
 use redoubt_resp::Reply;
 use std::collections::VecDeque;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Bytes that it reads and keeps in a microsecond, at least.
 const PACE: usize = 10;
@@ -16,6 +16,8 @@ const BLOCK: usize = 64 * 1024;
 const PART: usize = 256 * 1024;
 /// Bytes that may wait for their answers.
 const UNANSWERED_MAX: usize = 4 * 1024 * 1024;
+/// Time between two looks at whether a silent node is lost.
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// A blocking, pipelined connection to the target of a slot migration.
 pub(crate) struct SlotStream {
@@ -30,6 +32,8 @@ pub(crate) struct SlotStream {
     unpinged: usize,
     /// Counts the additions of commands on data.
     writes: u64,
+    /// Returns true once answers are not worth waiting for.
+    is_lost: Box<dyn Fn() -> bool>,
 }
 
 impl SlotStream {
@@ -42,7 +46,13 @@ impl SlotStream {
             pings: VecDeque::new(),
             unpinged: 0,
             writes: 0,
+            is_lost: Box::new(|| false),
         })
+    }
+
+    /// Ends the waits for answers once `is_lost` returns true.
+    pub(crate) fn give_up_when(&mut self, is_lost: impl Fn() -> bool + 'static) {
+        self.is_lost = Box::new(is_lost);
     }
 
     /// Adds a command for this database to what is sent next. Its answer only matters if it is an error.
@@ -148,6 +158,14 @@ impl SlotStream {
         self.settle()
     }
 
+    /// Like `call`, but an error that has this text is none.
+    pub(crate) fn call_despite(&mut self, text: &str, words: &[&[u8]]) -> io::Result<()> {
+        match self.call(words) {
+            Err(error) if error.to_string().contains(text) => self.settle(),
+            outcome => outcome,
+        }
+    }
+
     fn ping(&mut self) -> io::Result<()> {
         self.client.write(&mut self.out, &[b"PING"]);
         self.send()?;
@@ -158,8 +176,20 @@ impl SlotStream {
     /// Reads answers up to that of the next PING, or up to the first error.
     fn await_pong(&mut self) -> io::Result<()> {
         let unanswered: usize = self.pings.iter().sum();
-        self.client.set_timeout(TIMEOUT + Duration::from_micros((unanswered / PACE) as u64))?;
-        while !matches!(self.client.receive_result()?, Frame::SimpleString(text) if text == b"PONG") {}
+        let patience = TIMEOUT + Duration::from_micros((unanswered / PACE) as u64);
+        self.client.set_timeout(LOOK_AGAIN)?;
+        let mut heard = Instant::now();
+        loop {
+            match self.client.receive_result() {
+                Ok(Frame::SimpleString(text)) if text == b"PONG" => break,
+                Ok(_) => heard = Instant::now(),
+                Err(PeerError::TimedOut) if (self.is_lost)() => {
+                    return Err(io::Error::other("the other node is down, or no primary any more"));
+                }
+                Err(PeerError::TimedOut) if heard.elapsed() < patience => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
         self.pings.pop_front();
         Ok(())
     }

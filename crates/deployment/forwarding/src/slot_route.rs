@@ -70,7 +70,7 @@ pub(crate) fn slot_route(
         // A message to a shard's channel goes the way of its writes.
         writes: call.needs.intersects(Needs::WRITE)
             || matches!(command.spec.run, Run::Engine(EngineOp::Spublish)),
-        reads_here: state.reads_here && !view.awaits_first_sync,
+        reads_here: state.reads_here && !view.awaits_first_sync && has_kept_keys(context, slot),
         has_channel: command.spec.flags.has(Flags::PUBSUB),
     };
     if !keeps_to_watched(state, session, call, (view, slot)) {
@@ -79,6 +79,13 @@ pub(crate) fn slot_route(
     // The view may be older than a handover of the slot. Only the open slots, which a drain follows, let a write run here.
     let serves = context.core.has_slot(slot) && context.ha.gate.is_serving();
     Ok(direct(view, &values.ha.cluster, serves, slot, intent))
+}
+
+/// False if this replica may have removed the keys of a slot that its view still counts as its own.
+fn has_kept_keys(context: &ForwardingContext, slot: u16) -> bool {
+    let core = &context.core;
+    core.slots.as_ref().is_some_and(|slots| slots.knows_removals_at(context.ha.applied()))
+        && !core.keyspace.hidden().has(slot)
 }
 
 /// True unless a WATCH or EXEC is for another shard than the keys already watched on another node. Only that shard can

@@ -7,6 +7,7 @@ use crate::world::{SimEvent, Simulation};
 use fastrand::Rng;
 use redoubt_ha::controller::{ControllerRequest, SparePolicy};
 use redoubt_ha::draining::{DRAIN, DrainPlan};
+use redoubt_ha::topology::Shard;
 use redoubt_ha::{ControlFormat, NodeId, ShardId, TimeSpan, claims, placement};
 
 /// Time between two looks of an operator who waits for a drain.
@@ -146,8 +147,12 @@ impl Simulation {
         for &node in topology.members.keys() {
             let is_replaced =
                 topology.format < ControlFormat::V3 || topology.replacements.contains_key(&node);
-            let goes_by_itself =
-                is_replaced && (self.setup.fsync == Some(Fsync::Off) || !lacks_primary(self, node));
+            let has_no_slots = topology.format >= ControlFormat::V3
+                && topology
+                    .shard_of(node)
+                    .is_some_and(|(id, _)| topology.slots.iter().all(|range| range.shard != id));
+            let goes_by_itself = is_replaced
+                && (self.setup.fsync == Some(Fsync::Off) || has_no_slots || !lacks_primary(self, node));
             if !goes_by_itself && !self.machines.iter().any(|one| one.id() == Some(node)) {
                 self.oracle.asked_to_forget.insert(node);
                 self.ask(&ControllerRequest::Forget(node));
@@ -166,13 +171,23 @@ impl Simulation {
         }
     }
 
-    /// True if no drain is under way, and no replica or slot would move by itself.
+    /// True if no drain is under way, no replica or slot would move by itself, and no node is left idle.
     pub(crate) fn has_come_to_rest(&self) -> bool {
         let (Some(changes), topology) = (self.plan.changes, &self.oracle.topology) else { return true };
         let has_transfers =
             |id: &ShardId| !placement::transfers_from(topology, *id, changes.copies, true).is_empty();
+        let is_idle = |(id, shard): (&ShardId, &Shard)| {
+            let is_free = shard.replicas.is_disjoint(&topology.pins.replicas);
+            shard.replicas.len() == 1 && is_free && topology.slots.iter().all(|range| range.shard != *id)
+        };
+        let has_pairs =
+            topology.shards.values().all(|shard| shard.replicas.len() <= 2) && changes.copies == 2;
+        let is_stranded = has_pairs
+            && topology.shards.iter().filter(|one| is_idle(*one)).count() == 1
+            && topology.shards.values().filter(|shard| shard.replicas.len() == 1).count() == 1;
         self.plan.shards == 1
             || (self.oracle.drained.is_none()
+                && !is_stranded
                 && placement::use_spare(topology, |_| true, changes.copies, &DrainPlan::default()).is_none()
                 && !topology.shards.keys().any(has_transfers))
     }

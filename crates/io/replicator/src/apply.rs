@@ -69,6 +69,12 @@ impl Host for StreamHost {
             ServerOp::Replication(ReplicationOp::Replconf) => {
                 if args.len() > 1 && args.is(1, "GETACK") {
                     replication.want_ack();
+                    // See `Replication::announce_removal`.
+                    if let (Some(slots), 3) = (&self.0.slots, args.len())
+                        && let Ok(index) = args.int(2)
+                    {
+                        slots.note_removal(index as u64);
+                    }
                 }
             }
             _ => return Err(CommandError::text("ERR this command is not allowed in a replication stream")),

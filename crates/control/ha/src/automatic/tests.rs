@@ -162,6 +162,24 @@ fn a_member_is_given_up_only_with_a_proof() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.step(give_up(GiveUpReason::NothingStored)), Err(VoidReason::CostsCopy));
     assert_eq!(cluster.step(give_up(GiveUpReason::StoredBy(NodeId(3)))), Err(VoidReason::CostsCopy));
+    assert_eq!(cluster.step(give_up(GiveUpReason::NoSlots)), Err(VoidReason::CostsCopy));
     cluster.apply(&TopologyEntry::Fact(Fact::Caches([NodeId(2)].into()))).unwrap();
     assert_eq!(cluster.step(give_up(GiveUpReason::NothingStored)), Ok(()));
+}
+
+#[test]
+fn a_late_move_is_void_once_its_target_is_given_up() {
+    let mut cluster = Cluster::new();
+    let [first, second] = [0, 1].map(|id| (ShardId(id), Epoch(1)));
+    cluster.apply(&SlotMove { slots: slots(first.0, 2), from: first, to: second }.entry()).unwrap();
+    for node in [2, 1] {
+        assert_eq!(
+            cluster.step(AutomaticStep::GiveUp(Mandate(0), process(node), GiveUpReason::NoSlots)),
+            Ok(())
+        );
+        cluster.join(node + 4, 0, 100);
+    }
+    let late = SlotMove { slots: (0, 0), from: second, to: first };
+    assert!(matches!(late.verdict(&cluster.0), crate::slot_move::MoveOutcome::Void(_)));
+    assert_eq!(cluster.apply(&late.entry()), Err(VoidReason::OldEpoch));
 }

@@ -194,6 +194,11 @@ impl Controller {
         if storage.is_some_and(|storage| storage.is_ephemeral) {
             return Some(GiveUpReason::DiskIsGone);
         }
+        let is_empty = topology.shard_of(node).is_some_and(|(id, _)| !topology.has_slots(id));
+        // A shard that an operator has made may have keys and no slots.
+        if is_empty && !is_early && topology.shard_count() > 1 {
+            return Some(GiveUpReason::NoSlots);
+        }
         // A snapshot may lack any number of writes. Nodes that restart together get the time to return in any order.
         let has_stored = |other: &NodeId| {
             let appends = self

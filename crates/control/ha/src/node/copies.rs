@@ -6,7 +6,7 @@ use crate::ids::{Epoch, NodeId, ShardId, ShardPosition};
 use crate::rules::SafetyRule;
 use crate::stored_copy::{DataWriter, HeldData, LostCopy, PersistenceKind, StorageReport, StoredCopy};
 use crate::time::Time;
-use crate::topology::Shard;
+use crate::topology::{Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The last orders about missing copies.
@@ -26,6 +26,8 @@ pub(super) struct DataGuard {
     /// The number of recoveries that each shard had had when this node last counted as its copy. Those have waited for this node.
     recoveries: BTreeMap<ShardId, u64>,
     sets_aside: bool,
+    /// True if the shard has got slots since this node was last in sync.
+    lacks_slots: bool,
 }
 
 impl HaNode {
@@ -62,14 +64,27 @@ impl HaNode {
         })
     }
 
-    /// True if this node is a replica that has yet to get its shard's data, so that it must not answer reads.
+    /// True if this node is a replica that has yet to get its shard's data, or those of its new slots, so that it must not answer reads.
     #[doc(hidden)]
     #[must_use]
     pub fn awaits_first_sync(&self) -> bool {
-        let me = self.me();
         let has_none = self.is_of_other_shard(self.held)
             || self.guard.position.unwrap_or_default() == ShardPosition::default();
-        has_none && self.topology.shard_of(me.node).is_none_or(|(_, shard)| !shard.is_in_sync(me))
+        (has_none || self.guard.lacks_slots) && !self.is_in_sync()
+    }
+
+    fn is_in_sync(&self) -> bool {
+        self.topology.shard_of(self.me().node).is_some_and(|(_, shard)| shard.is_in_sync(self.me()))
+    }
+
+    /// Notes whether this node's shard has got slots since `before` without waiting for this node.
+    pub(super) fn note_new_slots(&mut self, before: &Topology) {
+        let (topology, own) = (&self.topology, self.topology.shard_of(self.me().node).map(|(id, _)| id));
+        let slots = topology.slots.iter().filter(|range| Some(range.shard) == own);
+        let mut slots = slots.flat_map(|range| range.first..=range.last);
+        let has_changed = !before.slots.is_empty() && before.slots != topology.slots;
+        self.guard.lacks_slots = !self.is_in_sync()
+            && (self.guard.lacks_slots || (has_changed && slots.any(|slot| before.owner_of(slot) != own)));
     }
 
     /// Tells the data threads whether to set the files aside if they are replaced.

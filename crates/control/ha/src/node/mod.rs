@@ -566,6 +566,7 @@ impl HaNode {
         let before = std::mem::replace(&mut self.topology, Arc::clone(&topology));
         self.snapshot_turns.retain(|node, _| topology.members.contains_key(node));
         self.contacts.retain(|node| topology.members.contains_key(node));
+        self.note_new_slots(&before);
         // This node may be elsewhere than it was when its data were looked at.
         self.accept_data_position(effects);
         self.agent_input(agent::AgentInput::Topology(Arc::clone(&topology)));

@@ -2,6 +2,7 @@
 
 use redoubt_locks::Mutex;
 use redoubt_store::{SlotSet, SlotSnapshot};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 /// An inclusive range of hash slots: first and last.
 pub type SlotBounds = (u16, u16);
@@ -14,6 +15,8 @@ pub struct OwnedSlots {
     /// Slots whose owner may be about to change. Commands on them wait.
     held: SlotSet,
     ranges: Mutex<OwnedRanges>,
+    /// On a replica: the Raft index as of which its primary has last removed the keys of slots that had left.
+    removed_as_of: AtomicU64,
 }
 
 /// The hash slot ranges that this server's shard owns, and those on which commands wait for a migration. `OwnedSlots`
@@ -45,8 +48,35 @@ impl OwnedSlots {
         self.held.has(slot)
     }
 
+    /// True while commands on any slot wait for the end of its migration.
+    #[doc(hidden)]
+    pub fn holds_any(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// True if commands on no slot run here.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Notes that the replication stream goes on to remove the keys of slots that have left up to this index of the Raft log.
+    #[doc(hidden)]
+    pub fn note_removal(&self, index: u64) {
+        self.removed_as_of.store(index, SeqCst);
+    }
+
+    /// True if a replica that has applied the Raft log up to `index` knows of all slots whose keys it has removed.
+    #[doc(hidden)]
+    pub fn knows_removals_at(&self, index: u64) -> bool {
+        self.removed_as_of.load(SeqCst) <= index
+    }
+
     /// Replaces the slots that this server owns.
     pub fn set(&self, owned: Vec<SlotBounds>) {
+        if owned.is_empty() {
+            // It may join another cluster, whose log has other indexes.
+            self.note_removal(0);
+        }
         self.change(|ranges| ranges.owned = owned);
     }
 

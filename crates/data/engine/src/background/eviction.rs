@@ -173,11 +173,12 @@ fn evict(
     values: &Values,
     candidate: &Candidate,
 ) -> bool {
-    let partition = core.keyspace.partition_of(txn.key(&candidate.key).slot);
+    let slot = txn.key(&candidate.key).slot;
+    let partition = core.keyspace.partition_of(slot);
     // The role may have changed since the first key of this cycle.
     let upkeep = UpkeepPermit::request(core, partition)
         .ok()
-        .filter(|upkeep| is_allowed_in(upkeep.permit.situation(), values));
+        .filter(|upkeep| is_allowed_in(upkeep.permit.situation(), values) && !core.may_have_left(slot));
     reach(CallStage::Admitted, "eviction");
     let Some(upkeep) = upkeep.filter(|_| txn.acquire_one_in_time(partition)) else { return false };
     txn.effects.enable(core.log.is_active());

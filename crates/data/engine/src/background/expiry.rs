@@ -55,7 +55,8 @@ pub struct ExpiryStep {
 pub fn expire_slice(core: &Core, values: &Values, partition: usize, rng: fastrand::Rng) -> ExpiryStep {
     let mut txn = Txn::new(&core.keyspace, unix_ms(), rng);
     txn.lazy = values.lazy();
-    let Some(permit) = UpkeepPermit::lock(core, &mut txn, partition, false) else {
+    let permit = UpkeepPermit::lock(core, &mut txn, partition, false);
+    let Some(permit) = permit.filter(|_| !core.hands_slots_over(partition)) else {
         return ExpiryStep { waits: true, ..ExpiryStep::default() };
     };
     // DEBUG SET-ACTIVE-EXPIRE may have come while the lock was waited for.

@@ -39,12 +39,16 @@ pub fn remove_slice(core: &Core, slot: u16, waits: bool) -> bool {
     for db in 0..core.keyspace.databases() {
         let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::new());
         txn.set_db(db);
+        // Their owner reports those that expire.
+        txn.judge_nothing();
         let permit = UpkeepPermit::lock(core, &mut txn, partition, waits);
         let Some(permit) = permit.filter(|_| !core.follows()) else { return false };
         let names = txn.held_slot_keys(slot, SLICE);
         for name in &names {
             let key = txn.key(name);
             txn.unlink_key(&key);
+            // The slot may come back without the key.
+            txn.modified(&key);
             txn.effect(&[b"UNLINK", name]);
         }
         settle(core, permit, txn);

@@ -231,6 +231,20 @@ impl Core {
         self.slots.as_ref().is_none_or(|slots| slots.has(slot))
     }
 
+    /// True if another shard owns the hash slot, or may own it already.
+    pub(crate) fn may_have_left(&self, slot: u16) -> bool {
+        // In this order: a slot that has moved is hidden before it is released.
+        self.slots.as_ref().is_some_and(|slots| slots.is_held(slot) || self.keyspace.hidden().has(slot))
+    }
+
+    /// True while slots of this partition change their owner. The new one expires the keys that it has got.
+    pub(crate) fn hands_slots_over(&self, partition: usize) -> bool {
+        let mut own = self.keyspace.slots_of(partition);
+        self.slots
+            .as_ref()
+            .is_some_and(|slots| slots.holds_any() && own.any(|slot| slots.is_held(slot as u16)))
+    }
+
     /// The settings as they are now.
     pub fn values(&self) -> Arc<Values> {
         Arc::clone(&self.values.read())

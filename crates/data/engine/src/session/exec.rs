@@ -151,7 +151,7 @@ impl Session {
         }
         let watched = if self.transaction.has_watches() { Needs::READ } else { Needs::empty() };
         permit.add_needs(multi.needs | watched);
-        let changed = self.transaction.has_changed(&mut batch.ctx.txn);
+        let changed = self.transaction.has_changed(&self.core, &mut batch.ctx.txn);
         self.transaction.unwatch(&mut batch.ctx.txn, &self.client);
         if changed {
             self.reply(batch).null_array();

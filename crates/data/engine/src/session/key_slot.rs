@@ -2,9 +2,10 @@
 
 use super::{Admission, Batch, Session};
 use crate::admission::errors::{ACROSS_SHARDS, CROSS_SLOT};
+use crate::admission::slots::OwnedSlots;
 use crate::client::flag;
 use redoubt_commands::keys::{KeyList, keys_of};
-use redoubt_commands::operation::{EngineOp, ServerOp};
+use redoubt_commands::operation::{EngineOp, FunctionOp, ScriptOp, ServerOp};
 use redoubt_commands::spec::{CommandSpec, Run};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
@@ -74,8 +75,27 @@ impl Session {
             _ if !self.client.has(flag::ONE_SERVER) => slot_of_call(command.spec, args),
             // Its node gets the sharded channels of all shards.
             Run::Server(ServerOp::Pubsub(_)) => Ok(None),
-            _ => Ok(slot_of_call(command.spec, args)?.or_else(|| command.scanned_slot(args))),
+            _ => Ok(slot_of_call(command.spec, args)?
+                .or_else(|| command.scanned_slot(args))
+                .or_else(|| self.slot_with_code(command))),
         }
+    }
+
+    /// Returns a slot of another shard for a call that needs functions or scripts, if this shard has no slots. Their changes pass it by.
+    fn slot_with_code(&self, command: &Command) -> Option<u16> {
+        let uses_code = matches!(
+            command.spec.run,
+            Run::Engine(
+                EngineOp::Function(FunctionOp::List | FunctionOp::Dump)
+                    | EngineOp::Script(
+                        ScriptOp::Evalsha | ScriptOp::EvalshaRo | ScriptOp::Fcall | ScriptOp::FcallRo
+                    )
+            )
+        );
+        let has_none = || {
+            self.core.slots.as_ref().is_some_and(OwnedSlots::is_empty) && self.core.keyspace.hidden().has(0)
+        };
+        (uses_code && self.multi().is_none() && has_none()).then_some(0)
     }
 
     /// Returns the hash slot of the queued commands' keys, or `None` if they have none or EXEC is doomed. Fails if the

@@ -1,6 +1,7 @@
 //! The part of a session that MULTI and WATCH are about: queued commands and watched keys.
 
 use crate::client::{Client, flag};
+use crate::core::Core;
 use foldhash::fast::FixedState;
 use redoubt_commands::Args;
 use redoubt_commands::needs::Needs;
@@ -194,11 +195,15 @@ impl Transaction {
         partitions
     }
 
-    /// True if a watched key has changed. The check expires keys that are due, which counts as a change.
-    pub(super) fn has_changed(&self, txn: &mut Txn<'_>) -> bool {
+    /// True if a watched key has changed, or another shard may have changed it. The check expires keys that are due, which counts as a
+    /// change.
+    pub(super) fn has_changed(&self, core: &Core, txn: &mut Txn<'_>) -> bool {
         for (db, bytes) in &self.watched.keys {
-            let before = txn.set_db(*db);
             let key = txn.key(bytes);
+            if core.may_have_left(key.slot) {
+                return true;
+            }
+            let before = txn.set_db(*db);
             txn.contains(&key);
             txn.set_db(before);
         }

@@ -6,6 +6,7 @@ use super::imports::VOID;
 use super::storing::{MigrationRoute, TargetFiles};
 use super::task::MigrationTask;
 use crate::ClusterContext;
+use crate::libraries::delete_outdated;
 use crate::offered_code::OfferedCode;
 use crate::slot_stream::SlotStream;
 use redoubt_clock::unix_ms;
@@ -61,6 +62,10 @@ impl GroupMigration<'_> {
     fn attempt(&self, link: &mut SlotStream) -> Result<bool, String> {
         self.proposal(&self.ha.view().topology)?;
         self.begin(link)?;
+        // In a cluster that is managed by hand, an operator may have prepared the shard.
+        if !self.target_has_slots() && self.ha.view().topology.shard_count() > 0 {
+            delete_outdated(self.context, self.route.to.0, link).map_err(|error| error.to_string())?;
+        }
         let mut files = TargetFiles::new(self.context, self.route, link.writes());
         let mut copy = SlotCopy::new(self.context, self.task, self.slots)?;
         self.add_indexes(link);

@@ -193,7 +193,7 @@ pub fn clean(context: &Arc<ClusterContext>) {
     let own = Arc::clone(context);
     context.core.in_background("slots-clean", move || {
         own.migrations.imports().settle(&own);
-        foreign_slots(&own).into_iter().for_each(|slot| clean_slot(&own, slot));
+        announced(&own, foreign_slots(&own)).into_iter().for_each(|slot| clean_slot(&own, slot));
     });
 }
 
@@ -202,6 +202,14 @@ fn foreign_slots(context: &ClusterContext) -> Vec<u16> {
         true => Vec::new(),
         false => filled_slots(&context.core, |slot| context.core.keyspace.hidden().has(slot)),
     }
+}
+
+/// Returns these slots once the stream says that their keys go. A replica may hear only later that the slots have left.
+fn announced(context: &ClusterContext, slots: Vec<u16>) -> Vec<u16> {
+    if !slots.is_empty() {
+        context.replicated.replication.announce_removal(&context.replicated, context.ha.received());
+    }
+    slots
 }
 
 /// Removes the keys of a slot in batches, checking before each that the slot is not being imported again.
@@ -221,7 +229,7 @@ fn clean_slot(context: &ClusterContext, slot: u16) {
 
 /// Removes all keys from these slots before they are imported.
 pub fn empty(context: &ClusterContext, slots: SlotBounds) {
-    for slot in filled_slots(&context.core, |slot| (slots.0..=slots.1).contains(&slot)) {
+    for slot in announced(context, filled_slots(&context.core, |slot| (slots.0..=slots.1).contains(&slot))) {
         while remove_slice(&context.core, slot, true) {}
     }
 }

@@ -7,7 +7,7 @@ use super::storing::MigrationRoute;
 use super::task::{MigrationDirection, MigrationPlan, MigrationState, MigrationTask, new_name};
 use crate::ClusterContext;
 use crate::slot_stream::SlotStream;
-use redoubt_engine::admission::slots::SlotBounds;
+use redoubt_engine::admission::slots::{OwnedSlots, SlotBounds};
 use redoubt_ha::pins::REBALANCE;
 use redoubt_ha::slot_move::MoveCause;
 use redoubt_ha::{ControlFormat, NodeId};
@@ -36,6 +36,8 @@ pub struct Migrations {
     turn: Mutex<()>,
     /// The bytes that other shards lack for the slots that this one is to give away.
     pub(super) lacking: std::sync::atomic::AtomicU64,
+    /// The last group of slots that its target had no room for.
+    pub(super) refused: Mutex<Option<super::room::RefusedGroup>>,
     queue: SlotMoveQueue,
     imports: SlotImports,
 }
@@ -257,11 +259,17 @@ fn move_all(
     task: &MigrationTask,
     is_gentle: bool,
 ) -> Result<(), String> {
-    let cause = cause_of(context, is_gentle)?;
     let view = ha.view();
     let route = route_of(&view, task)?;
     let endpoint = view.endpoint(task.target).ok_or("the other node has no address")?;
     let mut link = SlotStream::connect(&context.ha.peers, &endpoint).map_err(|error| error.to_string())?;
+    let (own, target) = (Arc::clone(context), task.target);
+    link.give_up_when(move || {
+        let view = own.ha.view();
+        let clients_wait = own.core.slots.as_ref().is_some_and(OwnedSlots::holds_any);
+        view.topology.shards.get(&route.to.0).is_none_or(|shard| shard.epoch != route.to.1)
+            || (clients_wait && view.is_down(target, redoubt_consensus::now()))
+    });
     let offered = std::cell::RefCell::default();
     for &(first, last) in &task.slots {
         let mut slot = first;
@@ -278,11 +286,9 @@ fn move_all(
             if !(slot..=end).all(|slot| ha.view().topology.owner_of(slot) == Some(route.from.0)) {
                 return Err("some of the slots were taken away meanwhile".into());
             }
-            // Slots are not equally full, and clients write meanwhile.
-            if is_gentle
-                && super::room::memory_of(context, route.to.0).is_none_or(|target| target.data > target.limit)
-            {
-                return Err("their target is close to its maxmemory, or does not say how close".into());
+            let cause = cause_of(context, is_gentle)?;
+            if is_gentle {
+                super::room::check(context, (slot, end), route.to.0)?;
             }
             GroupMigration { context, ha, task, route, slots: (slot, end), cause, offered: &offered }
                 .run(&mut link)?;

@@ -2,19 +2,34 @@
 
 use crate::ClusterContext;
 use redoubt_client::PeerError;
+use redoubt_clock::unix_ms;
+use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_ha::ShardId;
 use redoubt_ha::placement::SlotTransfer;
 use redoubt_replication::NodeCommand;
-use std::time::Instant;
+use redoubt_store::Txn;
+use std::time::{Duration, Instant};
 
 /// Moves fill a shard up to this share of `maxmemory`. The rest is for clients.
 const FILLED_PERCENT: u64 = 90;
+/// Time after which a group of slots that was too large is measured again.
+const MEASURE_AGAIN: Duration = Duration::from_secs(20);
+/// Keys that are measured while their partition is locked.
+const SLICE_KEYS: usize = 256;
+
+/// A group of slots that its target had no room for.
+#[derive(Clone, Copy)]
+pub(super) struct RefusedGroup {
+    slot: u16,
+    bytes: u64,
+    at: Instant,
+}
 
 /// The bytes of a shard's data, and those that moves may let them grow to.
 #[derive(Clone, Copy)]
-pub(super) struct ShardMemory {
-    pub(super) data: u64,
-    pub(super) limit: u64,
+struct ShardMemory {
+    data: u64,
+    limit: u64,
 }
 
 fn own_memory(context: &ClusterContext) -> ShardMemory {
@@ -36,7 +51,7 @@ pub fn room_report(context: &ClusterContext) -> String {
 }
 
 /// Asks a shard's primary; `None` if it does not answer.
-pub(super) fn memory_of(context: &ClusterContext, shard: ShardId) -> Option<ShardMemory> {
+fn memory_of(context: &ClusterContext, shard: ShardId) -> Option<ShardMemory> {
     let (ha, view) = (&context.ha, context.ha.view());
     let primary = view.topology.shards.get(&shard)?.primary.node;
     if primary == view.me.node {
@@ -57,15 +72,65 @@ pub(super) fn memory_of(context: &ClusterContext, shard: ShardId) -> Option<Shar
     }
 }
 
-/// Returns the bytes that `target` lacks for all transfers to it, if the slots of a shard are equally full; `None` without its answer.
+/// Returns the bytes that the keys of these slots take. They are in one partition.
+fn measure(context: &ClusterContext, (first, last): SlotBounds) -> Result<u64, String> {
+    let (space, mut bytes) = (&context.core.keyspace, 0);
+    for (db, slot) in (0..space.databases()).flat_map(|db| (first..=last).map(move |slot| (db, slot))) {
+        let mut cursor = Some(0);
+        while cursor.is_some() {
+            let (mut txn, mut names) = (Txn::new(space, unix_ms(), fastrand::Rng::new()), Vec::new());
+            context
+                .core
+                .lock_in_turn(&mut txn, space.partition_of(slot))
+                .map_err(|error| error.to_string())?;
+            txn.judge_nothing();
+            txn.keep_expired = true;
+            txn.set_db(db);
+            while let Some(at) = cursor.filter(|_| names.len() < SLICE_KEYS) {
+                let next = txn.walk_slot(slot, at, 0, |key, _, _| names.push(key.bytes.to_vec()));
+                cursor = (next != 0).then_some(next);
+            }
+            for name in &names {
+                let key = txn.key(name);
+                bytes += txn.memory_estimate(&key, 64).unwrap_or(0) as u64;
+            }
+        }
+    }
+    Ok(bytes)
+}
+
+/// Checks that `target` has room for a group of slots. One hash tag may have most of a shard's data.
+///
+/// # Errors
+/// Returns why the group must stay.
+pub(super) fn check(context: &ClusterContext, slots: SlotBounds, target: ShardId) -> Result<(), String> {
+    let memory = memory_of(context, target).ok_or("their target does not say how much memory it has")?;
+    let fits = |bytes: u64| memory.data.saturating_add(bytes) <= memory.limit;
+    if fits(own_memory(context).data) {
+        return Ok(());
+    }
+    let bytes = measure(context, slots)?;
+    if fits(bytes) {
+        return Ok(());
+    }
+    *context.migrations.refused.lock() = Some(RefusedGroup { slot: slots.0, bytes, at: Instant::now() });
+    Err(format!("their target has no room for the {bytes} bytes of slots {} to {}", slots.0, slots.1))
+}
+
+/// Returns the bytes that `target` lacks for all transfers to it; `None` without its answer. The slots of a shard count as equally
+/// full, unless `check` has found a larger group.
 pub(super) fn lacking(context: &ClusterContext, transfers: &[SlotTransfer], target: ShardId) -> Option<u64> {
     let (view, ShardMemory { mut data, limit }) = (context.ha.view(), memory_of(context, target)?);
+    let refused = context.migrations.refused.lock().filter(|group| group.at.elapsed() < MEASURE_AGAIN);
     for (ranges, from, _) in transfers.iter().filter(|(.., to)| *to == target && limit != u64::MAX) {
         let moved: u64 = ranges.iter().map(|(first, last)| u64::from(last - first) + 1).sum();
         let own = view.topology.slots.iter().filter(|range| range.shard == *from);
         let all: u64 = own.map(|range| u64::from(range.last - range.first) + 1).sum();
         // A source that is down sends nothing, and checks for itself when it is back.
-        data += memory_of(context, *from).map_or(0, |source| source.data) * moved / all.max(1);
+        let share = memory_of(context, *from).map_or(0, |source| source.data) * moved / all.max(1);
+        let is_moved =
+            |group: &RefusedGroup| ranges.iter().any(|(first, last)| (*first..=*last).contains(&group.slot));
+        data += share.max(refused.filter(is_moved).map_or(0, |group| group.bytes));
     }
     Some(data.saturating_sub(limit))
 }

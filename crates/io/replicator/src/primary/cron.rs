@@ -151,6 +151,16 @@ impl Replication {
         self.send_to_replicas(shared, &[b"REPLCONF", b"GETACK", b"*"]);
     }
 
+    /// Tells the replicas that the keys of slots are about to be removed which have left up to this index of the Raft log. Redis and
+    /// earlier releases ignore the argument of GETACK.
+    #[doc(hidden)]
+    pub fn announce_removal(&self, shared: &Replicated, index: u64) {
+        let mut frames = Vec::new();
+        frame(&mut frames, &[b"REPLCONF", b"GETACK", index.to_string().as_bytes()]);
+        // Also for replicas that will resume from the backlog.
+        shared.log.append_word(&frames);
+    }
+
     /// Closes replicas that are silent or too far behind.
     fn close_laggards(&self, shared: &Replicated, values: &Values, pace: &WritePacer) {
         let now = self.now_ms();
