@@ -217,3 +217,53 @@ fn a_healed_replica_has_a_new_link() {
     until("the replica has a link", || status(&deployment) == "up" && links(&deployment, primary).len() == 1);
     assert_ne!((primary, links(&deployment, primary)), old);
 }
+
+/// The Sentinel of a node without a majority must not keep clients from the others.
+#[test]
+fn a_node_that_is_cut_off_names_no_primary() {
+    let options = E2eOptions::default().cuttable().with("ha-sentinel-port", "26379");
+    let Some(mut deployment) = E2eDeployment::start(&options).expect("a deployment starts") else { return };
+    let primary = deployment.wait_ready().expect("all is well");
+    let mut sentinel = deployment.nodes[primary].sentinel();
+    let mut is_named = || !sentinel.run("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster").is_nil();
+    until("it names the primary", &mut is_named);
+    deployment.begin_outage(primary, NodeOutage::Partition).expect("cut");
+    until("it names none", || !is_named());
+}
+
+/// One link fails at a time, and then a whole shard. A node that stays ready serves every key and gets every message.
+#[test]
+fn a_node_that_alone_has_lost_another_shard_is_not_ready() {
+    let options =
+        E2eOptions { nodes: 5, founders: 5, shards: 5, ..E2eOptions::default() }.with_service_ports();
+    let options = options
+        .with("cluster-replicas-per-shard", "0")
+        .with("ha-one-server", "yes")
+        .with("ha-node-timeout", "1000");
+    let options = options.with("cluster-require-full-coverage", "no");
+    let Some(mut deployment) = E2eDeployment::start(&options).expect("a deployment starts") else { return };
+    let is_well = |all: &E2eDeployment| {
+        (0..5).all(|node| all.is_ready(node) && field(&all.nodes[node], "ha", "ha_control_format") == "3")
+    };
+    until("all are ready", || is_well(&deployment));
+    let leader = deployment.raft_leader().expect("a Raft leader");
+    let [one, other, third] = [1, 2, 3].map(|distance| (leader + distance) % 5);
+    let [mut client, mut subscriber, mut bystander] =
+        [one, other, third].map(|node| deployment.service_client(node).expect("it listens"));
+    client.run("DBSIZE");
+    subscriber.run("SUBSCRIBE news");
+    deployment.network.cut_dialled(one, other, &[PortGroup::Clients]).expect("cut");
+    until("both are unready", || !deployment.is_ready(one) && !deployment.is_ready(other));
+    for client in [&mut client, &mut subscriber] {
+        assert!(client.drain(PATIENCE).expect("it is read").1, "the client stays connected");
+    }
+    assert_eq!(bystander.run("DBSIZE").int(), 0);
+    deployment.network.heal().expect("healed");
+    until("all are ready again", || is_well(&deployment));
+    deployment.nodes[other].kill();
+    until("the shard counts as lost", || bystander.line("DBSIZE").is_error());
+    assert!(
+        [leader, one, third].into_iter().all(|node| deployment.is_ready(node)),
+        "the others serve their keys"
+    );
+}

@@ -55,6 +55,8 @@ pub struct Contact {
     pub outgoing: Severed,
     /// For those that the other node dials.
     pub incoming: Severed,
+    /// True if most other nodes report no fault of that node, so that nothing will replace it.
+    pub is_well_elsewhere: bool,
 }
 
 impl Contact {
@@ -116,6 +118,8 @@ pub(crate) struct Contacts {
     pairs: BTreeMap<NodeId, PairTimers>,
     /// The faults that other nodes report about this one, each with the time of its last report.
     complaints: BTreeMap<NodeId, (ContactFault, Time)>,
+    /// The nodes that each node has last reported as silent or blocked, with the time of that report.
+    missed: BTreeMap<NodeId, (BTreeSet<NodeId>, Time)>,
     reviewed: Option<Time>,
     pub(crate) report: ContactReport,
     /// The verdicts that have a fault.
@@ -141,6 +145,7 @@ fn severed(timer: &mut Option<TimeSpan>, is_faulty: bool, passed: TimeSpan, timi
 impl Contacts {
     /// Notes what a heartbeat of the node `from` says about this one.
     pub(crate) fn take_report(&mut self, now: Time, (from, me): (NodeId, NodeId), report: &ContactReport) {
+        self.missed.insert(from, (&report.silent | &report.blocked, now));
         match (report.silent.contains(&me), report.blocked.contains(&me)) {
             (true, _) => self.complaints.insert(from, (ContactFault::Unheard, now)),
             (false, true) => self.complaints.insert(from, (ContactFault::OwnPortBlocked, now)),
@@ -162,6 +167,7 @@ impl Contacts {
     ) {
         let passed = now.since(self.reviewed.replace(now).unwrap_or(now)).min(timing.heartbeat.times(3));
         self.complaints.retain(|_, (_, at)| now.since(*at) <= timing.node_timeout);
+        self.missed.retain(|_, (_, at)| now.since(*at) <= timing.node_timeout);
         self.faulty.clear();
         self.report.silent.clear();
         for ContactEvidence { node, heard, source } in members {
@@ -185,8 +191,12 @@ impl Contacts {
                 Some(ContactFault::Unheard) => complaint,
                 _ => self.report.blocked.contains(&node).then_some(ContactFault::PortBlocked),
             };
+            let others = || self.missed.iter().filter(|(from, _)| **from != node);
+            let is_missed = |(_, (missed, _)): &(_, &(BTreeSet<NodeId>, _))| missed.contains(&node);
             let contact = Contact {
                 fault: own.or(complaint),
+                is_well_elsewhere: own.or(complaint).is_some()
+                    && 2 * others().filter(is_missed).count() < others().count(),
                 outgoing: severed(&mut pair.outgoing, own.is_some(), passed, timing),
                 incoming: severed(&mut pair.incoming, is_silent || complaint.is_some(), passed, timing),
             };

@@ -3,6 +3,7 @@
 
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::core::Core;
+use redoubt_ha::contact::Severed;
 use redoubt_node::View;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -28,16 +29,26 @@ impl PrimaryOutage {
             && (client.has(flag::SERVICE) || blocks())
     }
 
-    /// Closes the dependent clients each time that `max_wait` has passed without a primary. `since` is the caller's timer.
+    /// Closes the dependent clients each time that `max_wait` has passed without a primary, or without that of another shard. `since` is the caller's timer.
     pub(crate) fn follow(&self, core: &Core, view: &View, since: &mut Option<Instant>) {
-        if view.has_primary() || view.topology.shards.is_empty() {
+        let is_lost = !view.has_primary() && !view.topology.shards.is_empty();
+        // Clients that go to each shard by themselves depend on another shard only for its messages.
+        let dependent = match view.cut_from_shards() {
+            _ if is_lost => {
+                flag::SERVICE | flag::NEEDS_PRIMARY | flag::BLOCKED | flag::PUBSUB | flag::TRACKING
+            }
+            (_, Severed::Streams | Severed::All) => flag::SERVICE | flag::NEEDS_PRIMARY | flag::PUBSUB,
+            (Severed::Streams | Severed::All, _) => flag::SERVICE | flag::NEEDS_PRIMARY,
+            _ => 0,
+        };
+        if !is_lost {
             self.had_primary_lately.store(view.has_primary(), Relaxed);
+        }
+        if dependent == 0 {
             *since = None;
         } else if since.get_or_insert_with(Instant::now).elapsed() >= max_wait(view) {
-            let dependent =
-                flag::SERVICE | flag::NEEDS_PRIMARY | flag::BLOCKED | flag::PUBSUB | flag::TRACKING;
             core.send_away(|client| client.has(dependent) && !client.has(flag::EMBEDDING | flag::NODE));
-            self.had_primary_lately.store(false, Relaxed);
+            self.had_primary_lately.fetch_and(!is_lost, Relaxed);
             *since = None;
         }
     }

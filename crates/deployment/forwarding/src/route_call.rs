@@ -167,7 +167,7 @@ fn admit_in_view(
         Placement::Ends => Ok(Some(Admission::Run)),
         Placement::Queue => Ok(Some(Admission::Queue)),
         Placement::Forward => Ok(Some(Admission::Forward)),
-        Placement::Wait if slot.is_some() => await_route(session, patience_ms, slot_route::LATE),
+        Placement::Wait if slot.is_some() => await_route(session, 2 * patience_ms, slot_route::LATE),
         Placement::Wait => await_route(session, 2 * patience_ms, CommandError::text(LATE)),
         Placement::SendBack { may_serve } => admit_forwarded(session, may_serve, patience_ms),
         Placement::Tell(to) => Err(CommandError::owned(match slot {

@@ -16,6 +16,10 @@ fn is_in_sync(view: &View) -> Result<(), &'static str> {
     if view.shard().is_some_and(|shard| view.contact(shard.primary.node).outgoing >= Severed::Streams) {
         return Err("the primary cannot be reached");
     }
+    let (calls, messages) = view.cut_from_shards();
+    if calls.max(messages) >= Severed::Streams {
+        return Err("the link to the primary of another shard is broken");
+    }
     match view.topology.shard_of(view.me.node) {
         None if view.topology.shards.is_empty() => Err("the deployment has no primary yet"),
         None if view.is_witness() => Ok(()),

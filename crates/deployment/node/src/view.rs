@@ -10,7 +10,7 @@ use redoubt_ha::membership::voters_for_zones;
 use redoubt_ha::node::FailoverCheck;
 pub use redoubt_ha::node::Heard;
 use redoubt_ha::topology::{Announcement, Shard, SlotAssignment, Topology, TopologyMember};
-use redoubt_ha::{Epoch, Incarnation, NodeId, Process, Time, TimeSpan, Timing};
+use redoubt_ha::{ControlFormat, Epoch, Incarnation, NodeId, Process, Time, TimeSpan, Timing};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -247,6 +247,28 @@ impl View {
             Some(_) => matches!(self.route(), Route::Local | Route::To(_)),
             None => !self.is_cut_off && !self.topology.shards.is_empty(),
         }
+    }
+
+    /// Returns the worst contact, as `(outgoing, incoming)`, with the primary of another shard that the other nodes can work with. Their
+    /// reports cover all nodes only in a small cluster without earlier releases.
+    #[doc(hidden)]
+    pub fn cut_from_shards(&self) -> (Severed, Severed) {
+        let topology = &self.topology;
+        let has_reports = topology.format >= ControlFormat::V3 && !topology.is_large();
+        let serves = |node: NodeId| {
+            topology.shard_of(node).is_some_and(|(id, shard)| {
+                shard.primary.node == node
+                    && !shard.replicas.contains(&self.me.node)
+                    && topology.slots.iter().any(|range| range.shard == id)
+            })
+        };
+        let cuts = self
+            .faulty_contacts
+            .iter()
+            .filter(|(node, contact)| has_reports && contact.is_well_elsewhere && serves(**node));
+        cuts.fold(Default::default(), |(outgoing, incoming), (_, contact)| {
+            (contact.outgoing.max(outgoing), contact.incoming.max(incoming))
+        })
     }
 
     /// Returns the client addresses of all other members.

@@ -182,7 +182,8 @@ fn check_name(view: &View, args: &Args<'_>) -> Result<(), CommandError> {
 }
 
 fn primary_address(view: &View, args: &Args<'_>, reply: &mut Reply<'_>) {
-    match view.primary().filter(|_| args.get(2) == view.name.as_bytes()) {
+    // The majority may have another by now. A client that gets null asks the next Sentinel.
+    match view.primary().filter(|_| args.get(2) == view.name.as_bytes() && !view.is_cut_off) {
         Some(primary) => {
             reply.array(2);
             reply.bulk(primary.host.as_bytes());

@@ -16,6 +16,7 @@ use std::time::Duration;
 const TAGS: [&str; 3] = ["{a}", "{b}", "{c}"];
 /// Rounds of its calls that each client makes before and after a failure.
 const ROUNDS: u64 = 10;
+const POOL_SIZE: u64 = 50;
 
 /// The nodes around the primary that fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -201,6 +202,8 @@ struct SurvivorsRound {
     is_cluster: bool,
     rng: Rng,
     node_timeout_ms: u64,
+    /// A node, and its connections that are idle between the failures, as those of a pool are.
+    pool: (usize, Vec<TestClient>),
 }
 
 impl SurvivorsRound {
@@ -242,6 +245,27 @@ impl SurvivorsRound {
             node.wait_exit(PATIENCE)?;
         }
         Ok(())
+    }
+
+    /// Has a primary fail, while the connections of the pool begin a call on its keys, one after the other.
+    fn fail_under_pool(&mut self, primary: usize, failure: PrimaryFailure, other: usize) -> Result<()> {
+        if self.pool.0 == primary || self.pool.1.is_empty() {
+            let address = self.all.nodes[other].address();
+            self.pool = (other, (0..POOL_SIZE).map(|_| TestClient::connect(address)).collect::<Result<_>>()?);
+        }
+        let ask = |line: String| self.all.nodes[primary].ask(&line).filter(|reply| !reply.is_error());
+        let has_keys = |tag: &&str| {
+            let count = ask(format!("CLUSTER KEYSLOT {tag}"))
+                .and_then(|slot| ask(format!("CLUSTER COUNTKEYSINSLOT {}", slot.int())));
+            count.is_some_and(|count| count.int() > 0)
+        };
+        let line = format!("DEL {}pool", TAGS.into_iter().find(has_keys).unwrap_or_default());
+        self.fail(primary, failure)?;
+        for client in &mut self.pool.1 {
+            client.send_raw(&encode_lines(&[&line]))?;
+            std::thread::sleep(Duration::from_millis(2 * self.node_timeout_ms / POOL_SIZE));
+        }
+        self.pool.1.iter_mut().try_for_each(|client| expect_reply(client, &line, "0"))
     }
 
     /// Has a primary fail while clients of two other nodes work, and return. Returns the number of outcomes that inquiries have brought.
@@ -289,7 +313,7 @@ impl SurvivorsRound {
                 })
             };
             let struck = progress(&mut self.all)
-                .and_then(|()| self.fail(primary, failure))
+                .and_then(|()| self.fail_under_pool(primary, failure, others[0]))
                 .and_then(|()| progress(&mut self.all));
             stops.store(true, SeqCst);
             threads
@@ -322,8 +346,16 @@ pub fn run(plan: &SurvivorsPlan) -> Result<String> {
         .context("a deployment")?;
     let timeout = options.settings.iter().find(|(name, _)| name == "ha-node-timeout");
     let node_timeout_ms = timeout.map_or(Ok(500), |(_, ms)| ms.parse())?;
-    let (mut round, mut resolved) =
-        (SurvivorsRound { all, is_cluster, rng: Rng::with_seed(plan.seed), node_timeout_ms }, 0);
+    let (mut round, mut resolved) = (
+        SurvivorsRound {
+            all,
+            is_cluster,
+            rng: Rng::with_seed(plan.seed),
+            node_timeout_ms,
+            pool: Default::default(),
+        },
+        0,
+    );
     for failure in &plan.failures {
         match round.heal().and_then(|()| round.strike(*failure)) {
             Ok(count) => resolved += count,

@@ -70,7 +70,7 @@ impl Session {
         self.prepare(&mut batch.ctx.txn, &values);
         batch.ctx.fieldsets = self.fieldsets.take();
         let (ran, flow) = self.run_plans(&mut batch, &plans, ahead.as_ref(), generation);
-        if ran > 0 {
+        if ran > 0 || flow == Flow::Forward {
             self.waits.end_postponement();
         }
         batch.ctx.txn.release();

@@ -73,7 +73,7 @@ impl SessionWaits {
         true
     }
 
-    /// Forgets the postponed command, because it has run.
+    /// Forgets the postponed command, because it has run or goes to another node.
     #[inline]
     pub(super) fn end_postponement(&mut self) {
         self.postponed = None;
