@@ -117,4 +117,8 @@ fn a_restored_maxmemory_evicts_no_restored_key() {
         "the backup's maxmemory",
     );
     assert_eq!(keys(&new), 2);
+    // Its own limit fits its machine.
+    new.client().run("CONFIG SET maxmemory 100mb");
+    tool(&format!("restore --replace --settings --to {} {file}", url(&new)), b"").unwrap();
+    assert_eq!(new.client().run("CONFIG GET maxmemory").list()[1].text(), "104857600");
 }

@@ -279,6 +279,7 @@ impl Reader<'_> {
                 }
                 self.config.values[index] = value;
                 self.config.named[index] = true;
+                self.config.note_share(index, values.first().unwrap_or(&""));
             }
             // A folder of another machine's file does not matter if the command line names one of this.
             Err(reason) if setting.kind == ValueKind::Folder => self.faults.push((index, fail(reason))),

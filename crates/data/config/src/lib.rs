@@ -45,6 +45,7 @@ pub use value::Kind;
 pub use value::{OutputLimit, Value, ValueKind, os_reason};
 
 use redoubt_acl::User;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::LazyLock;
@@ -58,6 +59,8 @@ pub struct Config {
     named: Vec<bool>,
     /// For each setting, true if the command line or the program has given it a value, which counts more than the file's.
     overridden: Vec<bool>,
+    /// The shares of the memory, such as `75%`, that settings were given as, by index. They mean other bytes on another machine.
+    shares: BTreeMap<usize, String>,
     /// Path of the configuration file, if any. CONFIG REWRITE writes there.
     file: Option<PathBuf>,
     renames: Vec<Rename>,
@@ -118,6 +121,7 @@ impl Default for Config {
             values,
             named: vec![false; SETTINGS.len()],
             overridden: vec![false; SETTINGS.len()],
+            shares: BTreeMap::new(),
             file: None,
             renames: Vec::new(),
             users: Vec::new(),
@@ -179,7 +183,28 @@ impl Config {
         self.values[index] =
             self.parse_text(index, value).map_err(|reason| ConfigError::refused(name, reason))?;
         (self.named[index], self.overridden[index]) = (true, true);
+        self.note_share(index, value);
         Ok(self)
+    }
+
+    /// Notes the text that a setting has just been given.
+    fn note_share(&mut self, index: usize, text: &str) {
+        match matches!(SETTINGS[index].kind, ValueKind::Memory { .. }) && text.ends_with('%') {
+            true => self.shares.insert(index, text.into()),
+            false => self.shares.remove(&index),
+        };
+    }
+
+    /// Returns the share of the memory that a setting was given as, unless that change was undone.
+    fn share_text(&self, index: usize) -> Option<&String> {
+        self.shares
+            .get(&index)
+            .filter(|share| self.parse_text(index, share).as_ref() == Ok(&self.values[index]))
+    }
+
+    /// Returns a setting's value for the other nodes of a deployment.
+    fn shared_text(&self, index: usize) -> String {
+        self.share_text(index).cloned().unwrap_or_else(|| self.values[index].print(&SETTINGS[index].kind))
     }
 
     /// True if this setting was given outside of the file, so that the next start may have that value again after CONFIG REWRITE.
@@ -194,7 +219,7 @@ impl Config {
         let shared = SETTINGS.iter().enumerate().filter(|(_, setting)| setting.scope == Scope::Deployment);
         shared.map(|(index, setting)| {
             let value = &self.values[index];
-            (setting.name, value.print(&setting.kind), self.named[index] || *value != default_value(setting))
+            (setting.name, self.shared_text(index), self.named[index] || *value != default_value(setting))
         })
     }
 
@@ -223,7 +248,9 @@ impl Config {
     /// True if the setting has this value, as `of_deployment` prints it. A default that follows another setting is no value.
     pub fn holds(&self, name: &str, value: &str) -> bool {
         table::find(name).is_some_and(|(index, _)| {
-            self.is_explicit(index) && self.values[index].print(&SETTINGS[index].kind) == value
+            self.is_explicit(index)
+                && (self.shared_text(index) == value
+                    || self.values[index].print(&SETTINGS[index].kind) == value)
         })
     }
 
@@ -267,10 +294,11 @@ impl Config {
         let mut parsed = Vec::with_capacity(pairs.len());
         for ((index, name), (_, text)) in targets.into_iter().zip(pairs) {
             let value = self.parse_text(index, text).map_err(|reason| ConfigError::refused(name, reason))?;
-            parsed.push((index, value));
+            parsed.push((index, value, text));
         }
         let mut changed = Changed::default();
-        for (index, value) in parsed {
+        for (index, value, text) in parsed {
+            self.note_share(index, text);
             if self.values[index] != value || !self.is_explicit(index) {
                 self.named[index] = true;
                 changed.before.push((index, std::mem::replace(&mut self.values[index], value)));
@@ -303,7 +331,7 @@ impl Config {
     }
 
     /// Returns the deployment-wide settings among `pairs`, with canonical names and the values that CONFIG GET would
-    /// print.
+    /// print. A share of the memory stays one.
     ///
     /// # Errors
     /// As `set` would fail.
@@ -318,10 +346,7 @@ impl Config {
         for (name, _) in pairs {
             let (index, _) = table::find(name).ok_or_else(|| ConfigError::Unknown((*name).into()))?;
             if SETTINGS[index].scope == Scope::Deployment {
-                found.push((
-                    SETTINGS[index].name.to_owned(),
-                    probe.values[index].print(&SETTINGS[index].kind),
-                ));
+                found.push((SETTINGS[index].name.to_owned(), probe.shared_text(index)));
             }
         }
         Ok(found)

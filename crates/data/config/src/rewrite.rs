@@ -75,13 +75,12 @@ impl Config {
         let _ = read.reader().stdin(text);
         (0..SETTINGS.len())
             .filter(|index| {
-                let kind = &SETTINGS[*index].kind;
                 // In a deployment, a file without `appendonly` does not mean `no`.
                 let is_unsaid = SETTINGS[*index].name == "appendonly"
                     && self.named[*index]
                     && !read.named[*index]
                     && self.values().ha.enabled;
-                is_unsaid || self.values[*index].print(kind) != read.values[*index].print(kind)
+                is_unsaid || self.shared_text(*index) != read.shared_text(*index)
             })
             .collect()
     }
@@ -110,7 +109,9 @@ impl Config {
 
     fn setting_lines(&self, index: usize) -> Vec<String> {
         let setting = SETTINGS[index];
-        let values = self.values[index].lines(&setting.kind);
+        let values = self
+            .share_text(index)
+            .map_or_else(|| self.values[index].lines(&setting.kind), |share| vec![share.clone()]);
         let lines = values.into_iter().map(|value| format!("{} {value}", setting.name));
         lines.collect()
     }

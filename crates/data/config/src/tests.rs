@@ -339,6 +339,28 @@ fn rewrite_keeps_what_holds_and_changes_the_rest() {
 }
 
 #[test]
+fn a_share_of_the_memory_stays_one_for_other_nodes_and_in_the_file() {
+    let folder = ConfigTestDir::new("share");
+    let path = folder.file("r.conf", "maxmemory 75%\n");
+    let mut config = Config::from_file(&path).unwrap();
+    let shared =
+        |config: &Config| config.deployment_values().find(|(name, ..)| *name == "maxmemory").unwrap().1;
+    assert_eq!(shared(&config), "75%");
+    for (text, line) in [("50%", "50%"), ("1048576", "1mb"), ("60%", "60%")] {
+        let pairs = [("maxmemory", text)];
+        assert_eq!(config.of_deployment(&pairs, false).unwrap()[0].1, text);
+        config.set(&pairs, false).unwrap();
+        assert!(
+            shared(&config) == text
+                && config.holds("maxmemory", text)
+                && !get(&config, "maxmemory").contains('%')
+        );
+        config.rewrite().unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), format!("maxmemory {line}\n"));
+    }
+}
+
+#[test]
 fn rewrite_overrides_an_include_below() {
     let folder = ConfigTestDir::new("override");
     folder.file("inc", "hz 20\n");

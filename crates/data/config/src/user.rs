@@ -126,6 +126,17 @@ impl Config {
             self.users = told.map(Arc::clone).collect();
         }
     }
+
+    /// Empties a `requirepass` that the line of the default user contradicts, since a start would refuse a file with both.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_replaced_password(mut self) -> Config {
+        let line = self.users.iter().find(|user| user.name() == DEFAULT);
+        if line.and_then(|user| contradiction(user, &self.text("requirepass"))).is_some() {
+            self.note("requirepass", "");
+        }
+        self
+    }
 }
 
 /// The name of the user that a line of a file defines.

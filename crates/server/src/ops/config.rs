@@ -23,15 +23,8 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ConfigOp) -> OpResult {
             call.reply().ok();
         }
         ConfigOp::Rewrite => {
-            let users = shared.acl.users();
-            shared.config.write().set_users(&users);
-            let mut config = shared.config.read().clone();
-            // A start refuses a `requirepass` that the line of the default user contradicts.
-            let (default, password) = (users.default_user(), config.values().requirepass);
-            let is_replaced = default.needs_no_password() || !default.accepts(password.as_bytes());
-            if default.is_on() && is_replaced && !password.is_empty() && config.acl_file().is_none() {
-                config.note("requirepass", "");
-            }
+            shared.config.write().set_users(&shared.acl.users());
+            let config = shared.config.read().clone().without_replaced_password();
             rewrite(&config)?;
             if config.acl_file().is_none() {
                 files::note_users_saved(&shared.values().dir);

@@ -220,7 +220,12 @@ fn check_settings(
     }
     settings.retain(|name, value| match present.get(name) {
         Some(now) if now == value => false,
-        Some(_) if existing != ExistingKeyPolicy::Kept || !own.contains_key(name) => true,
+        // The target's `maxmemory` fits its machines.
+        Some(_)
+            if (existing != ExistingKeyPolicy::Kept && name != "maxmemory") || !own.contains_key(name) =>
+        {
+            true
+        }
         now => {
             eprintln!(
                 "The setting {} is left out: the target {}.",
