@@ -14,10 +14,17 @@ pub struct PositionTrace {
     trail: PositionTrail,
     /// The last position that the files have stated and the commands have led to, while they state positions.
     stated: Option<StreamPosition>,
-    /// The position before the last commands, while they have changed nothing: a SELECT, or a transaction that has not ended.
+    /// The position before the last commands, while they have changed nothing: a SELECT, a transaction that has not ended, or
+    /// PFCOUNT in files without positions. A replica of bfea3006 has put its own clients' PFCOUNT there.
     before_idle: Option<StreamPosition>,
     is_in_multi: bool,
+    /// True if the commands since `before_idle` have changed data.
+    has_changes: bool,
     recent: RecentStream,
+}
+
+fn is_pfcount(command: &[u8]) -> bool {
+    command.split(|byte| *byte == b'\n').nth(2).is_some_and(|name| name.eq_ignore_ascii_case(b"PFCOUNT\r"))
 }
 
 impl PositionTrace {
@@ -61,8 +68,14 @@ impl PositionTrace {
                 StreamEffect::Exec => self.is_in_multi = false,
                 _ => {}
             }
-            let is_idle =
-                self.is_in_multi || (self.stated.is_some() && matches!(effect, StreamEffect::Select(_)));
+            let is_unchecked = self.position().checksum.is_none();
+            let changes = match effect {
+                StreamEffect::Select(_) => self.stated.is_none() && !is_unchecked,
+                StreamEffect::Multi | StreamEffect::Exec => !is_unchecked,
+                _ => !(is_unchecked && is_pfcount(command)),
+            };
+            self.has_changes = changes || (self.has_changes && self.before_idle.is_some());
+            let is_idle = self.is_in_multi || !self.has_changes;
             self.before_idle = is_idle.then(|| self.before_idle.unwrap_or(self.position()));
             self.trail.pass(command, effect);
         }
@@ -84,7 +97,7 @@ impl PositionTrace {
         Ok(())
     }
 
-    /// Takes back a transaction that never ends, and a last SELECT, which may be the file's own, before a place that was torn off.
+    /// Takes back a transaction that never ends, and last commands that change nothing and may be the file's own.
     /// Returns the last stated position if writes follow it.
     pub fn finish(&mut self) -> Option<StreamPosition> {
         self.is_in_multi = false;
@@ -153,6 +166,34 @@ mod tests {
         assert_eq!(after(&["SELECT 0"], true).1.db, Some(0));
         let (unstated, end) = after(&["SELECT 0", "SET k v"], false);
         assert_eq!((unstated, end.db), (Some(start), Some(0)));
+    }
+
+    #[test]
+    fn a_last_pfcount_does_not_count_in_files_without_positions() {
+        let offset_after = |calls: &str| {
+            let (mut trace, mut bytes) = (PositionTrace::default(), Vec::new());
+            trace.go_on(Some(ReplId::from_digits(|| 7)), 100, None, 0);
+            for call in calls.split("; ") {
+                write_request(&mut bytes, &Vec::from_iter(call.split(' ').map(str::as_bytes)));
+            }
+            trace.advance(&bytes);
+            assert_eq!(trace.finish(), None);
+            (trace.position().offset, 100 + bytes.len() as u64)
+        };
+        for stream in [
+            "SET k v",
+            "PFCOUNT h; SET k v",
+            "MULTI; SET k v; PFCOUNT h; EXEC",
+            "MULTI; PFCOUNT h; DEL k; EXEC",
+        ] {
+            let (offset, end) = offset_after(stream);
+            assert_eq!(offset, end, "{stream}");
+            for own in
+                ["pfcount h", "SELECT 3; PFCOUNT h; SELECT 0", "MULTI; PFCOUNT h; PFCOUNT i; EXEC; PFCOUNT j"]
+            {
+                assert_eq!(offset_after(&format!("{stream}; {own}")).0, end, "{stream}; {own}");
+            }
+        }
     }
 
     #[test]

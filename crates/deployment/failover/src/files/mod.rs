@@ -23,7 +23,7 @@ use redoubt_ha::{ControlFormat, Fact};
 use redoubt_locks::Mutex;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
 
 /// The records in `dir`: of the settings, of `user` lines or the `aclfile`, and of the users file.
 const SETTINGS_READ: &str = "settings-read";
@@ -56,8 +56,8 @@ pub(crate) struct NodeFiles {
     contents: Mutex<FileContents>,
     /// True once the edits are committed.
     is_settled: AtomicBool,
-    /// True until `Topology::file_users` has the last version of the users file.
-    is_unshared: AtomicBool,
+    /// The control format in which they were. A later one can take more of them.
+    settled_in: AtomicU8,
     /// Locked by the job that proposes.
     turn: Mutex<()>,
     /// The users and settings that are not as the files say.
@@ -94,8 +94,8 @@ impl FileContents {
     pub fn open(config: &Config, users: &[User]) -> FileContents {
         let dir = config.values().dir;
         FileContents {
-            settings: FileValues::open(dir.join(SETTINGS_READ), settings_of(config)),
-            users: FileValues::open(dir.join(ACL_READ), rules_by_name(users)),
+            settings: FileValues::open_deferred(dir.join(SETTINGS_READ), settings_of(config)),
+            users: FileValues::open_deferred(dir.join(ACL_READ), rules_by_name(users)),
             followed: None,
         }
     }
@@ -168,13 +168,23 @@ impl FileContents {
     /// Returns the edited users with their rules, which are empty for those that are gone.
     fn user_edits(&self, topology: &Topology) -> ByName {
         let mut followed = self.followed.clone().unwrap_or_default();
-        if self.followed.is_some() {
+        if self.followed.is_some() && followed.read.is_none() {
             // The nodes that have read the former file may all be gone, with their folders.
-            followed.read.get_or_insert_with(|| parse_record(topology.file_users.iter().map(String::as_str)));
+            followed.read = Some(parse_record(topology.file_users.iter().map(String::as_str)));
+            followed.covers_default = topology.format >= ControlFormat::V3
+                || topology.file_users.iter().any(|line| line.contains(' '));
         }
+        // A line of which nobody knows whether it is new undoes no command.
+        let is_agreed = topology.users.contains_key(DEFAULT) || topology.settings.contains_key(REQUIREPASS);
+        let is_unknown = |name: &str| name == DEFAULT && is_agreed && !followed.covers_default;
         let own = self.users.edits().into_iter().filter(|(name, _)| !followed.values.contains_key(*name));
         // The default user stays as it is without a line, as with ACL LOAD.
-        let edits = followed.edits().into_iter().chain(own).filter(|edit| *edit != (DEFAULT, None));
+        let edits = followed
+            .edits()
+            .into_iter()
+            .filter(|(name, _)| !is_unknown(name))
+            .chain(own)
+            .filter(|edit| *edit != (DEFAULT, None));
         edits.map(|(name, rules)| (name.to_owned(), rules.unwrap_or_default().to_owned())).collect()
     }
 
@@ -247,8 +257,7 @@ impl NodeFiles {
 
     /// True if `propose` has work.
     pub(crate) fn has_news(&self, topology: &Topology) -> bool {
-        !self.is_settled.load(Relaxed)
-            || (self.is_unshared.load(Relaxed) && topology.format > ControlFormat::V1)
+        !self.is_settled.load(Relaxed) || self.settled_in.load(Relaxed) < topology.format.0
     }
 
     /// Has the files proposed again, for a node that may have come to another deployment.
@@ -287,13 +296,17 @@ pub(crate) fn propose(context: &FailoverContext, topology: &Topology) -> Result<
     for file in [&mut now.settings, &mut now.users].into_iter().filter(|file| !file.is_recorded) {
         file.mark_read(&file.values.clone(), |_| false);
     }
+    // Until then bfea3006 may run here again. It does not update these records, so its CONFIG REWRITE would pass for an edit.
+    if topology.format >= ControlFormat::V3 {
+        [&mut now.settings, &mut now.users].into_iter().for_each(FileValues::begin_record);
+    }
     // The users file may have changed again meanwhile.
     let proposed = contents.followed.as_ref().map(|file| &file.values);
     if let Some((file, values)) = now.followed.as_mut().zip(proposed) {
         file.mark_read(values, |_| false);
     }
     files.is_settled.store(now.followed.as_ref().map(|file| &file.values) == proposed, Relaxed);
-    files.is_unshared.store(!is_shared && now.followed.is_some(), Relaxed);
+    files.settled_in.store(topology.format.0, Relaxed);
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! The users or settings of one kind of file, and the record in `dir` of what it had when this node last read it.
 
+use super::DEFAULT;
 use crate::key::hex;
 use redoubt_acl::User;
 use sha2::{Digest, Sha256};
@@ -11,6 +12,9 @@ use std::path::{Path, PathBuf};
 /// Texts by the name of a user or a setting: rules, values, or digests of those.
 pub(super) type ByName = BTreeMap<String, String>;
 
+/// The start of the line for the default user. Each record has one, and bfea3006 skips it because it has no blank.
+const DEFAULT_LINE: &str = "default=";
+
 /// The values in one kind of file, and those that were read before.
 #[derive(Clone, Default)]
 pub(super) struct FileValues {
@@ -19,6 +23,10 @@ pub(super) struct FileValues {
     pub(super) read: Option<ByName>,
     /// True once `mark_read` has replaced the record that was found.
     pub(super) is_recorded: bool,
+    /// False for a record of bfea3006, which leaves the default user out.
+    pub(super) covers_default: bool,
+    /// True while changes of the record stay in memory.
+    is_deferred: bool,
     record: PathBuf,
 }
 
@@ -36,14 +44,33 @@ pub(super) fn rules_by_name(users: &[User]) -> ByName {
 
 /// Parses the lines of a record. Nodes of bfea3006 tell the deployment names without digests.
 pub(super) fn parse_record<'l>(lines: impl Iterator<Item = &'l str>) -> ByName {
-    let pairs = lines.map(|line| line.rsplit_once(' ').unwrap_or((line, "")));
+    let of_default = |line: &'l str| Some((DEFAULT, line.strip_prefix(DEFAULT_LINE)?));
+    let pairs = lines.filter(|line| *line != DEFAULT_LINE);
+    let pairs = pairs.map(|line| line.rsplit_once(' ').or_else(|| of_default(line)).unwrap_or((line, "")));
     pairs.map(|(name, digests)| (name.to_owned(), digests.to_owned())).collect()
 }
 
 impl FileValues {
     /// Reads the record at this path.
     pub(super) fn open(record: PathBuf, values: ByName) -> FileValues {
-        FileValues { values, read: read(&record), is_recorded: false, record }
+        let text = std::fs::read_to_string(&record).ok();
+        let is_of_default = |line: &str| line.starts_with(DEFAULT_LINE) && !line.contains(' ');
+        let covers_default = text.as_ref().is_none_or(|text| text.lines().any(is_of_default));
+        let read = text.map(|text| parse_record(text.lines()));
+        FileValues { values, read, is_recorded: false, covers_default, is_deferred: false, record }
+    }
+
+    /// Like `open`, but no first record is written before `begin_record`.
+    pub(super) fn open_deferred(record: PathBuf, values: ByName) -> FileValues {
+        let file = FileValues::open(record, values);
+        FileValues { is_deferred: file.read.is_none(), ..file }
+    }
+
+    /// Writes the record that `open_deferred` has put off.
+    pub(super) fn begin_record(&mut self) {
+        if std::mem::take(&mut self.is_deferred) {
+            self.read.iter().for_each(|read| write(&self.record, read));
+        }
     }
 
     /// Returns the record of a file with these values.
@@ -92,10 +119,10 @@ impl FileValues {
     }
 
     fn store(&mut self, read: ByName) {
-        if self.read.as_ref() != Some(&read) {
+        if !self.is_deferred && (self.read.as_ref() != Some(&read) || !self.covers_default) {
             write(&self.record, &read);
         }
-        self.read = Some(read);
+        (self.read, self.covers_default) = (Some(read), true);
     }
 }
 
@@ -112,8 +139,9 @@ pub(super) fn write(path: &Path, read: &ByName) {
 
 /// Replaces a record in one step: the lines that a torn one lacks would count as edits.
 fn replace(path: &Path, read: &ByName) -> std::io::Result<()> {
-    let (new, lines) =
-        (path.with_extension("new"), read.iter().map(|(name, digests)| [name, " ", digests, "\n"].concat()));
+    let (new, others) = (path.with_extension("new"), read.iter().filter(|(name, _)| *name != DEFAULT));
+    let default = [DEFAULT_LINE, read.get(DEFAULT).map_or("", |digests| digests), "\n"].concat();
+    let lines = others.map(|(name, digests)| [name, " ", digests, "\n"].concat()).chain([default]);
     let mut file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
     file.write_all(lines.collect::<String>().as_bytes())?;
     file.sync_all()?;
