@@ -139,6 +139,19 @@ fn the_folder_of_authorities_may_have_other_files() {
     let folder = files.0.path().to_owned();
     let (server, port) = start(&files, &[("tls-ca-cert-file", ""), ("tls-ca-cert-dir", &folder)]);
     assert_eq!(ping(&files, port, "client"), "PONG", "{}", server.log());
+    // That leaves the time of the folder as it is.
+    std::fs::write(files.path("ca.crt"), std::fs::read(files.path("ca.crt")).unwrap()).unwrap();
+    until("a file that is overwritten is read again", || server.log().contains("that is in the files now"));
+}
+
+/// A node takes TLS on its ordinary port without a setting that turns it on.
+#[test]
+fn a_certificate_that_cannot_be_used_does_not_replace_one_that_no_port_is_set_for() {
+    let Some(files) = TestCertificates::new() else { return };
+    let (server, _) = start(&files, &[("tls-port", "0")]);
+    std::fs::write(files.path("server.crt"), "no certificate").unwrap();
+    until("that is said", || server.log().contains("goes on with the old certificate"));
+    assert!(server.client().line("CONFIG SET tls-ciphersuites nonsense tls-protocols TLSv1.3").is_error());
 }
 
 /// A certificate that is renewed too late does no harm before it has to, and those for other servers are read again as well.

@@ -46,6 +46,8 @@ const USERS: &[&str] = &[
     "ACL DRYRUN d PING",
     "ACL DRYRUN d COPY a b DB 0",
     "ACL DRYRUN d COPY a b DB 1",
+    "ACL DRYRUN d COPY a b DB 1 DB 0",
+    "ACL DRYRUN d COPY a b DB 0 REPLACE DB 1",
     "ACL DRYRUN d MOVE a 1",
     "ACL DRYRUN d SWAPDB 1 1",
     "ACL DRYRUN d FLUSHALL",

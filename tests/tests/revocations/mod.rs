@@ -31,10 +31,12 @@ fn field(node: &TestNode, name: &str) -> Option<String> {
 
 #[track_caller]
 fn wait_ready(all: &TestDeployment) {
-    let has_read = |node: &TestNode| node.dir.join("acl-read").exists();
-    until("all are ready", || {
-        all.nodes.iter().all(|node| field(node, "ha_ready").as_deref() == Some("1") && has_read(node))
-    });
+    for node in &all.nodes {
+        let name = node.address();
+        until(&format!("{name} admits the administrator"), || log_in(node, "admin x").is_some());
+        until(&format!("{name} is ready"), || field(node, "ha_ready").as_deref() == Some("1"));
+        until(&format!("{name} has recorded its users"), || node.dir.join("acl-read").exists());
+    }
 }
 
 /// Waits until each node accepts the logins of `valid`, and checks that it refuses the others.
@@ -148,6 +150,25 @@ fn a_node_without_a_majority_has_its_last_logins_and_closes_the_clients_of_those
     all.nodes[..2].iter_mut().for_each(TestNode::start);
     expect_logins(&all.nodes, &["fourth"], &["first", "second", "third"]);
     until("the client is closed", || client.try_call(&["PING"]).is_err());
+}
+
+/// A node that was away sees only the last state, and cannot tell which password a client has used meanwhile.
+#[test]
+fn a_node_that_has_stood_still_closes_the_clients_of_withdrawn_logins() {
+    let all = UserSource::Configuration.start(3, "user app on >0 +ping\n");
+    let (away, other) = (&all.nodes[2], &all.nodes[0]);
+    for (number, withdrawal) in
+        ["ACL DELUSER app", "ACL SETUSER app resetpass", "ACL SETUSER app reset"].into_iter().enumerate()
+    {
+        let mut client = until_some("the login works", || log_in(away, &format!("app {number}")));
+        let mut admin = log_in(away, "admin x").unwrap();
+        away.signal("STOP");
+        run(other, withdrawal);
+        run(other, &format!("ACL SETUSER app on >{} +ping", number + 1));
+        away.signal("CONT");
+        until("the client is closed", || client.try_call(&["PING"]).is_err());
+        assert_eq!(admin.line("PING").text(), "PONG", "other users stay");
+    }
 }
 
 fn an_edit_applies_and_an_unchanged_line_undoes_no_command(source: UserSource) {
@@ -348,4 +369,38 @@ fn a_users_file_cannot_take_the_password_away() {
     server.start();
     until("the start fails", || server.has_ended());
     assert!(server.log().contains("user default: this line lets everybody in"), "{}", server.log());
+}
+
+/// The released program keeps other records of its files, or none.
+#[test]
+fn an_upgrade_undoes_no_command_also_at_its_second_attempt() {
+    let Some(released) = redoubt_tests::needs::earlier_release() else { return };
+    let mut all = TestDeployment::new(3, &[("masterauth", "nodes")]);
+    for node in &mut all.nodes {
+        UserSource::Configuration.prepare(node, "");
+        std::fs::write(node.dir.join("users"), "user default on >in-file ~* &* +@all\n").unwrap();
+        node.environment.push(("REDOUBT_USERS_FILE", node.dir.join("users")));
+        node.start_program(&released.program);
+    }
+    let replace = |node: &mut TestNode, is_new: bool| {
+        node.kill();
+        if is_new {
+            node.start_with_format(released.format)
+        } else {
+            node.start_program(&released.program)
+        }
+        until("the node is in sync", || field(node, "ha_in_sync").as_deref() == Some("3"));
+        run(node, "ACL SETUSER mark");
+    };
+    run(&all.nodes[1], "ACL SETUSER default on resetpass >present ~* &* +@all");
+    for attempt in 0..2 {
+        replace(&mut all.nodes[0], true);
+        expect_logins(&all.nodes, &["present"], &["in-file", "fired saved"]);
+        if attempt == 0 {
+            replace(&mut all.nodes[0], false);
+            ["ACL SETUSER fired on >saved", "CONFIG REWRITE", "ACL DELUSER fired"]
+                .iter()
+                .for_each(|line| drop(run(&all.nodes[0], line)));
+        }
+    }
 }

@@ -58,13 +58,13 @@ impl Databases {
             return Ok(());
         }
         let spec = command.spec;
-        let option = |from: usize| (from..args.len()).find(|at| args.is(*at, "DB")).map(|at| at + 1);
+        let option = |from: usize| (from..args.len()).filter(|at| args.is(*at, "DB")).map(|at| at + 1);
         let (named, selected) = match spec.databases {
             DatabaseUse::All => return Err(Denial::Database(0)),
             DatabaseUse::Selected => (Vec::new(), true),
             DatabaseUse::Named(positions) => (positions.to_vec(), false),
             DatabaseUse::SelectedAnd(position) => (vec![position], true),
-            DatabaseUse::SelectedAndOption(from) => (option(from).into_iter().collect(), true),
+            DatabaseUse::SelectedAndOption(from) => (option(from).collect(), true),
         };
         // A number that is none gets the command's own error.
         let is_denied = |at: &usize| {

@@ -12,9 +12,10 @@ use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::{SHARDS, Topology};
 use redoubt_locks::Mutex;
 use redoubt_node::settings::change;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Release;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Release};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -49,6 +50,8 @@ pub(crate) struct AgreedState {
     /// True once a current state has been in effect.
     has_caught_up: watch::Sender<bool>,
     admits_logins: watch::Sender<bool>,
+    /// The last index that was offered after a loss of contact with the leader. The changes up to there may not have waited for this node.
+    late_index: AtomicU64,
 }
 
 impl AgreedState {
@@ -62,6 +65,11 @@ impl AgreedState {
             }
             is_new
         });
+    }
+
+    /// Notes that the state with this index, which is offered next, may be late.
+    pub(crate) fn note_late(&self, index: u64) {
+        self.late_index.store(index, Release);
     }
 
     /// Waits until all users and settings hold that were committed before this process started.
@@ -83,6 +91,8 @@ pub async fn logins_admitted(context: &FailoverContext) {
 /// Starts the task that follows the states that are offered from now on.
 pub(crate) fn start_following(context: &Arc<FailoverContext>, group: &HaRaftGroup) -> JoinHandle<()> {
     context.files.unsettle();
+    // The node may have come to another deployment, whose log has other indexes.
+    context.agreed.note_late(0);
     let offers = context.agreed.offered.subscribe();
     let last = OfferedState { is_current: false, ..offers.borrow().clone() };
     tokio::spawn(follow(Arc::clone(context), group.clone(), offers, last))
@@ -134,7 +144,9 @@ pub(crate) fn apply(context: &FailoverContext) {
         }
     }
     settings.retain(|name, _| applied.has_data || !DURABILITY.contains(&name.as_str()));
-    let unverified = (!*context.agreed.has_caught_up.borrow()).then(|| (server.acl.users(), server.values()));
+    let is_late = !*context.agreed.has_caught_up.borrow()
+        || context.ha.configured.load(Acquire) < context.agreed.late_index.load(Acquire);
+    let unverified = is_late.then(|| (server.acl.users(), server.values()));
     server.acl.set_default_agreed(users.get("default").is_some_and(|rules| !rules.is_empty()));
     if users != applied.users {
         let changed = users.iter().filter(|(name, rules)| applied.users.get(*name) != Some(rules));
@@ -145,10 +157,8 @@ pub(crate) fn apply(context: &FailoverContext) {
         settings.iter().for_each(|(name, value)| apply_setting(context, name, value));
     }
     (applied.users, applied.settings) = (users, settings);
-    if unverified
-        .is_some_and(|(users, values)| withdraws((&users, &values), (&server.acl.users(), &server.values())))
-    {
-        close_clients(context);
+    if let Some((users, values)) = unverified {
+        close_clients(context, &withdrawn((&users, &values), (&server.acl.users(), &server.values())));
     }
     context.agreed.has_caught_up.send_if_modified(|has| is_current && !std::mem::replace(has, true));
     files::compare(context);
@@ -168,8 +178,8 @@ fn apply_setting(context: &FailoverContext, name: &str, value: &str) {
     }
 }
 
-/// True if a way to log in that worked `before` may not work `now`.
-fn withdraws(before: (&Users, &Values), now: (&Users, &Values)) -> bool {
+/// Returns the users for whom a way to log in that worked `before` may not work `now`.
+fn withdrawn(before: (&Users, &Values), now: (&Users, &Values)) -> BTreeSet<Vec<u8>> {
     let has_same_logins = |old: &User, new: &User| {
         let has_passwords =
             !old.needs_no_password() && old.passwords().iter().all(|one| new.passwords().contains(one));
@@ -179,19 +189,24 @@ fn withdraws(before: (&Users, &Values), now: (&Users, &Values)) -> bool {
         |values: &Values| (values.ha.sentinel_auth, values.tls.auth_clients, values.tls.auth_clients_user);
     let is_withdrawn =
         |old: &Arc<User>| old.is_on() && !now.0.get(old.name()).is_some_and(|new| has_same_logins(old, new));
-    ways(before.1) != ways(now.1) || before.0.iter().any(is_withdrawn)
+    let users = before.0.iter().filter(|user| ways(before.1) != ways(now.1) || is_withdrawn(user));
+    users.map(|user| user.name().to_vec()).collect()
 }
 
-/// Closes the clients that have come before this node caught up. It does not know which password each has used.
-fn close_clients(context: &FailoverContext) {
+/// Closes the clients of these users. They may have logged in with a password that was withdrawn, or as a user who was deleted, before
+/// this node heard of it.
+fn close_clients(context: &FailoverContext, users: &BTreeSet<Vec<u8>>) {
     let exempt = flag::NODE | flag::EMBEDDING | flag::PRIMARY | flag::INTERNAL;
     let clients = context.server.clients.iter().filter(|client| !client.has(exempt));
-    let clients = Vec::from_iter(clients.map(|client| Arc::clone(client.value())));
-    if !clients.is_empty() {
-        tracing::warn!("Logins have changed while this node was away: closing its {} clients", clients.len());
+    let mut clients = Vec::from_iter(clients.map(|client| Arc::clone(client.value())));
+    clients.retain(|client| users.contains(&client.user.lock()[..]));
+    if clients.is_empty() {
+        return;
     }
+    tracing::warn!("Logins have changed while this node was away: closing its {} clients", clients.len());
     // Calls that have begun get their replies: one of them may have made the change.
-    context.server.send_away(|client| !client.has(exempt));
+    let ids = BTreeSet::from_iter(clients.iter().map(|client| client.id));
+    context.server.send_away(|client| ids.contains(&client.id));
     clients
         .iter()
         .filter(|client| !client.has(flag::DRAINING))

@@ -219,6 +219,7 @@ impl HaDriver {
         let mut stopped = std::pin::pin!(stopped(&mut stop));
         let holdups = tokio::spawn(Arc::clone(&data_events).time_holdups());
         let configuring = agreed_state::start_following(&self.context, &self.group);
+        let mut contact = crate::leader_contact::LeaderContact::default();
         if let Some(stored) = stored {
             self.on_applied(stored).await;
         }
@@ -245,13 +246,12 @@ impl HaDriver {
             if self.data_events.last_done() >= self.settings_order {
                 self.ha().in_effect.store(index, Release);
             }
-            // Raft's own entries do not come through the inbox.
-            let reached =
-                if inbox.applied.is_empty() { self.node.standing().applied.max(index) } else { index };
-            if reached >= self.group.leader_commit() {
-                let topology = self.node.topology();
-                self.context.agreed.offer(index, topology, topology.is_current(self.node.me()));
-            }
+            contact.offer_state(
+                &self.context.agreed,
+                (&self.node, &self.group, &self.timing),
+                index,
+                inbox.applied.is_empty(),
+            );
             self.ha().changed.notify();
         }
         holdups.abort();

@@ -6,7 +6,7 @@
 //! - `data`: a thread that becomes primary or replica when the driver says so, because that may block.
 //! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
 //! - `seeking` finds the other nodes. `agreed_state` puts the users and settings that they have agreed on into effect, and `settings`
-//!   what follows from those for the data. `files` proposes the edits of this node's files.
+//!   what follows from those for the data. `leader_contact` tells which of them come late, and `files` proposes the edits of this node's files.
 //! - `measures` follows the times of disks and links, and `outage` names the cause of a time without a primary.
 //! - `port_probes` checks the client ports of other members, and `contacts` closes what the verdicts on them end.
 //! - `losses` records when acknowledged writes may have been lost.
@@ -31,6 +31,7 @@ pub mod files;
 mod founding;
 mod key;
 pub mod key_use;
+mod leader_contact;
 mod logins;
 #[doc(hidden)]
 pub mod losses;

@@ -83,9 +83,10 @@ impl Tls {
             }
             tracing::warn!("Clients will refuse encrypted connections: {why}");
         }
+        let is_used = values.is_on() || self.loaded.read().is_some();
         *self.loaded.write() = match loaded {
-            // No setting turns TLS on, so a certificate that cannot be loaded is only a warning.
-            Err(why) if !values.is_on() => {
+            // Nothing relies on TLS yet, so a certificate that cannot be loaded is only a warning.
+            Err(why) if !is_used => {
                 tracing::warn!("No encrypted connections are taken: {why}");
                 None
             }

@@ -35,8 +35,11 @@ pub(super) fn times(values: &TlsValues) -> Vec<Option<SystemTime>> {
         &values.ca_file,
         &values.ca_dir,
     ];
-    let time = |file: &&String| std::fs::metadata(file).and_then(|file| file.modified()).ok();
-    files.iter().map(time).collect()
+    let authorities =
+        std::fs::read_dir(&values.ca_dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let paths =
+        files.iter().map(std::path::PathBuf::from).chain(std::collections::BTreeSet::from_iter(authorities));
+    paths.map(|path| std::fs::metadata(path).and_then(|file| file.modified()).ok()).collect()
 }
 
 pub(super) fn certificates(path: &Path) -> Result<CertificateList, String> {

@@ -3,6 +3,7 @@
 use super::ClientConnection;
 use redoubt_acl::DenialContext;
 use redoubt_config::CertificateName;
+use redoubt_engine::client::flag;
 use redoubt_os::socket::Socket;
 use redoubt_os::tls;
 
@@ -13,6 +14,10 @@ impl ClientConnection {
         let shared = &self.state.shared;
         let values = shared.values();
         let kind = values.tls.auth_clients_user;
+        // Beyond `maxclients` only nodes log in.
+        if self.client.has(flag::SURPLUS) {
+            return;
+        }
         let Some(certificate) =
             self.socket.own().and_then(Socket::certificate).filter(|_| kind != CertificateName::None)
         else {
