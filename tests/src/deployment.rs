@@ -109,7 +109,10 @@ impl TestDeployment {
         let all = self.nodes.len().to_string();
         until("one serves and all are in sync", || {
             let serving = self.nodes.iter().filter(|node| node.field("ha", "ha_serving") == "1").count();
-            serving == 1 && self.nodes.iter().all(|node| node.field("ha", "ha_in_sync") == all)
+            let is_settled = |node: &TestNode| {
+                node.field("ha", "ha_in_sync") == all && node.field("ha", "ha_majority") == "1"
+            };
+            serving == 1 && self.nodes.iter().all(is_settled)
         });
     }
 

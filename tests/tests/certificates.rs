@@ -148,10 +148,14 @@ fn the_folder_of_authorities_may_have_other_files() {
 #[test]
 fn a_certificate_that_cannot_be_used_does_not_replace_one_that_no_port_is_set_for() {
     let Some(files) = TestCertificates::new() else { return };
-    let (server, _) = start(&files, &[("tls-port", "0")]);
+    let [certificate, key, authority] = ["server.crt", "server.key", "ca.crt"].map(|name| files.text(name));
+    let options =
+        [("tls-cert-file", &*certificate), ("tls-key-file", &key), ("tls-ca-cert-file", &authority)];
+    let deployment = redoubt_tests::deployment::TestDeployment::start(1, &options);
+    let server = &deployment.nodes[0];
     std::fs::write(files.path("server.crt"), "no certificate").unwrap();
     until("that is said", || server.log().contains("goes on with the old certificate"));
-    assert!(server.client().line("CONFIG SET tls-ciphersuites nonsense tls-protocols TLSv1.3").is_error());
+    assert!(number(server, "server", "tls_server_cert_expires_in_seconds") > 0);
 }
 
 /// A certificate that is renewed too late does no harm before it has to, and those for other servers are read again as well.

@@ -227,6 +227,27 @@ fn disks_hang_everysec() {
     });
 }
 
+/// Routine events need a primary that learns what the nodes agree on. The disk stays frozen until writes go on elsewhere.
+#[test]
+fn a_node_whose_disk_hangs_does_not_stay_the_primary() {
+    let options = appends("everysec").with("ha-stall-timeout", "3000");
+    under_load(&options, &LoadOptions::default(), |deployment, load| {
+        for is_promoted in [false, true] {
+            let hung = (deployment.wait_ready().expect("all is well") + usize::from(is_promoted)) % 3;
+            let other = (hung + 1) % 3;
+            deployment.disks[hung].freeze().expect("frozen");
+            if is_promoted {
+                let address = deployment.nodes[hung].address();
+                deployment.nodes[other].ask(&format!("FAILOVER TO {} {}", address.ip(), address.port()));
+            }
+            deployment.nodes[other].kill();
+            deployment.start_node(other);
+            others_go_on(deployment, load, hung);
+            deployment.disks[hung].thaw();
+        }
+    });
+}
+
 /// The primary keeps its lease while Raft entries wait for briefly slow disks.
 #[test]
 fn slow_disks_of_the_replicas_cost_no_lease() {

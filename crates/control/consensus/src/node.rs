@@ -223,6 +223,13 @@ impl Node {
         self.net.disk.sync_time()
     }
 
+    /// Returns the time for which this node's disk has been busy with one write.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disk_busy_for(&self) -> Duration {
+        self.net.disk.busy_for()
+    }
+
     /// Returns the addresses to which this node has just failed to connect, each with the reason.
     #[must_use]
     pub fn failed_links(&self) -> BTreeMap<String, String> {

@@ -324,7 +324,7 @@ impl HaDriver {
         self.context.server.replication.set_needed(self.node.lacks_copies(now));
         super::damage::report(&self.context.server, &mut self.node);
         self.node.set_clock(redoubt_consensus::now(), redoubt_clock::unix_ms());
-        let waits_for_disk = TimeSpan(self.context.server.aof.hung_for().as_micros() as u64);
+        let waits_for_disk = super::watchdog::waits_for_disk(&self.context, &self.group, &self.timing);
         let lacks_space = self.group.lacks_space();
         let heard = self.group.leader_heard();
         let watch_every = if self.is_idle() { self.timing.node_timeout } else { self.timing.heartbeat };

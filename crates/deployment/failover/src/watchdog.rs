@@ -2,7 +2,9 @@
 //! batches of requests.
 
 use crate::FailoverContext;
-use redoubt_ha::{Time, TimeSpan};
+use crate::peers::HaRaftGroup;
+use redoubt_ha::{Time, TimeSpan, Timing};
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// Detects a hung worker thread by probing the workers periodically; holds the probes that are not answered yet.
@@ -28,4 +30,16 @@ impl Watchdog {
         }
         self.asked.iter().map(|(at, _)| now.since(*at)).max().unwrap_or_default()
     }
+}
+
+/// Returns the time for which this node's disk has held it up. A node that cannot write its Raft log learns no more decisions, and a replica
+/// whose append-only file hangs makes no good primary. A full disk is reported in another way.
+pub(super) fn waits_for_disk(context: &FailoverContext, group: &HaRaftGroup, timing: &Timing) -> TimeSpan {
+    let aof = &context.server.aof;
+    let busy = [
+        (!group.lacks_space()).then(|| group.disk_busy_for()),
+        (!context.ha.gate.leads()).then(|| aof.busy_for()),
+    ];
+    let hung = busy.into_iter().flatten().filter(|time| *time >= timing.replica_timeout.into());
+    hung.fold(aof.hung_for(), Duration::max).into()
 }

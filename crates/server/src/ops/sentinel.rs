@@ -183,7 +183,8 @@ fn check_name(view: &View, args: &Args<'_>) -> Result<(), CommandError> {
 
 fn primary_address(view: &View, args: &Args<'_>, reply: &mut Reply<'_>) {
     // The majority may have another by now. A client that gets null asks the next Sentinel.
-    match view.primary().filter(|_| args.get(2) == view.name.as_bytes() && !view.is_cut_off) {
+    let is_current = !view.is_cut_off || view.is_starting();
+    match view.primary().filter(|_| args.get(2) == view.name.as_bytes() && is_current) {
         Some(primary) => {
             reply.array(2);
             reply.bulk(primary.host.as_bytes());

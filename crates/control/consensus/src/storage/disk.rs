@@ -201,8 +201,9 @@ fn run(database: &Database, queue: &Receiver<DiskJob>, meter: &DiskMeter, direct
         // A new member gets its first backups without a pause.
         if is_quiet || ended || commits.is_power_of_two() {
             backed_up = Some(commits);
-            if let Some(Err(error)) =
-                directory.filter(|_| failure.is_none()).map(|directory| backup::write(database, directory))
+            if let Some(Err(error)) = directory
+                .filter(|_| failure.is_none())
+                .map(|directory| meter.measure_backup(|| backup::write(database, directory)))
             {
                 tracing::warn!("The backup of the Raft file is not up to date: {error}");
             }

@@ -16,6 +16,8 @@ struct DiskReadings {
     floor: u64,
     took: Duration,
     running_since: Option<Instant>,
+    /// Set while the backup is written, which later writes wait for.
+    backup_since: Option<Instant>,
 }
 
 impl DiskMeter {
@@ -36,6 +38,19 @@ impl DiskMeter {
     pub(crate) fn sync_time(&self) -> Duration {
         let readings = self.0.lock();
         readings.running_since.map_or(readings.took, |since| since.elapsed().max(readings.took))
+    }
+
+    /// Returns the time for which the present write of the file or of its backup has been running.
+    pub(crate) fn busy_for(&self) -> Duration {
+        let readings = self.0.lock();
+        readings.running_since.or(readings.backup_since).map(|since| since.elapsed()).unwrap_or_default()
+    }
+
+    pub(super) fn measure_backup<T>(&self, write: impl FnOnce() -> T) -> T {
+        self.0.lock().backup_since = Some(Instant::now());
+        let outcome = write();
+        self.0.lock().backup_since = None;
+        outcome
     }
 
     /// Times a write, which gets the count that it has to store.

@@ -264,6 +264,12 @@ impl Aof {
 
     /// Returns how long the current write and sync have been pending, with `always`.
     pub fn hung_for(&self) -> Duration {
+        if self.policy() == Policy::Always { self.busy_for() } else { Duration::ZERO }
+    }
+
+    /// Returns how long the current write has been pending, with any policy.
+    #[doc(hidden)]
+    pub fn busy_for(&self) -> Duration {
         self.figures.writing.lock().map(|since| since.elapsed()).unwrap_or_default()
     }
 

@@ -219,11 +219,10 @@ impl AofWriter {
         self.advance()
     }
 
-    /// Writes the pending batch. While replies wait for it, its start time is published, so that a hung disk is
-    /// noticed.
+    /// Writes the pending batch. Its start time is published, so that a hung disk is noticed.
     fn advance(&mut self) -> io::Result<()> {
         let always = self.policy() == Policy::Always;
-        *self.shared.aof.figures.writing.lock() = always.then(Instant::now);
+        *self.shared.aof.figures.writing.lock() = Some(Instant::now());
         let outcome = self.write_pending(always);
         *self.shared.aof.figures.writing.lock() = None;
         outcome
