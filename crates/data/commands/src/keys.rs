@@ -37,8 +37,8 @@ pub fn keys_of(spec: &CommandSpec, args: &Args<'_>, keys: &mut KeyList) -> Resul
         "georadius" => radius_store(args, 6, keys),
         "georadiusbymember" => radius_store(args, 5, keys),
         "set" => set_flags(args, keys),
-        // Then the keys stand behind KEYS.
-        "migrate" if args.get(3).is_empty() && keys.len() > 1 => drop(keys.remove(0)),
+        "migrate" => migrate_keys(spec, args, keys),
+        "xreadgroup" => group_streams(spec, args, keys),
         "bitfield" => bitfield_flags(args, keys),
         _ => {}
     }
@@ -100,6 +100,31 @@ fn range_end(begin: usize, last: i32, limit: i32, argc: usize) -> usize {
         return argc.saturating_sub(from_end);
     }
     begin + (argc - begin) / limit as usize - from_end
+}
+
+/// Returns the position after the first option that is `keyword`. A key spec would also take an operand of that name for it, such as
+/// a password. `operands` has their number for each option that takes free text.
+fn after_option(args: &Args<'_>, mut at: usize, keyword: &str, operands: &[(&str, usize)]) -> Option<usize> {
+    while at < args.len() && !args.is(at, keyword) {
+        at += 1 + operands.iter().find(|(option, _)| args.is(at, option)).map_or(0, |(_, count)| *count);
+    }
+    (at < args.len()).then_some(at + 1)
+}
+
+/// Sets MIGRATE's keys: its third argument, or all words after the option KEYS.
+fn migrate_keys(spec: &CommandSpec, args: &Args<'_>, keys: &mut KeyList) {
+    let (indexes, group) = match after_option(args, 6, "KEYS", &[("AUTH", 1), ("AUTH2", 2)]) {
+        Some(first) if args.get(3).is_empty() => (first..args.len(), 1),
+        _ => (3..4, 0),
+    };
+    *keys = indexes.map(|index| KeyAt { index, flags: spec.keys[group].flags }).collect();
+}
+
+/// Sets XREADGROUP's keys: the first half of the words after the option STREAMS.
+fn group_streams(spec: &CommandSpec, args: &Args<'_>, keys: &mut KeyList) {
+    let first = after_option(args, 1, "STREAMS", &[("GROUP", 2)]).unwrap_or(args.len());
+    let indexes = first..first.midpoint(args.len());
+    *keys = indexes.map(|index| KeyAt { index, flags: spec.keys[0].flags }).collect();
 }
 
 /// Sets GEORADIUS's destination in `keys`: the word after the last STORE or STOREDIST among the options. Key specs

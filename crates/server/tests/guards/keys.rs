@@ -4,7 +4,7 @@
 
 use super::bench::{CallTrace, GuardKeyspace, GuardWords};
 use super::scripts::{self, GuardStep};
-use redoubt_commands::spec::{KeyFlags, Run, internal};
+use redoubt_commands::spec::{Flags, KeyFlags, Run, internal};
 use redoubt_commands::{Settings, table};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -82,4 +82,26 @@ fn keys_match_access() {
         .map(|command| command.full_name)
         .collect();
     assert!(idle.is_empty(), "no call of {} touched all keys that its key specs name", idle.join(" "));
+}
+
+/// The name of a group or a pattern may equal an option. Rights would be checked for the wrong word if that moved the keys.
+#[test]
+fn an_operand_that_reads_like_an_option_hides_no_key() {
+    let reordered = "XREADGROUP COUNT 1 GROUP g c STREAMS a >".split(' ').map(Vec::from).collect();
+    let calls = scripts::conversations().into_iter().flat_map(|conversation| scripts::calls(&conversation));
+    let mut bench = GuardKeyspace::new(1, 1_700_000_000_000, &Settings::default());
+    let has_movable_keys = |words: &GuardWords| {
+        let command = words.first().and_then(|name| table::lookup(name));
+        command.is_some_and(|command| command.spec.flags.has(Flags::MOVABLEKEYS))
+    };
+    for words in calls.map(|(_, words)| words).chain([reordered]).filter(has_movable_keys) {
+        let options = words[1..].iter().filter(|word| word.iter().all(u8::is_ascii_uppercase));
+        for (option, at) in options.flat_map(|option| (1..words.len()).map(move |at| (option, at))) {
+            let mut words = words.clone();
+            words[at].clone_from(option);
+            if let Some(trace) = bench.run(0, &words) {
+                check(&trace, &words).unwrap();
+            }
+        }
+    }
 }
