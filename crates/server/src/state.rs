@@ -3,6 +3,7 @@
 use redoubt_cluster::{ClusterContext, Migrations};
 use redoubt_commands::CommandError;
 use redoubt_engine::admission::gate::Gate;
+use redoubt_failover::files::FollowedFiles;
 use redoubt_failover::{FailoverContext, FailoverHost};
 use redoubt_forwarding::{Figures, ForwardingContext};
 use redoubt_node::Ha;
@@ -34,6 +35,8 @@ pub struct Shared {
     pub(crate) node: Option<NodeContexts>,
     /// Activity statistics of the workers.
     pub activities: Activities,
+    /// Set at the start.
+    pub(crate) followed_files: std::sync::OnceLock<FollowedFiles>,
 }
 
 /// The subsystems that a server has if failover is on.
@@ -79,7 +82,16 @@ impl Shared {
             forwarding: ForwardingContext::new(Arc::clone(&replicated), ha.clone(), Arc::clone(&forward)),
             cluster: ClusterContext::new(Arc::clone(&replicated), ha.clone(), Arc::clone(&jobs)),
         });
-        Shared { replicated, forward, ha, sentinel, jobs, node, activities: Activities::default() }
+        Shared {
+            replicated,
+            forward,
+            ha,
+            sentinel,
+            jobs,
+            node,
+            activities: Activities::default(),
+            followed_files: Default::default(),
+        }
     }
 
     /// Returns the subsystems for a command that only a node runs.

@@ -30,9 +30,17 @@ pub fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Option<String>,
 }
 
 /// Returns the configuration with the environment's password, if any, as `requirepass` and `masterauth` where these are
-/// empty.
+/// empty. Fails if the line of the default user would leave the server open all the same.
 pub fn add(mut config: Config, variable: impl Fn(&str) -> Option<String>) -> Result<Config, String> {
     let Some(password) = read(variable)? else { return Ok(config) };
+    let lines = config.listed_users()?;
+    if lines.iter().any(|user| user.name() == b"default" && user.is_on() && user.needs_no_password()) {
+        return Err(
+            "the line of the user default lets everybody in without a password, but REDOUBT_PASSWORD or \
+                    REDOUBT_PASSWORD_FILE asks for one: remove one of the two"
+                .into(),
+        );
+    }
     for name in ["requirepass", "masterauth"] {
         if config.get(&[name]).iter().all(|(_, value)| value.is_empty()) {
             config = config
@@ -46,6 +54,15 @@ pub fn add(mut config: Config, variable: impl Fn(&str) -> Option<String>) -> Res
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_line_that_lets_everybody_in_contradicts_the_password() {
+        let mut config = Config::new();
+        config.reader().stdin("user default on nopass +@all").unwrap();
+        assert!(add(config.clone(), |_| None).is_ok());
+        let refused = add(config, |name| (name == "REDOUBT_PASSWORD").then(|| "pw".to_owned()));
+        assert!(refused.unwrap_err().contains("lets everybody in"));
+    }
 
     #[test]
     fn settings_come_first() {

@@ -140,6 +140,10 @@ fn live(count: u8, seed: u64) {
         world.all.nodes.iter().filter(|_| saves[1]).for_each(|node| world.save(node));
         world.restart();
         world.check();
+        if world.has_acl_file && world.has_password_file {
+            run(&world.all.nodes[0], "ACL LOAD");
+            world.check();
+        }
     }
 }
 
@@ -202,8 +206,61 @@ fn a_server_starts_from_a_rewritten_file_after_a_command_has_replaced_requirepas
         world.wait_ready();
         run(&world.all.nodes[0], "ACL SETUSER default resetpass >other");
         world.save(&world.all.nodes[0]);
+        // As `masterauth` it would go on admitting nodes.
+        let saved = std::fs::read_to_string(world.all.nodes[0].dir.join("redis.conf")).unwrap();
+        assert!(count == 1 || !saved.contains("masterauth first") && !saved.contains("\"first\""), "{saved}");
         world.all.nodes[0].kill();
         world.all.nodes[0].start();
         expect_logins(&world.all.nodes, &["other"], &["first"]);
     }
+}
+
+#[test]
+fn a_grace_ends_although_no_node_has_kept_its_record() {
+    let mut world = LoginWorld::start(3, 0);
+    world.wait_ready();
+    until("the nodes use format 3", || {
+        field(&world.all.nodes[0], "ha_control_format").as_deref() == Some("3")
+    });
+    run(&world.all.nodes[0], "ACL SETUSER default -flushall");
+    world.change_password();
+    // The thread that has changed the password reads the users file next.
+    world.edit_users_file();
+    expect_logins(&world.all.nodes, &["app secret2"], &[]);
+    world.all.nodes.iter_mut().for_each(TestNode::kill);
+    for node in &mut world.all.nodes {
+        std::fs::remove_file(node.dir.join("passwords-read")).unwrap();
+        node.start();
+    }
+    world.wait_ready();
+    world.check();
+}
+
+#[test]
+fn a_saved_deletion_outlasts_the_line_in_the_users_file() {
+    for seed in [0, 1] {
+        let mut world = LoginWorld::start(1, seed);
+        world.wait_ready();
+        world.edit_users_file();
+        world.check();
+        let node = &world.all.nodes[0];
+        until("the edit is recorded", || {
+            std::fs::read_to_string(node.dir.join("users-read")).unwrap().contains("app")
+        });
+        run(node, "ACL DELUSER app");
+        world.save(node);
+        world.all.nodes[0].kill();
+        world.all.nodes[0].start();
+        expect_logins(&world.all.nodes, &["first"], &["app secret1"]);
+    }
+}
+
+#[test]
+fn a_users_file_that_came_before_its_password_applies_with_that() {
+    let mut world = LoginWorld::start(1, 0);
+    world.wait_ready();
+    replace_file(&world.all.nodes[0], "apps", "user default on >password0\nuser app on >p\n");
+    until("the file is refused", || world.all.nodes[0].log().contains("The users are unchanged"));
+    world.change_password();
+    expect_logins(&world.all.nodes, &["app p"], &[]);
 }

@@ -404,3 +404,37 @@ fn an_upgrade_undoes_no_command_also_at_its_second_attempt() {
         }
     }
 }
+
+/// The chart includes the users file in the configuration.
+#[test]
+fn a_line_that_leaves_an_included_users_file_deletes_its_user_once() {
+    let (mut all, source) = (TestDeployment::new(1, &[]), UserSource::UsersFile);
+    let node = &mut all.nodes[0];
+    source.prepare(node, "user app on >old\n");
+    std::fs::write(node.dir.join("redis.conf"), format!("include {}\n", source.path(node).display()))
+        .unwrap();
+    node.start();
+    wait_ready(&all);
+    source.write(&all.nodes[0], "");
+    let record = all.nodes[0].dir.join("users-read");
+    until("the removal is committed", || {
+        std::fs::read_to_string(&record).is_ok_and(|text| !text.contains("app"))
+    });
+    run(&all.nodes[0], "ACL SETUSER app on >new");
+    restart(&mut all.nodes[0]);
+    expect_logins(&all.nodes, &["app new"], &["app old"]);
+}
+
+#[test]
+fn a_user_whose_line_is_gone_before_it_was_committed_is_deleted() {
+    let source = UserSource::UsersFile;
+    let mut all = source.start(3, "");
+    until("the file is recorded", || all.nodes[0].dir.join("users-read").exists());
+    all.nodes.iter_mut().for_each(TestNode::kill);
+    source.write(&all.nodes[0], "user app on >p\n");
+    all.nodes[0].start();
+    expect_logins(&all.nodes[..1], &["app p"], &[]);
+    source.write(&all.nodes[0], "");
+    all.nodes[1..].iter_mut().for_each(TestNode::start);
+    expect_logins(&all.nodes, &["admin x"], &["app p"]);
+}

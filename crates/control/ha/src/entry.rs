@@ -338,6 +338,8 @@ impl Topology {
             Fact::FileUsers(names) => self.file_users = names,
             Fact::KeptShards(count) => self.kept_shards = count,
             Fact::Caches(nodes) => self.caches = nodes,
+            Fact::PasswordGrace(digest, Some(until)) => drop(self.password_graces.insert(digest, until)),
+            Fact::PasswordGrace(digest, None) => drop(self.password_graces.remove(&digest)),
             Fact::ReplacesNobody(node) => self.replacements.retain(|_, new| *new != node),
             Fact::ChosenPrimary(node) | Fact::ChosenReplica(node) if self.shard_of(node).is_none() => {
                 return Err(VoidReason::Unknown);

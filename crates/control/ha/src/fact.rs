@@ -39,4 +39,6 @@ pub enum Fact {
     ChosenPrimary(NodeId),
     /// An operator wants this replica to stay in its shard.
     ChosenReplica(NodeId),
+    /// The former password with this digest is accepted until this Unix time in milliseconds. `None` once it is withdrawn.
+    PasswordGrace(String, Option<i64>),
 }

@@ -188,12 +188,14 @@ pub struct Topology {
     pub caches: BTreeSet<NodeId>,
     /// The slots, replicas and primaries that operators have placed.
     pub pins: OperatorPins,
+    /// For the digest of a password that the password file has replaced, the Unix time in milliseconds until which it is accepted.
+    pub password_graces: BTreeMap<String, i64>,
 }
 
 record!(Topology {
     required: 1 mandate, 2 controller, 3 members, 4 forgotten, 5 shards, 6 slots, 7 settings, 8 users, 9 format;
     optional: 10 keys, 11 shared_key, 12 hostnames, 13 departures, 14 search_indexes, 15 follow_repeated, 16 wrong_clocks,
-        17 file_users, 18 kept_shards, 19 uncounted, 20 replacements, 21 caches, 22 pins
+        17 file_users, 18 kept_shards, 19 uncounted, 20 replacements, 21 caches, 22 pins, 23 password_graces
 });
 
 /// Up to so many nodes, each hears every other.

@@ -295,13 +295,16 @@ fn load(call: &mut ServerCall<'_, '_>) -> OpResult {
     if config.acl_file().is_none() {
         return Err(NO_FILE);
     }
-    let listed = config
+    let loaded = config
         .listed_users()
         .map_err(|why| CommandError::owned(format!("ERR {why}. The users are unchanged.")))?;
-    let loaded = listed.clone();
+    let (followed, dir) =
+        (call.shared.followed_files.get().copied().unwrap_or_default(), config.values().dir);
+    let (listed, others) = (followed.current_lines(&dir, loaded.clone()), followed.user_names(&dir));
     let plan = move |users: &Users| {
-        // The default user stays as it is if the file does not name it.
-        let kept: BTreeSet<&[u8]> = listed.iter().map(User::name).chain([DEFAULT]).collect();
+        // The default user and those of the users file stay as they are if the `aclfile` does not name them.
+        let others = others.iter().map(String::as_bytes).chain([DEFAULT]);
+        let kept: BTreeSet<&[u8]> = listed.iter().map(User::name).chain(others).collect();
         let gone = users.iter().filter(|user| !kept.contains(user.name()));
         let gone = gone.map(|user| UserChange::Remove(user.name().to_vec()));
         let differs = |user: &&User| users.get(user.name()).is_none_or(|present| **present != **user);
@@ -315,7 +318,7 @@ fn save(call: &mut ServerCall<'_, '_>, users: &Users) -> Result<(), CommandError
     redoubt_config::replace_file(&path, &users.write()).map_err(|error| {
         CommandError::owned(format!("ERR the users could not be written to {}: {error}", path.display()))
     })?;
-    files::note_users_saved(&call.shared.values().dir);
+    files::note_users_saved(call.shared);
     if let Some(node) = &call.shared.node {
         files::note_acl_file(&node.failover, &Vec::from_iter(users.iter().map(|user| User::clone(user))));
     }

@@ -27,7 +27,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ConfigOp) -> OpResult {
             let config = shared.config.read().clone().without_replaced_password();
             rewrite(&config)?;
             if config.acl_file().is_none() {
-                files::note_users_saved(&shared.values().dir);
+                files::note_users_saved(shared);
             }
             shared.node.iter().for_each(|node| files::note_rewritten(&node.failover, &config));
             call.reply().ok();

@@ -7,7 +7,7 @@ mod password;
 pub(crate) use password::FollowedPassword;
 
 use crate::state::Shared;
-use redoubt_acl::{DEFAULT, User};
+use redoubt_acl::User;
 use redoubt_failover::files;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub struct SecretFiles {
 pub(crate) struct SecretsWatcher {
     files: SecretFiles,
     password: Option<FollowedPassword>,
-    /// The last contents of the users file, or why it could not be read.
+    /// The last contents of the users file, or why it could not be used.
     users: Option<Result<Vec<u8>, String>>,
 }
 
@@ -42,15 +42,11 @@ impl SecretsWatcher {
         shared: &Shared,
         files: SecretFiles,
         password: Option<FollowedPassword>,
-        mut listed: Vec<User>,
+        listed: Vec<User>,
     ) -> Result<SecretsWatcher, String> {
         let values = shared.values();
-        files::drop_outdated_lines(&values.dir, &mut listed);
-        if let Some((password, user)) =
-            password.as_ref().zip(listed.iter_mut().find(|user| user.name() == DEFAULT))
-        {
-            password.renew(user);
-        }
+        let kinds = files::FollowedFiles { password: password.is_some(), users: files.users.is_some() };
+        shared.followed_files.get_or_init(|| kinds);
         let mut watcher = SecretsWatcher { files, password, users: None };
         let followed = match watcher.read_users(shared) {
             Err(why) if values.ha.enabled && files::has_read_users_file(&values.dir) => {
@@ -59,7 +55,8 @@ impl SecretsWatcher {
             }
             read => read?,
         };
-        let all = followed.iter().flatten().cloned().chain(listed);
+        let all = [followed.clone().unwrap_or_default(), listed];
+        let all = all.into_iter().flat_map(|lines| kinds.current_lines(&values.dir, lines));
         shared.change_users(None, |users| all.for_each(|user| users.set(user)));
         followed.iter().for_each(|users| follow_users(shared, users));
         Ok(watcher)
@@ -87,19 +84,19 @@ impl SecretsWatcher {
     /// Returns the users of the users file, unless it is missing or has not changed since the last call.
     fn read_users(&mut self, shared: &Shared) -> Result<Option<Vec<User>>, String> {
         let Some(path) = &self.files.users else { return Ok(None) };
-        let contents = match std::fs::read(path) {
+        let read = match std::fs::read(path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            contents => contents.map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
+            Ok(bytes) if matches!(&self.users, Some(Ok(last)) if *last == bytes) => return Ok(None),
+            // A file that was refused may fit once the password has changed too.
+            Ok(bytes) => shared.config.read().parse_user_lines(&bytes).map(|users| (bytes, users)),
         };
-        if self.users.as_ref() == Some(&contents) {
-            return Ok(None);
+        let last = self.users.replace(read.clone().map(|(bytes, _)| bytes));
+        match read {
+            Ok((_, users)) => Ok(Some(users)),
+            Err(_) if last == self.users => Ok(None),
+            Err(why) => Err(format!("{}: {why}", path.display())),
         }
-        let read = self
-            .users
-            .insert(contents)
-            .clone()
-            .and_then(|bytes| shared.config.read().parse_user_lines(&bytes));
-        read.map(Some).map_err(|why| format!("{}: {why}", path.display()))
     }
 }
 

@@ -7,7 +7,7 @@ use redoubt_acl::{User, Users};
 use redoubt_clock::unix_ms;
 use redoubt_config::{Config, decode_text};
 use redoubt_failover::files::{self, PasswordHistory};
-use redoubt_failover::users::{UserChange, edit};
+use redoubt_failover::users::{UserChange, commit, edit};
 use redoubt_node::settings::change;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -55,13 +55,6 @@ impl FollowedPassword {
         Ok(Some(followed))
     }
 
-    /// Does the same for the default user of a line that CONFIG REWRITE or ACL SAVE has written.
-    pub(super) fn renew(&self, user: &mut User) {
-        if !self.password.is_empty() {
-            self.history.renew(user, &self.password);
-        }
-    }
-
     /// Ends a grace that is over, and applies a change of the file.
     pub(super) fn poll(&mut self, shared: &Arc<Shared>) {
         let now_ms = unix_ms();
@@ -76,6 +69,14 @@ impl FollowedPassword {
         }
         if let Some(password) = read_password(&self.path).filter(|password| *password != self.password) {
             self.rotate(shared, password);
+        }
+        // The agreed rules of the default user outlast this node's folder, so the end of a grace must too.
+        if let Some(ha) = &shared.ha {
+            let view = ha.view();
+            self.history.adopt(&view.topology);
+            if let Err(why) = commit(ha, self.history.news(&view.topology, now_ms)) {
+                tracing::debug!("The grace of the former password is not committed yet: {why}");
+            }
         }
     }
 

@@ -67,7 +67,11 @@ fn announcement_from_v1((clients, peers, zone, priority): V1Announcement) -> Ann
 fn disguise(fact: &Fact) -> Option<TopologyEntry> {
     let (name, value) = match fact {
         Fact::Format(_) | Fact::WrongClocks(_) | Fact::FileUsers(_) | Fact::KeptShards(_) => return None,
-        Fact::Caches(_) | Fact::ReplacesNobody(_) | Fact::ChosenPrimary(_) | Fact::ChosenReplica(_) => {
+        Fact::Caches(_)
+        | Fact::ReplacesNobody(_)
+        | Fact::ChosenPrimary(_)
+        | Fact::ChosenReplica(_)
+        | Fact::PasswordGrace(..) => {
             return None;
         }
         Fact::AddKey(node, key) | Fact::RemoveKey(node, key) => {

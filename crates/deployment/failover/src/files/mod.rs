@@ -4,10 +4,10 @@
 
 mod passwords;
 mod record;
-mod single;
+mod saved;
 
 pub use passwords::PasswordHistory;
-pub use single::{drop_outdated_lines, note_users_saved};
+pub use saved::{FollowedFiles, note_users_saved};
 
 use crate::FailoverContext;
 use crate::settings::{FOLLOW, FOLLOWED_NODES};
@@ -93,9 +93,15 @@ impl FileContents {
     /// Takes the settings of a start and the users that have a line there, and reads their records.
     pub fn open(config: &Config, users: &[User]) -> FileContents {
         let dir = config.values().dir;
+        let mut users = FileValues::open_deferred(dir.join(ACL_READ), rules_by_name(users));
+        // The configuration may include the users file, whose removals have been applied once already.
+        let outdated = saved::outdated(&dir);
+        if let Some(read) = &mut users.read {
+            read.retain(|name, digest| users.values.contains_key(name) || outdated.get(name) != Some(digest));
+        }
         FileContents {
             settings: FileValues::open_deferred(dir.join(SETTINGS_READ), settings_of(config)),
-            users: FileValues::open_deferred(dir.join(ACL_READ), rules_by_name(users)),
+            users,
             followed: None,
         }
     }
@@ -379,8 +385,26 @@ pub fn has_read_users_file(dir: &Path) -> bool {
 
 /// Takes the present users of the users file. A node proposes the edits, and a single server applies them at once.
 pub fn follow_users_file(core: &Core, node: Option<&FailoverContext>, users: &[User]) {
-    let Some(context) = node else { return single::follow(core, users) };
-    let mut contents = context.files.contents.lock();
-    contents.followed = Some(FileValues::open(core.values().dir.join(USERS_READ), rules_by_name(users)));
-    context.files.unsettle();
+    let mut file = FileValues::open(core.values().dir.join(USERS_READ), rules_by_name(users));
+    let alone = FileContents { followed: Some(file.clone()), ..FileContents::default() };
+    let edits = alone.user_edits(&Topology::default());
+    saved::note_outdated(core, &edits);
+    if let Some(context) = node {
+        // `propose` may have replaced the record meanwhile.
+        let mut contents = context.files.contents.lock();
+        let mut file = FileValues::open(core.values().dir.join(USERS_READ), file.values);
+        contents.followed.iter().for_each(|former| file.note_gone(former));
+        contents.followed = Some(file);
+        return context.files.unsettle();
+    }
+    if !edits.is_empty() {
+        core.change_users(None, |all| {
+            edits.iter().for_each(|(name, rules)| users::read(name, rules).apply(all))
+        });
+        tracing::info!(
+            "Users have changed as their file has: {}",
+            listed(&Vec::from_iter(edits.into_keys()))
+        );
+    }
+    file.mark_read(&file.values.clone(), |_| false);
 }

@@ -3,6 +3,9 @@
 
 use super::record::{ByName, digest, read, write};
 use redoubt_acl::User;
+use redoubt_ha::entry::TopologyEntry;
+use redoubt_ha::topology::Topology;
+use redoubt_ha::{ControlFormat, Fact};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -42,16 +45,41 @@ impl PasswordHistory {
         self.store();
     }
 
+    /// Takes the times of grace that the deployment knows of and this node does not, as after a start with an empty folder.
+    pub fn adopt(&mut self, topology: &Topology) {
+        for (digest, until_ms) in &topology.password_graces {
+            self.valid_until.entry(digest.clone()).or_insert(*until_ms);
+        }
+    }
+
+    /// Returns the entries that tell the deployment of each grace that has begun, and of each password that was dropped.
+    pub fn news(&self, topology: &Topology, now_ms: i64) -> Vec<TopologyEntry> {
+        let fact = |(digest, time): (&String, &i64)| {
+            let grace = match (*time, topology.password_graces.get(digest)) {
+                (DROPPED, Some(until_ms)) if *until_ms <= now_ms => None,
+                (time, None) if (now_ms..PRESENT).contains(&time) => Some(time),
+                _ => return None,
+            };
+            Some(TopologyEntry::Fact(Fact::PasswordGrace(digest.clone(), grace)))
+        };
+        self.valid_until.iter().filter(|_| topology.format >= ControlFormat::V3).filter_map(fact).collect()
+    }
+
     /// True if the file has replaced this password.
     pub fn has_replaced(&self, password: &str) -> bool {
         self.valid_until.get(&digest(password)).is_some_and(|time| *time != PRESENT)
     }
 
-    /// Gives a user from a saved line the file's password in place of those that it has replaced.
-    pub fn renew(&self, user: &mut User, password: &str) {
-        let replaced = self.valid_until.iter().filter(|(_, time)| **time != PRESENT);
-        if remove_passwords(user, replaced.map(|(digest, _)| digest)) {
-            add_password(user, password);
+    /// Gives a user from a saved line the file's password in place of those that it has replaced, by the record in `dir`.
+    pub(super) fn renew(dir: &Path, user: &mut User) {
+        let record = read(&dir.join(PASSWORDS_READ)).unwrap_or_default();
+        let present =
+            record.iter().find(|(known, time)| time.parse() == Ok(PRESENT) && **known != digest(""));
+        if let Some((present, _)) = present
+            && remove_passwords(user, record.keys().filter(|known| *known != present))
+        {
+            // A damaged digest leaves the user without that password.
+            let _ = user.apply(format!("#{present}").as_bytes());
         }
     }
 

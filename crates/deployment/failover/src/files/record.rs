@@ -93,6 +93,18 @@ impl FileValues {
         gone.chain(changed.map(|(name, value)| (&**name, Some(&**value)))).collect()
     }
 
+    /// Counts the names of a `former` version of the file as gone if this one lacks them. They may be in effect, and not recorded yet.
+    pub(super) fn note_gone(&mut self, former: &FileValues) {
+        let names = former.values.keys().chain(former.read.iter().flat_map(ByName::keys));
+        if let Some(read) = &mut self.read {
+            read.extend(
+                names
+                    .filter(|name| !self.values.contains_key(*name))
+                    .map(|name| (name.clone(), String::new())),
+            );
+        }
+    }
+
     /// Returns the lines that a record of the present values has.
     pub(super) fn lines(&self) -> impl Iterator<Item = String> {
         self.values.iter().map(|(name, value)| format!("{name} {}", digest(value)))
@@ -119,7 +131,7 @@ impl FileValues {
     }
 
     fn store(&mut self, read: ByName) {
-        if !self.is_deferred && (self.read.as_ref() != Some(&read) || !self.covers_default) {
+        if !self.is_deferred && (self::read(&self.record).as_ref() != Some(&read) || !self.covers_default) {
             write(&self.record, &read);
         }
         (self.read, self.covers_default) = (Some(read), true);

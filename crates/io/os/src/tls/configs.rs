@@ -33,6 +33,8 @@ pub struct Tls {
     loaded: RwLock<Option<TlsConfigs>>,
     /// The settings and the times of the files that it was made of.
     source: Mutex<Option<(TlsValues, Vec<Option<SystemTime>>)>>,
+    /// The times of the files that could not be used at the last try.
+    refused: Mutex<Vec<Option<SystemTime>>>,
 }
 
 /// One loaded set of TLS configurations, for clients, for nodes and for outgoing connections, with the flags that say
@@ -109,11 +111,10 @@ impl Tls {
         match self.configure(values) {
             Ok(()) => tracing::info!("New TLS connections use the certificate that is in the files now"),
             Err(why) => {
-                // Once for each change.
-                if let Some((_, times)) = &mut *self.source.lock() {
-                    *times = now;
+                // Logged once, but tried again: a certificate may not be in force yet.
+                if std::mem::replace(&mut *self.refused.lock(), now.clone()) != now {
+                    tracing::warn!("TLS goes on with the old certificate: {why}");
                 }
-                tracing::warn!("TLS goes on with the old certificate: {why}");
             }
         }
     }
