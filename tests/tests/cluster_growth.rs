@@ -30,6 +30,16 @@ fn more_nodes_are_more_shards() {
 }
 
 #[test]
+fn a_cluster_grows_although_commands_are_disabled() {
+    let disabled = ["FUNCTION \"\"", "FLUSHALL \"\"", "KEYS \"\""].map(|pair| ("rename-command", pair));
+    let mut cluster = TestDeployment::start_part_of_cluster((2, 0), 1, &disabled);
+    cluster.nodes[2].start();
+    until("the new shard has slots", || {
+        cluster.slot_counts().iter().filter(|count| **count > 0).count() == 3
+    });
+}
+
+#[test]
 fn a_spare_replica_goes_where_one_is_missing() {
     let mut cluster = TestDeployment::start_part_of_cluster((2, 1), 1, QUICK);
     let filling = SpreadKeys::write(&cluster);

@@ -106,6 +106,22 @@ fn nothing_removes_imported_keys_while_the_nodes_agree_on_their_owner() {
     assert_eq!(client.line("FLUSHALL"), ok());
 }
 
+#[test]
+fn no_key_outlasts_a_flush_of_the_source_at_any_stage() {
+    for stage in [Stage::Admitted, Stage::Locked, Stage::Written] {
+        let Some(site) = MoveSite::start(0, &[]) else { return };
+        let hold = site.hold(site.source(), stage, "handover");
+        // A call that waits behind another of its pipeline has a time limit too.
+        let mut client = site.source().client();
+        client.send_raw(b"PING\r\nFLUSHALL\r\n").unwrap();
+        let [_, reply] = [(); 2].map(|()| client.read().unwrap());
+        drop(hold);
+        assert_eq!(site.outcome(), "success ");
+        assert!(reply == ok() || reply.text().starts_with("TRYAGAIN"), "{reply}");
+        assert_eq!(keys_at(site.target()), if reply == ok() { 0 } else { KEYS }, "{stage:?}");
+    }
+}
+
 /// DEBUG POPULATE writes past the log, so the target does not get its keys.
 #[test]
 fn a_copy_that_differs_is_not_handed_over() {

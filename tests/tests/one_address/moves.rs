@@ -115,3 +115,21 @@ fn a_replica_that_was_held_up_during_a_move_shows_all_of_the_slot_or_nothing() {
         until("it answers for its slots only", || reader.line(&exists).is_error() != is_own);
     }
 }
+
+#[test]
+fn a_shard_whose_last_node_has_joined_another_is_no_source_of_messages() {
+    const MESSAGES: i64 = 200;
+    let cluster = TestDeployment::start_cluster(3, 0, ONE_SERVER);
+    let [publisher, listener, leaver] =
+        [SLOT, 8000, OTHER_SLOT].map(|slot| &cluster.nodes[cluster.primary_of(slot)]);
+    move_slots(&cluster, cluster.range_of(OTHER_SLOT), SLOT);
+    let replicate = format!("CLUSTER REPLICATE {}", publisher.client().run("CLUSTER MYID").text());
+    until("the node has changed its shard", || !leaver.client().line(&replicate).is_error());
+    until("it is in sync", || number(publisher, "ha", "ha_in_sync") == 2);
+    let (mut subscriber, mut client) = (listener.service(), publisher.service());
+    subscriber.run("SSUBSCRIBE b");
+    for message in 0..MESSAGES {
+        client.run(&format!("SPUBLISH b {message}"));
+        assert_eq!(subscriber.read().unwrap().list()[2].text(), message.to_string());
+    }
+}

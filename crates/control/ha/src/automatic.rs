@@ -4,6 +4,7 @@
 //! The rule is checked when the entry is applied, by comparing the topologies before and after it
 //! (docs/decisions/0049-automatic-steps.md).
 
+use crate::draining::DrainPlan;
 use crate::entry::{TopologyChange, TopologyEntry, VoidReason};
 use crate::ids::{NodeId, SetVersion, ShardId};
 use crate::rules::{SafetyRule, SafetyRules};
@@ -107,6 +108,10 @@ impl Topology {
             }
             AutomaticStep::Forget(_, process) => {
                 self.shard_of(process.node).map_or(Ok(()), |(id, _)| self.check_shard(after, id, copies))
+            }
+            // The move may have begun before the drain, and its target's nodes may have been told that they can stop.
+            AutomaticStep::MoveSlots(plan, _) if DrainPlan::new(self, copies).shards.contains(&plan.to.0) => {
+                Err(VoidReason::CostsCopy)
             }
             AutomaticStep::MoveSlots(plan, _) => self.check_target(plan.from.0, plan.to.0, copies),
             AutomaticStep::GiveUp(_, process, reason) => {

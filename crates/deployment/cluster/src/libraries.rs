@@ -44,6 +44,9 @@ pub(super) fn delete_outdated(
     target: ShardId,
     link: &mut SlotStream,
 ) -> io::Result<()> {
+    if context.core.renamed.as_ref().is_some_and(|renames| renames.name_of(b"FUNCTION").is_none()) {
+        return Ok(());
+    }
     let names_of = |shards: &BTreeSet<ShardId>| match libraries_of(&context.ha, shards)? {
         (codes, answers) if answers == shards.len() => {
             Ok(Vec::from_iter(codes.iter().map(|code| library_name(code))))

@@ -19,7 +19,7 @@ pub(super) struct OfferedCode {
 }
 
 impl OfferedCode {
-    /// Sends the libraries that are new or have changed since the last offer. A target that `has_slots` keeps its own version of a
+    /// Sends the changes of libraries since the last offer. A target that `has_slots` keeps its own version of a
     /// library unless that changes here during the move; one without slots may have missed updates.
     pub(super) fn offer_libraries(
         &mut self,
@@ -34,7 +34,15 @@ impl OfferedCode {
         }
         // An error of an earlier command must not be taken for that of a library.
         link.settle()?;
-        for code in functions.all() {
+        let all = functions.all();
+        for (name, _) in
+            self.libraries.extract_if(|name, _| all.iter().all(|code| library_name(code) != *name))
+        {
+            if !has_slots {
+                link.call_despite("not found", &[b"FUNCTION", b"DELETE", &name])?;
+            }
+        }
+        for code in all {
             let offered = self.libraries.get(&library_name(&code));
             if offered != Some(&code) {
                 load_library(link, &code, !has_slots || offered.is_some())?;

@@ -47,6 +47,8 @@ pub(crate) struct AllShardsCall {
     /// The request for a shard's slots.
     question: Vec<u8>,
     parts: Vec<ShardPart>,
+    /// For each shard of the last round, true if it was sent the call, and not only asked for its slots.
+    called: Vec<bool>,
     error: Option<Vec<u8>>,
     /// Set once the call was sent: the time of its first repetition, if there was one.
     repeated_at: Option<Option<Instant>>,
@@ -67,6 +69,7 @@ impl AllShardsCall {
             traits,
             question,
             parts: Vec::new(),
+            called: Vec::new(),
             error: None,
             repeated_at: None,
         }
@@ -99,18 +102,27 @@ impl AllShardsCall {
         if is_late || (missing.is_empty() && self.parts.is_empty()) {
             self.error.get_or_insert_with(|| UNCOVERED.into());
         }
-        let asks = |slot| {
+        self.called = missing.iter().map(|(shard, _)| self.only_part(*shard).is_none()).collect();
+        let asks = |((_, slot), is_called): ((ShardId, u16), &bool)| {
+            let slot = Some(slot);
             let question =
                 (self.question.clone(), RequestTraits { reads: true, slot, ..RequestTraits::default() });
-            [question.clone(), (self.request.clone(), RequestTraits { slot, ..self.traits }), question]
+            let call = is_called.then(|| (self.request.clone(), RequestTraits { slot, ..self.traits }));
+            [question.clone(), call.unwrap_or_else(|| question.clone()), question]
         };
-        missing.into_iter().filter(|_| self.error.is_none()).map(Some).flat_map(asks).collect()
+        missing.into_iter().zip(&self.called).filter(|_| self.error.is_none()).flat_map(asks).collect()
+    }
+
+    /// Returns the index of a shard's part if the shard need not run the call again, because that is not about keys.
+    fn only_part(&self, shard: ShardId) -> Option<usize> {
+        self.parts.iter().position(|part| part.shard == shard && !self.is_about_keys())
     }
 
     /// Stores the replies to a round of requests. False if a shard's slots have changed while it ran the call.
     fn take_replies(&mut self, mut replies: &[u8]) -> bool {
-        let mut is_steady = true;
+        let (mut is_steady, mut called) = (true, std::mem::take(&mut self.called).into_iter());
         while let [Some(before), Some(reply), Some(after)] = [(); 3].map(|()| next_frame(&mut replies)) {
+            let is_called = called.next().unwrap_or(true);
             let shown = |frame| {
                 Some(frame)
                     .filter(|frame: &&[u8]| frame[0] == b'$')
@@ -124,7 +136,9 @@ impl AllShardsCall {
             is_steady &= before == after;
             let (id, reply) = (ShardId(u64::from_be_bytes(*shard)), reply.to_vec());
             // A request follows its slot, so it may come to a shard that has run the call already.
-            if shard == same && (self.is_about_keys() || self.parts.iter().all(|part| part.shard != id)) {
+            if let Some(at) = self.only_part(id) {
+                self.parts[at].slots.iter_mut().zip(first).for_each(|(known, more)| *known |= more);
+            } else if shard == same && is_called {
                 if reply[0] == b'-' && self.command.tip("response_policy") != Some("one_succeeded") {
                     self.error.get_or_insert_with(|| reply.clone());
                 }
@@ -138,20 +152,18 @@ impl AllShardsCall {
         is_steady
     }
 
-    /// Returns a slot of each shard that has yet to run the call.
-    fn missing(&self, topology: &Topology) -> Vec<u16> {
+    /// Returns the shards with a slot that no part covers, each with one such slot.
+    fn missing(&self, topology: &Topology) -> Vec<(ShardId, u16)> {
         let mut missing: Vec<(ShardId, u16)> = Vec::new();
         for range in &topology.slots {
-            let uncovered = match self.is_about_keys() {
-                true => {
-                    (range.first..=range.last).find(|slot| !self.parts.iter().any(|part| part.shows(*slot)))
-                }
-                false => self.parts.iter().all(|part| part.shard != range.shard).then_some(range.first),
-            };
+            let uncovered =
+                (range.first..=range.last).find(|slot| !self.parts.iter().any(|part| part.shows(*slot)));
+            let lacks_call = !self.is_about_keys() && self.only_part(range.shard).is_none();
             let is_new = missing.iter().all(|(shard, _)| *shard != range.shard);
-            missing.extend(uncovered.filter(|_| is_new).map(|slot| (range.shard, slot)));
+            let slot = uncovered.or(lacks_call.then_some(range.first)).filter(|_| is_new);
+            missing.extend(slot.map(|slot| (range.shard, slot)));
         }
-        missing.into_iter().map(|(_, slot)| slot).collect()
+        missing
     }
 
     fn are_parts_disjoint(&self) -> bool {
@@ -231,6 +243,26 @@ mod tests {
             let (reply, reached) = run("flushall", &borders);
             assert!(reply == "+OK\r\n" && !reached.contains(&false), "{borders:?}: {reply}");
         }
+    }
+
+    /// The second shard has got its first slots, and this node hears of that only in the third round.
+    #[test]
+    fn a_call_without_keys_runs_once_on_each_shard_also_on_a_new_one() {
+        let command = lookup(b"wait").unwrap();
+        let mut call = AllShardsCall::new(command, (b"call".to_vec(), crate::traits_of(command)), None);
+        let (mut replies, mut calls) = (Vec::new(), [0, 0]);
+        for round in 0..4 {
+            let mut known = topology(5000);
+            known.slots[1].shard = ShardId(u64::from(round >= 2));
+            for (request, traits) in call.next_requests(&std::mem::take(&mut replies), &known, Instant::now())
+            {
+                let shard = known.owner_of(traits.slot.unwrap()).unwrap();
+                calls[shard.0 as usize] += usize::from(request == b"call");
+                Reply::new(&mut replies, false)
+                    .bulk(&shown_slots(shard, |slot| u64::from(slot >= 5000) == shard.0));
+            }
+        }
+        assert_eq!((calls, replies, call.error), ([1, 1], Vec::new(), None));
     }
 
     #[test]

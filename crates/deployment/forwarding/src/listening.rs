@@ -8,8 +8,8 @@ use crate::merge::{elements, payload};
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::core::Core;
 use redoubt_engine::pubsub::{Delivery, gets_foreign};
-use redoubt_ha::ShardId;
 use redoubt_ha::contact::Severed;
+use redoubt_ha::{NodeId, ShardId};
 use redoubt_node::{Endpoint, View};
 use redoubt_replication::NodeCommand;
 use redoubt_resp::ReplyScanner;
@@ -127,21 +127,23 @@ fn needed(kind: NodeNews, view: &View) -> Vec<(Option<ShardId>, Option<Endpoint>
     let others = view.topology.shards.iter().filter(|(_, shard)| !shard.replicas.contains(&view.me.node));
     // A shard is listened to before its first slot arrives.
     let has_slots = |id: ShardId| view.topology.slots.iter().any(|range| range.shard == id);
-    others
-        .map(|(id, shard)| (Some(*id), view.endpoint(shard.primary.node).filter(is_up), has_slots(*id)))
-        .collect()
+    // A shard without nodes still names its last primary, which may have the news of another shard by now.
+    let source = |id, node| view.endpoint(node).filter(|to| is_up(to) && has_news_of(id, node, view));
+    others.map(|(id, shard)| (Some(*id), source(*id, shard.primary.node), has_slots(*id))).collect()
+}
+
+/// True if a node is in sync in this shard, and the shard is not this node's own.
+fn has_news_of(id: ShardId, node: NodeId, view: &View) -> bool {
+    let shard = view.topology.shards.get(&id).filter(|shard| !shard.replicas.contains(&view.me.node));
+    shard.is_some_and(|shard| view.topology.current_in_sync(shard).any(|member| member.node == node))
 }
 
 /// True while a source has all news. A former primary has them as long as it is in sync, and a change would leave a gap.
 fn is_sound(source: &NewsSource, view: &View) -> bool {
-    let (node, topology) = (source.to.node, &view.topology);
-    let is_in_sync = |id| {
-        let shard = topology.shards.get(&id).filter(|shard| !shard.replicas.contains(&view.me.node));
-        shard.is_some_and(|shard| topology.current_in_sync(shard).any(|member| member.node == node))
-    };
+    let node = source.to.node;
     source.stage.get() != SourceStage::Ended
         && !view.is_down(node, redoubt_consensus::now())
-        && source.shard.is_none_or(is_in_sync)
+        && source.shard.is_none_or(|id| has_news_of(id, node, view))
 }
 
 /// Keeps the connections for one kind, and closes its clients when one is lost.

@@ -180,7 +180,8 @@ pub(super) fn show_slots(call: &mut ServerCall<'_, '_>, view: &View) -> OpResult
         .ok_or(CommandError::text("CLUSTERDOWN This node is in no shard"))?;
     // The client's writes may have come through other sessions.
     call.session.set_written(call.shared.log.end());
-    let hidden = call.shared.keyspace.hidden().snapshot();
-    call.reply().bulk(&redoubt_forwarding::shown_slots(shard, |slot| !hidden.has(slot)));
+    // The target of slots that are being handed over gets no more changes from here.
+    let shown = redoubt_forwarding::shown_slots(shard, |slot| !call.shared.may_have_left(slot));
+    call.reply().bulk(&shown);
     Ok(RunStatus::Done)
 }

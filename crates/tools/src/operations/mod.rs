@@ -179,7 +179,14 @@ pub(crate) fn remove_node(options: &RemoveOptions) -> Result<(), ToolError> {
     let (node, members) = (find(&info, &options.name)?, counted_members(&info));
     let is_cluster = first.is_cluster()?;
     let min_replicas = first.setting("min-replicas-to-write")?.parse().ok();
-    if let Some(why) = checks::removal_obstacle(&node, &members, is_cluster, min_replicas, options.force) {
+    // A drained shard has no slots, and so no writes to lose.
+    let is_drained = |connection: &mut RemoteServer, node: &NodeStatus| -> Result<bool, ToolError> {
+        let may_be = is_cluster && node.down && node.leads && connection.setting(DRAIN)? == node.id;
+        Ok(may_be && connection.info("ha")?.get("ha_nodes_draining") == "0")
+    };
+    if let Some(why) = checks::removal_obstacle(&node, &members, is_cluster, min_replicas, options.force)
+        && !is_drained(&mut first, &node)?
+    {
         return Err(ToolError::Unsafe(why));
     }
     let (draining, others) =
@@ -215,16 +222,12 @@ pub(crate) fn remove_node(options: &RemoveOptions) -> Result<(), ToolError> {
         })?;
     }
     wait_until(&format!("{} has stopped", node.address), options.wait, || {
-        let info = connect()?.info("ha")?;
-        let (members, is_drained) =
-            (info.members(), is_cluster && !node.down && info.get("ha_nodes_draining") == "0");
-        // Another node may have failed meanwhile. A drained shard has no slots, and so no writes to lose.
-        let is_spare = |now: &NodeStatus| {
-            now.down
-                && (checks::removal_obstacle(now, &members, is_cluster, None, true).is_none()
-                    || (is_drained && now.leads))
-        };
-        Ok(members.iter().find(|now| now.id == node.id).is_none_or(is_spare).then_some(()))
+        let mut connection = connect()?;
+        let members = connection.info("ha")?.members();
+        let Some(now) = members.iter().find(|now| now.id == node.id) else { return Ok(Some(())) };
+        // Another node may have failed meanwhile.
+        let is_spare = now.down && checks::removal_obstacle(now, &members, is_cluster, None, true).is_none();
+        Ok((is_spare || is_drained(&mut connection, now)?).then_some(()))
     })?;
     let mut connection = connect()?;
     connection.run(&["CLUSTER", "FORGET", &node.id])?;

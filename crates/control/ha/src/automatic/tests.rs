@@ -183,3 +183,16 @@ fn a_late_move_is_void_once_its_target_is_given_up() {
     assert!(matches!(late.verdict(&cluster.0), crate::slot_move::MoveOutcome::Void(_)));
     assert_eq!(cluster.apply(&late.entry()), Err(VoidReason::OldEpoch));
 }
+
+#[test]
+fn a_running_move_brings_no_slots_to_a_shard_that_is_drained() {
+    let mut cluster = Cluster::new();
+    let step = |slots, cluster: &mut Cluster| {
+        let plan = SlotMove { slots, ..MOVE };
+        cluster.step(AutomaticStep::MoveSlots(plan, cluster.0.versions_of(&plan)))
+    };
+    assert_eq!(step((0, 9), &mut cluster), Ok(()));
+    let nodes = format!("{:016x} {:016x}", 3, 4);
+    cluster.apply(&TopologyEntry::Set { name: "cluster-drain".into(), value: Some(nodes) }).unwrap();
+    assert_eq!(step((10, 19), &mut cluster), Err(VoidReason::CostsCopy));
+}

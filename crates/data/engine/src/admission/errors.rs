@@ -62,9 +62,10 @@ pub const STILL_RUNS: CommandError = CommandError::text("ERR a command or script
 pub const CANCELLED: CommandError = CommandError::text(
     "ERR cancelled, because the client has closed its connection or the read has held up replication",
 );
-/// The answer to a flush or a reload while the owner of imported slots is not known.
-pub const IMPORT_OPEN: CommandError =
-    CommandError::text("TRYAGAIN Slots are moving to this node, and this command would remove their keys");
+/// The answer to a flush or a reload while the owner of moving slots is not known.
+pub const IMPORT_OPEN: CommandError = CommandError::text(
+    "TRYAGAIN Slots are moving to this node or from it, and this command would remove their keys",
+);
 /// The answer to a forwarded call on a node that is not its primary. That node runs no later call of the connection either.
 pub const NOT_PRIMARY: &str = "NOTPRIMARY not executed: this node is not the primary";
 

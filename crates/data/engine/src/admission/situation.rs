@@ -42,7 +42,7 @@ bitflags! {
         const OBSERVER = 1 << 15;
         /// The server stops, and has aborted a script after its first write. The data are neither logged, saved nor shown any more.
         const TORN = 1 << 16;
-        /// A `FlushHold` is in force: imported slots may become this server's at any moment.
+        /// A `FlushHold` is in force: slots may come to this server or leave it at any moment.
         const FLUSHES_PAUSED = 1 << 17;
     }
 }

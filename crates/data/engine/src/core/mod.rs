@@ -232,7 +232,8 @@ impl Core {
     }
 
     /// True if another shard owns the hash slot, or may own it already.
-    pub(crate) fn may_have_left(&self, slot: u16) -> bool {
+    #[doc(hidden)]
+    pub fn may_have_left(&self, slot: u16) -> bool {
         // In this order: a slot that has moved is hidden before it is released.
         self.slots.as_ref().is_some_and(|slots| slots.is_held(slot) || self.keyspace.hidden().has(slot))
     }

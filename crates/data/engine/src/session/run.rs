@@ -70,9 +70,6 @@ impl Session {
         self.prepare(&mut batch.ctx.txn, &values);
         batch.ctx.fieldsets = self.fieldsets.take();
         let (ran, flow) = self.run_plans(&mut batch, &plans, ahead.as_ref(), generation);
-        if ran > 0 || flow == Flow::Forward {
-            self.waits.end_postponement();
-        }
         batch.ctx.txn.release();
         self.fieldsets = batch.ctx.fieldsets.take();
         self.settle(&mut batch, ran);
@@ -107,6 +104,9 @@ impl Session {
             if step == RunStatus::Long {
                 self.long.iter_mut().for_each(|long| long.spent = batch.clock.raw().saturating_sub(started));
                 return (index, Flow::Long);
+            }
+            if step != RunStatus::NotYet {
+                self.waits.end_postponement();
             }
             let mut reply = batch.output.buffer.len().saturating_sub(position) as u64;
             if !batch.shared_strings.is_empty() {

@@ -12,6 +12,7 @@ use crate::slot_stream::SlotStream;
 use redoubt_clock::unix_ms;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::client::Mail;
+use redoubt_engine::commit::drain::FlushHold;
 use redoubt_engine::commit::stages::{CallStage, reach};
 use redoubt_ha::SafetyRules;
 use redoubt_ha::release::ReleaseSource;
@@ -171,6 +172,8 @@ impl GroupMigration<'_> {
         self.await_commit(Duration::from(timing.replica_timeout) + timing.handover.into())?;
         drain(None)?;
         let began = Instant::now();
+        // A flush after the last changes were sent would leave the keys at the target.
+        let flushes = FlushHold::new(&self.context.core);
         slots.hold(vec![self.slots]);
         let drained = drain(Some(self.pause_limit()));
         reach(CallStage::Locked, "handover");
@@ -194,6 +197,7 @@ impl GroupMigration<'_> {
         if !*self.context.core.stop.borrow() {
             slots.release();
         }
+        drop(flushes);
         self.task.note_held(began.elapsed());
         for client in &self.context.core.clients {
             client.mailbox.post(Mail::SlotsMoved);
