@@ -201,3 +201,78 @@ fn a_read_of_several_shards_keeps_the_watches() {
         }
     }
 }
+
+#[test]
+fn wait_counts_a_write_that_was_forwarded_before_its_node_became_the_primary() {
+    let all = TestDeployment::start(3, &[]);
+    let next = &all.nodes[(all.wait_ready() + 1) % 3];
+    let mut client = next.client();
+    client.run("SET k v");
+    hand_over(&all);
+    // A third replica, which has only the first byte.
+    let mut replica = next.client();
+    send(&mut replica, "PSYNC ? -1");
+    until("all replicas are online", || {
+        send(&mut replica, "REPLCONF ACK 1");
+        next.client().run("WAIT 3 100").int() == 3
+    });
+    assert!(client.run("WAIT 3 100").int() < 3);
+}
+
+#[test]
+fn a_readonly_client_reads_at_the_primary_while_it_watches_keys_there() {
+    let all = TestDeployment::start(3, &[]);
+    let (primary, mut client) = (&all.nodes[all.wait_ready()], all.other().client());
+    client.run_all(&["READONLY", "GET k", "WATCH k", "GET k", "UNWATCH", "GET k"]);
+    assert!(primary.field("commandstats", "cmdstat_get").starts_with("calls=1,"));
+}
+
+#[test]
+fn a_call_stays_blocked_through_handovers_that_are_far_apart() {
+    let all = TestDeployment::start(3, &[QUICK]);
+    let first = all.wait_ready();
+    let mut worker = all.nodes[(first + 2) % 3].client();
+    send(&mut worker, "BLPOP jobs 0");
+    await_blocked(&all, 1);
+    hand_over(&all);
+    // Longer than a request waits for a primary.
+    assert!(!worker.has_data(Duration::from_secs(9)).unwrap());
+    let back = format!("FAILOVER TO {} 6379", all.nodes[first].ip);
+    until("the handover begins", || all.nodes[all.primary()].ask(&back) == Some(ok()));
+    until("the first node leads again", || all.primary() == first);
+    all.nodes[first].client().run("RPUSH jobs a");
+    assert_eq!(worker.read().unwrap().list()[1].text(), "a");
+}
+
+#[test]
+fn a_read_that_comes_back_to_a_promoted_node_is_still_opted_in() {
+    let mut all = TestDeployment::start(3, &[QUICK]);
+    let primary = all.wait_ready();
+    let mut readers = Vec::from_iter(all.others().into_iter().map(TestNode::client));
+    for reader in &mut readers {
+        reader.hello3();
+        reader.run_all(&["CLIENT TRACKING on OPTIN", "CLIENT CACHING yes"]);
+        send(reader, "XREAD BLOCK 0 STREAMS s 5");
+    }
+    await_blocked(&all, 2);
+    // This spends the tracking of the key, and answers nobody.
+    all.nodes[primary].client().run("XADD s 1 a b");
+    all.kill_primary();
+    await_blocked(&all, 2);
+    assert_eq!(number(&all.nodes[all.primary()], "stats", "tracking_total_keys"), 1);
+}
+
+#[test]
+fn a_replica_that_cannot_follow_closes_its_subscribers() {
+    let mut all = TestDeployment::start(3, &[QUICK]);
+    let (primary, replica) = (all.wait_ready(), (all.primary() + 1) % 3);
+    let fill = "EVAL 'for i = 1, 1000 do redis.call(\"SET\", i, i) end' 0";
+    all.nodes[primary].client().run_all(&[fill, "CONFIG SET rdb-key-save-delay 500000"]);
+    all.nodes[replica].kill();
+    all.nodes[replica].empty();
+    all.nodes[replica].start();
+    until("the full sync runs", || all.nodes[replica].field("replication", "master_sync_in_progress") == "1");
+    let mut subscriber = all.nodes[replica].client();
+    send(&mut subscriber, "SUBSCRIBE news");
+    assert!(subscriber.drain(Duration::from_secs(60)).unwrap().1, "the connection closes");
+}

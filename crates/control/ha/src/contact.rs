@@ -55,7 +55,7 @@ pub struct Contact {
     pub outgoing: Severed,
     /// For those that the other node dials.
     pub incoming: Severed,
-    /// True if most other nodes report no fault of that node, so that nothing will replace it.
+    /// True if that node works with most others in both directions, so that the fault counts as this node's.
     pub is_well_elsewhere: bool,
 }
 
@@ -191,12 +191,13 @@ impl Contacts {
                 Some(ContactFault::Unheard) => complaint,
                 _ => self.report.blocked.contains(&node).then_some(ContactFault::PortBlocked),
             };
-            let others = || self.missed.iter().filter(|(from, _)| **from != node);
-            let is_missed = |(_, (missed, _)): &(_, &(BTreeSet<NodeId>, _))| missed.contains(&node);
+            let others = || self.missed.keys().copied().filter(|from| *from != node);
+            let misses = |from, to| self.missed.get(&from).is_some_and(|(missed, _)| missed.contains(&to));
+            let is_cut = |other: &NodeId| misses(*other, node) || misses(node, *other);
             let contact = Contact {
                 fault: own.or(complaint),
                 is_well_elsewhere: own.or(complaint).is_some()
-                    && 2 * others().filter(is_missed).count() < others().count(),
+                    && 2 * others().filter(is_cut).count() < others().count(),
                 outgoing: severed(&mut pair.outgoing, own.is_some(), passed, timing),
                 incoming: severed(&mut pair.incoming, is_silent || complaint.is_some(), passed, timing),
             };
@@ -258,6 +259,21 @@ mod tests {
             }
             pair.sides.iter_mut().for_each(|side| side.report.blocked.clear());
             assert_eq!(pair.run(50, [true; 2], LivenessSource::Heartbeats), [Contact::default(); 2]);
+        }
+    }
+
+    #[test]
+    fn a_node_that_reaches_nobody_is_not_well_elsewhere() {
+        for (blocked, is_well) in [(0..1, true), (0..5, false)] {
+            let (mut contacts, now, node) = (Contacts::default(), Time::default(), NodeId(5));
+            (1..5).for_each(|from| {
+                contacts.take_report(now, (NodeId(from), NodeId(0)), &ContactReport::default())
+            });
+            let report = ContactReport { blocked: blocked.map(NodeId).collect(), ..ContactReport::default() };
+            contacts.take_report(now, (node, NodeId(0)), &report);
+            let evidence = ContactEvidence { node, heard: None, source: LivenessSource::Heartbeats };
+            contacts.review(now, &Timing::default(), [evidence].into_iter());
+            assert_eq!(contacts.faulty[&node].is_well_elsewhere, is_well);
         }
     }
 

@@ -9,6 +9,7 @@ use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::session::Session;
 use redoubt_locks::Mutex;
+use redoubt_node::View;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -67,6 +68,11 @@ pub(crate) fn routing_of(client: &Client, values: &Values) -> Routing {
 }
 
 impl ForwardingState {
+    /// True if a replica may answer the client's reads. After a WATCH on the primary, EXEC would accept a value that was old when it was read.
+    pub(crate) fn reads_replica(&self, session: &Session, view: &View) -> bool {
+        self.reads_here && !view.awaits_first_sync && !session.transaction().has_remote_watches()
+    }
+
     /// Handles RESET. A connection on which another node forwards clients stays one.
     pub fn reset(&mut self) {
         let (is_forwarded, socket, served) = (self.is_forwarded, self.socket.take(), self.served.take());

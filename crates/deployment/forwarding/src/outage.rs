@@ -39,6 +39,8 @@ impl PrimaryOutage {
             }
             (_, Severed::Streams | Severed::All) => flag::SERVICE | flag::NEEDS_PRIMARY | flag::PUBSUB,
             (Severed::Streams | Severed::All, _) => flag::SERVICE | flag::NEEDS_PRIMARY,
+            // Messages and invalidations come with the replication stream.
+            _ if view.is_behind() => flag::PUBSUB | flag::TRACKING,
             _ => 0,
         };
         if !is_lost {

@@ -101,9 +101,7 @@ impl<'p> CallRouter<'p> {
     fn traits_of_client(&self, session: &Session) -> ClientTraits {
         ClientTraits {
             is_forwarded: self.state.is_forwarded,
-            reads_replicas: self.state.reads_here
-                && !self.values.ha.is_witness
-                && !self.view.awaits_first_sync,
+            reads_replicas: self.state.reads_replica(session, self.view) && !self.values.ha.is_witness,
             tracks: session.client().has(flag::TRACKING) && !session.client().has(flag::ONE_SERVER),
             knows_redirect: session.client().has(flag::CAPA_REDIRECT),
         }

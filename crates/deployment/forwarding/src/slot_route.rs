@@ -70,7 +70,7 @@ pub(crate) fn slot_route(
         // A message to a shard's channel goes the way of its writes.
         writes: call.needs.intersects(Needs::WRITE)
             || matches!(command.spec.run, Run::Engine(EngineOp::Spublish)),
-        reads_here: state.reads_here && !view.awaits_first_sync && has_kept_keys(context, slot),
+        reads_here: state.reads_replica(session, view) && has_kept_keys(context, slot),
         has_channel: command.spec.flags.has(Flags::PUBSUB),
     };
     if !keeps_to_watched(state, session, call, (view, slot)) {

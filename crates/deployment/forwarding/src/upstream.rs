@@ -12,6 +12,7 @@ use super::state::{SetupCommands, UpstreamState, unblock_request};
 use super::upstream_event::UpstreamEvent;
 use crate::ForwardingContext;
 use redoubt_engine::session::Session;
+use redoubt_ha::NodeId;
 use redoubt_node::{Endpoint, Route, View};
 use redoubt_replication::OutcomeInquiry;
 use std::pin::Pin;
@@ -70,8 +71,10 @@ pub(super) struct Upstreams {
     waits_since: Option<Instant>,
     misrouted_since: Option<Instant>,
     is_held_up: bool,
-    /// Time since which nodes have refused requests, without a reply in between.
-    refused_since: Option<Instant>,
+    /// Times of the first and the last refusal of `primary`, without a reply in between.
+    refusals: Option<(Instant, Instant)>,
+    /// The last node that `route` has named.
+    primary: Option<NodeId>,
     backoff_until: Option<Instant>,
     rest: Duration,
     /// Time of the last decision. Timers that expire later wake the client's task.
@@ -101,7 +104,8 @@ impl Upstreams {
             waits_since: None,
             misrouted_since: None,
             is_held_up: false,
-            refused_since: None,
+            refusals: None,
+            primary: None,
             backoff_until: None,
             rest: REST,
             decided_at: Instant::now(),
@@ -276,9 +280,10 @@ impl Upstreams {
         self.is_led = leads;
         let is_ready = self.queue.is_ready();
         let unanswered = !self.queue.is_idle();
-        if !unanswered {
-            // What was refused has its answer: the next request has a patience of its own.
-            self.refused_since = None;
+        let is_new = matches!(&self.route, Route::To(to) if self.primary.replace(to.node) != Some(to.node));
+        if !unanswered || is_new {
+            // The next request has a patience of its own, and so has the next primary.
+            self.refusals = None;
         }
         self.note_waiting(unanswered && !self.queue.is_in_flight() && !(leads && is_ready), now);
         let misrouted = self.upstream.as_ref().filter(|_| !leads);
@@ -302,9 +307,15 @@ impl Upstreams {
         if !waits {
             self.waits_since = None;
         } else if self.waits_since.is_none() {
-            self.waits_since = Some(self.refused_since.unwrap_or(now));
+            self.waits_since = Some(self.refused_since(now));
             self.context.figures.waits.fetch_add(1, Relaxed);
         }
+    }
+
+    /// Returns the start of the present series of refusals, or `now`. A node refuses within half of `max_wait`, so after a longer
+    /// silence it has accepted a blocking call.
+    fn refused_since(&self, now: Instant) -> Instant {
+        self.refusals.filter(|(_, last)| now - *last < self.max_wait * 3 / 4).map_or(now, |(first, _)| first)
     }
 
     /// Opens a session on a node.
@@ -398,14 +409,14 @@ impl Upstreams {
     /// Records that the node has refused requests because it is not the primary.
     #[inline]
     pub(super) fn note_refusal(&mut self, now: Instant) {
-        self.refused_since.get_or_insert(now);
+        self.refusals = Some((self.refused_since(now), now));
         self.context.figures.rerouted.fetch_add(1, Relaxed);
     }
 
     /// Resets the refusal timer and the backoff, because a reply or part of one has arrived.
     #[inline]
     pub(super) fn note_progress(&mut self) {
-        self.refused_since = None;
+        self.refusals = None;
         self.rest = REST;
     }
 

@@ -23,7 +23,7 @@ fn is_in_sync(view: &View) -> Result<(), &'static str> {
     match view.topology.shard_of(view.me.node) {
         None if view.topology.shards.is_empty() => Err("the deployment has no primary yet"),
         None if view.is_witness() => Ok(()),
-        Some((_, shard)) if shard.is_in_sync(view.me) || view.slow.contains(&view.me.node) => Ok(()),
+        Some(_) if !view.is_behind() => Ok(()),
         _ => Err("not in sync with the primary"),
     }
 }

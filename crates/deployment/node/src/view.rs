@@ -271,6 +271,13 @@ impl View {
         })
     }
 
+    /// True if this node is a replica that is neither in sync nor merely slow.
+    #[doc(hidden)]
+    pub fn is_behind(&self) -> bool {
+        let own = self.topology.shard_of(self.me.node);
+        own.is_some_and(|(_, shard)| !shard.is_in_sync(self.me) && !self.slow.contains(&self.me.node))
+    }
+
     /// Returns the client addresses of all other members.
     #[doc(hidden)]
     pub fn others(&self) -> impl Iterator<Item = Endpoint> {

@@ -118,6 +118,15 @@ impl ClientTracking {
         }
     }
 
+    /// Notes that a forwarded call has come back unanswered. Its CLIENT CACHING YES holds again.
+    #[doc(hidden)]
+    pub fn note_return(&mut self) {
+        if let Some(active) = &mut self.0 {
+            active.options.is_told |=
+                active.forwarded.take().is_some() && active.options.wanted == TrackingMode::OptIn;
+        }
+    }
+
     /// Notes that a forwarded call was answered. The replication stream may have overtaken the reply, so a client that got an
     /// invalidation meanwhile gets another.
     pub fn note_answer(&mut self, core: &Core) {

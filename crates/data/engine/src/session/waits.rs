@@ -36,6 +36,8 @@ pub(super) struct SessionWaits {
     job: Option<Arc<BackgroundJob>>,
     /// The client waits for an event that the server will report: until when, if it has a limit.
     told: Option<Option<i64>>,
+    /// True if CLIENT REPLY has asked for no reply to the call that began the last such wait.
+    is_muted: bool,
     postponed: Option<PostponedCall>,
     /// True if the client has closed its side while its calls waited for a route or a handover.
     has_left: bool,
@@ -147,7 +149,7 @@ impl Session {
     /// Makes the client wait for an event that the server will report, until `deadline_ms` if it is given. The client
     /// counts as blocked.
     pub fn await_notification(&mut self, deadline_ms: Option<i64>) {
-        self.waits.told = Some(deadline_ms);
+        (self.waits.told, self.waits.is_muted) = (Some(deadline_ms), self.mutes());
         self.client.set(flag::BLOCKED, true);
         self.core.stats.parked(1);
     }
@@ -155,6 +157,12 @@ impl Session {
     /// True during a wait begun by `await_notification`.
     pub fn awaits_notification(&self) -> bool {
         self.waits.told.is_some()
+    }
+
+    /// True if the call that has last used `await_notification` gets no reply.
+    #[doc(hidden)]
+    pub fn mutes_notification(&self) -> bool {
+        self.waits.is_muted
     }
 
     /// Ends a wait begun by `await_notification`. False if the client was not waiting.

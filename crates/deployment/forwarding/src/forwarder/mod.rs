@@ -418,6 +418,7 @@ impl Forwarder {
                 client.session.put_multi(multi);
                 requests = exec_request(self.context.core.renamed.as_ref());
             }
+            client.session.tracking_mut().note_return();
             if self.is_muted && !client.session.mutes() {
                 *client.session.reply_mode() = ReplyMode::SkipNext;
             }

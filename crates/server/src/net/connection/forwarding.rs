@@ -81,6 +81,8 @@ impl ClientConnection {
                 let unblocks = self.forwarder.take().and_then(|forwarder| forwarder.pending_unblock());
                 self.pending_unblock = unblocks.map(|with_error| (self.replies.output.end(), with_error));
                 self.client.set(flag::BLOCKED, false);
+                // WAIT also counts the writes that the former primary has run for this client.
+                self.session.set_written(self.state.shared.log.end());
                 self.requests.put_first(requests);
             }
         }

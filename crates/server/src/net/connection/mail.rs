@@ -114,6 +114,9 @@ impl ClientConnection {
             Reply::new(&mut self.replies.output.buffer, self.session.resp3()).error(&error);
             self.closing |= shared.ha.is_none();
         }
+        if self.session.mutes_notification() {
+            self.replies.output.buffer.truncate(position);
+        }
     }
 
     /// Marks the connection for closing if its next reply is still held for the replicas' confirmation. If no earlier reply
