@@ -9,7 +9,7 @@ use std::time::Duration;
 pub(crate) fn ping(node: &NodeOptions) -> Result<String, ToolError> {
     let mut connection = node.connect()?;
     // The service port would ask the primary, but a node without one is alive. A user may lack the right to this call.
-    connection.call(&["REPLCONF", "service-view", "no"])?;
+    connection.call(&crate::connection::ORDINARY_VIEW)?;
     match connection.run(&["PING"]) {
         Ok(reply) if text(&reply) == "PONG" => Ok(text(&reply)),
         Ok(reply) => Err(ToolError::Unhealthy(text(&reply))),

@@ -55,3 +55,21 @@ fn django_and_the_tools_of_redis_work_while_the_cluster_grows_and_loses_a_primar
     });
     round();
 }
+
+#[test]
+fn backup_and_restore_cover_all_shards_through_each_service_port() {
+    use crate::backup_checks::{assert_fails, tool};
+    let cluster = TestDeployment::start_cluster(2, 1, ONE_SERVER);
+    let mut client = cluster.nodes[0].service();
+    client.run_all(&["MSET a 1 b 2", "ACL SETUSER limited on >p ~* +@all -replconf"]);
+    for address in cluster.nodes.iter().map(TestNode::service_address) {
+        let folder = redoubt_tests::data::TestDir::empty();
+        let backup =
+            |login| tool(&format!("backup --keep 7 --from redis://{login}{address} {}", folder.path()), b"");
+        assert_fails(backup("limited:p@"), "NOPERM");
+        backup("").unwrap();
+        client.run("FLUSHALL");
+        tool(&format!("restore --to redis://{address} {}", folder.path()), b"").unwrap();
+        assert_eq!(client.run("EXISTS a b").int(), 2);
+    }
+}

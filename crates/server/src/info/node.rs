@@ -240,6 +240,9 @@ pub(super) fn replication(context: &InfoContext<'_>, page: &mut InfoPage) {
 
 pub(super) fn ha(context: &InfoContext<'_>, page: &mut InfoPage) {
     super::ha::print(context.shared, page);
+    if context.values.ha.cluster.enabled && !shows_cluster(context.values, context.client) {
+        page.field("ha_hides_cluster", 1);
+    }
 }
 
 pub(super) fn cpu(context: &InfoContext<'_>, page: &mut InfoPage) {

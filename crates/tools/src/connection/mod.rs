@@ -24,6 +24,10 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const ABSENCE: Duration = Duration::from_secs(60);
 /// Time between two tries.
 pub(crate) const RETRY: Duration = Duration::from_millis(100);
+/// The field of `INFO ha` by which a node says that it shows its cluster to this connection as one server.
+const HIDES_CLUSTER: &str = "ha_hides_cluster";
+/// Makes a connection to a service port behave as on the ordinary port.
+pub(crate) const ORDINARY_VIEW: [&str; 3] = ["REPLCONF", "service-view", "no"];
 
 /// The address of a server, and a connection to it. Its errors name the server.
 ///
@@ -127,6 +131,20 @@ impl RemoteServer {
         if self.seeks_primary {
             return Ok(primary::find(self)?.client.expect("it has been opened"));
         }
+        // With `ha-one-server`, a tool would take one shard of a cluster for all of it.
+        let (mut client, no_reply) = (self.log_in()?, |error| RemoteError::NoReply(self.shown(), error));
+        match client.call(&["INFO", "ha"]).map_err(no_reply)? {
+            // The caller's own command is to get that refusal, after which a server may close the connection.
+            Frame::Error(_) => return self.log_in(),
+            info if ServerInfo::parse(&text(&info)).has(HIDES_CLUSTER) => {
+                client.call(&ORDINARY_VIEW).map_err(no_reply)?;
+            }
+            _ => {}
+        }
+        Ok(client)
+    }
+
+    fn log_in(&self) -> Result<Client, RemoteError> {
         let ((host, port), anonymous) =
             (self.host_and_port()?, Source { password: None, ..self.address.clone() });
         let client = Remote::new(&anonymous, &self.encryption)
@@ -241,8 +259,11 @@ impl RemoteServer {
         self.order(&["CONFIG", "SET", name, value])
     }
 
-    /// True if the server is a node of a cluster.
+    /// True if the server is a node of a cluster. Fails for a user who may see that only as one server.
     pub(crate) fn is_cluster(&mut self) -> Result<bool, RemoteError> {
+        if self.info("ha")?.has(HIDES_CLUSTER) {
+            self.order(&ORDINARY_VIEW)?;
+        }
         Ok(self.info("cluster")?.field("cluster_enabled").is_some_and(|on| on != "0"))
     }
 

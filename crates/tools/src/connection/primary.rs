@@ -45,6 +45,6 @@ pub(super) fn find(server: &RemoteServer) -> Result<RemoteServer, RemoteError> {
         others.push(connection);
     }
     // INFO replication is to show the real role. A version that refuses this has no service port.
-    first.call(&["REPLCONF", "service-view", "no"])?;
+    first.call(&super::ORDINARY_VIEW)?;
     Ok(first)
 }
