@@ -76,3 +76,22 @@ fn a_malformed_end_is_cut_off_up_to_the_size_that_is_set() {
     node.start();
     assert_eq!(keys(node), 10);
 }
+
+#[test]
+fn an_append_only_file_that_a_command_has_switched_on_is_continued_at_a_start() {
+    let (mut all, order) = deploy(2, &[("appendonly", "no"), ("appendfsync", "always")]);
+    write(&all.nodes[order[0]], 0..2000);
+    all.nodes[order[0]].client().run("CONFIG SET appendonly yes");
+    let mut client = all.nodes[order[0]].client();
+    client.run("SET {a}0 last");
+    until("both files have it", || client.run("WAITAOF 1 1 100").list().iter().all(|count| count.int() == 1));
+    kill_all(&mut all);
+    // No rewrite would end.
+    all.nodes.iter_mut().for_each(|node| node.set("rdb-key-save-delay", "200000"));
+    let order = start_all(&mut all);
+    write(&all.nodes[order[0]], 2000..2100);
+    kill_all(&mut all);
+    all.nodes.iter_mut().for_each(|node| node.unset("rdb-key-save-delay"));
+    start_all(&mut all);
+    assert_eq!(keys(&all.nodes[0]), 2100);
+}

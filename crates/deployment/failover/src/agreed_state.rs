@@ -125,6 +125,31 @@ async fn follow(
     }
 }
 
+/// Returns the users and the settings of a state, with the edits of this node's files.
+fn with_edits(context: &FailoverContext, topology: &Topology) -> [BTreeMap<String, String>; 2] {
+    let (mut users, mut settings) = (topology.users.clone(), topology.settings.clone());
+    for edit in context.files.edits(topology) {
+        match edit {
+            TopologyEntry::User { name, rules: Some(rules) } => drop(users.insert(name, rules)),
+            TopologyEntry::Set { name, value: Some(value) } => drop(settings.insert(name, value)),
+            _ => {}
+        }
+    }
+    [users, settings]
+}
+
+/// Like `apply`, for the stored state before the load. The load then continues an append-only file that the nodes have agreed on.
+/// Switched on afterwards, that file would keep no write until the end of a rewrite.
+pub(crate) fn apply_before_load(context: &FailoverContext, stored: &Topology) {
+    apply(context);
+    let [_, settings] = with_edits(context, stored);
+    if settings.get("appendonly").is_some_and(|value| value == "yes")
+        && !context.server.values().ha.is_witness
+    {
+        context.server.note("appendonly", "yes");
+    }
+}
+
 /// Like `apply`, for the thread that leads and follows, which starts once the data are loaded.
 pub(crate) fn apply_with_data(context: &FailoverContext) {
     context.agreed.applied.lock().has_data = true;
@@ -135,14 +160,7 @@ pub(crate) fn apply_with_data(context: &FailoverContext) {
 pub(crate) fn apply(context: &FailoverContext) {
     let (server, mut applied) = (&context.server, context.agreed.applied.lock());
     let OfferedState { topology, is_current, .. } = context.agreed.offered.borrow().clone();
-    let (mut users, mut settings) = (topology.users.clone(), topology.settings.clone());
-    for edit in context.files.edits(&topology) {
-        match edit {
-            TopologyEntry::User { name, rules: Some(rules) } => drop(users.insert(name, rules)),
-            TopologyEntry::Set { name, value: Some(value) } => drop(settings.insert(name, value)),
-            _ => {}
-        }
-    }
+    let [users, mut settings] = with_edits(context, &topology);
     settings.retain(|name, _| applied.has_data || !DURABILITY.contains(&name.as_str()));
     let is_late = !*context.agreed.has_caught_up.borrow()
         || context.ha.configured.load(Acquire) < context.agreed.late_index.load(Acquire);

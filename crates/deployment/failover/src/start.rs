@@ -180,7 +180,7 @@ fn apply_stored(opened: &NodeResources, inbox: &mut Inbox<Topology>) -> Option<A
     let stored = std::iter::from_fn(|| inbox.applied.try_recv().ok()).last()?;
     let own = node_password(context);
     context.agreed.offer(stored.index, &stored.facts, false);
-    agreed_state::apply(context);
+    agreed_state::apply_before_load(context, &stored.facts);
     let agreed = node_password(context);
     if agreed != own {
         group.set_secret(Secret::derive(agreed.as_bytes()));

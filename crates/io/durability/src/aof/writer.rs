@@ -26,6 +26,8 @@ const RETRY: Duration = Duration::from_millis(200);
 const SYNC_EVERY: Duration = Duration::from_secs(1);
 /// Memory kept for the next batch, bytes.
 const SPARE_BYTES: usize = 4 << 20;
+/// Most bytes in one write, so that a slow disk can be told from one that hangs.
+const PROGRESS_BYTES: usize = 1 << 20;
 
 /// An fsync of the append-only file that is running on the sync thread. The fsync began at `started` and makes the
 /// first `upto` bytes of the file durable.
@@ -301,7 +303,13 @@ impl AofWriter {
 
     fn write(&mut self, batch: &AofBatch) -> io::Result<()> {
         let started = Instant::now();
-        let written = batch.parts().try_for_each(|part| self.file.write_all(part));
+        let written = batch.parts().flat_map(|part| part.chunks(PROGRESS_BYTES)).try_for_each(|part| {
+            // A disk that makes progress does not hang, unless replies wait for the whole batch.
+            if part.len() < batch.size() && self.policy() != Policy::Always {
+                *self.shared.aof.figures.writing.lock() = Some(Instant::now());
+            }
+            self.file.write_all(part)
+        });
         let shared = &self.shared;
         shared.note_latency("aof-write", started);
         let meanwhile = if self.running.is_some() {
