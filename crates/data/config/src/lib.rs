@@ -298,8 +298,12 @@ impl Config {
         }
         let mut changed = Changed::default();
         for (index, value, text) in parsed {
+            let share = self.share_text(index).cloned();
             self.note_share(index, text);
-            if self.values[index] != value || !self.is_explicit(index) {
+            if self.values[index] != value
+                || share.as_ref() != self.shares.get(&index)
+                || !self.is_explicit(index)
+            {
                 self.named[index] = true;
                 changed.before.push((index, std::mem::replace(&mut self.values[index], value)));
             }
@@ -378,6 +382,7 @@ impl Config {
         for (index, _) in &changed.before {
             self.values[*index] = copy.values[*index].clone();
             self.named[*index] = true;
+            self.note_share(*index, &copy.shared_text(*index));
         }
         if changed.has("requirepass") {
             self.set_default_password();

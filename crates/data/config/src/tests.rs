@@ -349,7 +349,10 @@ fn a_share_of_the_memory_stays_one_for_other_nodes_and_in_the_file() {
     for (text, line) in [("50%", "50%"), ("1048576", "1mb"), ("60%", "60%")] {
         let pairs = [("maxmemory", text)];
         assert_eq!(config.of_deployment(&pairs, false).unwrap()[0].1, text);
-        config.set(&pairs, false).unwrap();
+        // As a server does.
+        let mut copy = config.clone();
+        let changed = copy.set(&pairs, false).unwrap();
+        config.take(&copy, &changed);
         assert!(
             shared(&config) == text
                 && config.holds("maxmemory", text)

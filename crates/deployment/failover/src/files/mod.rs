@@ -182,7 +182,12 @@ impl FileContents {
         }
         // A line of which nobody knows whether it is new undoes no command.
         let is_agreed = topology.users.contains_key(DEFAULT) || topology.settings.contains_key(REQUIREPASS);
-        let is_unknown = |name: &str| name == DEFAULT && is_agreed && !followed.covers_default;
+        let is_unknown = |name: &str| match followed.read.as_ref().and_then(|read| read.get(name)) {
+            Some(digests) if digests.is_empty() => {
+                followed.values.contains_key(name) && topology.users.contains_key(name)
+            }
+            _ => name == DEFAULT && is_agreed && !followed.covers_default,
+        };
         let own = self.users.edits().into_iter().filter(|(name, _)| !followed.values.contains_key(*name));
         // The default user stays as it is without a line, as with ACL LOAD.
         let edits = followed
@@ -407,4 +412,21 @@ pub fn follow_users_file(core: &Core, node: Option<&FailoverContext>, users: &[U
         );
     }
     file.mark_read(&file.values.clone(), |_| false);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nodes of bfea3006 have told the deployment only the names in the users file.
+    #[test]
+    fn a_node_with_an_empty_folder_undoes_no_command_during_an_upgrade() {
+        let by_name =
+            |pairs: [(&str, &str); 2]| ByName::from(pairs.map(|(name, rules)| (name.into(), rules.into())));
+        let users = by_name([("deleted", ""), ("gone", "on")]);
+        let topology = Topology { file_users: users.keys().cloned().collect(), users, ..Topology::default() };
+        let followed = FileValues::open(Default::default(), by_name([("deleted", "on"), ("new", "on")]));
+        let contents = FileContents { followed: Some(followed), ..FileContents::default() };
+        assert_eq!(contents.user_edits(&topology), by_name([("gone", ""), ("new", "on")]));
+    }
 }
