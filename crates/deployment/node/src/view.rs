@@ -299,7 +299,12 @@ impl View {
 
     /// True if a shard is unavailable: it has no nodes, or no in-sync node was heard within the handover timeout.
     pub fn is_lost(&self, shard: &Shard, now: Time) -> bool {
-        shard.replicas.is_empty() || is_silent(shard, |node| self.silence(node, now), self.timing.handover)
+        // The verdicts leave out the time for which this node has stood still. A large cluster has none on most nodes.
+        let silence = |node| match self.topology.is_large() || !self.reaches(node) {
+            true => self.silence(node, now),
+            false => TimeSpan(0),
+        };
+        shard.replicas.is_empty() || is_silent(shard, silence, self.timing.handover)
     }
 
     /// True if writes can succeed, as far as this node knows: its shard has enough replicas, and in a cluster every slot has an

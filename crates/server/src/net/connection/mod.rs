@@ -693,7 +693,8 @@ impl Drop for ClientConnection {
             return;
         }
         self.client.mailbox.set_queue(None);
-        self.state.shared.note_node(&self.client, false);
+        // Its guard takes it off this count. It keeps the flag, or CLIENT LIST and KILL would take it for a client until then.
+        self.state.shared.connected.fetch_add(self.client.has(flag::NODE).into(), Relaxed);
         self.state.close(&mut self.session);
         self.session.close();
     }
