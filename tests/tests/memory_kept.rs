@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 const COMMANDS: u32 = 120_000;
 /// Memory that two empty servers may differ by, bytes: a link to a primary keeps its buffer.
 const NOISE: i64 = 300_000;
+/// The same for a node before and after a move of slots. An empty node grows by up to 300 kB at each of its first moves.
+const MOVE_NOISE: i64 = 800_000;
 
 /// Command of this number that adds to the data.
 type FillCommand = fn(u32) -> String;
@@ -161,15 +163,15 @@ fn data_take_no_more_memory_in_another_shard() {
         fill(&mut cluster.nodes[source].client(), |n| command(n).replacen("key", "{moves}", 1));
         let written = used(source) - bases[0];
         assert_eq!(crate::cluster_slots::migrate(&cluster, (slot, slot), target).as_deref(), Some("success"));
-        let most = written + written / 50 + NOISE;
+        let most = written + written / 50 + MOVE_NOISE;
         let taken = settled(|| used(target) - bases[1], most);
         assert!(
             taken <= most,
             "{shape} take {taken} bytes in another shard, and {written} where they were written"
         );
         assert_eq!(cluster.nodes[target].ask("FLUSHALL").unwrap().text(), "OK");
-        until("the memory is free again", || used(target) < bases[1] + NOISE);
+        until("the memory is free again", || used(target) < bases[1] + MOVE_NOISE);
         // The source frees the keys that have left in the background, and the next base must not have them.
-        settled(|| used(source), bases[0] + NOISE);
+        settled(|| used(source), bases[0] + MOVE_NOISE);
     }
 }

@@ -19,7 +19,8 @@ fn events_and_sharded_messages_come_once_from_every_shard() {
     let (mut events, mut sharded, mut plain) =
         (cluster.nodes[node].service(), cluster.nodes[node].service(), cluster.nodes[node].service());
     let mut ordinary = cluster.nodes[node].client();
-    events.run("PSUBSCRIBE *");
+    // Not the channels of the Sentinel API, on which a node may still report the start of the cluster.
+    events.run("PSUBSCRIBE [_n]*");
     ordinary.run("SUBSCRIBE __keyevent@0__:set");
     plain.run("SUBSCRIBE news");
     sharded.run("SSUBSCRIBE a b c");
@@ -30,12 +31,12 @@ fn events_and_sharded_messages_come_once_from_every_shard() {
         }
         for key in KEYS.into_iter().rev() {
             writer.run(&format!("SET {key} 1"));
-            assert_eq!(next(&mut events), format!("* __keyevent@0__:set {key}"));
+            assert_eq!(next(&mut events), format!("[_n]* __keyevent@0__:set {key}"));
             assert_eq!(writer.run(&format!("SPUBLISH {key} text")).int(), 1);
             assert_eq!(next(&mut sharded), format!("{key} text"));
         }
         assert_eq!(writer.run("PUBLISH news text").int(), 2);
-        assert_eq!([next(&mut events), next(&mut plain)], ["* news text", "news text"]);
+        assert_eq!([next(&mut events), next(&mut plain)], ["[_n]* news text", "news text"]);
         assert_eq!(
             next(&mut ordinary),
             "__keyevent@0__:set b",

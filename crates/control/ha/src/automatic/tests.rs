@@ -189,10 +189,11 @@ fn a_running_move_brings_no_slots_to_a_shard_that_is_drained() {
     let mut cluster = Cluster::new();
     let step = |slots, cluster: &mut Cluster| {
         let plan = SlotMove { slots, ..MOVE };
-        cluster.step(AutomaticStep::MoveSlots(plan, cluster.0.versions_of(&plan)))
+        cluster.step(AutomaticStep::MoveSlots(plan, cluster.0.versions_of(&plan))).unwrap();
+        cluster.0.owner_of(slots.0)
     };
-    assert_eq!(step((0, 9), &mut cluster), Ok(()));
+    assert_eq!(step((0, 9), &mut cluster), Some(MOVE.to.0));
     let nodes = format!("{:016x} {:016x}", 3, 4);
     cluster.apply(&TopologyEntry::Set { name: "cluster-drain".into(), value: Some(nodes) }).unwrap();
-    assert_eq!(step((10, 19), &mut cluster), Err(VoidReason::CostsCopy));
+    assert_eq!(step((10, 19), &mut cluster), Some(MOVE.from.0));
 }

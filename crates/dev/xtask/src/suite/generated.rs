@@ -50,6 +50,7 @@ const GENERATED: &[&str] = &[
     "tests/servers one_server::a_released_replica",
     "tests/servers option_orders::",
     "tests/servers random_scripts::",
+    "tests/servers revocations::an_upgrade_undoes_no_command",
     "tests/servers revocations::histories::random",
     "tests/servers role_changes::three_",
     "tests/servers search::beside_redis::",
