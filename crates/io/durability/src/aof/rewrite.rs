@@ -21,8 +21,6 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 const RESUME_MS: i64 = 1000;
 /// Between two looks whether the files are there.
 const LOOK_MS: i64 = 1000;
-/// No automatic or scheduled rewrite begins while a write has taken longer.
-const HUNG_MS: u128 = 200;
 
 /// Reason why a rewrite did not start.
 pub enum RewriteStartError {
@@ -162,12 +160,7 @@ pub fn look(shared: &Arc<Storage>) {
     rewrite_if_removed(shared);
     let limited =
         aof.figures.failures.load(Relaxed) >= FAILURES_LIMIT && steady_ms() < aof.not_before_ms.load(Relaxed);
-    // Creating the file on a disk that hangs would hold up this thread, and whoever asks for the state of the log.
-    if limited
-        || aof.busy_for().as_millis() > HUNG_MS
-        || shared.is_loading()
-        || shared.snapshots.running().is_some()
-    {
+    if limited || shared.is_loading() || shared.snapshots.running().is_some() {
         return;
     }
     if aof.scheduled.load(Relaxed) {
