@@ -181,7 +181,7 @@ pub(crate) fn remove_node(options: &RemoveOptions) -> Result<(), ToolError> {
     let min_replicas = first.setting("min-replicas-to-write")?.parse().ok();
     // A drained shard has no slots, and so no writes to lose.
     let is_drained = |connection: &mut RemoteServer, node: &NodeStatus| -> Result<bool, ToolError> {
-        let may_be = is_cluster && node.down && node.leads && connection.setting(DRAIN)? == node.id;
+        let may_be = is_cluster && node.down && node.leads && connection.setting(DRAIN)?.contains(&node.id);
         Ok(may_be && connection.info("ha")?.get("ha_nodes_draining") == "0")
     };
     if let Some(why) = checks::removal_obstacle(&node, &members, is_cluster, min_replicas, options.force)
