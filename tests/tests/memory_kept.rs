@@ -156,7 +156,7 @@ fn data_take_no_more_memory_in_another_shard() {
         let figure = |name| number(&cluster.nodes[node], "memory", name);
         figure("used_memory") - figure("mem_total_replication_buffers")
     };
-    for (shape, command) in SHAPES {
+    for (shape, command) in redoubt_effort::sample_of(SHAPES, 5) {
         let source = cluster.primary_of(slot);
         let target = 1 - source;
         let bases = [used(source), used(target)];

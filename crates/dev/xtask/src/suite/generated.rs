@@ -43,6 +43,7 @@ const GENERATED: &[&str] = &[
     "tests/servers limits::edge_calls::",
     "tests/servers long_strings::random",
     "tests/servers matrix::",
+    "tests/servers memory_kept::data_take_no_more_memory_in_another_shard",
     "tests/servers node_passwords::released_nodes",
     "tests/servers node_rights::",
     "tests/servers notifications::",
