@@ -84,8 +84,9 @@ impl Controller {
             Some(_) => {}
         }
         let seen = self.seen.get(&primary.node)?;
-        let report = self.report(shard)?;
-        if let Some(surrender) = report.surrender {
+        // A primary that hangs before it has learned of its role sends no report.
+        let report = self.report(shard);
+        if let Some(surrender) = report.and_then(|report| report.surrender) {
             let cause =
                 if seen.heartbeat.writable { FailoverCause::Planned } else { FailoverCause::Unwritable };
             // The primary may have withdrawn this request, and got a new lease from the previous controller.
@@ -99,7 +100,7 @@ impl Controller {
         if stalled_for > self.timing.stall_timeout && self.rules.hold(SafetyRule::Stall) {
             return Some(PrimaryFailure::new(FailoverCause::Stalled(stalled_for), true));
         }
-        self.blocked(now, shard, report).or_else(|| self.unreachable(now, shard))
+        self.blocked(now, shard, report?).or_else(|| self.unreachable(now, shard))
     }
 
     /// Detects a primary whose client port is blocked for all its successors, and for more nodes than that of the best one. The

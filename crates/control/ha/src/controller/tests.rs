@@ -344,6 +344,19 @@ fn a_hung_data_plane_is_failed_over_and_a_slow_script_is_not() {
 }
 
 #[test]
+fn a_primary_that_hangs_before_it_learns_of_its_role_is_failed_over() {
+    let mut fixture = ControllerFixture::new();
+    fixture.stalled = Some(1);
+    fixture.quiet.extend([1]);
+    for _ in 0..20 {
+        let heartbeat = Heartbeat { leading: None, ..fixture.heartbeat(1) };
+        fixture.step(ControllerInput::Heartbeat(Box::new(heartbeat)));
+        fixture.pass(50);
+    }
+    assert!(matches!(fixture.promotions()[0].1, FailoverCause::Stalled(_)));
+}
+
+#[test]
 fn a_surrender_is_answered_at_once_with_the_named_successor() {
     let mut fixture = ControllerFixture::new();
     fixture.surrender = Some(PromotionRequest { to: process(3, 1), leaving: true });
