@@ -35,7 +35,7 @@ pub struct Shared {
     pub(crate) node: Option<NodeContexts>,
     /// Activity statistics of the workers.
     pub activities: Activities,
-    /// Set at the start.
+    /// Tells ACL LOAD whether the server has a password file and a users file.
     pub(crate) followed_files: std::sync::OnceLock<FollowedFiles>,
 }
 

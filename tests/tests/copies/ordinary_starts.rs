@@ -86,7 +86,7 @@ fn an_append_only_file_that_a_command_has_switched_on_is_continued_at_a_start() 
     client.run("SET {a}0 last");
     until("both files have it", || client.run("WAITAOF 1 1 100").list().iter().all(|count| count.int() == 1));
     kill_all(&mut all);
-    // No rewrite would end.
+    // Slows snapshots down so much that no AOF rewrite can finish during the test.
     all.nodes.iter_mut().for_each(|node| node.set("rdb-key-save-delay", "200000"));
     let order = start_all(&mut all);
     write(&all.nodes[order[0]], 2000..2100);

@@ -32,7 +32,7 @@ fn move_slots(cluster: &TestDeployment, (first, last): (i64, i64), to: i64) {
             let id = cluster.nodes[target].client().run("CLUSTER MYID").text();
             cluster.nodes[source].ask(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {start} {end} NODE {id}"));
         }
-        // The search may have kept just behind a move that goes on.
+        // Checks the whole range again, because its slots may have moved while they were looked up one range at a time.
         left.is_none() && cluster.range_of(first).1 >= last
     });
 }

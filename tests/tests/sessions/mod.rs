@@ -255,7 +255,7 @@ fn a_read_that_comes_back_to_a_promoted_node_is_still_opted_in() {
         send(reader, "XREAD BLOCK 0 STREAMS s 5");
     }
     await_blocked(&all, 2);
-    // This spends the tracking of the key, and answers nobody.
+    // This write removes the key from the tracking table. Its id is too low to unblock the readers.
     all.nodes[primary].client().run("XADD s 1 a b");
     all.kill_primary();
     await_blocked(&all, 2);

@@ -177,7 +177,7 @@ pub(crate) fn place(
         }
         let need = |(id, nodes): &(&ShardId, &Vec<NodeId>)| {
             let alike = clashes(topology, nodes, node, node);
-            // A shard without slots that has lost its nodes has nothing to give, and may wait for them.
+            // A shard with neither slots nor live nodes is the last choice: it has no primary from which a new replica could sync.
             let is_useless =
                 !topology.has_slots(**id) && !topology.shards[id].replicas.iter().any(|other| live(*other));
             (is_useless, nodes.iter().filter(|other| live(**other)).count(), nodes.len(), alike, **id)

@@ -349,7 +349,7 @@ fn a_share_of_the_memory_stays_one_for_other_nodes_and_in_the_file() {
     for (text, line) in [("50%", "50%"), ("1048576", "1mb"), ("60%", "60%")] {
         let pairs = [("maxmemory", text)];
         assert_eq!(config.of_deployment(&pairs, false).unwrap()[0].1, text);
-        // As a server does.
+        // CONFIG SET changes a copy of the configuration, and then takes the changes over.
         let mut copy = config.clone();
         let changed = copy.set(&pairs, false).unwrap();
         config.take(&copy, &changed);

@@ -133,7 +133,7 @@ impl Config {
     pub fn without_replaced_password(mut self) -> Config {
         let line = self.users.iter().find(|user| user.name() == DEFAULT);
         if line.and_then(|user| contradiction(user, &self.text("requirepass"))).is_some() {
-            // Left alone, it would pass for a separate password of the nodes.
+            // Clears an equal `masterauth` too, or the replaced password would go on admitting nodes.
             if self.values().ha.enabled && self.text("masterauth") == self.text("requirepass") {
                 self.note("masterauth", "");
             }

@@ -61,7 +61,7 @@ pub(super) fn delete_outdated(
     }
     let others = names_of(&others_with_slots(&context.ha.view()))?;
     outdated.iter().filter(|name| !others.contains(name)).try_for_each(|name| {
-        // Another source may have come first.
+        // Another source shard may have deleted the library already.
         link.call_despite("not found", &[b"FUNCTION", b"DELETE", name])
     })
 }

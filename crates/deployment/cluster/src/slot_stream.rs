@@ -158,7 +158,7 @@ impl SlotStream {
         self.settle()
     }
 
-    /// Like `call`, but an error that has this text is none.
+    /// Like `call`, but ignores an error reply that contains this text.
     pub(crate) fn call_despite(&mut self, text: &str, words: &[&[u8]]) -> io::Result<()> {
         match self.call(words) {
             Err(error) if error.to_string().contains(text) => self.settle(),

@@ -91,7 +91,7 @@ pub async fn logins_admitted(context: &FailoverContext) {
 /// Starts the task that follows the states that are offered from now on.
 pub(crate) fn start_following(context: &Arc<FailoverContext>, group: &HaRaftGroup) -> JoinHandle<()> {
     context.files.unsettle();
-    // The node may have come to another deployment, whose log has other indexes.
+    // Resets the Raft index of late entries: the node may have joined another deployment, with another Raft log.
     context.agreed.note_late(0);
     let offers = context.agreed.offered.subscribe();
     let last = OfferedState { is_current: false, ..offers.borrow().clone() };

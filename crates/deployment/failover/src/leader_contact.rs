@@ -33,7 +33,7 @@ impl LeaderContact {
         }
     }
 
-    /// Takes one look. `is_behind`: committed entries are known to be missing.
+    /// True from a stall or a loss of the Raft leader until one lease after catching up. `is_behind`: committed entries are known to be missing.
     fn is_late(
         &mut self,
         now: Instant,
@@ -45,7 +45,7 @@ impl LeaderContact {
         // The others stop waiting for this node after a lease.
         let has_gap = stood.max(heard) > Some(Duration::from(timing.lease) - timing.heartbeat.into());
         if has_gap || (is_late && is_behind) {
-            // The first messages afterwards may be old ones.
+            // Raft messages that were queued during the gap may have an old commit index.
             self.late_until = Some(now + timing.lease.into());
         }
         has_gap || is_late

@@ -282,7 +282,7 @@ impl Upstreams {
         let unanswered = !self.queue.is_idle();
         let is_new = matches!(&self.route, Route::To(to) if self.primary.replace(to.node) != Some(to.node));
         if !unanswered || is_new {
-            // The next request has a patience of its own, and so has the next primary.
+            // The timeout for refused requests starts again for each new request and each new primary.
             self.refusals = None;
         }
         self.note_waiting(unanswered && !self.queue.is_in_flight() && !(leads && is_ready), now);

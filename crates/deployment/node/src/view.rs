@@ -299,7 +299,8 @@ impl View {
 
     /// True if a shard is unavailable: it has no nodes, or no in-sync node was heard within the handover timeout.
     pub fn is_lost(&self, shard: &Shard, now: Time) -> bool {
-        // The verdicts leave out the time for which this node has stood still. A large cluster has none on most nodes.
+        // Silence counts only if the contact timers confirm it, since they exclude this node's own pauses. In a large cluster they cover
+        // only some nodes.
         let silence = |node| match self.topology.is_large() || !self.reaches(node) {
             true => self.silence(node, now),
             false => TimeSpan(0),

@@ -182,7 +182,7 @@ fn check_name(view: &View, args: &Args<'_>) -> Result<(), CommandError> {
 }
 
 fn primary_address(view: &View, args: &Args<'_>, reply: &mut Reply<'_>) {
-    // The majority may have another by now. A client that gets null asks the next Sentinel.
+    // A node without a majority names no primary, since the others may have elected a new one. A client that gets null asks the next Sentinel.
     let is_current = !view.is_cut_off || view.is_starting();
     match view.primary().filter(|_| args.get(2) == view.name.as_bytes() && is_current) {
         Some(primary) => {

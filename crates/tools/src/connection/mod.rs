@@ -134,7 +134,7 @@ impl RemoteServer {
         // With `ha-one-server`, a tool would take one shard of a cluster for all of it.
         let (mut client, no_reply) = (self.log_in()?, |error| RemoteError::NoReply(self.shown(), error));
         match client.call(&["INFO", "ha"]).map_err(no_reply)? {
-            // The caller's own command is to get that refusal, after which a server may close the connection.
+            // Reconnects, because a server closes the connection after errors such as DENIED, and the caller is to see that error.
             Frame::Error(_) => return self.log_in(),
             info if ServerInfo::parse(&text(&info)).has(HIDES_CLUSTER) => {
                 client.call(&ORDINARY_VIEW).map_err(no_reply)?;

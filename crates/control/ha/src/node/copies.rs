@@ -82,7 +82,7 @@ impl HaNode {
         let (topology, own) = (&self.topology, self.topology.shard_of(self.me().node).map(|(id, _)| id));
         let slots = topology.slots.iter().filter(|range| Some(range.shard) == own);
         let mut slots = slots.flat_map(|range| range.first..=range.last);
-        // A process that starts does not know which moves its files have missed.
+        // At a start `before` has no slots, so all count as new: the node's files may be older than any move.
         let has_changed = before.slots != topology.slots && topology.shards.len() > 1;
         self.guard.lacks_slots = !self.is_in_sync()
             && (self.guard.lacks_slots || (has_changed && slots.any(|slot| before.owner_of(slot) != own)));

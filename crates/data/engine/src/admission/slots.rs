@@ -74,7 +74,7 @@ impl OwnedSlots {
     /// Replaces the slots that this server owns.
     pub fn set(&self, owned: Vec<SlotBounds>) {
         if owned.is_empty() {
-            // It may join another cluster, whose log has other indexes.
+            // Resets the Raft index of the last key removal: a node without slots may join another cluster, with another Raft log.
             self.note_removal(0);
         }
         self.change(|ranges| ranges.owned = owned);

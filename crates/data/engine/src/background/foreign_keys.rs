@@ -39,7 +39,7 @@ pub fn remove_slice(core: &Core, slot: u16, waits: bool) -> bool {
     for db in 0..core.keyspace.databases() {
         let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::new());
         txn.set_db(db);
-        // Their owner reports those that expire.
+        // Disables expiry, so that only the slot's new owner publishes `expired` events for these keys.
         txn.judge_nothing();
         let permit = UpkeepPermit::lock(core, &mut txn, partition, waits);
         let Some(permit) = permit.filter(|_| !core.follows()) else { return false };
@@ -47,7 +47,7 @@ pub fn remove_slice(core: &Core, slot: u16, waits: bool) -> bool {
         for name in &names {
             let key = txn.key(name);
             txn.unlink_key(&key);
-            // The slot may come back without the key.
+            // Invalidates WATCH and tracking: the new owner may delete the key and move the slot back.
             txn.modified(&key);
             txn.effect(&[b"UNLINK", name]);
         }

@@ -204,7 +204,8 @@ fn foreign_slots(context: &ClusterContext) -> Vec<u16> {
     }
 }
 
-/// Returns these slots once the stream says that their keys go. A replica may hear only later that the slots have left.
+/// Announces in the replication stream that the keys of these slots will be deleted, and returns the slots. A replica may apply
+/// the Raft entry of the move later than the deletions.
 fn announced(context: &ClusterContext, slots: Vec<u16>) -> Vec<u16> {
     if !slots.is_empty() {
         context.replicated.replication.announce_removal(&context.replicated, context.ha.received());

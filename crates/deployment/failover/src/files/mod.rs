@@ -56,7 +56,7 @@ pub(crate) struct NodeFiles {
     contents: Mutex<FileContents>,
     /// True once the edits are committed.
     is_settled: AtomicBool,
-    /// The control format in which they were. A later one can take more of them.
+    /// The control format in which the edits were committed. They are proposed again in a later format, which records more.
     settled_in: AtomicU8,
     /// Locked by the job that proposes.
     turn: Mutex<()>,
@@ -180,7 +180,7 @@ impl FileContents {
             followed.covers_default = topology.format >= ControlFormat::V3
                 || topology.file_users.iter().any(|line| line.contains(' '));
         }
-        // A line of which nobody knows whether it is new undoes no command.
+        // A line without a recorded digest is no edit, so it does not overwrite an agreed user.
         let is_agreed = topology.users.contains_key(DEFAULT) || topology.settings.contains_key(REQUIREPASS);
         let is_unknown = |name: &str| match followed.read.as_ref().and_then(|read| read.get(name)) {
             Some(digests) if digests.is_empty() => {
@@ -307,7 +307,7 @@ pub(crate) fn propose(context: &FailoverContext, topology: &Topology) -> Result<
     for file in [&mut now.settings, &mut now.users].into_iter().filter(|file| !file.is_recorded) {
         file.mark_read(&file.values.clone(), |_| false);
     }
-    // Until then bfea3006 may run here again. It does not update these records, so its CONFIG REWRITE would pass for an edit.
+    // Before format 3 a rollback to bfea3006 is possible. That build does not update these records, so its CONFIG REWRITE would pass for an edit.
     if topology.format >= ControlFormat::V3 {
         [&mut now.settings, &mut now.users].into_iter().for_each(FileValues::begin_record);
     }

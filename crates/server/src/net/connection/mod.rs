@@ -693,7 +693,8 @@ impl Drop for ClientConnection {
             return;
         }
         self.client.mailbox.set_queue(None);
-        // Its guard takes it off this count. It keeps the flag, or CLIENT LIST and KILL would take it for a client until then.
+        // `connected` excludes connections of nodes, but `ConnectionGuard` decrements it for all. The flag `NODE` stays set, so that
+        // CLIENT LIST and KILL skip the connection while it closes.
         self.state.shared.connected.fetch_add(self.client.has(flag::NODE).into(), Relaxed);
         self.state.close(&mut self.session);
         self.session.close();
