@@ -131,10 +131,10 @@ pub async fn watch(context: Arc<ForwardingContext>) {
             .collect();
         (view.route(), primaries)
     };
-    let (mut last, mut outage_since) = (None, None);
+    let (mut last, mut outage_timer) = (None, outage::OutageTimer::default());
     while views.changed().await.is_ok() {
         let view = Arc::clone(&views.borrow_and_update());
-        context.outage.follow(&context.core, &view, &mut outage_since);
+        context.outage.follow(&context.core, &view, &mut outage_timer);
         let now = routes(&view);
         if last.as_ref() != Some(&now) {
             tracing::debug!("commands on data go: {:?}", now.0);

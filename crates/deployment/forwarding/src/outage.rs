@@ -29,8 +29,8 @@ impl PrimaryOutage {
             && (client.has(flag::SERVICE) || blocks())
     }
 
-    /// Closes the dependent clients each time that `max_wait` has passed without a primary, or without that of another shard. `since` is the caller's timer.
-    pub(crate) fn follow(&self, core: &Core, view: &View, since: &mut Option<Instant>) {
+    /// Closes the dependent clients each time that `max_wait` has passed without a primary, or without that of another shard.
+    pub(crate) fn follow(&self, core: &Core, view: &View, timer: &mut OutageTimer) {
         let is_lost = !view.has_primary() && !view.topology.shards.is_empty();
         // Clients that go to each shard by themselves depend on another shard only for its messages.
         let dependent = match view.cut_from_shards() {
@@ -46,12 +46,40 @@ impl PrimaryOutage {
         if !is_lost {
             self.had_primary_lately.store(view.has_primary(), Relaxed);
         }
-        if dependent == 0 {
-            *since = None;
-        } else if since.get_or_insert_with(Instant::now).elapsed() >= max_wait(view) {
+        if timer.is_due(dependent, Instant::now(), max_wait(view)) {
             core.send_away(|client| client.has(dependent) && !client.has(flag::EMBEDDING | flag::NODE));
             self.had_primary_lately.fetch_and(!is_lost, Relaxed);
-            *since = None;
         }
+    }
+}
+
+/// The start of an outage, and the flags of the clients that it affects.
+#[derive(Default)]
+pub(crate) struct OutageTimer(Option<(Instant, u32)>);
+
+impl OutageTimer {
+    /// True once for each `limit` that the clients with these flags have waited. The time starts again when more clients are affected.
+    fn is_due(&mut self, flags: u32, now: Instant, limit: Duration) -> bool {
+        self.0 = match self.0 {
+            _ if flags == 0 => None,
+            Some((_, known)) if flags & !known == 0 => self.0,
+            former => Some((now, flags | former.map_or(0, |(_, known)| known))),
+        };
+        self.0.take_if(|(since, _)| now - *since >= limit).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failover_gets_its_whole_time_on_a_replica_that_was_behind() {
+        let (mut timer, start) = (OutageTimer::default(), Instant::now());
+        let is_due = |second: &u64| {
+            let flags = if *second < 3 { flag::PUBSUB } else { flag::PUBSUB | flag::SERVICE };
+            timer.is_due(flags, start + Duration::from_secs(*second), Duration::from_secs(4))
+        };
+        assert_eq!(Vec::from_iter((0..10).filter(is_due)), [7]);
     }
 }
