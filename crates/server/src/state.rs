@@ -35,8 +35,8 @@ pub struct Shared {
     pub(crate) node: Option<NodeContexts>,
     /// Activity statistics of the workers.
     pub activities: Activities,
-    /// Tells ACL LOAD whether the server has a password file and a users file.
-    pub(crate) followed_files: std::sync::OnceLock<FollowedFiles>,
+    /// The state of the password file and the users file, by which ACL LOAD skips outdated lines.
+    pub(crate) followed_files: redoubt_locks::Mutex<FollowedFiles>,
 }
 
 /// The subsystems that a server has if failover is on.

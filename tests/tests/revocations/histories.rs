@@ -264,3 +264,17 @@ fn a_users_file_that_came_before_its_password_applies_with_that() {
     world.change_password();
     expect_logins(&world.all.nodes, &["app p"], &[]);
 }
+
+#[test]
+fn a_replaced_password_stays_withdrawn_although_its_record_cannot_be_written() {
+    let mut world = LoginWorld::start(1, 1);
+    world.wait_ready();
+    world.save(&world.all.nodes[0]);
+    world.all.nodes[0].kill();
+    std::fs::create_dir(world.all.nodes[0].dir.join("passwords-read.new")).unwrap();
+    world.change_password();
+    world.all.nodes[0].start();
+    world.check();
+    run(&world.all.nodes[0], "ACL LOAD");
+    world.check();
+}

@@ -298,8 +298,7 @@ fn load(call: &mut ServerCall<'_, '_>) -> OpResult {
     let loaded = config
         .listed_users()
         .map_err(|why| CommandError::owned(format!("ERR {why}. The users are unchanged.")))?;
-    let (followed, dir) =
-        (call.shared.followed_files.get().copied().unwrap_or_default(), config.values().dir);
+    let (followed, dir) = (call.shared.followed_files.lock().clone(), config.values().dir);
     let (listed, others) = (followed.current_lines(&dir, loaded.clone()), followed.user_names(&dir));
     let plan = move |users: &Users| {
         // The default user and those of the users file stay as they are if the `aclfile` does not name them.

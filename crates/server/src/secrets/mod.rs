@@ -45,8 +45,9 @@ impl SecretsWatcher {
         listed: Vec<User>,
     ) -> Result<SecretsWatcher, String> {
         let values = shared.values();
-        let kinds = files::FollowedFiles { password: password.is_some(), users: files.users.is_some() };
-        shared.followed_files.get_or_init(|| kinds);
+        let passwords = password.as_ref().map(|password| password.history.clone());
+        let kinds = files::FollowedFiles { passwords, users: files.users.is_some() };
+        *shared.followed_files.lock() = kinds.clone();
         let mut watcher = SecretsWatcher { files, password, users: None };
         let followed = match watcher.read_users(shared) {
             Err(why) if values.ha.enabled && files::has_read_users_file(&values.dir) => {

@@ -32,7 +32,7 @@ pub(crate) struct FollowedPassword {
     path: PathBuf,
     password: String,
     settings: Vec<&'static str>,
-    history: PasswordHistory,
+    pub(super) history: PasswordHistory,
 }
 
 impl FollowedPassword {
@@ -114,6 +114,7 @@ impl FollowedPassword {
         };
         // First, so that the grace ends even if the server stops right after it has begun.
         self.history.replace(&password, &former, unix_ms() + grace_ms());
+        shared.followed_files.lock().passwords = Some(self.history.clone());
         if rotates && gives_grace(&shared.acl.users()) {
             shared.acl.prepare_rotation(&password);
         }

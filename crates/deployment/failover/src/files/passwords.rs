@@ -16,6 +16,7 @@ const PRESENT: i64 = i64::MAX;
 const DROPPED: i64 = 0;
 
 /// The record of a server that follows a password file.
+#[derive(Clone)]
 pub struct PasswordHistory {
     path: PathBuf,
     /// For the digest of each password, the Unix time in milliseconds until which it is valid.
@@ -70,16 +71,14 @@ impl PasswordHistory {
         self.valid_until.get(&digest(password)).is_some_and(|time| *time != PRESENT)
     }
 
-    /// Gives a user from a saved line the file's password in place of those that it has replaced, by the record in `dir`.
-    pub(super) fn renew(dir: &Path, user: &mut User) {
-        let record = read(&dir.join(PASSWORDS_READ)).unwrap_or_default();
+    /// Gives a user from a saved line the file's password in place of those that it has replaced.
+    pub(super) fn renew(&self, user: &mut User) {
         let present =
-            record.iter().find(|(known, time)| time.parse() == Ok(PRESENT) && **known != digest(""));
+            self.valid_until.iter().find(|(known, time)| **time == PRESENT && **known != digest(""));
         if let Some((present, _)) = present
-            && remove_passwords(user, record.keys().filter(|known| *known != present))
+            && remove_passwords(user, self.valid_until.keys().filter(|known| *known != present))
         {
-            // A damaged digest leaves the user without that password.
-            let _ = user.apply(format!("#{present}").as_bytes());
+            user.apply(format!("#{present}").as_bytes()).expect("`replace` has computed this digest");
         }
     }
 

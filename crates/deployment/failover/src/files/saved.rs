@@ -10,27 +10,29 @@ use std::path::Path;
 const ACL_OUTDATED: &str = "acl-outdated";
 
 /// The files with logins whose changes a server follows.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub struct FollowedFiles {
-    /// True if there is a password file.
-    pub password: bool,
+    /// The passwords of the password file, if there is one. Its record on the disk may be older, if that could not be written.
+    pub passwords: Option<PasswordHistory>,
     /// True if there is a users file.
     pub users: bool,
 }
 
 impl FollowedFiles {
     /// Returns the users of a file without the lines and passwords that are outdated.
-    pub fn current_lines(self, dir: &Path, mut listed: Vec<User>) -> Vec<User> {
+    pub fn current_lines(&self, dir: &Path, mut listed: Vec<User>) -> Vec<User> {
         let outdated = FileValues::open(dir.join(ACL_OUTDATED), Default::default());
         listed.retain(|user| !outdated.had(&String::from_utf8_lossy(user.name()), &rules_of(user)));
-        if let Some(user) = listed.iter_mut().find(|user| self.password && user.name() == DEFAULT) {
-            PasswordHistory::renew(dir, user);
+        if let Some((user, passwords)) =
+            listed.iter_mut().find(|user| user.name() == DEFAULT).zip(self.passwords.as_ref())
+        {
+            passwords.renew(user);
         }
         listed
     }
 
     /// Returns the names in the users file.
-    pub fn user_names(self, dir: &Path) -> Vec<String> {
+    pub fn user_names(&self, dir: &Path) -> Vec<String> {
         read(&dir.join(USERS_READ)).filter(|_| self.users).unwrap_or_default().into_keys().collect()
     }
 }
