@@ -219,6 +219,13 @@ fn a_server_starts_from_a_rewritten_file_after_a_command_has_replaced_requirepas
 fn a_grace_ends_although_no_node_has_kept_its_record() {
     let mut world = LoginWorld::start(3, 0);
     world.wait_ready();
+    // The grace must still be running when the nodes lose their records.
+    for node in &mut world.all.nodes {
+        node.kill();
+        node.environment.push(("REDOUBT_PASSWORD_GRACE_MS", "10000".into()));
+        node.start();
+    }
+    world.wait_ready();
     until("the nodes use format 3", || {
         field(&world.all.nodes[0], "ha_control_format").as_deref() == Some("3")
     });
