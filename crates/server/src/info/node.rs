@@ -186,9 +186,12 @@ fn append_only(context: &InfoContext<'_>, page: &mut InfoPage) {
     let aof = &context.shared.aof;
     // Read first: a scheduled rewrite may begin in between.
     let is_scheduled = aof.is_rewrite_scheduled();
+    // The statistics show the end earlier, when `appendfsync` may not hold yet and BGREWRITEAOF is still refused.
+    let is_rewriting =
+        context.shared.snapshots.running().is_some_and(|running| running.purpose == Purpose::Rewrite);
     let state = aof.figures.state();
     page.field("aof_enabled", u8::from(aof.is_on()));
-    page.field("aof_rewrite_in_progress", u8::from(state.rewrite_seconds >= 0));
+    page.field("aof_rewrite_in_progress", u8::from(is_rewriting));
     page.field("aof_rewrite_scheduled", u8::from(is_scheduled));
     page.field("aof_last_rewrite_time_sec", state.last_rewrite_seconds);
     page.field("aof_current_rewrite_time_sec", state.rewrite_seconds);

@@ -53,7 +53,10 @@ fn file_names(disk: &Disk) -> Vec<String> {
 }
 
 fn rewritten(server: &Handle) -> u64 {
-    server.shared().aof.figures.state().rewrites
+    let count = server.shared().aof.figures.state().rewrites;
+    // A rewrite is counted just before it ends.
+    eventually("no rewrite runs", || server.shared().snapshots.running().is_none());
+    count
 }
 
 /// Files, figures and data before and after.
@@ -131,7 +134,7 @@ fn a_failed_rewrite_leaves_the_files_as_they_were() {
         disk.fail(operation, ErrorKind::StorageFull, 1);
         client.call(&["BGREWRITEAOF"]);
         let figures = &server.shared().aof.figures;
-        eventually("it fails", || figures.state().failures == 1);
+        eventually("it fails", || figures.state().failures == 1 && rewritten(&server) == 0);
         assert!(client.call(&["INFO", "persistence"]).text().contains("aof_last_bgrewrite_status:err"));
         eventually("writes go on", || client.call(&["RPUSH", "a", "2"]) == TestReply::Int(2));
         client.call(&["BGREWRITEAOF"]);

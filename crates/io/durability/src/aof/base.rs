@@ -5,10 +5,11 @@ use super::queue::AofQueue;
 use super::ticket::RotationTicket;
 use crate::Storage;
 use crate::snapshot::{Purpose, SnapshotError, Target};
+use redoubt_clock::unix_ms;
 use redoubt_config::os_reason;
 use redoubt_engine::log::Consumer;
 use redoubt_locks::Mutex;
-use redoubt_persistence::aof::{Directory, RunningChecksum};
+use redoubt_persistence::aof::{Directory, RunningChecksum, annotate_time};
 use redoubt_persistence::disk::File;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -37,7 +38,8 @@ pub(super) enum IncrementalPlan {
 pub(super) struct AofBaseFile {
     pub(super) shared: Arc<Storage>,
     pub(super) directory: Arc<Mutex<Directory>>,
-    pub(super) file: Box<dyn File>,
+    /// `None` until the first write, so that a disk that hangs blocks the snapshot's thread and not the one that began the rewrite.
+    pub(super) file: Option<Box<dyn File>>,
     pub(super) plan: IncrementalPlan,
     /// True for RDB format, false for commands.
     pub(super) rdb: bool,
@@ -70,12 +72,12 @@ impl Target for AofBaseFile {
         if !self.rdb && !bytes.is_empty() {
             let mut start = Vec::new();
             self.checksum.get_or_insert_with(|| RunningChecksum::start(&mut start)).cover(bytes);
-            self.file.write_all(&start)?;
+            self.file()?.write_all(&start)?;
         }
-        self.file.write_all(bytes)?;
+        self.file()?.write_all(bytes)?;
         self.unsynced += bytes.len() as u64;
         if self.sync_often && self.unsynced >= SYNC_BYTES {
-            self.file.sync()?;
+            self.file()?.sync()?;
             self.unsynced = 0;
         }
         Ok(())
@@ -100,12 +102,33 @@ impl Target for AofBaseFile {
 }
 
 impl AofBaseFile {
+    /// Returns the temporary base file, which the first call creates.
+    fn file(&mut self) -> io::Result<&mut Box<dyn File>> {
+        let file = self.file.take().map_or_else(|| self.create(), Ok)?;
+        Ok(self.file.insert(file))
+    }
+
+    fn create(&self) -> io::Result<Box<dyn File>> {
+        let mut directory = self.directory.lock();
+        let (folder, name) = (directory.make_folder()?, directory.temporary_base());
+        drop(directory);
+        let named = |error: io::Error| io::Error::other(format!("{name}: {}", os_reason(&error)));
+        let mut file = folder.create(&name).map_err(named)?;
+        if !self.rdb && self.shared.values().aof_timestamp_enabled {
+            // All commands of a base file count as written at the time of the rewrite.
+            let mut stamp = Vec::new();
+            annotate_time(&mut stamp, unix_ms() / 1000);
+            file.write_all(&stamp)?;
+        }
+        Ok(file)
+    }
+
     /// Syncs the finished temporary file and installs it as the base file in the manifest.
     fn join(&mut self) -> Result<(), String> {
         let said = |error: io::Error| os_reason(&error);
         let mut end = Vec::new();
         self.checksum.iter_mut().for_each(|checksum| checksum.seal(&mut end));
-        self.file.write_all(&end).and_then(|()| self.file.sync()).map_err(said)?;
+        self.file().and_then(|file| file.write_all(&end).and_then(|()| file.sync())).map_err(said)?;
         let shared = &self.shared;
         if let IncrementalPlan::Next { ticket, .. } = &self.plan {
             ticket.wait(|| shared.refusal.append_fails() || !shared.aof.is_on())?;

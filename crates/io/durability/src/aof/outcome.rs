@@ -19,8 +19,6 @@ pub(super) fn ended(shared: &Storage, first: bool, outcome: Result<(), String>) 
     let mut state = shared.aof.running.lock();
     match outcome {
         Ok(()) => {
-            tracing::info!("Background AOF rewrite finished successfully");
-            figures.rewrites.fetch_add(1, Relaxed);
             figures.failures.store(0, Relaxed);
             figures.last_rewrite_failed.store(false, Relaxed);
             figures.rewritten();
@@ -37,6 +35,9 @@ pub(super) fn ended(shared: &Storage, first: bool, outcome: Result<(), String>) 
                 drop(state);
                 shared.lineage.synced();
             }
+            // Reported last: a client that sees the first rewrite end relies on `appendfsync` for its next write.
+            tracing::info!("Background AOF rewrite finished successfully");
+            figures.rewrites.fetch_add(1, Relaxed);
         }
         Err(reason) => {
             if state.is_none() && first || *shared.stop.borrow() {

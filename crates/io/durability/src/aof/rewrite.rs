@@ -8,11 +8,11 @@ use super::writer::AofWriter;
 use super::{ActiveAof, Appender};
 use crate::Storage;
 use crate::snapshot::{self, Format, Purpose};
-use redoubt_clock::{steady_ms, unix_ms};
+use redoubt_clock::steady_ms;
 use redoubt_config::os_reason;
 use redoubt_engine::log::Consumer;
 use redoubt_locks::Mutex;
-use redoubt_persistence::aof::{Directory, annotate_time};
+use redoubt_persistence::aof::Directory;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -33,7 +33,7 @@ pub enum RewriteStartError {
 /// Begins a rewrite.
 ///
 /// # Errors
-/// When another snapshot runs, or when its file cannot be created.
+/// When another snapshot runs, or when the folder cannot be used.
 pub fn begin(shared: &Arc<Storage>) -> Result<snapshot::Ticket, RewriteStartError> {
     // Until it has ended, the folder may change.
     if let Some(running) = shared.snapshots.running() {
@@ -50,23 +50,7 @@ pub fn begin(shared: &Arc<Storage>) -> Result<snapshot::Ticket, RewriteStartErro
 fn start_snapshot(shared: &Arc<Storage>) -> Result<snapshot::Ticket, RewriteStartError> {
     let values = shared.values();
     let mut state = shared.aof.running.lock();
-    let begun = prepare(shared, &mut state).and_then(|(directory, plan)| {
-        let mut open = directory.lock();
-        let name = open.temporary_base();
-        let file = open.make_folder().and_then(|folder| folder.create(&name));
-        drop(open);
-        let file = file.and_then(|mut file| {
-            if values.aof_timestamp_enabled && !values.aof_use_rdb_preamble {
-                // What follows is of now, whenever it was written.
-                let mut stamp = Vec::new();
-                annotate_time(&mut stamp, unix_ms() / 1000);
-                file.write_all(&stamp)?;
-            }
-            Ok(file)
-        });
-        file.map(|file| (directory, plan, file)).map_err(|error| format!("{name}: {}", os_reason(&error)))
-    });
-    let (directory, plan, file) = match begun {
+    let (directory, plan) = match prepare(shared, &mut state) {
         Ok(begun) => begun,
         Err(reason) => {
             tracing::error!("Can't begin to rewrite the append-only file: {reason}");
@@ -79,7 +63,7 @@ fn start_snapshot(shared: &Arc<Storage>) -> Result<snapshot::Ticket, RewriteStar
     let base = AofBaseFile {
         shared: Arc::clone(shared),
         directory,
-        file,
+        file: None,
         plan,
         rdb,
         sync_often: values.aof_rewrite_incremental_fsync,

@@ -33,7 +33,7 @@ impl PersistenceChoice {
         !matches!(self, PersistenceChoice::Snapshots | PersistenceChoice::Off)
     }
 
-    fn settings(self) -> [(&'static str, &'static str); 3] {
+    pub(super) fn settings(self) -> [(&'static str, &'static str); 3] {
         let sync = match self {
             PersistenceChoice::Always => "always",
             PersistenceChoice::NoSync => "no",
@@ -66,12 +66,17 @@ pub(super) struct GeneratedHistory {
 }
 
 impl GeneratedHistory {
-    pub(super) fn new(persistence: PersistenceChoice, mut rng: fastrand::Rng) -> GeneratedHistory {
+    /// `configured` is the persistence in the nodes' own settings. `begin` changes it to `persistence` with CONFIG SET.
+    pub(super) fn new(
+        persistence: PersistenceChoice,
+        configured: PersistenceChoice,
+        mut rng: fastrand::Rng,
+    ) -> GeneratedHistory {
         let ports = [(); 3].map(|()| redoubt_tests::ports::free_port());
         let peers = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
         let preamble = if rng.u8(..4) == 0 { "no" } else { "yes" };
         let settings =
-            [&persistence.settings()[..], &[("ha-peers", &peers), ("aof-use-rdb-preamble", preamble)]]
+            [&configured.settings()[..], &[("ha-peers", &peers), ("aof-use-rdb-preamble", preamble)]]
                 .concat();
         let nodes = ports.map(|port| GeneratedNode::new(port, Disk::new(rng.u64(..)), &settings));
         println!("  the log names the nodes {:?}", nodes.each_ref().map(|node| node.proxy.address));

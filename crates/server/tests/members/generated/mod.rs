@@ -4,6 +4,7 @@
 mod calls;
 mod held_read;
 mod history;
+mod hung_disk;
 mod model;
 mod node;
 mod proxy;
@@ -27,8 +28,9 @@ fn run_history(persistence: PersistenceChoice, seed: u64) {
     let _ = redoubt_server::logging::init(&Config::new().values());
     println!("{persistence:?}: the history of REDOUBT_SEED={seed}");
     let rng = fastrand::Rng::with_seed(((seed - 1) << 8) | persistence as u64).fork();
-    let mut history = GeneratedHistory::new(persistence, rng);
-    history.begin();
+    let configured = if seed.is_multiple_of(3) { PersistenceChoice::Off } else { persistence };
+    let mut history = GeneratedHistory::new(persistence, configured, rng);
+    history.begin(configured);
     let steps = if seed == 1 { SUITE_STEPS } else { STEPS };
     (0..steps).for_each(|_| history.step());
 }

@@ -6,7 +6,7 @@ use super::held_read::{HeldRead, wait_briefly};
 use super::history::{GeneratedHistory, PersistenceChoice};
 use super::node::{FileHarm, NodeEnding};
 use super::traps::{DiskStep, TrapPlace};
-use redoubt_tests::TestReply;
+use redoubt_tests::{TestClient, TestReply};
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
@@ -33,9 +33,16 @@ const HEAD_START: Duration = Duration::from_millis(300);
 
 impl GeneratedHistory {
     /// Forms the deployment, and puts the anchors into every base file or snapshot.
-    pub(super) fn begin(&mut self) {
+    pub(super) fn begin(&mut self, configured: PersistenceChoice) {
         (0..3).for_each(|at| self.start(at));
         self.settle();
+        if configured != self.persistence {
+            let mut client = TestClient::connect(self.nodes[0].address).expect("it runs");
+            for (name, value) in self.persistence.settings() {
+                self.until(name, |_| !client.call(&["CONFIG", "SET", name, value]).is_error());
+            }
+            self.settle();
+        }
         if self.persistence != PersistenceChoice::Off {
             let line = if self.persistence.appends() { "BGREWRITEAOF" } else { "SAVE" };
             (0..3).for_each(|at| self.until(line, |history| history.nodes[at].does(line)));
