@@ -75,9 +75,15 @@ fn what_a_snapshot_has_yet_to_write_costs_no_keys() {
         let mut client = server.client();
         assert_eq!(fill(&mut client, KEYS), 0);
         assert_eq!(client.line("BGSAVE").text(), "Background saving started");
-        assert_eq!(fill(&mut client, KEYS), 0);
-        assert_eq!(field(server, "persistence", "rdb_bgsave_in_progress"), "1");
-        assert_eq!(client.line("DBSIZE").int(), KEYS as i64);
+        for before in ["PING", "FLUSHDB", "FLUSHDB", "FLUSHDB", "FLUSHDB"] {
+            client.run(before);
+            assert_eq!(fill(&mut client, KEYS), 0);
+            assert_eq!(field(server, "persistence", "rdb_bgsave_in_progress"), "1");
+            assert_eq!(client.line("DBSIZE").int(), KEYS as i64, "after {before}");
+        }
+        until("only the keys of the first flush are kept", || {
+            number(server, "memory", "used_memory") < 110 << 20
+        });
     });
 }
 

@@ -521,6 +521,11 @@ impl Drop for KeyTable {
 }
 
 impl DetachedTable {
+    /// Returns the number of buckets.
+    pub(crate) fn buckets(&self) -> u64 {
+        arrays(self.word).map(KeyBuckets::len).sum()
+    }
+
     /// Visits the entries of one bucket; false where there is none of this number.
     pub(crate) fn visit_bucket(&self, mut number: u64, visit: &mut dyn FnMut(KeyEntry)) -> bool {
         for array in arrays(self.word) {

@@ -74,6 +74,7 @@ impl<'k> Txn<'k> {
             // Further ones may come, and be exchanged with these.
             origins: (0..DATABASES_MAX as u32).map(AtomicU32::new).collect(),
             orphans: Mutex::default(),
+            flushed: Mutex::default(),
             part: Mutex::default(),
             cancelled: AtomicBool::new(false),
             saved: AtomicU64::new(0),
@@ -122,13 +123,13 @@ impl<'k> Txn<'k> {
     }
 
     /// Hands the tables of a flushed database to the running snapshot and returns `None`. Returns the tables if no
-    /// snapshot runs.
+    /// snapshot runs, or if an earlier flush has given it all pending keys of this database.
     pub(crate) fn hand_tables_to_cut(
         &self,
         db: usize,
         tables: Vec<DetachedTable>,
     ) -> Option<Vec<DetachedTable>> {
-        match self.space.cuts.running() {
+        match self.space.cuts.running().filter(|running| running.flushed.lock().insert(running.origin(db))) {
             Some(running) => running.adopt(db, RemovedData::Tables(tables)),
             None => return Some(tables),
         }

@@ -7,11 +7,16 @@ use crate::inspect::ViewCell;
 use crate::table::DetachedTable;
 use crate::value::ValueRef;
 use redoubt_locks::{Mutex, RwLock};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 /// Elements from which the size of a kept value is estimated.
 const ESTIMATE_SAMPLES: usize = 64;
+/// Buckets from which the size of a flushed database is estimated. A flush holds all partitions, so it must not visit every key.
+const ESTIMATE_BUCKETS: u64 = 4096;
+/// Most bytes of a sampled key that the keys beside it are assumed to have too.
+const TYPICAL_BYTES_MAX: usize = 1 << 20;
 
 /// A key with its value and metadata as they were when the snapshot began, as passed to a `CutSink`.
 #[derive(Clone, Copy, Debug)]
@@ -77,6 +82,8 @@ pub(crate) struct RunningCut {
     /// The number that each database had when the snapshot began; SWAPDB exchanges them.
     pub(crate) origins: Box<[AtomicU32]>,
     pub(crate) orphans: Mutex<Vec<UnsavedRemoval>>,
+    /// The databases that were flushed since the snapshot began, by the numbers that they had then.
+    pub(crate) flushed: Mutex<BTreeSet<usize>>,
     /// The key of which the beginning is saved, and not yet the end.
     pub(crate) part: Mutex<Option<PartlySavedEntry>>,
     /// Nobody wants the rest: entries only take on the new phase.
@@ -146,6 +153,23 @@ impl CutState {
 fn cut_key(db: usize, entry: KeyEntry, holder: &ViewCell) -> CutKey<'_> {
     let (value, expire_ms, access) = (entry.view(holder), entry.expire_ms(), entry.clock());
     CutKey { db, key: entry.key(), value, expire_ms, access, is_blessed: entry.is_blessed() }
+}
+
+/// Estimates the bytes of all entries of these tables from evenly spaced buckets.
+fn estimate_entries(tables: &[DetachedTable]) -> usize {
+    let skipped = tables.iter().map(DetachedTable::buckets).sum::<u64>() / ESTIMATE_BUCKETS;
+    let (mut bucket, mut total) = (0, 0);
+    let mut add = |entry: KeyEntry| {
+        let bytes = entry.memory_usage();
+        total += bytes + bytes.min(TYPICAL_BYTES_MAX) * skipped as usize;
+    };
+    for table in tables {
+        while table.visit_bucket(bucket, &mut add) {
+            bucket += skipped + 1;
+        }
+        bucket -= table.buckets();
+    }
+    total
 }
 
 impl RunningCut {
@@ -241,7 +265,7 @@ impl RunningCut {
     fn keep(&self, db: usize, what: RemovedData) {
         let bytes = match &what {
             RemovedData::Entry(owned) => owned.0.memory_estimate(ESTIMATE_SAMPLES),
-            RemovedData::Tables(_) => 0,
+            RemovedData::Tables(tables) => estimate_entries(tables),
         };
         self.sink.note_kept(bytes);
         self.orphans.lock().push(UnsavedRemoval { db, what, bytes });
