@@ -333,3 +333,16 @@ fn a_save_that_has_failed_or_was_cancelled_is_repeated() {
     until("writes are accepted again", || !hourly.client().line("SET k v").is_error());
     until("snapshots are kept", || periodic.iter().all(|server| server.dir.join("snapshots").exists()));
 }
+
+#[test]
+fn a_snapshot_that_cannot_be_kept_is_not_repeated_at_once() {
+    let server = TestServer::ours(&[]);
+    std::fs::write(server.dir.join("snapshots"), "a file in the folder's place").unwrap();
+    server.client().run("CONFIG SET snapshot-every 3600");
+    let attempts = || server.log().matches("could not be kept").count();
+    until("it fails", || attempts() > 0);
+    let uptime = || redoubt_tests::wait::number(&server, "server", "uptime_in_seconds");
+    let failed_at = uptime();
+    until("the scheduler has had time for another snapshot", || uptime() > failed_at + 3);
+    assert_eq!(attempts(), 1);
+}

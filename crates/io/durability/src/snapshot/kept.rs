@@ -7,23 +7,26 @@ use redoubt_config::Values;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 /// Folder of the periodic snapshots, below `dir`.
 const FOLDER: &str = "snapshots";
 const NOBODY: u64 = u64::MAX;
+/// Longest wait after a snapshot could not be kept, seconds.
+const RETRY_SECONDS: i64 = 300;
 
-/// The scheduler of periodic snapshots (`snapshot-every`). It remembers only that a save was requested, to keep the
-/// file afterwards.
+/// The scheduler of periodic snapshots (`snapshot-every`). It requests a save, and keeps the file afterwards.
 #[derive(Debug)]
 pub struct KeptSnapshots {
     /// Number of successful saves when the snapshot was requested.
     before: AtomicU64,
+    /// After a snapshot could not be kept: the earliest time of the next one, by `steady_ms`.
+    retry_at_ms: AtomicI64,
 }
 
 impl Default for KeptSnapshots {
     fn default() -> KeptSnapshots {
-        KeptSnapshots { before: AtomicU64::new(NOBODY) }
+        KeptSnapshots { before: AtomicU64::new(NOBODY), retry_at_ms: AtomicI64::new(0) }
     }
 }
 
@@ -31,7 +34,7 @@ impl KeptSnapshots {
     /// Requests a periodic snapshot when one is due, and keeps it once it is saved.
     pub fn look(&self, shared: &Storage, values: &Values) {
         let (every, saves) = (values.snapshot.every_s, &shared.snapshots.saves);
-        if every == 0 {
+        if every == 0 || steady_ms() < self.retry_at_ms.load(Relaxed) {
             return;
         }
         let dir = shared.place();
@@ -47,7 +50,12 @@ impl KeptSnapshots {
             self.before.store(NOBODY, Relaxed);
             let kept = keep(&folder, &dir.join(&values.snapshot.dbfilename), values.snapshot.keep);
             if let Err(error) = kept {
-                tracing::warn!("The snapshot could not be kept in {}: {error}", folder.display());
+                let wait = every.min(RETRY_SECONDS);
+                self.retry_at_ms.store(steady_ms() + wait * 1000, Relaxed);
+                tracing::warn!(
+                    "The snapshot could not be kept in {}: {error}. The next attempt is in {wait} s",
+                    folder.display()
+                );
             }
         } else if is_idle {
             // The save may have failed, or FLUSHALL or a sync may have cancelled it.
