@@ -111,6 +111,31 @@ fn a_shard_goes_with_its_only_node() {
     filling.check(&cluster);
 }
 
+#[test]
+fn a_majority_of_the_voters_can_be_drained_at_once() {
+    let mut cluster = TestDeployment::start_cluster(3, 0, &[]);
+    let filling = SpreadKeys::write(&cluster);
+    drain(&mut cluster, &[1, 2]);
+    filling.check(&cluster);
+}
+
+#[test]
+fn a_drain_without_room_keeps_the_replicas_that_writes_need() {
+    let cluster =
+        TestDeployment::start_cluster(2, 1, &[("maxmemory", "50mb"), ("min-replicas-to-write", "1")]);
+    let primaries = [3300, 15495].map(|slot| &cluster.nodes[cluster.primary_of(slot)]);
+    for (node, tag) in primaries.iter().zip(["b", "a"]) {
+        let (mut client, value) = (node.client(), "x".repeat(100_000));
+        for key in 0..250 {
+            assert_eq!(client.call(&["SET", &format!("{{{tag}}}{key}"), &value]).text(), "OK");
+        }
+    }
+    let id = cluster.nodes[cluster.replica_of(3300)].client().run("CLUSTER MYID").text();
+    primaries[0].client().run(&format!("CONFIG SET cluster-drain {id}"));
+    until("the drain lacks memory", || cluster.nodes.iter().any(|node| node.log().contains("targets lack")));
+    assert_eq!(primaries[0].field("ha", "ha_nodes_draining"), "1");
+}
+
 /// The source gives half of its slots to each of two shards, so half of its data would fit.
 #[test]
 fn a_hash_tag_that_no_target_has_room_for_stays() {

@@ -47,13 +47,17 @@ impl Topology {
         all.filter(|node| self.members.contains_key(node)).collect()
     }
 
-    /// Returns the members that are to have no vote, because they leave. A primary keeps its vote until it has handed over, so
-    /// that one is left if all nodes stop together.
+    /// Returns the members that are to have no vote, because they leave. A primary keeps its vote until it has handed over its role
+    /// or its slots, so that one is left if all nodes stop together.
     #[must_use]
     pub fn without_vote(&self) -> BTreeSet<NodeId> {
         let mut nodes = self.draining();
         nodes.extend(self.departures().map(|(node, _)| node));
-        nodes.retain(|node| self.shard_of(*node).is_none_or(|(_, shard)| shard.primary.node != *node));
+        for (_, shard) in self.shards.iter().filter(|(id, _)| self.has_slots(**id) || self.slots.is_empty()) {
+            if shard.replicas.contains(&shard.primary.node) {
+                nodes.remove(&shard.primary.node);
+            }
+        }
         nodes
     }
 

@@ -50,7 +50,10 @@ impl DrainPlan {
             return DrainPlan::default();
         }
         let left = topology.members.len() - nodes.len();
-        let copies = wanted.min(topology.members.len() / full.len()).clamp(1, left.max(1));
+        // Nodes whose slots have left already would raise the average, and each shard that ends would end another.
+        let is_drained = |node: &&NodeId| topology.shard_of(**node).is_some_and(|(id, _)| slots(id) == 0);
+        let usable = topology.members.len() - nodes.iter().filter(is_drained).count();
+        let copies = wanted.min(usable / full.len()).clamp(1, left.max(1));
         // Those with fewest copies first, and then those that have given away most.
         full.sort_unstable();
         let surplus = full.len().saturating_sub((left / copies).max(1));
@@ -113,16 +116,20 @@ mod tests {
 
     /// So many shards with a replica each: shard 0 has nodes 1 and 2, and so on.
     fn deployment(shards: u64) -> Topology {
+        deployment_of(shards, 2)
+    }
+
+    fn deployment_of(shards: u64, copies: u64) -> Topology {
         let mut topology = Topology::default();
         let process = |node| Process { node: NodeId(node), incarnation: Incarnation(1) };
         let mut apply = |entry: TopologyEntry| topology.apply(&entry, SafetyRules::default()).unwrap();
-        for node in 1..=2 * shards {
+        for node in 1..=copies * shards {
             let (clients, peers, zone) = (String::new(), format!("p{node}"), String::new());
             let announcement = Announcement { clients, peers, zone, priority: 100, witness: false };
             apply(TopologyEntry::Announce { process: process(node), announcement });
         }
         for number in 0..shards {
-            let (shard, first) = (ShardId(number), 2 * number + 1);
+            let (shard, first) = (ShardId(number), copies * number + 1);
             apply(TopologyEntry::CreateShard {
                 mandate: Mandate(0),
                 shard,
@@ -130,10 +137,13 @@ mod tests {
                 replicas: [NodeId(first)].into(),
                 slots: vec![slots(shard, shards)],
             });
-            let change = ShardChange::AddReplica(NodeId(first + 1));
-            apply(TopologyEntry::Change { mandate: Mandate(0), shard, epoch: Epoch(1), change });
-            let change = ShardChange::Grow { version: SetVersion(1), member: process(first + 1) };
-            apply(TopologyEntry::Change { mandate: Mandate(0), shard, epoch: Epoch(1), change });
+            for replica in 1..copies {
+                let change = ShardChange::AddReplica(NodeId(first + replica));
+                apply(TopologyEntry::Change { mandate: Mandate(0), shard, epoch: Epoch(1), change });
+                let change =
+                    ShardChange::Grow { version: SetVersion(replica), member: process(first + replica) };
+                apply(TopologyEntry::Change { mandate: Mandate(0), shard, epoch: Epoch(1), change });
+            }
         }
         topology
     }
@@ -200,6 +210,23 @@ mod tests {
             assert_eq!(copies(&topology, gone), expected, "{shards} shards without {gone:?}");
             let all: usize = topology.slots.iter().map(|one| usize::from(one.last - one.first) + 1).sum();
             assert_eq!(all, 16384);
+        }
+    }
+
+    #[test]
+    fn each_drain_keeps_the_shards_that_it_has_planned_and_frees_the_votes() {
+        for (shards, copies_before) in [(3, 1), (4, 1), (7, 1), (3, 2), (4, 2), (3, 3)] {
+            let (count, wanted) = (shards * copies_before, copies_before.max(2) as usize);
+            for choice in 1..(1u64 << count) - 1 {
+                let gone = Vec::from_iter((1..=count).filter(|node| choice >> (node - 1) & 1 == 1));
+                let mut topology = deployment_of(shards, copies_before);
+                drain(&mut topology, &gone);
+                let plan = DrainPlan::new(&topology, wanted);
+                settle(&mut topology, wanted);
+                let case = format!("{shards} shards of {copies_before} without {gone:?}");
+                assert_eq!(copies(&topology, &gone).len(), plan.kept, "{case}");
+                assert_eq!(topology.without_vote(), plan.nodes, "{case}");
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::state::Shared;
 use redoubt_clock::unix_ms;
+use redoubt_ha::ControlFormat;
 use redoubt_ha::NodeId;
 use redoubt_ha::contact::ContactFault;
 use redoubt_ha::draining::DrainPlan;
@@ -73,7 +74,14 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_slots_leaving", shared.jobs.leaving());
     page.field("ha_slots_lacking_bytes", shared.jobs.lacking_bytes());
     let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
-    page.field("ha_nodes_draining", draining.needed(&view.topology));
+    let needed = match draining.needed(&view.topology) {
+        // Stopping voters could end the majority. A Raft leader of an earlier version leaves some of them their votes.
+        0 if view.topology.format >= ControlFormat::V3 => {
+            draining.nodes.intersection(&view.standing.voters).count()
+        }
+        needed => needed,
+    };
+    page.field("ha_nodes_draining", needed);
     print_members(&view, &measures, page);
 }
 

@@ -254,7 +254,7 @@ fn stop_when_drained(options: &RemoveOptions, node: &NodeStatus, is_cluster: boo
         }
         let (now, members) = (find(&info, &node.id)?, counted_members(&info));
 
-        // The primary of a shard without slots keeps its vote.
+        // In earlier versions the primary of a shard without slots keeps its vote.
         let is_free = if is_cluster {
             info.get("ha_nodes_draining") == "0" && (now.leads || !now.is_voter)
         } else {

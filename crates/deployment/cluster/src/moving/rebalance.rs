@@ -62,7 +62,8 @@ fn start_if_room(
     });
     let (is_new, megabytes) =
         (context.migrations.lacking.swap(lacking, Relaxed) == 0, lacking.div_ceil(1 << 20));
-    let has_nodes = draining.kept < topology.members.len() - draining.nodes.len();
+    let copies_min = context.core.values().replication.min_replicas_to_write + 1;
+    let has_nodes = draining.kept < (topology.members.len() - draining.nodes.len()) / copies_min;
     if lacking > 0 && ends && has_nodes && topology.format > ControlFormat::V1 {
         tracing::warn!(
             "The remaining shards lack {megabytes} MB for the slots of this one. The cluster keeps {} shards, with fewer replicas. Add nodes to restore those",
