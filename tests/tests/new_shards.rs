@@ -10,7 +10,7 @@ const SHA: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
 const OPTIONS: &[(&str, &str)] = &[("cluster-node-timeout", "2000")];
 
 /// Loads a library with one function of the same name, which returns `answer`.
-fn load(node: &TestNode, name: &str, answer: &str) {
+pub(crate) fn load(node: &TestNode, name: &str, answer: &str) {
     let code =
         format!("#!lua name={name}\nredis.register_function('{name}', function() return '{answer}' end)");
     assert_eq!(node.client().call(&["FUNCTION", "LOAD", "REPLACE", &code]).text(), name);

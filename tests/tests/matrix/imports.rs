@@ -2,11 +2,13 @@
 
 use super::cell::Stage;
 use super::hook::{Hold, can_hold_calls};
-use redoubt_tests::TestReply;
+use crate::new_shards::load;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::until;
+use redoubt_tests::{TestClient, TestReply};
+use std::time::Duration;
 
 /// The slot of the tag `b`, and one of the other shard.
 const SLOT: i64 = 3300;
@@ -45,6 +47,21 @@ impl MoveSite {
         let id = self.target().client().run("CLUSTER MYID").text();
         let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {id}");
         Hold::next(node, stage, name, || drop(self.source().client().run(&line)))
+    }
+
+    /// Asks the target for an import of `SLOT`, as the source's primary of this epoch would. The reply is left unread.
+    fn request_import(&self, epoch: u64) -> TestClient {
+        let (id, mut filler) = (self.target().field("ha", "ha_cluster_id"), self.target().client());
+        filler.run("DEBUG MARK-INTERNAL-CLIENT");
+        let line = format!("REPLCONF redoubt 1 slot-stream {id} 1 1 {SLOT} {SLOT} 0 {epoch}");
+        filler.send(&Vec::from_iter(line.split(' '))).unwrap();
+        filler
+    }
+
+    /// Like `request_import`. Returns the connection if the target agrees.
+    fn begin_import(&self, epoch: u64) -> Option<TestClient> {
+        let mut filler = self.request_import(epoch);
+        (filler.read().unwrap() == ok()).then_some(filler)
     }
 
     /// Waits for the end of the newest move, and returns its state and message.
@@ -106,6 +123,50 @@ fn nothing_removes_imported_keys_while_the_nodes_agree_on_their_owner() {
     assert_eq!(client.line("FLUSHALL"), ok());
 }
 
+/// Epoch 0 stands for a former primary of the source, and epoch 1 for a connection of the present one that the network has delayed.
+#[test]
+fn a_late_request_for_an_import_loses_no_key_at_any_stage() {
+    let mut accepted = Vec::new();
+    for stage in [Stage::Admitted, Stage::Locked, Stage::Written, Stage::Committed] {
+        let Some(site) = MoveSite::start(0, &[]) else { return };
+        let hold = site.hold(site.source(), stage, "handover");
+        let [former, _delayed] = [0, 1].map(|epoch| site.begin_import(epoch));
+        drop(hold);
+        let owner = if site.outcome() == "success " { site.target() } else { site.source() };
+        assert_eq!(keys_at(owner), KEYS, "{stage:?}");
+        accepted.extend(former.map(|_| stage));
+    }
+    assert!(accepted.is_empty(), "a former primary has disturbed the move at {accepted:?}");
+}
+
+#[test]
+fn an_import_that_was_replaced_removes_no_more_keys() {
+    let Some(site) = MoveSite::start(0, &[]) else { return };
+    let (mut first, mut operator) = (site.begin_import(1).unwrap(), site.target().client());
+    first.run("SET b leftover");
+    // Both later imports wait for the end of the pause, to remove that key.
+    operator.run("CLIENT PAUSE 600000 WRITE");
+    let mut fillers = [(); 2].map(|()| site.request_import(1));
+    until("the earlier one gives up", || {
+        fillers.iter_mut().any(|filler| filler.has_data(Duration::from_millis(5)).unwrap())
+    });
+    operator.run("CLIENT UNPAUSE");
+    let replies = fillers.map(|mut filler| filler.read().unwrap());
+    assert!(replies.contains(&ok()) && replies.iter().any(TestReply::is_error), "{replies:?}");
+}
+
+#[test]
+fn a_move_leaves_a_newer_library_at_its_target() {
+    let Some(site) = MoveSite::start(0, &[]) else { return };
+    load(site.source(), "f", "1");
+    let hold = site.hold(site.source(), Stage::Admitted, "handover");
+    load(site.source(), "f", "2");
+    load(site.target(), "f", "3");
+    drop(hold);
+    assert_eq!(site.outcome(), "success ");
+    assert_eq!(site.target().client().run("FCALL f 0").text(), "3");
+}
+
 #[test]
 fn no_key_outlasts_a_flush_of_the_source_at_any_stage() {
     for stage in [Stage::Admitted, Stage::Locked, Stage::Written] {
@@ -145,18 +206,22 @@ fn a_copy_that_differs_is_not_handed_over() {
 #[test]
 fn a_target_that_has_lost_its_connection_after_the_seal_asks_the_source_for_the_outcome() {
     let Some(site) = MoveSite::start(0, &[]) else { return };
-    let id = site.target().field("ha", "ha_cluster_id");
-    let mut filler = site.target().client();
-    filler.run("DEBUG MARK-INTERNAL-CLIENT");
-    let begin =
-        |shard: u8| format!("REPLCONF redoubt 1 slot-stream {id} {shard} 1 {SLOT} {SLOT} {} 1", 1 - shard);
-    assert!((0..2).any(|shard| filler.line(&begin(shard)) == ok()));
+    let mut filler = site.begin_import(1).unwrap();
     filler.run_all(&["SET b copied", "REPLCONF redoubt 1 slots-seal 1"]);
     drop(filler);
     let flushes = || !site.target().client().call(&["EVAL", "redis.call('FLUSHALL')", "0"]).is_error();
     assert!(!flushes());
     until("the target has given the import up", flushes);
     assert_eq!(keys_at(site.source()), KEYS);
+}
+
+#[test]
+fn a_sealed_import_whose_source_stays_silent_gives_way_to_the_next() {
+    let Some(site) = MoveSite::start(0, &[]) else { return };
+    let mut silent = site.begin_import(1).unwrap();
+    silent.run_all(&["SET b copied", "REPLCONF redoubt 1 slots-seal 1"]);
+    assert!(site.begin_import(1).is_none());
+    until("the source has confirmed that it keeps the slot", || site.begin_import(1).is_some());
 }
 
 #[test]

@@ -27,6 +27,7 @@ pub use libraries::{LibraryFetcher, fetch_libraries, fetch_libraries_later};
 pub use moving::Migrations;
 #[doc(hidden)]
 pub use moving::StoreRequest;
+#[allow(deprecated)]
 pub use moving::{
     ComparedKeys, MigrationPlan, VOID, clean, compare_import, empty, new_name, rebalance, room_report,
     seal_import,

@@ -20,7 +20,7 @@ pub(super) struct OfferedCode {
 
 impl OfferedCode {
     /// Sends the changes of libraries since the last offer. A target that `has_slots` keeps its own version of a
-    /// library unless that changes here during the move; one without slots may have missed updates.
+    /// library, which may be newer; one without slots may have missed updates.
     pub(super) fn offer_libraries(
         &mut self,
         context: &ClusterContext,
@@ -43,9 +43,8 @@ impl OfferedCode {
             }
         }
         for code in all {
-            let offered = self.libraries.get(&library_name(&code));
-            if offered != Some(&code) {
-                load_library(link, &code, !has_slots || offered.is_some())?;
+            if self.libraries.get(&library_name(&code)) != Some(&code) {
+                load_library(link, &code, !has_slots)?;
                 self.libraries.insert(library_name(&code), code);
             }
         }

@@ -61,6 +61,7 @@ impl GroupMigration<'_> {
 
     /// Copies the group and hands it over. False if all data were removed meanwhile.
     fn attempt(&self, link: &mut SlotStream) -> Result<bool, String> {
+        self.check()?;
         self.proposal(&self.ha.view().topology)?;
         self.begin(link)?;
         // In a cluster that is managed by hand, an operator may have prepared the shard.

@@ -2,6 +2,7 @@
 
 use super::task::{MigrationState, MigrationTask};
 use crate::ClusterContext;
+use redoubt_commands::CommandError;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::background::foreign_keys::{filled_slots, remove_slice};
 use redoubt_engine::client::{Client, flag};
@@ -11,6 +12,8 @@ use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
 use redoubt_ha::topology::Topology;
 use redoubt_locks::Mutex;
+use redoubt_node::Ha;
+use redoubt_node::slots::REPLACED;
 use redoubt_replication::NodeCommand;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,8 +25,13 @@ pub const VOID: &str = "void";
 const GIVEN_UP: &str =
     "Connection lost to source. Check CLUSTER GETSLOTMIGRATIONS on the source node for more information.";
 
+/// Error of an import whose slots have a sealed one.
+const UNDECIDED: &str = "ERR the outcome of an earlier move of these slots is not known yet";
+
 /// Time to wait for a pending change of owner after the source has disconnected.
 const GRACE: Duration = Duration::from_secs(5);
+/// Time between two attempts to remove keys while writes are paused.
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The slot migrations into this node that are running or whose outcome is open.
 #[derive(Default)]
@@ -47,8 +55,8 @@ struct SlotImport {
 }
 
 impl SlotImport {
-    fn has(&self, slot: u16) -> bool {
-        (self.plan.slots.0..=self.plan.slots.1).contains(&slot)
+    fn overlaps(&self, (first, last): SlotBounds) -> bool {
+        self.plan.slots.0 <= last && first <= self.plan.slots.1
     }
 
     fn is_from(&self, client: u64) -> bool {
@@ -66,27 +74,134 @@ impl SlotImport {
     }
 }
 
+/// True if one of the two shards has had another primary since this move was planned. Unlike `MoveOutcome::Void`, that is certain
+/// also on a node that has yet to apply some Raft entries.
+fn is_outdated(plan: &SlotMove, topology: &Topology) -> bool {
+    [plan.from, plan.to]
+        .iter()
+        .any(|(id, epoch)| topology.shards.get(id).is_some_and(|shard| shard.epoch > *epoch))
+}
+
+/// Returns the reason why the target must not empty and fill the slots of this move. The request may be late, or come from a
+/// former primary.
+fn obstacle(imports: &[SlotImport], plan: &SlotMove, topology: &Topology) -> Option<&'static str> {
+    let may_commit = |import: &SlotImport| import.seal.is_some() && !is_outdated(&import.plan, topology);
+    if (plan.slots.0..=plan.slots.1).any(|slot| topology.owner_of(slot) == Some(plan.to.0)) {
+        Some("ERR this node already owns some of the slots")
+    } else if is_outdated(plan, topology) {
+        Some("ERR one of the two shards has another primary")
+    } else if imports.iter().any(|import| import.overlaps(plan.slots) && may_commit(import)) {
+        Some(UNDECIDED)
+    } else {
+        None
+    }
+}
+
+/// Adds an import, and cuts off the other clients that fill the same slots. Returns true if there were any.
+fn add_import(
+    imports: &mut Vec<SlotImport>,
+    client: &Arc<Client>,
+    plan: SlotMove,
+    task: Arc<MigrationTask>,
+) -> bool {
+    abandon(imports, client.id);
+    imports.retain(|import| import.left.is_none() || import.plan != plan);
+    let replaces = cut_off(imports, plan.slots);
+    imports.push(SlotImport {
+        client: Arc::clone(client),
+        plan,
+        task,
+        left: None,
+        is_settled: false,
+        seal: None,
+    });
+    replaces
+}
+
+/// Cuts off the clients that fill any of these slots, and marks their imports as left. Returns true if there were any.
+fn cut_off(imports: &mut [SlotImport], slots: SlotBounds) -> bool {
+    let mut has_any = false;
+    for import in imports.iter_mut().filter(|import| import.left.is_none() && import.overlaps(slots)) {
+        import.client.set(flag::CUT_OFF, true);
+        import.left = Some(Instant::now());
+        has_any = true;
+    }
+    has_any
+}
+
+/// Marks the client's imports as left, with unknown outcome.
+fn abandon(imports: &mut [SlotImport], client: u64) {
+    let live = imports.iter_mut().filter(|import| import.is_from(client));
+    live.for_each(|import| import.left = Some(Instant::now()));
+}
+
 impl SlotImports {
     /// Starts an import from this client. Returns true if another client was importing the same slots: its unread data
     /// is older and must not overwrite the new.
-    pub fn begin(&self, client: &Arc<Client>, plan: SlotMove, task: Arc<MigrationTask>) -> bool {
-        self.abandon(client.id);
+    ///
+    /// # Errors
+    /// When the keys that this node has in the slots may be the only ones.
+    #[doc(hidden)]
+    pub fn try_begin(
+        &self,
+        ha: &Ha,
+        client: &Arc<Client>,
+        plan: SlotMove,
+        task: Arc<MigrationTask>,
+    ) -> Result<bool, CommandError> {
+        // The topology is read under the lock: a sealed import is removed only after the topology shows its outcome.
         let mut imports = self.all.lock();
-        // The source knew what had become of it before it began the same again.
-        imports.retain(|import| import.left.is_none() || import.plan != plan);
-        let (first, last) = plan.slots;
-        let overlaps = |import: &SlotImport| {
-            import.left.is_none() && import.plan.slots.0 <= last && first <= import.plan.slots.1
-        };
-        let mut replaces = false;
-        for import in imports.iter_mut().filter(|import| overlaps(import)) {
-            import.client.set(flag::CUT_OFF, true);
-            import.left = Some(Instant::now());
-            replaces = true;
+        if let Some(why) = obstacle(&imports, &plan, &ha.view().topology) {
+            if why == UNDECIDED {
+                // The sealed import may have lost its connection without a close. It keeps its seal until `settle` has asked the source.
+                cut_off(&mut imports, plan.slots);
+            }
+            task.fail(MigrationState::Failed, why);
+            return Err(CommandError::text(why));
         }
-        let client = Arc::clone(client);
-        imports.push(SlotImport { client, plan, task, left: None, is_settled: false, seal: None });
-        replaces
+        Ok(add_import(&mut imports, client, plan, task))
+    }
+
+    /// Like `try_begin`, without its checks.
+    #[deprecated(note = "it replaces an import whose slots may have moved already")]
+    pub fn begin(&self, client: &Arc<Client>, plan: SlotMove, task: Arc<MigrationTask>) -> bool {
+        add_import(&mut self.all.lock(), client, plan, task)
+    }
+
+    /// Removes the keys that an earlier move has left in the slots of this client's import. Waits while writes are paused.
+    ///
+    /// # Errors
+    /// When another import takes the slots meanwhile, or this node ceases to be the primary.
+    #[doc(hidden)]
+    pub fn remove_leftovers(
+        &self,
+        context: &ClusterContext,
+        client: u64,
+        slots: SlotBounds,
+    ) -> Result<(), CommandError> {
+        let remove_some = |slot| {
+            let imports = self.all.lock();
+            let own = imports.iter().find(|import| import.is_from(client)).ok_or(REPLACED)?;
+            match obstacle(&imports, &own.plan, &context.ha.view().topology) {
+                Some(why) => Err(CommandError::text(why)),
+                None => Ok(remove_slice(&context.core, slot, false)),
+            }
+        };
+        let filled = || filled_slots(&context.core, |slot| (slots.0..=slots.1).contains(&slot));
+        let mut left = announced(context, filled());
+        loop {
+            for slot in left {
+                while remove_some(slot)? {}
+            }
+            left = filled();
+            if left.is_empty() {
+                return Ok(());
+            }
+            if !context.ha.gate.is_serving() || *context.core.stop.borrow() {
+                return Err(CommandError::text("ERR this node is not the primary any more"));
+            }
+            std::thread::sleep(RETRY_PAUSE);
+        }
     }
 
     /// Keeps the hold until the outcome of this client's import is known. False if the client has none any more.
@@ -114,20 +229,12 @@ impl SlotImports {
         imports.retain(|import| !import.is_from(client));
     }
 
-    /// Marks the client's imports as left, with unknown outcome, because it now sends other slots.
-    fn abandon(&self, client: u64) {
-        let mut imports = self.all.lock();
-        let live = imports.iter_mut().filter(|import| import.is_from(client));
-        live.for_each(|import| import.left = Some(Instant::now()));
-    }
-
     /// Fails the imports of a client that has disconnected.
     pub fn leave(&self, client: u64) {
-        let imports = self.all.lock();
+        let mut imports = self.all.lock();
         let live = imports.iter().filter(|import| import.is_from(client));
         live.for_each(|import| import.task.fail(MigrationState::Failed, GIVEN_UP));
-        drop(imports);
-        self.abandon(client);
+        abandon(&mut imports, client);
     }
 
     /// Cancels this import and cuts off the clients that send its data.
@@ -220,7 +327,7 @@ fn clean_slot(context: &ClusterContext, slot: u16) {
         let imports = context.migrations.imports().all.lock();
         let is_foreign = context.core.keyspace.hidden().has(slot) && leads();
         if !is_foreign
-            || imports.iter().any(|import| import.has(slot))
+            || imports.iter().any(|import| import.overlaps((slot, slot)))
             || !remove_slice(&context.core, slot, false)
         {
             return;
@@ -229,6 +336,7 @@ fn clean_slot(context: &ClusterContext, slot: u16) {
 }
 
 /// Removes all keys from these slots before they are imported.
+#[deprecated(note = "it goes on after a later import has filled the slots")]
 pub fn empty(context: &ClusterContext, slots: SlotBounds) {
     for slot in announced(context, filled_slots(&context.core, |slot| (slots.0..=slots.1).contains(&slot))) {
         while remove_slice(&context.core, slot, true) {}

@@ -34,6 +34,7 @@ mod storing;
 mod task;
 
 pub use digest::ComparedKeys;
+#[allow(deprecated)]
 pub use imports::{VOID, clean, empty};
 pub use migrations::Migrations;
 pub use rebalance::rebalance;

@@ -3,7 +3,7 @@
 use super::{ServerCall, slot};
 use crate::ha::View;
 use crate::state::Shared;
-use redoubt_cluster::{ComparedKeys, compare_import, empty, new_name, seal_import};
+use redoubt_cluster::{ComparedKeys, compare_import, new_name, seal_import};
 use redoubt_commands::CommandError;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_engine::background::foreign_keys::filled_slots;
@@ -34,15 +34,12 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
     if !ha.gate.is_serving() || !view.topology.leads(view.me, to) || call.session.is_cut_off() {
         return Err(CommandError::text("ERR this node is not the primary of that epoch"));
     }
-    if (slots.0..=slots.1).any(|slot| view.topology.owner_of(slot) == Some(to.0)) {
-        // Whoever sends them has given them away before, and what it has is older.
-        return Err(CommandError::text("ERR this node already owns some of the slots"));
-    }
     let source = view.topology.shards.get(&from.0).map_or(view.me.node, |shard| shard.primary.node);
     let (name, all) = task(call.args.rest(at + 7), slots)?;
     let task = shared.jobs.arriving(&name, (all, view.me.node), source);
     let task = task.map_err(|why| CommandError::owned(format!("ERR {why}")))?;
-    let replaces = shared.jobs.imports().begin(call.client(), SlotMove { slots, from, to }, task);
+    let replaces = shared.jobs.imports().try_begin(ha, call.client(), SlotMove { slots, from, to }, task)?;
+    let client = call.client().id;
     call.forwarding.filled = Some(slots);
     call.forwarding.flushes_before = shared.keyspace.flushes();
     call.client().set(flag::FILLS_SLOTS, true);
@@ -60,8 +57,7 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
             // What the other connection was admitted with before has ended then.
             shared.quiesce_blocking();
         }
-        empty(&shared.node()?.cluster, slots);
-        Ok(())
+        shared.jobs.imports().remove_leftovers(&shared.node()?.cluster, client, slots)
     }))
 }
 
