@@ -136,6 +136,11 @@ struct FlakyState {
 impl FlakyProxy {
     /// Starts a proxy that passes all traffic.
     pub fn start(to: u16) -> FlakyProxy {
+        FlakyProxy::start_in_turn(vec![to])
+    }
+
+    /// Starts a proxy that passes each connection to the next of these ports, as a balancer does.
+    pub fn start_in_turn(ports: Vec<u16>) -> FlakyProxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         let shared = Arc::new(FlakyState {
@@ -146,7 +151,7 @@ impl FlakyProxy {
         });
         let own = Arc::clone(&shared);
         std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
+            for (stream, to) in listener.incoming().flatten().zip(ports.into_iter().cycle()) {
                 if own.ended.load(SeqCst) {
                     return;
                 }

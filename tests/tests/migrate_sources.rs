@@ -3,11 +3,11 @@
 use crate::backup_checks::{QUICK, assert_fails, tool, url};
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
-use redoubt_tests::replication::follow;
+use redoubt_tests::replication::{FlakyProxy, follow};
 use redoubt_tests::sentinel::RealSentinel;
 use redoubt_tests::wait::{field, info_field, until};
 use redoubt_tests::{ServerKind, TestServer, moving};
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
 
 fn migrate(options: &str, from: &str, to: &TestNode) -> Result<String, String> {
@@ -69,6 +69,46 @@ fn the_sentinels_of_the_source_promote_no_follower_of_ours() {
     });
     migrate("--cutover auto", &from, &single).unwrap();
     assert_eq!(setting(&single, "replica-priority"), "100");
+}
+
+#[test]
+fn a_takeover_has_the_writes_of_the_primary_that_the_sentinels_name_by_then() {
+    let start = || TestServer::start(ServerKind::Redis7, &[QUICK]);
+    let (Some(first), Some(second)) = (start(), start()) else { return };
+    follow(&second, first.port);
+    let Some(sentinel) = RealSentinel::start(first.port) else { return };
+    until("the Sentinel has found the replica", || sentinel.replicas() == 1);
+    let (new, from) = (TestServer::ours(&[]), format!("sentinel://{}/mymaster", sentinel.address));
+    let mut command = moving::command(&["--from", &from, "--to", &url(&new)]);
+    let mut migration = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(migration.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.contains("Press Enter")));
+    until("a failover begins", || !sentinel.client().line("SENTINEL FAILOVER mymaster").is_error());
+    until("the replica is the primary", || sentinel.primary() == second.port);
+    second.client().run("SET k after");
+    migration.stdin.take().unwrap().write_all(b"\n").unwrap();
+    let printed = Vec::from_iter(lines);
+    assert!(migration.wait().unwrap().success(), "{printed:?}");
+    assert_eq!(new.client().run("EXISTS k").int(), 1);
+    assert!(second.client().line("SET k stray").is_error());
+}
+
+#[test]
+fn all_sentinels_behind_a_balancer_forget_the_old_server() {
+    let Some(old) = TestServer::start(ServerKind::Redis7, &[QUICK]) else { return };
+    let sentinels = [(); 4].map(|()| RealSentinel::start(old.port).unwrap());
+    let count = |sentinel: &RealSentinel, line| sentinel.client().run(line).list().len();
+    until("they know each other", || {
+        sentinels.iter().all(|one| count(one, "SENTINEL SENTINELS mymaster") == 3)
+    });
+    let [stopped, sentinels @ ..] = sentinels;
+    let warning = format!("{} was not told", stopped.address);
+    drop(stopped);
+    let balancer = FlakyProxy::start_in_turn(sentinels.iter().map(|one| one.address.port()).collect());
+    let from = format!("sentinel://127.0.0.1:{}/mymaster", balancer.port);
+    let printed = migrate("--cutover auto", &from, &TestServer::ours(&[])).unwrap();
+    assert_eq!(sentinels.each_ref().map(|one| count(one, "SENTINEL MASTERS")), [0; 3], "{printed}");
+    assert!(printed.contains(&warning), "{printed}");
 }
 
 #[test]

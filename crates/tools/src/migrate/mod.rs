@@ -23,6 +23,7 @@ use crate::encryption::TlsArgs;
 use crate::error::ToolError;
 use plan::CheckedMigration;
 use redoubt_server::config::Source;
+use sentinels::SentinelPrimary;
 use steps::{CutoverStage, ServerMigration};
 
 /// Policy for switching a migration over to the new server: after confirmation, automatically, or never.
@@ -157,17 +158,24 @@ fn move_to(plan: &CheckedMigration<'_>, to: &Source) -> Result<(), String> {
     let options = plan.options();
     if options.copies {
         let cutover = options.cutover;
+        let primary = || {
+            SentinelPrimary::connect(&mut RemoteServer::new(&options.from))
+                .map(|one| one.map(|one| one.run_id))
+        };
+        let first = primary()?;
         copy::run(plan, move || ServerMigration::await_cutover(cutover))?;
+        if primary()? != first {
+            return Err(
+                "the Sentinels have chosen another primary during the copy, which may lack its writes".into(),
+            );
+        }
         println!("{} has everything that {} told of.", to.shown(), options.from.shown());
         return Ok(());
     }
     let mut all = ServerMigration::begin(plan)?;
     match all.stage {
         CutoverStage::TakenOver => return all.demote(&[]),
-        CutoverStage::LastStep => {
-            all.catch_up()?;
-            return all.switch();
-        }
+        CutoverStage::LastStep => return all.switch(),
         CutoverStage::Follows => {}
     }
     println!("{} is set to follow {}.", to.shown(), options.from.shown());
@@ -177,6 +185,5 @@ fn move_to(plan: &CheckedMigration<'_>, to: &Source) -> Result<(), String> {
         return Ok(());
     }
     all.await_users()?;
-    all.catch_up()?;
     all.switch()
 }

@@ -8,11 +8,15 @@ use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::Source;
 use redoubt_server::remote::{Remote, text};
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Timeout for each Sentinel.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest wait for the Sentinels to agree on a primary, and the time between two looks.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY: Duration = Duration::from_millis(200);
 
 /// The settings by which a replica is neither promoted nor named to readers, each with that value and its default.
 const HIDING: [(&str, &str, &str); 2] =
@@ -60,8 +64,8 @@ fn ask(source: &Source, host: &str, port: u16, question: &[&str]) -> io::Result<
     Remote::new(source, &encryption::installed())?.call_sentinel(host, port, question, TIMEOUT)
 }
 
-/// Sends SENTINEL REMOVE for the address's primary to all Sentinels. Fails unless a majority has forgotten it; the
-/// others can do nothing without the votes of a majority.
+/// Sends SENTINEL REMOVE for the address's primary to all Sentinels. Fails unless a majority has forgotten it. The
+/// others only cause a warning, because Sentinels go on listing those that are gone for good.
 pub(super) fn dismiss(source: &Source) -> Result<(), String> {
     let Some(name) = &source.sentinel else { return Ok(()) };
     let all = known(source, name);
@@ -70,7 +74,16 @@ pub(super) fn dismiss(source: &Source) -> Result<(), String> {
         Ok(OwnedFrame::Error(error)) => RefusalKind::of(&error) == RefusalKind::UnknownMaster,
         outcome => outcome.is_ok(),
     };
-    let told = all.iter().filter(forgets).count();
+    // A given Sentinel that the others do not list is told too, but does not count.
+    let unlisted = source.hosts.iter().filter(|given| !all.contains(given));
+    let missed = Vec::from_iter(all.iter().chain(unlisted).filter(|one| !forgets(one) && all.contains(one)));
+    for (host, port) in &missed {
+        println!(
+            "WARNING: the Sentinel {host}:{port} was not told. Keep it stopped, or send it SENTINEL REMOVE {name} at once: it may make \
+             the new server a replica again, which loses writes."
+        );
+    }
+    let told = all.len() - missed.len();
     if told * 2 > all.len() {
         println!("{told} of {} Sentinels watch {name} no more.", all.len());
         return Ok(());
@@ -81,22 +94,89 @@ pub(super) fn dismiss(source: &Source) -> Result<(), String> {
     ))
 }
 
-/// Returns the Sentinels in the address, and the Sentinels that they know.
+/// Returns the addresses of all Sentinels. Those that the Sentinels announce are preferred, because a given one may be a balancer
+/// or a second name.
 fn known(source: &Source, name: &str) -> BTreeSet<(String, u16)> {
-    let mut all: BTreeSet<_> = source.hosts.iter().cloned().collect();
-    for (host, port) in &source.hosts {
-        let Ok(OwnedFrame::Array(others)) = ask(source, host, *port, &["SENTINELS", name]) else {
-            continue;
-        };
-        all.extend(others.iter().filter_map(address_of));
-    }
-    all
+    let listed_by = |asked: &BTreeSet<(String, u16)>| {
+        let lists =
+            asked.iter().flat_map(|(host, port)| match ask(source, host, *port, &["SENTINELS", name]) {
+                Ok(OwnedFrame::Array(others)) => others,
+                _ => Vec::new(),
+            });
+        BTreeSet::from_iter(
+            lists.filter_map(|other| Some((field(&other, "ip")?, field(&other, "port")?.parse().ok()?))),
+        )
+    };
+    let given = BTreeSet::from_iter(source.hosts.iter().cloned());
+    let others = listed_by(&given);
+    // No Sentinel lists itself.
+    let rest = listed_by(&others);
+    &others | if rest.is_empty() { &given } else { &rest }
 }
 
-/// Returns a Sentinel's address from another's description of it, a list of alternating names and values.
-fn address_of(told: &OwnedFrame) -> Option<(String, u16)> {
-    let OwnedFrame::Array(fields) = told else { return None };
-    let field =
-        |name: &str| fields.chunks_exact(2).find(|pair| text(&pair[0]) == name).map(|pair| text(&pair[1]));
-    Some((field("ip")?, field("port")?.parse().ok()?))
+/// Returns a field of a Sentinel's description of a server, which is a list of alternating names and values.
+fn field(description: &OwnedFrame, name: &str) -> Option<String> {
+    let OwnedFrame::Array(fields) = description else { return None };
+    fields.chunks_exact(2).find(|pair| text(&pair[0]) == name).map(|pair| text(&pair[1]))
+}
+
+/// The process that the Sentinels agree on as their primary. After a failover the former primary reports `role:master` for some
+/// more seconds, so only the Sentinels can tell which server takes the writes.
+pub(super) struct SentinelPrimary {
+    /// The source, with the Sentinels that have answered as its hosts.
+    source: Source,
+    pub(super) run_id: String,
+}
+
+impl SentinelPrimary {
+    /// Waits for the end of a failover, and connects `old` to the primary. Returns `None` unless `old` is a single server that is
+    /// named by its Sentinels.
+    pub(super) fn connect(old: &mut RemoteServer) -> Result<Option<SentinelPrimary>, String> {
+        let Some(name) = old.address.sentinel.clone() else { return Ok(None) };
+        if old.is_deployment()? {
+            return Ok(None);
+        }
+        let mut source = old.address.clone();
+        source.hosts.extend(known(&old.address, &name));
+        source.hosts.retain(|(host, port)| {
+            matches!(ask(&old.address, host, *port, &["MASTER", &name]), Ok(OwnedFrame::Array(_)))
+        });
+        if source.hosts.is_empty() {
+            return Err(format!("no Sentinel answers SENTINEL MASTER {name}"));
+        }
+        let began = Instant::now();
+        loop {
+            old.hang_up();
+            let primary =
+                SentinelPrimary { source: source.clone(), run_id: old.info("server")?.get("run_id").into() };
+            match primary.confirm() {
+                Err(_) if began.elapsed() < FAILOVER_TIMEOUT => std::thread::sleep(RETRY),
+                outcome => return outcome.map(|()| Some(primary)),
+            }
+        }
+    }
+
+    /// Fails unless each Sentinel still names this process, and none has begun a failover.
+    pub(super) fn confirm(&self) -> Result<(), String> {
+        let name = self.source.sentinel.as_deref().unwrap_or_default();
+        let failed = |(host, port): &(String, u16), why: &dyn Display| {
+            format!("the Sentinel {host}:{port} does not confirm the primary of {name}: {why}")
+        };
+        let (mut named, mut confirmed) = (Vec::new(), Vec::new());
+        for sentinel @ (host, port) in &self.source.hosts {
+            let primary = ask(&self.source, host, *port, &["MASTER", name])
+                .map_err(|error| failed(sentinel, &error))?;
+            if field(&primary, "flags").is_some_and(|flags| flags.contains("failover_in_progress")) {
+                return Err(failed(sentinel, &"a failover is in progress"));
+            }
+            // A Sentinel that cannot log in to the primary knows only its address.
+            let address = ["ip", "port"].map(|name| field(&primary, name));
+            if field(&primary, "runid").is_some_and(|id| id == self.run_id) {
+                confirmed.push(address.clone());
+            }
+            named.push((sentinel, address));
+        }
+        let differing = named.iter().find(|(_, address)| !confirmed.contains(address));
+        differing.map_or(Ok(()), |(sentinel, _)| Err(failed(sentinel, &"it names another server")))
+    }
 }

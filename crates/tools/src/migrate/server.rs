@@ -194,7 +194,10 @@ impl RemoteServer {
             return Ok(ha.number("ha_follows_offset").filter(|_| is_same_stream));
         }
         let info = self.info("replication")?;
-        Ok(info.number("master_repl_offset").filter(|_| info.is("master_link_status", "up")))
+        let is_same_stream = info.field("master_replid").zip(id).is_none_or(|(followed, id)| followed == id);
+        Ok(info
+            .number("master_repl_offset")
+            .filter(|_| is_same_stream && info.is("master_link_status", "up")))
     }
 
     /// Returns the server's replication id and offset.

@@ -6,6 +6,7 @@ use super::fence::{
 };
 use super::plan::CheckedMigration;
 use super::profile::ServerProfile;
+use super::sentinels::SentinelPrimary;
 use super::server::{ENCRYPTS, can_follow};
 use super::{Cutover, durability, sentinels, way_back};
 use crate::connection::{InfoFacts, RemoteServer};
@@ -312,6 +313,8 @@ impl ServerMigration {
     /// one, and makes the old one its replica.
     pub(super) fn switch(&mut self) -> Result<(), String> {
         // A pause and an offset count only at the primary, which may have changed since the copy began.
+        let watched = SentinelPrimary::connect(&mut self.from)?;
+        self.catch_up()?;
         let primary = self.from.require_primary()?;
         let began = Instant::now();
         let is_fenced = self.stage == CutoverStage::LastStep;
@@ -324,7 +327,10 @@ impl ServerMigration {
             fence(&mut self.from, &mut self.to)?;
             // The pause may have run out if a node was away meanwhile. The fence does not.
             arrived = wait_for_running_writes(&mut self.from).and_then(|()| self.arrived());
-            arrived = arrived.and_then(|arrived| Ok(arrived && self.from.primary_id()? == primary));
+            arrived = arrived.and_then(|arrived| {
+                watched.iter().try_for_each(SentinelPrimary::confirm)?;
+                Ok(arrived && self.from.primary_id()? == primary)
+            });
         }
         if is_fenced && !matches!(arrived, Ok(true)) {
             arrived?;
