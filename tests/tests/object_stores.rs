@@ -58,6 +58,9 @@ impl MockStore {
                 xml("ListBucketResult", &format!("<EncodingType>url</EncodingType>{}", keys.concat()))
             }
             "GET" => (200, self.objects[&key].clone()),
+            "POST" if body.is_empty() && self.namespace.is_empty() => {
+                xml("InitiateMultipartUpload", "<UploadId>1</UploadId>")
+            }
             "POST" if body.is_empty() => xml("InitiateMultipartUploadResult", "<UploadId>1</UploadId>"),
             "POST" => xml("CompleteMultipartUploadResult", ""),
             _ => {
@@ -109,8 +112,11 @@ impl MockStore {
 
 #[test]
 fn backups_outlast_passing_failures_and_log_in_with_a_token() {
-    let (server, folder) = (TestServer::ours(&[("rdbcompression", "no")]), TestDir::empty());
-    server.client().run("SETRANGE large 17000000 x");
+    let (server, folder) = (TestServer::ours(&[]), TestDir::empty());
+    // Random bytes do not compress, so the backup is uploaded in parts.
+    let mut large = vec![0; 17_000_001];
+    fastrand::Rng::with_seed(1).fill(&mut large);
+    assert!(!server.client().call(&[&b"SET"[..], b"large", &large]).is_error());
     let google = " xmlns='http://doc.s3.amazonaws.com/2006-03-01'";
     for (fault, namespace) in
         [((429, "TooManyRequests"), google), ((400, "RequestTimeout"), ""), ((200, "InternalError"), google)]

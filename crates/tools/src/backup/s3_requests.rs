@@ -121,7 +121,8 @@ impl XmlAnswer {
     pub(super) fn read(response: Response<Body>, root: &str) -> Result<XmlAnswer, ObjectStoreError> {
         let answer = XmlAnswer::parse(&successful(response)?.body_mut().read_to_string()?)?;
         match &*answer.0[0].0 {
-            name if name == root => Ok(answer),
+            // Some stores, such as rclone, leave out the suffix.
+            name if name == root || Some(name) == root.strip_suffix("Result") => Ok(answer),
             "Error" => Err(ObjectStoreError::Refused {
                 status: 200,
                 code: answer.one("Code")?,
