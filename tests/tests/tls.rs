@@ -318,3 +318,34 @@ fn cluster_shards_names_the_tls_port_as_redis_does() {
     let shards = shards();
     assert!(shards.contains("\ntls-port\n6379\n") && !shards.contains("\nport\n"), "{shards}");
 }
+
+#[test]
+fn a_renewed_certificate_that_the_nodes_would_refuse_is_not_used() {
+    let Some(files) = TestCertificates::new() else { return };
+    let (server, _) = start(
+        &files,
+        &[
+            ("ha-enabled", "yes"),
+            ("ha-bootstrap-expect", "1"),
+            ("ha-sentinel-port", "0"),
+            ("tls-cluster", "yes"),
+        ],
+    );
+    let expires = || number(&server, "server", "tls_server_cert_expires_in_seconds");
+    let renew = |issuer: &str, usage: &str| {
+        std::fs::write(files.path("usage"), format!("extendedKeyUsage={usage}")).unwrap();
+        files.openssl(&format!("x509 -req -in server.csr {issuer} -days 5 -extfile usage -out next.crt"));
+        std::fs::rename(files.path("next.crt"), files.path("server.crt")).unwrap();
+    };
+    let (authority, both) = ("-CA ca.crt -CAkey ca.key", "serverAuth,clientAuth");
+    let faults = [(authority, "serverAuth"), (authority, "clientAuth"), ("-signkey server.key", both)];
+    for (issuer, usage) in faults {
+        let refusals = || server.log().matches("refuse the certificate").count();
+        let before = refusals();
+        renew(issuer, usage);
+        until("the node has read it", || refusals() > before || expires() < 6 * 86400);
+        assert!(expires() > 6 * 86400, "{issuer} {usage}");
+    }
+    renew(authority, both);
+    until("a good one is used", || expires() < 6 * 86400);
+}

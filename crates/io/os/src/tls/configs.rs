@@ -8,10 +8,14 @@ use super::trust::{ClientVerifier, ServerVerifier};
 use redoubt_clock::unix_ms;
 use redoubt_config::{AuthClients, TlsValues, Values};
 use redoubt_locks::{Mutex, RwLock};
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::NoServerSessionStorage;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -52,6 +56,8 @@ struct TlsConfigs {
     good: [Option<(i64, i64)>; 2],
     /// The same of the certificate that is shown to other servers.
     good_for_others: Option<(i64, i64)>,
+    /// With TLS between nodes: the reason why a node with the same authorities would refuse these certificates.
+    refusal_by_nodes: Option<String>,
 }
 
 impl TlsConfigs {
@@ -84,6 +90,20 @@ impl Tls {
                 return Err(why);
             }
             tracing::warn!("Clients will refuse encrypted connections: {why}");
+        }
+        if let Ok(Some(TlsConfigs { refusal_by_nodes: Some(why), .. })) = &loaded {
+            // Open links would hide the fault until the next failover. A change of settings may be one of several.
+            let is_renewal = source.as_ref().is_some_and(|(known, _)| known == values);
+            if is_renewal
+                && self
+                    .loaded
+                    .read()
+                    .as_ref()
+                    .is_some_and(|old| old.is_good() && old.refusal_by_nodes.is_none())
+            {
+                return Err(why.clone());
+            }
+            tracing::warn!("TLS between the nodes may fail: {why}");
         }
         let is_used = values.is_on() || self.loaded.read().is_some();
         *self.loaded.write() = match loaded {
@@ -165,13 +185,12 @@ fn load(values: &TlsValues) -> Result<TlsConfigs, String> {
     let authorities = authorities(values)?;
     let good = [chain.first(), authorities.first()].map(|first| first.and_then(validity));
     let provider = Arc::new(provider(values)?);
-    let own = certified(chain, (&values.key_file, &values.key_pass), &provider)?;
-    let (to_show, good_for_others) = match values.client_cert_file.is_empty() {
-        true => (Arc::clone(&own), good[0]),
+    let own = certified(chain.clone(), (&values.key_file, &values.key_pass), &provider)?;
+    let (to_show, client_chain) = match values.client_cert_file.is_empty() {
+        true => (Arc::clone(&own), chain.clone()),
         false => {
             let chain = certificates(Path::new(&values.client_cert_file))?;
-            let good = chain.first().and_then(validity);
-            (certified(chain, (&values.client_key_file, &values.client_key_pass), &provider)?, good)
+            (certified(chain.clone(), (&values.client_key_file, &values.client_key_pass), &provider)?, chain)
         }
     };
     let encrypts = (values.replication, values.nodes);
@@ -184,7 +203,33 @@ fn load(values: &TlsValues) -> Result<TlsConfigs, String> {
         true if encrypts == (false, false) => None,
         _ => Some(Arc::new(connector(values, &provider, &to_show, &authorities)?)),
     };
-    Ok(TlsConfigs { for_clients, for_nodes, to_others, encrypts, good, good_for_others })
+    let good_for_others = client_chain.first().and_then(validity);
+    let refusal_by_nodes = match values.nodes && values.in_deployment {
+        true => verify_as_node(&chain, &client_chain, &authorities, &provider).err(),
+        false => None,
+    };
+    Ok(TlsConfigs { for_clients, for_nodes, to_others, encrypts, good, good_for_others, refusal_by_nodes })
+}
+
+/// Verifies the chains that this node presents as a server and as a client, as another node does in a handshake.
+fn verify_as_node(
+    server_chain: &CertificateList,
+    client_chain: &CertificateList,
+    authorities: &CertificateList,
+    provider: &Arc<CryptoProvider>,
+) -> Result<(), String> {
+    let refused = |role: &str, error| {
+        format!("nodes with the same authorities refuse the certificate for a {role}: {error}")
+    };
+    // Nodes do not check host names.
+    let (name, now) = (ServerName::from(Ipv4Addr::LOCALHOST), UnixTime::now());
+    ServerVerifier::new(Some(authorities.clone()), provider)?
+        .verify_server_cert(&server_chain[0], &server_chain[1..], &name, &[], now)
+        .map_err(|error| refused("server", error))?;
+    ClientVerifier::new(authorities, provider, false)?
+        .verify_client_cert(&client_chain[0], &client_chain[1..], now)
+        .map_err(|error| refused("client", error))?;
+    Ok(())
 }
 
 const MISMATCH: &str = "tls-cert-file and tls-key-file do not belong together, or cannot be used";
