@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 
 /// Time for which a state must last before it is judged, and for which a verdict must then contradict it.
 const LASTING: Duration = Duration::from_secs(2);
+/// Least number of wrong verdicts in a row. Beside a frozen node one look takes seconds, so two may meet two different failovers.
+const WRONG_VERDICTS_MIN: usize = 4;
 /// Time for a connection, and for a write.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two looks.
@@ -74,7 +76,7 @@ fn fits(fate: WriteFate, node: &SocketAddr, code: Option<i32>, text: &str) -> bo
 }
 
 fn watch(program: &Path, nodes: &[SocketAddr], is_over: &AtomicBool) {
-    let (mut state, mut wrong_since) = ((WriteFate::Unanswered, Instant::now()), None);
+    let (mut state, mut wrong_at) = ((WriteFate::Unanswered, Instant::now()), Vec::new());
     let mut asked = nodes.iter().cycle().peekable();
     while let Some(node) = asked.peek().filter(|_| !is_over.load(Relaxed)) {
         std::thread::sleep(LOOK);
@@ -83,15 +85,18 @@ fn watch(program: &Path, nodes: &[SocketAddr], is_over: &AtomicBool) {
             (state.1.elapsed() > LASTING).then(|| Command::new(program).arg("status").args(address).output());
         let fate = try_writes(nodes);
         if fate != state.0 {
-            (state, wrong_since) = ((fate, Instant::now()), None);
+            (state, wrong_at) = ((fate, Instant::now()), Vec::new());
         } else if let Some(output) = verdict.map(|output| output.expect("the program can be run")) {
             let (code, text) = (output.status.code(), printed(&output));
             if fits(fate, node, code, &text) {
                 COMPARED[usize::from(fate != WriteFate::Runs)].fetch_add(1, Relaxed);
-                wrong_since = None;
+                wrong_at.clear();
                 asked.next();
+                continue;
+            }
             // A single verdict may have met a short change between two writes, so the same node is asked again.
-            } else if wrong_since.get_or_insert_with(Instant::now).elapsed() > LASTING {
+            wrong_at.push(Instant::now());
+            if wrong_at.len() >= WRONG_VERDICTS_MIN && wrong_at[0].elapsed() > LASTING {
                 ALARM.get_or_init(|| {
                     format!(
                         "writes are {fate:?} for {:?}, and status at {node} exits with {code:?}:\n{text}",

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use fastrand::Rng;
 use redoubt_tests::client::encode_lines;
 use redoubt_tests::{TestClient, TestReply};
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -96,6 +97,10 @@ enum SurvivorCalls {
     Queue,
     /// A WATCH, a change on another connection, and a long transaction, which must not run.
     Watch,
+    /// A change on another connection, and a WATCH and a read after READONLY. EXEC must not succeed on an outdated read.
+    ReadonlyWatch,
+    /// A read with CLIENT CACHING between two changes on another connection. An invalidation must follow its reply.
+    Cache,
 }
 
 /// A client of a surviving node, and the number of its calls that have run.
@@ -124,6 +129,47 @@ fn expect_reply(client: &mut TestClient, line: &str, wanted: &str) -> Result<()>
 }
 
 impl Survivor {
+    /// Increments the counter on the other connection.
+    fn change(&mut self, key: &str) -> Result<()> {
+        self.count += 1;
+        expect(&mut self.worker, &[(format!("INCR {key}"), self.count.to_string())])
+    }
+
+    fn watch_readonly(&mut self, key: &str) -> Result<()> {
+        self.change(key)?;
+        let [watch, get, incr] = ["WATCH", "GET", "INCRBY"].map(|name| format!("{name} {key}"));
+        let lines = ["READONLY", &watch, &get, "MULTI", &(incr + " 0"), "EXEC"];
+        self.client.send_raw(&encode_lines(&lines))?;
+        let replies =
+            lines.iter().map(|_| self.client.read_unless(PATIENCE, || false)).collect::<Result<Vec<_>>>()?;
+        let is_right = replies[5].is_nil() || replies[2] == TestReply::Bulk(self.count.to_string().into());
+        ensure!(
+            is_right && !replies.iter().any(TestReply::is_error),
+            "{lines:?} at {} gave {replies:?}",
+            self.count
+        );
+        Ok(())
+    }
+
+    fn cache(&mut self, key: &str) -> Result<()> {
+        if self.count == 0 {
+            self.client.hello3();
+            expect(&mut self.client, &[("CLIENT TRACKING ON OPTIN".into(), "OK".into())])?;
+        }
+        self.client.send_raw(&encode_lines(&["CLIENT CACHING YES", &format!("GET {key}")]))?;
+        self.change(key)?;
+        let mut replies = 0;
+        while replies < 2 {
+            let reply = self.client.read_unless(PATIENCE, || false)?;
+            ensure!(!reply.is_error(), "a cached read was answered with {reply}");
+            replies += usize::from(!matches!(reply, TestReply::Push(_)));
+        }
+        self.change(key)?;
+        let push = self.client.read_unless(PATIENCE, || false).context("a cached key stays outdated")?;
+        ensure!(matches!(push, TestReply::Push(_)), "{push} is no invalidation");
+        Ok(())
+    }
+
     fn round(&mut self, kind: SurvivorCalls, tag: &str) -> Result<()> {
         let (key, mut calls) = (format!("{tag}{}", self.name), Vec::new());
         let mut add = |line: String, reply: &dyn ToString| calls.push((line, reply.to_string()));
@@ -156,6 +202,8 @@ impl Survivor {
                     add(format!("EVAL return(redis.call('incr',KEYS[1])) 1 {key}"), &next)
                 }
                 SurvivorCalls::Queue => add(format!("RPUSH {key} {next}"), &1),
+                SurvivorCalls::ReadonlyWatch => return self.watch_readonly(&key),
+                SurvivorCalls::Cache => return self.cache(&key),
                 SurvivorCalls::Watch => {
                     expect(&mut self.client, &[(format!("WATCH {key}"), "OK".into())])?;
                     expect(&mut self.worker, &[(format!("INCR {key}"), next.to_string())])?;
@@ -199,11 +247,18 @@ fn run_client(
 /// A deployment in one round.
 struct SurvivorsRound {
     all: E2eDeployment,
-    is_cluster: bool,
+    shape: SurvivorShape,
     rng: Rng,
     node_timeout_ms: u64,
     /// A node, and its connections that are idle between the failures, as those of a pool are.
     pool: (usize, Vec<TestClient>),
+    /// For each node, a client that waits in one BLPOP through all failures of other nodes.
+    blocked: BTreeMap<usize, TestClient>,
+}
+
+/// Returns the list on which the blocked client of a node waits.
+fn awaited_key(node: usize) -> String {
+    format!("{}awaited{node}", TAGS[node % TAGS.len()])
 }
 
 impl SurvivorsRound {
@@ -212,7 +267,7 @@ impl SurvivorsRound {
         self.all.network.heal()?;
         self.all.nodes.iter().filter(|node| node.is_running()).for_each(|node| node.signal("CONT"));
         self.all.start_missing();
-        if self.is_cluster {
+        if self.shape == SurvivorShape::Cluster {
             self.all.wait_cluster()?
         } else {
             self.all.wait_ready().map(drop)?
@@ -220,6 +275,23 @@ impl SurvivorsRound {
         self.all.until("all nodes are ready", PATIENCE, |all| {
             (0..all.nodes.len()).all(|node| all.is_ready(node)).then_some(())
         })
+    }
+
+    /// Blocks a client on this node, unless one is blocked there already.
+    fn block_client(&mut self, node: usize) -> Result<()> {
+        if let Entry::Vacant(place) = self.blocked.entry(node) {
+            let client = place.insert(TestClient::connect(self.all.nodes[node].address())?);
+            client.send(&["BLPOP", &awaited_key(node), "0"])?;
+        }
+        Ok(())
+    }
+
+    /// Pushes an element for the blocked client of this node, which must get it.
+    fn serve_client(&mut self, node: usize) -> Result<()> {
+        let (Some(mut client), key) = (self.blocked.remove(&node), awaited_key(node)) else { return Ok(()) };
+        let mut pusher = TestClient::connect(self.all.nodes[node].address())?;
+        expect(&mut pusher, &[(format!("RPUSH {key} job"), "1".into())])?;
+        expect_reply(&mut client, "a BLPOP from before the failures", &format!("{key} job"))
     }
 
     fn fail(&mut self, node: usize, failure: PrimaryFailure) -> Result<()> {
@@ -270,11 +342,13 @@ impl SurvivorsRound {
 
     /// Has a primary fail while clients of two other nodes work, and return. Returns the number of outcomes that inquiries have brought.
     fn strike(&mut self, failure: PrimaryFailure) -> Result<u64> {
-        use SurvivorCalls::{Counter, Pipeline, Queue, Script, Transaction, Watch};
+        use SurvivorCalls::{Cache, Counter, Pipeline, Queue, ReadonlyWatch, Script, Transaction, Watch};
         let primaries = self.all.primaries();
         let (primary, _) = *self.rng.choice(&primaries).context("no node is the primary")?;
         println!("  {failure:?} of {primary}");
         let mut others = Vec::from_iter((0..self.all.nodes.len()).filter(|node| *node != primary));
+        self.serve_client(primary)?;
+        others.iter().try_for_each(|node| self.block_client(*node))?;
         self.rng.shuffle(&mut others);
         others.truncate(2);
         let resolved = |all: &E2eDeployment| -> u64 {
@@ -285,7 +359,11 @@ impl SurvivorsRound {
                 .sum()
         };
         let (before, mut clients) = (resolved(&self.all), Vec::new());
-        for kind in [Counter, Pipeline, Transaction, Script, Queue, Watch] {
+        // A witness refuses CLIENT TRACKING, and a cluster redirects such clients.
+        let cache = (self.shape == SurvivorShape::Replicas).then_some(Cache);
+        for kind in
+            [Counter, Pipeline, Transaction, Script, Queue, Watch, ReadonlyWatch].into_iter().chain(cache)
+        {
             for (node, tag) in others.iter().cycle().zip(TAGS) {
                 clients.push((
                     self.all.nodes[*node].address(),
@@ -349,21 +427,23 @@ pub fn run(plan: &SurvivorsPlan) -> Result<String> {
     let (mut round, mut resolved) = (
         SurvivorsRound {
             all,
-            is_cluster,
+            shape: plan.shape,
+            blocked: BTreeMap::new(),
             rng: Rng::with_seed(plan.seed),
             node_timeout_ms,
             pool: Default::default(),
         },
         0,
     );
-    for failure in &plan.failures {
-        match round.heal().and_then(|()| round.strike(*failure)) {
-            Ok(count) => resolved += count,
-            Err(error) => {
-                round.all.keep = true;
-                bail!("violated: {error:#}\n{}", round.all.state());
-            }
-        }
+    let struck = plan.failures.iter().try_for_each(|failure| {
+        round.heal()?;
+        round.strike(*failure).map(|count| resolved += count)
+    });
+    if let Err(error) =
+        struck.and_then(|()| (0..round.all.nodes.len()).try_for_each(|node| round.serve_client(node)))
+    {
+        round.all.keep = true;
+        bail!("violated: {error:#}\n{}", round.all.state());
     }
     Ok(format!("{} failures without an error, {resolved} writes were under way", plan.failures.len()))
 }
