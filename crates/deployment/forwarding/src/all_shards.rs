@@ -20,10 +20,18 @@ use std::time::{Duration, Instant};
 const REPEAT_FOR: Duration = Duration::from_secs(10);
 const UNCOVERED: &[u8] = b"-CLUSTERDOWN The shards have not covered all slots in time\r\n";
 
-/// Returns the answer to `NodeCommand::ShownSlots`: the shard, and a byte for each eight slots.
-pub fn shown_slots(shard: ShardId, is_shown: impl Fn(u16) -> bool) -> Vec<u8> {
+/// Returns the answer to `NodeCommand::ShownSlots`: the shard, and a byte for each eight slots. One more byte follows if the shard
+/// `hands_over` a slot, which it does not show although KEYS and DBSIZE still see its keys.
+pub fn shown_slots(
+    shard: ShardId,
+    is_shown: impl Fn(u16) -> bool,
+    hands_over: impl Fn(u16) -> bool,
+) -> Vec<u8> {
     let byte = |first: u16| (0..8).fold(0, |byte, bit| byte | u8::from(is_shown(first + bit)) << bit);
-    shard.0.to_be_bytes().into_iter().chain((0..SLOTS as u16).step_by(8).map(byte)).collect()
+    let mut answer =
+        Vec::from_iter(shard.0.to_be_bytes().into_iter().chain((0..SLOTS as u16).step_by(8).map(byte)));
+    answer.extend((0..SLOTS as u16).any(hands_over).then_some(1));
+    answer
 }
 
 /// One shard's reply, and the slots that it has shown all the while.
@@ -118,7 +126,7 @@ impl AllShardsCall {
         self.parts.iter().position(|part| part.shard == shard && !self.is_about_keys())
     }
 
-    /// Stores the replies to a round of requests. False if a shard's slots have changed while it ran the call.
+    /// Stores the replies to a round of requests. False if a shard's slots have changed or were being handed over while it ran the call.
     fn take_replies(&mut self, mut replies: &[u8]) -> bool {
         let (mut is_steady, mut called) = (true, std::mem::take(&mut self.called).into_iter());
         while let [Some(before), Some(reply), Some(after)] = [(); 3].map(|()| next_frame(&mut replies)) {
@@ -133,7 +141,7 @@ impl AllShardsCall {
                 self.error.get_or_insert_with(|| failed.unwrap_or(UNCOVERED).into());
                 continue;
             };
-            is_steady &= before == after;
+            is_steady &= before == after && first.len() == SLOTS / 8;
             let (id, reply) = (ShardId(u64::from_be_bytes(*shard)), reply.to_vec());
             // A request follows its slot, so it may come to a shard that has run the call already.
             if let Some(at) = self.only_part(id) {
@@ -224,13 +232,17 @@ mod tests {
                 step += 1;
                 let shard = u64::from(traits.slot.unwrap() >= known);
                 let has = |slot: u16| u64::from(slot >= border(step)) == shard;
+                // The source hears of the new owner some requests after the target.
+                let hands_over =
+                    |slot: u16| !has(slot) && u64::from(slot >= border(step.saturating_sub(8))) == shard;
                 if request != b"call" {
-                    reply.bulk(&shown_slots(ShardId(shard), has));
+                    reply.bulk(&shown_slots(ShardId(shard), has, hands_over));
                     continue;
                 }
                 let own = Vec::from_iter((0..SLOTS as u16).filter(|slot| has(*slot)));
                 own.iter().for_each(|slot| reached[usize::from(*slot)] = true);
-                if name == "dbsize" { reply.int(own.len() as i64) } else { reply.ok() }
+                let count = own.len() + (0..SLOTS as u16).filter(|slot| hands_over(*slot)).count();
+                if name == "dbsize" { reply.int(count as i64) } else { reply.ok() }
             }
         }
     }
@@ -258,8 +270,11 @@ mod tests {
             {
                 let shard = known.owner_of(traits.slot.unwrap()).unwrap();
                 calls[shard.0 as usize] += usize::from(request == b"call");
-                Reply::new(&mut replies, false)
-                    .bulk(&shown_slots(shard, |slot| u64::from(slot >= 5000) == shard.0));
+                Reply::new(&mut replies, false).bulk(&shown_slots(
+                    shard,
+                    |slot| u64::from(slot >= 5000) == shard.0,
+                    |_| false,
+                ));
             }
         }
         assert_eq!((calls, replies, call.error), ([1, 1], Vec::new(), None));
@@ -273,9 +288,9 @@ mod tests {
         let rounds = (0..20).take_while(|second| {
             let now = start + Duration::from_secs(*second);
             let requests = call.next_requests(&std::mem::take(&mut replies), &topology(5000), now);
-            requests
-                .iter()
-                .for_each(|_| Reply::new(&mut replies, false).bulk(&shown_slots(ShardId(0), |_| false)));
+            requests.iter().for_each(|_| {
+                Reply::new(&mut replies, false).bulk(&shown_slots(ShardId(0), |_| false, |_| false))
+            });
             !requests.is_empty()
         });
         assert_eq!(rounds.count(), 12);

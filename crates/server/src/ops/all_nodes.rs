@@ -181,7 +181,9 @@ pub(super) fn show_slots(call: &mut ServerCall<'_, '_>, view: &View) -> OpResult
     // The client's writes may have come through other sessions.
     call.session.set_written(call.shared.log.end());
     // The target of slots that are being handed over gets no more changes from here.
-    let shown = redoubt_forwarding::shown_slots(shard, |slot| !call.shared.may_have_left(slot));
+    let is_shown = |slot| !call.shared.may_have_left(slot);
+    let hands_over = |slot| !is_shown(slot) && !call.shared.keyspace.hidden().has(slot);
+    let shown = redoubt_forwarding::shown_slots(shard, is_shown, hands_over);
     call.reply().bulk(&shown);
     Ok(RunStatus::Done)
 }
