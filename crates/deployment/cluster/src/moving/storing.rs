@@ -98,16 +98,21 @@ impl<'m> TargetFiles<'m> {
     /// True if the in-sync set of the target has yet to store the keys that the source's files may have. Snapshots are not expected to
     /// have the changes since the copy was complete.
     pub(super) fn lack(&self, topology: &Topology, writes: u64) -> bool {
+        let has_new_holder = self.members(topology).iter().any(|member| !self.holders.contains_key(member));
+        // A primary without persistence cannot tell which kind its replicas have.
+        let appends = self.context.core.values().appendonly || !self.context.replicated.is_persistent();
+        let has_changes = writes != self.stored && appends;
+        writes != self.began && self.source_stores(topology) && (has_new_holder || has_changes)
+    }
+
+    /// True if a node of the source's in-sync set has persistence, or is not known yet to have none.
+    fn source_stores(&self, topology: &Topology) -> bool {
         let (me, source) = (self.context.ha.view().me.node, &topology.shards[&self.route.from.0]);
         let stores = |node: &NodeId| match *node == me {
             true => self.context.replicated.is_persistent(),
             false => topology.format >= redoubt_ha::ControlFormat::V3 && !topology.caches.contains(node),
         };
-        let has_new_holder = self.members(topology).iter().any(|member| !self.holders.contains_key(member));
-        // A primary without persistence cannot tell which kind its replicas have.
-        let appends = self.context.core.values().appendonly || !self.context.replicated.is_persistent();
-        let has_changes = writes != self.stored && appends;
-        writes != self.began && source.in_sync.keys().any(stores) && (has_new_holder || has_changes)
+        source.in_sync.keys().any(stores)
     }
 
     /// True if storing once more would mean a snapshot, and the last one took longer than `limit`.
@@ -159,11 +164,17 @@ impl<'m> TargetFiles<'m> {
                 std::thread::sleep((began.elapsed() / 4).clamp(ASK_AGAIN.0, ASK_AGAIN.1));
             }
         }
-        if answers.values().all(|answer| answer == VOLATILE) {
-            return Err(
+        let ha = &self.context.ha;
+        while answers.values().all(|answer| answer == VOLATILE) && self.source_stores(&ha.view().topology) {
+            // Raft records only a moment after its start that a replica has no persistence.
+            if self.context.replicated.is_persistent() || began.elapsed() > ha.view().timing.handover.into() {
+                return Err(
                 "the keys are on disk here, and their target has no persistence: give it appendonly or save"
                     .into(),
             );
+            }
+            meanwhile()?;
+            std::thread::sleep(ASK_AGAIN.1);
         }
         (self.stored, self.holders, self.took) = (writes, answers, began.elapsed());
         Ok(())
