@@ -73,16 +73,20 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     print_forwarding(shared, page);
     page.field("ha_slots_leaving", shared.jobs.leaving());
     page.field("ha_slots_lacking_bytes", shared.jobs.lacking_bytes());
+    page.field("ha_nodes_draining", count_draining(shared, &view));
+    print_members(&view, &measures, page);
+}
+
+/// Returns the number of leaving nodes that cannot be stopped yet.
+fn count_draining(shared: &Shared, view: &View) -> usize {
     let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
-    let needed = match draining.needed(&view.topology) {
+    match draining.needed(&view.topology) {
         // Stopping voters could end the majority. A Raft leader of an earlier version leaves some of them their votes.
         0 if view.topology.format >= ControlFormat::V3 => {
             draining.nodes.intersection(&view.standing.voters).count()
         }
         needed => needed,
-    };
-    page.field("ha_nodes_draining", needed);
-    print_members(&view, &measures, page);
+    }
 }
 
 /// Prints the failures that the deployment would survive.
