@@ -50,7 +50,7 @@ impl DrainPlan {
             return DrainPlan::default();
         }
         let left = topology.members.len() - nodes.len();
-        // Nodes whose slots have left already would raise the average, and each shard that ends would end another.
+        // Counting drained nodes would raise the copies per shard after each emptied shard, and the plan would empty another.
         let is_drained = |node: &&NodeId| topology.shard_of(**node).is_some_and(|(id, _)| slots(id) == 0);
         let usable = topology.members.len() - nodes.iter().filter(is_drained).count();
         let copies = wanted.min(usable / full.len()).clamp(1, left.max(1));

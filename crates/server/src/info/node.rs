@@ -186,7 +186,7 @@ fn append_only(context: &InfoContext<'_>, page: &mut InfoPage) {
     let aof = &context.shared.aof;
     // Read first: a scheduled rewrite may begin in between.
     let is_scheduled = aof.is_rewrite_scheduled();
-    // The statistics show the end earlier, when `appendfsync` may not hold yet and BGREWRITEAOF is still refused.
+    // `aof.figures` shows a rewrite as ended too early, when `appendfsync` may not hold yet and BGREWRITEAOF is still refused.
     let is_rewriting =
         context.shared.snapshots.running().is_some_and(|running| running.purpose == Purpose::Rewrite);
     let state = aof.figures.state();

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 const ESTIMATE_SAMPLES: usize = 64;
 /// Buckets from which the size of a flushed database is estimated. A flush holds all partitions, so it must not visit every key.
 const ESTIMATE_BUCKETS: u64 = 4096;
-/// Most bytes of a sampled key that the keys beside it are assumed to have too.
+/// Largest size that is extrapolated from a sampled key to the skipped ones, so that one huge value does not inflate the estimate.
 const TYPICAL_BYTES_MAX: usize = 1 << 20;
 
 /// A key with its value and metadata as they were when the snapshot began, as passed to a `CutSink`.

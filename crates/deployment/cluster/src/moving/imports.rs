@@ -25,7 +25,7 @@ pub const VOID: &str = "void";
 const GIVEN_UP: &str =
     "Connection lost to source. Check CLUSTER GETSLOTMIGRATIONS on the source node for more information.";
 
-/// Error of an import whose slots have a sealed one.
+/// Error for a new import of slots whose earlier import is complete, and may still be committed through Raft.
 const UNDECIDED: &str = "ERR the outcome of an earlier move of these slots is not known yet";
 
 /// Time to wait for a pending change of owner after the source has disconnected.

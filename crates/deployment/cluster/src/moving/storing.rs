@@ -166,7 +166,7 @@ impl<'m> TargetFiles<'m> {
         }
         let ha = &self.context.ha;
         while answers.values().all(|answer| answer == VOLATILE) && self.source_stores(&ha.view().topology) {
-            // Raft records only a moment after its start that a replica has no persistence.
+            // A replica that has just started counts as persistent until a Raft entry says otherwise.
             if self.context.replicated.is_persistent() || began.elapsed() > ha.view().timing.handover.into() {
                 return Err(
                 "the keys are on disk here, and their target has no persistence: give it appendonly or save"

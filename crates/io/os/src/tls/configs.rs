@@ -92,7 +92,7 @@ impl Tls {
             tracing::warn!("Clients will refuse encrypted connections: {why}");
         }
         if let Ok(Some(TlsConfigs { refusal_by_nodes: Some(why), .. })) = &loaded {
-            // Open links would hide the fault until the next failover. A change of settings may be one of several.
+            // Open links would hide the fault until the next failover. CONFIG SET only warns, since the next call may set the CA.
             let is_renewal = source.as_ref().is_some_and(|(known, _)| known == values);
             if is_renewal
                 && self
