@@ -3,6 +3,7 @@
 use redoubt_tests::data::{self, TestDir, copy_folder};
 use redoubt_tests::process::StopGuard;
 use redoubt_tests::replication::{follow, settle};
+use redoubt_tests::slowness::SlowSystem;
 use redoubt_tests::wait::{field, until, until_rewritten};
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::fs;
@@ -264,4 +265,26 @@ fn a_slow_disk_shows_in_the_latency_monitor() {
         assert!(Instant::now() < deadline, "writing 16 MB never took a millisecond");
         assert!(!client.call(&["SET", "k", &value]).is_error());
     }
+}
+
+/// Writes arrive during each sync, so the queue of the file is never empty.
+#[test]
+fn the_first_rewrite_ends_under_steady_writes_and_all_acknowledged_ones_are_synced_then() {
+    let Some(system) = SlowSystem::new() else { return };
+    let mut server = TestServer::ours(&[("appendonly", "no"), ("appendfsync", "always"), ("save", "")]);
+    server.kill();
+    system.install(&mut server);
+    server.start();
+    until("it serves", || server.ask("DBSIZE").is_some_and(|reply| !reply.is_error()));
+    system.delay(200, 0);
+    server.client().run("CONFIG SET appendonly yes");
+    let mut acknowledged = None;
+    until("the rewrite has ended", || {
+        let mut writer = server.client();
+        if writer.call_within(&["INCR", "n"], Duration::from_millis(50)).is_ok() {
+            acknowledged = Some(writer);
+        }
+        field(&server, "persistence", "aof_rewrite_in_progress") == "0"
+    });
+    assert_eq!(acknowledged.expect("a write during the rewrite").run("WAITAOF 1 0 1").list()[0].int(), 1);
 }

@@ -4,6 +4,7 @@ use super::*;
 use crate::cluster_slots::migrate;
 use redoubt_tests::TestReply;
 use redoubt_tests::filling::SpreadKeys;
+use redoubt_tests::slowness::SlowSystem;
 use std::time::{Duration, Instant};
 
 /// The slot of the keys that `write` makes.
@@ -181,6 +182,29 @@ fn changing_keys_move_to_slow_snapshots_only_beside_an_append_only_file() {
     let replica = cluster.replica_of(0);
     restart(&mut cluster, replica, ("yes", "0"));
     let (end, tasks) = move_changing_keys(&cluster);
+    assert_eq!(end, "success", "{tasks}");
+}
+
+#[test]
+fn slots_move_to_a_target_that_gets_writes_during_each_sync() {
+    let Some(system) = SlowSystem::new() else { return };
+    let mut cluster = TestDeployment::new_cluster((2, 0), 0, &[QUICK, ALWAYS].concat());
+    for node in &mut cluster.nodes {
+        system.install(node);
+        node.start();
+    }
+    cluster.wait_cluster();
+    write(&cluster.nodes[cluster.primary_of(SLOT)], 0..100);
+    system.delay(100, 0);
+    let mut writer = cluster.nodes[cluster.primary_of(0)].client();
+    let (end, tasks) = std::thread::scope(|scope| {
+        let moving = scope.spawn(|| move_changing_keys(&cluster));
+        until("the move has ended", || {
+            writer.send(&["INCR", "b"]).unwrap();
+            moving.is_finished()
+        });
+        moving.join().unwrap()
+    });
     assert_eq!(end, "success", "{tasks}");
 }
 

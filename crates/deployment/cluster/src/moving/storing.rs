@@ -16,6 +16,8 @@ const STORED: &str = "stored";
 const SAVED: &str = "saved";
 const PENDING: &str = "pending";
 const VOLATILE: &str = "volatile";
+const NO_PERSISTENCE: &str =
+    "the keys are on disk here, and their target has no persistence: give it appendonly or save";
 /// The shortest and the longest time between two questions.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
 
@@ -168,10 +170,7 @@ impl<'m> TargetFiles<'m> {
         while answers.values().all(|answer| answer == VOLATILE) && self.source_stores(&ha.view().topology) {
             // A replica that has just started counts as persistent until a Raft entry says otherwise.
             if self.context.replicated.is_persistent() || began.elapsed() > ha.view().timing.handover.into() {
-                return Err(
-                "the keys are on disk here, and their target has no persistence: give it appendonly or save"
-                    .into(),
-            );
+                return Err(NO_PERSISTENCE.into());
             }
             meanwhile()?;
             std::thread::sleep(ASK_AGAIN.1);

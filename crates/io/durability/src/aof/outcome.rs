@@ -3,6 +3,7 @@
 use super::ActiveAof;
 use crate::Storage;
 use redoubt_clock::steady_ms;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// From this many failures in a row on, the next attempt waits.
@@ -28,14 +29,21 @@ pub(super) fn ended(shared: &Storage, first: bool, outcome: Result<(), String>) 
             }
             if let Some(running) = state.as_mut().filter(|_| first) {
                 running.awaits_base = false;
-                if let Some(appender) = &running.appender {
+                let appender = running.appender.as_ref().map(|appender| {
                     shared.log.switch(&appender.hold, shared.aof.policy().holds(shared));
-                }
+                    (Arc::clone(&appender.queue), Arc::clone(&appender.writer))
+                });
                 // Synced writes are safe from now on. The threads that wait for them take `running` under their own lock.
                 drop(state);
                 shared.lineage.synced();
+                if let Some((queue, writer)) = appender {
+                    // The queue may hold acknowledged writes, because replies have not waited for the file so far.
+                    writer.lock().write_queued();
+                    // The writer's thread has to sync them, or to try again.
+                    queue.nudge();
+                }
             }
-            // Reported last: a client that sees the first rewrite end relies on `appendfsync` for its next write.
+            // Reported last: a client that sees the first rewrite end relies on `appendfsync` for all its writes.
             tracing::info!("Background AOF rewrite finished successfully");
             figures.rewrites.fetch_add(1, Relaxed);
         }

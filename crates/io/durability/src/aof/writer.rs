@@ -188,16 +188,19 @@ impl AofWriter {
         }
     }
 
-    /// Writes what has gathered, batch by batch.
+    /// Writes what has gathered, batch by batch. Commands that arrive meanwhile are left to the thread's next round: under
+    /// steady load the queue is never empty, and others wait for the writer's lock.
     fn drain(&mut self) -> io::Result<()> {
         self.advance()?;
         loop {
             // What is taken is never counted by nobody.
             self.shared.aof.figures.pending_bytes.store(self.queue.len() as u64, Relaxed);
             let Some(batch) = self.queue.take(&mut self.spare) else { break };
+            let is_newest = batch.then.is_none();
             self.begin(batch)?;
-            if self.syncs_beside() {
-                self.sync_beside()?;
+            if is_newest && self.queue.len() > 0 {
+                self.queue.nudge();
+                break;
             }
         }
         if self.syncs_beside() {
