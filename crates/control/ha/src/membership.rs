@@ -50,11 +50,12 @@ impl MembershipView {
             .or_else(|| self.resized())
             .or_else(|| self.dead_replaced())
             .or_else(|| self.spread())?;
-        let has_majority = |voters: &BTreeSet<NodeId>| {
-            let answers = |node: &&NodeId| self.live.contains(node) || self.leaving.contains(node);
-            voters.iter().filter(answers).count() > voters.len() / 2
-        };
-        (has_majority(&self.voters) && has_majority(&next)).then_some(next)
+        (self.has_majority(&self.voters) && self.has_majority(&next)).then_some(next)
+    }
+
+    fn has_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
+        let answers = |node: &&NodeId| self.live.contains(node) || self.leaving.contains(node);
+        voters.iter().filter(answers).count() > voters.len() / 2
     }
 
     fn target(&self) -> usize {
@@ -62,13 +63,21 @@ impl MembershipView {
     }
 
     fn forgotten_removed(&self) -> Option<BTreeSet<NodeId>> {
-        let stay: BTreeSet<NodeId> =
+        let mut stay: BTreeSet<NodeId> =
             self.voters.iter().copied().filter(|node| self.members.contains_key(node)).collect();
         if stay.len() == self.voters.len() {
             return None;
         }
-        let missing = self.target().saturating_sub(stay.len());
-        Some(self.joined_by(stay, missing))
+        let filled =
+            |stay: &BTreeSet<NodeId>| self.joined_by(stay.clone(), self.target().saturating_sub(stay.len()));
+        // Silent voters go in the same step if they would leave the new set without a majority, and it is complete without them.
+        for silent in &stay - &self.live {
+            let without = &stay - &[silent].into();
+            if !self.has_majority(&filled(&stay)) && filled(&without).len() >= self.target() {
+                stay = without;
+            }
+        }
+        Some(filled(&stay))
     }
 
     fn resized(&self) -> Option<BTreeSet<NodeId>> {
@@ -191,6 +200,34 @@ mod tests {
         assert_eq!(next(&view), None, "one of three is no majority");
         view.leaving = [NodeId(2)].into();
         assert_eq!(next(&view), Some(vec![1]));
+    }
+
+    /// Node 0 leads. Each of six others votes or not, answers or not, and stays or leaves.
+    #[test]
+    fn leaving_voters_go_whenever_the_old_and_a_complete_new_set_have_a_majority() {
+        for bits in 0..1u32 << 18 {
+            let [voters, heard, staying] = [0, 6, 12].map(|shift| {
+                let has = |node: &u64| *node == 0 || bits >> (shift + node - 1) & 1 == 1;
+                BTreeSet::from_iter((0..7).filter(has).map(NodeId))
+            });
+            let view = MembershipView {
+                members: staying.iter().map(|node| (*node, String::new())).collect(),
+                live: &heard & &staying,
+                leaving: &(&heard & &voters) - &staying,
+                voters,
+                dead: BTreeSet::new(),
+                me: NodeId(0),
+            };
+            if view.voters.is_subset(&staying) || !view.has_majority(&view.voters) {
+                continue;
+            }
+            let Some(next) = view.next_voters() else {
+                assert!(view.live.len() <= view.target() / 2, "{view:?}");
+                continue;
+            };
+            let least = view.target().min((&view.voters & &staying).len());
+            assert!(next.is_subset(&staying) && next.len() >= least, "{next:?} of {view:?}");
+        }
     }
 
     #[test]
