@@ -1,6 +1,7 @@
 //! A migration does no harm to its source, and reports only the outcome that it has checked.
 
 use crate::backup_checks::{QUICK, assert_fails, tool, url};
+use redoubt_tests::client::encode_lines;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::replication::{FlakyProxy, follow};
@@ -73,8 +74,21 @@ fn the_sentinels_of_the_source_promote_no_follower_of_ours() {
 
 #[test]
 fn a_takeover_has_the_writes_of_the_primary_that_the_sentinels_name_by_then() {
+    take_over_after(|_, sentinel| {
+        until("a failover begins", || !sentinel.client().line("SENTINEL FAILOVER mymaster").is_error());
+    });
+}
+
+/// A Sentinel looks for replicas every ten seconds, so it has not found the new server, and does not move it.
+#[test]
+fn a_takeover_ends_although_the_primary_has_died_early() {
+    take_over_after(|primary, _| primary.kill());
+}
+
+/// Migrates from a Sentinel's servers, with a failover while the command waits for Enter.
+fn take_over_after(fail_over: impl FnOnce(&mut TestServer, &RealSentinel)) {
     let start = || TestServer::start(ServerKind::Redis7, &[QUICK]);
-    let (Some(first), Some(second)) = (start(), start()) else { return };
+    let (Some(mut first), Some(second)) = (start(), start()) else { return };
     follow(&second, first.port);
     let Some(sentinel) = RealSentinel::start(first.port) else { return };
     until("the Sentinel has found the replica", || sentinel.replicas() == 1);
@@ -83,10 +97,11 @@ fn a_takeover_has_the_writes_of_the_primary_that_the_sentinels_name_by_then() {
     let mut migration = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(migration.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.any(|line| line.contains("Press Enter")));
-    until("a failover begins", || !sentinel.client().line("SENTINEL FAILOVER mymaster").is_error());
+    fail_over(&mut first, &sentinel);
     until("the replica is the primary", || sentinel.primary() == second.port);
     second.client().run("SET k after");
     migration.stdin.take().unwrap().write_all(b"\n").unwrap();
+    until("the command ends", || migration.try_wait().unwrap().is_some());
     let printed = Vec::from_iter(lines);
     assert!(migration.wait().unwrap().success(), "{printed:?}");
     assert_eq!(new.client().run("EXISTS k").int(), 1);
@@ -109,6 +124,40 @@ fn all_sentinels_behind_a_balancer_forget_the_old_server() {
     let printed = migrate("--cutover auto", &from, &TestServer::ours(&[])).unwrap();
     assert_eq!(sentinels.each_ref().map(|one| count(one, "SENTINEL MASTERS")), [0; 3], "{printed}");
     assert!(printed.contains(&warning), "{printed}");
+}
+
+#[test]
+fn a_takeover_needs_a_majority_of_the_sentinels_and_no_login_of_theirs() {
+    let Some(old) = TestServer::start(ServerKind::Redis7, &[QUICK]) else { return };
+    let [first, second, third] = [(); 3].map(|()| RealSentinel::start(old.port).unwrap());
+    until("they know each other", || {
+        [&first, &second, &third]
+            .iter()
+            .all(|one| one.client().run("SENTINEL SENTINELS mymaster").list().len() == 2)
+    });
+    drop(third);
+    second.client().run("ACL SETUSER default -sentinel");
+    let (new, from) = (TestServer::ours(&[]), format!("sentinel://{}/mymaster", first.address));
+    assert_fails(migrate("--cutover auto", &from, &new), "needs a majority of the 3 Sentinels");
+    old.client().run("SET k v");
+
+    // Without the right to run INFO, the second Sentinel knows the primary's address but not its id.
+    old.client().run("ACL SETUSER blind on >secret allchannels +@all -info");
+    let monitor = format!("SENTINEL MONITOR mymaster 127.0.0.1 {} 2", old.port);
+    let mut client = second.client();
+    client.run_all(&["ACL SETUSER default +@all", "SENTINEL REMOVE mymaster"]);
+    client
+        .send_raw(&encode_lines(&[&monitor, "SENTINEL SET mymaster auth-user blind auth-pass secret"]))
+        .unwrap();
+    until("it watches again", || {
+        second
+            .client()
+            .line("SENTINEL SENTINELS mymaster")
+            .elements()
+            .is_some_and(|others| !others.is_empty())
+    });
+    migrate("--cutover auto", &from, &new).unwrap();
+    assert_eq!(new.client().run("GET k").text(), "v");
 }
 
 #[test]

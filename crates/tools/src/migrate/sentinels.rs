@@ -64,16 +64,37 @@ fn ask(source: &Source, host: &str, port: u16, question: &[&str]) -> io::Result<
     Remote::new(source, &encryption::installed())?.call_sentinel(host, port, question, TIMEOUT)
 }
 
+/// True if a Sentinel runs this subcommand about a primary, or has forgotten that primary already.
+fn accepts(source: &Source, (host, port): &(String, u16), question: &[&str]) -> bool {
+    match ask(source, host, *port, question) {
+        Ok(OwnedFrame::Error(error)) => RefusalKind::of(&error) == RefusalKind::UnknownMaster,
+        outcome => outcome.is_ok(),
+    }
+}
+
+/// Fails unless a majority of the Sentinels answers. Otherwise the rest could choose another primary unnoticed.
+pub(super) fn require_majority(source: &Source) -> Result<(), String> {
+    let Some(name) = &source.sentinel else { return Ok(()) };
+    let all = known(source, name);
+    let silent = all.iter().filter(|one| !accepts(source, one, &["MASTER", name]));
+    let silent = Vec::from_iter(silent.map(|(host, port)| format!("{host}:{port}")));
+    if silent.len() * 2 < all.len() {
+        return Ok(());
+    }
+    Err(format!(
+        "the takeover needs a majority of the {} Sentinels, and these do not answer: {}. If they are gone for good, run \
+         SENTINEL RESET {name} on the others",
+        all.len(),
+        silent.join(", ")
+    ))
+}
+
 /// Sends SENTINEL REMOVE for the address's primary to all Sentinels. Fails unless a majority has forgotten it. The
 /// others only cause a warning, because Sentinels go on listing those that are gone for good.
 pub(super) fn dismiss(source: &Source) -> Result<(), String> {
     let Some(name) = &source.sentinel else { return Ok(()) };
     let all = known(source, name);
-    let forgets = |(host, port): &&(String, u16)| match ask(source, host, *port, &["REMOVE", name]) {
-        // It has forgotten already. Any other error means that it has not.
-        Ok(OwnedFrame::Error(error)) => RefusalKind::of(&error) == RefusalKind::UnknownMaster,
-        outcome => outcome.is_ok(),
-    };
+    let forgets = |one: &&(String, u16)| accepts(source, one, &["REMOVE", name]);
     // A given Sentinel that the others do not list is told too, but does not count.
     let unlisted = source.hosts.iter().filter(|given| !all.contains(given));
     let missed = Vec::from_iter(all.iter().chain(unlisted).filter(|one| !forgets(one) && all.contains(one)));

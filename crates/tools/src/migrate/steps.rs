@@ -244,12 +244,29 @@ impl ServerMigration {
         })
     }
 
+    /// Points a single new server to the primary that the Sentinels name now. They do that themselves only for replicas that
+    /// they had found before the failover.
+    fn follow_failover(&mut self) -> Result<(), String> {
+        if self.is_deployment
+            || self.from.address.sentinel.is_none()
+            || self.to.is_set_to_follow(&self.from)?
+        {
+            return Ok(());
+        }
+        SentinelPrimary::connect(&mut self.from)?;
+        let (host, port) = self.from.host_and_port()?;
+        Ok(self.to.order(&["REPLICAOF", &host, &port.to_string()])?)
+    }
+
     /// Waits until the new server has nearly everything, and shows how that goes.
     pub(super) fn catch_up(&mut self) -> Result<(), String> {
         let (began, watched) = (Instant::now(), io::stdout().is_terminal());
         let (mut told, mut trouble): (Option<Instant>, _) = (None, String::new());
         loop {
             let progress = self.progress()?;
+            if progress.lacks.is_none() {
+                self.follow_failover()?;
+            }
             let why = if progress.lacks.is_none() { self.to.link_trouble()? } else { String::new() };
             if !why.is_empty() && why != trouble {
                 println!("The copy was interrupted, and begins again: {why}");
@@ -314,6 +331,9 @@ impl ServerMigration {
     pub(super) fn switch(&mut self) -> Result<(), String> {
         // A pause and an offset count only at the primary, which may have changed since the copy began.
         let watched = SentinelPrimary::connect(&mut self.from)?;
+        if watched.is_some() {
+            sentinels::require_majority(&self.from.address)?;
+        }
         self.catch_up()?;
         let primary = self.from.require_primary()?;
         let began = Instant::now();
