@@ -122,3 +122,19 @@ fn a_restored_maxmemory_evicts_no_restored_key() {
     tool(&format!("restore --replace --settings --to {} {file}", url(&new)), b"").unwrap();
     assert_eq!(new.client().run("CONFIG GET maxmemory").list()[1].text(), "104857600");
 }
+
+#[test]
+fn a_merge_lets_in_no_client_that_the_target_refuses() {
+    let settings = [("tls-auth-clients", "no"), ("tls-auth-clients-user", "CN"), ("maxmemory-samples", "9")];
+    let (old, new) = (TestServer::ours(&[&settings[..], &[QUICK]].concat()), TestServer::ours(&[]));
+    old.client().run("SET k v");
+    let file = format!("{}/b.rdb", old.dir.display());
+    tool(&format!("backup --settings --from {} {file}", url(&old)), b"").unwrap();
+    for (option, wanted) in [("--merge", ["yes", "off", "9"]), ("--replace", ["no", "CN", "9"])] {
+        tool(&format!("restore {option} --settings --to {} {file}", url(&new)), b"").unwrap();
+        assert_eq!(
+            settings.map(|(name, _)| new.client().run(&format!("CONFIG GET {name}")).list()[1].text()),
+            wanted
+        );
+    }
+}

@@ -3,7 +3,7 @@
 use super::sender::ExistingKeyPolicy;
 use crate::connection::{InfoFacts, RemoteServer};
 use crate::migrate::nodes::primaries;
-use redoubt_server::config::{Config, SETTINGS, Scope};
+use redoubt_server::config::{Config, Effect, SETTINGS, Scope};
 use redoubt_server::remote::{Frame, text};
 use redoubt_status::FENCE_MIN;
 use serde_json::{Value, json};
@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 /// The name of the field. Its value is JSON: `version`, and `users` and `settings` if they were asked for.
 pub(crate) const SETUP_FIELD: &[u8] = b"redoubt-setup";
 const VERSION: u64 = 1;
-/// Settings that describe the state of one deployment, and would harm another.
-const STATE: [&str; 8] = [
+/// Settings that describe the state of one deployment or serve a test, and would harm another.
+const STATE: [&str; 10] = [
     "ha-follow-nodes",
     "ha-follow-copied",
     "ha-control-format",
@@ -22,6 +22,8 @@ const STATE: [&str; 8] = [
     "cluster-drain",
     "import-mode",
     "rdb-version",
+    "key-load-delay",
+    "rdb-key-save-delay",
 ];
 
 /// Values by name: of settings, or the rules of users.
@@ -59,9 +61,19 @@ fn read_users(server: &mut RemoteServer) -> Result<ValuesByName, String> {
     users.ok_or_else(|| format!("the users of {} are not UTF-8 text", server.shown()))
 }
 
+/// Returns the settings of a server, with those that have an effect and that CONFIG GET shows only by their full name.
+fn all_settings(server: &mut RemoteServer) -> Result<ValuesByName, String> {
+    let hidden = SETTINGS.iter().filter(|row| row.hidden && matches!(row.effect, Effect::Applied));
+    let mut all = ValuesByName::new();
+    for pattern in hidden.map(|row| row.name).chain(["*"]) {
+        all.extend(server.settings(pattern)?);
+    }
+    Ok(all)
+}
+
 /// Returns the settings that hold for a whole deployment, are no secret and differ from their defaults.
 fn read_settings(server: &mut RemoteServer) -> Result<ValuesByName, String> {
-    let mut all = ValuesByName::from_iter(server.settings("*")?);
+    let mut all = all_settings(server)?;
     // Another default follows this setting.
     let defaults =
         Config::new().with("maxmemory", all.get("maxmemory").map_or("0", |limit| limit)).unwrap_or_default();
@@ -210,7 +222,7 @@ fn check_settings(
     existing: ExistingKeyPolicy,
     skips_unknown: bool,
 ) -> Result<(), String> {
-    let (present, own) = (ValuesByName::from_iter(target.settings("*")?), read_settings(target)?);
+    let (present, own) = (all_settings(target)?, read_settings(target)?);
     let unknown = names(settings.keys().filter(|name| !present.contains_key(*name)));
     if !unknown.is_empty() && !skips_unknown {
         return Err(format!(
@@ -218,14 +230,15 @@ fn check_settings(
             target.shown()
         ));
     }
+    let is_kept = |name: &str| match existing {
+        // A target in use may rely on the defaults that decide which clients get in.
+        ExistingKeyPolicy::Kept => own.contains_key(name) || name.starts_with("tls-auth-clients"),
+        // The target's `maxmemory` fits its machines.
+        _ => own.contains_key(name) && name == "maxmemory",
+    };
     settings.retain(|name, value| match present.get(name) {
         Some(now) if now == value => false,
-        // The target's `maxmemory` fits its machines.
-        Some(_)
-            if (existing != ExistingKeyPolicy::Kept && name != "maxmemory") || !own.contains_key(name) =>
-        {
-            true
-        }
+        Some(_) if !is_kept(name) => true,
         now => {
             eprintln!(
                 "The setting {} is left out: the target {}.",
