@@ -6,7 +6,7 @@ use crate::new_shards::load;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
-use redoubt_tests::wait::until;
+use redoubt_tests::wait::{until, until_some};
 use redoubt_tests::{TestClient, TestReply};
 use std::time::Duration;
 
@@ -77,6 +77,65 @@ impl MoveSite {
 
 fn keys_at(node: &TestNode) -> i64 {
     node.client().run(&format!("CLUSTER COUNTKEYSINSLOT {SLOT}")).int()
+}
+
+/// Something that happens at the target of a move.
+#[derive(Clone, Copy, Debug)]
+enum TargetEvent {
+    /// A request for an import arrives from the source's primary of this epoch.
+    LateRequest(u64),
+    /// The connections of those requests deliver an outdated value.
+    LateWrite,
+    /// Those connections close.
+    LateClose,
+    /// A client runs this command, which the target may refuse.
+    Command(&'static str),
+}
+
+const TARGET_EVENTS: [TargetEvent; 8] = [
+    TargetEvent::LateRequest(0),
+    TargetEvent::LateRequest(1),
+    TargetEvent::LateWrite,
+    TargetEvent::LateClose,
+    TargetEvent::Command("CLIENT KILL TYPE normal"),
+    TargetEvent::Command("CLIENT PAUSE 200 WRITE"),
+    TargetEvent::Command("DEBUG RELOAD"),
+    TargetEvent::Command("BGSAVE"),
+];
+
+#[test]
+fn random_events_at_the_target_before_during_and_after_a_move_change_no_key() {
+    for seed in redoubt_effort::seeds(4) {
+        let Some(site) = MoveSite::start(0, &[]) else { return };
+        let (mut rng, mut late) = (fastrand::Rng::with_seed(seed), Vec::new());
+        let mut disturb = |when: &str| {
+            for event in (0..5).map(|_| TARGET_EVENTS[rng.usize(..TARGET_EVENTS.len())]) {
+                println!("seed {seed}, {when}: {event:?}");
+                match event {
+                    TargetEvent::LateRequest(epoch) => late.extend(site.begin_import(epoch)),
+                    TargetEvent::LateWrite => {
+                        late.retain_mut(|filler| filler.try_call(&["SET", "{b}1", "outdated"]).is_ok());
+                    }
+                    TargetEvent::LateClose => late.clear(),
+                    TargetEvent::Command(line) => drop(site.target().client().line(line)),
+                }
+            }
+        };
+        let stage = [Stage::Admitted, Stage::Locked, Stage::Written, Stage::Committed][seed as usize % 4];
+        disturb("before");
+        let hold = site.hold(site.source(), stage, "handover");
+        disturb(&format!("{stage:?}"));
+        drop(hold);
+        disturb(&site.outcome());
+        let keys = String::from_iter((1..=KEYS).map(|number| format!(" {{b}}{number}")));
+        let values = until_some("the owner answers", || {
+            let owner = &site.cluster.nodes[site.cluster.primary_of(SLOT)];
+            owner.ask(&format!("MGET{keys}")).filter(|reply| !reply.is_error())
+        });
+        for (number, value) in (1..=KEYS).zip(values.list()) {
+            assert_eq!(value, TestReply::Bulk(number.to_string().into()), "seed {seed}");
+        }
+    }
 }
 
 #[test]

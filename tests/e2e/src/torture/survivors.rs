@@ -18,6 +18,7 @@ const TAGS: [&str; 3] = ["{a}", "{b}", "{c}"];
 /// Rounds of its calls that each client makes before and after a failure.
 const ROUNDS: u64 = 10;
 const POOL_SIZE: u64 = 50;
+const ABORTS_MAX: u32 = 10;
 
 /// The nodes around the primary that fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,7 +136,17 @@ impl Survivor {
         expect(&mut self.worker, &[(format!("INCR {key}"), self.count.to_string())])
     }
 
+    /// Repeats the transaction until it runs. Only a change of the primary or of the link to it may abort it.
     fn watch_readonly(&mut self, key: &str) -> Result<()> {
+        for _ in 0..ABORTS_MAX {
+            if self.try_watch_readonly(key)? {
+                return Ok(());
+            }
+        }
+        bail!("EXEC has failed {ABORTS_MAX} times in a row, although nobody changed the watched key")
+    }
+
+    fn try_watch_readonly(&mut self, key: &str) -> Result<bool> {
         self.change(key)?;
         let [watch, get, incr] = ["WATCH", "GET", "INCRBY"].map(|name| format!("{name} {key}"));
         let lines = ["READONLY", &watch, &get, "MULTI", &(incr + " 0"), "EXEC"];
@@ -148,7 +159,7 @@ impl Survivor {
             "{lines:?} at {} gave {replies:?}",
             self.count
         );
-        Ok(())
+        Ok(!replies[5].is_nil())
     }
 
     fn cache(&mut self, key: &str) -> Result<()> {
