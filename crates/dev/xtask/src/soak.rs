@@ -35,6 +35,9 @@ pub(crate) struct SoakOptions {
     /// The seed of the first round; each further round has the next [default: random]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1 << 31))]
     seed: Option<u32>,
+    /// Goes on after a failure, so that the long-lived deployment gets its full time
+    #[arg(long)]
+    keep_going: bool,
     /// The program of the long-lived deployment [default: a release build]
     #[arg(long)]
     server: Option<PathBuf>,
@@ -114,7 +117,7 @@ pub(crate) fn run(options: &SoakOptions) -> Result<ExitCode> {
     let mut endurance = is_chosen.then(|| start_endurance(options, first)).transpose()?;
     let (until, mut report, mut count) = (Instant::now() + options.minutes, TestReport::default(), 0);
     let mut lives = || endurance.as_mut().is_none_or(|child| matches!(child.try_wait(), Ok(None)));
-    for seed in (first..).take_while(|_| Instant::now() < until && lives()) {
+    for seed in (first..).take_while(|_| Instant::now() < until && (options.keep_going || lives())) {
         let (jobs, commands): (Vec<TestJob>, Vec<String>) = chosen.round(seed)?.into_iter().unzip();
         count = jobs.len();
         if count == 0 {
@@ -128,7 +131,7 @@ pub(crate) fn run(options: &SoakOptions) -> Result<ExitCode> {
             println!("{} has failed. To repeat it:\n    {again}", job.name);
         }
         report.extend(round);
-        if !report.failed().is_empty() {
+        if !report.failed().is_empty() && !options.keep_going {
             break;
         }
     }
