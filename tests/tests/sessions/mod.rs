@@ -220,6 +220,20 @@ fn wait_counts_a_write_that_was_forwarded_before_its_node_became_the_primary() {
 }
 
 #[test]
+fn a_readonly_client_commits_a_watched_transaction_through_each_node_of_a_cluster() {
+    let cluster = TestDeployment::start_cluster(2, 1, &[("ha-route", "forward")]);
+    for node in &cluster.nodes {
+        let mut client = node.client();
+        for (other, aborts) in [("PING", false), ("INCR k", true)] {
+            client.run_all(&["READONLY", "WATCH k", "GET k"]);
+            node.client().run(other);
+            client.run_all(&["MULTI", "INCR k"]);
+            assert_eq!(client.run("EXEC").is_nil(), aborts, "{other} at {}", node.address());
+        }
+    }
+}
+
+#[test]
 fn a_readonly_client_reads_at_the_primary_while_it_watches_keys_there() {
     let all = TestDeployment::start(3, &[]);
     let (primary, mut client) = (&all.nodes[all.wait_ready()], all.other().client());

@@ -66,11 +66,13 @@ pub(crate) fn slot_route(
     (view, slot): (&View, u16),
     values: &Values,
 ) -> Result<Route, CommandError> {
+    // An EXEC that is forwarded can only check keys that are watched on the primary.
+    let watches_there = call.is_watch && state.forwards(session.client(), values);
     let intent = SlotAccess {
         // A message to a shard's channel goes the way of its writes.
         writes: call.needs.intersects(Needs::WRITE)
             || matches!(command.spec.run, Run::Engine(EngineOp::Spublish)),
-        reads_here: state.reads_replica(session, view) && has_kept_keys(context, slot),
+        reads_here: state.reads_replica(session, view) && !watches_there && has_kept_keys(context, slot),
         has_channel: command.spec.flags.has(Flags::PUBSUB),
     };
     if !keeps_to_watched(state, session, call, (view, slot)) {
