@@ -168,3 +168,23 @@ fn the_stream_and_the_file_of_redis_give_its_data() {
 fn the_stream_and_the_file_of_valkey_give_its_data() {
     check_stream_and_file(ServerKind::Valkey9);
 }
+
+#[test]
+fn any_three_conditions_of_set_act_as_in_redis() {
+    const CONDITIONS: [&str; 7] =
+        ["GET", "NX", "XX", "IFEQ a", "IFNE a", "IFDEQ 0123456789abcdef", "IFDNE 0123456789abcdef"];
+    let (ours, Some(redis)) = (TestServer::ours(&[]), TestServer::start(ServerKind::Redis88, &[])) else {
+        return;
+    };
+    let mut clients = [ours.client(), redis.client()];
+    for number in 0..7 * 7 * 7 {
+        let line = format!("SET k v {}", [1, 7, 49].map(|place| CONDITIONS[number / place % 7]).join(" "));
+        for before in ["PING", "SET k a", "SET k b", "RPUSH k a"] {
+            let [own, wanted] = clients.each_mut().map(|client| {
+                client.run_all(&["DEL k", before]);
+                [client.line(&line), client.line("GET k")]
+            });
+            assert_eq!(own, wanted, "{before}; {line}");
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! INCREX: a number that stays within bounds, with its expiry. <https://redis.io/docs/latest/commands/increx/>
 
-use super::options::{SetCondition, StringCommand, StringOptions, TtlOption};
+use super::options::{StringCommand, StringOptions, TtlOption};
 use super::set::{expiry, holds};
 use crate::args::Args;
 use crate::context::Context;
@@ -24,8 +24,7 @@ struct IncrexArgs<'a> {
 
 impl<'a> IncrexArgs<'a> {
     fn parse(args: &Args<'a>) -> Result<IncrexArgs<'a>, CommandError> {
-        let options =
-            StringOptions { condition: SetCondition::Always, get: false, lifetime: TtlOption::Default };
+        let options = StringOptions::NONE;
         let (mut increment, mut request) = (
             None,
             IncrexArgs {

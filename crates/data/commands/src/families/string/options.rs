@@ -82,8 +82,10 @@ pub(super) enum StringCommand {
 /// Parsed options of SET, MSETEX, GETEX or INCREX.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StringOptions<'a> {
-    /// The condition for writing.
+    /// NX or XX.
     pub(super) condition: SetCondition<'a>,
+    /// IFEQ and its kin, which only SET has.
+    pub(super) comparison: SetCondition<'a>,
     /// GET: answer the old value.
     pub(super) get: bool,
     /// Expiry.
@@ -91,6 +93,13 @@ pub(super) struct StringOptions<'a> {
 }
 
 impl<'a> StringOptions<'a> {
+    pub(super) const NONE: StringOptions<'a> = StringOptions {
+        condition: SetCondition::Always,
+        comparison: SetCondition::Always,
+        get: false,
+        lifetime: TtlOption::Default,
+    };
+
     /// Reads the words from `first` on. An option may be repeated, the last one counts; two that exclude each other
     /// are a syntax error.
     pub(super) fn parse(
@@ -98,8 +107,7 @@ impl<'a> StringOptions<'a> {
         first: usize,
         dialect: StringCommand,
     ) -> Result<StringOptions<'a>, CommandError> {
-        let mut options =
-            StringOptions { condition: SetCondition::Always, get: false, lifetime: TtlOption::Default };
+        let mut options = StringOptions::NONE;
         let mut cursor = args.cursor(first);
         while !cursor.is_done() {
             options.take(&mut cursor, dialect)?;
@@ -132,7 +140,13 @@ impl<'a> StringOptions<'a> {
     }
 
     fn demand(&mut self, condition: SetCondition<'a>) -> Result<(), CommandError> {
-        let before = std::mem::replace(&mut self.condition, condition);
+        // Redis takes NX or XX after a comparison, and passes both on to its replicas. It refuses the other order.
+        let place = match condition {
+            SetCondition::Missing | SetCondition::Present => &mut self.condition,
+            _ if self.condition == SetCondition::Always => &mut self.comparison,
+            _ => return Err(CommandError::Syntax),
+        };
+        let before = std::mem::replace(place, condition);
         let same = match (before, condition) {
             (SetCondition::Digest(before, _), SetCondition::Digest(now, _)) => before == now,
             _ => std::mem::discriminant(&before) == std::mem::discriminant(&condition),

@@ -33,16 +33,16 @@ fn set_with_options(
     if options.get {
         reply_opt(reply, ctx.string(&key)?);
     }
-    if !holds(ctx, &key, options.condition)? {
+    if !(holds(ctx, &key, options.condition)? && holds(ctx, &key, options.comparison)?) {
         if !options.get {
             reply.null();
         }
         return Ok(());
     }
-    match (expiry, options.condition) {
+    match (expiry, options.comparison) {
         (Expiry::At(at), _) => store_until(ctx, &key, args.get(2), at),
         // Old replicas know no others, and what was compared is no part of the state.
-        (_, SetCondition::Always | SetCondition::Missing | SetCondition::Present) if !options.get => {
+        (_, SetCondition::Always) if !options.get => {
             store_logged(ctx, &key, args.words(), expiry);
         }
         (Expiry::Keep, _) => store_logged(ctx, &key, &[b"SET", key.bytes, args.get(2), b"KEEPTTL"], expiry),
