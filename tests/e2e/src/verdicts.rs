@@ -65,9 +65,20 @@ fn try_writes(nodes: &[SocketAddr]) -> WriteFate {
 fn fits(fate: WriteFate, node: &SocketAddr, code: Option<i32>, text: &str) -> bool {
     match fate {
         WriteFate::Runs => {
-            // A former primary that is cut off does refuse the writes of its own clients.
-            let is_cut_off = || KEYS.iter().all(|key| try_write(key, node) != WriteFate::Runs);
-            !(text.contains("refuses writes") || text.contains("makes writes wait")) || is_cut_off()
+            // A former primary that is cut off does refuse the writes of its own clients, whichever node reports that.
+            let is_cut_off =
+                |node: &SocketAddr| KEYS.iter().all(|key| try_write(key, node) != WriteFate::Runs);
+            let is_true = |(before, _): (&str, &str)| {
+                let named = before.rsplit(' ').next().and_then(|address| address.parse().ok());
+                named.iter().chain([node]).any(is_cut_off)
+            };
+            let claim = |line| {
+                [" refuses writes", " makes writes wait"]
+                    .into_iter()
+                    .find_map(|words| str::split_once(line, words))
+            };
+            // A mere warning is about a short wait, which a write survives.
+            text.lines().filter(|line| !line.starts_with("[warning]")).filter_map(claim).all(is_true)
         }
         WriteFate::Unanswered => code != Some(0),
         // In some rounds the nodes have names that only they can resolve.

@@ -94,7 +94,10 @@ pub fn difference(
     let counts_calls = calls.iter().any(|call| call[0].contains(&b'.'));
     // A node that forwards counts the changes that it replicates.
     let forwards = ours.try_call(&["ROLE"])?.list()[0].text() != "master";
-    if left_dirty != right_dirty && !counts_calls && !forwards {
+    // Redis counts no change when XDELEX only removes the references to an entry that is gone.
+    let is_uncounted = |call: &CallWords| call[0] == b"XDELEX" && call.iter().any(|word| word == b"DELREF");
+    let counts_less = right_dirty < left_dirty && calls.iter().any(is_uncounted);
+    if left_dirty != right_dirty && !counts_calls && !forwards && !counts_less {
         let differs = format!("# ours counts {left_dirty} changes, the reference {right_dirty}\n");
         return Ok(Some(text + &differs));
     }

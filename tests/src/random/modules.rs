@@ -7,11 +7,13 @@ pub const MODULES: &[(&str, &[&[&str]])] = &[
     ("count_min", &[COUNT_MIN, COPIES]),
     ("top_k", &[TOP_K, COPIES]),
     ("t_digest", &[T_DIGEST, COPIES]),
-    ("time_series", &[SAMPLES, SAMPLES, RANGES, COPIES]),
+    ("time_series", &[SAMPLES, SAMPLES, RANGES, SERIES_COPIES]),
 ];
 
 /// Keys of other types, of none, and copies.
 const COPIES: &[&str] = &["SET {k} {v}", "DEL {k}+", "TYPE {k}", "RENAME {k} {k}", "EXISTS {k}+"];
+/// Like `COPIES`. Redis goes on finding a series by its labels after RENAME has overwritten it.
+const SERIES_COPIES: &[&str] = &["SET {k} {v}", "DEL {k}+", "TYPE {k}", "RENAMENX {k} {k}", "EXISTS {k}+"];
 
 const BLOOM: &[&str] = &[
     "BF.RESERVE {k} (0.01|0.1|0.5|0.001|0|x) {c} [(EXPANSION {c}|NONSCALING)]",

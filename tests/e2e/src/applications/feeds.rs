@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::{Duration, Instant};
 
 const FOLLOWERS: &str = "{feed}:followers";
 const POSTS: &str = "{feed}:posts";
@@ -18,8 +19,10 @@ const OLD: Range<u64> = 1_000_000_000..1_000_200_000;
 const PART: u64 = 10_000;
 /// Entries of a page.
 const PAGE: u64 = 10;
-/// The longest time between two pages, milliseconds.
+/// The longest random pause before a page, milliseconds.
 const PAGE_PACE: u64 = 1000;
+/// The longest pause after a page that was slow.
+const REST_MAX: Duration = Duration::from_secs(5);
 
 /// Test application that keeps adding to large follower sets and feed lists.
 struct FeedsApp {
@@ -48,8 +51,11 @@ pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
     let stored = Arc::clone(&pages);
     world.start(1, RoundPhase::Open, move |client| {
         client.work(PAGE_PACE);
+        let began = Instant::now();
         store_page(client, stored.load(SeqCst))?;
         stored.fetch_add(1, SeqCst);
+        // A node that restarts runs each SORT again. It would hardly catch up if they filled most of the time.
+        std::thread::sleep((began.elapsed() * 4).min(REST_MAX));
         Ok(())
     });
     Ok(Some(Box::new(FeedsApp { tasks, pages })))
