@@ -106,8 +106,11 @@ pub(super) fn query(rng: &mut Rng) -> String {
     let (index, filter) = (rng.choice(["h", "j"]).unwrap(), clause(rng, 2));
     let call = match rng.u32(..10) {
         0 => format!("SEARCH {index} '({filter})=>[KNN 7 @v $v AS d]' SORTBY d RETURN 2 d title LIMIT 1 5"),
-        // Redis sometimes loses the distance beside a negation.
-        1 => format!("SEARCH {index} '@v:[VECTOR_RANGE 600000 $v] ({filter})' SORTBY id RETURN 1 n"),
+        // Redis sometimes loses the distance, or the whole document, beside a negation.
+        1 => format!(
+            "SEARCH {index} '@v:[VECTOR_RANGE 600000 $v] ({})' SORTBY id RETURN 1 n",
+            filter.replace(") -(", ") (")
+        ),
         2 => format!(
             "AGGREGATE {index} '{filter}' GROUPBY 1 @n REDUCE COUNT 0 AS c REDUCE AVG 1 @id AS a APPLY '@a * 2 - @c' AS x SORTBY 2 @n DESC"
         ),
