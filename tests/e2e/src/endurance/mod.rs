@@ -42,6 +42,7 @@ pub struct EnduranceOptions {
 /// Something that happens to the deployment and ends no process.
 #[derive(Clone, Copy, Debug)]
 enum LifeEvent {
+    AllSave,
     PrimaryFreezes,
     ReplicaFreezes,
     /// A command for the primary.
@@ -49,8 +50,8 @@ enum LifeEvent {
 }
 
 const EVENTS: [LifeEvent; 6] = [
-    // First, so that the snapshot is part of the files from the start.
-    LifeEvent::Command("BGSAVE SCHEDULE"),
+    // First, because a node's own first snapshot comes after an hour, and would look like growth.
+    LifeEvent::AllSave,
     LifeEvent::PrimaryFreezes,
     LifeEvent::Command("CLIENT KILL TYPE replica"),
     LifeEvent::ReplicaFreezes,
@@ -146,6 +147,8 @@ fn observe(
 
 fn cause(deployment: &mut E2eDeployment, primary: usize, event: LifeEvent) -> Result<()> {
     match event {
+        // A node that refuses is saving already.
+        LifeEvent::AllSave => deployment.nodes.iter().for_each(|node| drop(node.ask("BGSAVE SCHEDULE"))),
         LifeEvent::PrimaryFreezes => {
             deployment.nodes[primary].signal("STOP");
             deployment.wait_other_primary(primary)?;
@@ -159,7 +162,7 @@ fn cause(deployment: &mut E2eDeployment, primary: usize, event: LifeEvent) -> Re
             })?;
             deployment.nodes[replica].signal("CONT");
         }
-        // The node may refuse, because it is saving already or has lost its role meanwhile.
+        // The node may refuse, because it has lost its role meanwhile.
         LifeEvent::Command(line) => drop(deployment.nodes[primary].ask(line)),
     }
     Ok(())
