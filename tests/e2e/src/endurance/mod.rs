@@ -147,8 +147,13 @@ fn observe(
 
 fn cause(deployment: &mut E2eDeployment, primary: usize, event: LifeEvent) -> Result<()> {
     match event {
-        // A node that refuses is saving already.
-        LifeEvent::AllSave => deployment.nodes.iter().for_each(|node| drop(node.ask("BGSAVE SCHEDULE"))),
+        LifeEvent::AllSave => {
+            for node in 0..deployment.nodes.len() {
+                deployment.until("the node saves", 10 * PATIENCE, |all| {
+                    all.nodes[node].ask("BGSAVE SCHEDULE").filter(|reply| !reply.is_error())
+                })?;
+            }
+        }
         LifeEvent::PrimaryFreezes => {
             deployment.nodes[primary].signal("STOP");
             deployment.wait_other_primary(primary)?;
