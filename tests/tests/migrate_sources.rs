@@ -138,7 +138,9 @@ fn a_takeover_needs_a_majority_of_the_sentinels_and_no_login_of_theirs() {
     drop(third);
     second.client().run("ACL SETUSER default -sentinel");
     let (new, from) = (TestServer::ours(&[]), format!("sentinel://{}/mymaster", first.address));
-    assert_fails(migrate("--cutover auto", &from, &new), "needs a majority of the 3 Sentinels");
+    for options in ["--copy --cutover auto", "--cutover auto"] {
+        assert_fails(migrate(options, &from, &new), "needs a majority of the 3 Sentinels");
+    }
     old.client().run("SET k v");
 
     // Without the right to run INFO, the second Sentinel knows the primary's address but not its id.

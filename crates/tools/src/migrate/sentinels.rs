@@ -73,16 +73,14 @@ fn accepts(source: &Source, (host, port): &(String, u16), question: &[&str]) -> 
 }
 
 /// Fails unless a majority of the Sentinels answers. Otherwise the rest could choose another primary unnoticed.
-pub(super) fn require_majority(source: &Source) -> Result<(), String> {
-    let Some(name) = &source.sentinel else { return Ok(()) };
-    let all = known(source, name);
+fn require_majority(source: &Source, name: &str, all: &BTreeSet<(String, u16)>) -> Result<(), String> {
     let silent = all.iter().filter(|one| !accepts(source, one, &["MASTER", name]));
     let silent = Vec::from_iter(silent.map(|(host, port)| format!("{host}:{port}")));
     if silent.len() * 2 < all.len() {
         return Ok(());
     }
     Err(format!(
-        "the takeover needs a majority of the {} Sentinels, and these do not answer: {}. If they are gone for good, run \
+        "the migration needs a majority of the {} Sentinels, and these do not answer: {}. If they are gone for good, run \
          SENTINEL RESET {name} on the others",
         all.len(),
         silent.join(", ")
@@ -151,14 +149,16 @@ pub(super) struct SentinelPrimary {
 
 impl SentinelPrimary {
     /// Waits for the end of a failover, and connects `old` to the primary. Returns `None` unless `old` is a single server that is
-    /// named by its Sentinels.
+    /// named by its Sentinels. Fails without a majority of them.
     pub(super) fn connect(old: &mut RemoteServer) -> Result<Option<SentinelPrimary>, String> {
         let Some(name) = old.address.sentinel.clone() else { return Ok(None) };
         if old.is_deployment()? {
             return Ok(None);
         }
+        let all = known(&old.address, &name);
+        require_majority(&old.address, &name, &all)?;
         let mut source = old.address.clone();
-        source.hosts.extend(known(&old.address, &name));
+        source.hosts.extend(all);
         source.hosts.retain(|(host, port)| {
             matches!(ask(&old.address, host, *port, &["MASTER", &name]), Ok(OwnedFrame::Array(_)))
         });

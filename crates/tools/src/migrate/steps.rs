@@ -331,9 +331,6 @@ impl ServerMigration {
     pub(super) fn switch(&mut self) -> Result<(), String> {
         // A pause and an offset count only at the primary, which may have changed since the copy began.
         let watched = SentinelPrimary::connect(&mut self.from)?;
-        if watched.is_some() {
-            sentinels::require_majority(&self.from.address)?;
-        }
         self.catch_up()?;
         let primary = self.from.require_primary()?;
         let began = Instant::now();
