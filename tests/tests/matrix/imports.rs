@@ -126,11 +126,16 @@ fn random_events_at_the_target_before_during_and_after_a_move_change_no_key() {
         let hold = site.hold(site.source(), stage, "handover");
         disturb(&format!("{stage:?}"));
         drop(hold);
-        disturb(&site.outcome());
+        let outcome = site.outcome();
+        disturb(&outcome);
+        if outcome != "success " {
+            // The events may fail a move, but must leave nothing behind that fails the next.
+            drop(site.hold(site.source(), stage, "handover"));
+            assert_eq!(site.outcome(), "success ", "seed {seed}");
+        }
         let keys = String::from_iter((1..=KEYS).map(|number| format!(" {{b}}{number}")));
-        let values = until_some("the owner answers", || {
-            let owner = &site.cluster.nodes[site.cluster.primary_of(SLOT)];
-            owner.ask(&format!("MGET{keys}")).filter(|reply| !reply.is_error())
+        let values = until_some("the new owner answers", || {
+            site.target().ask(&format!("MGET{keys}")).filter(|reply| !reply.is_error())
         });
         for (number, value) in (1..=KEYS).zip(values.list()) {
             assert_eq!(value, TestReply::Bulk(number.to_string().into()), "seed {seed}");
