@@ -1,6 +1,6 @@
 //! Any node answers: clients of nodes that are not the primary, in a deployment of three.
 
-use redoubt_tests::client::{ReadResult, encode};
+use redoubt_tests::client::{ReadResult, encode, encode_lines};
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::{field, number, until};
@@ -263,6 +263,25 @@ fn watched_keys_are_watched_on_the_primary() {
     one.line("SUBSCRIBE x");
     assert!(one.line("EXEC").text().starts_with("EXECABORT"));
     assert_eq!(one.line("GET k").text(), "3");
+}
+
+#[test]
+fn a_transaction_that_only_the_primary_refuses_names_the_cause() {
+    let deployment = TestDeployment::on_localhost(&[]);
+    let (mut client, lines) = (deployment.other().client(), ["GET k", "MULTI", "GET k", "INCR k", "EXEC"]);
+    for (setting, value, cause) in [("maxmemory", 1, "OOM"), ("min-replicas-to-write", 3, "NOREPLICAS")] {
+        client.run(&format!("CONFIG SET {setting} {value}"));
+        until("writes are refused", || client.line("SET other v").text().starts_with(cause));
+        client.send_raw(&encode_lines(&lines)).unwrap();
+        let pipelined = lines.map(|_| client.read().unwrap());
+        for replies in [pipelined, lines.map(|line| client.line(line))] {
+            assert!(replies[0].is_nil() && replies[4].text().starts_with("EXECABORT"), "{replies:?}");
+            assert!(replies[1..].iter().any(|reply| reply.text().contains(cause)), "{replies:?}");
+        }
+        client.run(&format!("CONFIG SET {setting} 0"));
+    }
+    until("writes are accepted", || !client.line("SET other v").is_error());
+    assert_eq!(lines.map(|line| client.line(line))[4].list()[1], TestReply::Int(1));
 }
 
 #[test]

@@ -36,6 +36,8 @@ const OVERTAKEN: &str =
 /// The answer to a read that was sent again and again.
 const UNANSWERED: &str =
     "ERR the primary was lost before it answered this read, several times: send it again";
+/// The start of the answer to an EXEC that is refused. The cause follows.
+pub(crate) const ABORTED: &str = "EXECABORT Transaction discarded because of: ";
 /// A reply that is larger goes to the client as it comes; smaller ones in one piece, bytes. A reply that went in part
 /// cannot be replaced by an error: if the primary is lost then, the client's connection ends.
 const WHOLE_BYTES_MAX: usize = 256 * 1024;
@@ -159,6 +161,8 @@ pub(crate) struct ForwardQueue {
     frame: usize,
     /// Replies skipped for the first request.
     skipped: usize,
+    /// The first error among those: why the primary has refused to queue a command of a transaction.
+    skipped_error: Option<String>,
     /// Part of the reply being read has gone to the client.
     passing: bool,
     /// The last reply was a status or an array.
@@ -193,6 +197,7 @@ impl Default for ForwardQueue {
             scanner: ReplyScanner::default(),
             frame: 0,
             skipped: 0,
+            skipped_error: None,
             passing: false,
             has_succeeded: false,
             losses: 0,
@@ -543,6 +548,9 @@ impl ForwardQueue {
             return ReplyDisposition::Stop(ReceiveStatus::NotPrimary);
         }
         if self.skipped < first.traits.skips {
+            if self.skipped == 0 || self.skipped_error.is_none() {
+                self.skipped_error = frame.strip_prefix(b"-").map(error_text);
+            }
             self.skipped += 1;
             return ReplyDisposition::Swallow;
         }
@@ -552,7 +560,17 @@ impl ForwardQueue {
         }
         let muted = first.traits.muted;
         self.has_succeeded = self.passing || (matches!(frame[0], b'*' | b'+') && !frame.starts_with(b"*-1"));
+        let is_aborted = self.skipped > 0 && !self.passing && frame.starts_with(b"-EXECABORT");
         self.answered();
+        if is_aborted
+            && !muted
+            && let Some(cause) = self.skipped_error.take()
+        {
+            // The client was told QUEUED, so only this reply can name the cause.
+            let cause = cause.strip_prefix("ERR ").unwrap_or(&cause);
+            Reply::new(&mut out.buffer, false).error(&format!("{ABORTED}{cause}"));
+            return ReplyDisposition::Swallow;
+        }
         match padding {
             _ if muted => ReplyDisposition::Swallow,
             Some(_) => ReplyDisposition::Unpad,

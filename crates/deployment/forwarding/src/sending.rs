@@ -5,7 +5,7 @@
 //! The calls of a client that sees one server go to all shards at once, through `lanes`.
 
 use super::forwarder::{ClientSide, ExclusiveRequest, Forwarder};
-use super::queue::RequestTraits;
+use super::queue::{ABORTED, RequestTraits};
 use super::split::SplitCall;
 use super::spread::SpreadCall;
 use super::state::SetupCommands;
@@ -31,8 +31,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::Instant;
 
-/// The answer to EXEC where the queue holds what only the client's own node can run.
-const BOUND: &str = "EXECABORT Transaction discarded because of: cannot be carried to the primary: ";
+/// The cause for which EXEC fails if the queue holds what only the client's own node can run.
+const BOUND: &str = "cannot be carried to the primary: ";
 
 /// Requests at the front of a client's input that are forwarded as they are.
 #[derive(Default)]
@@ -302,7 +302,7 @@ impl Forwarder {
             client.session.unwatch_all();
             let Some(mut reply) = self.reply(client) else { return };
             return match bound {
-                Some(name) => reply.error(&format!("{BOUND}{name}")),
+                Some(name) => reply.error(&format!("{ABORTED}{BOUND}{name}")),
                 None => reply.null_array(),
             };
         }
