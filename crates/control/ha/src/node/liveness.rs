@@ -86,6 +86,14 @@ impl HaNode {
             && !self.has_majority_without(is_silent)
     }
 
+    /// True if an election is under way, and this node hears enough voters for it to succeed.
+    pub(super) fn is_electing(&self) -> bool {
+        let is_silent = |node: &NodeId| {
+            self.heard.get(node).is_none_or(|heard| self.ticked.since(heard.at) > self.timing.lease)
+        };
+        self.standing.leader.is_none() && self.has_majority_without(is_silent)
+    }
+
     pub(super) fn has_majority_without(&self, is_silent: impl Fn(&NodeId) -> bool) -> bool {
         let voters = &self.standing.voters;
         voters.iter().filter(|node| !is_silent(node)).count() > voters.len() / 2

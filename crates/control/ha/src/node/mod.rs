@@ -479,7 +479,9 @@ impl HaNode {
     pub fn is_lonely(&self) -> bool {
         let limit = self.timing.cut_off_after();
         let listened = self.ticked.since(self.awake_since);
-        self.status.leader_heard.is_none_or(|heard| heard.min(listened) > limit)
+        // A stalled leader that wakes up during an election renews the voters' promises, so a second election follows a lease later.
+        let patience = if self.is_electing() { limit.times(2) } else { limit };
+        self.status.leader_heard.is_none_or(|heard| heard.min(listened) > patience)
             || self.leader_lacks_majority(limit)
     }
 

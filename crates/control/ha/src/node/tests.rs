@@ -574,3 +574,21 @@ fn the_majority_is_lost_when_neither_the_leader_nor_this_node_hears_it() {
     fixture.hear(&[(2, 1), (3, 1)]);
     assert!(!fixture.node.is_lonely());
 }
+
+#[test]
+fn a_node_that_hears_a_majority_waits_for_a_second_election() {
+    let (majority, minority) = (&[(2, 1), (3, 1)][..], &[(2, 1)][..]);
+    for (leader, heard, leases, is_cut_off) in [
+        (None, majority, 3, false),
+        (None, majority, 5, true),
+        (None, minority, 3, true),
+        (Some(NodeId(4)), majority, 3, true),
+    ] {
+        let mut fixture = NodeFixture::serving();
+        let voters = (1..=5).map(NodeId).collect();
+        fixture.tell(NodeInput::Standing(Standing { leader, voters, ..Standing::default() }));
+        fixture.status.leader_heard = Some(Timing::default().lease.times(leases));
+        (0..50).for_each(|_| drop(fixture.hear(heard)));
+        assert_eq!(fixture.node.is_lonely(), is_cut_off, "{leader:?}, {heard:?}, {leases} leases");
+    }
+}
