@@ -128,6 +128,11 @@ fn live(count: u8, seed: u64) {
     for round in 0..3 {
         println!("seed {seed}, round {round}");
         let saves = [world.rng.u8(..3) > 0, world.rng.u8(..3) == 0];
+        // To a node that has never read it, the password in another node's file is the same as this one.
+        let extra = (round == 2).then(|| "extra".to_owned());
+        if let Some(extra) = &extra {
+            run(&world.all.nodes[0], &format!("ACL SETUSER default >{extra}"));
+        }
         world.all.nodes.iter().filter(|_| saves[0]).for_each(|node| world.save(node));
         if round == 0 || world.rng.bool() {
             world.edit_users_file();
@@ -137,6 +142,7 @@ fn live(count: u8, seed: u64) {
             run(&world.all.nodes[0], "ACL SETUSER default -flushall");
         }
         world.change_password();
+        world.withdrawn.extend(extra);
         world.all.nodes.iter().filter(|_| saves[1]).for_each(|node| world.save(node));
         world.restart();
         world.check();

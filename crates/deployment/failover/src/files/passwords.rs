@@ -77,7 +77,11 @@ impl PasswordHistory {
             self.valid_until.iter().find(|(known, time)| **time == PRESENT && **known != digest(""));
         if let Some((present, _)) = present
             && remove_passwords(user, self.valid_until.keys().filter(|known| *known != present))
+            && !user.passwords().contains(present)
         {
+            // The line is older than the file's last change, which has withdrawn all other passwords. This node may never have
+            // read some of them, because they came from a command or from the file of another node.
+            user.apply(b"resetpass").expect("it is a rule");
             user.apply(format!("#{present}").as_bytes()).expect("`replace` has computed this digest");
         }
     }
