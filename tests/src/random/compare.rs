@@ -63,6 +63,7 @@ pub fn difference(
     reference: &mut TestClient,
     calls: &[CallWords],
 ) -> Result<Option<String>> {
+    let calls = &Vec::from_iter(calls.iter().map(lasting));
     let ((left, left_dirty), (right, right_dirty)) = if calls.iter().flatten().any(|word| is_payload(word)) {
         exchange(ours, reference, calls)?
     } else {
@@ -145,7 +146,6 @@ fn exchange(
     empty(reference)?;
     let before = (changes(ours)?, changes(reference)?);
     for call in calls {
-        let call = lasting(call);
         let (mut to_ours, mut to_reference) = (call.clone(), call.clone());
         for at in (0..call.len()).filter(|at| is_payload(&call[*at])) {
             let [mine, theirs] = [dump(ours, &call[at])?, dump(reference, &call[at])?];
@@ -162,14 +162,16 @@ fn exchange(
     Ok(((left, dirty.0), (right, dirty.1)))
 }
 
-/// The call with a time to live that outlasts the sequence, if it restores a key: one server's milliseconds are not the
-/// other's.
+/// The call with a time to live that outlasts the sequence: one server's milliseconds are not the other's.
 fn lasting(call: &CallWords) -> CallWords {
     let mut call = call.clone();
     let restores = call[0].to_ascii_uppercase().starts_with(b"RESTORE");
     let is_absolute = call.iter().any(|word| word.eq_ignore_ascii_case(b"ABSTTL"));
     if restores && !is_absolute && call.get(2).is_some_and(|ttl| matches!(**ttl, [b'1'..=b'9', ..])) {
         call[2].extend_from_slice(b"00000");
+    }
+    if call.iter().any(|word| matches!(&word[..], b"PX" | b"PSETEX" | b"PEXPIRE" | b"HPEXPIRE")) {
+        call.iter_mut().filter(|word| *word == b"100").for_each(|word| word.extend_from_slice(b"000"));
     }
     call
 }

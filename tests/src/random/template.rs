@@ -22,6 +22,8 @@ const FIXED_LENGTH: &[&[u8]] = &[
     b"BITCOUNT",
     b"BITPOS",
     b"BF.INFO",
+    // Redis answers nan for a digest of one number.
+    b"TDIGEST.ADD",
     // Redis takes an empty word for any option.
     b"TDIGEST.MERGE",
     b"TOPK.LIST",
