@@ -2,7 +2,7 @@
 
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::needs;
-use redoubt_tests::wait::until;
+use redoubt_tests::wait::{number, until};
 
 fn formats(all: &TestDeployment) -> Vec<String> {
     all.nodes.iter().map(|node| node.field("ha", "ha_control_format")).collect()
@@ -10,15 +10,28 @@ fn formats(all: &TestDeployment) -> Vec<String> {
 
 /// Commits so many entries that a node without a folder gets a snapshot.
 fn compact_log(all: &TestDeployment) {
-    let mut client = all.nodes[all.wait_ready()].client();
-    (0..1300).for_each(|number| drop(client.run(&format!("ACL SETUSER app reset ~{number}"))));
+    let primary = &all.nodes[all.wait_ready()];
+    let applied = || number(primary, "ha", "ha_raft_applied");
+    // A change takes one entry or more, depending on the version.
+    let end = applied() + 1300;
+    while applied() < end {
+        // Changes of several clients share their syncs.
+        std::thread::scope(|scope| {
+            for user in 0..10 {
+                let mut client = primary.client();
+                scope.spawn(move || {
+                    (0..10).for_each(|key| drop(client.run(&format!("ACL SETUSER app{user} reset ~{key}"))));
+                });
+            }
+        });
+    }
 }
 
 fn assert_whole(all: &TestDeployment) {
     all.settle();
     for node in &all.nodes {
         assert_eq!(node.client().line("GET k").text(), "v");
-        assert!(node.client().line("ACL GETUSER app").to_string().contains("~1299"));
+        assert!(node.client().line("ACL GETUSER app0").to_string().contains("~9"));
     }
 }
 
