@@ -28,7 +28,8 @@ const OPTIONS: &[(&str, &str)] = &[
     ("hz", "30"),
     ("maxmemory-policy", "volatile-random"),
     ("repl-diskless-sync-delay", "0"),
-    // A ping would move the offset.
+    // A ping would move the offset, and a comparison of the copies sends pings too.
+    ("ha-verify-interval", "0"),
     ("repl-ping-replica-period", "3600"),
     ("repl-timeout", "7200"),
     ("ha-sentinel-port", "0"),
