@@ -64,6 +64,8 @@ fn random_pipelines_give_the_replies_of_redis_and_equal_copies() {
     for round in 0..redoubt_effort::cases(24) {
         let mut calls = Vec::from_iter((0..rng.usize(1..12)).map(|_| random_call(&mut rng)));
         if round % 8 == 7 {
+            // More than a forwarding node sends before it reads replies.
+            calls.push(vec!["APPEND".into(), "large".into(), vec![b'x'; 4 << 20]]);
             calls = [vec![vec!["MULTI".into()]], calls, vec![vec!["EXEC".into()]]].concat();
         }
         let mut ours = deployment.nodes[if round % 3 == 2 { (primary + 1) % 3 } else { primary }].client();

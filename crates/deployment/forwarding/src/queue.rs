@@ -540,7 +540,9 @@ impl ForwardQueue {
             return ReplyDisposition::Swallow;
         }
         let Some(first) = self.entries.front() else { return ReplyDisposition::Stop(ReceiveStatus::Broken) };
-        if self.front + first.len > self.sent {
+        // The primary answers the first commands of a large transaction while the rest is still being sent.
+        let needed = if self.skipped < first.traits.skips { 1 } else { first.len };
+        if self.front + needed > self.sent {
             return ReplyDisposition::Stop(ReceiveStatus::Broken);
         }
         let padding = if !self.passing && frame[0] == b'-' { refusal_padding(frame) } else { None };

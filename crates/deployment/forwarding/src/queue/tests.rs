@@ -115,6 +115,29 @@ fn neither_pushes_nor_muted_replies_pass() {
 }
 
 #[test]
+fn only_the_reply_of_exec_needs_the_whole_transaction_sent() {
+    let half_sent = || {
+        let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
+        ready(&mut machine);
+        machine.push(b"abc", RequestTraits { skips: 2, confirms_skipped: true, ..RequestTraits::default() });
+        write(&mut machine, 1, 2);
+        assert_eq!(machine.received(&mut b"+OK\r\n+QUEUED\r\n".to_vec(), &mut output), ReceiveStatus::Fine);
+        (machine, output)
+    };
+    let (mut machine, mut output) = half_sent();
+    assert_eq!(machine.received(&mut b"*0\r\n".to_vec(), &mut output), ReceiveStatus::Broken);
+
+    // EXEC has not left, so the next primary gets the whole transaction.
+    let (mut machine, mut output) = half_sent();
+    assert_eq!((machine.in_doubt(), machine.lost(&mut output)), (0, Some(0)));
+    ready(&mut machine);
+    assert_eq!(write(&mut machine, 1, 9), b"abc");
+    let replies = "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n";
+    assert_eq!(machine.received(&mut replies.into(), &mut output), ReceiveStatus::Fine);
+    assert_eq!(sent(&mut output), replies);
+}
+
+#[test]
 fn a_node_that_does_not_lead_has_executed_nothing() {
     for refusal in
         [NOT_PRIMARY.to_owned(), format!("EXECABORT Transaction discarded because of: {NOT_PRIMARY}")]
