@@ -7,7 +7,7 @@ use crate::encryption;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::Source;
 use redoubt_server::remote::{Remote, text};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
 use std::time::{Duration, Instant};
@@ -64,20 +64,26 @@ fn ask(source: &Source, host: &str, port: u16, question: &[&str]) -> io::Result<
     Remote::new(source, &encryption::installed())?.call_sentinel(host, port, question, TIMEOUT)
 }
 
-/// True if a Sentinel runs this subcommand about a primary, or has forgotten that primary already.
-fn accepts(source: &Source, (host, port): &(String, u16), question: &[&str]) -> bool {
-    match ask(source, host, *port, question) {
-        Ok(OwnedFrame::Error(error)) => RefusalKind::of(&error) == RefusalKind::UnknownMaster,
+/// True if a Sentinel has run a subcommand about a primary, or has forgotten that primary already.
+fn accepts(reply: &io::Result<OwnedFrame>) -> bool {
+    match reply {
+        Ok(OwnedFrame::Error(error)) => RefusalKind::of(error) == RefusalKind::UnknownMaster,
         outcome => outcome.is_ok(),
     }
 }
 
-/// Fails unless a majority of the Sentinels answers. Otherwise the rest could choose another primary unnoticed.
-fn require_majority(source: &Source, name: &str, all: &BTreeSet<(String, u16)>) -> Result<(), String> {
-    let silent = all.iter().filter(|one| !accepts(source, one, &["MASTER", name]));
+/// Returns the Sentinels that describe the primary. Fails unless a majority answers: the rest could choose another primary unnoticed.
+fn watching(source: &Source, name: &str) -> Result<Vec<(String, u16)>, String> {
+    let all = known(source, name);
+    let asked = BTreeSet::from_iter(source.hosts.iter().chain(&all));
+    let mut replies = BTreeMap::from_iter(
+        asked.into_iter().map(|one| (one, ask(source, &one.0, one.1, &["MASTER", name]))),
+    );
+    let silent = all.iter().filter(|one| !accepts(&replies[one]));
     let silent = Vec::from_iter(silent.map(|(host, port)| format!("{host}:{port}")));
     if silent.len() * 2 < all.len() {
-        return Ok(());
+        replies.retain(|_, reply| matches!(reply, Ok(OwnedFrame::Array(_))));
+        return Ok(replies.into_keys().cloned().collect());
     }
     Err(format!(
         "the migration needs a majority of the {} Sentinels, and these do not answer: {}. If they are gone for good, run \
@@ -92,7 +98,7 @@ fn require_majority(source: &Source, name: &str, all: &BTreeSet<(String, u16)>) 
 pub(super) fn dismiss(source: &Source) -> Result<(), String> {
     let Some(name) = &source.sentinel else { return Ok(()) };
     let all = known(source, name);
-    let forgets = |one: &&(String, u16)| accepts(source, one, &["REMOVE", name]);
+    let forgets = |one: &&(String, u16)| accepts(&ask(source, &one.0, one.1, &["REMOVE", name]));
     // A given Sentinel that the others do not list is told too, but does not count.
     let unlisted = source.hosts.iter().filter(|given| !all.contains(given));
     let missed = Vec::from_iter(all.iter().chain(unlisted).filter(|one| !forgets(one) && all.contains(one)));
@@ -155,13 +161,8 @@ impl SentinelPrimary {
         if old.is_deployment()? {
             return Ok(None);
         }
-        let all = known(&old.address, &name);
-        require_majority(&old.address, &name, &all)?;
         let mut source = old.address.clone();
-        source.hosts.extend(all);
-        source.hosts.retain(|(host, port)| {
-            matches!(ask(&old.address, host, *port, &["MASTER", &name]), Ok(OwnedFrame::Array(_)))
-        });
+        source.hosts = watching(&old.address, &name)?;
         if source.hosts.is_empty() {
             return Err(format!("no Sentinel answers SENTINEL MASTER {name}"));
         }
