@@ -25,13 +25,14 @@ fn compact_log(all: &TestDeployment) {
             }
         });
     }
+    primary.client().run("ACL SETUSER app0 reset ~last");
 }
 
 fn assert_whole(all: &TestDeployment) {
     all.settle();
     for node in &all.nodes {
         assert_eq!(node.client().line("GET k").text(), "v");
-        assert!(node.client().line("ACL GETUSER app0").to_string().contains("~9"));
+        assert!(node.client().line("ACL GETUSER app0").to_string().contains("~last"));
     }
 }
 
