@@ -49,6 +49,11 @@ fn random_call(rng: &mut fastrand::Rng) -> Vec<Vec<u8>> {
     form.split(' ').map(word).collect()
 }
 
+/// Returns the beginning of each line of a reply.
+fn shortened(reply: TestReply) -> Vec<String> {
+    reply.to_string().lines().map(|line| format!("{line:.40}")).collect()
+}
+
 fn contents(client: &mut TestClient) -> TestReply {
     client.call(&[&["MGET"][..], &KEYS].concat())
 }
@@ -64,6 +69,8 @@ fn random_pipelines_give_the_replies_of_redis_and_equal_copies() {
     for round in 0..redoubt_effort::cases(24) {
         let mut calls = Vec::from_iter((0..rng.usize(1..12)).map(|_| random_call(&mut rng)));
         if round % 8 == 7 {
+            // The REFCOUNT of Redis includes the queued commands that hold the value.
+            calls.retain(|call| call[0] != b"OBJECT");
             // More than a forwarding node sends before it reads replies.
             calls.push(vec!["APPEND".into(), "large".into(), vec![b'x'; 4 << 20]]);
             calls = [vec![vec!["MULTI".into()]], calls, vec![vec!["EXEC".into()]]].concat();
@@ -73,7 +80,14 @@ fn random_pipelines_give_the_replies_of_redis_and_equal_copies() {
         ours.send_raw(&bytes).unwrap();
         for call in &calls {
             let name = String::from_utf8_lossy(&call[0]);
-            assert!(ours.read().unwrap() == theirs.call(call), "round {round}: {name}");
+            let replies = [ours.read().unwrap(), theirs.call(call)];
+            let names = || Vec::from_iter(calls.iter().map(|call| String::from_utf8_lossy(&call[0])));
+            assert!(
+                replies[0] == replies[1],
+                "round {round}: {name} of {:?}: {:?}",
+                names(),
+                replies.map(shortened)
+            );
         }
     }
     let expected = contents(&mut theirs);
