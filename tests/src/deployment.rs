@@ -126,9 +126,11 @@ impl TestDeployment {
         let mut leader = None;
         let what = "one node leads, and all are in sync";
         until(what, || {
-            leader = self.leader().filter(|number| self.nodes[*number].field("ha", "ha_in_sync") == up);
+            let has_all = |number: &usize| self.nodes[*number].field("ha", "ha_in_sync") == up;
+            leader = self.leader().filter(has_all);
             let acknowledged = |number: usize| self.nodes[number].ask("SET deployment:ready 1");
-            leader.and_then(acknowledged).is_some_and(|reply| !reply.is_error())
+            // The set may have listed a process that was just killed. The write is acknowledged only after that has left.
+            leader.and_then(acknowledged).is_some_and(|reply| !reply.is_error()) && leader.iter().all(has_all)
         });
         leader.expect("it was waited for")
     }
@@ -174,8 +176,12 @@ const LOG_LINES: usize = 60;
 impl Drop for TestDeployment {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for node in self.nodes.iter().filter(|node| node.is_up()) {
-                let info = node.ask("INFO ha").map(|info| info.text()).unwrap_or_default();
+            for node in &self.nodes {
+                let info = if node.is_up() {
+                    node.ask("INFO ha").map_or("no answer".into(), |info| info.text())
+                } else {
+                    "not started, or stopped by the test".into()
+                };
                 eprintln!("{}:\n{info}\n{}", node.address(), node.log_tail(LOG_LINES));
             }
         }

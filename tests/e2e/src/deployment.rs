@@ -400,7 +400,8 @@ impl E2eDeployment {
             (facts.number("ha_in_sync") == up).then_some(())?;
             let mut link = TestClient::connect_within(all.nodes[primary].address(), ASK).ok()?;
             let reply = link.call_within(&["SET", "e2e:ready", "1"], for_write).ok()?;
-            (!reply.is_error()).then_some(primary)
+            // The set may have listed a process that was just killed. The write is acknowledged only after that has left.
+            (!reply.is_error() && all.facts(primary)?.number("ha_in_sync") == up).then_some(primary)
         })
     }
 
