@@ -22,7 +22,8 @@ fn django_and_the_tools_of_redis_work_while_the_cluster_grows_and_loses_a_primar
         return;
     };
     let mut cluster = TestDeployment::start_part_of_cluster((2, 1), 2, ONE_SERVER);
-    let address = cluster.nodes[cluster.replica_of(0)].service_address();
+    let entry = cluster.replica_of(0);
+    let address = cluster.nodes[entry].service_address();
     let at = ["-h", &address.ip().to_string(), "-p", "6380"].map(str::to_owned);
     let round = || {
         // The script clears Django's cache and then leaves 300 keys in it.
@@ -46,7 +47,9 @@ fn django_and_the_tools_of_redis_work_while_the_cluster_grows_and_loses_a_primar
                 counts.len() == 3 && counts.iter().all(|count| *count > 5400)
             });
             cluster.wait_cluster();
-            let victim = cluster.primary_of(16383);
+            // Any replica may have moved to the new shard and lead it, also the one that the programs use.
+            let primaries = [16383, 0].map(|slot| cluster.primary_of(slot));
+            let victim = primaries.into_iter().find(|node| *node != entry).unwrap();
             cluster.nodes[victim].kill();
         });
         while !events.is_finished() {
