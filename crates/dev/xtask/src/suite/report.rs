@@ -105,7 +105,10 @@ impl TestReport {
             text += if tests.len() > EXAMPLES { "    ...\n" } else { "" };
         }
         let failed = self.failed();
-        text.extend(failed.iter().map(|test| format!("FAILED: {test}\n")));
+        for result in &self.results {
+            let TestOutcome::Failed(output) = &result.outcome else { continue };
+            text += &format!("FAILED: {}\n{}", result.name, first_panic(output));
+        }
         text + &format!(
             "{} passed, {} failed, {skipped} skipped",
             self.len() - failed.len() - skipped,
@@ -114,9 +117,27 @@ impl TestReport {
     }
 }
 
+/// Returns the place and the start of the message of a test's first panic, for readers who see only the end of a long log.
+fn first_panic(output: &str) -> String {
+    let lines = output.lines().skip_while(|line| !line.contains(" panicked at "));
+    let message = lines.take(4).take_while(|line| !line.starts_with("stack backtrace"));
+    message.map(|line| format!("    {line:.300}\n")).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_summary_says_where_a_test_has_failed() {
+        let output = "running 1 test\nthread 'a' panicked at a.rs:1:2:\nno reply\nstack backtrace:\n0: main";
+        let (outcome, (time, processor_time)) = (TestOutcome::Failed(output.into()), Default::default());
+        let report =
+            TestReport { results: vec![TestResult { name: "a".into(), outcome, time, processor_time }] };
+        let wanted =
+            "FAILED: a\n    thread 'a' panicked at a.rs:1:2:\n    no reply\n0 passed, 1 failed, 0 skipped";
+        assert_eq!(report.summary(), wanted);
+    }
 
     #[test]
     fn only_a_test_that_lacks_something_deferred_waits() {

@@ -141,7 +141,8 @@ impl RunningTest {
                 TestOutcome::Failed("it draws from the seed, and the soak leaves it out: add it to xtask/src/suite/generated.rs".into())
             }
             () if !reasons.is_empty() => TestOutcome::Skipped(reasons),
-            () if !self.job.is_single_test || output.contains("test result: ok. 1 passed") => {
+            // The harness writes the counts in one piece. Another thread's output can split the words before them.
+            () if !self.job.is_single_test || output.contains(". 1 passed") => {
                 TestOutcome::Passed
             }
             () if output.contains("; 1 ignored") => TestOutcome::Skipped(vec!["marked as ignored".into()]),
@@ -231,7 +232,7 @@ mod tests {
     #[test]
     fn only_a_test_that_ran_whole_has_passed() {
         let scripts = [
-            "echo test result: ok. 1 passed | tee marks",
+            "echo test result: ok, and another thread. 1 passed | tee marks",
             "echo helm is missing >> $REDOUBT_SKIPS; echo test result: ok. 1 passed",
             "echo helm is missing >> $REDOUBT_SKIPS; false",
             "echo test result: ok. 0 passed",
