@@ -116,8 +116,6 @@ struct LastHeartbeat {
     at: Time,
     /// Time at which the node first reported its current position.
     moved: Time,
-    /// Time at which the node last reported itself busy at that position.
-    busy: Option<Time>,
 }
 
 /// The two times that a controller keeps while its node is the Raft leader: the earliest time for a failover of a
@@ -393,13 +391,11 @@ impl Controller {
         let same =
             last.filter(|seen| seen.heartbeat.from == from && seen.heartbeat.position == heartbeat.position);
         let moved = same.map_or(now, |seen| seen.moved);
-        let busy = self.is_busy(&heartbeat).then_some(now).or(same.and_then(|seen| seen.busy));
         let first_heard =
             last.filter(|seen| seen.heartbeat.from == from).map_or(now, |seen| seen.first_heard);
         heartbeat.unix_ms.into_iter().for_each(|unix_ms| self.clocks.hear(now, from, unix_ms));
         let asks = heartbeat.leading.is_some();
-        self.seen
-            .insert(from.node, LastHeartbeat { heartbeat, heard: now, first_heard, at: now, moved, busy });
+        self.seen.insert(from.node, LastHeartbeat { heartbeat, heard: now, first_heard, at: now, moved });
         asks.then_some(from.node)
     }
 

@@ -4,7 +4,7 @@ use super::{Controller, ControllerEffect, LastHeartbeat};
 use crate::entry::{ShardChange, TopologyEntry};
 use crate::event::{FailoverBlocker, FailoverCause, HaEvent, LeaveReason};
 use crate::ids::{NodeId, Process, ShardId};
-use crate::message::{HandoverRequest, Heartbeat, PrimaryReport, PromotionRequest};
+use crate::message::{HandoverRequest, PrimaryReport, PromotionRequest};
 use crate::placement;
 use crate::ranking::{FailoverCandidate, best};
 use crate::rules::SafetyRule;
@@ -141,10 +141,9 @@ impl Controller {
         let lagging = self.report(&shard).into_iter().flat_map(|report| report.lagging.iter().copied());
         lagging.filter(move |(process, behind)| {
             let stands = |seen: &LastHeartbeat| {
-                // One idle heartbeat proves nothing: it can fall between two steps of the work, or overtake the acknowledgement.
-                let is_idle = !self.is_busy(&seen.heartbeat)
-                    && now.since(seen.busy.unwrap_or(seen.moved)) > limit.part(1, 2);
-                is_idle && seen.heartbeat.position.is_some() && seen.heartbeat.writable
+                let is_idle = seen.heartbeat.stalled_for <= self.timing.heartbeat.times(2);
+                let holds = seen.heartbeat.position.is_some();
+                is_idle && holds && seen.heartbeat.writable && now.since(seen.moved) > limit.part(1, 2)
             };
             *behind > limit
                 && shard.is_in_sync(*process)
@@ -176,18 +175,14 @@ impl Controller {
     pub fn awaits_work(&self, now: Time) -> bool {
         let Some((_, shard)) = self.topology.shard_of(self.me.node) else { return false };
         let works = |seen: &LastHeartbeat| {
-            self.is_busy(&seen.heartbeat) && seen.heartbeat.stalled_for <= self.timing.stall_timeout
+            let since = seen.heartbeat.stalled_for;
+            since > self.timing.heartbeat.times(2) && since <= self.timing.stall_timeout
         };
         self.topology.current_in_sync(shard).any(|process| {
             process.node != self.me.node
                 && self.is_heard(now, process)
                 && self.seen.get(&process.node).is_some_and(works)
         })
-    }
-
-    /// True if a long command or a slow disk holds the sender up.
-    pub(super) fn is_busy(&self, heartbeat: &Heartbeat) -> bool {
-        heartbeat.stalled_for > self.timing.heartbeat.times(2)
     }
 
     /// True if this incarnation of the node was heard recently, and hears this one.

@@ -406,24 +406,6 @@ fn lagging_and_silent_members_leave_down_to_the_minimum() {
 }
 
 #[test]
-fn a_member_counts_as_unreached_only_after_it_has_been_idle_for_a_while() {
-    let mut fixture = ControllerFixture::new();
-    fixture.lagging = vec![(process(2, 1), TimeSpan::millis(1100))];
-    fixture.pass(50);
-    for idle in (50..=500).step_by(50) {
-        fixture.stalled = Some(3);
-        fixture.pass(50);
-        fixture.lagging = vec![(process(3, 1), TimeSpan::millis(1700))];
-        fixture.pass(700);
-        fixture.stalled = None;
-        fixture.pass(idle);
-        assert!(fixture.promotions().is_empty(), "after {idle} ms");
-    }
-    fixture.pass(1000);
-    assert_eq!(fixture.promotions()[0], (process(3, 1), FailoverCause::Blocked(TimeSpan::millis(1700))));
-}
-
-#[test]
 fn its_own_pause_is_nobodys_silence() {
     let mut fixture = ControllerFixture::new();
     fixture.now = fixture.now.plus(TimeSpan::millis(20_000));
