@@ -203,3 +203,29 @@ fn a_majority_with_older_folders_waits_for_the_operator() {
     deployment.wait_ready();
     until("it has the entry again", || has_later_user(&deployment.nodes[restored]));
 }
+
+/// A replica waits a second for its disk, and then acknowledges what it has. The rest must follow as soon as it is synced.
+#[test]
+fn a_long_sync_of_the_replicas_is_no_failure_of_the_primary() {
+    let Some(systems) = (0..3).map(|_| SlowSystem::new()).collect::<Option<Vec<_>>>() else { return };
+    let settings = [
+        ("ha-node-timeout", "500"),
+        ("appendonly", "yes"),
+        ("appendfsync", "always"),
+        ("min-replicas-to-write", "2"),
+    ];
+    let mut deployment = TestDeployment::new(3, &settings);
+    for (node, system) in deployment.nodes.iter_mut().zip(&systems) {
+        system.install(node);
+        node.start();
+    }
+    for sync_ms in [1050, 1200, 2100] {
+        let primary = deployment.wait_ready();
+        (1..3).for_each(|step| systems[(primary + step) % 3].delay(sync_ms, 0));
+        // On a busy machine a failover for another cause may end the call.
+        _ = deployment.nodes[primary].client().try_call(&["INCR", "n"]);
+        systems.iter().for_each(|system| system.delay(0, 0));
+        let is_blamed = deployment.nodes.iter().any(|node| node.log().contains("has reached no replica"));
+        assert!(!is_blamed, "with syncs of {sync_ms} ms");
+    }
+}

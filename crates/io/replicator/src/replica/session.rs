@@ -46,7 +46,7 @@ const BEHIND_BYTES_MAX: u64 = 64 << 20;
 const HALT: Duration = Duration::from_millis(1);
 /// Silence after which the link to an external primary counts as drained, when it is to end after the last byte.
 const LAST_WORD: Duration = Duration::from_millis(20);
-/// Time between two looks at what waits for the append-only file then.
+/// Time between two looks at what waits for the append-only file.
 const DISK_PAUSE: Duration = Duration::from_millis(10);
 
 /// Guard that keeps the link in the list of clients until dropped.
@@ -332,9 +332,13 @@ impl PrimarySocket {
             client.query_bytes.store(self.input.len(), Relaxed);
             state.read.store(shared.log.end() + self.input.len() as u64, Relaxed);
             if state.ack_wanted.swap(false, AcqRel) || ack_at <= Instant::now() {
-                self.acknowledge(shared, state, is_member)?;
-                let has_begun = is_member || self.bytes_read > before;
-                ack_at = Instant::now() + if has_begun { ACK } else { FIRST_ACK };
+                let delay = match self.acknowledge(shared, state, is_member)? {
+                    // Clients wait for the rest, and a primary that waits for an idle replica is taken to be cut off.
+                    false => DISK_PAUSE,
+                    true if is_member || self.bytes_read > before => ACK,
+                    true => FIRST_ACK,
+                };
+                ack_at = Instant::now() + delay;
             }
             let ends = state.ends.load(Relaxed);
             let wait = match state.outside() {
@@ -440,21 +444,21 @@ impl PrimarySocket {
     }
 
     /// Acknowledges the replication offset. A member that must have everything on disk acknowledges the synced offset.
+    /// Returns false if that leaves a part to be acknowledged.
     fn acknowledge(
         &mut self,
         shared: &Replicated,
         state: &PrimaryLinkState,
         is_member: bool,
-    ) -> io::Result<()> {
+    ) -> io::Result<bool> {
         let (replication, mut reached) = (&shared.replication, shared.log.end());
         let needs_disk = is_member && shared.acknowledges_from_disk();
         if needs_disk {
             replication.await_sync(shared, reached, ACK, || state.is_over());
         }
         let mut on_disk = shared.fsynced_offset();
-        if needs_disk && let Some(on_disk) = on_disk {
-            reached = reached.min(on_disk);
-        }
+        let part = on_disk.filter(|on_disk| needs_disk && *on_disk < reached);
+        reached = part.unwrap_or(reached);
         if state.outside().is_some() {
             reached = replication.outside_offset(reached);
             on_disk = on_disk.map(|offset| replication.outside_offset(offset));
@@ -465,7 +469,7 @@ impl PrimarySocket {
         // Whoever ends the session relies on it that nothing is said afterwards.
         let _busy = state.busy.lock();
         if state.is_over() {
-            return Ok(());
+            return Ok(true);
         }
         match on_disk {
             Some(offset) => {
@@ -474,7 +478,8 @@ impl PrimarySocket {
             }
             None => frame(&mut out, &[b"REPLCONF", b"ACK", applied]),
         }
-        self.send(shared, &mut out, is_member)
+        self.send(shared, &mut out, is_member)?;
+        Ok(part.is_none())
     }
 
     /// Sends requests. The primary of a member has renamed the same commands as this node.
