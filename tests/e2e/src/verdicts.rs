@@ -24,6 +24,7 @@ const KEYS: [&str; 3] = ["{a}:verdict", "{b}:verdict", "{c}:verdict"];
 
 /// Verdicts that were compared while writes ran, and while they failed.
 static COMPARED: [AtomicUsize; 2] = [const { AtomicUsize::new(0) }; 2];
+static HAS_CHANGED: AtomicBool = AtomicBool::new(false);
 static ALARM: OnceLock<String> = OnceLock::new();
 
 /// The fate of a write, the best first.
@@ -95,7 +96,7 @@ fn watch(program: &Path, nodes: &[SocketAddr], is_over: &AtomicBool) {
         let verdict =
             (state.1.elapsed() > LASTING).then(|| Command::new(program).arg("status").args(address).output());
         let fate = try_writes(nodes);
-        if fate != state.0 {
+        if HAS_CHANGED.swap(false, Relaxed) || fate != state.0 {
             (state, wrong_at) = ((fate, Instant::now()), Vec::new());
         } else if let Some(output) = verdict.map(|output| output.expect("the program can be run")) {
             let (code, text) = (output.status.code(), printed(&output));
@@ -117,6 +118,11 @@ fn watch(program: &Path, nodes: &[SocketAddr], is_over: &AtomicBool) {
             }
         }
     }
+}
+
+/// Ends the present state, for a change that is too short for the watch to be sure to see it.
+pub(crate) fn note_change() {
+    HAS_CHANGED.store(true, Relaxed);
 }
 
 /// A thread that compares verdicts until it is dropped.

@@ -177,6 +177,7 @@ impl FaultInjector<'_> {
                 break;
             }
             for is_bad in [true, false] {
+                crate::verdicts::note_change();
                 change(self, is_bad)?;
                 self.pause(1, 40);
             }
