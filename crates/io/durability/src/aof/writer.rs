@@ -159,7 +159,7 @@ impl AofWriter {
             return false;
         }
         let Ok(batch) = self.queue.take_open(&mut self.spare) else { return false };
-        let outcome = batch.map_or(Ok(()), |batch| self.begin(batch));
+        let outcome = batch.map_or(Ok(()), |batch| self.timed(|writer| writer.begin(batch)));
         self.report(&outcome);
         outcome.is_ok()
     }
@@ -191,22 +191,26 @@ impl AofWriter {
     /// Writes what has gathered, batch by batch. Commands that arrive meanwhile are left to the thread's next round: under
     /// steady load the queue is never empty, and others wait for the writer's lock.
     fn drain(&mut self) -> io::Result<()> {
-        self.advance()?;
-        loop {
-            // What is taken is never counted by nobody.
-            self.shared.aof.figures.pending_bytes.store(self.queue.len() as u64, Relaxed);
-            let Some(batch) = self.queue.take(&mut self.spare) else { break };
-            let is_newest = batch.then.is_none();
-            self.begin(batch)?;
-            if is_newest && self.queue.len() > 0 {
-                self.queue.nudge();
-                break;
-            }
-        }
+        self.timed(Self::write_pending)?;
+        while self.timed(Self::write_next)? {}
         if self.syncs_beside() {
             self.sync_beside()?;
         }
         Ok(())
+    }
+
+    /// Writes the next batch, if there is one. Returns false when this round is over.
+    fn write_next(&mut self) -> io::Result<bool> {
+        // What is taken is never counted by nobody.
+        self.shared.aof.figures.pending_bytes.store(self.queue.len() as u64, Relaxed);
+        let Some(batch) = self.queue.take(&mut self.spare) else { return Ok(false) };
+        let is_newest = batch.then.is_none();
+        self.begin(batch)?;
+        if is_newest && self.queue.len() > 0 {
+            self.queue.nudge();
+            return Ok(false);
+        }
+        Ok(true)
     }
 
     fn begin(&mut self, mut batch: AofBatch) -> io::Result<()> {
@@ -221,21 +225,22 @@ impl AofWriter {
         self.shared.aof.figures.pending_bytes.store(batch.size() as u64, Relaxed);
         self.pending = Some(batch);
         self.written = false;
-        self.advance()
+        self.write_pending()
     }
 
-    /// Writes the pending batch. Its start time is published, so that a hung disk is noticed.
-    fn advance(&mut self) -> io::Result<()> {
-        let always = self.policy() == Policy::Always;
+    /// Publishes the start of the work on a batch, so that a hung disk is noticed and a busy replica does not look idle. Copying
+    /// and checksumming a large batch can take as long as writing it.
+    fn timed<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
         *self.shared.aof.figures.writing.lock() = Some(Instant::now());
-        let outcome = self.write_pending(always);
+        let outcome = work(self);
         *self.shared.aof.figures.writing.lock() = None;
         outcome
     }
 
     /// Writes the pending batch. After an error the whole batch is redone from the last known good position in the
     /// file.
-    fn write_pending(&mut self, always: bool) -> io::Result<()> {
+    fn write_pending(&mut self) -> io::Result<()> {
+        let always = self.policy() == Policy::Always;
         let is_left = always && self.size > self.synced && self.pending.is_none();
         if is_left && !self.shared.aof.spares_sync(&self.shared) {
             // `always` begins with what other policies left.
