@@ -115,8 +115,10 @@ pub(super) fn query(rng: &mut Rng) -> String {
             "AGGREGATE {index} '{filter}' GROUPBY 1 @n REDUCE COUNT 0 AS c REDUCE AVG 1 @id AS a APPLY '@a * 2 - @c' AS x SORTBY 2 @n DESC"
         ),
         3 => format!("SEARCH {index} '{filter}' SORTBY id DESC RETURN 3 n tag body LIMIT {} 4", rng.u32(..9)),
-        // Redis can lose all matches of a phrase beside these options.
-        4 | 5 if filter.contains('"') => format!("SEARCH {index} '{filter}' SORTBY id NOCONTENT"),
+        // Beside these options Redis can lose all matches of a phrase, and some of a union whose parts have negations.
+        4 | 5 if filter.contains('"') || (filter.contains(") | (") && filter.contains(") -(")) => {
+            format!("SEARCH {index} '{filter}' SORTBY id NOCONTENT")
+        }
         4 => format!(
             "SEARCH {index} '{filter}' SORTBY id NOCONTENT FILTER n ({} 25 GEOFILTER at 10.5 50.5 40 km",
             rng.i32(-10..20)
