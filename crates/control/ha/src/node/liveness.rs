@@ -91,7 +91,9 @@ impl HaNode {
         let is_silent = |node: &NodeId| {
             self.heard.get(node).is_none_or(|heard| self.ticked.since(heard.at) > self.timing.lease)
         };
-        self.standing.leader.is_none() && self.has_majority_without(is_silent)
+        // The winner is known before the status says that it was heard, or that a quorum has confirmed it.
+        let has_just_ended = self.ticked.since(self.leader_changed) <= self.timing.lease;
+        (self.standing.leader.is_none() || has_just_ended) && self.has_majority_without(is_silent)
     }
 
     pub(super) fn has_majority_without(&self, is_silent: impl Fn(&NodeId) -> bool) -> bool {

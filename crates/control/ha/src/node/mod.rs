@@ -324,6 +324,8 @@ pub struct HaNode {
     /// The last tick, and the one since which they have come without a long pause: a process that was suspended has heard nobody.
     ticked: Time,
     awake_since: Time,
+    /// Time at which this node last learned of another Raft leader, or lost its leader.
+    leader_changed: Time,
     /// Time of the last write, decision or fault that this node knows of.
     last_activity: Time,
 }
@@ -380,6 +382,7 @@ impl HaNode {
             leaves_until: None,
             ticked: now,
             awake_since: now,
+            leader_changed: now,
             last_activity: now,
         }
     }
@@ -583,6 +586,9 @@ impl HaNode {
 
     fn on_standing(&mut self, standing: Standing) {
         let before = std::mem::replace(&mut self.standing, standing);
+        if before.leader != self.standing.leader {
+            self.leader_changed = self.ticked;
+        }
         let was = before.leads.then_some(before.term);
         let is = self.standing.leads.then_some(self.standing.term);
         if was != is {

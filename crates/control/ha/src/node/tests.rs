@@ -590,5 +590,8 @@ fn a_node_that_hears_a_majority_waits_for_a_second_election() {
         fixture.status.leader_heard = Some(Timing::default().lease.times(leases));
         (0..50).for_each(|_| drop(fixture.hear(heard)));
         assert_eq!(fixture.node.is_lonely(), is_cut_off, "{leader:?}, {heard:?}, {leases} leases");
+        let elected = Standing { leader: Some(NodeId(4)), ..fixture.node.standing().clone() };
+        fixture.tell(NodeInput::Standing(elected));
+        assert_eq!(fixture.node.is_lonely(), is_cut_off, "the end of an election cuts nobody off");
     }
 }

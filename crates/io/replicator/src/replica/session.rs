@@ -333,7 +333,6 @@ impl PrimarySocket {
             state.read.store(shared.log.end() + self.input.len() as u64, Relaxed);
             if state.ack_wanted.swap(false, AcqRel) || ack_at <= Instant::now() {
                 let delay = match self.acknowledge(shared, state, is_member)? {
-                    // Clients wait for the rest, and a primary that waits for an idle replica is taken to be cut off.
                     false => DISK_PAUSE,
                     true if is_member || self.bytes_read > before => ACK,
                     true => FIRST_ACK,
@@ -444,7 +443,7 @@ impl PrimarySocket {
     }
 
     /// Acknowledges the replication offset. A member that must have everything on disk acknowledges the synced offset.
-    /// Returns false if that leaves a part to be acknowledged.
+    /// Returns false if that leaves a part. It must follow soon: a primary that waits for an idle replica is replaced.
     fn acknowledge(
         &mut self,
         shared: &Replicated,
