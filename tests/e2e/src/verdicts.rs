@@ -120,7 +120,7 @@ fn watch(program: &Path, nodes: &[SocketAddr], is_over: &AtomicBool) {
     }
 }
 
-/// Ends the present state, for a change that is too short for the watch to be sure to see it.
+/// Suspends the comparison of verdicts for `LASTING`, because the probing writes may miss a short fault.
 pub(crate) fn note_change() {
     HAS_CHANGED.store(true, Relaxed);
 }

@@ -201,7 +201,7 @@ impl AofWriter {
 
     /// Writes the next batch, if there is one. Returns false when this round is over.
     fn write_next(&mut self) -> io::Result<bool> {
-        // What is taken is never counted by nobody.
+        // Count the batch as pending before it leaves the queue, so that `Aof::gathered_bytes` never misses it.
         self.shared.aof.figures.pending_bytes.store(self.queue.len() as u64, Relaxed);
         let Some(batch) = self.queue.take(&mut self.spare) else { return Ok(false) };
         let is_newest = batch.then.is_none();

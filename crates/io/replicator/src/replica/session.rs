@@ -443,7 +443,7 @@ impl PrimarySocket {
     }
 
     /// Acknowledges the replication offset. A member that must have everything on disk acknowledges the synced offset.
-    /// Returns false if that leaves a part. It must follow soon: a primary that waits for an idle replica is replaced.
+    /// Returns false if that is below the applied offset. The caller must then retry soon, or the primary looks cut off.
     fn acknowledge(
         &mut self,
         shared: &Replicated,
