@@ -219,13 +219,18 @@ fn a_long_sync_of_the_replicas_is_no_failure_of_the_primary() {
         system.install(node);
         node.start();
     }
-    for sync_ms in [1050, 1200, 2100] {
+    let replies = [1050, 1200, 2100].map(|sync_ms| {
         let primary = deployment.wait_ready();
         (1..3).for_each(|step| systems[(primary + step) % 3].delay(sync_ms, 0));
-        // On a busy machine a failover for another cause may end the call.
-        _ = deployment.nodes[primary].client().try_call(&["INCR", "n"]);
+        let reply = deployment.nodes[primary].client().try_call(&["INCR", "n"]);
         systems.iter().for_each(|system| system.delay(0, 0));
         let is_blamed = deployment.nodes.iter().any(|node| node.log().contains("has reached no replica"));
         assert!(!is_blamed, "with syncs of {sync_ms} ms");
-    }
+        reply
+    });
+    // On a busy machine a failover for another cause may end a call.
+    assert!(
+        replies.iter().flatten().any(|reply| !reply.is_error()),
+        "no write was acknowledged: {replies:?}"
+    );
 }
