@@ -9,6 +9,8 @@
 //! another version is refused by name, and the encoding inside can be replaced by counting the version up. Every kind has
 //! a limit; nothing is allocated because a length in the input says so.
 
+#[allow(deprecated)]
+pub use crate::compat::Kind;
 use bincode::Options;
 use crc_fast::{CrcAlgorithm, Digest};
 use serde::{Serialize, de::DeserializeOwned};
@@ -22,10 +24,6 @@ pub const VERSION: u8 = 1;
 pub(crate) const NUMBERED: u8 = 2;
 
 const MAGIC: u8 = 0xa7;
-
-/// The name of [`RecordKind`] in earlier versions.
-#[deprecated(note = "it is called `RecordKind` now")]
-pub type Kind = RecordKind;
 
 /// The type of record in an envelope. The numbers are stored and transmitted, so existing ones never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -16,6 +16,7 @@
 
 mod clock;
 pub mod codec;
+mod compat;
 mod driver;
 mod elections;
 #[cfg(test)]

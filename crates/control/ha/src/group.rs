@@ -1,6 +1,8 @@
 //! A node's status in the Raft group, and membership changes, one at a time: adding learners, replacing voters,
 //! removing forgotten nodes.
 
+#[allow(deprecated)]
+pub use crate::compat::Step;
 use crate::ids::{NodeId, Process};
 use crate::time::Time;
 use crate::topology::FANOUT;
@@ -87,10 +89,6 @@ impl Standing {
         self.voters.contains(&node) || self.learners.contains(&node)
     }
 }
-
-/// The name of [`GroupStep`] in earlier versions.
-#[deprecated(note = "it is called `GroupStep` now")]
-pub type Step = GroupStep;
 
 /// One step of a Raft membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -35,6 +35,7 @@ pub mod bootstrap;
 pub mod claims;
 mod clocks;
 pub mod commit;
+mod compat;
 #[doc(hidden)]
 pub mod contact;
 pub mod controller;

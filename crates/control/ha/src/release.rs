@@ -5,6 +5,8 @@
 //! for no other reason. Asking for a keeper no more concerns replies that are written later; the end of a tenure and another
 //! run of the log make void what waits. So no order of these calls frees a reply.
 
+#[allow(deprecated)]
+pub use crate::compat::Held;
 use crate::rules::{SafetyRule, SafetyRules};
 
 /// A party that must confirm a write before a reply may reveal it: the disk, the replicas or the lease granter.
@@ -29,10 +31,6 @@ impl ReleaseSource {
 
 /// Progress of each release source: a log offset, or a number of leases.
 pub type ReleaseOffsets = [u64; 3];
-
-/// Deprecated alias of [`ReplyWait`], the condition that must be met before a reply may be sent.
-#[deprecated(note = "it is called `ReplyWait` now")]
-pub type Held = ReplyWait;
 
 /// The condition that a held reply waits for. The default waits for nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -1,6 +1,8 @@
 //! The spread of copies and primaries over zones: whether it is good enough, and the next step towards a better one. Votes are
 //! spread by `membership`.
 
+#[allow(deprecated)]
+pub use crate::compat::replica_move;
 use crate::ids::{NodeId, ShardId};
 use crate::placement::clashes;
 use crate::spares::surplus;
@@ -60,13 +62,6 @@ fn takes_writes(
             left().count() > topology.min_replicas(shard)
                 && left().any(|node| topology.members[&node].announcement.priority != 0)
         })
-}
-
-/// Returns a replica and the shard that it should move to, so that fewer copies of one shard share a zone.
-#[must_use]
-#[deprecated(note = "the controller moves a replica only if its shard keeps the copies that it should have")]
-pub fn replica_move(topology: &Topology, may_leave_one: bool) -> Option<(NodeId, ShardId)> {
-    better_place(topology, if may_leave_one { 1 } else { 2 })
 }
 
 /// Returns a spare replica and the shard that it should move to, so that fewer copies of one shard share a zone, or the shards

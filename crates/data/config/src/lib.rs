@@ -4,6 +4,7 @@
 //! typed. Acting on a change is the server's part: `set` answers with what changed, `undo` takes it back.
 
 mod cluster;
+mod compat;
 mod docs;
 mod file;
 mod ha;
@@ -26,6 +27,8 @@ mod reference_test;
 mod tests;
 
 pub use cluster::{ClusterValues, EndpointType};
+#[allow(deprecated)]
+pub use compat::Kind;
 pub use docs::docs_table;
 pub use file::{FileError, LoadError, Place, Reader, Rename};
 pub use ha::{HaValues, Routing, host_and_port, join_host_port};
@@ -40,8 +43,6 @@ pub use typed::{
     Allow, AuthClients, CertificateName, DefragValues, LargeCallValues, LogFormat, LogLevel, OutputLimits,
     SnapshotValues, TlsValues, Values,
 };
-#[allow(deprecated)]
-pub use value::Kind;
 pub use value::{OutputLimit, Value, ValueKind, os_reason};
 
 use redoubt_acl::User;

@@ -5,10 +5,6 @@
 use std::fmt::Write;
 use std::path::PathBuf;
 
-/// The name of [`ValueKind`] in earlier versions.
-#[deprecated(note = "it is called `ValueKind` now")]
-pub type Kind = ValueKind;
-
 /// Type and range of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueKind {

@@ -19,6 +19,7 @@ pub mod apply;
 pub mod background;
 pub mod client;
 pub mod commit;
+mod compat;
 mod conditions;
 pub mod core;
 pub mod data;

@@ -2,6 +2,7 @@
 //! of the store.
 
 pub mod aof;
+mod compat;
 pub mod disk;
 mod lzf;
 mod part_cursor;

@@ -12,6 +12,7 @@
 
 mod agreed_indexes;
 mod broadcast;
+mod compat;
 mod describe;
 mod index_reconciler;
 mod libraries;
@@ -21,16 +22,16 @@ mod offered_code;
 mod shard_calls;
 mod slot_stream;
 
+#[allow(deprecated)]
+pub use compat::{empty, use_spares};
 pub use describe::{ClusterDescription, shard_id};
 pub use index_reconciler::reconcile_indexes;
 pub use libraries::{LibraryFetcher, fetch_libraries, fetch_libraries_later};
 pub use moving::Migrations;
 #[doc(hidden)]
 pub use moving::StoreRequest;
-#[allow(deprecated)]
 pub use moving::{
-    ComparedKeys, MigrationPlan, VOID, clean, compare_import, empty, new_name, rebalance, room_report,
-    seal_import,
+    ComparedKeys, MigrationPlan, VOID, clean, compare_import, new_name, rebalance, room_report, seal_import,
 };
 pub use names::announce_name;
 pub use shard_calls::AllShards;
@@ -67,7 +68,3 @@ impl ClusterContext {
         self.broadcast.send(self, channel, message);
     }
 }
-
-#[doc(hidden)]
-#[deprecated(note = "the controller moves spare replicas by itself")]
-pub fn use_spares(_: &ClusterContext) {}

@@ -18,6 +18,7 @@ mod address;
 pub mod agreed_settings;
 mod agreed_state;
 mod commit;
+mod compat;
 mod contacts;
 mod damage;
 mod data;

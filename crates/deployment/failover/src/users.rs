@@ -1,6 +1,8 @@
 //! Changes of users. In a deployment all nodes agree on them.
 
-use redoubt_acl::{DEFAULT, User, Users};
+#[allow(deprecated)]
+pub use crate::compat::renew_default;
+use redoubt_acl::{User, Users};
 use redoubt_commands::CommandError;
 use redoubt_engine::core::Core;
 use redoubt_ha::entry::{TopologyEntry, VoidReason};
@@ -116,16 +118,6 @@ pub fn commit(ha: &Ha, entries: Vec<TopologyEntry>) -> Result<(), String> {
     }
     // Whoever asks this node next is to find it done.
     ha.await_applied(|| ha.configured.load(Acquire) >= last)
-}
-
-/// Commits this default user, if the deployment has agreed on one before. Those rules count more than `requirepass`, so a
-/// restart would bring the former password back otherwise.
-#[deprecated(note = "it may undo a concurrent change of the user")]
-pub fn renew_default(ha: &Ha, user: &User) -> Result<(), String> {
-    if !ha.view().topology.users.contains_key(&*String::from_utf8_lossy(DEFAULT)) {
-        return Ok(());
-    }
-    commit(ha, vec![UserChange::Set(user.clone()).entry().map_err(|error| error.to_string())?])
 }
 
 /// Makes this the only password in the agreed rules of the default user. Those count more than a line that ACL SAVE has written.

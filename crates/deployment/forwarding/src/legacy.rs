@@ -2,34 +2,14 @@
 //! state from commands whose replies must be awaited.
 
 use crate::ForwardingContext;
-use crate::link::LinkDriver;
 use crate::state::{SetupCommands, UpstreamState};
 use redoubt_client::PeerError;
 use redoubt_ha::NodeId;
-use redoubt_os::socket::Socket;
 use redoubt_replication::{NodeCommand, UnknownNodeCommand};
-use tokio::io::DuplexStream;
 
 /// True for the answer of such a node to `NodeCommand::Link`.
 pub(crate) fn knows_no_links(error: &PeerError) -> bool {
     matches!(error, PeerError::Reply(text) if *text == UnknownNodeCommand.to_string())
-}
-
-/// Serves the socket of a node that has asked for channels, and gives `accept` each that it opens.
-///
-/// # Errors
-/// When the socket ends.
-#[deprecated(note = "the server serves links by itself")]
-pub async fn serve_channels(
-    socket: &mut Socket,
-    mut accept: impl FnMut(DuplexStream),
-) -> std::io::Result<()> {
-    let adopt = |mut session| {
-        let (mut own, theirs) = tokio::io::duplex(64 * 1024);
-        tokio::task::spawn_local(async move { tokio::io::copy_bidirectional(&mut session, &mut own).await });
-        accept(theirs);
-    };
-    LinkDriver::default().run(socket, adopt).await
 }
 
 impl UpstreamState {

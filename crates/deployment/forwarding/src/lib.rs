@@ -18,6 +18,7 @@
 mod action;
 mod all_shards;
 mod blocked;
+mod compat;
 mod figures;
 mod forwarder;
 mod forwarding_state;
@@ -49,10 +50,10 @@ mod upstream_event;
 pub mod witness;
 
 pub use crate::forwarding_state::ForwardingState;
+#[allow(deprecated)]
+pub use compat::serve_channels;
 pub use figures::Figures;
 pub use forwarder::{ClientSide, Forwarder, Steering};
-#[allow(deprecated)]
-pub use legacy::serve_channels;
 pub use links::WorkerLinks;
 pub use route_call::{down, route_call};
 pub use slot_route::moved;

@@ -3,6 +3,7 @@
 pub mod aof;
 mod aof_position;
 mod aside;
+mod compat;
 pub mod disk;
 #[doc(hidden)]
 pub mod loader;

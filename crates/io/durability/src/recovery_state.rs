@@ -4,13 +4,11 @@
 //! The file is one line, overwritten in place: a CRC-32C of the rest, the format version, and JSON. A clean stop adds a second such line.
 
 use crate::Storage;
-use crate::disk::DiskFolder;
 use redoubt_ha::stored_copy::{AbsentBounds, LostCopy, StoredCopy};
 use redoubt_ha::{Epoch, Incarnation, ShardPosition};
 use redoubt_locks::Mutex;
 use redoubt_persistence::disk::{File, Folder};
 use std::io::{self, BufRead, BufReader, Read};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -205,35 +203,6 @@ impl RecoveryState {
             Some(LostCopy { incarnation: facts.own.last().copied(), at_least, at_most: Some(written) });
         facts.store_or_log();
         facts.folder = None;
-    }
-}
-
-/// The same with the path of a folder on the file system.
-#[doc(hidden)]
-impl RecoveryState {
-    #[deprecated(note = "use `open_in`")]
-    pub fn open(
-        &self,
-        folder: PathBuf,
-        loaded: ShardPosition,
-        is_new: bool,
-    ) -> io::Result<(StoredCopy, bool)> {
-        self.open_in(Arc::new(DiskFolder::new(&folder)), loaded, is_new)
-    }
-
-    #[deprecated(note = "use `of_lost_in`")]
-    pub fn of_lost(folder: &Path) -> LostCopy {
-        RecoveryState::of_lost_in(&DiskFolder::new(folder))
-    }
-
-    #[deprecated(note = "use `begin_anew_in`")]
-    pub fn begin_anew(&self, folder: PathBuf) {
-        self.begin_anew_in(Arc::new(DiskFolder::new(&folder)));
-    }
-
-    #[deprecated(note = "use `remove_in`")]
-    pub fn remove(folder: &Path) {
-        RecoveryState::remove_in(&DiskFolder::new(folder));
     }
 }
 

@@ -3,6 +3,8 @@
 //! For programs that are the server (`redoubt-server`); embedding it in another program needs none of this.
 #![allow(unsafe_code, reason = "plain calls of libc, each with its own argument why it is sound")]
 
+#[allow(deprecated)]
+pub use crate::compat::spare_files;
 use redoubt_config::Values;
 use redoubt_locks::Mutex;
 use std::io;
@@ -229,7 +231,7 @@ const FILES_RESERVED: u64 = 32;
 /// File descriptors that a node of a deployment reserves for the other nodes, whatever its clients do.
 const FILES_FOR_NODES: u64 = 64;
 /// The limit of open files as it was last raised; 0: not known.
-static OPEN_FILES: AtomicU64 = AtomicU64::new(0);
+pub(crate) static OPEN_FILES: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the number of file descriptors that are reserved for other uses than clients. A node of a deployment
 /// reserves more.
@@ -245,16 +247,6 @@ pub fn is_for_clients(fd: i32) -> bool {
     let limit = OPEN_FILES.load(Relaxed);
     // Links, streams and probes are open already, and may take half of the reserve.
     limit == 0 || u64::try_from(fd).unwrap_or(0) + FILES_FOR_NODES / 2 < limit
-}
-
-/// Returns the number of files that a node may open beyond those for this many clients and its reserve.
-#[must_use]
-#[deprecated(note = "forwarded clients need no files of their own")]
-pub fn spare_files(clients: u64) -> u64 {
-    match OPEN_FILES.load(Relaxed) {
-        0 => u64::MAX,
-        limit => limit.saturating_sub(clients + files_reserved(true)),
-    }
 }
 
 /// Raises the limit of open files to `wanted`, or as far as the process may. Answers with what it is then.

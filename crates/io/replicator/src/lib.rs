@@ -18,6 +18,7 @@
 pub mod apply;
 #[doc(hidden)]
 pub mod compare;
+mod compat;
 mod copy;
 pub mod digest;
 mod info;

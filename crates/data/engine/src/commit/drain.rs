@@ -137,12 +137,4 @@ impl Core {
             std::thread::sleep(10 * LOOK_EVERY.1);
         }
     }
-
-    /// Waits until every worker has been between two batches.
-    #[deprecated(note = "it does not wait for long calls, which `drain` does")]
-    pub async fn quiesce(&self) {
-        for worker in self.ask_workers() {
-            let _ = worker.await;
-        }
-    }
 }

@@ -7,12 +7,11 @@ mod outcomes;
 mod release;
 
 #[allow(deprecated)]
-pub use redoubt_ha::release::Held;
+pub use crate::compat::{Held, Hold};
 pub use redoubt_ha::release::Released;
 #[cfg(test)]
 pub(crate) use release::sample;
-#[allow(deprecated)]
-pub use release::{Hold, ReleaseGate, ReplyWait};
+pub use release::{ReleaseGate, ReplyWait};
 
 use crate::client::Client;
 use bytes::Bytes;
@@ -451,27 +450,8 @@ impl Log {
         inner.attached.iter().for_each(|consumer| consumer.restarted(run));
     }
 
-    /// Appends the record that begins an epoch.
-    #[deprecated(note = "`append_frames` finds the epoch in the record")]
-    pub fn append_epoch(&self, frames: &[u8], db: Option<usize>, epoch: u64) -> u64 {
-        let end = self.append_frames(frames, db);
-        self.correct(|position| position.epoch = epoch);
-        end
-    }
-
-    /// Corrects the epoch at the end of the log.
-    #[deprecated(note = "`restart` takes the epoch")]
-    pub fn set_epoch(&self, _offset: u64, epoch: u64) {
-        self.correct(|position| position.epoch = epoch);
-    }
-
-    /// Sets the database that the stream has selected.
-    #[deprecated(note = "the log follows the SELECTs of its stream")]
-    pub fn set_db(&self, db: usize) {
-        self.correct(|position| position.db = Some(db));
-    }
-
-    fn correct(&self, change: impl FnOnce(&mut StreamPosition)) {
+    /// Changes the position at the end of the log, for `compat`.
+    pub(crate) fn correct(&self, change: impl FnOnce(&mut StreamPosition)) {
         let mut inner = self.inner.lock();
         let mut position = inner.trail.end();
         change(&mut position);

@@ -14,10 +14,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Acquire, Ordering::Release};
 
-/// The name of [`ReleaseGate`] in earlier versions.
-#[deprecated(note = "it is called `ReleaseGate` now")]
-pub type Hold = ReleaseGate;
-
 /// Keeps replies back until somebody has the log: the local disk, or the replicas. While the gate is switched on, a new
 /// reply waits until the gate has released what the reply tells of. A new gate replaces the one before it.
 pub struct ReleaseGate {

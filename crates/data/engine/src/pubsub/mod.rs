@@ -14,6 +14,8 @@ mod taps;
 mod tracking;
 
 pub use crate::client::inbox;
+#[allow(deprecated)]
+pub use crate::compat::Kind;
 #[doc(hidden)]
 pub use foreign::{gets_foreign, may_get_foreign};
 pub use monitor::Caller;
@@ -47,10 +49,6 @@ pub fn confirm(reply: &mut Reply<'_>, word: &str, name: Option<&[u8]>, count: us
 
 /// A concurrent map from channel names to their subscribers.
 type Channels = DashMap<Bytes, Subscribers, foldhash::fast::RandomState>;
-
-/// The name of [`ChannelKind`] in earlier versions.
-#[deprecated(note = "it is called `ChannelKind` now")]
-pub type Kind = ChannelKind;
 
 /// Kind of subscription. Each kind has its own namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

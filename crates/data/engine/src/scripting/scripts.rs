@@ -238,12 +238,6 @@ impl Scripts {
         ends.fold((0, 0), |(run, ended), ends| (run + 1, ended + usize::from(ends)))
     }
 
-    /// Kills the scripts that have written nothing.
-    #[deprecated(note = "no script begins again on another node: use `end_harmless`")]
-    pub fn send_away(&self) {
-        self.end_harmless();
-    }
-
     /// Returns the scripts that SCRIPT LOAD has brought and whose hashes are wanted, each with its hash.
     pub fn loaded(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<(String, Arc<Script>)> {
         let known = self.known.read();

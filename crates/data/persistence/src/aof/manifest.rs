@@ -5,10 +5,6 @@ use super::quoting;
 /// Longest line, as in Redis.
 const LINE_MAX: usize = 1024;
 
-/// Deprecated alias of [`FileKind`], the role of a file in the AOF: base, incremental or history.
-#[deprecated(note = "it is called `FileKind` now")]
-pub type Kind = FileKind;
-
 /// The role of a file in the AOF: base, incremental or history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {

@@ -12,11 +12,11 @@ mod quoting;
 mod reader;
 mod rewrite;
 
+#[allow(deprecated)]
+pub use crate::compat::Kind;
 #[doc(hidden)]
 pub use checksum::RunningChecksum;
 pub use directory::{Directory, DirectoryError, Rewritten};
-#[allow(deprecated)]
-pub use manifest::Kind;
 pub use manifest::{Entry, FileKind, Manifest, ManifestError};
 pub use mark::Mark;
 pub use other_names::find_others;

@@ -36,12 +36,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// The slot migrations into this node that are running or whose outcome is open.
 #[derive(Default)]
 pub struct SlotImports {
-    all: Mutex<Vec<SlotImport>>,
+    pub(crate) all: Mutex<Vec<SlotImport>>,
 }
 
 /// The target's record of one incoming slot migration: the source primary's connection, the planned move, and when the
 /// source left.
-struct SlotImport {
+pub(crate) struct SlotImport {
     client: Arc<Client>,
     plan: SlotMove,
     /// The move that the import belongs to.
@@ -98,7 +98,7 @@ fn obstacle(imports: &[SlotImport], plan: &SlotMove, topology: &Topology) -> Opt
 }
 
 /// Adds an import, and cuts off the other clients that fill the same slots. Returns true if there were any.
-fn add_import(
+pub(crate) fn add_import(
     imports: &mut Vec<SlotImport>,
     client: &Arc<Client>,
     plan: SlotMove,
@@ -160,12 +160,6 @@ impl SlotImports {
             return Err(CommandError::text(why));
         }
         Ok(add_import(&mut imports, client, plan, task))
-    }
-
-    /// Like `try_begin`, without its checks.
-    #[deprecated(note = "it replaces an import whose slots may have moved already")]
-    pub fn begin(&self, client: &Arc<Client>, plan: SlotMove, task: Arc<MigrationTask>) -> bool {
-        add_import(&mut self.all.lock(), client, plan, task)
     }
 
     /// Removes the keys that an earlier move has left in the slots of this client's import. Waits while writes are paused.
@@ -313,7 +307,7 @@ fn foreign_slots(context: &ClusterContext) -> Vec<u16> {
 
 /// Announces in the replication stream that the keys of these slots will be deleted, and returns the slots. A replica may apply
 /// the Raft entry of the move later than the deletions.
-fn announced(context: &ClusterContext, slots: Vec<u16>) -> Vec<u16> {
+pub(crate) fn announced(context: &ClusterContext, slots: Vec<u16>) -> Vec<u16> {
     if !slots.is_empty() {
         context.replicated.replication.announce_removal(&context.replicated, context.ha.received());
     }
@@ -332,13 +326,5 @@ fn clean_slot(context: &ClusterContext, slot: u16) {
         {
             return;
         }
-    }
-}
-
-/// Removes all keys from these slots before they are imported.
-#[deprecated(note = "it goes on after a later import has filled the slots")]
-pub fn empty(context: &ClusterContext, slots: SlotBounds) {
-    for slot in announced(context, filled_slots(&context.core, |slot| (slots.0..=slots.1).contains(&slot))) {
-        while remove_slice(&context.core, slot, true) {}
     }
 }

@@ -24,18 +24,17 @@ mod copy;
 mod coverage;
 mod digest;
 mod group;
-mod imports;
+pub(crate) mod imports;
 mod migrations;
 mod queue;
 mod rebalance;
 mod room;
 mod seal;
 mod storing;
-mod task;
+pub(crate) mod task;
 
 pub use digest::ComparedKeys;
-#[allow(deprecated)]
-pub use imports::{VOID, clean, empty};
+pub use imports::{VOID, clean};
 pub use migrations::Migrations;
 pub use rebalance::rebalance;
 pub use room::room_report;

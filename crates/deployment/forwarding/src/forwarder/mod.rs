@@ -101,12 +101,6 @@ impl Forwarder {
         self.all().map(|own| own.upstreams.queue.unanswered()).sum::<usize>() >= UNDER_WAY_BYTES_MAX
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "it is called `is_backlogged` now")]
-    pub fn is_choked(&self) -> bool {
-        self.is_backlogged()
-    }
-
     /// True if the client's next request may be looked at.
     #[inline]
     pub fn takes_more(&self) -> bool {
@@ -200,13 +194,6 @@ impl Forwarder {
         self.upstreams.write(cx);
         self.upstreams.queue.note_time(Instant::now);
         self.lanes.forwarders_mut().for_each(|lane| lane.write(cx));
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "only `poll` reports a lost link")]
-    pub fn flush(&mut self, cx: &mut Context<'_>, _: &mut ClientSide<'_>) -> Option<bool> {
-        self.write(cx);
-        Some(false)
     }
 
     /// True if the client is closed where others get an error because no primary can be reached.

@@ -9,6 +9,8 @@ mod shard_queue;
 mod shutdown_state;
 mod sink;
 
+#[allow(deprecated)]
+pub use crate::compat::Running;
 #[doc(hidden)]
 pub(crate) use kept::KeptSnapshots;
 pub use redoubt_engine::client::job::BackgroundJob as Errand;
@@ -101,10 +103,6 @@ pub trait Target: Send {
 /// The serial number of one snapshot of this process, for waiting until it has made its cut or has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(u64);
-
-/// The name of [`RunningSnapshot`] in earlier versions.
-#[deprecated(note = "it is called `RunningSnapshot` now")]
-pub type Running = RunningSnapshot;
 
 /// Purpose and progress of the snapshot that is being written.
 #[derive(Clone, Copy, Debug)]

@@ -165,12 +165,6 @@ impl Replication {
         self.replica.link.lock().as_ref().inspect(|link| link.resume());
     }
 
-    /// The former name of `allow_replacement`.
-    #[deprecated(note = "it is called `allow_replacement` now")]
-    pub fn discard(&self) {
-        self.allow_replacement();
-    }
-
     /// True if a full sync may replace the data, and is not loading its snapshot.
     pub fn has_given_up(&self, shared: &Replicated) -> bool {
         self.copy_state().is_released() && !shared.is_loading()

@@ -140,12 +140,6 @@ impl Origin {
         self.trace.position().epoch != 0
     }
 
-    /// Sets the epoch to the one that a later record named; `None` leaves it unchanged.
-    #[deprecated(note = "`advance` finds the epoch in the commands")]
-    pub fn said(&mut self, epoch: Option<u64>) {
-        self.trace.correct(|position| position.epoch = epoch.unwrap_or(position.epoch));
-    }
-
     /// Returns the state of the external stream, for a deployment that follows a primary outside of it.
     pub fn outside(&mut self) -> &mut OutsideStream {
         &mut self.outside
@@ -184,12 +178,9 @@ impl Origin {
         self.trace.advance(commands);
     }
 
-    /// Advances the position in the stream by `bytes`, which may be negative.
-    #[deprecated(note = "the position follows from the commands that `advance` gets")]
-    pub fn pass(&mut self, bytes: i64) {
-        if let Some((id, offset)) = self.stream() {
-            self.trace.go_on(Some(id), offset.saturating_add_signed(bytes), None, 0);
-        }
+    /// Returns the position for a change, for `compat`.
+    pub(crate) fn trace_mut(&mut self) -> &mut PositionTrace {
+        &mut self.trace
     }
 }
 

@@ -71,7 +71,7 @@ pub(crate) enum StreamRole {
 pub(crate) struct ManagedReplication {
     watcher: OnceLock<Arc<dyn Watcher>>,
     role: Mutex<StreamRole>,
-    /// The epoch of the last record that was applied, for the deprecated `take_record_epoch`.
+    /// The epoch of the last record that was applied, for `compat`.
     record_epoch: AtomicU64,
     /// The in-sync set of the shard.
     in_sync: Mutex<Vec<Process>>,
@@ -127,6 +127,10 @@ impl StreamRole {
 }
 
 impl ManagedReplication {
+    pub(crate) fn record_epoch(&self) -> &AtomicU64 {
+        &self.record_epoch
+    }
+
     /// True if the control plane decides this server's role.
     pub(crate) fn is_watched(&self) -> bool {
         self.watcher.get().is_some()
@@ -326,19 +330,6 @@ impl Replication {
             StreamRole::Leads(membership) | StreamRole::Follows(membership) => membership.me = me,
             StreamRole::Rests => {}
         }
-    }
-
-    /// Returns the epoch that a record has said since this was last asked.
-    #[deprecated(note = "the log has the epoch")]
-    pub fn take_record_epoch(&self) -> Option<u64> {
-        Some(self.deployment.record_epoch.swap(0, Relaxed)).filter(|epoch| *epoch != 0)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "the log has the epoch")]
-    #[expect(deprecated)]
-    pub fn take_said(&self) -> Option<u64> {
-        self.take_record_epoch()
     }
 
     /// Tells the watcher that `position` may have changed.
