@@ -1,4 +1,4 @@
-// CommonJS, so that NODE_PATH finds the packages that `cargo xtask test` installs below target/.
+// CommonJS, so that NODE_PATH finds the packages that `cargo xtask test --all` installs below target/.
 const js = require("@eslint/js");
 const globals = require("globals");
 

@@ -42,3 +42,20 @@ pub fn crate_folders() -> Vec<std::path::PathBuf> {
     let all = children(&manual::root().join("crates")).flat_map(|folder| children(&folder).chain([folder]));
     all.filter(|folder| folder.join("Cargo.toml").exists()).collect()
 }
+
+/// Checks that `main.rs` in a folder of tests names each other file there, except for these programs. Cargo would not notice one that is left out.
+///
+/// # Panics
+/// When it does not.
+pub fn assert_all_files_are_modules(folder: &str, programs: &[&str]) {
+    let main = std::fs::read_to_string(format!("{folder}/main.rs")).expect("the folder has a main.rs");
+    for entry in std::fs::read_dir(folder).expect("it is a folder") {
+        let path = entry.expect("an entry").path();
+        let name = path.file_stem().expect("it has a name").to_string_lossy();
+        let line = format!("\nmod {name};\n");
+        assert!(
+            name == "main" || programs.contains(&&*name) || main.contains(&line),
+            "{folder}/main.rs lacks{line}"
+        );
+    }
+}

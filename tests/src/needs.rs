@@ -11,6 +11,13 @@ const SKIPS_FILE: &str = "REDOUBT_SKIPS";
 const UNAVAILABLE: &str = "REDOUBT_UNAVAILABLE";
 /// Lists, with commas, what `cargo xtask test NAME` installs if a test asks for it. It then starts that test again.
 const DEFERRED: &str = "REDOUBT_DEFERRED";
+/// Is set for the tests of `cargo xtask test` without `--all`.
+const BASIC: &str = "REDOUBT_BASIC";
+
+/// Fails a basic test that asks for something, also on a machine that has it.
+fn assert_not_basic(what: &str) {
+    assert!(std::env::var_os(BASIC).is_none(), "a test that needs {what} belongs in a program of --all");
+}
 
 fn is_listed(name: &str, variable: &str) -> bool {
     std::env::var(variable).is_ok_and(|list| list.split(',').any(|item| item == name))
@@ -19,7 +26,7 @@ fn is_listed(name: &str, variable: &str) -> bool {
 /// The kind of thing that a test needs.
 #[derive(Clone, Copy, Debug)]
 pub enum TestNeed<'a> {
-    /// The program, variable or file of this name, which `cargo xtask test` provides.
+    /// The program, variable or file of this name, which `cargo xtask test --all` provides.
     Installed(&'a str),
     /// Something that no installation provides, in words: "root", "a server with debug assertions".
     Other(&'a str),
@@ -28,8 +35,11 @@ pub enum TestNeed<'a> {
 /// Returns `found`. If that is `None`, records that the running test is skipped, and why.
 ///
 /// # Panics
-/// When `CI` is set and the missing thing could have been installed.
+/// When `CI` is set and the missing thing could have been installed, or a basic test asks for an installation.
 pub fn require<T>(found: Option<T>, need: TestNeed<'_>) -> Option<T> {
+    if let TestNeed::Installed(name) = need {
+        assert_not_basic(name);
+    }
     // The machine may have a program of that name in another version.
     let is_deferred = matches!(need, TestNeed::Installed(name) if is_listed(name, DEFERRED));
     if found.is_some() && !is_deferred {
@@ -38,7 +48,7 @@ pub fn require<T>(found: Option<T>, need: TestNeed<'_>) -> Option<T> {
     let reason = match need {
         TestNeed::Installed(name) => {
             let is_excused = is_deferred || std::env::var_os("CI").is_none() || is_listed(name, UNAVAILABLE);
-            assert!(is_excused, "{name} is missing, and CI is set: `cargo xtask test` installs it");
+            assert!(is_excused, "{name} is missing, and CI is set: `cargo xtask test --all` installs it");
             format!("{name} is missing\n")
         }
         TestNeed::Other(what) => format!("needs {what}\n"),
@@ -64,7 +74,7 @@ pub fn program(name: &str) -> Option<PathBuf> {
     require(found, TestNeed::Installed(name))
 }
 
-/// Requires a variable in which `cargo xtask test` names a program or a folder.
+/// Requires a variable in which `cargo xtask test --all` names a program or a folder.
 pub fn variable(name: &str) -> Option<PathBuf> {
     require(std::env::var_os(name).map(PathBuf::from), TestNeed::Installed(name))
 }
@@ -77,9 +87,18 @@ pub struct EarlierRelease {
     pub format: u8,
 }
 
+/// The variables that name the releases from which a rolling upgrade works, each with its control format. The latest comes first.
+const RELEASES: [(&str, u8); 3] =
+    [("REDOUBT_RELEASED", 3), ("REDOUBT_RELEASED_FORMAT_2", 2), ("REDOUBT_RELEASED_FORMAT_1", 1)];
+
 /// Requires a release from which a rolling upgrade works. The suite takes the latest, and the soak each in turn.
 pub fn earlier_release() -> Option<EarlierRelease> {
-    let releases = [("REDOUBT_RELEASED", 2), ("REDOUBT_OLDEST_RELEASE", 1)];
+    release_up_to_format(u8::MAX)
+}
+
+/// As `earlier_release`, among those that read no later control format than this one.
+pub fn release_up_to_format(newest: u8) -> Option<EarlierRelease> {
+    let releases = RELEASES.into_iter().filter(|(_, format)| *format <= newest);
     let (name, format) = redoubt_effort::sample_of(releases, 1)[0];
     Some(EarlierRelease { program: variable(name)?, format })
 }
@@ -99,6 +118,7 @@ pub fn is_root() -> bool {
 
 /// Requires root.
 pub fn root() -> bool {
+    assert_not_basic("root");
     has(is_root(), "root")
 }
 

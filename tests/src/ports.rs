@@ -36,6 +36,13 @@ pub fn free_ports(offsets: &[u16]) -> u16 {
     }
 }
 
+/// Reserves the ports of `redoubt-server demo`, and returns the first.
+pub fn demo_port() -> u16 {
+    let offsets: Vec<u16> =
+        (0..3).flat_map(|node| [0, 2121, 10_000, 20_000].map(|more| node + more)).collect();
+    free_ports(&offsets)
+}
+
 /// Reserves `count` loopback addresses in a row, each with the standard ports of a node.
 pub fn free_addresses(count: u8) -> Vec<Ipv4Addr> {
     loop {

@@ -241,3 +241,52 @@ fn pass(mut from: TcpStream, mut to: TcpStream, budget: Option<&FlakyState>) {
     let _ = to.shutdown(Shutdown::Both);
     let _ = from.shutdown(Shutdown::Both);
 }
+
+/// Attaches as replicas of long ago do, with SYNC: the stream, and the snapshot that comes first.
+///
+/// # Panics
+/// When the connection ends, or stays silent.
+pub fn sync(server: &TestNode) -> (TcpStream, Vec<u8>) {
+    let mut stream = TcpStream::connect(server.address()).expect("the primary sends its stream");
+    stream.set_read_timeout(Some(Duration::from_secs(10))).expect("the primary sends its stream");
+    stream.write_all(b"SYNC\r\n").expect("the primary sends its stream");
+    // Lines without words say that the server is there.
+    let size = std::iter::repeat_with(|| read_line(&mut stream))
+        .find(|line| !line.is_empty())
+        .expect("the primary sends its stream");
+    let mut snapshot = vec![
+        0;
+        size.strip_prefix('$')
+            .expect("the primary sends its stream")
+            .parse()
+            .expect("the primary sends its stream")
+    ];
+    stream.read_exact(&mut snapshot).expect("the primary sends its stream");
+    (stream, snapshot)
+}
+
+/// Reads a line of a stream, without its end.
+///
+/// # Panics
+/// When the connection ends, or stays silent.
+pub fn read_line(stream: &mut TcpStream) -> String {
+    let (mut text, mut byte) = (Vec::new(), [0]);
+    while !text.ends_with(b"\n") {
+        stream.read_exact(&mut byte).expect("the primary sends its stream");
+        text.push(byte[0]);
+    }
+    String::from_utf8(text).expect("the primary sends its stream").trim_end().to_owned()
+}
+
+/// Appends what arrives to `all`, until `done` accepts that.
+///
+/// # Panics
+/// When the connection ends, or stays silent.
+pub fn read_until(stream: &mut TcpStream, all: &mut Vec<u8>, done: impl Fn(&[u8]) -> bool) {
+    let mut part = [0; 4096];
+    while !done(all) {
+        let count = stream.read(&mut part).expect("the primary sends its stream");
+        assert!(count > 0, "closed after {}", String::from_utf8_lossy(all));
+        all.extend_from_slice(&part[..count]);
+    }
+}

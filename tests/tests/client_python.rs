@@ -1,4 +1,4 @@
-//! The redis-py client, in both protocol versions. `cargo xtask test` provides the interpreter in `REDOUBT_PYTHON`.
+//! The redis-py client, in both protocol versions. `cargo xtask test --all` provides the interpreter in `REDOUBT_PYTHON`.
 
 use redoubt_tests::TestServer;
 use redoubt_tests::scripts::python;

@@ -68,15 +68,17 @@ fn an_upgrade_can_be_rolled_back_until_every_node_accepts_the_newest_format() {
 
     all.nodes[1].stop();
     all.nodes[1].start_program(&released.program);
-    until("the released program gives up", || all.nodes[1].has_ended());
-    assert!(all.nodes[1].log().contains("Start the version that the others have"));
-    all.nodes[1].start();
+    if formats(&all)[0] != earlier {
+        until("the released program gives up", || all.nodes[1].has_ended());
+        assert!(all.nodes[1].log().contains("Start the version that the others have"));
+        all.nodes[1].start();
+    }
     assert_whole(&all);
 }
 
 #[test]
 fn a_new_deployment_switches_refuses_a_released_node_and_restarts_from_its_snapshots() {
-    let Some(released) = needs::earlier_release() else { return };
+    let Some(released) = needs::release_up_to_format(2) else { return };
     let mut all = TestDeployment::start(3, &[("appendonly", "yes")]);
     all.wait_newest_format();
     all.nodes[0].client().run("SET k v");

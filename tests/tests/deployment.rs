@@ -147,3 +147,21 @@ fn a_node_by_itself_acknowledges() {
     let last = (0..500).map(|_| client.read().unwrap()).last();
     assert_eq!(last, Some(TestReply::Int(1000)));
 }
+
+#[test]
+fn a_stopping_primary_takes_writes_while_a_new_controller_would_not_complete_its_handover() {
+    let mut all = TestDeployment::start(5, &[("ha-node-timeout", "15000")]);
+    let leads = |node: &TestNode| field(node, "ha", "ha_raft_role") == "leader";
+    let leader = all.nodes.iter().position(leads).unwrap();
+    all.nodes.remove(leader).stop();
+    let primary = &all.nodes[all.wait_ready()];
+    if leads(primary) {
+        primary.client().run("FAILOVER");
+    }
+    let primary = &all.nodes[all.wait_ready()];
+    let mut client = primary.client();
+    primary.signal("TERM");
+    until("it is unready", || field(primary, "ha", "ha_ready") == "0");
+    client.run_all(&["INCR n"; 50]);
+    assert_eq!(field(primary, "ha", "ha_serving"), "1");
+}

@@ -1,4 +1,4 @@
-//! Job queues, which live by scripts, on the shipped server. `cargo xtask test` provides Python, Node and their packages.
+//! Job queues, which live by scripts, on the shipped server. `cargo xtask test --all` provides Python, Node and their packages.
 
 use redoubt_tests::TestServer;
 use redoubt_tests::deployment::TestDeployment;

@@ -1,5 +1,5 @@
-//! Everything that is tested against running servers, but for the conversation files: `cargo test -p redoubt-tests --test servers -- forward::`
-//! runs one file. They are one program, because linking each on its own took longer than running it.
+//! The tests against running servers that `cargo xtask test --all` adds. `cargo xtask test cluster_slots::` runs one file. They are one
+//! program, because linking each on its own took longer than running it.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod alerts;
@@ -23,7 +23,6 @@ mod client_rust;
 mod clients;
 mod cluster;
 mod cluster_by_hand;
-mod cluster_forward;
 mod cluster_growth;
 mod cluster_recovery;
 mod cluster_scan;
@@ -31,15 +30,13 @@ mod cluster_slots;
 mod cluster_tools;
 mod command_table;
 mod concurrency;
+mod configuration;
 mod control_format;
 mod copies;
-mod coverage;
 mod current_redis;
 mod deployment;
 mod differential;
-mod draining;
 mod every_type;
-mod forward;
 mod forwarded_pipelines;
 mod golden;
 mod hash_expiry;
@@ -102,10 +99,9 @@ mod scripting;
 mod search;
 mod secrets;
 mod sentinel;
-mod sentinel_api;
 mod sentinel_clients;
 mod sentinel_libraries;
-mod service_port;
+mod sentinel_shapes;
 mod service_port_tools;
 mod sessions;
 mod settings;
@@ -127,15 +123,10 @@ mod witness;
 mod writable_replica;
 mod write_path;
 
-/// A file that no line above names would not be run.
 #[test]
 fn all_files_are_here() {
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
-    let names =
-        std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    for name in names.filter_map(|name| name.strip_suffix(".rs").map(str::to_owned)) {
-        let is_program = name == "main" || name == "conversations";
-        let line = format!("\nmod {name};\n");
-        assert!(is_program || include_str!("main.rs").contains(&line), "tests/tests/main.rs lacks{line}");
-    }
+    redoubt_tests::assert_all_files_are_modules(
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests"),
+        &["conversations", "references", "through_nodes"],
+    );
 }

@@ -1,4 +1,4 @@
-//! The own tests of the redis-py client, as far as they are about commands that came with redis 8 and later. `cargo xtask test` provides
+//! The own tests of the redis-py client, as far as they are about commands that came with redis 8 and later. `cargo xtask test --all` provides
 //! them in `REDOUBT_REDIS_PY`.
 
 use redoubt_tests::TestServer;

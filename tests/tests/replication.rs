@@ -1,10 +1,11 @@
 //! Replication with itself and with the reference at either end: data, offsets, links that break.
 
 use redoubt_tests::needs;
-use redoubt_tests::replication::{FlakyProxy, fill, follow, random_calls, run, settle, wait_link};
+use redoubt_tests::replication::{
+    FlakyProxy, fill, follow, random_calls, read_line, run, settle, sync, wait_link,
+};
 use redoubt_tests::wait::{field, number, until};
 use redoubt_tests::{ServerKind, TestClient, TestServer};
-use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -146,7 +147,7 @@ fn who_is_behind_the_backlog_gets_a_snapshot() {
         settle(&primary, &replica);
         proxy.refuse();
         until("the replica notices", || replica.field("replication", "master_link_status") == "down");
-        fill(&mut primary.client(), 20_000);
+        fill(&mut primary.client(), 4000);
         proxy.pass_all();
         settle(&primary, &replica);
         assert_eq!(number(&primary, "stats", "sync_full"), 2, "{}", primary.log());
@@ -337,45 +338,11 @@ fn the_link_is_a_client() {
     }
 }
 
-/// Attaches as replicas of long ago do, with SYNC: the stream, and the snapshot that comes first.
-fn sync(server: &TestServer) -> (TcpStream, Vec<u8>) {
-    let mut stream = TcpStream::connect(server.address()).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-    stream.write_all(b"SYNC\r\n").unwrap();
-    // Lines without words say that the server is there.
-    let size = std::iter::repeat_with(|| line(&mut stream)).find(|line| !line.is_empty()).unwrap();
-    let mut snapshot = vec![0; size.strip_prefix('$').unwrap().parse().unwrap()];
-    stream.read_exact(&mut snapshot).unwrap();
-    (stream, snapshot)
-}
-
-fn line(stream: &mut TcpStream) -> String {
-    let (mut text, mut byte) = (Vec::new(), [0]);
-    while !text.ends_with(b"\n") {
-        stream.read_exact(&mut byte).unwrap();
-        text.push(byte[0]);
-    }
-    String::from_utf8(text).unwrap().trim_end().to_owned()
-}
-
 /// Reads a request of the stream.
 fn request(stream: &mut TcpStream) -> String {
-    let count: usize = line(stream).strip_prefix('*').unwrap().parse().unwrap();
-    let words: Vec<String> = (0..count).map(|_| (line(stream), line(stream)).1).collect();
+    let count: usize = read_line(stream).strip_prefix('*').unwrap().parse().unwrap();
+    let words: Vec<String> = (0..count).map(|_| (read_line(stream), read_line(stream)).1).collect();
     words.join(" ")
-}
-
-#[test]
-fn sync_without_psync() {
-    let primary = TestServer::ours(&[]);
-    primary.client().line("SET before 1");
-    let (mut old, snapshot) = sync(&primary);
-    assert!(snapshot.starts_with(b"REDIS0010"));
-    primary.client().line("SET after 2");
-    let mut all = Vec::new();
-    read_until(&mut old, &mut all, |all| all.ends_with(b"$5\r\nafter\r\n$1\r\n2\r\n"));
-    let stream = String::from_utf8_lossy(&all).into_owned();
-    assert!(stream.starts_with("*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n"), "{stream}");
 }
 
 /// Calls that choose are told as what they chose, in the words of the newer reference (SPOP of all is a DEL in 7.0).
@@ -448,15 +415,6 @@ fn bytes_of_links_are_counted() {
             }
             assert_eq!(number(server, "stats", "sync_full"), 0);
         }
-    }
-}
-
-fn read_until(stream: &mut TcpStream, all: &mut Vec<u8>, done: impl Fn(&[u8]) -> bool) {
-    let mut part = [0; 4096];
-    while !done(all) {
-        let count = stream.read(&mut part).unwrap();
-        assert!(count > 0, "closed after {}", String::from_utf8_lossy(all));
-        all.extend_from_slice(&part[..count]);
     }
 }
 

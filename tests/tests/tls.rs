@@ -349,3 +349,26 @@ fn a_renewed_certificate_that_the_nodes_would_refuse_is_not_used() {
     renew(authority, both);
     until("a good one is used", || expires() < 6 * 86400);
 }
+
+#[test]
+fn the_service_port_takes_tls_and_stays_open_when_other_ports_change() {
+    let Some(files) = TestCertificates::new() else { return };
+    if redoubt_tests::cluster::redis_cli(&["--version"]).is_none() {
+        return;
+    }
+    let mut all = TestDeployment::on_localhost(&[]);
+    let (replica, port) = ((all.primary() + 1) % 3, free_port());
+    let node = &mut all.nodes[replica];
+    node.stop();
+    node.set_all(&[("ha-service-port", &port.to_string()), ("tls-auth-clients", "no")]);
+    for (name, file) in
+        [("tls-cert-file", "server.crt"), ("tls-key-file", "server.key"), ("tls-ca-cert-file", "ca.crt")]
+    {
+        node.set(name, &files.text(file));
+    }
+    node.start();
+    all.settle();
+    all.nodes[replica].client().run(&format!("CONFIG SET tls-port {}", free_port()));
+    assert!(printed(&cli(&files, port, &[], &["ROLE"])).starts_with("master"));
+    assert_eq!(printed(&cli(&files, port, &[], &["INCR", "n"])), "1");
+}

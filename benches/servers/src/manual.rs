@@ -96,7 +96,10 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
     let [ours, valkey, modules] = contenders else {
         bail!("--manual needs valkey9 and redis8-modules, and no other peer")
     };
-    ensure!(find_program("haproxy").is_some(), "--manual needs haproxy, which `cargo xtask test` installs");
+    ensure!(
+        find_program("haproxy").is_some(),
+        "--manual needs haproxy, which `cargo xtask test --all` installs"
+    );
     if options.wants("failover") {
         // Now, so that no build runs between two measurements.
         failover::harness()?;

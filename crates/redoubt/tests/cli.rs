@@ -2,10 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::data::TestDir;
-use redoubt_tests::needs;
 use redoubt_tests::ports::free_port;
 use redoubt_tests::process::{ChildGuard, signal};
-use redoubt_tests::server::shipped_configurations;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Output, Stdio};
@@ -126,35 +124,6 @@ fn a_rewrite_leaves_included_users_where_they_are() {
     let refused = server.ask("CONFIG REWRITE");
     assert!(refused.contains("user 'app' has changed"), "{refused}");
     assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
-}
-
-/// As containers have it: the file is mounted alone, and cannot be replaced.
-#[test]
-fn a_file_that_is_mounted_alone_is_rewritten() {
-    if !needs::mounts() {
-        return;
-    }
-    let folder = TestDir::empty();
-    let (real, mounted) = (folder.file("real.conf", "hz 20\n"), folder.file("mounted.conf", ""));
-    let script = format!(
-        "mount --bind {real} {mounted} && exec {PROGRAM} {mounted} --port 0 --unixsocket {0}/socket --save ''",
-        folder.0.display()
-    );
-    let server = Command::new("unshare").args(["-m", "sh", "-c", &script]).stdout(Stdio::null()).spawn();
-    let mut server = server.unwrap();
-    let socket = loop {
-        if let Ok(socket) = std::os::unix::net::UnixStream::connect(folder.0.join("socket")) {
-            break socket;
-        }
-        assert_eq!(server.try_wait().unwrap(), None, "the server has ended");
-        std::thread::sleep(Duration::from_millis(5));
-    };
-    (&socket).write_all(b"CONFIG SET hz 30\r\nCONFIG REWRITE\r\nSHUTDOWN\r\n").unwrap();
-    let mut replies = String::new();
-    BufReader::new(socket).read_to_string(&mut replies).unwrap();
-    server.wait().unwrap();
-    assert_eq!(replies, "+OK\r\n+OK\r\n");
-    assert!(std::fs::read_to_string(&real).unwrap().starts_with("hz 30\n"));
 }
 
 /// A setting that names a file or a folder, changed while the server runs: the next start finds the data.
@@ -371,18 +340,6 @@ fn a_supervisor_is_told() {
     drop(server);
     socket.set_nonblocking(true).unwrap();
     assert!(socket.recv(&mut [0; 64]).is_err());
-}
-
-/// The files of Redis and Valkey, with nothing but the places of their packages replaced.
-#[test]
-fn files_of_other_servers_start_unchanged() {
-    for file in shipped_configurations() {
-        let folder = TestDir::empty();
-        let (dir, pidfile) = (folder.0.display().to_string(), folder.0.join("pid").display().to_string());
-        let places = ["--dir", &dir, "--pidfile", &pidfile, "--logfile", "", "--daemonize", "no"];
-        let server = CliServer::start(&[&[file.to_str().unwrap()][..], &places].concat());
-        assert_eq!(server.ask("PING"), "+PONG\r\n", "{}", file.display());
-    }
 }
 
 /// The log of a server that ends at once because its port is taken.

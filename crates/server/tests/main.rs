@@ -8,7 +8,6 @@ mod common;
 mod control_thread;
 mod embedding;
 mod features;
-mod guards;
 mod load;
 mod log;
 mod members;
@@ -17,17 +16,7 @@ mod secrets;
 mod snapshot;
 mod vital;
 
-/// A file that no line above names would not be run.
 #[test]
 fn all_files_are_here() {
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
-    for entry in std::fs::read_dir(folder).expect("this folder") {
-        let name = entry.expect("a file").file_name().into_string().expect("a plain name");
-        let name = name.trim_end_matches(".rs");
-        let line = format!("\nmod {name};\n");
-        assert!(
-            name == "main" || include_str!("main.rs").contains(&line),
-            "crates/server/tests/main.rs lacks{line}"
-        );
-    }
+    redoubt_tests::assert_all_files_are_modules(concat!(env!("CARGO_MANIFEST_DIR"), "/tests"), &["guards"]);
 }

@@ -2,9 +2,9 @@
 
 use redoubt_e2e::deployment::PATIENCE;
 use redoubt_e2e::history::RequestOutcome;
-use redoubt_e2e::network::NetworkSite;
+use redoubt_e2e::outage::NodeOutage;
 use redoubt_e2e::scenario::{others_go_on, under_load};
-use redoubt_e2e::torture::judge;
+use redoubt_e2e::torture::{PrimaryFailure, SurvivorShape, SurvivorsPlan, judge, run_survivors};
 use redoubt_e2e::{ClientLoad, ClientTarget, E2eDeployment, E2eOptions, LoadOptions};
 use redoubt_tests::TestClient;
 use redoubt_tests::node::TestNode;
@@ -24,6 +24,15 @@ fn the_primary_is_killed() {
         deployment.nodes[primary].kill();
         others_go_on(deployment, load, primary);
     });
+}
+
+#[test]
+fn clients_of_a_replica_and_a_witness_get_each_true_reply_when_the_primary_is_killed() {
+    // A busy machine must not cause a second failure.
+    let options = E2eOptions::default().with("ha-node-timeout", "1000");
+    let failures = vec![PrimaryFailure::Outage(NodeOutage::Kill)];
+    let plan = SurvivorsPlan { options, shape: SurvivorShape::Witness, failures, seed: 1 };
+    println!("{}", run_survivors(&plan).unwrap_or_else(|error| panic!("{error:#}")));
 }
 
 #[test]
@@ -104,18 +113,6 @@ fn a_slow_command_is_no_failure() {
         let facts = deployment.facts(primary).expect("facts");
         assert!(facts.is_serving() && facts.epoch() == epoch, "{facts}");
     });
-}
-
-#[test]
-fn a_handover_at_sigterm() {
-    let history = under_load(&E2eOptions::default(), &LoadOptions::default(), |deployment, load| {
-        let primary = deployment.primary().expect("a primary");
-        deployment.nodes[primary].signal("TERM");
-        let status = deployment.nodes[primary].wait_exit(PATIENCE).expect("it ends");
-        assert_eq!(status, Some(0));
-        others_go_on(deployment, load, primary);
-    });
-    assert!(history.acked() > 0);
 }
 
 #[test]
@@ -263,45 +260,6 @@ fn no_majority() {
         for node in others {
             deployment.start_node(node);
         }
-    });
-}
-
-/// Half of the clients are with the primary, on the side of the minority.
-#[test]
-fn a_partition_with_clients_on_the_minority_side() {
-    let load = LoadOptions { plain: true, ..LoadOptions::default() };
-    under_load(&E2eOptions::default().cuttable().with("ha-route", "off"), &load, |deployment, _| {
-        let primary = deployment.primary().expect("a primary");
-        let epoch = deployment.facts(primary).expect("facts").epoch();
-        let others = [NetworkSite::Node((primary + 1) % 3), NetworkSite::Node((primary + 2) % 3)];
-        deployment.network.isolate(&others).expect("cut");
-        let cut = Instant::now();
-        let address = deployment.nodes[primary].address();
-        let refused = |_: &E2eDeployment| {
-            let mut link = TestClient::connect_within(address, CALL).ok()?;
-            let reply = link.call_within(&["SET", "e2e:minority", "1"], CALL).ok()?;
-            reply.is_error().then_some(())
-        };
-        deployment.until("the minority refuses", PATIENCE, refused).expect("refused");
-        eprintln!("the minority refuses {:?} after the cut", cut.elapsed());
-        std::thread::sleep(Duration::from_secs(2));
-        deployment.network.heal().expect("healed");
-        let moved =
-            |all: &E2eDeployment| all.facts(all.primary()?).filter(|facts| facts.epoch() > epoch).map(drop);
-        deployment.until("the majority had chosen another", PATIENCE, moved).expect("a newer epoch");
-    });
-}
-
-/// The primary hears its followers, and they do not hear it.
-#[test]
-fn a_primary_that_nobody_hears() {
-    under_load(&E2eOptions::default().cuttable(), &LoadOptions::default(), |deployment, load| {
-        let primary = deployment.primary().expect("a primary");
-        for other in [(primary + 1) % 3, (primary + 2) % 3] {
-            deployment.network.cut(NetworkSite::Node(primary), NetworkSite::Node(other)).expect("cut");
-        }
-        others_go_on(deployment, load, primary);
-        deployment.network.heal().expect("healed");
     });
 }
 

@@ -2,13 +2,14 @@
 //! are told is true, and writes go on.
 
 use redoubt_e2e::deployment::PATIENCE;
-use redoubt_e2e::network::PortGroup;
+use redoubt_e2e::network::{NetworkSite, PortGroup};
 use redoubt_e2e::outage::NodeOutage;
+use redoubt_e2e::scenario::{others_go_on, under_load};
 use redoubt_e2e::waiting::{WaitingWriters, missing};
-use redoubt_e2e::{E2eDeployment, E2eOptions};
+use redoubt_e2e::{E2eDeployment, E2eOptions, LoadOptions};
 use redoubt_tests::TestClient;
 use redoubt_tests::wait::{field, number, until};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const CALL: Duration = Duration::from_secs(2);
 
@@ -266,4 +267,53 @@ fn a_node_that_alone_has_lost_another_shard_is_not_ready() {
         [leader, one, third].into_iter().all(|node| deployment.is_ready(node)),
         "the others serve their keys"
     );
+}
+
+/// Half of the clients are with the primary, on the side of the minority.
+#[test]
+fn a_partition_with_clients_on_the_minority_side() {
+    let load = LoadOptions { plain: true, ..LoadOptions::default() };
+    under_load(&E2eOptions::default().cuttable().with("ha-route", "off"), &load, |deployment, _| {
+        let primary = deployment.primary().expect("a primary");
+        let epoch = deployment.facts(primary).expect("facts").epoch();
+        let others = [NetworkSite::Node((primary + 1) % 3), NetworkSite::Node((primary + 2) % 3)];
+        deployment.network.isolate(&others).expect("cut");
+        let cut = Instant::now();
+        let address = deployment.nodes[primary].address();
+        let refused = |_: &E2eDeployment| {
+            let mut link = TestClient::connect_within(address, CALL).ok()?;
+            let reply = link.call_within(&["SET", "e2e:minority", "1"], CALL).ok()?;
+            reply.is_error().then_some(())
+        };
+        deployment.until("the minority refuses", PATIENCE, refused).expect("refused");
+        eprintln!("the minority refuses {:?} after the cut", cut.elapsed());
+        std::thread::sleep(Duration::from_secs(2));
+        deployment.network.heal().expect("healed");
+        let moved =
+            |all: &E2eDeployment| all.facts(all.primary()?).filter(|facts| facts.epoch() > epoch).map(drop);
+        deployment.until("the majority had chosen another", PATIENCE, moved).expect("a newer epoch");
+    });
+}
+
+/// The primary hears its followers, and they do not hear it.
+#[test]
+fn a_primary_that_nobody_hears() {
+    under_load(&E2eOptions::default().cuttable(), &LoadOptions::default(), |deployment, load| {
+        let primary = deployment.primary().expect("a primary");
+        for other in [(primary + 1) % 3, (primary + 2) % 3] {
+            deployment.network.cut(NetworkSite::Node(primary), NetworkSite::Node(other)).expect("cut");
+        }
+        others_go_on(deployment, load, primary);
+        deployment.network.heal().expect("healed");
+    });
+}
+
+#[test]
+fn without_a_password_a_node_answers_only_its_own_machine() {
+    let Some(all) = E2eDeployment::start(&E2eOptions::default().cuttable()).unwrap() else { return };
+    let mut admitted = all.nodes[0].client();
+    admitted.run("CONFIG SET protected-mode yes");
+    assert!(all.nodes[0].client().read().unwrap().text().starts_with("DENIED"));
+    admitted.run("ACL SETUSER default >secret");
+    all.nodes[0].client().run("AUTH secret");
 }

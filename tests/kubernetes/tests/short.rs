@@ -1,4 +1,4 @@
-//! The one scenario on a real Kubernetes that is part of every test run.
+//! The one scenario on a real Kubernetes that is part of `cargo xtask test --all`.
 
 use redoubt_tests::needs;
 use redoubt_tests::process::printed;

@@ -10,7 +10,7 @@ pub use run::{ConversationResult, run};
 
 use crate::server::ServerKind;
 use crate::{notation, words};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -66,6 +66,25 @@ pub struct Expectation {
     pub first: usize,
     /// Number of its lines.
     pub count: usize,
+}
+
+/// Returns the name of the tests of a file or a folder, such as `list::lpush`.
+pub fn name(path: &Path) -> String {
+    path.strip_prefix(cases_dir()).unwrap_or(path).with_extension("").display().to_string().replace('/', "::")
+}
+
+/// Runs a file against a server, in each protocol that it asks for.
+///
+/// # Errors
+/// With all replies that differ from the expected ones.
+pub fn check(file: &Conversation, kind: ServerKind) -> Result<()> {
+    let versions: &[bool] = if file.both { &[false, true] } else { &[false] };
+    let mut failures = Vec::new();
+    for &resp3 in versions {
+        failures.extend(run(file, kind, resp3)?.unwrap_or_default().failures);
+    }
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
 }
 
 /// Reads and parses a file.

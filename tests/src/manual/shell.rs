@@ -9,7 +9,7 @@ use crate::TestClient;
 use crate::data::TestDir;
 use crate::deployment::TestDeployment;
 use crate::node::TestNode;
-use crate::ports::{free_addresses, free_ports};
+use crate::ports::{demo_port, free_addresses};
 use crate::process::ChildGuard;
 use crate::server::ServerKind;
 use crate::server::our_program;
@@ -310,13 +310,6 @@ fn run(command: &mut Command) -> Result<(), String> {
     let output = output.map_err(|error| error.to_string())?;
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     if output.status.success() { Ok(()) } else { Err(format!("{}\n{said}", output.status)) }
-}
-
-/// The first of three ports in a row that are free, with those that nodes have above them.
-fn demo_port() -> u16 {
-    let offsets: Vec<u16> =
-        (0..3).flat_map(|node| [0, 2121, 10_000, 20_000].map(|more| node + more)).collect();
-    free_ports(&offsets)
 }
 
 /// Gives a deployment the password that the commands know. One node is told, and all agree on it.

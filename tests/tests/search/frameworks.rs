@@ -1,4 +1,4 @@
-//! The Python frameworks that use search. `cargo xtask test` installs them; llama-index needs an older redisvl than the others.
+//! The Python frameworks that use search. `cargo xtask test --all` installs them; llama-index needs an older redisvl than the others.
 
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::moving::{text, url};

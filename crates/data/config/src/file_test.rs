@@ -2,7 +2,6 @@
 
 use super::Config;
 use super::tests::ConfigTestDir;
-use std::fmt::Write;
 
 impl ConfigTestDir {
     fn read(&self, text: impl AsRef<[u8]>) -> Result<Config, String> {
@@ -198,17 +197,4 @@ fn settings_that_would_mislead_are_refused() {
     assert!(error.contains("RDMA"), "{error}");
     assert!(folder.read("rdma-port 1\nrdma-port 0\n").is_ok(), "the last line counts");
     assert!(Config::new().set(&[("tls-port", "0")], false).unwrap().is_empty());
-}
-
-/// Reads the configuration files that other servers ship, with the test's folders in place of the packaged ones.
-#[test]
-fn shipped_files_are_read_unchanged() {
-    for file in redoubt_tests::server::shipped_configurations() {
-        let text = std::fs::read(&file).unwrap();
-        let folder = ConfigTestDir::new(&format!("shipped-{}", text.len()));
-        let mut text = String::from_utf8(text).unwrap();
-        let _ = writeln!(text, "dir {}", folder.0.display());
-        let config = folder.read(text).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-        assert_eq!(get(&config, "port"), "6379");
-    }
 }

@@ -22,8 +22,6 @@ mod value;
 #[cfg(test)]
 mod file_test;
 #[cfg(test)]
-mod reference_test;
-#[cfg(test)]
 mod tests;
 
 pub use cluster::{ClusterValues, EndpointType};

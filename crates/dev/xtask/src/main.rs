@@ -1,5 +1,6 @@
 //! Developer commands, called as `cargo xtask <command>`.
 
+mod api;
 mod apt;
 mod bench;
 mod dist;
@@ -23,7 +24,7 @@ use std::process::ExitCode;
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]
 enum XtaskCommand {
-    /// Runs everything that CI checks: all tests, the linters and cargo-deny. First says what it installs
+    /// Runs the tests that need only what the server's build needs. With --all, everything that CI checks
     Test(test::TestOptions),
     /// Runs the simulator, the generated tests, the fuzzers and the torture with fresh seeds
     Soak(soak::SoakOptions),
@@ -31,6 +32,14 @@ enum XtaskCommand {
     TestKubernetes(kubernetes::ScenarioOptions),
     /// Checks the house rules that the compiler does not
     Tidy,
+    /// Runs clippy on all code, the tests of --all included
+    Clippy,
+    /// Checks that the crates still have the public API of the released version
+    Api {
+        /// Writes the list of that version's API instead
+        #[arg(long)]
+        write: bool,
+    },
     /// Simulates whole deployments under faults; `sim --help` lists the options
     Sim(PassedOn),
     /// Causes random faults in real deployments and clusters under load; `torture --help` lists the options
@@ -62,6 +71,8 @@ enum XtaskCommand {
         /// The program, instead of the one in this machine's tarball in target/packages
         program: Option<PathBuf>,
     },
+    /// Runs a little of the training for profile-guided optimization, on the server that the tests have built
+    CheckTraining,
     /// Runs unit tests for ARM64 in the emulator
     TestArm64 {
         /// The packages to test, instead of those with code for one processor
@@ -78,7 +89,7 @@ struct PassedOn {
 }
 
 fn main() -> ExitCode {
-    run(XtaskCommand::parse()).unwrap_or_else(|error| {
+    suite::run_rustc().and_then(|()| run(XtaskCommand::parse())).unwrap_or_else(|error| {
         // Not returned from main: the backtrace that would be printed hides the list of offences.
         eprintln!("{error:#}");
         ExitCode::FAILURE
@@ -87,10 +98,12 @@ fn main() -> ExitCode {
 
 fn run(command: XtaskCommand) -> Result<ExitCode> {
     match command {
-        XtaskCommand::Test(options) => return test::run(&options),
+        XtaskCommand::Test(options) => return test::run(options),
         XtaskCommand::Soak(options) => return soak::run(&options),
         XtaskCommand::TestKubernetes(options) => kubernetes::run(options),
         XtaskCommand::Tidy => tidy::run(),
+        XtaskCommand::Clippy => test::clippy(),
+        XtaskCommand::Api { write } => api::run(write),
         XtaskCommand::Sim(passed) => process::run(process::build_own("redoubt-sim")?.args(passed.arguments)),
         XtaskCommand::Torture(passed) => e2e::torture(passed.arguments),
         XtaskCommand::Bench(passed) => bench::run(&passed.arguments),
@@ -103,6 +116,7 @@ fn run(command: XtaskCommand) -> Result<ExitCode> {
         XtaskCommand::Licenses { folder } => dist::write_licenses(&folder),
         XtaskCommand::CheckDist => dist::check::run(),
         XtaskCommand::CheckServer { program } => dist::check::server(program),
+        XtaskCommand::CheckTraining => dist::training::check(),
         XtaskCommand::TestArm64 { packages } => dist::check::unit_tests(&packages),
     }?;
     Ok(ExitCode::SUCCESS)

@@ -1,10 +1,13 @@
 //! Running other programs, and where the workspace keeps things.
 
 use anyhow::{Context, Result, ensure};
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+use serde_json::Value;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The folder of the workspace's Cargo.toml.
 pub(crate) fn root() -> PathBuf {
@@ -21,6 +24,12 @@ pub(crate) fn target_dir() -> PathBuf {
 /// The folder of the reference servers.
 pub(crate) fn peers_dir() -> PathBuf {
     std::env::var_os("REDOUBT_PEERS").map_or_else(|| target_dir().join("peers"), PathBuf::from)
+}
+
+/// Returns the program that `REDOUBT_SERVER` names, or the server of the tests' build.
+pub(crate) fn server_under_test() -> PathBuf {
+    let named = std::env::var_os("REDOUBT_SERVER").map(|path| root().join(path));
+    named.unwrap_or_else(|| target_dir().join("debug/redoubt-server"))
 }
 
 /// The cargo that started this program.
@@ -49,6 +58,15 @@ pub(crate) fn in_workspace(program: impl AsRef<OsStr>) -> Command {
         }
     }
     command
+}
+
+/// Returns Cargo's description of each package of the workspace in `folder`.
+///
+/// # Errors
+/// When a manifest cannot be read.
+pub(crate) fn packages(folder: &Path) -> Result<Vec<Value>> {
+    let text = output(cargo().current_dir(folder).args(["metadata", "--format-version", "1", "--no-deps"]))?;
+    Ok(serde_json::from_value(serde_json::from_str::<Value>(&text)?["packages"].take())?)
 }
 
 /// Builds a program of the workspace and returns the command that runs it. It is built with the features that the tests have: with others, cargo would compile what it
@@ -99,4 +117,13 @@ pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
 pub(crate) fn show(command: &Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     words.map(|word| word.to_string_lossy().into_owned()).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the processor time of all child processes that have been waited for, with that of their own children.
+///
+/// # Errors
+/// When the system does not say.
+pub(crate) fn processor_time_of_children() -> Result<Duration> {
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
+    Ok(Duration::from_micros((usage.user_time() + usage.system_time()).num_microseconds().unsigned_abs()))
 }

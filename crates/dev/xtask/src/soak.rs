@@ -59,7 +59,8 @@ struct SoakJobs {
 
 impl SoakJobs {
     fn build(parts: &[String]) -> Result<SoakJobs> {
-        let (mut tests, mut fuzzers) = (suite::generated_tests(suite::build()?)?, fuzz::names()?);
+        let mut tests = suite::generated_tests(suite::add_rest(suite::build_basic()?)?)?;
+        let mut fuzzers = fuzz::names()?;
         tests.retain(|job| suite::is_named(&job.name, parts));
         fuzzers.retain(|name| suite::is_named(name, parts));
         let tortures = Vec::from_iter(TORTURES.into_iter().filter(|name| suite::is_named(name, parts)));

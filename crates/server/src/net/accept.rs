@@ -106,3 +106,19 @@ const PROTECTED: &str = "-DENIED This server runs in protected mode: it has no p
 fn refuse(mut stream: impl Write) -> io::Result<()> {
     stream.write_all(b"-ERR max number of clients reached\r\n")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::is_protected;
+
+    #[test]
+    fn by_default_only_a_password_admits_other_machines() {
+        let values = redoubt_config::Config::new().values();
+        for (ip, is_other) in
+            [("127.0.0.1", false), ("::1", false), ("::ffff:127.0.0.1", false), ("192.0.2.1", true)]
+        {
+            assert_eq!(is_protected(&values, true, ip.parse().unwrap()), is_other, "{ip}");
+            assert!(!is_protected(&values, false, ip.parse().unwrap()), "{ip}");
+        }
+    }
+}

@@ -3,7 +3,6 @@
 
 use super::bench::{CallTrace, GuardKeyspace, GuardWords, differences};
 use super::scripts::{self, GuardStep};
-use crate::common::config_of;
 use redoubt_commands::Settings;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -113,7 +112,7 @@ fn other_than(primary: &Settings) -> Settings {
             ("cf-bucket-size", "9"),
             ("cf-max-expansions", "1"),
         ];
-        config_of(&[&settings]).command_settings()
+        scripts::settings_of(settings)
     });
     let Settings { encoding, extensions, .. } = UNUSUAL.clone();
     Settings {
@@ -146,7 +145,7 @@ fn small() -> Settings {
         ("stream-node-max-entries", "4"),
         ("lazyfree-lazy-user-del", "yes"),
     ];
-    config_of(&[&limits]).command_settings()
+    scripts::settings_of(limits)
 }
 
 #[test]

@@ -100,9 +100,14 @@ pub(crate) fn conversations() -> Vec<Conversation> {
 
 /// Settings of the handlers under a conversation's configuration.
 pub(crate) fn settings(conversation: &Conversation) -> Settings {
+    settings_of(conversation.config.iter().map(|(name, value)| (&**name, &**value)))
+}
+
+/// Returns the default settings, with these names and values.
+pub(crate) fn settings_of<'s>(changes: impl IntoIterator<Item = (&'s str, &'s str)>) -> Settings {
     let mut config = redoubt_server::config::Config::new();
-    for (name, value) in &conversation.config {
-        config = config.with(name, value).expect("a conversation's settings are valid");
+    for (name, value) in changes {
+        config = config.with(name, value).expect("the settings are valid");
     }
     config.command_settings()
 }

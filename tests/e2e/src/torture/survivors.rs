@@ -426,7 +426,8 @@ pub fn run(plan: &SurvivorsPlan) -> Result<String> {
         options = E2eOptions { nodes: 6, founders: 6, shards: 3, ..options }.with("ha-route", "forward");
     }
     println!("seed {}: {:?}, {}", plan.seed, plan.shape, options.describe());
-    let cuttable = if redoubt_tests::needs::is_root() {
+    let cuts_links = |failure: &PrimaryFailure| matches!(failure, PrimaryFailure::Outage(outage) if *outage != NodeOutage::Kill);
+    let cuttable = if plan.failures.iter().any(cuts_links) && redoubt_tests::needs::is_root() {
         E2eDeployment::start(&options.clone().cuttable())?
     } else {
         None

@@ -43,7 +43,7 @@ pub(crate) fn server(program: Option<PathBuf>) -> Result<()> {
     let program =
         std::fs::canonicalize(program.map_or_else(shipped, Ok)?).context("there is no such program")?;
     let mut conversations = whole("test");
-    conversations.args(["--test", "conversations", "--", "--quiet", "--skip", "::reference"]);
+    conversations.args(["--test", "conversations", "--test", "through_nodes", "--", "--quiet"]);
     run_program(conversations.env("REDOUBT_SERVER", &program))?;
     crate::e2e::torture(vec!["--minutes=2".into(), format!("--server={}", program.display())])
 }

@@ -9,7 +9,7 @@ pub(crate) mod pgo;
 mod program;
 mod sbom;
 mod tarball;
-mod training;
+pub(crate) mod training;
 mod wheel;
 
 use crate::process::{output, root, run as run_program, target_dir};

@@ -6,19 +6,19 @@ mod languages;
 mod modules;
 mod npm;
 pub(crate) mod python;
-mod released;
+pub(crate) mod released;
 mod system;
 mod table;
 
 use crate::apt;
 use crate::process::{find_program, peers_dir, run, target_dir};
 use anyhow::{Context, Result, ensure};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use table::{KUBERNETES, LIBRARIES, Need, NeedSource, OLDEST_RELEASE, PEERS, RELEASED, TOOLS};
+use table::{KUBERNETES, LIBRARIES, Need, NeedSource, OLDER_RELEASES, PEERS, RELEASED, TOOLS};
 
 /// The file that marks a finished installation, and says what was installed.
 const STAMP: &str = "installed.txt";
@@ -47,7 +47,7 @@ impl SetUp {
     /// Plans the needs that provide one of these names.
     pub(crate) fn providing(names: &BTreeSet<String>) -> SetUp {
         let is_wanted = |need: &&Need| need.provides.iter().any(|name| names.contains(*name));
-        let needs = Vec::from_iter(suite_needs().chain(OLDEST_RELEASE).filter(is_wanted));
+        let needs = Vec::from_iter(suite_needs().chain(OLDER_RELEASES).filter(is_wanted));
         let uses_python = needs.iter().any(|need| need.source.uses_python());
         let mut packages = system::missing_packages();
         packages.retain(|package| {
@@ -80,16 +80,44 @@ impl SetUp {
         SetUp { system_packages, missing }
     }
 
+    /// Checks that this machine can have every reference server. Without one, the tests would pass without their oracle.
+    ///
+    /// # Errors
+    /// Names each that cannot be installed, and the reason.
+    pub(crate) fn require_reference_servers(&self) -> Result<()> {
+        let servers = self.missing.iter().filter(|(need, _)| need.folder.starts_with("peers/"));
+        let lacking =
+            Vec::from_iter(servers.filter_map(|(need, obstacle)| {
+                Some(format!("{}: {}", need.provides[0], obstacle.as_ref()?))
+            }));
+        ensure!(
+            lacking.is_empty(),
+            "CI is set, and these reference servers cannot be installed. Use Debian on x86-64 with micromamba:\n  {}",
+            lacking.join("\n  ")
+        );
+        Ok(())
+    }
+
     /// Installs what was planned, and goes on after a failure.
     ///
     /// # Errors
     /// Names the installations that failed.
     pub(crate) fn install(&self) -> Result<()> {
         let mut failures: Vec<_> = system::install(&self.system_packages).err().into_iter().collect();
-        let mut releases = debian::Releases::new(target_dir().join("downloads/apt"));
-        for (need, _) in self.missing.iter().filter(|(_, obstacle)| obstacle.is_none()) {
-            failures.extend(need.install(&mut releases).with_context(|| need.folder).err());
-        }
+        let possible = self.missing.iter().filter(|(_, obstacle)| obstacle.is_none());
+        let mut queues = BTreeMap::<_, Vec<&Need>>::new();
+        possible.for_each(|(need, _)| queues.entry(need.source.installer()).or_default().push(need));
+        let install = |needs: &Vec<&Need>| {
+            let mut releases = debian::Releases::new(target_dir().join("downloads/apt"));
+            Vec::from_iter(
+                needs.iter().filter_map(|need| need.install(&mut releases).context(need.folder).err()),
+            )
+        };
+        std::thread::scope(|scope| {
+            for thread in Vec::from_iter(queues.values().map(|needs| scope.spawn(move || install(needs)))) {
+                failures.extend(thread.join().expect("installing does not panic"));
+            }
+        });
         // Package lists and caches: a gigabyte that no test reads.
         let _ = fs::remove_dir_all(target_dir().join("downloads"));
         let failures: Vec<String> = failures.iter().map(|error| format!("{error:#}")).collect();
@@ -106,7 +134,7 @@ fn suite_needs() -> impl Iterator<Item = &'static Need> {
 /// Returns the names of what is not installed: first those that this machine can have, then the others.
 pub(crate) fn missing_names() -> (Vec<&'static str>, Vec<&'static str>) {
     let (mut possible, mut impossible) = (Vec::new(), Vec::new());
-    for need in suite_needs().chain(OLDEST_RELEASE).filter(|need| !need.is_installed()) {
+    for need in suite_needs().chain(OLDER_RELEASES).filter(|need| !need.is_installed()) {
         let is_possible = need.source.obstacle(system::can_install()).is_none();
         (if is_possible { &mut possible } else { &mut impossible }).extend(need.provides);
     }
@@ -150,7 +178,7 @@ pub(crate) fn installed_variables() -> TestVariables {
         ("PYTHONDONTWRITEBYTECODE", PathBuf::new()),
     ];
     let mut folders = Vec::new();
-    let needs = [PEERS, LIBRARIES, TOOLS, KUBERNETES, OLDEST_RELEASE].into_iter().flatten();
+    let needs = [PEERS, LIBRARIES, TOOLS, KUBERNETES, OLDER_RELEASES].into_iter().flatten();
     for need in needs.filter(|need| need.is_installed()) {
         let path = need.path();
         let values = match need.source {
@@ -215,6 +243,17 @@ impl Need {
 }
 
 impl NeedSource {
+    /// Returns the program that installs from here. Each has a cache, and so installs one need at a time.
+    fn installer(&self) -> &'static str {
+        match self {
+            NeedSource::Debian(..) | NeedSource::Language(..) | NeedSource::Modules => "apt",
+            NeedSource::Conda(_) => "conda",
+            NeedSource::Python(_) | NeedSource::PythonWithSource(_) => "pip",
+            NeedSource::Npm(_) => "npm",
+            NeedSource::Commit(_) => "cargo",
+        }
+    }
+
     fn uses_python(&self) -> bool {
         matches!(self, NeedSource::Python(_) | NeedSource::PythonWithSource(_) | NeedSource::Modules)
     }

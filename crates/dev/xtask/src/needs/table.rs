@@ -137,19 +137,29 @@ pub(super) const KUBERNETES: &[Need] = &[
     },
 ];
 
-/// The released version, which must form one deployment with this one.
+/// The released version. It must form one deployment with this one, and its Rust API must stay.
+pub(super) const RELEASED_COMMIT: &str = "df047ffd";
+
+/// Its sources and its server.
 pub(super) const RELEASED: Need = Need {
     folder: "tools/released",
-    source: NeedSource::Commit("bfea3006"),
+    source: NeedSource::Commit(RELEASED_COMMIT),
     provides: &["REDOUBT_RELEASED"],
 };
 
-/// The oldest version from which a rolling upgrade works. Only the soak asks for it.
-pub(super) const OLDEST_RELEASE: &[Need] = &[Need {
-    folder: "tools/oldest-release",
-    source: NeedSource::Commit("ac13d391"),
-    provides: &["REDOUBT_OLDEST_RELEASE"],
-}];
+/// Earlier versions from which a rolling upgrade works, down to the oldest. Only the soak asks for them.
+pub(super) const OLDER_RELEASES: &[Need] = &[
+    Need {
+        folder: "tools/released-format-2",
+        source: NeedSource::Commit("bfea3006"),
+        provides: &["REDOUBT_RELEASED_FORMAT_2"],
+    },
+    Need {
+        folder: "tools/released-format-1",
+        source: NeedSource::Commit("ac13d391"),
+        provides: &["REDOUBT_RELEASED_FORMAT_1"],
+    },
+];
 
 /// All other needs.
 pub(super) const TOOLS: &[Need] = &[

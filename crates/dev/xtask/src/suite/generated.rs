@@ -13,6 +13,7 @@ const GENERATED: &[&str] = &[
     "e2e/deployments applications::",
     "e2e/deployments copies::",
     "e2e/deployments machines::faults_meet_machines_of_random_slowness",
+    "e2e/deployments machines::with_a_witness",
     "e2e/deployments survivors::",
     "e2e/deployments workers::",
     "ha/unit spread::tests::moves_end",
@@ -22,12 +23,14 @@ const GENERATED: &[&str] = &[
     "server/inside aof::rewriting::with_",
     "server/inside aof::writing::failed_syncs_lose_nothing",
     "server/inside aof::writing::with_",
-    "server/inside guards::",
+    "server/guards ",
     "server/inside load::damaged_files_are_refused",
     "server/inside members::generated::",
     "server/inside saving::a_crash_in_any_step",
+    "server/inside snapshot::a_snapshot_is_the_data_at_one_moment",
     "sim/seeds fresh::",
     "tests/servers check_tools::",
+    "tests/servers client_restarts::rolling",
     "tests/servers cluster_slots::slots_move_to_and_from_a_released_node",
     "tests/servers cluster_tools::redis_cli_works_on_nodes_that_have_just_started",
     "tests/servers control_format::",
@@ -36,6 +39,7 @@ const GENERATED: &[&str] = &[
     "tests/servers copies::power_cut::released_and_new_nodes",
     "tests/servers copies::rewind::a_crash_at_any_step",
     "tests/servers copies::rewind::random_tails",
+    "tests/servers copies::standby::no_read_misses",
     "tests/servers differential::",
     "tests/servers every_type::",
     "tests/servers forwarded_pipelines::",
@@ -43,38 +47,55 @@ const GENERATED: &[&str] = &[
     "tests/servers limits::edge_calls::",
     "tests/servers long_strings::random",
     "tests/servers matrix::",
-    "tests/servers memory_kept::data_take_no_more_memory_in_another_shard",
+    "tests/servers memory_kept::",
     "tests/servers node_passwords::released_nodes",
     "tests/servers node_rights::",
     "tests/servers notifications::",
     "tests/servers one_address::data::random",
     "tests/servers one_server::a_released_replica",
     "tests/servers option_orders::",
+    "tests/servers outside::a_deployment_follows_and_goes_on_alone",
     "tests/servers random_scripts::",
     "tests/servers revocations::an_upgrade_undoes_no_command",
     "tests/servers revocations::histories::random",
     "tests/servers role_changes::three_",
     "tests/servers search::beside_redis::",
-    "tests/servers sessions::once::the_outcome_stays_unknown_beside",
     "tests/servers sessions::random::",
     "tests/servers sessions::sessions_move_between",
     "tests/servers time_series::exchange::",
-    "tests/servers verdicts::builds_are_told_apart",
     "tests/servers witness::a_witness_joins_released_servers",
     "timeseries/unit tests::",
+];
+
+/// Parts of the names of the tests that run only in the soak, or when they are named.
+const SOAK_ONLY: &[&str] = &[
+    // These need a release before control format 3, and so a build of their own.
+    "tests/servers control_format::a_new_deployment_switches",
+    "tests/servers sessions::once::the_outcome_stays_unknown_beside",
+    "tests/servers verdicts::builds_are_told_apart",
+    // `applications::` and `matrix::imports::` kill nodes during moves too.
+    "tests/servers cluster_slots::slots_move_while_clients_write_and_nodes_die",
+    // A minute for the embeddings of a real model. `search::beside_redis::` draws the same queries on random vectors.
+    "tests/servers search::frameworks::real_sentences",
 ];
 
 /// Tests that have failed with another seed than the suite's, each with that seed. The suite runs them too.
 const FAILED_SEEDS: &[(&str, u32)] = &[];
 
-/// True if `GENERATED` has the test of this full name.
+/// True if the soak runs the test of this full name.
 pub(super) fn is_listed(name: &str) -> bool {
-    GENERATED.iter().any(|part| name.contains(part))
+    GENERATED.iter().any(|part| name.contains(part)) || is_soak_only(name)
+}
+
+/// True if `SOAK_ONLY` has the test of this full name.
+pub(crate) fn is_soak_only(name: &str) -> bool {
+    SOAK_ONLY.iter().any(|part| name.contains(part))
 }
 
 /// Returns the entries of the lists above that match none of these tests.
 pub(super) fn unmatched_names(tests: &[&str]) -> Vec<&'static str> {
-    let generated = GENERATED.iter().filter(|part| !tests.iter().any(|test| test.contains(**part)));
+    let generated = GENERATED.iter().chain(SOAK_ONLY);
+    let generated = generated.filter(|part| !tests.iter().any(|test| test.contains(**part)));
     let failed = FAILED_SEEDS.iter().map(|(name, _)| name).filter(|name| !tests.contains(name));
     generated.chain(failed).copied().collect()
 }

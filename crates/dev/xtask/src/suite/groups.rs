@@ -7,7 +7,7 @@ pub(crate) enum TestGroup {
     Faults,
     /// Starts servers, and waits for them much of its time.
     Servers,
-    /// Only computes. Runs with the lowest priority, in the time that the servers leave.
+    /// Only computes. Beside the tests of `--all` it gets the lowest priority, and so the time that the servers leave.
     Computing,
     /// Needs a quiet machine. Runs at the end, with nothing beside it.
     Alone,
@@ -15,9 +15,6 @@ pub(crate) enum TestGroup {
 
 /// Folders of the packages whose tests start servers.
 const WITH_SERVERS: [&str; 6] = ["consensus", "e2e", "programs", "redoubt", "server", "tests"];
-
-/// The only test of this package that starts servers.
-const TRAINING: &str = "xtask/unit dist::training::";
 
 const ALONE: [&str; 4] = [
     // The eight programs of Kubernetes give up on each other when they get no processor.
@@ -31,16 +28,11 @@ const ALONE: [&str; 4] = [
 
 /// Tests whose names have one of these parts are not quick.
 const SLOW: &[&str] = &[
-    "kubernetes/short ",
-    "e2e/deployments ",
+    "e2e/faults ",
     "sim/seeds ",
-    "tests/servers ",
-    "::reference",
-    "::through_nodes",
-    TRAINING,
+    "tests/promises ",
     "persistence/all damage::",
     "persistence/all parts::damaged_files",
-    "server/inside guards::",
     "server/inside load::damaged_files",
     "server/inside members::generated::",
     "server/inside snapshot::",
@@ -56,7 +48,6 @@ const SLOW: &[&str] = &[
     "store/unit cut::tests::a_cut_saves_what_was_there",
     "store/unit types::sorted_set::tests::memory_of_a_million",
     "vectors/unit set::tests::searches_find_what_is_near",
-    "xtask/unit tidy::tests::the_tree_is_tidy",
 ];
 
 impl TestGroup {
@@ -64,11 +55,11 @@ impl TestGroup {
     pub(crate) fn of(name: &str) -> TestGroup {
         if ALONE.contains(&name) {
             TestGroup::Alone
-        } else if name.starts_with("e2e/deployments ") || name.contains(" client_restarts::rolling") {
-            TestGroup::Faults
-        } else if name.split_once('/').is_some_and(|(package, _)| WITH_SERVERS.contains(&package))
-            || name.starts_with(TRAINING)
+        } else if ["e2e/deployments ", "e2e/faults "].iter().any(|program| name.starts_with(program))
+            || name.contains(" client_restarts::rolling")
         {
+            TestGroup::Faults
+        } else if name.split_once('/').is_some_and(|(package, _)| WITH_SERVERS.contains(&package)) {
             TestGroup::Servers
         } else {
             TestGroup::Computing

@@ -5,12 +5,22 @@ use crate::needs::TestVariables;
 use std::ffi::OsStr;
 use std::process::Command;
 
+/// The command that runs a test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TestTier {
+    /// `cargo xtask test`, and `cargo test --workspace`. Such a test needs only what the server's build needs.
+    Basic,
+    /// `cargo xtask test --all`. The program of such a test has `test = false` in its Cargo.toml.
+    Rest,
+}
+
 /// The name, command and group of one test or check.
 pub(crate) struct TestJob {
     /// The program and the test, such as `tests/servers cluster::slots_move`.
     pub(crate) name: String,
     pub(crate) command: Command,
     pub(crate) group: TestGroup,
+    pub(crate) tier: TestTier,
     /// True if libtest runs it, and must say that exactly one test has passed.
     pub(crate) is_single_test: bool,
 }
@@ -18,7 +28,7 @@ pub(crate) struct TestJob {
 impl TestJob {
     /// Returns the job of a program that is judged by its exit code alone.
     pub(crate) fn program(name: &str, command: Command, group: TestGroup) -> TestJob {
-        TestJob { name: name.to_owned(), command, group, is_single_test: false }
+        TestJob { name: name.to_owned(), command, group, tier: TestTier::Rest, is_single_test: false }
     }
 
     /// Has the test run the sample of this seed.
@@ -26,10 +36,11 @@ impl TestJob {
         self.command.envs(["REDOUBT_SEED", "PROPTEST_RNG_SEED"].map(|name| (name, seed.to_string())));
     }
 
-    /// Returns a copy that knows where the installed things are. Cargo gets no variables, since it would compile again for another `PATH`.
+    /// Returns a copy that knows where the installed things are, unless it is a basic test. Cargo gets no variables either,
+    /// since it would compile again for another `PATH`.
     pub(super) fn with_variables(&self, variables: &TestVariables) -> TestJob {
         let mut job = self.clone();
-        if self.is_single_test || self.group != TestGroup::Computing {
+        if self.tier == TestTier::Rest && (self.is_single_test || self.group != TestGroup::Computing) {
             job.command.envs(variables.clone());
         }
         job

@@ -1,5 +1,7 @@
 //! The test suite: each test runs once, in a process of its own.
 
+pub(crate) mod budget;
+mod compiler;
 mod generated;
 mod groups;
 mod job;
@@ -7,12 +9,14 @@ mod programs;
 pub(crate) mod report;
 mod runner;
 
-pub(crate) use generated::{generated_tests, with_failed_seeds};
+pub(crate) use compiler::run_rustc;
+pub(crate) use generated::{generated_tests, is_soak_only, with_failed_seeds};
 pub(crate) use groups::{TestGroup, is_quick};
-pub(crate) use job::TestJob;
+pub(crate) use job::{TestJob, TestTier};
+pub(crate) use programs::rest_targets;
 
 use crate::needs::{self, SetUp};
-use crate::process::{target_dir, whole};
+use crate::process::target_dir;
 use anyhow::{Result, ensure};
 use report::TestReport;
 use runner::RunLimits;
@@ -30,15 +34,21 @@ pub(crate) enum NeedsPolicy {
     Install,
 }
 
-/// Builds the tests, and returns a job for each.
+/// Builds the basic tests, and returns a job for each.
+///
+/// # Errors
+/// When they cannot be built.
+pub(crate) fn build_basic() -> Result<Vec<TestJob>> {
+    programs::build(TestTier::Basic)
+}
+
+/// Builds the other tests, and returns their jobs and the basic ones.
 ///
 /// # Errors
 /// When they cannot be built, or a list of this module names a test that does not exist.
-pub(crate) fn build() -> Result<Vec<TestJob>> {
-    let mut jobs = Vec::new();
-    for program in programs::build(&mut whole("test"))? {
-        jobs.extend(program.jobs()?);
-    }
+pub(crate) fn add_rest(basic: Vec<TestJob>) -> Result<Vec<TestJob>> {
+    let mut jobs = programs::build(TestTier::Rest)?;
+    jobs.extend(basic);
     let names = Vec::from_iter(jobs.iter().map(|job| job.name.as_str()));
     let unmatched = [groups::unmatched_names(&names), generated::unmatched_names(&names)].concat();
     ensure!(unmatched.is_empty(), "xtask/src/suite names tests that do not exist: {unmatched:?}");
@@ -69,15 +79,19 @@ pub(crate) fn run(mut jobs: Vec<TestJob>, policy: NeedsPolicy, until: Option<Ins
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u32>().ok());
     let servers = number("RUST_TEST_THREADS").map_or(2 * cores, |count| count as usize);
     let time = TIME_LIMIT.saturating_mul(number("REDOUBT_EFFORT").unwrap_or(1));
-    let mut limits = RunLimits { servers, computing: cores, time, until };
+    let has_rest = jobs.iter().any(|job| job.tier == TestTier::Rest);
+    let mut limits = RunLimits { servers, computing: cores, lowers_priority: has_rest, time, until };
     let output = target_dir().join(format!("tmp/output-{}", std::process::id()));
     let (mut report, mut tried) = (TestReport::default(), BTreeSet::new());
     loop {
-        let mut deferred = if policy == NeedsPolicy::Install { needs::missing_names().0 } else { Vec::new() };
-        deferred.retain(|name| !tried.contains(*name));
-        let mut variables = needs::variables();
-        variables.push(("REDOUBT_DEFERRED", deferred.join(",").into()));
-        variables.push(("REDOUBT_SERVER", target_dir().join("debug/redoubt-server").into()));
+        let (mut deferred, mut variables) = (Vec::new(), Vec::new());
+        if has_rest {
+            if policy == NeedsPolicy::Install {
+                deferred.extend(needs::missing_names().0.into_iter().filter(|name| !tried.contains(*name)));
+            }
+            variables = needs::variables();
+            variables.push(("REDOUBT_DEFERRED", deferred.join(",").into()));
+        }
         let mut pass =
             runner::run(jobs.iter().map(|job| job.with_variables(&variables)).collect(), &limits, &output)?;
         let (waiting, wanted) = pass.take_waiting(&deferred);

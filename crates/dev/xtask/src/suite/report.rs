@@ -63,6 +63,11 @@ impl TestReport {
         self.results.iter().map(|result| result.name.as_str())
     }
 
+    /// Returns the name and the processor time of each test.
+    pub(crate) fn processor_times(&self) -> impl Iterator<Item = (&str, Duration)> {
+        self.results.iter().map(|result| (result.name.as_str(), result.processor_time))
+    }
+
     pub(super) fn len(&self) -> usize {
         self.results.len()
     }

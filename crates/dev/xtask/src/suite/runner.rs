@@ -1,12 +1,10 @@
 //! Runs each test once, several at a time, each within a time limit.
 
 use super::report::{TestOutcome, TestReport, TestResult};
-use super::{TestGroup, TestJob, generated};
-use crate::process::show;
+use super::{TestGroup, TestJob, TestTier, generated};
+use crate::process::{processor_time_of_children, show};
 use anyhow::{Context, Result};
-use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::signal::{Signal, kill};
-use nix::sys::time::TimeValLike;
 use nix::unistd::Pid;
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -23,7 +21,9 @@ pub(crate) struct RunLimits {
     pub(crate) servers: usize,
     /// Tests that only compute and run at a time.
     pub(crate) computing: usize,
-    /// A test that takes longer is killed, and has failed. One with the lowest priority gets ten times as long.
+    /// True if these get the lowest priority. Beside any other load on the machine they would hardly run then.
+    pub(crate) lowers_priority: bool,
+    /// A test that takes longer is killed, and has failed. One that only computes gets ten times as long.
     pub(crate) time: Duration,
     /// No test starts after this.
     pub(crate) until: Option<Instant>,
@@ -63,7 +63,7 @@ pub(crate) fn run(mut jobs: Vec<TestJob>, limits: &RunLimits, folder: &Path) -> 
             }
             while let Some(job) = queue.pop_front_if(|job| has_room(job.group, &running, limits)) {
                 let files = folder.join((report.len() + running.len()).to_string());
-                running.push(RunningTest::start(job, &files)?);
+                running.push(RunningTest::start(job, &files, limits)?);
             }
         }
         // Most tests end within milliseconds, and the others take seconds.
@@ -103,10 +103,10 @@ fn has_room(group: TestGroup, running: &[RunningTest], limits: &RunLimits) -> bo
 
 impl RunningTest {
     /// Starts a job. `files` is the path of its files, without an extension.
-    fn start(mut job: TestJob, files: &Path) -> Result<RunningTest> {
+    fn start(mut job: TestJob, files: &Path, limits: &RunLimits) -> Result<RunningTest> {
         let (output, skips) = (files.with_extension("output"), files.with_extension("skips"));
         let (file, _) = (File::create(&output)?, File::create(&skips)?);
-        if job.group == TestGroup::Computing {
+        if job.group == TestGroup::Computing && limits.lowers_priority {
             job.command = job.command_behind(&["nice", "-n", "19"]);
         }
         let inversions = files.with_extension("inversions");
@@ -140,12 +140,12 @@ impl RunningTest {
             () if self.output.with_extension("seed").exists() && !generated::is_listed(&self.job.name) => {
                 TestOutcome::Failed("it draws from the seed, and the soak leaves it out: add it to xtask/src/suite/generated.rs".into())
             }
-            () if !reasons.is_empty() => TestOutcome::Skipped(reasons),
+            () if !reasons.is_empty() => self.skipped(reasons),
             // The harness writes the counts in one piece. Another thread's output can split the words before them.
             () if !self.job.is_single_test || output.contains(". 1 passed") => {
                 TestOutcome::Passed
             }
-            () if output.contains("; 1 ignored") => TestOutcome::Skipped(vec!["marked as ignored".into()]),
+            () if output.contains("; 1 ignored") => self.skipped(vec!["marked as ignored".into()]),
             () => TestOutcome::Failed(format!("{output}\nthe process ended without the result of its test")),
         };
         Ok(Some(TestResult {
@@ -155,12 +155,13 @@ impl RunningTest {
             processor_time,
         }))
     }
-}
 
-/// Returns the processor time of all child processes that have been waited for, with that of their own children.
-fn processor_time_of_children() -> Result<Duration> {
-    let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
-    Ok(Duration::from_micros((usage.user_time() + usage.system_time()).num_microseconds().unsigned_abs()))
+    fn skipped(&self, reasons: Vec<String>) -> TestOutcome {
+        match self.job.tier {
+            TestTier::Basic => TestOutcome::Failed(format!("a basic test may not be skipped: {reasons:?}")),
+            TestTier::Rest => TestOutcome::Skipped(reasons),
+        }
+    }
 }
 
 /// Kills a process and all that it has started, and returns their command lines. Tests get no process group of their own, because
@@ -193,9 +194,10 @@ mod tests {
         let job = |(group, script): &(TestGroup, &str)| {
             let mut command = Command::new("sh");
             command.args(["-c", script]).current_dir(&folder);
-            TestJob { name: (*script).to_owned(), command, group: *group, is_single_test: true }
+            let tier = if script.ends_with("# basic") { TestTier::Basic } else { TestTier::Rest };
+            TestJob { name: (*script).to_owned(), command, group: *group, tier, is_single_test: true }
         };
-        let limits = RunLimits { servers: 4, computing: 2, time, until: None };
+        let limits = RunLimits { servers: 4, computing: 2, lowers_priority: true, time, until: None };
         let report =
             run(scripts.iter().map(job).collect(), &limits, &folder.join("output")).expect("they run");
         let marks = fs::read_to_string(folder.join("marks")).expect("a script has written it");
@@ -235,12 +237,13 @@ mod tests {
             "echo test result: ok, and another thread. 1 passed | tee marks",
             "echo helm is missing >> $REDOUBT_SKIPS; echo test result: ok. 1 passed",
             "echo helm is missing >> $REDOUBT_SKIPS; false",
+            "echo helm is missing >> $REDOUBT_SKIPS; echo test result: ok. 1 passed # basic",
             "echo test result: ok. 0 passed",
             "echo 'test result: ok. 0 passed; 0 failed; 1 ignored'",
         ];
         let (summary, _) = run_scripts("whole", LONG, &scripts.map(|script| (TestGroup::Computing, script)));
         assert!(summary.contains("helm is missing: 1 test\n"), "{summary}");
-        assert!(summary.ends_with("\n1 passed, 2 failed, 2 skipped"), "{summary}");
+        assert!(summary.ends_with("\n1 passed, 3 failed, 2 skipped"), "{summary}");
     }
 
     #[test]

@@ -66,11 +66,3 @@ fn rust_files(folder: &Path) -> Result<Vec<PathBuf>> {
     found.sort();
     Ok(found)
 }
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_tree_is_tidy() {
-        super::run().unwrap();
-    }
-}

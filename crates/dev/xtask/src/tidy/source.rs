@@ -99,6 +99,10 @@ pub(super) fn check(name: &str, text: &str) -> Vec<String> {
     if lines > FILE_LINES_MAX {
         offences.push(format!("{name}: {lines} lines, more than {FILE_LINES_MAX}"));
     }
+    if !name.ends_with("/compat.rs") && text.lines().any(|line| line.trim_start().starts_with("#[deprecated"))
+    {
+        offences.push(format!("{name}: a deprecated item belongs in its crate's `compat.rs`"));
+    }
     match syn::parse_file(text) {
         Ok(file) => {
             let mut visitor = SourceChecker { name, offences };
@@ -308,6 +312,8 @@ mod tests {
             format!("//! P.\nfn long() -> T {{ T {{\n{}}} }}\n", "    f: 1,\n".repeat(FUNCTION_LINES_MAX));
         assert!(check("a.rs", &record).is_empty());
         assert_eq!(check("a.rs", "fn f() {}").len(), 1);
+        let wrapper = "//!\n#[deprecated]\nfn f() {}";
+        assert_eq!(["src/a.rs", "src/compat.rs"].map(|name| check(name, wrapper).len()), [1, 0]);
         assert_eq!(check("a.rs", &format!("//!\n{}", "\n".repeat(FILE_LINES_MAX))).len(), 1);
         assert_eq!(check("a.rs", "//!\nfn f() { unsafe {} }").len(), 1);
         assert!(check("crates/data/store/src/table.rs", "//!\nfn f() { unsafe {} }").is_empty());

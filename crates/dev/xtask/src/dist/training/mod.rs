@@ -4,6 +4,7 @@ mod client;
 mod loads;
 mod nodes;
 
+use crate::process::{server_under_test, target_dir};
 use anyhow::{Context, Result};
 use client::{TrainingClient, drive};
 use loads::{COMMON, EVICTION, SET_UP, TYPES, TrainingLoad};
@@ -98,18 +99,14 @@ fn send(port: u16, loads: &[TrainingLoad], scale: f64) -> Result<()> {
     loads.iter().try_for_each(|load| drive(port, load, scale))
 }
 
-#[cfg(test)]
-mod tests {
-    use crate::process::target_dir;
-
-    /// Only a release makes the build with PGO, and should not be the first to notice that a command has changed.
-    #[test]
-    fn the_server_takes_the_training() {
-        let folder = target_dir().join("tmp/training");
-        let _ = std::fs::remove_dir_all(&folder);
-        let program = std::env::var_os("REDOUBT_SERVER");
-        let program = program.map_or_else(|| target_dir().join("debug/redoubt-server"), Into::into);
-        super::run(&program, &folder, 0.005).unwrap();
-        std::fs::remove_dir_all(folder).unwrap();
-    }
+/// `cargo xtask check-training`: runs a little of it on the tests' server. Only a release makes the build with PGO, and should not be the
+/// first to notice that a command has changed.
+///
+/// # Errors
+/// As `run`.
+pub(crate) fn check() -> Result<()> {
+    let folder = target_dir().join("tmp/training");
+    let _ = std::fs::remove_dir_all(&folder);
+    run(&server_under_test(), &folder, 0.005)?;
+    Ok(std::fs::remove_dir_all(folder)?)
 }

@@ -395,7 +395,7 @@ fn blocked_clients_are_reached_through_their_node() {
     assert_eq!(waiting.read().unwrap(), TestReply::Int(2));
     // Only what waits now is given up, whatever came behind it.
     let calls: [&[&str]; 3] = [&["BLPOP", "none", "0"], &["BLPOP", "some", "0"], &["GET", "k"]];
-    let pipeline: Vec<u8> = calls.iter().flat_map(|call| encode(call)).collect();
+    let pipeline = Vec::from_iter(calls.iter().map(|call| encode(call))).concat();
     waiting.send_raw(&pipeline).unwrap();
     unblock("TIMEOUT");
     assert!(waiting.read().unwrap().is_nil());
@@ -480,7 +480,7 @@ fn clients_stay_logged_in_when_users_change() {
 struct CountingWriter {
     stop: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
-    thread: std::thread::JoinHandle<(u64, Vec<String>)>,
+    thread: std::thread::JoinHandle<Vec<String>>,
 }
 
 impl CountingWriter {
@@ -493,17 +493,16 @@ impl CountingWriter {
         let mut client = node.client();
         let (stopped, counted) = (Arc::clone(&stop), Arc::clone(&acked));
         let thread = std::thread::spawn(move || {
-            let (mut unknown, mut errors) = (0, Vec::new());
+            let mut errors = Vec::new();
             while !stopped.load(SeqCst) {
                 let reply = write(&mut client, key);
                 if !reply.is_error() {
                     counted.fetch_add(1, SeqCst);
                 } else {
-                    unknown += u64::from(reply.text().contains("unknown"));
                     errors.push(reply.text());
                 }
             }
-            (unknown, errors)
+            errors
         });
         CountingWriter { stop, acked, thread }
     }
@@ -512,11 +511,11 @@ impl CountingWriter {
         self.acked.load(SeqCst)
     }
 
-    /// Acknowledged, of unknown outcome, and all errors.
-    fn end(self) -> (u64, u64, Vec<String>) {
+    /// Returns the number of acknowledged writes, and all errors.
+    fn end(self) -> (u64, Vec<String>) {
         self.stop.store(true, SeqCst);
-        let (unknown, errors) = self.thread.join().unwrap();
-        (self.acked.load(SeqCst), unknown, errors)
+        let errors = self.thread.join().unwrap();
+        (self.acked.load(SeqCst), errors)
     }
 }
 
@@ -534,29 +533,6 @@ fn pop(client: &mut TestClient, key: &str) -> TestReply {
     client.call(&["RPUSH", "queue", "x"]);
     client.call(&["BLPOP", "queue", "0"]);
     client.call(&["INCR", key])
-}
-
-#[test]
-fn what_was_acknowledged_outlives_the_primary() {
-    let mut deployment = TestDeployment::on_localhost(&[]);
-    let writers: Vec<_> = {
-        let others = deployment.others();
-        [(0, "one"), (1, "two"), (0, "three"), (1, "four")]
-            .into_iter()
-            .map(|(node, key)| (key, CountingWriter::start(others[node], key, increment)))
-            .collect()
-    };
-    until("all write", || writers.iter().all(|(_, writer)| writer.acked() > 100));
-    deployment.kill_primary();
-    let before: Vec<u64> = writers.iter().map(|(_, writer)| writer.acked()).collect();
-    until("all write again", || {
-        writers.iter().zip(&before).all(|((_, writer), before)| writer.acked() > before + 100)
-    });
-    for (key, writer) in writers {
-        let (acked, unknown, errors) = writer.end();
-        let counted: u64 = deployment.other().client().call(&["GET", key]).text().parse().unwrap();
-        assert_eq!((counted, unknown, errors), (acked, 0, Vec::new()), "{key}");
-    }
 }
 
 #[test]
@@ -584,7 +560,7 @@ fn a_primary_that_is_told_to_stop_costs_nothing() {
     all_write("all write on");
     let mut client = deployment.other().client();
     for (key, writer) in writers {
-        let (acked, _, errors) = writer.end();
+        let (acked, errors) = writer.end();
         assert!(errors.is_empty(), "{key}: {errors:?}");
         assert_eq!(client.call(&["GET", key]).text(), acked.to_string(), "{key}");
     }
@@ -618,7 +594,7 @@ fn a_planned_change_of_primary_is_no_error() {
     }
     let mut client = deployment.other().client();
     for (key, writer) in writers {
-        let (acked, _, errors) = writer.end();
+        let (acked, errors) = writer.end();
         assert!(errors.is_empty(), "{key}: {errors:?}");
         assert_eq!(client.call(&["GET", key]).text(), acked.to_string(), "{key}");
     }
@@ -679,7 +655,8 @@ fn a_pipeline_is_taken_whole_before_a_reply_is() {
     let deployment = TestDeployment::on_localhost(&[]);
     let mut client = deployment.other().client();
     let word = |number: usize| format!("{number:01024}");
-    let calls: Vec<u8> = (0..40_000).flat_map(|number| encode(&["SET", "k", &word(number), "GET"])).collect();
+    let calls =
+        Vec::from_iter((0..40_000).map(|number| encode(&["SET", "k", &word(number), "GET"]))).concat();
     client.send_blindly(&calls).expect("it is taken");
     assert_eq!(client.read().unwrap(), TestReply::Nil);
     for number in 0..39_999 {

@@ -1,6 +1,7 @@
 //! Clients that know nothing of shards, at any node of a cluster whose `ha-route` is `forward`.
 
 use redoubt_tests::client::encode;
+use redoubt_tests::conversation;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::wait::until;
 use redoubt_tests::{TestClient, TestReply, TestServer};
@@ -259,4 +260,13 @@ fn subscribers_of_every_node_get_each_message_once() {
             assert_eq!(subscriber.read().unwrap().list()[2].text(), number.to_string());
         }
     }
+}
+
+/// `--all` does this with all conversation files.
+#[test]
+fn with_ha_one_server_a_cluster_answers_the_commands_of_strings_as_one_server() {
+    let paths = conversation::find(&conversation::cases_dir().join("string")).unwrap();
+    let files = Vec::from_iter(paths.iter().map(|path| conversation::load(path).unwrap()));
+    let (failures, steps) = conversation::run_on_cluster(&files).unwrap();
+    assert!(failures.is_empty() && steps > 100, "{steps} steps ran:\n{}", failures.join("\n"));
 }

@@ -235,24 +235,6 @@ fn a_change_of_role_closes_only_the_clients_that_have_read_it() {
 }
 
 #[test]
-fn a_stopping_primary_takes_writes_while_a_new_controller_would_not_complete_its_handover() {
-    let mut all = TestDeployment::start(5, &[("ha-node-timeout", "15000")]);
-    let leads = |node: &TestNode| field(node, "ha", "ha_raft_role") == "leader";
-    let leader = all.nodes.iter().position(leads).unwrap();
-    all.nodes.remove(leader).stop();
-    let primary = &all.nodes[all.wait_ready()];
-    if leads(primary) {
-        primary.client().run("FAILOVER");
-    }
-    let primary = &all.nodes[all.wait_ready()];
-    let mut client = primary.client();
-    primary.signal("TERM");
-    until("it is unready", || field(primary, "ha", "ha_ready") == "0");
-    client.run_all(&["INCR n"; 50]);
-    assert_eq!(field(primary, "ha", "ha_serving"), "1");
-}
-
-#[test]
 fn writes_that_cannot_commit_without_the_stopping_node_get_an_error() {
     let mut all = TestDeployment::start(3, &[PATIENT[0], ("shutdown-timeout", "300")]);
     let primary = all.primary();

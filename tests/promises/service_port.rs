@@ -1,10 +1,7 @@
 //! The answers from which clients learn what they talk to, on the service port and on the other ports of a node.
 
-use redoubt_tests::certificates::{TestCertificates, cli};
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
-use redoubt_tests::ports::free_port;
-use redoubt_tests::process::printed;
 use redoubt_tests::wait::{field, info_field, until};
 use redoubt_tests::{TestClient, TestServer};
 
@@ -61,29 +58,6 @@ fn a_deployment_that_follows_another_server_claims_no_primary() {
     until("all are replicas", || all_are("slave"));
     until("it goes on alone", || !all.nodes[0].client().line("REPLICAOF NO ONE").is_error());
     until("all are primaries", || all_are("master"));
-}
-
-#[test]
-fn the_service_port_takes_tls_and_stays_open_when_other_ports_change() {
-    let Some(files) = TestCertificates::new() else { return };
-    if redoubt_tests::cluster::redis_cli(&["--version"]).is_none() {
-        return;
-    }
-    let mut all = TestDeployment::on_localhost(&[]);
-    let (replica, port) = ((all.primary() + 1) % 3, free_port());
-    let node = &mut all.nodes[replica];
-    node.stop();
-    node.set_all(&[("ha-service-port", &port.to_string()), ("tls-auth-clients", "no")]);
-    for (name, file) in
-        [("tls-cert-file", "server.crt"), ("tls-key-file", "server.key"), ("tls-ca-cert-file", "ca.crt")]
-    {
-        node.set(name, &files.text(file));
-    }
-    node.start();
-    all.settle();
-    all.nodes[replica].client().run(&format!("CONFIG SET tls-port {}", free_port()));
-    assert!(printed(&cli(&files, port, &[], &["ROLE"])).starts_with("master"));
-    assert_eq!(printed(&cli(&files, port, &[], &["INCR", "n"])), "1");
 }
 
 #[test]
