@@ -4,6 +4,8 @@
 
 const patience = 60_000;
 const callTimeout = 20_000;
+// Between two calls of a counter. It leaves the processors to the nodes.
+const pause = 20;
 const [library, address] = process.argv.slice(2);
 const [host, port] = address.split(":");
 
@@ -79,6 +81,7 @@ async function count(key) {
     const value = await repeat("incr", key);
     if (value <= last) throw new Error(`${key}: ${value} after ${last}`);
     last = value;
+    await sleep(pause);
   }
   const value = await repeat("get", key);
   if (last === 0 || value < last) throw new Error(`${key}: ${value}, was ${last}`);

@@ -8,8 +8,9 @@ import tempfile
 import yaml
 
 HELM, CHART, PROMTOOL = sys.argv[1:]
-# Minutes. Prometheus's time begins at 0, and one rule waits for two days.
-END = 3000
+# Minutes. Prometheus's time begins at 0, and the rule about comparisons waits for two days.
+END = 240
+LATER_ENDS = {"CopiesNotCompared": 3000}
 HEALTHY = {"up": 1, "redis_up": 1, "redoubt_memory_limit_bytes": 1}
 GONE = f"1x{END - 70} stale"
 # For each alert: the metrics of a healthy node, and those that differ when it is to fire.
@@ -37,14 +38,14 @@ CASES = {
 }
 
 
-def series(name, metrics):
+def series(name, metrics, end):
     labels = f'{{namespace="shop",job="{name}",service="{name}",instance="{name}-0"}}'
-    return [{"series": key + labels, "values": value if isinstance(value, str) else f"{value}x{END}"} for key, value in metrics.items()]
+    return [{"series": key + labels, "values": value if isinstance(value, str) else f"{value}x{end}"} for key, value in metrics.items()]
 
 
-def case(inputs, alerts):
+def case(inputs, alerts, end):
     samples = [{"labels": f'{{alertname="Redoubt{alert}"}}', "value": 1} for alert in alerts]
-    check = {"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": f"{END}m", "exp_samples": samples}
+    check = {"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": f"{end}m", "exp_samples": samples}
     return {"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}
 
 
@@ -54,8 +55,9 @@ def check(rules, is_of_one_release):
     for alert, (good, bad) in CASES.items():
         # The same trouble on a Redis, or on another release.
         other = {key: value for key, value in (HEALTHY | good | bad).items() if is_of_one_release or not key.startswith("redoubt_")}
-        tests.append(case(series("db", HEALTHY | good) + series("other", other | {"redis_up": 0}), []))
-        tests.append(case(series("db", HEALTHY | good | bad), [alert]))
+        end = LATER_ENDS.get(alert, END)
+        tests.append(case(series("db", HEALTHY | good, end) + series("other", other | {"redis_up": 0}, end), [], end))
+        tests.append(case(series("db", HEALTHY | good | bad, end), [alert], end))
     with tempfile.TemporaryDirectory() as folder:
         pathlib.Path(folder, "rules").write_text(yaml.safe_dump(rules))
         pathlib.Path(folder, "tests").write_text(yaml.safe_dump({"rule_files": ["rules"], "evaluation_interval": "30m", "tests": tests}))

@@ -16,6 +16,8 @@ from redis.cluster import RedisCluster
 host, port = sys.argv[1].rsplit(":", 1)
 PATIENCE = 60
 CALL_TIMEOUT = 20
+# Seconds between two rounds, which leave the processors to the nodes.
+PAUSE = 0.02
 ended = threading.Event()
 
 
@@ -37,6 +39,7 @@ def count(name):
                 continue
             assert value > counts[key], f"{key}: {value} after {counts[key]}"
             counts[key], last = value, time.monotonic()
+        time.sleep(PAUSE)
     for key, value in counts.items():
         assert value > 0 and int(client.get(key)) >= value, f"{key}: {client.get(key)}, was {value}"
 
@@ -60,6 +63,7 @@ async def count_async():
             if isinstance(value, int):
                 assert value > counts[number], f"{keys[number]}: {value} after {counts[number]}"
                 counts[number], last = value, time.monotonic()
+        await asyncio.sleep(PAUSE)
     for key, value in zip(keys, counts, strict=True):
         assert value > 0 and int(await client.get(key)) >= value, f"{key}: was {value}"
     await client.aclose()

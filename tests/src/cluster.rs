@@ -277,6 +277,9 @@ pub struct CountingClients {
     rust: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
 }
 
+/// The pause between two increments. Without one the clients take the processors from the nodes, whose steps the tests wait for.
+const COUNTING_PAUSE: Duration = Duration::from_millis(2);
+
 /// Counts up with redis-rs until it is to stop. As pools do, it replaces a connection that has failed: one that has lost a node may fail
 /// for ever.
 ///
@@ -295,6 +298,7 @@ fn count(client: &ClusterClient, mut connection: ClusterConnection, stops: &Atom
                 if is_last {
                     return assert!(last > 0, "it has counted");
                 }
+                std::thread::sleep(COUNTING_PAUSE);
             }
             Err(error) => {
                 assert!(answered.elapsed() < PATIENCE, "the cluster does not come back: {error}");

@@ -41,7 +41,7 @@ fn slots_move_while_clients_write_and_nodes_die() {
     let mut cluster = TestDeployment::start_cluster(2, 1, &[]);
     let filling = SpreadKeys::write(&cluster);
     let counters = CountingClients::start(&cluster);
-    let mut rng = fastrand::Rng::with_seed(25);
+    let mut rng = fastrand::Rng::with_seed(redoubt_effort::varied(25));
     let mut ends = Vec::new();
     for round in 0..6 {
         // Part of the slots may have stayed behind the last time.

@@ -26,7 +26,9 @@ const VALKEY_FILTER: &[u8] = b"\x01\x02\0\0\0\0\0\0\0\0\0\xe0\x3f\0\0\0\0\0\0\xe
     seedseedseedseedseedseedseedseed\0\0\0\0\0\0\0\0\0\0\x0a\0\0\0\0\0\0\0";
 
 /// Makes the calls that create one random value.
-struct ValueMaker {
+struct ValueMaker<'t> {
+    /// Random letters and digits, of which the words are parts.
+    text: &'t str,
     rng: Rng,
     key: String,
     count: usize,
@@ -34,7 +36,7 @@ struct ValueMaker {
     lines: Vec<String>,
 }
 
-impl ValueMaker {
+impl ValueMaker<'_> {
     /// Adds a call, in which `@` stands for the key.
     fn add(&mut self, line: &str) {
         self.lines.push(line.replace('@', &self.key));
@@ -51,7 +53,7 @@ impl ValueMaker {
             if self.rng.usize(0..one_in) == 0 {
                 let word: String = match self.rng.usize(0..=self.bytes) {
                     0 => self.rng.i32(..).to_string(),
-                    length => (0..length).map(|_| self.rng.alphanumeric()).collect(),
+                    length => self.text[self.rng.usize(..self.text.len() - length)..][..length].to_owned(),
                 };
                 let random = (self.rng.f64() * 100.0).to_string();
                 self.add(&line.replace('#', &number.to_string()).replace('%', &random).replace('&', &word));
@@ -144,19 +146,23 @@ impl ValueMaker {
     }
 }
 
-/// Creates two values of each type and size, all in one slot.
+/// Creates two values of each type in the smaller sizes, and one of the largest for a sample of the types. All are in one slot.
 fn fill(client: &mut TestClient) {
     let seed = redoubt_effort::seed();
     let mut rng = Rng::with_seed(seed);
+    let text: String = (0..1 << 20).map(|_| rng.alphanumeric()).collect();
+    let large_kinds = redoubt_effort::sample_of(ValueRef::type_names(), 5);
     for kind in ValueRef::type_names() {
-        let sizes = SIZES.iter().map(|size| (size, "")).chain(SIZES[..2].iter().map(|size| (size, "again")));
-        let long_stream = (kind == "stream").then_some((&SIZES[2], "again"));
+        let is_large = large_kinds.contains(&kind);
+        let sizes = SIZES[..2 + usize::from(is_large)].iter().map(|size| (size, ""));
+        let sizes = sizes.chain(SIZES[..2].iter().map(|size| (size, "again")));
+        let long_stream = (is_large && kind == "stream").then_some((&SIZES[2], "again"));
         for (&(count, bytes), suffix) in sizes.chain(long_stream) {
             let key = format!("{{t}}{kind}:{count}{suffix}");
             if kind == "bloomfltr" {
                 assert!(!client.call(&[b"BF.LOAD", key.as_bytes(), VALKEY_FILTER]).is_error());
             }
-            let mut maker = ValueMaker { rng: rng.fork(), key, count, bytes, lines: Vec::new() };
+            let mut maker = ValueMaker { text: &text, rng: rng.fork(), key, count, bytes, lines: Vec::new() };
             maker.make(kind);
             for lines in maker.lines.chunks(100) {
                 lines.iter().for_each(|line| client.send(&line.split(' ').collect::<Vec<_>>()).unwrap());

@@ -96,7 +96,8 @@ fn a_long_call_moves_and_does_the_same_as_on_its_worker() {
     for (moved, call) in (1..).zip(LONG) {
         let reply = client.line(call);
         let [_, _, replies] = ["MULTI", call, "EXEC"].map(|line| model.line(line));
-        assert!(!reply.is_error() && sorted(&reply) == sorted(&replies.list()[0]), "{call}");
+        let expected = replies.list().remove(0);
+        assert!(!reply.is_error() && (reply == expected || sorted(&reply) == sorted(&expected)), "{call}");
         assert_eq!(number(&moving, "stats", "redoubt_long_calls"), moved, "{call}");
         for field in ["keyspace_hits", "keyspace_misses", "total_error_replies"] {
             assert_eq!(number(&moving, "stats", field), number(&staying, "stats", field), "{field}: {call}");

@@ -15,11 +15,12 @@ const KEYS: usize = 20_000;
 fn fill(client: &mut TestClient, keys: usize) -> usize {
     let mut refused = 0;
     for from in (0..keys).step_by(500) {
-        let calls = (from..keys.min(from + 500)).flat_map(|number| {
-            let value: Vec<u8> = (0..1024).map(|_| fastrand::u8(b' '..b'~')).collect();
+        let calls = (from..keys.min(from + 500)).map(|number| {
+            let mut value = [0; 1024];
+            fastrand::fill(&mut value);
             encode(&[b"SET", number.to_string().as_bytes(), &value])
         });
-        client.send_raw(&calls.collect::<Vec<u8>>()).unwrap();
+        client.send_raw(&Vec::from_iter(calls).concat()).unwrap();
         let calls = from..keys.min(from + 500);
         let replies: Vec<TestReply> = calls.map(|_| client.read().unwrap()).collect();
         // Shown where the test fails.

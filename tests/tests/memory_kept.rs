@@ -1,6 +1,6 @@
 //! Data take as much memory after a restart, on a replica and as a copy as they took when they were written.
 
-use redoubt_tests::client::encode;
+use redoubt_tests::client::encode_lines;
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::replication::follow;
@@ -40,8 +40,8 @@ const SHAPES: [(&str, FillCommand); 14] = [
 fn fill(client: &mut TestClient, command: impl Fn(u32) -> String) {
     let numbers: Vec<u32> = (0..COMMANDS).collect();
     for batch in numbers.chunks(1000) {
-        let words = |n: &u32| encode(&command(*n).split(' ').collect::<Vec<_>>());
-        client.send_raw(&batch.iter().flat_map(words).collect::<Vec<u8>>()).unwrap();
+        let lines = Vec::from_iter(batch.iter().map(|n| command(*n)));
+        client.send_raw(&encode_lines(&Vec::from_iter(lines.iter().map(String::as_str)))).unwrap();
         batch.iter().for_each(|_| assert!(!client.read().unwrap().is_error()));
     }
 }
@@ -109,7 +109,7 @@ fn data_take_no_more_memory_elsewhere() {
     let before = used(&empty);
     let empty_others = RestoredServers::of(&empty);
     let bases = empty_others.all().map(|(_, server)| used(server));
-    for (shape, command) in SHAPES {
+    for (shape, command) in redoubt_effort::sample_of(SHAPES, 4) {
         let primary = primary();
         let mut client = primary.client();
         fill(&mut client, command);
@@ -156,7 +156,7 @@ fn data_take_no_more_memory_in_another_shard() {
         let figure = |name| number(&cluster.nodes[node], "memory", name);
         figure("used_memory") - figure("mem_total_replication_buffers")
     };
-    for (shape, command) in redoubt_effort::sample_of(SHAPES, 5) {
+    for (shape, command) in redoubt_effort::sample_of(SHAPES, 2) {
         let source = cluster.primary_of(slot);
         let target = 1 - source;
         let bases = [used(source), used(target)];

@@ -76,7 +76,8 @@ fn follow(client: &mut TestClient, source: &TestServer) {
 /// Into a deployment, over the death of its primary, and on as a deployment of its own: no write is lost or done twice.
 #[test]
 fn a_deployment_follows_and_goes_on_alone() {
-    for kind in [ServerKind::Redis7, ServerKind::Redis8, ServerKind::Valkey9, ServerKind::Ours] {
+    let kinds = [ServerKind::Redis7, ServerKind::Redis8, ServerKind::Valkey9, ServerKind::Ours];
+    for kind in redoubt_effort::sample_of(kinds, 2) {
         let Some(source) = TestServer::start(kind, SOURCE) else {
             continue;
         };

@@ -444,7 +444,7 @@ fn a_pipeline_is_taken_whole_before_a_reply_is() {
         assert!((0..400_000).all(|_| client.read().unwrap().text() == value), "{}", kind.name());
         // Beyond what is read ahead.
         let word = |number: usize| format!("{number:01024}");
-        let calls: Vec<u8> = (0..40_000).flat_map(|number| encode(&["ECHO", &word(number)])).collect();
+        let calls = Vec::from_iter((0..40_000).map(|number| encode(&["ECHO", &word(number)]))).concat();
         client.send_blindly(&calls).expect("long requests are taken");
         assert!((0..40_000).all(|number| client.read().unwrap().text() == word(number)), "{}", kind.name());
         assert_eq!(client.line("PING").to_string(), "+PONG");

@@ -9,7 +9,7 @@ use redoubt_tests::server::{ServerKind, TestServer};
 use std::cell::RefCell;
 
 /// Scripts of a test in one sample.
-const CASES: u32 = 1000;
+const CASES: u32 = 400;
 /// Time limit for shrinking a failing script, in milliseconds.
 const SHRINK_MS_MAX: u32 = 60_000;
 

@@ -56,6 +56,8 @@ fn balance(backends: Arc<Mutex<Vec<Backend>>>) -> SocketAddr {
 fn write(address: SocketAddr, writer: usize, done: &AtomicBool) -> (usize, Vec<String>) {
     let (mut count, mut errors, mut client) = (0, Vec::new(), None);
     while !done.load(Relaxed) {
+        // The nodes need the processors, and each key is looked up at the end.
+        std::thread::sleep(Duration::from_millis(1));
         let Some(open) = client.as_mut() else {
             client = TestClient::connect(address).ok();
             continue;

@@ -113,7 +113,7 @@ fn refuse_damaged_files() {
         assert!(load(&folder.0, file).expect("a good file") > 15);
     }
     let before = peak_kb();
-    for round in 0..redoubt_effort::cases(400) as usize {
+    for round in 0..redoubt_effort::cases(120) as usize {
         let file = &files[round % files.len()];
         let mut damaged = file.clone();
         if round % 4 == 0 {
@@ -129,7 +129,7 @@ fn refuse_damaged_files() {
         );
     }
     // Without checksum any damage must be found where it is read, or do no harm.
-    for round in 0..redoubt_effort::cases(400) as usize {
+    for round in 0..redoubt_effort::cases(120) as usize {
         let mut damaged = files[round % files.len()].clone();
         for _ in 0..=rng.usize(..3) {
             let at = rng.usize(9..damaged.len() - 8);

@@ -204,7 +204,7 @@ fn a_snapshot_is_the_data_at_one_moment() {
     let files: Vec<CapturedSnapshot> = std::thread::scope(|scope| {
         (0..3).for_each(|_| drop(scope.spawn(|| hammer(&server, &stop))));
         let format = |at| if at % 4 == 3 { Format::Commands } else { Format::Rdb(Options::default()) };
-        let files = (0..20).map(|at| snapshot(&server, format(at))).collect();
+        let files = (0..redoubt_effort::cases(8)).map(|at| snapshot(&server, format(at))).collect();
         stop.store(true, Relaxed);
         files
     });

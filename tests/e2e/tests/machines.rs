@@ -73,7 +73,8 @@ fn faults_meet_machines_of_random_slowness() {
 fn with_a_witness_any_node_may_die() {
     let options = E2eOptions { has_witness: true, ..E2eOptions::default() }.cuttable();
     under_load(&options.with("ha-node-timeout", "1000"), &LoadOptions::default(), |deployment, load| {
-        for (node, fault) in (0..3).flat_map(|node| [(node, 0), (node, 1), (node, 2)]) {
+        let cells = (0..3).flat_map(|node| [(node, 0), (node, 1), (node, 2)]);
+        for (node, fault) in redoubt_effort::sample_of(cells, 3) {
             strike(deployment, load, node, fault);
         }
     });

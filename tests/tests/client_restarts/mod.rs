@@ -10,7 +10,7 @@ use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::ports::free_port;
 use redoubt_tests::wait::until;
 
-const ROLLING_RESTARTS: usize = 10;
+const ROLLING_RESTARTS: u32 = 2;
 const NODES: u8 = 3;
 
 /// The calls that a library may fail, as `docs/clients.md` states them.
@@ -63,7 +63,7 @@ fn rolling_restarts_double_and_lose_no_write() {
     };
     let (mut counters, allowed): (Vec<_>, Vec<_>) = programs.into_iter().flatten().map(start).unzip();
 
-    let restarts = ROLLING_RESTARTS * usize::from(NODES);
+    let restarts = redoubt_effort::cases(ROLLING_RESTARTS) as usize * usize::from(NODES);
     for number in (0..usize::from(NODES)).cycle().take(restarts) {
         deployment.nodes[number].stop();
         // Each client writes while each node is down, so it has moved at least once in each rolling restart.

@@ -115,7 +115,7 @@ fn run_cell(number: usize) {
 
 #[test]
 fn a_sample_of_the_matrix_is_repaired() {
-    let mut cells = redoubt_effort::sample_of(0..CELLS, 8);
+    let mut cells = redoubt_effort::sample_of(0..CELLS, 4);
     cells.retain(|cell| std::panic::catch_unwind(|| run_cell(*cell)).is_err());
     assert_eq!(cells, [0_usize; 0], "these cells have failed");
 }

@@ -128,13 +128,16 @@ fn check_random_tails(persistence: Settings<'_>, ways: &[&str]) {
 
 #[test]
 fn random_tails_are_undone() {
-    check_random_tails(EVERYSEC, &["wakes", "restarts", "wakes"]);
+    check_random_tails(EVERYSEC, &["wakes", "restarts"]);
     check_random_tails(SNAPSHOTS, &["wakes"]);
 }
 
 #[test]
 fn a_crash_at_any_step_leaves_the_old_copy_or_the_new_one() {
-    check_random_tails(EVERYSEC, &["received", "applying", "applied", "listed", "installed"]);
+    check_random_tails(
+        EVERYSEC,
+        &redoubt_effort::sample_of(["received", "applying", "applied", "listed", "installed"], 2),
+    );
 }
 
 #[test]

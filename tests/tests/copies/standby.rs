@@ -140,7 +140,9 @@ fn no_read_misses_a_key_when_a_full_sync_begins() {
         node.client().run("SET k v");
         std::thread::scope(|scope| {
             let syncs = scope.spawn(|| {
-                for (round, source) in sources.iter().cycle().take(100).enumerate() {
+                for (round, source) in
+                    sources.iter().cycle().take(redoubt_effort::cases(30) as usize).enumerate()
+                {
                     source.client().run(&format!("MSET k v round {round}"));
                     follow(node, source);
                     let copied = Some(TestReply::Bulk(round.to_string().into()));

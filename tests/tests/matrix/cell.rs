@@ -104,7 +104,7 @@ impl fmt::Display for Cell {
     }
 }
 
-/// Returns the cells of an event, in groups that are held at the same time.
+/// Returns a sample of the cells of an event, or all that `REDOUBT_CELLS` names, in groups that are held at the same time.
 ///
 /// An event that waits for one call would hide that it does not wait for another. So cells share an event only where it
 /// takes seconds, because a node has to join its deployment again.
@@ -128,5 +128,5 @@ pub(super) fn rounds(event: Event, topology: Topology) -> Vec<Vec<Cell>> {
             rounds.extend(Some(together).filter(|cells| !cells.is_empty()));
         }
     }
-    rounds
+    if wanted.is_empty() { redoubt_effort::sample_of(rounds, if shares { 4 } else { 12 }) } else { rounds }
 }

@@ -37,7 +37,7 @@ fn run_round(site: &mut Site, event: Event, cells: &[Cell]) -> Vec<Vec<String>> 
     verdict::judge(site, &running, &mut calls)
 }
 
-/// Runs all cells of an event, and reports those that fail together.
+/// Runs the cells of an event, and reports those that fail together.
 fn run(event: Event, topology: Topology) {
     let (began, mut site) = (Instant::now(), Site::start(topology, event));
     if !site.has_hook() {

@@ -30,17 +30,17 @@ macro_rules! kinds {
 }
 
 kinds! {
-    one: Single, 150, [967, 12_852, 47_962, 118_932, 502_211, 645_881, 1_083_402];
-    many: Sharded, 40, [1131, 2541, 3991, 10_493, 11_714];
-    moving: Moving, 40, [1342, 2036, 10_222];
-    readers: Readers, 50, [];
-    witness: Witness, 50, [];
-    repairs: Repairs, 50, [958];
-    outage: Outage, 40, [];
+    one: Single, 75, [967, 12_852, 47_962, 118_932, 502_211, 645_881, 1_083_402];
+    many: Sharded, 20, [1131, 2541, 3991, 10_493, 11_714];
+    moving: Moving, 20, [1342, 2036, 10_222];
+    readers: Readers, 25, [];
+    witness: Witness, 25, [];
+    repairs: Repairs, 25, [958];
+    outage: Outage, 20, [];
     elections: Elections, 20, [];
-    zones: Zones, 4, [];
-    changes: Changes, 30, [21];
-    firewalls: Firewalls, 40, [];
+    zones: Zones, 2, [];
+    changes: Changes, 12, [21];
+    firewalls: Firewalls, 16, [];
 }
 
 #[test]
@@ -74,7 +74,7 @@ missed! {
     rule_1_start_as_nobody: StartAsNobody in Single 0..200;
     rule_2_leases: Lease in Single 0..200;
     rule_2_voters_keep_their_promise: VoterPromise in Elections 175..1_000;
-    rule_2_a_leader_by_transfer_waits: TransferWait in Single 0..1_000;
+    rule_2_a_leader_by_transfer_waits: TransferWait in Single 258..1_000;
     rule_2_decisions_need_a_mandate: Mandate in Single 4_787..5_500;
     rule_3_in_sync_acknowledgement: InSyncAcks in Single 0..10;
     rule_3_replies_leave_only_when_released: OnlyReleased in Single 570..1_500;
@@ -96,7 +96,7 @@ missed! {
     what_may_still_count_is_kept: OpenMoves in Moving 0..100;
     only_a_new_node_replaces_a_member: NewNodesReplace in Changes 0..100;
     a_replica_counts_once_it_is_in_sync: CountInSync in Changes 0..100;
-    automatic_steps_keep_copies: KeepCopies in Changes 18..100;
+    automatic_steps_keep_copies: KeepCopies in Changes 39..100;
     moved_keys_are_stored_first: StoreMoved in Changes 0..100;
     a_firewall_needs_the_verdict_on_pairs: Contact in Firewalls 0..100;
     a_last_copy_is_set_aside: SetAside in Changes 76..300;

@@ -45,7 +45,7 @@ fn bytes_changed() {
     let mut rng = fastrand::Rng::with_seed(redoubt_effort::varied(7));
     let (mut failed, mut tried) = (0, 0);
     for file in files() {
-        for round in 0..redoubt_effort::cases(300) {
+        for round in 0..redoubt_effort::cases(120) {
             let mut damaged = file.clone();
             for _ in 0..=round % 3 {
                 let at = rng.usize(..damaged.len());

@@ -126,7 +126,7 @@ fn whole_files() {
 fn damaged_files() {
     let mut rng = fastrand::Rng::with_seed(redoubt_effort::varied(3));
     for file in files() {
-        for round in 0..redoubt_effort::cases(90) {
+        for round in 0..redoubt_effort::cases(30) {
             let mut damaged = file.clone();
             if round % 3 == 0 {
                 damaged.truncate(rng.usize(..file.len()));

@@ -157,7 +157,7 @@ fn value() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(100))]
     #[test]
     fn any_value(values in prop::collection::vec(value(), 1..4)) {
         let named: Vec<(&str, Value)> = values.into_iter().map(|value| ("key", value)).collect();

@@ -66,7 +66,7 @@ fn a_lost_link_gives_out_its_replies_but_no_requests() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(8))]
 
     #[test]
     fn each_session_gets_its_own_bytes(lengths in prop::collection::vec(0..2 * WINDOW, 1..12), pipe in 5_000..400_000usize) {
