@@ -10,7 +10,7 @@ use std::fs;
 fn a_snapshot_of_redis_is_loaded_and_saved_in_its_format() {
     let folder = TestDir::with("dump.rdb", include_bytes!("../data/redis-7.0.rdb"));
     for _ in ["as Redis wrote it", "as we wrote it"] {
-        let server = TestServer::ours(&[("dir", folder.path())]);
+        let server = TestServer::ours(&[("dir", folder.path()), ("rdb-version", "10")]);
         let mut client = server.client();
         assert_eq!(client.run("GET text").text(), "hello");
         assert_eq!(client.run("PEXPIRETIME number").int(), 4_000_000_000_000);

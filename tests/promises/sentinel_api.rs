@@ -1,6 +1,7 @@
 //! Deployments as Sentinel clients, proxies and scripts see them.
 
 use redoubt_tests::client::ReadResult;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::ports::PORT;
 use redoubt_tests::server::our_program;
@@ -142,11 +143,11 @@ fn channels_of_both_ports_are_apart() {
 #[test]
 fn a_port_that_is_taken_is_named() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let port = taken.local_addr().unwrap().port().to_string();
+    let (port, folder) = (taken.local_addr().unwrap().port().to_string(), TestDir::empty());
     let output = Command::new(our_program())
         .args(["--port", "0", "--bind", "127.0.0.1", "--ha-enabled", "yes", "--ha-peers", "127.0.0.1:1"])
         .args(["--ha-sentinel-port", &port])
-        .current_dir(std::env::temp_dir())
+        .current_dir(&folder.0)
         .output()
         .unwrap();
     let said =
