@@ -22,6 +22,7 @@ mod tls;
 mod valkey;
 
 use super::value::{Value, ValueKind};
+use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Definition of one setting, a row of the table: its name, aliases, type, default, mutability and effect.
@@ -248,9 +249,17 @@ impl Setting {
 
 /// The index in `SETTINGS` of the setting called `name` (any case, old names too), and the name that matched.
 pub(super) fn find(name: &str) -> Option<(usize, &'static str)> {
-    SETTINGS.iter().enumerate().find_map(|(index, setting)| {
-        setting.names().find(|known| known.eq_ignore_ascii_case(name)).map(|known| (index, known))
-    })
+    // Each reading of all values asks for hundreds of names.
+    static BY_NAME: LazyLock<HashMap<String, (usize, &str)>> = LazyLock::new(|| {
+        let mut all = HashMap::new();
+        for (index, setting) in SETTINGS.iter().enumerate() {
+            for known in setting.names() {
+                all.entry(known.to_ascii_lowercase()).or_insert((index, known));
+            }
+        }
+        all
+    });
+    BY_NAME.get(&name.to_ascii_lowercase()).copied()
 }
 
 const I32: i64 = i32::MAX as i64;
