@@ -18,7 +18,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use table::{KUBERNETES, LIBRARIES, Need, NeedSource, OLDER_RELEASES, PEERS, RELEASED, TOOLS};
+use table::{KUBERNETES, LIBRARIES, Need, NeedSource, PEERS, RELEASED, SOAK_NEEDS, TOOLS};
 
 /// The file that marks a finished installation, and says what was installed.
 const STAMP: &str = "installed.txt";
@@ -47,7 +47,7 @@ impl SetUp {
     /// Plans the needs that provide one of these names.
     pub(crate) fn providing(names: &BTreeSet<String>) -> SetUp {
         let is_wanted = |need: &&Need| need.provides.iter().any(|name| names.contains(*name));
-        let needs = Vec::from_iter(suite_needs().chain(OLDER_RELEASES).filter(is_wanted));
+        let needs = Vec::from_iter(suite_needs().chain(SOAK_NEEDS).filter(is_wanted));
         let uses_python = needs.iter().any(|need| need.source.uses_python());
         let mut packages = system::missing_packages();
         packages.retain(|package| {
@@ -134,7 +134,7 @@ fn suite_needs() -> impl Iterator<Item = &'static Need> {
 /// Returns the names of what is not installed: first those that this machine can have, then the others.
 pub(crate) fn missing_names() -> (Vec<&'static str>, Vec<&'static str>) {
     let (mut possible, mut impossible) = (Vec::new(), Vec::new());
-    for need in suite_needs().chain(OLDER_RELEASES).filter(|need| !need.is_installed()) {
+    for need in suite_needs().chain(SOAK_NEEDS).filter(|need| !need.is_installed()) {
         let is_possible = need.source.obstacle(system::can_install()).is_none();
         (if is_possible { &mut possible } else { &mut impossible }).extend(need.provides);
     }
@@ -178,7 +178,7 @@ pub(crate) fn installed_variables() -> TestVariables {
         ("PYTHONDONTWRITEBYTECODE", PathBuf::new()),
     ];
     let mut folders = Vec::new();
-    let needs = [PEERS, LIBRARIES, TOOLS, KUBERNETES, OLDER_RELEASES].into_iter().flatten();
+    let needs = [PEERS, LIBRARIES, TOOLS, KUBERNETES, SOAK_NEEDS].into_iter().flatten();
     for need in needs.filter(|need| need.is_installed()) {
         let path = need.path();
         let values = match need.source {

@@ -3,7 +3,7 @@
 use super::SetUp;
 use super::table::{RELEASED, RELEASED_COMMIT};
 use crate::process::{cargo, output, packages, root, target_dir};
-use anyhow::Result;
+use anyhow::{Context, Result};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -29,9 +29,17 @@ pub(super) fn build(folder: &Path, commit: &str) -> Result<()> {
     output(git(&["archive", commit, "--output"]).arg(&archive))?;
     output(Command::new("tar").arg("-xf").arg(&archive).current_dir(folder))?;
     fs::remove_file(archive)?;
+    use_our_profiles(&folder.join("Cargo.toml"))?;
     output(cargo_in(folder, commit, "build")?.args(["--bin", SERVER]))?;
     fs::rename(folder.join("target/debug").join(SERVER), folder.join(SERVER))?;
     Ok(fs::remove_dir_all(folder.join("target"))?)
+}
+
+/// Replaces the profiles, which end a manifest, by those of this workspace. With others, cargo would compile dependencies a second time.
+fn use_our_profiles(manifest: &Path) -> Result<()> {
+    let start = |text: &str| text.find("\n[profile.").context("the manifest has no profile");
+    let (theirs, ours) = (fs::read_to_string(manifest)?, fs::read_to_string(root().join("Cargo.toml"))?);
+    Ok(fs::write(manifest, [&theirs[..start(&theirs)?], &ours[start(&ours)?..]].concat())?)
 }
 
 /// Installs the released version, and returns a command of cargo for its workspace.
@@ -49,7 +57,9 @@ fn cargo_in(folder: &Path, commit: &str, subcommand: &str) -> Result<Command> {
     // With the tests' build folder and `--workspace`, cargo finds the dependencies compiled, with the same features.
     command.current_dir(folder).env("CARGO_INCREMENTAL", "0").env("CARGO_BUILD_BUILD_DIR", target_dir());
     command.args([subcommand, "--locked", "--workspace", "--target-dir"]).arg(folder.join("target"));
-    for package in packages(folder)?.iter().filter_map(|package| package["name"].as_str()) {
+    // In the oldest releases, Lua is no member of the workspace.
+    let members = packages(folder)?;
+    for package in members.iter().filter_map(|package| package["name"].as_str()).chain(["redoubt-lua"]) {
         // Cargo tells two versions of a package apart only by their profiles, so each commit has one of its own.
         for setting in ["opt-level=0".to_owned(), format!("codegen-units={}", units_of(commit))] {
             command.arg("--config").arg(format!("profile.dev.package.{package}.{setting}"));

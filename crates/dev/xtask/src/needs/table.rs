@@ -147,8 +147,20 @@ pub(super) const RELEASED: Need = Need {
     provides: &["REDOUBT_RELEASED"],
 };
 
-/// Earlier versions from which a rolling upgrade works, down to the oldest. Only the soak asks for them.
-pub(super) const OLDER_RELEASES: &[Need] = &[
+/// The needs that only the soak asks for.
+pub(super) const SOAK_NEEDS: &[Need] = &[
+    // llama-index needs an older redisvl than the frameworks above.
+    Need {
+        folder: "tools/retrieval",
+        source: NeedSource::Python(&[
+            "llama-index-vector-stores-redis==0.9.0",
+            "onnxruntime==1.32.0",
+            "tokenizers==1.0.0",
+            "huggingface_hub==2.8.0",
+        ]),
+        provides: &["REDOUBT_RETRIEVAL_PYTHON"],
+    },
+    // Earlier versions from which a rolling upgrade works, down to the oldest.
     Need {
         folder: "tools/released-format-2",
         source: NeedSource::Commit("bfea3006"),
@@ -241,17 +253,6 @@ pub(super) const TOOLS: &[Need] = &[
             "redis-om==1.2.0",
         ]),
         provides: &["REDOUBT_FRAMEWORKS_PYTHON"],
-    },
-    // llama-index needs an older redisvl than the frameworks above.
-    Need {
-        folder: "tools/retrieval",
-        source: NeedSource::Python(&[
-            "llama-index-vector-stores-redis==0.9.0",
-            "onnxruntime==1.32.0",
-            "tokenizers==1.0.0",
-            "huggingface_hub==2.8.0",
-        ]),
-        provides: &["REDOUBT_RETRIEVAL_PYTHON"],
     },
     RELEASED,
 ];

@@ -75,6 +75,15 @@ const SOAK_ONLY: &[&str] = &[
     "tests/servers verdicts::builds_are_told_apart",
     // `applications::` and `matrix::imports::` kill nodes during moves too.
     "tests/servers cluster_slots::slots_move_while_clients_write_and_nodes_die",
+    // `faults_meet_machines_of_random_slowness` draws such machines, and `cluster_slots::a_new_shard_gets_its_share` grows a cluster.
+    "e2e/deployments machines::the_slowest_machines",
+    "tests/servers cluster_growth::more_nodes_are_more_shards",
+    "tests/servers one_address::tools::django_and_the_tools",
+    // A minute each, for a sweep of the zones and for values of 200 MB.
+    "tests/servers membership::each_zone_is_lost_and_restored_twice",
+    "e2e/deployments data::a_large_value_is_no_failure",
+    // Its packages take a minute to install. The suite runs four other frameworks over a failover.
+    "tests/servers search::frameworks::llama_index",
     // A minute for the embeddings of a real model. `search::beside_redis::` draws the same queries on random vectors.
     "tests/servers search::frameworks::real_sentences",
 ];

@@ -3,14 +3,14 @@
 /// The way in which a test shares the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TestGroup {
+    /// Needs a quiet machine. Runs at the beginning, beside nothing but computing of the lowest priority.
+    Alone,
     /// Breaks a deployment under load, with the default timeouts. Takes the room of two other tests of servers.
     Faults,
     /// Starts servers, and waits for them much of its time.
     Servers,
     /// Only computes. Beside the tests of `--all` it gets the lowest priority, and so the time that the servers leave.
     Computing,
-    /// Needs a quiet machine. Runs at the end, with nothing beside it.
-    Alone,
 }
 
 /// Folders of the packages whose tests start servers.

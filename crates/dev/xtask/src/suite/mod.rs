@@ -4,6 +4,7 @@ pub(crate) mod budget;
 mod compiler;
 mod generated;
 mod groups;
+mod idle;
 mod job;
 mod programs;
 pub(crate) mod report;
@@ -77,10 +78,11 @@ pub(crate) fn named(mut jobs: Vec<TestJob>, parts: &[String]) -> Result<Vec<Test
 pub(crate) fn run(mut jobs: Vec<TestJob>, policy: NeedsPolicy, until: Option<Instant>) -> Result<TestReport> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u32>().ok());
-    let servers = number("RUST_TEST_THREADS").map_or(2 * cores, |count| count as usize);
+    let threads = number("RUST_TEST_THREADS").map(|count| count as usize);
     let time = TIME_LIMIT.saturating_mul(number("REDOUBT_EFFORT").unwrap_or(1));
     let has_rest = jobs.iter().any(|job| job.tier == TestTier::Rest);
-    let mut limits = RunLimits { servers, computing: cores, lowers_priority: has_rest, time, until };
+    let (servers, further) = threads.map_or((2 * cores, cores), |count| (count, 0));
+    let mut limits = RunLimits { servers, further, computing: cores, lowers_priority: has_rest, time, until };
     let output = target_dir().join(format!("tmp/output-{}", std::process::id()));
     let (mut report, mut tried) = (TestReport::default(), BTreeSet::new());
     loop {

@@ -1,5 +1,6 @@
 //! Runs each test once, several at a time, each within a time limit.
 
+use super::idle::IdleMeter;
 use super::report::{TestOutcome, TestReport, TestResult};
 use super::{TestGroup, TestJob, TestTier, generated};
 use crate::process::{processor_time_of_children, show};
@@ -19,6 +20,8 @@ const PROGRESS: Duration = Duration::from_secs(30);
 pub(crate) struct RunLimits {
     /// Tests of servers that run at a time.
     pub(crate) servers: usize,
+    /// Tests of servers that may run in addition. One starts whenever the others have left the machine idle for a while.
+    pub(crate) further: usize,
     /// Tests that only compute and run at a time.
     pub(crate) computing: usize,
     /// True if these get the lowest priority. Beside any other load on the machine they would hardly run then.
@@ -56,12 +59,15 @@ pub(crate) fn run(mut jobs: Vec<TestJob>, limits: &RunLimits, folder: &Path) -> 
     let (computing, others): (VecDeque<_>, _) =
         jobs.into_iter().partition(|job| job.group == TestGroup::Computing);
     let (mut queues, mut running, mut report) = ([computing, others], Vec::new(), TestReport::default());
+    let mut idleness = IdleMeter::start();
     while !running.is_empty() || queues.iter().any(|queue| !queue.is_empty()) {
+        let mut is_idle = idleness.found_room();
         for queue in &mut queues {
             if limits.until.is_some_and(|until| Instant::now() > until) {
                 queue.clear();
             }
-            while let Some(job) = queue.pop_front_if(|job| has_room(job.group, &running, limits)) {
+            while let Some(job) = queue.pop_front_if(|job| has_room(job.group, &running, limits, is_idle)) {
+                is_idle = false;
                 let files = folder.join((report.len() + running.len()).to_string());
                 running.push(RunningTest::start(job, &files, limits)?);
             }
@@ -89,14 +95,15 @@ pub(crate) fn run(mut jobs: Vec<TestJob>, limits: &RunLimits, folder: &Path) -> 
     Ok(report)
 }
 
-fn has_room(group: TestGroup, running: &[RunningTest], limits: &RunLimits) -> bool {
+fn has_room(group: TestGroup, running: &[RunningTest], limits: &RunLimits, is_idle: bool) -> bool {
     let count = |group| running.iter().filter(|test| test.job.group == group).count();
     let servers = 2 * count(TestGroup::Faults) + count(TestGroup::Servers);
     match group {
-        _ if running.is_empty() => true,
-        TestGroup::Faults => servers + 2 <= limits.servers.max(2),
-        TestGroup::Servers => servers < limits.servers,
         TestGroup::Computing => count(TestGroup::Computing) < limits.computing,
+        _ if count(TestGroup::Alone) > 0 => false,
+        _ if servers == 0 => true,
+        TestGroup::Faults => servers + 2 <= limits.servers,
+        TestGroup::Servers => servers < limits.servers + if is_idle { limits.further } else { 0 },
         TestGroup::Alone => false,
     }
 }
@@ -197,7 +204,8 @@ mod tests {
             let tier = if script.ends_with("# basic") { TestTier::Basic } else { TestTier::Rest };
             TestJob { name: (*script).to_owned(), command, group: *group, tier, is_single_test: true }
         };
-        let limits = RunLimits { servers: 4, computing: 2, lowers_priority: true, time, until: None };
+        let limits =
+            RunLimits { servers: 4, further: 0, computing: 2, lowers_priority: true, time, until: None };
         let report =
             run(scripts.iter().map(job).collect(), &limits, &folder.join("output")).expect("they run");
         let marks = fs::read_to_string(folder.join("marks")).expect("a script has written it");
@@ -247,11 +255,11 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_needs_a_quiet_machine_runs_after_all_others() {
-        let others = [TestGroup::Servers, TestGroup::Computing, TestGroup::Faults];
-        let mut scripts = vec![(TestGroup::Alone, "echo alone >> marks")];
-        scripts.extend(others.repeat(4).into_iter().map(|group| (group, "sleep 0.05; echo other >> marks")));
-        assert_eq!(run_scripts("alone", LONG, &scripts).1, "other\n".repeat(12) + "alone\n");
+    fn a_test_that_needs_a_quiet_machine_runs_before_all_other_tests_of_servers() {
+        let others = [TestGroup::Servers, TestGroup::Faults].repeat(4);
+        let mut scripts = Vec::from_iter(others.into_iter().map(|group| (group, "echo other >> marks")));
+        scripts.extend([(TestGroup::Alone, "echo begun >> marks; sleep 0.05; echo ended >> marks"); 2]);
+        assert_eq!(run_scripts("alone", LONG, &scripts).1, "begun\nended\n".repeat(2) + &"other\n".repeat(8));
     }
 
     #[test]
