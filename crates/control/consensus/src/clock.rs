@@ -20,16 +20,23 @@ pub(super) struct ClockConverter {
     bases: Mutex<VecDeque<(Instant, Duration)>>,
 }
 
+/// Reads the two clocks. In the other order, a thread that is preempted in between would take the pause for sleep, and every later
+/// lease would be longer by that much.
+fn read_both(monotonic: impl Fn() -> Instant, boot: impl Fn() -> Duration) -> (Instant, Duration) {
+    let boot = boot();
+    (monotonic(), boot)
+}
+
 impl ClockConverter {
     pub(super) fn new() -> ClockConverter {
-        let origin = Instant::now();
-        ClockConverter { origin, bases: Mutex::new([(origin, since_boot())].into()) }
+        let (origin, boot) = read_both(Instant::now, since_boot);
+        ClockConverter { origin, bases: Mutex::new([(origin, boot)].into()) }
     }
 
     /// Compares the monotonic clock with the time since boot, to detect that the machine has slept. Call it often.
     pub(super) fn observe(&self) {
-        let instant = Instant::now();
-        self.observe_at(instant, since_boot());
+        let (instant, boot) = read_both(Instant::now, since_boot);
+        self.observe_at(instant, boot);
     }
 
     fn observe_at(&self, instant: Instant, boot: Duration) {
@@ -55,6 +62,17 @@ impl ClockConverter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pause_between_the_two_readings_makes_no_moment_later() {
+        let (clock, passed) = (ClockConverter::new(), std::cell::Cell::new(Duration::ZERO));
+        let (_, base) = clock.bases.lock()[0];
+        let before = clock.time_of(clock.origin + Duration::from_secs(1));
+        let read = || passed.replace(passed.get() + Duration::from_millis(50));
+        let (instant, boot) = read_both(|| clock.origin + read(), || base + read());
+        clock.observe_at(instant, boot);
+        assert_eq!(clock.time_of(clock.origin + Duration::from_secs(1)), before);
+    }
 
     #[test]
     fn sleep_makes_moments_earlier_not_later() {
