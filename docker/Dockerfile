@@ -11,8 +11,11 @@ RUN if [ "$PROFILE" = dist ] && command -v rustup; then rustup component add llv
 WORKDIR /source
 COPY . .
 # Packages and what was built before stay in caches of the builder: a second build compiles what has changed.
+# Each platform has its own, because one buildx builds them side by side.
+ARG TARGETPLATFORM
 # Every name is the same program, which looks at how it was called.
-RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
+RUN --mount=type=cache,id=redoubt-registry-$TARGETPLATFORM,sharing=locked,target=/usr/local/cargo/registry \
+    --mount=type=cache,id=redoubt-target-$TARGETPLATFORM,sharing=locked,target=/source/target \
     case "$PROFILE" in dist) folder=programs/pgo ;; dev) folder=debug ;; *) folder=$PROFILE ;; esac \
     && if [ "$PROFILE" = dist ]; then cargo xtask pgo; \
         else cargo build --profile "$PROFILE" --locked --package redoubt-daemon --bin redoubt-server; fi \

@@ -16,7 +16,7 @@ version=$version$(TZ=UTC git -C "$here" log -1 --date=format-local:%Y%m%d.%H%M -
 # What the program needs, by what is in it.
 needs=$(LC_ALL=C readelf --wide --file-header --dynamic --version-info "$program")
 glibc=$(echo "$needs" | grep -o 'GLIBC_[0-9.]*' | cut -d _ -f 2 | sort --version-sort | tail -n 1)
-depends="adduser, libc6 (>= $glibc)"
+depends="adduser, init-system-helpers, libc6 (>= $glibc)"
 case $needs in *libgcc_s.so.1*) depends="$depends, libgcc-s1" ;; esac
 case $needs in
 *X86-64*) architecture=amd64 ;;
@@ -53,12 +53,15 @@ cat > "$root/DEBIAN/postinst" << 'END'
 set -e
 if [ "$1" = configure ]; then
     getent passwd redoubt > /dev/null || adduser --system --group --home /var/lib/redoubt redoubt
-    chown root:redoubt /etc/redoubt /etc/redoubt/redoubt.conf
-    chmod 770 /etc/redoubt
+    # Only once. Later the modes are the administrator's, and the service can replace the file by a link.
+    if [ -z "$2" ]; then
+        chown --no-dereference root:redoubt /etc/redoubt/redoubt.conf /etc/redoubt
+        chmod 770 /etc/redoubt
+    fi
     if [ -d /run/systemd/system ]; then
         systemctl daemon-reload
         # An upgrade goes on with what ran; a new installation waits for its settings.
-        [ -z "$2" ] || systemctl try-restart redoubt.service
+        [ -z "$2" ] || deb-systemd-invoke try-restart redoubt.service
     fi
 fi
 END
@@ -66,7 +69,8 @@ cat > "$root/DEBIAN/prerm" << 'END'
 #!/bin/sh
 set -e
 if [ "$1" = remove ] && [ -d /run/systemd/system ]; then
-    systemctl disable --now redoubt.service
+    deb-systemd-invoke stop redoubt.service
+    systemctl disable redoubt.service
 fi
 END
 cat > "$root/DEBIAN/postrm" << 'END'

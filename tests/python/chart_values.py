@@ -50,6 +50,33 @@ def passwords():
     assert base64.b64decode(name) == b"default" and "optional" not in login["username"]
 
 
+def node_passwords():
+    assert "node-password" not in json.dumps(render(PASSWORD))
+    own = render({"auth": {"password": "pw", "nodePassword": "other"}})
+    assert base64.b64decode(own["Secret demo-redoubt-nodes"]["data"]["password"]) == b"other"
+    given = render({"auth": {"password": "pw", "existingNodeSecret": "mine", "existingNodeSecretKey": "key"}})
+    for objects, name, key in [(own, "demo-redoubt-nodes", "password"), (given, "mine", "key")]:
+        [secret] = [volume["secret"] for volume in pod(objects)["volumes"] if volume["name"] == "node-password"]
+        assert (secret["secretName"], secret["items"]) == (name, [{"key": key, "path": "password"}])
+        assert {"name": "REDOUBT_NODE_PASSWORD_FILE", "value": "/node-password/password"} in pod(objects)["containers"][0]["env"]
+
+
+def large_numbers():
+    """Helm reads the numbers of a file as floats, and prints those from a million on with an exponent."""
+
+    def unbounded(schema):
+        kinds = schema.get("type", [])
+        if "integer" in kinds and "maximum" not in schema:
+            return 2592000
+        inner = {name: unbounded(part) for name, part in schema.get("properties", {}).items()}
+        return {name: value for name, value in inner.items() if value}
+
+    values = unbounded(json.loads(pathlib.Path(CHART, "values.schema.json").read_text()))
+    values["backup"] |= {"enabled": True, "claim": "backups"}
+    objects = render(PASSWORD | values | {"metrics": {"prometheusRule": True}})
+    assert "snapshot-every 2592000\n" in settings(objects) and not re.search(r"\de\+\d|2592000\.0", json.dumps(objects))
+
+
 def sizes():
     for values, nodes, shards in [
         ({"mode": "cluster"}, 6, 3),
@@ -274,6 +301,8 @@ def removed_values():
 
 
 labels()
+node_passwords()
+large_numbers()
 outside()
 removed_values()
 for test in [passwords, sizes, rights, backups, merged, platforms, draining, service_port, mixed_pods, manifests, inside_another]:

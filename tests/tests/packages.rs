@@ -36,6 +36,9 @@ exec chroot root sh -ec '
     redoubt-server --version
     stat --format "%U:%G %a" /etc/redoubt/redoubt.conf
     redoubt-server --check-config /etc/redoubt/redoubt.conf
+    chmod 750 /etc/redoubt && touch /target && ln --symbolic --force /target /etc/redoubt/redoubt.conf
+    /var/lib/dpkg/info/redoubt.postinst configure 0.0.1
+    echo after an upgrade: $(stat --format "%a" /etc/redoubt) $(stat --format "%G" /target)
     dpkg --purge redoubt
     test ! -e /usr/bin/redoubt-server && test -d /var/lib/redoubt'
 "#;
@@ -134,7 +137,7 @@ fn the_debian_package_installs_and_leaves() {
         install
     };
     let said = run(&mut install(REMOVE));
-    for part in ["Redoubt server v=", "root:redoubt 640", "Configuration OK"] {
+    for part in ["Redoubt server v=", "root:redoubt 640", "Configuration OK", "after an upgrade: 750 root"] {
         assert!(said.contains(part), "{part} is missing:\n{said}");
     }
     // Its version has the date and the commit: later ones are upgrades. What it needs is computed.

@@ -14,24 +14,39 @@ pub fn files() -> SecretFiles {
 /// # Errors
 /// When that file cannot be read.
 pub fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Option<String>, String> {
-    let password = match variable("REDOUBT_PASSWORD_FILE").filter(|path| !path.is_empty()) {
-        Some(path) => {
-            let text = std::fs::read(&path).map(|bytes| decode_text(&bytes));
-            let text = text.map_err(|error| format!("REDOUBT_PASSWORD_FILE: {path}: {error}"))?;
-            if text.trim().is_empty() {
-                return Err(format!("REDOUBT_PASSWORD_FILE: {path}: there is no password in it"));
-            }
-            Some(text)
-        }
-        None => variable("REDOUBT_PASSWORD"),
-    };
-    let password = password.map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
+    let password = read_file("REDOUBT_PASSWORD_FILE", &variable)?
+        .or_else(|| variable("REDOUBT_PASSWORD").map(without_line_end));
     Ok(password.filter(|password| !password.is_empty()))
 }
 
+/// Returns the password in the file that the variable `name` names, if it does.
+fn read_file(name: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Option<String>, String> {
+    let Some(path) = variable(name).filter(|path| !path.is_empty()) else { return Ok(None) };
+    let text = decode_text(&std::fs::read(&path).map_err(|error| format!("{name}: {path}: {error}"))?);
+    if text.trim().is_empty() {
+        return Err(format!("{name}: {path}: there is no password in it"));
+    }
+    Ok(Some(without_line_end(text)))
+}
+
+fn without_line_end(text: String) -> String {
+    text.trim_end_matches(['\r', '\n']).to_owned()
+}
+
+/// Returns the configuration with this password in a setting, if that is empty.
+fn fill(config: Config, name: &str, password: &str) -> Result<Config, String> {
+    if config.get(&[name]).iter().any(|(_, value)| !value.is_empty()) {
+        return Ok(config);
+    }
+    config.with(name, password).map_err(|error| format!("the password cannot be used: {error}"))
+}
+
 /// Returns the configuration with the environment's password, if any, as `requirepass` and `masterauth` where these are
-/// empty. Fails if the line of the default user would leave the server open all the same.
+/// empty. `REDOUBT_NODE_PASSWORD_FILE` names a file with a separate `masterauth`. Fails if the line of the default user would leave the server open all the same.
 pub fn add(mut config: Config, variable: impl Fn(&str) -> Option<String>) -> Result<Config, String> {
+    if let Some(password) = read_file("REDOUBT_NODE_PASSWORD_FILE", &variable)? {
+        config = fill(config, "masterauth", &password)?;
+    }
     let Some(password) = read(variable)? else { return Ok(config) };
     let lines = config.listed_users()?;
     if lines.iter().any(|user| user.name() == b"default" && user.is_on() && user.needs_no_password()) {
@@ -41,14 +56,7 @@ pub fn add(mut config: Config, variable: impl Fn(&str) -> Option<String>) -> Res
                 .into(),
         );
     }
-    for name in ["requirepass", "masterauth"] {
-        if config.get(&[name]).iter().all(|(_, value)| value.is_empty()) {
-            config = config
-                .with(name, &password)
-                .map_err(|error| format!("the password cannot be used: {error}"))?;
-        }
-    }
-    Ok(config)
+    fill(fill(config, "requirepass", &password)?, "masterauth", &password)
 }
 
 #[cfg(test)]
@@ -74,6 +82,13 @@ mod tests {
             ("pw".into(), "other".into())
         );
         assert_eq!(value(&add(Config::new(), |_| None).unwrap(), "requirepass"), "");
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+        let both =
+            |name: &str| from(name).or((name == "REDOUBT_NODE_PASSWORD_FILE").then(|| file.to_owned()));
+        let config = add(Config::new(), both).unwrap();
+        assert!(
+            value(&config, "requirepass") == "pw" && value(&config, "masterauth").starts_with("[package]")
+        );
         let missing = add(Config::new(), |name| name.ends_with("FILE").then(|| "/no/such".to_owned()));
         assert!(missing.unwrap_err().contains("/no/such"));
         let empty = add(Config::new(), |name| name.ends_with("FILE").then(|| "/dev/null".to_owned()));

@@ -37,6 +37,11 @@ auth:
   # minutes, without a restart, and accept the former one for ten minutes more.
   existingSecret: ""
   existingSecretKey: password
+  # A separate password for the nodes (masterauth), so that the clients' password admits no node. Give it, or name a Secret that
+  # has it. A node reads it at its start.
+  nodePassword: ""
+  existingNodeSecret: ""
+  existingNodeSecretKey: password
 
 # More users: lines as of ACL SETUSER, without that. They stand in a Secret. Changes reach the nodes without a restart, and a user
 # whose line is gone is deleted.

@@ -67,6 +67,12 @@ helm.sh/chart: {{ include "redoubt.labelValue" (printf "%s-%s" .Chart.Name .Char
 {{- tpl .Values.auth.existingSecret . | default (include "redoubt.name" .) -}}
 {{- end }}
 
+{{- /* The Secret with the separate password of the nodes, if there is one. */}}
+{{- define "redoubt.nodeSecret" -}}
+{{- if .Values.auth.existingNodeSecret }}{{ tpl .Values.auth.existingNodeSecret . }}
+{{- else if .Values.auth.nodePassword }}{{ include "redoubt.name" . }}-nodes{{ end -}}
+{{- end }}
+
 {{- define "redoubt.secretKey" -}}
 {{- .Values.auth.existingSecret | empty | ternary "password" .Values.auth.existingSecretKey -}}
 {{- end }}

@@ -11,8 +11,8 @@ maxmemory-policy {{ kindIs "invalid" .Values.maxmemoryPolicy | ternary "noevicti
 appendonly {{ ternary "yes" "no" .Values.appendonly }}
 appendfsync {{ kindIs "invalid" .Values.appendfsync | ternary "everysec" .Values.appendfsync }}
 {{- if .Values.snapshots.everySeconds }}
-snapshot-every {{ .Values.snapshots.everySeconds }}
-snapshot-keep {{ .Values.snapshots.keep }}
+snapshot-every {{ int64 .Values.snapshots.everySeconds }}
+snapshot-keep {{ int64 .Values.snapshots.keep }}
 {{- end }}
 {{- if .Values.tls.enabled }}
 {{- if eq (include "redoubt.tlsStep" .) "3" }}

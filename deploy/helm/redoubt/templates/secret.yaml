@@ -33,6 +33,18 @@ type: Opaque
 data:
   username: {{ "default" | b64enc }}
 {{- end }}
+{{- if and .Values.auth.nodePassword (not .Values.auth.existingNodeSecret) }}
+---
+# Apart from the clients' password, so that applications can mount that.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-nodes
+  labels: {{- include "redoubt.labels" . | nindent 4 }}
+type: Opaque
+data:
+  password: {{ b64enc .Values.auth.nodePassword }}
+{{- end }}
 {{- if include "redoubt.hasUsersFile" . }}
 ---
 # Also without users: the nodes delete those whose lines are gone.

@@ -52,6 +52,9 @@ env:
   {{- if .Values.auth.enabled }}
   - {name: REDOUBT_PASSWORD_FILE, value: /password/{{ include "redoubt.secretKey" . }}}
   {{- end }}
+  {{- if include "redoubt.nodeSecret" . }}
+  - {name: REDOUBT_NODE_PASSWORD_FILE, value: /node-password/password}
+  {{- end }}
   {{- if include "redoubt.hasUsersFile" . }}
   - {name: REDOUBT_USERS_FILE, value: /users/users.conf}
   {{- end }}
@@ -88,7 +91,7 @@ readinessProbe:
 # Services stop sending clients here before the node hands over and ends.
 lifecycle:
   preStop:
-    sleep: {seconds: {{ .Values.drainSeconds }}}
+    sleep: {seconds: {{ int64 .Values.drainSeconds }}}
 {{- end }}
 securityContext: {{- include "redoubt.containerSecurity" . | nindent 2 }}
 resources: {{- toYaml .Values.resources | nindent 2 }}
@@ -96,6 +99,9 @@ volumeMounts:
   - {name: data, mountPath: /data}
   - {name: config, mountPath: /config, readOnly: true}
   {{- include "redoubt.secretMounts" . }}
+  {{- if include "redoubt.nodeSecret" . }}
+  - {name: node-password, mountPath: /node-password, readOnly: true}
+  {{- end }}
   {{- if include "redoubt.hasUsersFile" . }}
   - {name: users, mountPath: /users, readOnly: true}
   {{- end }}
@@ -133,6 +139,11 @@ volumes:
   - name: config
     configMap: {name: {{ $name }}}
   {{- include "redoubt.secretVolumes" . }}
+  {{- with include "redoubt.nodeSecret" . }}
+  {{- $key := empty $.Values.auth.existingNodeSecret | ternary "password" ($.Values.auth.existingNodeSecretKey | default "password") }}
+  - name: node-password
+    secret: {secretName: {{ quote . }}, defaultMode: 0440, items: [{key: {{ quote $key }}, path: password}]}
+  {{- end }}
   {{- if include "redoubt.hasUsersFile" . }}
   - name: users
     secret: {secretName: {{ $name }}-users, defaultMode: 0440, optional: {{ empty .Values.users }}}
