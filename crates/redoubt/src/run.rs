@@ -12,6 +12,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 /// Runs the server until a signal or SHUTDOWN ends it. The error is for the operator.
 pub(crate) fn run(config: Config) -> Result<(), String> {
@@ -79,14 +80,40 @@ fn check_folder(values: &Values) -> Result<(), String> {
     Ok(())
 }
 
+/// Opens the server. A node waits for the addresses of `bind`, which a machine may get after its boot. `None` if a signal ends that wait.
+fn open(config: &Config, founders: Founders, signals: &process::Signals) -> Result<Option<Handle>, String> {
+    const TRY_EVERY: Duration = Duration::from_millis(250);
+    const LOG_EVERY: Duration = Duration::from_secs(30);
+    let (values, mut logs_at) = (config.values(), Instant::now());
+    loop {
+        let builder = Server::builder().config(config.clone()).founders(founders);
+        let error = match builder.secret_files(redoubt_tools::password::files()).open() {
+            Err(StartError::Listen(error))
+                if values.ha.enabled && error.kind() == ErrorKind::AddrNotAvailable =>
+            {
+                error
+            }
+            outcome => return outcome.map(Some).map_err(|error| error.to_string()),
+        };
+        if Instant::now() >= logs_at {
+            logs_at = Instant::now() + LOG_EVERY;
+            tracing::warn!("This node waits for an address to listen on: {error}");
+            supervisor::notify(
+                &values,
+                &format!("STATUS=Waiting for an address: {}\n", error.to_string().escape_debug()),
+            );
+        }
+        std::thread::sleep(TRY_EVERY);
+        if signals.is_pending() {
+            return Ok(None);
+        }
+    }
+}
+
 fn serve(config: Config, values: &Values, signals: process::Signals) -> Result<(), String> {
     let stateful_set = StatefulSet::from_environment()?.filter(|_| values.ha.enabled);
-    let server = Server::builder()
-        .config(config)
-        .founders(if stateful_set.is_some() { Founders::Unknown } else { Founders::Configured })
-        .secret_files(redoubt_tools::password::files())
-        .open()
-        .map_err(|error| error.to_string())?;
+    let founders = if stateful_set.is_some() { Founders::Unknown } else { Founders::Configured };
+    let Some(server) = open(&config, founders, &signals)? else { return Ok(()) };
     logging::serve(server.shared());
     tracing::warn!("Server initialized");
     let follower =
@@ -154,6 +181,7 @@ fn handle_signals(
         }
         tracing::warn!("Received {} scheduling shutdown...", signal.name());
         let values = shared.values();
+        supervisor::notify_stopping(&values);
         let mut how = Shutdown::from_words(match signal {
             process::Signal::Int => &values.shutdown_on_sigint,
             process::Signal::Term => &values.shutdown_on_sigterm,

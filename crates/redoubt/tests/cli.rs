@@ -334,6 +334,14 @@ fn a_supervisor_is_told() {
     server.signal("TERM");
     assert_eq!(receive(), "STOPPING=1\n");
     drop(server);
+    // A SHUTDOWN may be aborted, after which systemd must still send its signal.
+    let server = CliServer::start_in(&[("NOTIFY_SOCKET", &path)], &slow);
+    assert!(receive().contains("READY=1") && server.ask("SET k v").contains("OK"));
+    std::thread::scope(|scope| {
+        scope.spawn(|| server.ask("SHUTDOWN"));
+        while !server.ask("SHUTDOWN ABORT").contains("OK") {}
+    });
+    drop(server);
     // Nobody is told who did not ask.
     let server = CliServer::start_in(&[("NOTIFY_SOCKET", &path)], &[]);
     server.signal("TERM");

@@ -5,7 +5,7 @@ use crate::embed::{self, CallError, LocalClient, NodeRole, RoleChanges, Subscrip
 use crate::ha;
 use crate::http;
 use crate::net::workers::Workers;
-use crate::net::{accept, worker};
+use crate::net::{accept, bind_watch, worker};
 use crate::secrets::{FollowedPassword, SecretFiles, SecretsWatcher};
 use crate::shutdown::{Shutdown, shut_down};
 use crate::state::Shared;
@@ -16,13 +16,15 @@ use redoubt_node::settings;
 use redoubt_os::listen::{self, ClientListeners, ClientPort, ListenAddresses, Listeners, RebindRequest};
 use redoubt_persistence::disk::Folder;
 use redoubt_store::Garbage;
-use std::net::SocketAddr;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 /// Reason why a server could not start.
@@ -95,6 +97,8 @@ impl Builder {
     /// # Errors
     /// When an address cannot be bound or a thread cannot be started; nothing keeps running then.
     pub fn open(mut self) -> Result<Handle, StartError> {
+        // First, because a caller may try again until the addresses are there.
+        let mut listeners = listen::open(&self.config.values()).map_err(StartError::Listen)?;
         let refused = |why| StartError::Listen(std::io::Error::other(why));
         let users = self.config.listed_users().map_err(refused)?;
         let password = FollowedPassword::open(&self.secrets, &mut self.config).map_err(refused)?;
@@ -103,7 +107,6 @@ impl Builder {
         settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();
         warn_of_unused_peers(&values);
-        let mut listeners = listen::open(&values).map_err(StartError::Listen)?;
         let http = std::mem::take(&mut listeners.http);
         let addresses = addresses_of(&listeners.clients, ClientPort::Plain).collect();
         let port = announced_port(&listeners.clients);
@@ -484,7 +487,9 @@ async fn control(
     let backlog = shared.values().tcp_backlog;
     let mut addresses = ListenAddresses::of(&listeners.clients, backlog);
     let ha = ha.map(|ha| tokio::spawn(ha.run()));
+    let listening = watch::Sender::new(ips_of(&listeners.clients));
     if let Some(node) = &shared.node {
+        tasks.spawn(bind_watch::follow_bind(Arc::clone(&shared), listening.subscribe()));
         tasks.spawn(redoubt_forwarding::watch(Arc::clone(&node.forwarding)));
         tasks.spawn(redoubt_forwarding::witness::tap_primary(Arc::clone(&node.forwarding)));
         tasks.spawn(publish_sentinel_events(Arc::clone(&shared)));
@@ -509,11 +514,11 @@ async fn control(
                 let Some(wanted) = request.begin() else { continue };
                 // Old and new addresses may overlap: the old sockets go first.
                 tcp.shutdown().await;
-                let outcome = listen_on(&mut tcp, &wanted, &workers);
+                let outcome = listen_on(&mut tcp, &wanted, &workers, &listening);
                 match outcome {
                     Ok(()) => addresses = wanted,
                     Err(_) => {
-                        if let Err(error) = listen_on(&mut tcp, &addresses, &workers) {
+                        if let Err(error) = listen_on(&mut tcp, &addresses, &workers, &listening) {
                             tracing::error!("the addresses listened on before are lost: {error}");
                         }
                     }
@@ -538,13 +543,28 @@ fn announced_port(sockets: &ClientListeners) -> usize {
     addresses.next().map_or(0, |address| usize::from(address.port()))
 }
 
+/// Returns the sorted addresses of the sockets, without their ports.
+fn ips_of(sockets: &ClientListeners) -> Vec<IpAddr> {
+    let ips = sockets.iter().filter_map(|(_, socket)| Some(socket.local_addr().ok()?.ip()));
+    BTreeSet::from_iter(ips).into_iter().collect()
+}
+
 fn addresses_of(sockets: &ClientListeners, wanted: ClientPort) -> impl Iterator<Item = SocketAddr> {
     sockets.iter().filter(move |(kind, _)| *kind == wanted).filter_map(|(_, socket)| socket.local_addr().ok())
 }
 
 /// Opens listeners on these TCP addresses and starts accepting. If one cannot be opened, none is used.
-fn listen_on(tasks: &mut JoinSet<()>, addresses: &ListenAddresses, workers: &Workers) -> std::io::Result<()> {
+fn listen_on(
+    tasks: &mut JoinSet<()>,
+    addresses: &ListenAddresses,
+    workers: &Workers,
+    listening: &watch::Sender<Vec<IpAddr>>,
+) -> std::io::Result<()> {
     let (sockets, shared) = (addresses.open()?, workers.shared());
+    let ips = ips_of(&sockets);
+    if !ips.is_empty() && listening.send_replace(ips.clone()) != ips {
+        shared.node.iter().for_each(|node| node.failover.listen_at(ips.clone()));
+    }
     // A server that closes its ports in order to stop keeps its address.
     if !shared.snapshots.ending.is_final.load(Relaxed) {
         shared.port.store(announced_port(&sockets), Relaxed);

@@ -59,7 +59,6 @@ pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     let _turn = state.turn.lock();
     state.aborted.store(false, Relaxed);
     state.running.store(true, Relaxed);
-    supervisor::notify_stopping(&shared.values());
     // The handover and the last save wait for scripts.
     shared.hurry_scripts(if how.save == Some(false) { Duration::ZERO } else { GRACE });
     if let Some(ha) = &shared.ha {
@@ -92,6 +91,8 @@ pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
 fn close_clients(shared: &Shared, how: Shutdown, have_calls_ended: bool) {
     let (state, values) = (&shared.snapshots.ending, shared.values());
     state.is_final.store(true, Relaxed);
+    // Not earlier: systemd sends no signal any more to a service that has said this.
+    supervisor::notify_stopping(&values);
     if let Some(Err(error)) = shared.control.get().map(|control| stop_listening(&control, GRACE)) {
         tracing::debug!("The ports stay open until the end: {error}");
     }

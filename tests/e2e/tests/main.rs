@@ -1,6 +1,7 @@
 //! Faults, one at a time, on real deployments.
 
 mod applications;
+mod boots;
 mod copies;
 mod data;
 mod disks;

@@ -1,27 +1,64 @@
 //! The files of a single server have no position in a deployment, wherever their data came from.
 
 use super::*;
-use redoubt_tests::TestServer;
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::wait::until_rewritten;
+use redoubt_tests::{ServerKind, TestServer};
 
 /// Starts a single server in the folder of a stopped node.
 fn single_in(node: &TestNode) -> TestServer {
     TestServer::ours(&[ALWAYS, &[("dir", node.dir.to_str().unwrap())]].concat())
 }
 
-#[test]
-fn a_primary_outranks_its_stale_replica_when_they_become_a_deployment() {
-    let mut deployment = TestDeployment::new(3, ALWAYS);
-    let [mut primary, mut replica] = [0, 1].map(|node| single_in(&deployment.nodes[node]));
-    follow(&replica, primary.port);
-    write(&primary, 0..100);
-    settle(&primary, &replica);
-    replica.stop();
-    write(&primary, 100..1000);
+/// Makes the folders of three nodes those of a primary and its replicas, which have missed the last write.
+fn fill_in_place(
+    nodes: &[TestNode],
+    kind: ServerKind,
+    files: &[(&str, &str)],
+    last_write: &str,
+) -> Option<()> {
+    let start = |node: &TestNode| {
+        TestServer::start(
+            kind,
+            &[files, &[("dir", node.dir.to_str().unwrap()), ("repl-diskless-sync-delay", "0")]].concat(),
+        )
+    };
+    let mut servers: Vec<TestServer> = nodes.iter().map(start).collect::<Option<_>>()?;
+    let (primary, replicas) = servers.split_first_mut()?;
+    replicas.iter().for_each(|replica| follow(replica, primary.port));
+    primary.client().run("MSET a old b old");
+    for replica in replicas {
+        settle(primary, replica);
+        until_rewritten(replica);
+        replica.stop();
+    }
+    primary.client().run(last_write);
     primary.stop();
-    deployment.nodes.iter_mut().for_each(TestNode::start);
-    assert_eq!(keys(&deployment.nodes[2]), 1000);
+    Some(())
+}
+
+#[test]
+fn a_primary_and_its_replicas_become_a_deployment_in_place() {
+    let (snapshots, log) = (("save", "3600 1"), ("appendonly", "yes"));
+    let writes = [("SET c new", "old old new"), ("SET a new", "new old "), ("DEL a", " old ")];
+    let with_positions = [vec![snapshots], vec![snapshots, log]]
+        .into_iter()
+        .flat_map(|files| writes.map(|write| (files.clone(), write)));
+    // An append-only file alone has no position, so only the number of keys tells which is ahead.
+    let cells = with_positions.chain([(vec![log], writes[0])]);
+    let cells = cells.flat_map(|cell| {
+        [ServerKind::Ours, ServerKind::Redis7, ServerKind::Valkey9].map(|kind| (kind, cell.clone()))
+    });
+    for (kind, (files, (last_write, values))) in redoubt_effort::sample_of(cells, 3) {
+        println!("{kind:?} with {files:?}, and then {last_write}");
+        let mut deployment = TestDeployment::new(3, &[log]);
+        let Some(()) = fill_in_place(&deployment.nodes, kind, &files, last_write) else { return };
+        start_all(&mut deployment);
+        deployment.kill_primary();
+        let mut client = deployment.nodes[1].client();
+        let found = ["a", "b", "c"].map(|key| client.run(&format!("GETRANGE {key} 0 -1")).text());
+        assert_eq!(found.join(" "), values);
+    }
 }
 
 #[test]

@@ -159,6 +159,15 @@ pub fn encode<T: Serialize + ?Sized>(kind: RecordKind, value: &T) -> Result<Vec<
     encode_as(VERSION, kind, value)
 }
 
+/// Encodes one numbered field of a record, without an envelope, as `redoubt_ha` does.
+pub(crate) fn encode_field(value: &impl Serialize) -> bincode::Result<Vec<u8>> {
+    bincode::options().serialize(value)
+}
+
+pub(crate) fn decode_field<T: DeserializeOwned>(bytes: &[u8]) -> bincode::Result<T> {
+    bincode::options().deserialize(bytes)
+}
+
 pub(crate) fn encode_as<T: Serialize + ?Sized>(
     version: u8,
     kind: RecordKind,

@@ -44,8 +44,8 @@ pub use driver::{Driver, Inbox};
 pub use format::{decode_message, encode_message};
 pub use group::GroupError;
 pub use network::{
-    Connection, Connections, Encryption, MemberKeys, NameAnswer, NameCache, Peer, PeerAddresses, PeerAnswer,
-    Plain, PublicKey, Secret, Stream, Traffic,
+    Connection, Connections, Encryption, MemberKeys, NameAnswer, NameCache, OwnAddress, Peer, PeerAddresses,
+    PeerAnswer, Plain, PublicKey, Secret, Stream, Traffic,
 };
 pub use node::Node;
 #[doc(hidden)]

@@ -6,9 +6,9 @@
 use super::elections::Elections;
 use super::group::GroupError;
 use super::network::{
-    Connections, Encryption, FileAge, KeyPair, Keyring, MemberKeys, NetworkTimeouts, Peer, PeerAddresses,
-    PeerAnswer, PublicKey, RaftCallError, RaftClientFactory, RaftRequest, RaftTransport, RpcHandler, Secret,
-    WriteCount,
+    Connections, Encryption, FileAge, KeyPair, Keyring, MemberKeys, NetworkTimeouts, OwnAddress, Peer,
+    PeerAddresses, PeerAnswer, PublicKey, RaftCallError, RaftClientFactory, RaftRequest, RaftTransport,
+    RpcHandler, Secret, WriteCount,
 };
 use super::origin::{self, DeploymentOrigin};
 use super::promise::VotePromise;
@@ -29,6 +29,7 @@ use redoubt_ha::{Incarnation, Latency, NodeId, Process, Timing};
 use redoubt_locks::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -55,6 +56,9 @@ pub struct Node {
     promise: Arc<VotePromise>,
     is_idle: Arc<AtomicBool>,
     tasks: Mutex<JoinSet<()>>,
+    /// The tasks that accept connections, and the handler that they serve.
+    listening: Mutex<JoinSet<()>>,
+    service: Arc<dyn RpcHandler>,
     disk: DiskThread,
 }
 
@@ -101,6 +105,19 @@ fn times(timing: &Timing) -> NetworkTimeouts {
     }
 }
 
+fn accept(
+    net: &Arc<RaftTransport>,
+    listeners: Vec<std::net::TcpListener>,
+    service: &Arc<dyn RpcHandler>,
+) -> io::Result<JoinSet<()>> {
+    let mut tasks = JoinSet::new();
+    for listener in listeners {
+        listener.set_nonblocking(true)?;
+        tasks.spawn(Arc::clone(net).listen(TcpListener::from_std(listener)?, Arc::clone(service)));
+    }
+    Ok(tasks)
+}
+
 impl Node {
     /// Starts a node on the current runtime.
     pub(super) fn start(
@@ -122,6 +139,7 @@ impl Node {
             let opened = WriteCount { process: incarnation, writes: meter.writes() };
             let file = (meter, FileAge::new(opened, identity.notes.contains_key(OUTDATED)));
             let net = RaftTransport::new(me, file, times(&timing), encryption);
+            net.set_listening(&listeners, origin::former_address(&identity.notes));
             origin::check(&origin, &directory, &net, &identities).await.map_err(StartError::Storage)?;
             *net.name.lock() = origin.name;
             let config = config(&timing).validate().map_err(|error| StartError::Raft(error.to_string()))?;
@@ -143,12 +161,9 @@ impl Node {
                 early: Arc::new(Semaphore::new(EARLY_ANSWERS_MAX)),
             };
             let service: Arc<dyn RpcHandler> = Arc::new(answers);
+            let listening = Mutex::new(accept(&net, listeners, &service).map_err(StartError::Listen)?);
             let mut tasks = JoinSet::new();
-            for listener in listeners {
-                listener.set_nonblocking(true).map_err(StartError::Listen)?;
-                let listener = TcpListener::from_std(listener).map_err(StartError::Listen)?;
-                tasks.spawn(Arc::clone(&net).listen(listener, Arc::clone(&service)));
-            }
+            tasks.spawn(origin::keep_address(Arc::clone(&net), Arc::clone(&identities)));
             tasks.spawn(Arc::clone(&elections).run());
             if let Some(nothing) = nothing {
                 let restore =
@@ -160,7 +175,8 @@ impl Node {
             let is_idle = Arc::new(AtomicBool::new(false));
             let ticker = RaftTicker::new(raft.clone(), &timing, Arc::clone(&is_idle));
             tasks.spawn(standing::watch(raft.metrics(), Arc::clone(&net), elections, ticker, tell));
-            let node = Node { raft, net, identities, promise, is_idle, tasks: Mutex::new(tasks), disk };
+            let tasks = Mutex::new(tasks);
+            let node = Node { raft, net, identities, promise, is_idle, tasks, listening, service, disk };
             Ok((node, messages, standing))
         })
     }
@@ -203,6 +219,38 @@ impl Node {
     /// Lets the other voters stand for election before this one does.
     pub fn be_witness(&self) {
         self.net.is_witness.store(true, Relaxed);
+    }
+
+    /// Sets the settings, with their values, that must be equal on all nodes that have them. A node that differs is refused.
+    pub fn require_shape(&self, shape: Vec<(String, String)>) {
+        *self.net.shape.lock() = shape;
+    }
+
+    /// Returns the address that this node has found for itself. With [`Settings::address`], it is offered to nobody.
+    #[must_use]
+    pub fn own_address(&self) -> OwnAddress {
+        self.net.own_address()
+    }
+
+    /// Chooses the address to offer by this machine's routes to these peers, if the present one is of no use to them.
+    pub fn expect_peers(&self, peers: &[SocketAddr]) {
+        self.net.expect_peers(peers);
+    }
+
+    /// Closes this node's sockets, and then listens on those that `open` returns.
+    ///
+    /// # Errors
+    /// When they cannot be opened. The node has none then.
+    pub async fn listen_anew(
+        &self,
+        open: impl FnOnce() -> io::Result<Vec<std::net::TcpListener>>,
+    ) -> io::Result<()> {
+        let mut former = std::mem::take(&mut *self.listening.lock());
+        former.shutdown().await;
+        let listeners = open()?;
+        self.net.set_listening(&listeners, self.own_address().offered);
+        *self.listening.lock() = accept(&self.net, listeners, &self.service)?;
+        Ok(())
     }
 
     /// Returns the measured times that a commit waits for.
@@ -495,6 +543,7 @@ impl Node {
             // It ends in any case; an error says that it panicked, which was logged.
             let _ = self.raft.shutdown().await;
             self.tasks.lock().abort_all();
+            self.listening.lock().abort_all();
             self.disk.stop().await;
             tracing::debug!("The Raft node ended in {:?}", began.elapsed());
         })

@@ -5,10 +5,13 @@ use crate::network::RaftTransport;
 use crate::storage::{FORK, IdentityStore};
 use redoubt_ha::admission::DeploymentName;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 
-/// The notes with the address and the identity of the last start.
+/// The notes with the last address and identity.
 const ADDRESS: &str = "address";
 const IDENTITY: &str = "identity";
 /// The file that keeps a copy from starting, also while its original is down.
@@ -28,6 +31,25 @@ pub struct DeploymentOrigin {
 /// Returns the bits that a label, of which this is the digest, contributes to the id of a deployment; 0 without a label.
 fn label_bits(digest: Option<&Vec<u8>>) -> u128 {
     digest.and_then(|digest| digest.first_chunk().copied()).map_or(0, u128::from_le_bytes) & !HISTORY_BITS
+}
+
+/// Returns the address that the last process has had, unless it was a name.
+pub(crate) fn former_address(notes: &BTreeMap<String, Vec<u8>>) -> Option<SocketAddr> {
+    std::str::from_utf8(notes.get(ADDRESS)?).ok()?.parse().ok()
+}
+
+/// Stores each address that this node finds for itself, for the next start.
+pub(crate) async fn keep_address(net: Arc<RaftTransport>, identities: Arc<IdentityStore>) {
+    let mut changes = net.own.subscribe();
+    loop {
+        let address = net.me().address.into_bytes();
+        if !address.is_empty() && identities.now().await.notes.get(ADDRESS) != Some(&address) {
+            // A disk that fails ends the whole node.
+            drop(identities.change(|identity| drop(identity.notes.insert(ADDRESS.into(), address))).await);
+        }
+        // The sender lives as long as `net`.
+        let _ = changes.changed().await;
+    }
 }
 
 /// Gives the deployment another id if its labels have changed. All copies compute the same one, and to Raft they are a partition that
@@ -54,7 +76,10 @@ pub(crate) async fn check(
         identity.cluster = before.map(|id| id ^ former_bits[1] ^ name);
     }
     let address = net.me().address;
-    let former = identity.notes.insert(ADDRESS.into(), address.clone().into_bytes()).unwrap_or_default();
+    let former = identity.notes.get(ADDRESS).cloned().unwrap_or_default();
+    if !address.is_empty() {
+        identity.notes.insert(ADDRESS.into(), address.clone().into_bytes());
+    }
     let (former, is_marked) = (String::from_utf8_lossy(&former), mark.try_exists()?);
     if let Some(cluster) = identity.cluster.filter(|_| identity.cluster != before) {
         tracing::warn!(

@@ -12,7 +12,8 @@ pub struct Settings {
     pub directory: PathBuf,
     /// Sockets for connections from other nodes: client port + 10000.
     pub listeners: Vec<std::net::TcpListener>,
-    /// The address announced to other nodes, `host:port`. It may change with every start.
+    /// The address announced to other nodes, `host:port`. It may change with every start. If it is empty, the node
+    /// finds it out with the help of the others: see [`Node::own_address`](crate::Node::own_address).
     pub address: String,
     /// The secret of the password that admits a node.
     pub secret: Secret,

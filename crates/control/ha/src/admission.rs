@@ -47,6 +47,13 @@ impl NodePlaces {
         (known != address && now.since(*at) < self.limit).then_some(known)
     }
 
+    /// Records that the process which was last heard of this node has moved.
+    pub fn move_to(&mut self, node: NodeId, address: &str) {
+        if let Some((known, _)) = self.places.get_mut(&node) {
+            address.clone_into(known);
+        }
+    }
+
     /// Records a message of a node. Returns false, and records nothing, if it has a rival.
     pub fn hear(&mut self, now: Time, node: NodeId, address: &str) -> bool {
         if self.rival(now, node, address).is_some() {

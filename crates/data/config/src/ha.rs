@@ -157,13 +157,18 @@ impl Config {
     }
 
     fn timing(&self) -> Timing {
-        let millis =
-            |name: &str| Some(self.number::<u64>(name)).filter(|millis| *millis != 0).map(TimeSpan::millis);
+        let millis = |name: &str| {
+            Some(self.number::<u64>(name).min(u64::MAX / 4000))
+                .filter(|millis| *millis != 0)
+                .map(TimeSpan::millis)
+        };
         let mut timing = Timing::new(millis("ha-node-timeout").unwrap_or_default());
         timing.replica_timeout = millis("ha-replica-timeout").unwrap_or(timing.replica_timeout);
         timing.holdup.take_if(|_| millis("ha-replica-timeout").is_some());
         timing.stall_timeout = millis("ha-stall-timeout").unwrap_or(timing.stall_timeout);
-        timing.forget_timeout = millis("ha-forget-timeout");
+        // A node that runs is silent between two heartbeats too.
+        timing.forget_timeout =
+            millis("ha-forget-timeout").map(|timeout| timeout.max(timing.node_timeout.times(2)));
         timing
     }
 }

@@ -165,6 +165,9 @@ impl ValueKind {
             ValueKind::Choice(words) => one_of(words, word).map(Value::Choice),
             ValueKind::KeyspaceEvents => keyspace_events(word).map(Value::Text),
             ValueKind::FileName(reason) if word.contains('/') => Err(reason.into()),
+            ValueKind::FileName(_) if matches!(*word, "" | "." | "..") || word.len() > 255 => {
+                Err("argument must be a file name of 1 to 255 bytes".into())
+            }
             ValueKind::Folder => folder(word),
             _ => Ok(Value::Text((*word).into())),
         }

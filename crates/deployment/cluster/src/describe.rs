@@ -57,7 +57,8 @@ impl<'v> ClusterDescription<'v> {
 
     /// Returns a node's address. This node uses its own announcement even before it is committed.
     fn ports_of(&self, node: NodeId, member: &TopologyMember) -> NodePorts {
-        let own = self.view.own.as_ref().filter(|_| node == self.view.me.node);
+        let own =
+            self.view.own.as_ref().filter(|own| node == self.view.me.node && !own.clients.starts_with(':'));
         let said = own.unwrap_or(&member.announcement);
         let (host, port) = host_and_port(&said.clients).unwrap_or_default();
         let peer_port = host_and_port(&said.peers).map_or(0, |(_, port)| port);

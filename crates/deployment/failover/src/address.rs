@@ -22,7 +22,7 @@ pub(super) fn is_own(values: &Values, peer: &(String, u16)) -> bool {
     addresses(peer).any(is_here)
 }
 
-pub(super) fn addresses((host, port): &(String, u16)) -> impl Iterator<Item = SocketAddr> + use<> {
+fn addresses((host, port): &(String, u16)) -> impl Iterator<Item = SocketAddr> + use<> {
     (host.as_str(), *port).to_socket_addrs().into_iter().flatten()
 }
 

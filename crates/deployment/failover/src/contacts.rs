@@ -53,7 +53,8 @@ impl HaDriver {
             _ => return,
         };
         tracing::warn!(
-            "{} is alive, but this node does not reach its {port}. Check the firewall",
+            "{} is alive, but this node does not reach its {port}. Check the firewall, and any ha-announce-clients, ha-announce-peers, \
+             replica-announce-ip or replica-announce-port that it has",
             self.name(node)
         );
     }

@@ -7,7 +7,7 @@ use super::address::is_own;
 use super::data::{DataPlaneEvents, OrderQueue, OrderTask};
 use super::logins::NodeLogins;
 use super::outage::LoggedOutage;
-use super::own_address::OwnAddress;
+use super::own_address::{AddressFollower, NodePort};
 use super::peers::HaRaftGroup;
 use super::port_probes::PortProbes;
 use super::published::LastPublished;
@@ -16,7 +16,7 @@ use super::watchdog::Watchdog;
 use super::{agreed_state, key, peers, settings};
 use crate::FailoverContext;
 use redoubt_config::host_and_port;
-use redoubt_consensus::{self, GroupError, Inbox, Peer, Standing};
+use redoubt_consensus::{self, Inbox, Peer, Standing};
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::Mail;
 use redoubt_ha::entry::TopologyEntry;
@@ -24,7 +24,7 @@ use redoubt_ha::group::GroupStep;
 use redoubt_ha::message::ControlMessage;
 use redoubt_ha::node::{DataOrder, HaNode, LocalStatus, MessageSender, NodeEffect, NodeInput, NodeSetup};
 use redoubt_ha::quorum_loss::Survivors;
-use redoubt_ha::topology::{Announcement, SlotAssignment, Topology};
+use redoubt_ha::topology::{SlotAssignment, Topology};
 use redoubt_ha::{Incarnation, NodeId, Process, SafetyRules, TimeSpan, Timing};
 use redoubt_node::Invitation;
 use redoubt_node::view::is_covered;
@@ -71,7 +71,7 @@ pub(crate) struct HaDriver {
     logins: NodeLogins,
     /// The last proposal of a change of keys.
     fact_proposal: Option<JoinHandle<()>>,
-    own_address: OwnAddress,
+    pub(super) address: AddressFollower,
     /// The slots of this node's shard, in a cluster, as the data threads know them.
     slots: Vec<SlotAssignment>,
     /// The slots of the other shards, which the keyspace hides.
@@ -87,12 +87,11 @@ pub(crate) struct HaDriver {
     last_progress: redoubt_ha::Time,
 }
 
-/// Inputs for creating the failover driver, besides its state on disk: the server, its Raft node and its announced
-/// addresses.
+/// Inputs for creating the failover driver, besides its state on disk: the server, its Raft node and its port.
 pub(crate) struct NodeResources {
     pub(crate) context: Arc<FailoverContext>,
     pub(crate) group: HaRaftGroup,
-    pub(crate) announcement: Announcement,
+    pub(crate) node_port: NodePort,
 }
 
 /// Reason why a node leaves its deployment and starts over.
@@ -136,7 +135,7 @@ impl PreviousNode {
 impl HaDriver {
     /// Creates the driver of a node that has just started, or starts over.
     pub(crate) async fn new(opened: NodeResources, former: Option<PreviousNode>) -> HaDriver {
-        let NodeResources { context, group, announcement } = opened;
+        let NodeResources { context, group, node_port } = opened;
         let values = context.server.values();
         let initialised = group.is_initialised().await.unwrap_or(false);
         let promise = peers::StoredPromise::read(&group).await;
@@ -152,7 +151,7 @@ impl HaDriver {
         let invitation = peers::read_invitation(&group).await;
         let setup = NodeSetup {
             me: group.me(),
-            announcement,
+            announcement: node_port.announcement(&values, context.server.port.load(Acquire) as u16, None),
             timing: values.ha.timing.clone(),
             expect: values.ha.bootstrap_expect,
             shards: if values.ha.cluster.enabled { values.ha.cluster.shards } else { 1 },
@@ -186,7 +185,7 @@ impl HaDriver {
             began: redoubt_consensus::now(),
             logins: NodeLogins::default(),
             fact_proposal: None,
-            own_address: OwnAddress::new(&context),
+            address: AddressFollower::new(node_port),
             slots: Vec::new(),
             foreign_slots: Vec::new(),
             is_up: false,
@@ -339,7 +338,7 @@ impl HaDriver {
                 && self.ha().is_loaded.load(Acquire),
             lacks_space,
             priority: self.context.server.values().replication.replica_priority,
-            clients: self.own_address.now(&self.context),
+            clients: String::new(),
             backlog_max: self.context.server.backlog_max(),
             initialised: !self.node.is_alone() || self.group.is_initialised().await.unwrap_or(false),
             deployment: self.group.cluster(),
@@ -370,9 +369,11 @@ impl HaDriver {
             let met = self.invitation.peers.iter().chain(&self.named_addresses).cloned();
             if let Some(addresses) = self.search.changed_addresses(met.chain(self.group.addresses().names()))
             {
+                self.address.expect_other_peers();
                 self.step(NodeInput::Addresses(addresses)).await;
             }
         }
+        self.follow_network().await;
         self.follow_logins().await;
         self.tune_links();
         self.update_owned_slots();
@@ -444,6 +445,9 @@ impl HaDriver {
             }
         }
         let me = self.node.me().node;
+        if applied.facts.shards.is_empty() && applied.facts.members.contains_key(&me) {
+            self.context.server.replication.note_founding();
+        }
         if let Some((id, shard)) = applied.facts.shard_of(me) {
             self.was_replica = shard.primary.node != me;
             let is_followed = self.node.agent().follows() == Some((shard.primary, shard.epoch));
@@ -558,6 +562,7 @@ impl HaDriver {
     }
 
     async fn step(&mut self, input: NodeInput) {
+        self.follow_address();
         let mut effects = Vec::new();
         self.node.step(redoubt_consensus::now(), input, &mut effects);
         self.carry_out(effects).await;
@@ -709,7 +714,7 @@ impl HaDriver {
             self.group.learn(*process, address);
         }
         let done = super::events::regrouped(&step, |node| self.name(node));
-        self.regrouping = Some(tokio::spawn(change_membership(self.group.clone(), step, done)));
+        self.regrouping = Some(tokio::spawn(peers::change_membership(self.group.clone(), step, done)));
     }
 
     fn order(&mut self, number: u64, order: DataOrder) {
@@ -759,27 +764,6 @@ impl HaDriver {
                 Err(error) => tracing::warn!("This node does not hand over: {error}"),
             }
         });
-    }
-}
-
-/// Performs one step of a Raft membership change. `done` describes the change for the log.
-async fn change_membership(group: HaRaftGroup, step: GroupStep, done: String) {
-    let outcome = match &step {
-        GroupStep::End => group.end_change().await,
-        GroupStep::Learn(process, address) => group.add_learner(process.node, address).await,
-        GroupStep::LearnAll(all) => {
-            group
-                .add_learners(all.iter().map(|(process, address)| (process.node, address.clone())).collect())
-                .await
-        }
-        GroupStep::Vote(voters) => group.change_voters(voters.clone()).await,
-        GroupStep::Remove(node) => group.remove(*node).await,
-    };
-    match outcome {
-        Ok(()) => tracing::info!("{done}"),
-        // The controller wants it again if it is still needed.
-        Err(GroupError::Busy | GroupError::NotLeader(_)) => {}
-        Err(error) => tracing::warn!("Not committed, retrying: {done} ({error})"),
     }
 }
 

@@ -7,7 +7,7 @@ use redoubt_node::Founders;
 impl HaDriver {
     /// Returns the number of nodes that begin the deployment; `None` while it must not begin.
     pub(super) fn founders(&mut self) -> Option<usize> {
-        let (founders, own) = (*self.ha().founders.lock(), &self.node.agent().announcement().peers);
+        let (founders, own) = (*self.ha().founders.lock(), &self.offered_address());
         let answer =
             |address: &str| if address == own { PeerAnswer::Alone } else { self.group.answer_at(address) };
         let has_begun = !self.node.is_alone();

@@ -7,6 +7,7 @@
 //! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
 //! - `seeking` finds the other nodes. `agreed_state` puts the users and settings that they have agreed on into effect, and `settings`
 //!   what follows from those for the data. `leader_contact` tells which of them come late, and `files` proposes the edits of this node's files.
+//! - `own_address` decides the addresses that the node announces, and `shape` names the settings that must be equal on all nodes.
 //! - `measures` follows the times of disks and links, and `outage` names the cause of a time without a primary.
 //! - `port_probes` checks the client ports of other members, and `contacts` closes what the verdicts on them end.
 //! - `losses` records when acknowledged writes may have been lost.
@@ -49,6 +50,7 @@ mod publish_view;
 mod published;
 mod seeking;
 mod settings;
+mod shape;
 pub mod standby;
 mod start;
 pub mod users;
@@ -81,6 +83,8 @@ pub struct FailoverContext {
     standby: redoubt_locks::Mutex<Option<standby::StandbyStatus>>,
     verification: verification::Verification,
     workload: redoubt_locks::Mutex<workload_reports::SharedWorkload>,
+    /// The addresses to which the port for nodes has yet to move.
+    bound: redoubt_locks::Mutex<Option<Vec<std::net::IpAddr>>>,
 }
 
 impl FailoverContext {
@@ -94,7 +98,13 @@ impl FailoverContext {
             verification: verification::Verification::default(),
             workload: Default::default(),
             standby: Default::default(),
+            bound: Default::default(),
         })
+    }
+
+    /// Makes the port for nodes follow the client ports to these addresses.
+    pub fn listen_at(&self, ips: Vec<std::net::IpAddr>) {
+        *self.bound.lock() = Some(ips);
     }
 }
 

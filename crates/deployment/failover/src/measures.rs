@@ -117,6 +117,7 @@ impl HaDriver {
             round_trip: farthest.map(|(node, trip)| (self.name(*node), *trip)),
             sync: self.group.latency().sync.into(),
             lookup: None,
+            missing_address: self.missing_address(),
             failures: self.group.failed_links().into_iter().chain(self.search.failed_lookups()).collect(),
             awaited: self.missing_members(view.shard(), now),
         }

@@ -30,6 +30,8 @@ pub(super) struct OutageFacts {
     pub(super) lookup: Option<(String, Duration)>,
     /// The addresses and names that lead to no node, each with the reason.
     pub(super) failures: BTreeMap<String, String>,
+    /// The reason why this node has no proven address.
+    pub(super) missing_address: Option<String>,
     /// The silent nodes that may have acknowledged writes which no other has.
     pub(super) awaited: Vec<String>,
 }
@@ -43,6 +45,7 @@ pub(super) enum OutageCause {
     SlowLookup(String, Duration),
     /// The addresses with their errors, and true if the deployment has not begun.
     Unreachable(BTreeMap<String, String>, bool),
+    NoAddress(String),
     Far(String, Duration),
     Awaited(Vec<String>),
     SlowDisk(Duration),
@@ -56,6 +59,7 @@ pub(super) type LoggedOutage = Option<(Time, Vec<Discriminant<OutageCause>>)>;
 
 impl OutageFacts {
     pub(super) fn cause(self) -> OutageCause {
+        let has_peer = self.round_trip.is_some();
         // A lease has to outlast three round trips and two heartbeats.
         let far = self.round_trip.filter(|(_, trip)| *trip * 4 > self.node_timeout);
         let lookup = self.lookup.filter(|(_, took)| !self.hears_enough && *took > SLOW_LOOKUP);
@@ -68,6 +72,7 @@ impl OutageFacts {
             _ if !self.hears_enough && !self.failures.is_empty() => {
                 OutageCause::Unreachable(self.failures, self.is_new)
             }
+            _ if has_peer && let Some(why) = self.missing_address => OutageCause::NoAddress(why),
             _ if self.sync > self.node_timeout / 2 && self.hears_enough => OutageCause::SlowDisk(self.sync),
             _ if self.is_new => OutageCause::Founders,
             _ if !self.hears_enough => OutageCause::NoMajority,
@@ -87,7 +92,7 @@ impl fmt::Display for OutageCause {
             ),
             OutageCause::FullDisk => f.write_str("the disk of this node is full. Make room in 'dir'"),
             OutageCause::BlockedPrimary(node) => {
-                write!(f, "{node} leads, but this node cannot connect to it. Open its port and its ha-port")
+                write!(f, "{node} leads, but this node cannot connect to it. Open its port and its ha-port, or correct the address that it announces")
             }
             OutageCause::SlowLookup(name, took) => write!(
                 f,
@@ -104,6 +109,7 @@ impl fmt::Display for OutageCause {
                     if *is_new { "ha-bootstrap-expect, " } else { "" }
                 )
             }
+            OutageCause::NoAddress(why) => write!(f, "this node waits for its address: {why}"),
             OutageCause::Far(node, trip) => write!(
                 f,
                 "the round trip to {node} takes {} ms. Set ha-node-timeout {} on all nodes",
@@ -122,7 +128,8 @@ impl fmt::Display for OutageCause {
                 sync.as_millis()
             ),
             OutageCause::Founders => f.write_str(
-                "too few nodes are ready to begin the deployment. Check ha-peers and ha-bootstrap-expect",
+                "too few nodes are ready to begin the deployment. Check ha-peers and ha-bootstrap-expect, and that one has neither \
+                 ha-witness nor replica-priority 0",
             ),
             OutageCause::NoMajority => f.write_str("too few of the nodes that vote answer. See INFO ha"),
             OutageCause::NoCandidate => f.write_str(

@@ -1,8 +1,10 @@
-//! The records that a node keeps about joining: its promises during bootstrap (rule 8), and its invitation.
+//! Joining the Raft group: a node's promises during bootstrap (rule 8), its invitation, and the changes of the membership.
 
+use redoubt_consensus::GroupError;
 use redoubt_consensus::codec::{self, RecordKind};
 use redoubt_ha::NodeId;
 use redoubt_ha::bootstrap::BootstrapAttempt;
+use redoubt_ha::group::GroupStep;
 use redoubt_ha::topology::Topology;
 use redoubt_node::Invitation;
 use std::collections::BTreeMap;
@@ -109,5 +111,26 @@ pub(super) async fn settle_invitation(invitation: &mut Invitation, group: &HaRaf
         tracing::error!(
             "raft.redb cannot be written: this node asks for its slots again when it starts: {error}"
         );
+    }
+}
+
+/// Performs one step of a Raft membership change. `done` describes the change for the log.
+pub(super) async fn change_membership(group: HaRaftGroup, step: GroupStep, done: String) {
+    let outcome = match &step {
+        GroupStep::End => group.end_change().await,
+        GroupStep::Learn(process, address) => group.add_learner(process.node, address).await,
+        GroupStep::LearnAll(all) => {
+            group
+                .add_learners(all.iter().map(|(process, address)| (process.node, address.clone())).collect())
+                .await
+        }
+        GroupStep::Vote(voters) => group.change_voters(voters.clone()).await,
+        GroupStep::Remove(node) => group.remove(*node).await,
+    };
+    match outcome {
+        Ok(()) => tracing::info!("{done}"),
+        // The controller wants it again if it is still needed.
+        Err(GroupError::Busy | GroupError::NotLeader(_)) => {}
+        Err(error) => tracing::warn!("Not committed, retrying: {done} ({error})"),
     }
 }

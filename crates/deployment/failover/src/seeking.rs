@@ -12,6 +12,9 @@ use std::time::{Duration, Instant};
 const COMPLAINT: Duration = Duration::from_secs(5);
 const COMPLAINT_AGAIN: Duration = Duration::from_secs(30);
 
+/// The longest time between two lookups of a name while the node has no deployment, or no majority.
+const SEEKING_LOOKUP: Duration = Duration::from_secs(1);
+
 /// The addresses of one entry of `ha-peers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct ResolvedPeer {
@@ -80,7 +83,8 @@ impl PeerSearch {
         context: &Arc<FailoverContext>,
         answer: Option<impl Fn(&str) -> Option<PeerAnswer>>,
     ) {
-        self.peers.iter().for_each(|((host, _), _)| self.lookups.refresh(host));
+        let age_max = if answer.is_some() { SEEKING_LOOKUP } else { Duration::MAX };
+        self.peers.iter().for_each(|((host, _), _)| self.lookups.refresh_within(host, age_max));
         if self.resolved_at.is_none()
             && self.peers.iter().all(|((host, _), _)| self.lookups.answer(host).is_known())
         {
@@ -114,6 +118,11 @@ impl PeerSearch {
             self.told.clone_from(&addresses);
             addresses
         })
+    }
+
+    /// Returns the IP addresses at which other nodes are looked for.
+    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+        self.told.iter().filter_map(|address| address.parse().ok()).collect()
     }
 
     /// True if a member of a deployment has answered at one of the addresses.

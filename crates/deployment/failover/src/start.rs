@@ -3,7 +3,7 @@
 use super::address::is_own;
 use super::driver::{HaDriver, NodeResources, PreviousNode, ResetReason};
 use super::encryption::NodeEncryption;
-use super::own_address::announcement;
+use super::own_address::NodePort;
 use super::password::passwords;
 use super::peers::RAFT_PORT_OFFSET;
 use crate::{FailoverContext, agreed_state};
@@ -24,6 +24,9 @@ use tokio::sync::mpsc;
 /// Attempts to listen again, and the time between them: sockets take a moment to close.
 const ATTEMPTS: usize = 100;
 const ATTEMPT: Duration = Duration::from_millis(50);
+
+/// The `ha-node-timeout` above which a node looks as if it hung.
+const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The failover driver and its channels, set up but not yet running.
 pub struct ReadyNode {
@@ -158,6 +161,10 @@ pub async fn start(context: &Arc<FailoverContext>) -> Result<ReadyNode, String> 
     if let Some(primary) = followed.filter(|primary| !primary.is_empty()) {
         tracing::warn!("replicaof {primary} is ignored: with ha-enabled the primary is elected");
     }
+    let timeout = Duration::from(context.server.values().ha.timing.node_timeout);
+    if timeout > SLOW_TIMEOUT {
+        tracing::warn!("ha-node-timeout is {timeout:?}: the start and each failover take about that long");
+    }
     super::damage::restore_in_cluster(&context.server.values())?;
     ha.had_record.store(redoubt_consensus::has_record(&context.server.values().dir), Relaxed);
     let (opened, mut inbox) = open(context).await?;
@@ -202,8 +209,11 @@ async fn open(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<To
             .ok_or("ha-port: the client port is too high to add 10000 to it")?,
         port => port,
     };
-    let listeners = open_tcp(&values, port).map_err(|error| error.to_string())?;
-    let announcement = announcement(&values, client_port, port);
+    let listeners = open_tcp(&values, port).map_err(|error| {
+        let default = if values.ha.port == 0 { ", by default 'port' + 10000" } else { "" };
+        format!("{error}. The port is that of 'ha-port'{default}")
+    })?;
+    let node_port = NodePort::new(&values, port);
     let password = node_password(context);
     if password.is_empty() {
         tracing::warn!(
@@ -213,7 +223,7 @@ async fn open(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<To
     let settings = Settings {
         directory: values.dir.clone(),
         listeners,
-        address: announcement.peers.clone(),
+        address: node_port.set_address.clone().unwrap_or_default(),
         secret: Secret::derive(password.as_bytes()),
         timing: values.ha.timing.clone(),
     };
@@ -227,14 +237,8 @@ async fn open(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<To
     if values.ha.is_witness {
         group.be_witness();
     }
-    let me = group.me();
-    tracing::info!(
-        "Clients reach this node at {}, other nodes at {}. Its id is {:016x}",
-        announcement.clients,
-        announcement.peers,
-        me.node.0
-    );
-    Ok((NodeResources { context: Arc::clone(context), group, announcement }, inbox))
+    group.require_shape(super::shape::shape(&values));
+    Ok((NodeResources { context: Arc::clone(context), group, node_port }, inbox))
 }
 
 fn check(values: &Values) -> Result<(), String> {
@@ -284,30 +288,6 @@ mod tests {
             config = config.with(name, value).unwrap();
         }
         config.values()
-    }
-
-    #[test]
-    fn a_node_says_where_it_is() {
-        let plain = values(&[("ha-enabled", "yes"), ("bind", "127.0.0.1"), ("ha-peers", "127.0.0.1:7001")]);
-        let said = announcement(&plain, 7001, 17001);
-        assert_eq!((said.clients.as_str(), said.peers.as_str()), ("127.0.0.1:7001", "127.0.0.1:17001"));
-        let announced = values(&[
-            ("ha-peers", "127.0.0.1:7001"),
-            ("replica-announce-ip", "redis-0.example"),
-            ("ha-announce-peers", "10.0.0.1:9000"),
-            ("ha-zone", "a"),
-        ]);
-        let said = announcement(&announced, 7001, 17001);
-        assert_eq!((said.clients.as_str(), said.peers.as_str()), ("redis-0.example:7001", "10.0.0.1:9000"));
-        assert_eq!((said.zone.as_str(), said.priority), ("a", 100));
-        let of_cluster = values(&[
-            ("cluster-enabled", "yes"),
-            ("bind", "127.0.0.1"),
-            ("cluster-announce-ip", "10.0.0.1"),
-            ("cluster-announce-bus-port", "9001"),
-        ]);
-        let said = announcement(&of_cluster, 7001, 17001);
-        assert_eq!((said.clients.as_str(), said.peers.as_str()), ("10.0.0.1:7001", "10.0.0.1:9001"));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
 use redoubt_config::{Routing, Values, join_host_port};
-use redoubt_engine::admission::errors::{NOT_PRIMARY, READ_ONLY, subscribers_only};
+use redoubt_engine::admission::errors::{LOADING, NOT_PRIMARY, READ_ONLY, subscribers_only};
 use redoubt_engine::client::flag;
 use redoubt_engine::commit::stages::{CallStage, reach};
 use redoubt_engine::session::{Admission, Multi, Session};
@@ -81,7 +81,13 @@ impl<'p> CallRouter<'p> {
             if session.subscriber().is_restricted() || state.tells_messages {
                 return Ok(Placement::Here);
             }
-            return Ok(place(call, client, self.route.get_or_init(|| view.route()), routing));
+            return match place(call, client, self.route.get_or_init(|| view.route()), routing) {
+                // An empty reply would pass for the deployment's.
+                Placement::Here if view.awaits_first_sync && call.needs.intersects(Needs::READ) => {
+                    Err(LOADING)
+                }
+                placement => Ok(placement),
+            };
         };
         if let Some(placement) = slot_route::place_while_moving(context, state, session, slot)? {
             return Ok(placement);

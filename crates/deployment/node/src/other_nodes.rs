@@ -30,7 +30,7 @@ impl Ha {
         let _ = self.watch().wait_for(|view| holds(view)).await;
     }
 
-    /// Runs `work`, which has a connection to a node, until the verdict ends the connections of this kind.
+    /// Runs `work`, which has a connection to a node, until the verdict ends the connections of this kind, or this node moves.
     ///
     /// # Errors
     /// Those of `work`, and one for that verdict.
@@ -39,9 +39,15 @@ impl Ha {
         (node, kind): (NodeId, Severed),
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
+        let own =
+            self.view().own.as_ref().map(|own| own.peers.clone()).filter(|peers| !peers.starts_with(':'));
+        // Nothing tells a connection that this machine has lost its address.
+        let has_moved = |view: &crate::View| {
+            own.as_ref().zip(view.own.as_ref()).is_some_and(|(own, now)| *own != now.peers)
+        };
         tokio::select! {
             biased;
-            () = self.until(|view| view.contact(node).outgoing >= kind) => Err(io::Error::other("the nodes have lost contact").into()),
+            () = self.until(|view| view.contact(node).outgoing >= kind || has_moved(view)) => Err(io::Error::other("the nodes have lost contact").into()),
             outcome = work => outcome,
         }
     }

@@ -24,7 +24,10 @@ pub(crate) fn connect_to_first(
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for address in addresses {
         match connect_from(source, address, timeout) {
-            Ok(stream) => return stream.set_nodelay(true).map(|()| stream),
+            Ok(stream) => {
+                redoubt_os::socket::tune(&stream, None);
+                return Ok(stream);
+            }
             Err(error) => last = error,
         }
     }

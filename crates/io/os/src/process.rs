@@ -106,6 +106,16 @@ impl Signals {
         Signals(())
     }
 
+    /// True if SIGINT or SIGTERM has arrived, so that `wait` would not block.
+    pub fn is_pending(&self) -> bool {
+        let mut set = signal_set();
+        // SAFETY: the set is live and initialised.
+        unsafe {
+            libc::sigpending(&mut set) == 0
+                && [libc::SIGINT, libc::SIGTERM].iter().any(|signal| libc::sigismember(&set, *signal) == 1)
+        }
+    }
+
     /// Blocks until SIGINT or SIGTERM arrives, and returns which.
     pub fn wait(&self) -> Signal {
         let set = signal_set();

@@ -7,7 +7,7 @@ use std::mem::MaybeUninit;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::fd::{AsFd, AsRawFd};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
@@ -62,7 +62,7 @@ impl Socket {
     /// Connects to another node of the deployment. `tls`: what that is encrypted with, if it is.
     pub async fn connect(host: &str, port: u16, tls: Option<Arc<ClientConfig>>) -> io::Result<Socket> {
         let stream = TcpStream::connect((host, port)).await?;
-        stream.set_nodelay(true)?;
+        tune(&stream, None);
         Ok(match tls {
             None => Socket::Tcp(stream),
             Some(tls) => Socket::Tls(Box::new(TlsSocket::connect(stream, tls)?)),
@@ -127,8 +127,10 @@ impl Socket {
         let Some(socket) = self.tcp() else { return Ok(()) };
         let interval = (limit / 4).clamp(Duration::from_secs(1), Duration::from_secs(60));
         #[cfg(target_os = "linux")]
-        socket.set_tcp_user_timeout(Some(limit.min(Duration::from_secs(3600))))?;
-        socket.set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(interval).with_interval(interval))
+        tolerate("TCP_USER_TIMEOUT", socket.set_tcp_user_timeout(Some(limit.min(Duration::from_secs(3600)))));
+        let keepalive = socket2::TcpKeepalive::new().with_time(interval).with_interval(interval);
+        tolerate("SO_KEEPALIVE", socket.set_tcp_keepalive(&keepalive));
+        Ok(())
     }
 
     /// Returns the number of written bytes that the peer has not acknowledged; 0 where that is unknown.
@@ -225,6 +227,29 @@ impl Socket {
             Socket::Tls(_) | Socket::Unknown(_) => self.poll_write_parts(cx, &[IoSlice::new(bytes)]),
             Socket::Memory(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
+    }
+}
+
+/// Sets the options of a TCP connection: no delay of small packets, and probes after this idle time (`tcp-keepalive`). An option that
+/// the kernel refuses does not cost the connection.
+pub fn tune(socket: &impl AsFd, keepalive: Option<Duration>) {
+    /// The longest time that Linux takes for either option.
+    const IDLE_MAX: Duration = Duration::from_secs(32_767);
+    let socket = SockRef::from(socket);
+    tolerate("TCP_NODELAY", socket.set_tcp_nodelay(true));
+    if let Some(idle) = keepalive.map(|idle| idle.min(IDLE_MAX)) {
+        let probe = (idle / 3).max(Duration::from_secs(1));
+        let keepalive = socket2::TcpKeepalive::new().with_time(idle).with_interval(probe).with_retries(3);
+        tolerate("SO_KEEPALIVE", socket.set_tcp_keepalive(&keepalive));
+    }
+}
+
+/// Logs the first refusal of a socket option.
+fn tolerate(option: &str, outcome: io::Result<()>) {
+    static LOGGED: Once = Once::new();
+    if let Err(error) = outcome {
+        LOGGED
+            .call_once(|| tracing::warn!("A connection goes on without the socket option {option}: {error}"));
     }
 }
 

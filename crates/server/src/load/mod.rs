@@ -93,9 +93,10 @@ fn load_newest(
             shared.replication.claim_data(shared, &origin);
         }
         LoadSource::Log(mut directory) => {
+            let snapshot = newest::snapshot_with_same_data(shared, &directory);
             origin = append::load(shared, &mut directory)?;
             shared.replication.restore_applied(shared, &origin);
-            shared.replication.claim_data(shared, &origin);
+            shared.replication.claim_appended_data(shared, &origin, &snapshot);
             log = directory.is_named(file_name, folder_name).then_some(directory);
         }
     }

@@ -9,7 +9,7 @@ use redoubt_durability::{AppendPosition, BASE_FIELD, BESIDE_FIELD};
 use redoubt_persistence::aof::{Directory, Mark, find_others};
 use redoubt_persistence::disk::{Folder, set_aside};
 use redoubt_persistence::rdb::{Part, Reader, Record};
-use redoubt_replicator::Replicated;
+use redoubt_replicator::{Origin, Replicated};
 use redoubt_store::EncodingLimits;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -137,6 +137,22 @@ pub(super) fn find(shared: &Replicated) -> Result<LoadSource, LoadError> {
         }
         _ => LoadSource::Nothing,
     })
+}
+
+/// Returns the fields of the snapshot if the append-only file was not written after it, as after a clean stop. Redis states its position
+/// in the replication stream only there.
+pub(super) fn snapshot_with_same_data(shared: &Replicated, directory: &Directory) -> Origin {
+    let (folder, name, mut origin) = (shared.folder(), &shared.values().load.dbfilename, Origin::default());
+    let written = look(directory).ok().flatten().and_then(|log| log.modified);
+    let is_current =
+        written.zip(describe(&*folder, name, None).made).is_some_and(|(written, made)| written <= made);
+    let source = folder.read(name).ok().filter(|_| is_current);
+    if let Some(mut reader) = source.and_then(|source| Reader::new(source, EncodingLimits::default()).ok()) {
+        while let Some(Ok(Part::Record(Record::Aux(field, value)))) = reader.next_part() {
+            origin.note(&field, &value);
+        }
+    }
+    origin
 }
 
 /// Refuses an append-only file with a gap. `mark` is the position that it had when the snapshot was saved.

@@ -3,9 +3,8 @@
 use super::workers::{ConnectionOrigin, Workers};
 use redoubt_config::{AuthClients, Values};
 use redoubt_engine::client::flag;
-use redoubt_os::socket::UnregisteredSocket;
+use redoubt_os::socket::{UnregisteredSocket, tune};
 use redoubt_os::tls::ListenerTls;
-use socket2::TcpKeepalive;
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
@@ -59,15 +58,10 @@ fn admit_tcp(
     flags: u32,
     entrance: &Workers,
 ) -> io::Result<()> {
-    stream.set_nodelay(true)?;
     let local = stream.local_addr()?;
     let stream = stream.into_std()?;
     let values = entrance.shared().values();
-    if let Some(interval) = values.tcp_keepalive {
-        let probe = (interval / 3).max(std::time::Duration::from_secs(1));
-        let keepalive = TcpKeepalive::new().with_time(interval).with_interval(probe).with_retries(3);
-        socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-    }
+    tune(&stream, values.tcp_keepalive);
     // Without a port for plain text the service port and the Sentinel port take none either.
     let requires_tls = values.port == 0;
     let is_tls = flags & flag::TLS != 0 || (requires_tls && values.tls.port != 0);

@@ -2,6 +2,7 @@
 
 pub(crate) mod accept;
 mod ahead;
+pub(crate) mod bind_watch;
 mod connection;
 mod drain_plan;
 mod turn;

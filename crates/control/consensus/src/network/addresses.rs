@@ -166,10 +166,8 @@ impl RaftTransport {
 
     /// Returns the IP address at which this node listens, for a peer that sees it at `local`.
     pub(super) fn own_ip(&self, local: IpAddr) -> IpAddr {
-        let (local, listening) = (local.to_canonical(), self.listening.lock());
-        let listens = listening.iter().any(|ip| ip.is_unspecified() || *ip == local);
-        let other = || listening.iter().copied().min_by_key(|ip| ip.is_loopback() != local.is_loopback());
-        if listens { local } else { other().unwrap_or(local) }
+        let local = local.to_canonical();
+        self.search.lock().listening_near(local).map_or(local, |at| at.ip())
     }
 }
 

@@ -1,6 +1,7 @@
 //! Opens the connection of a link: tries the IP addresses that are known for its target, and runs the handshake.
 
 use super::addresses::is_name;
+use super::greeting::CallPurpose;
 use super::handshake::HandshakeError;
 use super::trust::TrustedPeer;
 use super::wire::{AddressReport, ReadTimeouts, WireError};
@@ -35,6 +36,7 @@ pub(super) struct DialledPeer {
     pub(super) other: TrustedPeer,
     /// The address that was asked for, and the IP address that answered.
     pub(super) at: AddressReport,
+    pub(super) dialled: SocketAddr,
 }
 
 /// Returns the host of `host:port`.
@@ -121,12 +123,12 @@ impl RaftTransport {
         limit: Duration,
         accepted: &Mutex<Option<Instant>>,
     ) -> Result<DialledPeer, HandshakeError> {
-        let (stream, other) =
-            timeout(limit, self.greet(at, node, accepted)).await.map_err(|_| WireError::Silent(limit))??;
+        let greeted = timeout(limit, self.greet((at, node), CallPurpose::Link(at), accepted)).await;
+        let ((stream, other), dialled) = (greeted.map_err(|_| WireError::Silent(limit))??, at);
         self.ips.lookups().reset(host_of(&address));
         let at = AddressReport { address, incarnation: other.peer.incarnation, ip: at.ip() };
         self.ips.reached(at.clone());
-        Ok(DialledPeer { stream, other, at })
+        Ok(DialledPeer { stream, other, at, dialled })
     }
 
     /// Records that no address has led to the node, and returns the reason.
@@ -146,10 +148,10 @@ impl RaftTransport {
         failure.unwrap_or_else(|| WireError::Silent(self.times.handshake).into())
     }
 
-    async fn greet(
+    pub(super) async fn greet(
         &self,
-        address: SocketAddr,
-        node: Option<u64>,
+        (address, node): (SocketAddr, Option<u64>),
+        purpose: CallPurpose,
         accepted: &Mutex<Option<Instant>>,
     ) -> Result<(Box<dyn Stream>, TrustedPeer), HandshakeError> {
         let broken = |error: io::Error| HandshakeError::from(WireError::from(error));
@@ -158,8 +160,10 @@ impl RaftTransport {
         loop {
             let stream = TcpStream::connect(address).await.map_err(broken)?;
             *accepted.lock() = Some(Instant::now());
-            stream.set_nodelay(true).map_err(broken)?;
-            let own_ip = self.own_ip(stream.local_addr().map_err(broken)?.ip());
+            // The connection works without the option.
+            let _ = stream.set_nodelay(true);
+            let local = stream.local_addr().map_err(broken)?.ip();
+            self.introduce(&mut party, local, purpose);
             let is_encrypted = self.encryption.encrypts(again);
             let mut stream = self.wrap(stream, again).map_err(broken)?;
             match party.call(&mut stream, node).await {
@@ -170,7 +174,8 @@ impl RaftTransport {
                     again = true
                 }
                 outcome => {
-                    let mut other = self.trust(outcome?, &party, own_ip);
+                    let mut other = self.trust(outcome?, &party, local);
+                    self.note_connection(local);
                     other.is_encrypted = is_encrypted;
                     return Ok((stream, other));
                 }

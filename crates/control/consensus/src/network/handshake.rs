@@ -15,18 +15,29 @@
 //! one; who can change packets needs TLS to be kept out.
 
 use super::super::codec::{self, CodecError, RecordKind};
+use super::greeting::Greeting;
 use super::keyring::{Credential, Keyring};
 use super::secret::Secret;
 use super::wire::{self, ReadTimeouts, WireError};
 use crate::format::v1::{NONCE_MARK, NONCE_MARK_NAMES};
 use hmac::Mac;
-use redoubt_ha::admission::{DeploymentName, NodePlaces};
+use redoubt_ha::admission::NodePlaces;
 use redoubt_ha::{ControlFormat, NodeId};
 use redoubt_locks::Mutex;
 use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+
+/// Number of nodes from which on their processes are forgotten.
+const PROCESSES_MAX: usize = 4096;
+
+/// By node, the `Greeting::process` with which it was last admitted.
+pub(super) type KnownProcesses = Mutex<HashMap<u64, u64>>;
+
+/// A peer that has passed the handshake, as it has described itself, and its credential.
+pub(super) type ProvedPeer = (Introduction, Greeting, Credential);
 
 /// A node's identity and nonce, sent in the handshake.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +79,9 @@ pub(super) enum HandshakeStep {
     Welcome([u8; 32]),
     Refused(HandshakeRefusal),
     /// In place of `Proof`, to a node that reads it.
-    NamedProof([u8; 32], DeploymentName),
+    NamedProof([u8; 32], Greeting),
+    /// In place of `Welcome`, to a node that has told its process.
+    NamedWelcome([u8; 32], Greeting),
 }
 
 /// The reason for refusing a peer, sent to it and logged on both sides.
@@ -107,6 +120,9 @@ pub(super) enum HandshakeError {
     /// The other turns this node away; the text is from its point of view.
     #[error("it refuses this node: {0}")]
     Refused(HandshakeRefusal),
+    /// The nodes differ in a setting of their shape. Each of them finds that out.
+    #[error("{0}. All nodes must have the same value")]
+    Shape(String),
     /// The caller's credential was refused, and it may have another.
     #[error("the credential was refused")]
     NextCredential,
@@ -139,8 +155,9 @@ impl From<CodecError> for HandshakeError {
 pub(super) struct Authenticator {
     pub(super) me: Introduction,
     pub(super) keyring: Keyring,
-    pub(super) name: DeploymentName,
+    pub(super) greeting: Greeting,
     pub(super) places: Arc<Mutex<NodePlaces>>,
+    pub(super) processes: Arc<KnownProcesses>,
     /// False for a caller on another machine.
     pub(super) is_local: bool,
     /// Number of credentials that the called node has refused.
@@ -182,16 +199,33 @@ impl Authenticator {
     }
 
     /// Returns the reason, if any, to refuse a peer that has proved the secret.
-    fn reason_to_refuse(&self, other: &Introduction) -> Option<HandshakeRefusal> {
-        let differ = |(mine, theirs): (u128, u128)| mine != theirs;
-        let has_rival =
-            || self.places.lock().rival(crate::now(), NodeId(other.node), &other.address).is_some();
-        self.me
-            .cluster
-            .zip(other.cluster)
-            .is_some_and(differ)
-            .then_some(HandshakeRefusal::Deployment)
-            .or_else(|| has_rival().then_some(HandshakeRefusal::Duplicate))
+    fn reason_to_refuse(&self, other: &Introduction, greeting: &Greeting) -> Option<HandshakeRefusal> {
+        if self.me.cluster.zip(other.cluster).is_some_and(|(mine, theirs)| mine != theirs) {
+            return Some(HandshakeRefusal::Deployment);
+        }
+        self.has_rival(other, greeting.process).then_some(HandshakeRefusal::Duplicate)
+    }
+
+    /// True if another process runs with the peer's id. A process that has merely moved takes its new place at once.
+    fn has_rival(&self, other: &Introduction, process: Option<u64>) -> bool {
+        if other.node == self.me.node && process.is_some() {
+            return process != self.greeting.process;
+        }
+        let (mut processes, mut places) = (self.processes.lock(), self.places.lock());
+        if process.is_some() && processes.get(&other.node) == process.as_ref() {
+            places.move_to(NodeId(other.node), &other.address);
+        } else if places.rival(crate::now(), NodeId(other.node), &other.address).is_some() {
+            return true;
+        }
+        if processes.len() >= PROCESSES_MAX {
+            processes.clear();
+        }
+        processes.extend(process.map(|process| (other.node, process)));
+        false
+    }
+
+    fn check_shape(&self, other: &Greeting) -> Result<(), HandshakeError> {
+        self.greeting.difference(other).map_or(Ok(()), |difference| Err(HandshakeError::Shape(difference)))
     }
 
     async fn refuse<S: AsyncWrite + Unpin>(
@@ -205,13 +239,12 @@ impl Authenticator {
         HandshakeError::Refusing(refusal)
     }
 
-    /// Runs the handshake as the caller, with the next credential that was not refused. Returns the peer's introduction
-    /// and that credential.
+    /// Runs the handshake as the caller, with the next credential that was not refused.
     pub(super) async fn call<S>(
         &self,
         stream: &mut S,
         target: Option<u64>,
-    ) -> Result<(Introduction, Credential), HandshakeError>
+    ) -> Result<ProvedPeer, HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -222,17 +255,22 @@ impl Authenticator {
         if let Some(refusal) = other.version_refusal() {
             return Err(HandshakeError::Refusing(refusal));
         }
+        // A stranger at a probed address has nothing to log.
+        if self.greeting.purpose.is_probe() && target != Some(other.node) {
+            return Err(HandshakeError::Refusing(HandshakeRefusal::AnotherNode(other.node)));
+        }
         let challenge = codec::encode(RecordKind::Handshake, &other)?;
         let mut untried = self.credentials_of(&other).skip(self.refused);
         let (credential, secret) = untried.next().ok_or(HandshakeError::Unexpected)?;
         let proof = secret.mac("caller", &hello, &challenge).finalize().into_bytes();
         let step = match other.tells_name() {
-            true => HandshakeStep::NamedProof(proof.into(), self.name.clone()),
+            true => HandshakeStep::NamedProof(proof.into(), self.greeting.clone()),
             false => HandshakeStep::Proof(proof.into()),
         };
         send(stream, &step).await?;
-        let proof = match self.next(stream).await {
-            Ok(HandshakeStep::Welcome(proof)) => proof,
+        let (proof, greeting) = match self.next(stream).await {
+            Ok(HandshakeStep::Welcome(proof)) => (proof, Greeting::default()),
+            Ok(HandshakeStep::NamedWelcome(proof, greeting)) => (proof, greeting),
             Ok(_) => return Err(HandshakeError::Unexpected),
             Err(HandshakeError::Refused(HandshakeRefusal::Secret)) if untried.next().is_some() => {
                 return Err(HandshakeError::NextCredential);
@@ -243,14 +281,15 @@ impl Authenticator {
         if expected.verify_slice(&proof).is_err() {
             return Err(HandshakeError::Refusing(HandshakeRefusal::Secret));
         }
-        if let Some(refusal) = self.reason_to_refuse(&other) {
+        if let Some(refusal) = self.reason_to_refuse(&other, &greeting) {
             return Err(HandshakeError::Refusing(refusal));
         }
+        self.check_shape(&greeting)?;
         match target {
             Some(target) if target != other.node => {
                 Err(HandshakeError::Refusing(HandshakeRefusal::AnotherNode(other.node)))
             }
-            _ => Ok((other, credential)),
+            _ => Ok((other, greeting, credential)),
         }
     }
 
@@ -265,8 +304,8 @@ impl Authenticator {
         )
     }
 
-    /// Runs the handshake as the acceptor and returns the caller's introduction and credential.
-    pub(super) async fn answer<S>(&self, stream: &mut S) -> Result<(Introduction, Credential), HandshakeError>
+    /// Runs the handshake as the acceptor.
+    pub(super) async fn answer<S>(&self, stream: &mut S) -> Result<ProvedPeer, HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -280,13 +319,16 @@ impl Authenticator {
         let hello = codec::encode(RecordKind::Handshake, &step)?;
         let challenge = codec::encode(RecordKind::Handshake, &self.me)?;
         send(stream, &HandshakeStep::Challenge(self.me.clone())).await?;
-        if other.node == self.me.node && other.cluster == self.me.cluster && other.address != self.me.address
-        {
+        // This process itself may offer another address on each end of a connection.
+        let is_other = other.address != self.me.address && other.incarnation != self.me.incarnation;
+        if other.node == self.me.node && other.cluster == self.me.cluster && is_other {
             return Err(self.refuse(stream, HandshakeRefusal::Duplicate).await);
         }
-        let (proof, name) = match self.next(stream).await? {
-            HandshakeStep::Proof(proof) => (proof, None),
-            HandshakeStep::NamedProof(proof, name) => (proof, Some(name)),
+        let (proof, greeting) = match self.next(stream).await? {
+            HandshakeStep::Proof(proof) => {
+                (proof, Greeting { name: self.greeting.name.clone(), ..Greeting::default() })
+            }
+            HandshakeStep::NamedProof(proof, greeting) => (proof, greeting),
             _ => return Err(HandshakeError::Unexpected),
         };
         let is_proved = |(_, secret): &(Credential, Secret)| {
@@ -299,17 +341,22 @@ impl Authenticator {
             let is_trying = is_member && !self.keyring.forgotten.contains(&other.node);
             return Err(if is_trying { HandshakeError::NextCredential } else { refusal });
         };
-        if let Some(refusal) = self.reason_to_refuse(other) {
+        if let Some(refusal) = self.reason_to_refuse(other, &greeting) {
             return Err(self.refuse(stream, refusal).await);
         }
-        if name.is_some_and(|name| !self.name.admits(&name, self.me.cluster.and(other.cluster).is_some())) {
+        if !self.greeting.name.admits(&greeting.name, self.me.cluster.and(other.cluster).is_some()) {
             return Err(self.refuse(stream, HandshakeRefusal::Name).await);
         }
         if target.is_some_and(|target| target != self.me.node) {
             return Err(self.refuse(stream, HandshakeRefusal::AnotherNode(self.me.node)).await);
         }
         let proof = secret.mac("called", &hello, &challenge).finalize().into_bytes();
-        send(stream, &HandshakeStep::Welcome(proof.into())).await?;
-        Ok((other.clone(), credential))
+        let welcome = match greeting.process {
+            Some(_) => HandshakeStep::NamedWelcome(proof.into(), self.greeting.clone()),
+            None => HandshakeStep::Welcome(proof.into()),
+        };
+        send(stream, &welcome).await?;
+        self.check_shape(&greeting)?;
+        Ok((other.clone(), greeting, credential))
     }
 }

@@ -95,6 +95,8 @@ struct OpenLink {
     /// True if a request or message was sent since the last ping.
     is_used: Arc<AtomicBool>,
     is_encrypted: bool,
+    /// True if the peer checks this node's address by itself. An earlier release only dials it to answer a message.
+    calls_back: bool,
 }
 
 /// The state of an outgoing link: up with its connection, or down with the number of attempts and the last error.
@@ -242,9 +244,11 @@ impl RaftLink {
     }
 
     /// Sends a message, if there is a connection that takes it; otherwise it is lost, and a connection is made.
-    pub(super) fn control(&self, bytes: Vec<u8>) {
+    /// While this node `awaits_call`, it is lost too: the control plane tells nodes apart by addresses, and an offer may be another's.
+    pub(super) fn control(&self, bytes: Vec<u8>, awaits_call: bool) {
         *self.used.lock() = Instant::now();
         match &*self.state.borrow() {
+            RaftLinkState::Up(live) if awaits_call && live.calls_back => live.is_used.store(true, Relaxed),
             RaftLinkState::Up(live) => match codec::encode(RecordKind::Frame, &Frame::Control(bytes)) {
                 Ok(bytes) => {
                     live.is_used.store(true, Relaxed);
@@ -278,13 +282,14 @@ async fn keep(
         failures = if outcome.is_ok() { 0 } else { PAUSES_MAX.min(failures + 1) };
         *answer.lock() = PeerAnswer::of(&outcome);
         match outcome {
-            Ok(DialledPeer { stream, other, at }) => {
+            Ok(DialledPeer { stream, other, at, dialled }) => {
                 let why = tokio::select! {
                     why = run(&net, stream, (&other, &at), class, &state) => why,
                     () = state.closed() => return,
+                    never = net.call_back(&other, dialled) => never,
                 };
-                if matches!(why, WireError::Revoked) {
-                    // Another credential may do, and a heartbeat without a connection would be lost.
+                if matches!(why, WireError::Revoked | WireError::Moved) {
+                    // Another credential or address may do, and a heartbeat without a connection would be lost.
                     demand.notify_one();
                 }
                 state.send_replace(RaftLinkState::Down(tries, why.to_string()));
@@ -333,6 +338,7 @@ async fn run(
         ping: Arc::default(),
         is_used: Arc::new(AtomicBool::new(true)),
         is_encrypted: other.is_encrypted,
+        calls_back: other.greeting.process.is_some(),
     };
     tracing::debug!("Connected to Raft peer {:016x} at {} ({class:?})", peer.node, peer.address);
     state.send_replace(RaftLinkState::Up(live.clone()));
@@ -348,6 +354,7 @@ async fn run(
     let why = tokio::select! {
         why = receive(net, reader, other, &live) => why,
         () = revoked => WireError::Revoked,
+        () = net.has_moved(other) => WireError::Moved,
         never = net.tell_addresses(other, &live.out) => never,
         () = net.outdated(at, other) => WireError::Closed,
         why = write(net, other, writer, queue) => why,

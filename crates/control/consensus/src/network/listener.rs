@@ -2,6 +2,7 @@
 
 use super::super::codec::{self, RecordKind};
 use super::connections::Outbox;
+use super::greeting::CallPurpose;
 use super::handshake::{Authenticator, HandshakeError, HandshakeRefusal};
 use super::link::write;
 use super::trust::{GRACE, TrustedPeer};
@@ -59,7 +60,6 @@ impl RaftTransport {
         service: Arc<dyn RpcHandler>,
     ) {
         let mut stop = self.stop.subscribe();
-        self.listening.lock().extend(listener.local_addr().map(|address| address.ip()));
         let (unauthenticated, mut number) = (Arc::new(PendingHandshakes::default()), 0);
         let peers = Arc::new(Semaphore::new(PEERS_MAX));
         let mut connections = JoinSet::new();
@@ -83,11 +83,14 @@ impl RaftTransport {
             let connection = async move {
                 let admitted = net.admit(stream, address).await;
                 unknown.leave(number);
-                let Some((stream, from)) = admitted else { return };
+                let Some((stream, from)) = admitted.filter(|(_, from)| !from.greeting.purpose.is_probe())
+                else {
+                    return;
+                };
                 let Ok(_permit) = peers.try_acquire() else {
                     return net.complain(&address.ip(), &"there are too many already");
                 };
-                let why = net.serve(stream, &from, &service).await;
+                let why = net.serve(stream, (&from, address), &service).await;
                 if let WireError::Codec(_) | WireError::Slow(_) = why {
                     net.complain(&address.ip(), &why);
                 }
@@ -99,14 +102,19 @@ impl RaftTransport {
     async fn admit(&self, stream: TcpStream, address: SocketAddr) -> Option<(Box<dyn Stream>, TrustedPeer)> {
         let (limit, is_local) = (self.times.handshake, address.ip().to_canonical().is_loopback());
         let outcome = async {
-            stream.set_nodelay(true).map_err(WireError::from)?;
-            let own_ip = self.own_ip(stream.local_addr().map_err(WireError::from)?.ip());
+            // The connection works without the option.
+            let _ = stream.set_nodelay(true);
+            let local = stream.local_addr().map_err(WireError::from)?.ip();
             let mut stream = self.encryption.answer(stream).map_err(WireError::from)?;
             let party = self.party(ReadTimeouts { silence: limit, frame: limit }).map_err(WireError::from)?;
-            let party = Authenticator { is_local, ..party };
-            let other = party.answer(&mut stream).await?;
+            let mut party = Authenticator { is_local, ..party };
+            self.introduce(&mut party, local, CallPurpose::Unknown);
+            let other = self.trust(party.answer(&mut stream).await?, &party, local);
+            if other.peer.node != party.me.node {
+                self.note_call(local, &other.greeting.purpose);
+            }
             self.was_called.notify_waiters();
-            Ok::<_, HandshakeError>((stream, self.trust(other, &party, own_ip)))
+            Ok::<_, HandshakeError>((stream, other))
         };
         match tokio::time::timeout(limit, outcome).await {
             Ok(Ok(admitted)) => return Some(admitted),
@@ -127,7 +135,7 @@ impl RaftTransport {
     async fn serve(
         &self,
         stream: Box<dyn Stream>,
-        from: &TrustedPeer,
+        (from, address): (&TrustedPeer, SocketAddr),
         service: &Arc<dyn RpcHandler>,
     ) -> WireError {
         let (reader, writer) = tokio::io::split(stream);
@@ -140,7 +148,9 @@ impl RaftTransport {
             why = self.answer_all(BufReader::new(reader), from, service, &out) => why,
             why = write(self, from, writer, queue) => why,
             () = revoked => WireError::Revoked,
+            () = self.has_moved(from) => WireError::Moved,
             never = self.tell_addresses(from, &out) => never,
+            never = self.call_back(from, address) => never,
         }
     }
 

@@ -42,9 +42,9 @@ impl NameAnswer {
         running.max(self.took).unwrap_or_default()
     }
 
-    /// Returns true, and notes the start, if a lookup is due.
-    fn start(&mut self, now: Instant) -> bool {
-        if self.is_running || self.began.is_some_and(|began| now < began + self.pause) {
+    /// Returns true, and notes the start, if a lookup is due, or the last is older than `age_max`.
+    fn start(&mut self, now: Instant, age_max: Duration) -> bool {
+        if self.is_running || self.began.is_some_and(|began| now < began + self.pause.min(age_max)) {
             return false;
         }
         (self.began, self.is_running) = (Some(now), true);
@@ -84,11 +84,16 @@ impl NameCache {
 
     /// Starts a lookup, unless one runs or the last was too recent.
     pub fn refresh(self: &Arc<NameCache>, host: &str) {
+        self.refresh_within(host, PAUSE_MAX);
+    }
+
+    /// As `refresh`, for a caller that cannot wait for longer than `age_max` between two lookups.
+    pub fn refresh_within(self: &Arc<NameCache>, host: &str, age_max: Duration) {
         let (mut names, now) = (self.names.lock(), Instant::now());
         if names.len() >= NAMES_MAX {
             names.retain(|_, name| name.began.is_some_and(|began| now < began + PAUSE_MAX));
         }
-        if host.parse::<IpAddr>().is_ok() || !names.entry(host.to_owned()).or_default().start(now) {
+        if host.parse::<IpAddr>().is_ok() || !names.entry(host.to_owned()).or_default().start(now, age_max) {
             return;
         }
         drop(names);
@@ -137,9 +142,12 @@ mod tests {
     fn lookups_get_rare_until_the_answer_changes() {
         let (mut name, mut now, mut pauses) = (NameAnswer::default(), Instant::now(), Vec::new());
         for round in 0..10 {
-            assert!(name.start(now) && !name.start(now + PAUSE_MAX), "one runs at a time");
+            assert!(
+                name.start(now, PAUSE_MAX) && !name.start(now + PAUSE_MAX, PAUSE_MAX),
+                "one runs at a time"
+            );
             name.end(if round == 8 { Ok(vec![[10, 0, 0, 1].into()]) } else { Err("no such name".into()) });
-            assert!(!name.start(now + name.pause / 2), "the pause is not over");
+            assert!(!name.start(now + name.pause / 2, PAUSE_MAX), "the pause is not over");
             pauses.push(name.pause.as_millis());
             now += name.pause;
         }

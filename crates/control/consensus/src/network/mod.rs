@@ -2,16 +2,19 @@
 //! authenticated connection per direction, and a second one for snapshots, which must not hold up heartbeats.
 
 mod addresses;
+mod call_back;
 mod client;
 mod connections;
 mod dial;
 mod encryption;
 mod file_age;
+mod greeting;
 mod handshake;
 mod keyring;
 mod link;
 mod listener;
 mod lookup;
+mod own_address;
 mod pings;
 mod secret;
 #[cfg(test)]
@@ -29,13 +32,16 @@ pub use keyring::{MemberKeys, PublicKey};
 pub use link::PeerAnswer;
 pub(super) use link::RaftCallError;
 pub use lookup::{NameAnswer, NameCache};
+pub use own_address::OwnAddress;
 pub use secret::Secret;
 pub(super) use wire::{AppendAnswer, Candidacy, RaftRequest, RaftResponse};
 
 use super::storage::DiskMeter;
 use dial::LinkTarget;
-use handshake::{Authenticator, Introduction};
+use greeting::{CallPurpose, Greeting};
+use handshake::{Authenticator, Introduction, KnownProcesses};
 use link::{RaftLink, TrafficClass};
+use own_address::AddressSearch;
 use pings::PeerTimes;
 use redoubt_ha::admission::{DeploymentName, NodePlaces};
 use redoubt_ha::{ControlFormat, NodeId};
@@ -116,6 +122,12 @@ pub(super) trait RpcHandler: Send + Sync + 'static {
     fn control(&self, from: &Peer, bytes: Vec<u8>);
 }
 
+impl fmt::Debug for dyn RpcHandler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RpcHandler")
+    }
+}
+
 /// The last known address of another node, and the incarnation that announced it.
 #[derive(Debug, Clone)]
 struct PeerAddress {
@@ -136,7 +148,12 @@ pub(super) struct RaftTransport {
     /// The highest commit index that a leader has told.
     pub(super) leader_commit: AtomicU64,
     pub(super) name: Mutex<DeploymentName>,
+    /// The settings that must be equal on all nodes.
+    pub(super) shape: Mutex<Vec<(String, String)>>,
     places: Arc<Mutex<NodePlaces>>,
+    /// The number that tells this process from others with its id, and those of the peers.
+    process: u64,
+    processes: Arc<KnownProcesses>,
     /// Notified when a node has connected to this one.
     was_called: Notify,
     /// The origin of the times in pings.
@@ -144,8 +161,11 @@ pub(super) struct RaftTransport {
     peer_times: Mutex<HashMap<u64, PeerTimes>>,
     addresses: Mutex<HashMap<u64, PeerAddress>>,
     pub(super) ips: Arc<PeerAddresses>,
-    /// The IP addresses of this node's listening sockets.
-    listening: Mutex<Vec<IpAddr>>,
+    /// True if the settings name this node's address, so that the search concerns only the host for clients.
+    pub(super) has_set_address: bool,
+    search: Mutex<AddressSearch>,
+    /// The present result of the search.
+    pub(super) own: watch::Sender<OwnAddress>,
     links: Mutex<HashMap<(LinkTarget, TrafficClass), Arc<RaftLink>>>,
     pub(super) connections: Arc<Connections>,
     complaints: Mutex<HashMap<String, Instant>>,
@@ -169,6 +189,10 @@ impl RaftTransport {
         Arc::new(RaftTransport {
             places: Arc::new(Mutex::new(NodePlaces::new(NodeId(me.node), &me.address, times.silence.into()))),
             name: Mutex::default(),
+            shape: Mutex::default(),
+            process: getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)),
+            processes: Arc::default(),
+            has_set_address: !me.address.is_empty(),
             was_called: Notify::new(),
             me: Mutex::new(me),
             keyring: watch::Sender::new(keyring),
@@ -183,7 +207,8 @@ impl RaftTransport {
             peer_times: Mutex::default(),
             addresses: Mutex::default(),
             ips: Arc::default(),
-            listening: Mutex::default(),
+            search: Mutex::default(),
+            own: watch::Sender::default(),
             links: Mutex::default(),
             connections: Arc::default(),
             complaints: Mutex::default(),
@@ -241,16 +266,24 @@ impl RaftTransport {
         let format = self.format();
         let nonce = handshake::nonce(format)?;
         let me = Introduction { protocol: format.0.into(), cluster, node, incarnation, address, nonce };
-        let (name, places) = (self.name.lock().clone(), Arc::clone(&self.places));
+        let name = self.name.lock().clone();
+        let shape = self.shape.lock().clone();
         Ok(Authenticator {
             me,
-            name,
-            places,
+            greeting: Greeting { name, process: Some(self.process), shape, ..Greeting::default() },
+            places: Arc::clone(&self.places),
+            processes: Arc::clone(&self.processes),
             keyring: self.keyring.borrow().clone(),
             is_local: true,
             refused: 0,
             timeouts,
         })
+    }
+
+    /// Introduces this node on a connection whose own end is at `local`.
+    fn introduce(&self, party: &mut Authenticator, local: IpAddr, purpose: CallPurpose) {
+        party.me.address = self.offer(local);
+        (party.greeting.address, party.greeting.purpose) = (self.status_of(&party.me.address), purpose);
     }
 
     /// Returns the link to this target, creating it if needed.
@@ -300,12 +333,13 @@ impl RaftTransport {
 
     /// Sends a message to a node; it may get lost.
     pub(super) fn control(self: &Arc<RaftTransport>, node: u64, bytes: Vec<u8>) {
-        self.link(LinkTarget::Node(node), TrafficClass::Main).control(bytes);
+        self.link(LinkTarget::Node(node), TrafficClass::Main).control(bytes, self.awaits_call());
     }
 
     /// Sends a control message to an address. Delivery is not guaranteed.
     pub(super) fn control_to(self: &Arc<RaftTransport>, address: &str, bytes: Vec<u8>) {
-        self.link(LinkTarget::Address(address.to_owned()), TrafficClass::Main).control(bytes);
+        self.link(LinkTarget::Address(address.to_owned()), TrafficClass::Main)
+            .control(bytes, self.awaits_call());
     }
 
     /// Returns the outcome of the last attempt to send a control message to an address.

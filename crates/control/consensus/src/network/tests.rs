@@ -153,7 +153,7 @@ async fn meet(
     let (mut near, mut far) = tokio::io::duplex(1 << 16);
     let (calls, answers) = (caller.party(PATIENCE).unwrap(), answerer.party(PATIENCE).unwrap());
     let (call, answer) = tokio::join!(calls.call(&mut near, target), answers.answer(&mut far));
-    (call.map(|(other, _)| other), answer.map(|(other, _)| other))
+    (call.map(|(other, ..)| other), answer.map(|(other, ..)| other))
 }
 
 #[tokio::test]
@@ -179,6 +179,17 @@ async fn those_that_do_not_are_refused_and_both_know_why() {
         assert!(matches!(call, Err(HandshakeError::Refused(refusal)) if refusal == why), "{call:?}");
         assert!(matches!(answer, Err(HandshakeError::Refusing(refusal)) if refusal == why), "{answer:?}");
     }
+}
+
+#[tokio::test]
+async fn nodes_of_different_shapes_both_name_the_setting() {
+    let [one, other, witness] = [1, 2, 3].map(|node| net(node, None, "secret"));
+    *one.shape.lock() = vec![("databases".into(), "16".into())];
+    *other.shape.lock() = vec![("databases".into(), "32".into())];
+    let (call, answer) = meet(&one, None, &other).await;
+    assert!(call.unwrap_err().to_string().starts_with("'databases' is 32 there and 16 here"));
+    assert!(answer.unwrap_err().to_string().starts_with("'databases' is 16 there and 32 here"));
+    assert!(matches!(meet(&one, None, &witness).await, (Ok(_), Ok(_))));
 }
 
 #[tokio::test]

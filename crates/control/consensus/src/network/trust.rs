@@ -3,7 +3,9 @@
 
 use super::super::codec::{self, RecordKind};
 use super::connections::Outbox;
-use super::handshake::{Authenticator, Introduction};
+use super::dial::LinkTarget;
+use super::greeting::{CallPurpose, Greeting};
+use super::handshake::{Authenticator, ProvedPeer};
 use super::keyring::{Credential, Keyring, MemberKeys};
 use super::wire::Frame;
 use super::{Peer, RaftTransport};
@@ -23,6 +25,11 @@ const SETTLED: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(super) struct TrustedPeer {
     pub(super) peer: Peer,
+    pub(super) greeting: Greeting,
+    /// True if the peer has made the connection.
+    pub(super) is_caller: bool,
+    /// The address with which this node has introduced itself.
+    pub(super) offered: String,
     credential: Credential,
     /// False for a caller on another machine.
     is_local: bool,
@@ -49,22 +56,32 @@ impl RaftTransport {
     /// Accepts a peer after its handshake, and records the address that it announces.
     pub(super) fn trust(
         &self,
-        (other, credential): (Introduction, Credential),
+        (other, greeting, credential): ProvedPeer,
         party: &Authenticator,
-        own_ip: IpAddr,
+        local: IpAddr,
     ) -> TrustedPeer {
         let peer = Peer::from(other);
+        let former = self.address(peer.node);
         // The process that answers counts more than a later one that has gone.
         self.addresses.lock().retain(|node, known| *node != peer.node || known.incarnation == super::FIXED);
         self.learn(peer.node, &peer.address, peer.incarnation);
+        if self.address(peer.node) != former {
+            // Nothing tells a connection that its address is gone.
+            let links = self.links.lock();
+            let stale = links.iter().filter(|((target, _), _)| *target == LinkTarget::Node(peer.node));
+            stale.for_each(|(_, link)| link.close_if_silent(Duration::ZERO));
+        }
         TrustedPeer {
             peer,
+            greeting,
+            is_caller: party.greeting.purpose == CallPurpose::Unknown,
+            offered: party.me.address.clone(),
             credential,
             is_local: party.is_local,
             setting: party.keyring.encrypts,
             is_encrypted: false,
             password: Mutex::default(),
-            own_ip,
+            own_ip: self.own_ip(local),
             ip: OnceLock::new(),
         }
     }

@@ -125,6 +125,8 @@ pub(super) enum WireError {
     Closed,
     #[error("its password or key is no longer valid")]
     Revoked,
+    #[error("this node has another address now")]
+    Moved,
     #[error("nothing came for {0:?}")]
     Silent(Duration),
     #[error("a frame took longer than {0:?}")]

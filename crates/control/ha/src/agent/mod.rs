@@ -207,6 +207,12 @@ impl Agent {
         }
     }
 
+    /// Sets the addresses that are announced from the next heartbeat on.
+    pub(crate) fn move_to(&mut self, clients: &str, peers: &str) {
+        clients.clone_into(&mut self.announcement.clients);
+        peers.clone_into(&mut self.announcement.peers);
+    }
+
     /// True if this process is primary although its priority forbids it: it takes no writes and hands its data to a
     /// node that may lead.
     #[must_use]

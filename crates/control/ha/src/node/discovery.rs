@@ -25,8 +25,10 @@ pub(super) struct Discovery {
     bootstrap: Option<Bootstrap>,
     /// True if this node never begins a deployment.
     pub(super) only_joins: bool,
-    /// This node's listening address.
+    /// The address that this node offers to other nodes.
     own: String,
+    /// True while this node must not be announced, and so sends no heartbeats.
+    pub(super) stays_out: bool,
     /// Time and sender of the last hello from each address.
     hellos: BTreeMap<String, (Time, NodeId)>,
     /// The addresses that the peers' names currently resolve to.
@@ -49,6 +51,7 @@ impl Discovery {
                 .then(|| Bootstrap::new(setup.me.node, expect, tries, promised, setup.rules)),
             only_joins: setup.joins,
             own: setup.announcement.peers.clone(),
+            stays_out: false,
             hellos: BTreeMap::new(),
             addresses: Vec::new(),
             ticks: 0,
@@ -112,6 +115,8 @@ impl Discovery {
     }
 
     fn heard(&mut self, now: Time, from: &MessageSender, hello: Hello) {
+        // The silence of an address that the node has left says nothing about it.
+        self.hellos.retain(|address, (_, node)| *node != hello.node || *address == from.address);
         let former = self.hellos.insert(from.address.clone(), (now, hello.node));
         let Some(bootstrap) = &mut self.bootstrap else { return };
         if let Some((_, node)) = former.filter(|(_, node)| *node != hello.node) {
@@ -144,6 +149,16 @@ impl HaNode {
         }
         if let Some(count) = count {
             self.controller.expect_founders(count, copies);
+        }
+    }
+
+    /// Sets the address that this node offers to other nodes, and those that it announces for clients and for nodes. Without these
+    /// it stays out: it sends no heartbeats, so it becomes no member and gets no role.
+    pub fn set_addresses(&mut self, offered: &str, announced: Option<(&str, &str)>) {
+        offered.clone_into(&mut self.discovery.own);
+        self.discovery.stays_out = announced.is_none();
+        if let Some((clients, peers)) = announced {
+            self.agent.move_to(clients, peers);
         }
     }
 

@@ -117,6 +117,9 @@ impl HaNode {
         mut heartbeat: Box<Heartbeat>,
         effects: &mut Vec<NodeEffect>,
     ) {
+        if self.discovery.stays_out {
+            return;
+        }
         (heartbeat.max_format, heartbeat.lost) = (self.max_format, self.lost);
         heartbeat.storage = self.storage.map(|storage| StorageReport { holds: self.held_data(), ..storage });
         heartbeat.snapshot_turn = self.snapshot_turns.get(&self.me().node).copied().unwrap_or(0);

@@ -61,6 +61,7 @@ const ROWS: &[Setting] = &[
         .at_start()
         .about("the port for other nodes of a cluster, if `ha-port` is 0"),
     Setting::new("cluster-announce-ip", ValueKind::Text, "")
+        .verified(address)
         .of_node()
         .about("the address at which others reach this node, if not where it listens"),
     Setting::new("cluster-announce-port", int(0, 65535), "0")

@@ -55,7 +55,7 @@ const ROWS: &[Setting] = &[
         .about("milliseconds that the threads for clients may hang; 0: 20 times `ha-node-timeout`"),
     Setting::new("ha-forget-timeout", int(0, i64::MAX), "0")
         .at_start()
-        .about("milliseconds after which a silent node is forgotten; 0: never"),
+        .about("milliseconds after which a silent node is forgotten, at least twice `ha-node-timeout`; 0: never"),
     Setting::new("ha-identity", ValueKind::Text, "")
         .at_start()
         .about("a text that only the nodes of [one deployment](membership.md#which-nodes-belong-together) have"),
@@ -79,10 +79,10 @@ Setting::new("ha-drain-timeout", int(0, 3_600_000), "3000")
         .about("what a replica does with commands for the primary: [forwarding](forwarding.md)"),
     Setting::new("ha-one-server", ValueKind::Bool, "no")
         .about("the service port presents the whole deployment as [one standalone server](one-server.md)"),
-    Setting::new("ha-announce-clients", ValueKind::Text, "")
+    Setting::new("ha-announce-clients", ValueKind::Text, "").verified(address)
         .at_start()
         .about("`host:port` where clients reach this node, if not where it listens"),
-    Setting::new("ha-announce-peers", ValueKind::Text, "")
+    Setting::new("ha-announce-peers", ValueKind::Text, "").verified(address)
         .at_start()
         .about("`host:port` where nodes reach this node, if not where it listens"),
     Setting::new("ha-witness", ValueKind::Bool, "no").at_start().about(

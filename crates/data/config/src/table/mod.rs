@@ -132,6 +132,12 @@ pub static SETTINGS: LazyLock<Vec<&'static Setting>> =
 pub(super) const IGNORED: &[&str] =
     &["list-max-ziplist-entries", "list-max-ziplist-value", "lua-replicate-commands"];
 
+/// Checks the length of an address that nodes tell each other.
+fn address(text: &str) -> Result<(), String> {
+    const BYTES_MAX: usize = 255 + ":65535".len();
+    if text.len() > BYTES_MAX { Err("Hostnames must be less than 256 characters".into()) } else { Ok(()) }
+}
+
 impl Setting {
     const fn new(name: &'static str, kind: ValueKind, default: &'static str) -> Setting {
         let (change, effect) = (Change::Runtime, Effect::Applied);

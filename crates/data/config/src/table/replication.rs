@@ -14,7 +14,7 @@ const ROWS: &[Setting] = &[
     Setting::new("replica-serve-stale-data", ValueKind::Bool, "yes").aliases(&["slave-serve-stale-data"]).about("a replica answers reads while its link to the primary is down"),
     Setting::new("replica-priority", int(0, I32), "100").aliases(&["slave-priority"]).of_node().about("among equally good replicas, the one with the lower number is promoted; 0: never takes writes"),
     Setting::new("replica-announced", ValueKind::Bool, "yes").of_node().about("Sentinel clients are told of this replica"),
-    Setting::new("replica-announce-ip", ValueKind::Text, "").aliases(&["slave-announce-ip"]).of_node().about("the address that a replica reports to its primary, if not that of its connection"),
+    Setting::new("replica-announce-ip", ValueKind::Text, "").verified(address).aliases(&["slave-announce-ip"]).of_node().about("the address that a replica reports to its primary, if not that of its connection"),
     Setting::new("replica-announce-port", int(0, 65535), "0").aliases(&["slave-announce-port"]).of_node().about("the port that a replica reports to its primary; 0: the one it listens on"),
     Setting::new("replica-lazy-flush", ValueKind::Bool, "no")
         .aliases(&["slave-lazy-flush"])

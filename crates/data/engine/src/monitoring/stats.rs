@@ -271,13 +271,21 @@ impl Stats {
     /// Counts and logs the disconnection of a client that exceeded `client-query-buffer-limit`.
     pub fn query_buffer_limit(&self, client: &Client) {
         self.query_buffer_disconnections.fetch_add(1, Relaxed);
-        tracing::warn!("closing client {} {}: query buffer limit reached", client.id, client.addr);
+        tracing::warn!(
+            "closing client {} {}: query buffer limit reached (client-query-buffer-limit)",
+            client.id,
+            client.addr
+        );
     }
 
     /// Counts and logs the disconnection of a client that exceeded `client-output-buffer-limit`.
     pub fn output_buffer_limit(&self, client: &Client) {
         self.output_buffer_disconnections.fetch_add(1, Relaxed);
-        tracing::warn!("closing client {} {}: output buffer limit reached", client.id, client.addr);
+        tracing::warn!(
+            "closing client {} {}: output buffer limit reached (client-output-buffer-limit)",
+            client.id,
+            client.addr
+        );
     }
 
     /// Increments the counter of caught panics.

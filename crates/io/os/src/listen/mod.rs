@@ -7,7 +7,7 @@ pub use reopen::{ListenAddresses, RebindRequest, RebindSender, listen_again, sto
 use redoubt_config::Values;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
@@ -25,6 +25,17 @@ pub enum ClientPort {
 }
 
 impl ClientPort {
+    /// Adds this port's setting to the error of its socket.
+    fn name_setting(self, error: io::Error) -> io::Error {
+        let setting = match self {
+            ClientPort::Plain => "'port'",
+            ClientPort::Tls => "'tls-port'",
+            ClientPort::Sentinel => "'ha-sentinel-port', which 0 switches off",
+            ClientPort::Service => "'ha-service-port'",
+        };
+        name_setting(error, ("'bind'", setting))
+    }
+
     /// Returns the ports that the settings name.
     fn configured(values: &Values) -> impl Iterator<Item = (ClientPort, u16)> {
         let of_node = |port| if values.ha.enabled { port } else { 0 };
@@ -70,11 +81,17 @@ pub fn open(values: &Values) -> io::Result<Listeners> {
         );
     }
     for (kind, port) in ClientPort::configured(values) {
-        listeners.clients.extend(open_tcp(values, port)?.into_iter().map(|socket| (kind, socket)));
+        let sockets = open_tcp(values, port).map_err(|error| kind.name_setting(error))?;
+        listeners.clients.extend(sockets.into_iter().map(|socket| (kind, socket)));
+    }
+    if listeners.clients.is_empty() && values.unixsocket.is_none() {
+        let text = "No address to listen on: this machine has none of those of 'bind'";
+        return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, text));
     }
     if values.http.port != 0 {
-        let addresses = look_up_names(&values.http.bind, values.http.port)?;
-        listeners.http = listen_on(&addresses, values.tcp_backlog)?;
+        let addresses = look_up_names(&values.http.bind, values.http.port);
+        let sockets = addresses.and_then(|addresses| listen_on(&addresses, values.tcp_backlog));
+        listeners.http = sockets.map_err(|error| name_setting(error, ("'http-bind'", "'http-port'")))?;
     }
     if let Some(path) = &values.unixsocket {
         listeners.unix = Some(listen_unix(path, values.unixsocketperm)?);
@@ -85,6 +102,37 @@ pub fn open(values: &Values) -> io::Result<Listeners> {
 /// Binds a port at the TCP addresses; port 0 is any free one.
 pub fn open_tcp(values: &Values, port: u16) -> io::Result<Vec<std::net::TcpListener>> {
     listen_on(&look_up(values, port)?, values.tcp_backlog)
+}
+
+/// Binds a port at these addresses.
+pub fn open_tcp_at(ips: &[IpAddr], port: u16, backlog: i32) -> io::Result<Vec<std::net::TcpListener>> {
+    ips.iter()
+        .map(|ip| listen(*ip, port, backlog).map_err(|error| unbound(&ip.to_string(), port, &error)))
+        .collect()
+}
+
+/// Returns, sorted, the addresses on which `open_tcp` would listen now.
+pub fn available(values: &Values) -> io::Result<Vec<IpAddr>> {
+    let mut ips = Vec::new();
+    for address in look_up(values, 0)? {
+        match UdpSocket::bind(address.at) {
+            Ok(_) => ips.push(address.ip()),
+            Err(error) if address.optional && is_unavailable(&error) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    ips.sort();
+    ips.dedup();
+    Ok(ips)
+}
+
+/// Adds the setting of the address, or else that of the port, to the error of a socket.
+fn name_setting(error: io::Error, (address, port): (&str, &str)) -> io::Error {
+    let text = match error.kind() {
+        io::ErrorKind::AddrNotAvailable => format!("{error}. The address is one of {address}"),
+        _ => format!("{error}. The port is that of {port}"),
+    };
+    io::Error::new(error.kind(), text)
 }
 
 /// An address of `bind`, with the port to listen on there.
@@ -162,7 +210,8 @@ fn address_of(name: &str, port: u16) -> io::Result<IpAddr> {
         "*" => Ok(IpAddr::from([0, 0, 0, 0])),
         "::*" => Ok(IpAddr::from([0u16; 8])),
         _ => name.parse().or_else(|_| {
-            let mut found = std::net::ToSocketAddrs::to_socket_addrs(&(name, port))?;
+            let found = std::net::ToSocketAddrs::to_socket_addrs(&(name, port));
+            let mut found = found.map_err(|error| io::Error::new(io::ErrorKind::AddrNotAvailable, error))?;
             Ok(found.next().ok_or(io::ErrorKind::AddrNotAvailable)?.ip())
         }),
     }
@@ -182,7 +231,13 @@ fn listen(ip: IpAddr, port: u16, backlog: i32) -> io::Result<std::net::TcpListen
 
 fn listen_unix(path: &Path, mode: Option<u32>) -> io::Result<std::os::unix::net::UnixListener> {
     let explain = |error: io::Error| {
-        io::Error::new(error.kind(), format!("Could not open the unix socket {}: {error}", path.display()))
+        io::Error::new(
+            error.kind(),
+            format!(
+                "Could not open the unix socket {}: {error}. The path is that of 'unixsocket'",
+                path.display()
+            ),
+        )
     };
     // A socket left behind by a killed server would block the address for ever.
     if std::fs::symlink_metadata(path).is_ok() {

@@ -36,8 +36,15 @@ impl ListenAddresses {
     pub fn open(&self) -> io::Result<ClientListeners> {
         let mut sockets = Vec::new();
         for (kind, address) in &self.addresses {
-            let opened = listen_on(std::slice::from_ref(address), self.backlog)?;
+            let opened = listen_on(std::slice::from_ref(address), self.backlog);
+            let opened = opened.map_err(|error| kind.name_setting(error))?;
             sockets.extend(opened.into_iter().map(|socket| (*kind, socket)));
+        }
+        if sockets.is_empty() && !self.addresses.is_empty() {
+            return Err(io::Error::new(
+                io::ErrorKind::AddrNotAvailable,
+                "This machine has no address of 'bind'",
+            ));
         }
         Ok(sockets)
     }

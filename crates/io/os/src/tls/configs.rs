@@ -179,7 +179,7 @@ impl Tls {
 
 fn load(values: &TlsValues) -> Result<TlsConfigs, String> {
     if values.cert_file.is_empty() || values.key_file.is_empty() {
-        return Err("TLS needs tls-cert-file and tls-key-file".into());
+        return Err("TLS needs tls-cert-file and tls-key-file, once tls-port, tls-cluster or tls-replication asks for it".into());
     }
     let chain = certificates(Path::new(&values.cert_file))?;
     let authorities = authorities(values)?;

@@ -1,11 +1,13 @@
 //! This server's copy of the data: its state (`CopyState`), the history that it belongs to, and the position that it counts for.
 
+pub(crate) mod brought;
 pub(crate) mod origin;
 pub(crate) mod replace;
 
 use crate::role::StreamRole;
 use crate::stream::history_tag::HistoryTag;
 use crate::{Replicated, Replication};
+use brought::BroughtData;
 use redoubt_durability::{RecoveryState, aof::rewrite};
 use redoubt_engine::admission::situation::Situation;
 use redoubt_ha::stored_copy::{DataWriter, LostCopy, StoredCopy};
@@ -37,6 +39,10 @@ pub(crate) struct MemberCopy {
     pub(crate) held: Option<(u128, ShardId)>,
     /// Keys that this node's files had when it came, and no deployment wrote; 0 once they are the deployment's, or given up.
     pub(crate) own_keys: u64,
+    /// Those data, also once they are the deployment's.
+    pub(crate) brought: Option<BroughtData>,
+    /// True if this process was a member before the deployment had a primary.
+    pub(crate) is_founder: bool,
     /// The reason why the files could not be loaded, until a full sync has replaced them.
     pub(crate) damage: Option<(String, LostCopy)>,
     /// The reason why the present primary's stream cannot be applied here.
@@ -190,6 +196,25 @@ impl Replication {
         let had_some = std::mem::take(&mut copy.own_keys) > 0;
         copy.refusal.take_if(|_| had_some);
         had_some
+    }
+
+    /// Records that this node takes part in choosing the deployment's first primary.
+    pub fn note_founding(&self) {
+        self.copy.lock().is_founder = true;
+    }
+
+    /// Gives up the data from this node's own files if those with which its primary has begun supersede them.
+    pub(crate) fn yield_own_data(&self, first: &BroughtData) {
+        let mut copy = self.copy.lock();
+        let own =
+            copy.brought.as_ref().filter(|own| copy.own_keys > 0 && own.yields_to(first, copy.is_founder));
+        let Some(keys) = own.map(|own| own.keys) else { return };
+        copy.own_keys = 0;
+        drop(copy);
+        tracing::info!(
+            "The deployment has begun with the {} keys of its primary. This node copies them, and sets its files with {keys} keys aside",
+            first.keys
+        );
     }
 
     /// Finds out where the loaded data come from, and returns the facts that earlier processes have stored about them.

@@ -1,5 +1,6 @@
 //! The position of the data in their files: what a snapshot says about it, and what a start reads from snapshots and append-only files.
 
+use super::brought::BroughtData;
 use crate::digest::Digest;
 use crate::{Replicated, Replication, new_id};
 use redoubt_clock::unix_ms;
@@ -269,6 +270,15 @@ impl Replication {
     /// When the deployment chooses its first primary, such data ranks above none, and more of it above less. Copies of one
     /// file count as the same data on each node, and data that differs from the primary's is not discarded.
     pub fn claim_data(&self, shared: &Replicated, origin: &Origin) {
+        self.claim(shared, origin, None);
+    }
+
+    /// As `claim_data`, for an append-only file. `snapshot` has the fields of a snapshot with the same data, or none.
+    pub fn claim_appended_data(&self, shared: &Replicated, origin: &Origin, snapshot: &Origin) {
+        self.claim(shared, origin, Some(snapshot));
+    }
+
+    fn claim(&self, shared: &Replicated, origin: &Origin, beside: Option<&Origin>) {
         if !self.is_watched() || origin.has_epoch() || self.copy.lock().caveats.has_other_writes {
             return;
         }
@@ -287,6 +297,7 @@ impl Replication {
                 shared.values().dir.display()
             ));
         }
+        let stream = beside.unwrap_or(origin).stream();
         if shared.log.end() == 0 {
             let mut name = Digest::of(&[&origin.file, &shared.loading.progress().total.to_le_bytes()]);
             if origin.file.is_empty() {
@@ -298,10 +309,17 @@ impl Replication {
             txn.release();
             let id = ReplId::parse(name.hex().as_bytes()).unwrap_or_else(new_id);
             let mut claimed = Origin::default();
-            claimed.resume_at((id, keys as u64));
+            // Only file times tie the snapshot to the data. That is enough for a rank, and too little to resume its stream.
+            let offset = stream.map(|(_, offset)| offset).filter(|offset| *offset > 0);
+            claimed.resume_at((id, offset.unwrap_or(keys as u64)));
             self.restore(shared, &claimed, true);
         }
-        self.copy.lock().own_keys = keys as u64;
+        let claimed = (*self.history.lock().id(), shared.log.end());
+        let (keys, is_unplaced) = (keys as u64, beside.is_some() && stream.is_none());
+        let mut copy = self.copy.lock();
+        copy.own_keys = keys;
+        copy.brought =
+            Some(BroughtData { keys, positions: stream.into_iter().chain([claimed]).collect(), is_unplaced });
     }
 
     /// Restores the replication id and offset from a snapshot that was just loaded, with no writes since. A replica resumes

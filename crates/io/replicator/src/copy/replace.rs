@@ -95,7 +95,7 @@ fn take_position(shared: &Replicated, origin: &Origin) {
     });
     let copy = &mut *replication.copy.lock();
     (copy.caveats, copy.damage, copy.is_outvoted) = Default::default();
-    (copy.own_keys, copy.held) = (0, None);
+    (copy.own_keys, copy.brought, copy.held) = (0, None, None);
 }
 
 /// Takes the position of loaded data. Those of a primary belong to its shard.

@@ -8,7 +8,6 @@ use redoubt_durability::loader::LoadError;
 use redoubt_os::tls::{ClientConfig, PeerSocket};
 use redoubt_persistence::ErrorKind;
 use redoubt_replication::SyncError;
-use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -114,11 +113,7 @@ impl PrimarySocket {
         stream.set_write_timeout(Some(values.replication.repl_timeout))?;
         // A handshake reads before anybody asks for something.
         stream.set_read_timeout(Some(values.replication.repl_timeout))?;
-        if let Some(interval) = values.tcp_keepalive {
-            let keepalive =
-                TcpKeepalive::new().with_time(interval).with_interval(interval / 3 + Duration::from_secs(1));
-            SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-        }
+        redoubt_os::socket::tune(&stream, values.tcp_keepalive);
         state.heard_ms.store(steady_ms(), Relaxed);
         let (input, scratch) = (Vec::new(), vec![0; READ_BYTES].into_boxed_slice());
         let stream = PeerSocket::new(stream, tls)?;

@@ -214,7 +214,9 @@ impl Replication {
                     let remedy = self
                         .rewind_point(&feed.peer().history)
                         .map_or(ResyncRemedy::FullSync, ResyncRemedy::Rewind);
-                    return Err(CommandError::owned(remedy.reply(why)));
+                    let first = self.copy.lock().brought.clone().filter(|_| remedy == ResyncRemedy::FullSync);
+                    let first = first.map(|first| format!("; {first}")).unwrap_or_default();
+                    return Err(CommandError::owned(remedy.reply(why) + &first));
                 }
                 if psync.is_some() && self.primary.refusals.puts_off(&name) {
                     return Err(CommandError::owned(format!("NOMASTERLINK {}", incompatible::REASON)));

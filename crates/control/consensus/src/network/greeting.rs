@@ -1,0 +1,121 @@
+//! The facts that a node adds to its proof in the handshake. They are numbered fields, of which earlier releases read only the first two.
+
+use crate::codec;
+use redoubt_ha::admission::DeploymentName;
+use serde::{Deserialize, Serialize, de, ser};
+use std::net::SocketAddr;
+
+/// The origin of the address with which a node introduces itself.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum AddressStatus {
+    /// Its settings name the address, or it is of an earlier release. Nobody checks it.
+    #[default]
+    Set,
+    /// The node has chosen the address, and waits for a call there.
+    Offered,
+    /// Another node has reached it there.
+    Reached,
+}
+
+/// The reason for a connection, with the address that the caller has dialled.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum CallPurpose {
+    /// The sender is the called node, or of an earlier release.
+    #[default]
+    Unknown,
+    /// Frames follow.
+    Link(SocketAddr),
+    /// The caller checks the address, and closes the connection.
+    Probe(SocketAddr),
+    /// As `Probe`, after the caller has not found the node at the address that it offers.
+    Correction { found: SocketAddr, missed: Option<SocketAddr> },
+}
+
+impl CallPurpose {
+    pub(super) fn is_probe(self) -> bool {
+        matches!(self, CallPurpose::Probe(_) | CallPurpose::Correction { .. })
+    }
+}
+
+/// A node's deployment, settings and address, as it tells them to a peer.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Greeting {
+    pub(super) name: DeploymentName,
+    /// A random number that tells this process from one in a copy of its folder; `None` from an earlier release.
+    pub(super) process: Option<u64>,
+    /// The settings that must be equal on all nodes that have them, with their values.
+    pub(super) shape: Vec<(String, String)>,
+    pub(super) address: AddressStatus,
+    pub(super) purpose: CallPurpose,
+}
+
+impl Greeting {
+    /// Describes the first setting of the shape in which the other node differs.
+    pub(super) fn difference(&self, other: &Greeting) -> Option<String> {
+        self.shape.iter().find_map(|(name, here)| {
+            let (_, there) = other.shape.iter().find(|(theirs, value)| theirs == name && value != here)?;
+            Some(format!("'{name}' is {} there and {here} here", there.escape_debug()))
+        })
+    }
+}
+
+impl Serialize for Greeting {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Greeting { name, process, shape, address, purpose } = self;
+        let values = [
+            codec::encode_field(&name.name),
+            codec::encode_field(&name.identity),
+            codec::encode_field(process),
+            codec::encode_field(shape),
+            codec::encode_field(address),
+            codec::encode_field(purpose),
+        ];
+        let values: Vec<_> = values.into_iter().collect::<Result<_, _>>().map_err(ser::Error::custom)?;
+        Vec::from_iter((1u16..).zip(values)).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Greeting {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Greeting, D::Error> {
+        fn field<T: de::DeserializeOwned + Default, E: de::Error>(
+            all: &[(u16, Vec<u8>)],
+            number: u16,
+        ) -> Result<T, E> {
+            let found = all.iter().find(|(known, _)| *known == number);
+            found.map_or_else(|| Ok(T::default()), |(_, bytes)| codec::decode_field(bytes).map_err(E::custom))
+        }
+        let all = Vec::<(u16, Vec<u8>)>::deserialize(deserializer)?;
+        Ok(Greeting {
+            name: DeploymentName { name: field(&all, 1)?, identity: field(&all, 2)? },
+            process: field(&all, 3)?,
+            shape: field(&all, 4)?,
+            address: field(&all, 5)?,
+            purpose: field(&all, 6)?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::RecordKind;
+
+    fn read_as<T: de::DeserializeOwned>(value: &impl Serialize) -> T {
+        codec::decode(RecordKind::Handshake, &codec::encode(RecordKind::Handshake, value).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn earlier_releases_send_and_read_only_the_name() {
+        let name = DeploymentName { name: "a".into(), identity: "b".into() };
+        let greeting = Greeting {
+            name: name.clone(),
+            process: Some(7),
+            shape: vec![("databases".into(), "16".into())],
+            address: AddressStatus::Reached,
+            purpose: CallPurpose::Link("[::1]:1".parse().unwrap()),
+        };
+        assert_eq!(read_as::<Greeting>(&greeting), greeting);
+        assert_eq!(read_as::<DeploymentName>(&greeting), name);
+        assert_eq!(read_as::<Greeting>(&name), Greeting { name, ..Greeting::default() });
+    }
+}

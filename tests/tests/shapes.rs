@@ -1,0 +1,92 @@
+//! Nodes whose settings place keys differently stay out, and a node without data answers no query.
+
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::needs;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::wait::until;
+
+/// Checks that the last node has not become a member, once both sides have named the setting.
+fn stays_out(all: &TestDeployment, setting: &str) {
+    let (odd, members) = all.nodes.split_last().unwrap();
+    let names_it = |node: &TestNode| node.log().contains(&format!("'{setting}' is "));
+    until("both sides name the setting", || names_it(odd) && members.iter().any(names_it));
+    until("its outage has that cause", || odd.field("ha", "ha_outage_cause").contains(setting));
+    assert!(odd.client().line("SET k v").is_error());
+    assert_eq!(odd.field("ha", "ha_ready"), "0");
+}
+
+#[test]
+fn a_new_node_of_another_shape_stays_out() {
+    let differences: [&[(&str, &str)]; 2] =
+        [&[("cluster-enabled", "no"), ("ha-enabled", "yes")], &[("cluster-databases", "2")]];
+    for settings in differences {
+        let mut cluster = TestDeployment::start_part_of_cluster((2, 0), 1, &[]);
+        cluster.nodes[2].set_all(settings);
+        cluster.nodes[2].start();
+        stays_out(&cluster, settings[0].0);
+        assert_eq!(cluster.nodes[0].field("ha", "ha_members"), "2");
+    }
+}
+
+#[test]
+fn a_member_that_returns_with_other_databases_stays_out_until_that_is_undone() {
+    let mut all = TestDeployment::start(3, &[]);
+    all.nodes[2].stop();
+    all.nodes[2].set("databases", "4");
+    all.nodes[2].start();
+    stays_out(&all, "databases");
+    all.nodes[2].kill();
+    all.nodes[2].unset("databases");
+    all.nodes[2].start();
+    all.wait_ready();
+}
+
+#[test]
+fn a_node_without_cluster_mode_stays_out_of_a_released_cluster() {
+    let Some(released) = needs::earlier_release() else { return };
+    let mut cluster = TestDeployment::new_cluster((2, 0), 1, &[]);
+    cluster.nodes[..2].iter_mut().for_each(|node| node.start_program(&released.program));
+    until("the cluster is up", || {
+        cluster.nodes[0].ask("CLUSTER INFO").is_some_and(|info| info.text().contains("state:ok"))
+    });
+    cluster.nodes[2].set_all(&[("cluster-enabled", "no"), ("ha-enabled", "yes")]);
+    cluster.nodes[2].start();
+    until("it names the setting", || cluster.nodes[2].log().contains("'cluster-enabled' is no here"));
+    assert_eq!(cluster.nodes[2].field("ha", "ha_role"), "nobody");
+}
+
+#[test]
+fn a_node_without_data_refuses_every_query() {
+    const QUERIES: [&str; 9] = [
+        "DBSIZE",
+        "KEYS *",
+        "SCAN 0",
+        "RANDOMKEY",
+        "FT._LIST",
+        "FT.SEARCH i *",
+        "FT.INFO i",
+        "TS.QUERYINDEX a=b",
+        "TS.MRANGE - + FILTER a=b",
+    ];
+    let refuses_all = |node: &TestNode| {
+        for query in QUERIES {
+            let reply = node.client().line(query);
+            assert!(reply.is_error() && reply.to_string().contains("LOADING"), "{query}: {reply}");
+        }
+    };
+    let mut cluster = TestDeployment::start_part_of_cluster((1, 0), 1, &[]);
+    cluster.nodes[0].client().run_all(&[
+        "FT.CREATE i SCHEMA t TEXT",
+        "TS.ADD s 1 1 LABELS a b",
+        "CONFIG SET rdb-key-save-delay 600000000",
+    ]);
+    cluster.nodes[0].signal("STOP");
+    cluster.nodes[1].start();
+    until("it has loaded", || {
+        cluster.nodes[1].ask("INFO").is_some_and(|info| info.text().contains("loading:0"))
+    });
+    refuses_all(&cluster.nodes[1]);
+    cluster.nodes[0].signal("CONT");
+    until("it waits for its copy", || cluster.nodes[1].field("ha", "ha_role") == "replica");
+    refuses_all(&cluster.nodes[1]);
+}
