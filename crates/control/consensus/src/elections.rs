@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-use tokio::sync::{RwLock, RwLockReadGuard};
-use tokio::time::sleep;
+use tokio::sync::{Notify, RwLock, RwLockReadGuard};
+use tokio::time::{sleep, timeout};
 
 /// The election timeout doubles this often at most.
 const DOUBLINGS_MAX: u64 = 5;
@@ -37,6 +37,8 @@ pub(super) struct Elections {
     votes_when_led: AtomicU64,
     /// The highest term that a refusal has named. Released nodes refuse pre-votes for lower ones.
     highest_term: AtomicU64,
+    /// Notified when this node has refused a candidate only because its own log is longer.
+    outranks: Notify,
 }
 
 /// Returns the time that an election may take, if `votes` were given since a leader was last heard.
@@ -63,6 +65,7 @@ impl Elections {
             voting: RwLock::default(),
             votes_when_led: AtomicU64::new(0),
             highest_term: AtomicU64::new(0),
+            outranks: Notify::new(),
         }
     }
 
@@ -111,9 +114,9 @@ impl Elections {
         loop {
             let left = self.wait_left();
             if !left.is_zero() {
-                // A witness lets the servers stand first.
+                // A witness lets the servers stand first, unless they cannot win.
                 let last = if self.net.is_witness.load(Relaxed) { lease.into() } else { Duration::ZERO };
-                sleep(left + last + jitter()).await;
+                let _ = timeout(left + last + jitter(), self.outranks.notified()).await;
             } else if self.may_stand() {
                 let next = sleep(Duration::from(election_min) + jitter());
                 self.stand().await;
@@ -171,7 +174,11 @@ impl Elections {
     /// Answers a pre-vote from memory. A candidate whose term is too low learns that in its election.
     pub(super) fn pre_vote(&self, request: &Candidacy) -> VoteResponse<Types> {
         let is_free = self.wait_left().is_zero() && !self.net.file_age.is_outdated();
-        VoteResponse::new(self.own_vote(), None, is_free && request.last_log_id >= self.log.last_id())
+        let has_log = request.last_log_id >= self.log.last_id();
+        if is_free && !has_log && self.net.is_witness.load(Relaxed) {
+            self.outranks.notify_waiters();
+        }
+        VoteResponse::new(self.own_vote(), None, is_free && has_log)
     }
 
     /// Answers a request for a vote, once the vote is on the disk.
