@@ -97,7 +97,8 @@ impl Builder {
     /// # Errors
     /// When an address cannot be bound or a thread cannot be started; nothing keeps running then.
     pub fn open(mut self) -> Result<Handle, StartError> {
-        // First, because a caller may try again until the addresses are there.
+        warn_of_unused_peers(&self.config.values());
+        // Before the other steps, because a caller may try again until the addresses are there.
         let mut listeners = listen::open(&self.config.values()).map_err(StartError::Listen)?;
         let refused = |why| StartError::Listen(std::io::Error::other(why));
         let users = self.config.listed_users().map_err(refused)?;
@@ -106,7 +107,6 @@ impl Builder {
         ha::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
         settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();
-        warn_of_unused_peers(&values);
         let http = std::mem::take(&mut listeners.http);
         let addresses = addresses_of(&listeners.clients, ClientPort::Plain).collect();
         let port = announced_port(&listeners.clients);
