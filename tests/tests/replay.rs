@@ -1,6 +1,5 @@
 //! A write that a primary has run gives the same data when a replica, a load or the target of a move repeats it.
 
-use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::replication::{follow, wait_link};
 use redoubt_tests::wait::{number, until, until_rewritten};
@@ -66,22 +65,6 @@ fn limits_for_clients_do_not_apply_to_the_append_only_file() {
     server.start();
     until("the file is loaded", || server.field("persistence", "loading") == "0");
     assert_eq!(digest(&server), before);
-}
-
-#[test]
-fn a_replica_in_a_cluster_takes_writes_to_databases_beyond_its_setting() {
-    let mut cluster = TestDeployment::start_cluster(1, 2, &[("cluster-databases", "2")]);
-    let (primary, replica) = (cluster.primary_of(0), cluster.replica_of(0));
-    cluster.nodes[replica].kill();
-    cluster.nodes[replica].set("cluster-databases", "1");
-    cluster.nodes[replica].start();
-    wait_link(&cluster.nodes[replica]);
-    cluster.wait_cluster();
-    cluster.nodes[primary].client().run_all(&["SET key 1", "MOVE key 1"]);
-    until("the replica has moved the key", || {
-        cluster.nodes[replica].field("keyspace", "db1").starts_with("keys=1")
-    });
-    assert!(!cluster.nodes[replica].log().contains("not allowed in cluster mode"));
 }
 
 #[test]

@@ -7,7 +7,7 @@
 //! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
 //! - `seeking` finds the other nodes. `agreed_state` puts the users and settings that they have agreed on into effect, and `settings`
 //!   what follows from those for the data. `leader_contact` tells which of them come late, and `files` proposes the edits of this node's files.
-//! - `own_address` decides the addresses that the node announces, and `shape` names the settings that must be equal on all nodes.
+//! - `own_address` and `follow_address` decide the addresses that the node announces, and `shape` names the settings that must be equal on all nodes.
 //! - `measures` follows the times of disks and links, and `outage` names the cause of a time without a primary.
 //! - `port_probes` checks the client ports of other members, and `contacts` closes what the verdicts on them end.
 //! - `losses` records when acknowledged writes may have been lost.
@@ -30,6 +30,7 @@ mod endless_script;
 mod events;
 #[doc(hidden)]
 pub mod files;
+mod follow_address;
 mod founding;
 mod key;
 pub mod key_use;

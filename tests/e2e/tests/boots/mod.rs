@@ -35,7 +35,7 @@ fn take_steps(site: &mut Site, rng: &mut fastrand::Rng, machines: &[usize], kind
         Vec::from_iter(machines.iter().flat_map(|machine| kinds.iter().map(|kind| (*machine, *kind))));
     rng.shuffle(&mut steps);
     for (machine, step) in steps {
-        std::thread::sleep(Duration::from_millis(rng.choice([0, 0, 0, 50, 300, 1500]).unwrap()));
+        std::thread::sleep(Duration::from_millis(rng.choice([0, 0, 0, 50, 300, 1500]).unwrap_or(0)));
         println!("{step:?} of machine {machine}");
         match step {
             BootStep::Start => site.nodes[machine].start(),
@@ -89,7 +89,7 @@ fn check_announcements(site: &Site) {
     for (node, addresses) in site.nodes.iter().zip(&site.addresses) {
         let log = node.log();
         let announced = Vec::from_iter(
-            log.split("Clients reach this node at ").skip(1).map(|rest| rest.split(',').next().unwrap()),
+            log.split("Clients reach this node at ").skip(1).filter_map(|rest| rest.split(',').next()),
         );
         let is_right = |text: &&str| text.parse().is_ok_and(|at: SocketAddr| addresses.contains(&at.ip()));
         assert!(!announced.is_empty() && announced.iter().all(is_right), "{announced:?} of {addresses:?}");

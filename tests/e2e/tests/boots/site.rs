@@ -99,7 +99,8 @@ impl Site {
 
     fn run(&self, machine: usize, script: &str) {
         let words = self.network.launcher(machine);
-        let output = Command::new(&words[0]).args(&words[1..]).args(["sh", "-ec", script]).output().unwrap();
+        let output =
+            Command::new(&words[0]).args(&words[1..]).args(["sh", "-ec", script]).output().expect("ip runs");
         assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
     }
 

@@ -311,6 +311,13 @@ impl RaftTransport {
         link.inspect(|link| link.close_if_silent(self.times.ping + self.times.silence / 2));
     }
 
+    /// Closes the links to a node that has moved. Nothing tells a connection that its address is gone.
+    fn close_links_to(&self, node: u64) {
+        let links = self.links.lock();
+        let stale = links.iter().filter(|((target, _), _)| *target == LinkTarget::Node(node));
+        stale.for_each(|(_, link)| link.close_if_silent(Duration::ZERO));
+    }
+
     /// Returns whether the link to a node is encrypted; `None` unless it is up.
     pub(super) fn encrypts_to(&self, node: u64) -> Option<bool> {
         self.links.lock().get(&(LinkTarget::Node(node), TrafficClass::Main))?.is_encrypted()

@@ -21,9 +21,9 @@ pub struct OwnAddress {
 /// The way in which another node has reached this one.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Arrival {
-    /// It has dialled this address.
+    /// The caller has dialled this address.
     At(SocketAddr),
-    /// It has dialled `found`, because nothing answered at `missed`.
+    /// The caller has dialled `found`, because nothing answered at `missed`.
     Instead { found: SocketAddr, missed: Option<SocketAddr> },
     /// An earlier release does not say what it has dialled. Its connection ends at this address.
     Near(IpAddr),

@@ -3,7 +3,6 @@
 
 use super::super::codec::{self, RecordKind};
 use super::connections::Outbox;
-use super::dial::LinkTarget;
 use super::greeting::{CallPurpose, Greeting};
 use super::handshake::{Authenticator, ProvedPeer};
 use super::keyring::{Credential, Keyring, MemberKeys};
@@ -66,10 +65,7 @@ impl RaftTransport {
         self.addresses.lock().retain(|node, known| *node != peer.node || known.incarnation == super::FIXED);
         self.learn(peer.node, &peer.address, peer.incarnation);
         if self.address(peer.node) != former {
-            // Nothing tells a connection that its address is gone.
-            let links = self.links.lock();
-            let stale = links.iter().filter(|((target, _), _)| *target == LinkTarget::Node(peer.node));
-            stale.for_each(|(_, link)| link.close_if_silent(Duration::ZERO));
+            self.close_links_to(peer.node);
         }
         TrustedPeer {
             peer,

@@ -203,8 +203,10 @@ impl Replication {
         self.copy.lock().is_founder = true;
     }
 
-    /// Gives up the data from this node's own files if those with which its primary has begun supersede them.
-    pub(crate) fn yield_own_data(&self, first: &BroughtData) {
+    /// Gives up the data from this node's own files if those with which its primary has begun supersede them. `refusal` is that
+    /// primary's reply to PSYNC.
+    pub(crate) fn yield_own_data(&self, refusal: &str) {
+        let Some(first) = &BroughtData::parse(refusal) else { return };
         let mut copy = self.copy.lock();
         let own =
             copy.brought.as_ref().filter(|own| copy.own_keys > 0 && own.yields_to(first, copy.is_founder));

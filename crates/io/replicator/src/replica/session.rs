@@ -151,8 +151,7 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
     let outcome = match wire.handshake(shared, state, &values, member) {
         Err(SessionError::Handshake(SyncError::ResyncNeeded(reply))) => {
             let (remedy, why) = ResyncRemedy::parse(&reply);
-            crate::copy::brought::BroughtData::parse(&reply)
-                .inspect(|first| replication.yield_own_data(first));
+            replication.yield_own_data(&reply);
             return Err(unasked(remedy, why));
         }
         outcome => outcome?,
