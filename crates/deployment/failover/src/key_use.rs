@@ -1,7 +1,7 @@
 //! Tells the replicas which keys are read on the primary, so that the hot ones stay after a failover.
 //!
 //! While clients read, a thread walks over the keys at a fixed pace and sends the use of those that were accessed since its last walk. This
-//! is no data, so it goes beside the replication stream, and nothing is sent again (docs/decisions/0036-caches.md).
+//! is no data, so it goes beside the replication stream (docs/decisions/0036-caches.md).
 
 use crate::FailoverContext;
 use redoubt_clock::unix_ms;
@@ -11,6 +11,7 @@ use redoubt_replication::NodeCommand;
 use redoubt_store::{KeyWalk, Txn};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
 /// The pause after each report.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -36,38 +37,47 @@ fn new_txn<'k>(context: &'k FailoverContext, values: &Values) -> Txn<'k> {
 /// Starts a walk when keys were read since the last one began.
 #[derive(Default)]
 pub struct KeyUseSender {
-    /// The start of the last walk, and `keyspace_hits` then.
-    last: Option<(Instant, u64)>,
+    /// The start of the last walk that all replicas have stored, and `keyspace_hits` then.
+    stored: Option<(Instant, u64)>,
+    /// The start of the last walk.
+    began: Option<Instant>,
+    /// The answer of the running walk: the next value of `stored`, if it gets that far.
+    running: Option<oneshot::Receiver<Option<(Instant, u64)>>>,
 }
 
 impl KeyUseSender {
     /// Starts a walk if this primary has replicas and keys were read since the last walk.
     pub fn start_if_due(&mut self, context: &Arc<FailoverContext>) {
-        let has_replicas = context.ha.view().replicas().next().is_some();
-        let is_running = context.server.background.is_busy("key-use");
-        if is_running
-            || !has_replicas
+        match self.running.as_mut().map(oneshot::Receiver::try_recv) {
+            Some(Err(TryRecvError::Empty)) => return,
+            Some(Ok(Some(stored))) => self.stored = Some(stored),
+            _ => {}
+        }
+        self.running = None;
+        if context.ha.view().replicas().next().is_none()
             || !context.ha.gate.is_serving()
             || measure(&context.server.values()).is_none()
         {
             return;
         }
-        let (hits, since) = (context.server.stats.hits(), self.last.map(|(at, _)| at.elapsed()));
-        if hits == self.last.map_or(0, |(_, hits)| hits) || since.is_some_and(|since| since < WALK_EVERY) {
+        let hits = context.server.stats.hits();
+        let is_early = self.began.is_some_and(|began| began.elapsed() < WALK_EVERY);
+        if hits == self.stored.map_or(0, |(_, hits)| hits) || is_early {
             return;
         }
-        let (context, now) = (Arc::clone(context), Instant::now());
-        let before = self.last.replace((now, hits)).map(|(at, _)| at);
-        Arc::clone(&context.server).in_background("key-use", move || walk(&context, before));
+        let (own, now, since) = (Arc::clone(context), Instant::now(), self.stored.map(|(at, _)| at));
+        self.began = Some(now);
+        let job = move || walk(&own, since).then_some((now, hits));
+        self.running = Some(context.server.in_background("key-use", job));
     }
 }
 
-/// Reports the keys that were accessed since a time, or ever.
-fn walk(context: &Arc<FailoverContext>, since: Option<Instant>) {
-    let (mut walk, mut is_over) = (KeyWalk::default(), false);
+/// Reports the keys that were accessed since a time, or ever. Returns true if each replica that is up has stored all reports.
+fn walk(context: &Arc<FailoverContext>, since: Option<Instant>) -> bool {
+    let (mut walk, mut is_over, mut is_stored) = (KeyWalk::default(), false, true);
     while !is_over && context.ha.gate.is_serving() && !*context.server.stop.borrow() {
         let values = context.server.values();
-        let (ha, Some(measure)) = (&context.ha, measure(&values)) else { return };
+        let (ha, Some(measure)) = (&context.ha, measure(&values)) else { return false };
         let seconds = since.map_or(u32::MAX, |since| since.elapsed().as_secs() as u32 + 1);
         let (mut txn, mut report, mut looks) = (new_txn(context, &values), Vec::new(), 0);
         while !is_over && looks < LOOKS_MAX && report.len() < REPORT_BYTES {
@@ -76,12 +86,16 @@ fn walk(context: &Arc<FailoverContext>, since: Option<Instant>) {
             (is_over, looks) = (seen.is_none(), looks + seen.unwrap_or(0).max(LOOKS_MAX / 1000));
         }
         if !report.is_empty() {
-            let replicas: Vec<_> = ha.view().replicas().map(|(node, _)| node).collect();
+            let (view, now) = (ha.view(), redoubt_consensus::now());
+            let replicas = Vec::from_iter(
+                view.replicas().map(|(node, _)| node).filter(|node| !view.is_down(*node, now)),
+            );
             let request = ha.node_request(NodeCommand::KeyUse, &[measure.as_bytes(), &report]);
-            ha.ask_some(|node| replicas.contains(&node), &request);
+            is_stored &= ha.ask_some(|node| replicas.contains(&node), &request).len() == replicas.len();
         }
         std::thread::sleep(PAUSE);
     }
+    is_over && is_stored
 }
 
 /// The database, name and use of a key.
@@ -104,11 +118,10 @@ fn take<'r>(report: &mut &'r [u8]) -> Option<ReportedKey<'r>> {
     Some((u16::from_be_bytes([db_high, db_low]).into(), key, u32::from_be_bytes(used)))
 }
 
-/// Stores the primary's LRU or LFU values in this replica's keys, unless its eviction policy differs. Drops the rest of the
-/// report if a partition's lock is not free in time.
+/// Stores the primary's LRU or LFU values in this replica's keys, unless its eviction policy differs.
 ///
 /// # Errors
-/// When the report is malformed.
+/// When the report is malformed, or a partition's lock is not free in time. The primary's next walk then has these keys again.
 pub fn store_report(context: &FailoverContext, told: &[u8], mut report: &[u8]) -> Result<(), CommandError> {
     let values = context.server.values();
     let mut txn = new_txn(context, &values);
@@ -120,7 +133,7 @@ pub fn store_report(context: &FailoverContext, told: &[u8], mut report: &[u8]) -
         if !txn.holds_only(partition) {
             txn.release();
             if !txn.acquire_one_in_time(partition) {
-                break;
+                return Err(CommandError::text("TRYAGAIN A long call holds the keys of this report"));
             }
         }
         if db < context.server.keyspace.databases() {
