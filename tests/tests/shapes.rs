@@ -29,6 +29,27 @@ fn a_new_node_of_another_shape_stays_out() {
 }
 
 #[test]
+fn cluster_meet_with_another_shape_changes_nothing() {
+    let lone = ["1", "2"].map(|databases| {
+        let mut alone =
+            TestDeployment::new(1, &[("cluster-enabled", "yes"), ("cluster-databases", databases)]);
+        ["ha-enabled", "ha-peers", "ha-bootstrap-expect"]
+            .into_iter()
+            .for_each(|name| alone.nodes[0].unset(name));
+        alone.nodes[0].start();
+        until("it leads", || {
+            alone.nodes[0].ask("INFO ha").is_some_and(|info| info.text().contains("ha_role:primary"))
+        });
+        alone
+    });
+    let (node, other) = (&lone[0].nodes[0], lone[1].nodes[0].address());
+    let before = node.field("ha", "ha_cluster_id");
+    let reply = node.client().line(&format!("CLUSTER MEET {} {}", other.ip(), other.port()));
+    assert!(reply.is_error() && reply.text().contains("'cluster-databases' is 1 here and 2"), "{reply}");
+    assert_eq!(node.field("ha", "ha_cluster_id"), before);
+}
+
+#[test]
 fn a_member_that_returns_with_other_databases_stays_out_until_that_is_undone() {
     let mut all = TestDeployment::start(3, &[]);
     all.nodes[2].stop();

@@ -6,6 +6,7 @@
 use super::{NOT_QUEUED, ServerCall, named, slot};
 use crate::ha::{Ha, Invitation, Request, Role, View};
 use crate::state::Shared;
+use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_client::TIMEOUT;
 use redoubt_client::remote::{self};
 use redoubt_cluster::{fetch_libraries, fetch_libraries_later};
@@ -386,6 +387,13 @@ impl RemoteClusterInfo {
             }
         };
         let nodes = remote::text(&client.run(&["CLUSTER", "NODES"])?);
+        // Before this node leaves its own deployment. Where CONFIG is hidden, the handshake still keeps it out.
+        let own = shared.values().databases.to_string();
+        if let OwnedFrame::Array(pair) = client.call(&["CONFIG", "GET", "cluster-databases"])?
+            && let Some(theirs) = pair.get(1).map(remote::text).filter(|theirs| *theirs != own)
+        {
+            return Err(other(&format!("'cluster-databases' is {own} here and {theirs} there")));
+        }
         let lines: Vec<Vec<&str>> = nodes.lines().map(|line| line.split(' ').collect()).collect();
         let own = lines.iter().find(|words| words.get(2).is_some_and(|flags| flags.contains("myself")));
         let said = own.and_then(|words| words[1].rsplit_once('@')?.1.parse().ok());
