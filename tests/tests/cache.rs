@@ -5,6 +5,7 @@ use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{field, number, until};
 use redoubt_tests::{TestClient, TestReply, TestServer};
+use std::time::Duration;
 
 const MB: i64 = 1 << 20;
 
@@ -108,12 +109,7 @@ fn a_new_primary_knows_which_keys_are_hot() {
     for (policy, question) in [("allkeys-lru", "IDLETIME"), ("allkeys-lfu", "FREQ")] {
         let mut all = TestDeployment::start(
             3,
-            &[
-                ("maxmemory", "200mb"),
-                ("maxmemory-policy", policy),
-                ("lfu-decay-time", "0"),
-                ("busy-reply-threshold", "100"),
-            ],
+            &[("maxmemory", "200mb"), ("maxmemory-policy", policy), ("lfu-decay-time", "0")],
         );
         let mut client = all.nodes[all.primary()].client();
         client.run("SELECT 2");
@@ -123,30 +119,24 @@ fn a_new_primary_knows_which_keys_are_hot() {
             until("the keys are old", || client.run("OBJECT IDLETIME 19999").int() >= 3);
         }
         let written = all.nodes[all.primary()].field("replication", "master_repl_offset");
-        // The second replica has all its keys locked until the first has got the reports.
-        let replicas = all.others();
-        let (mut long_reader, mut killer) = (replicas[1].client(), replicas[1].client());
+        // This replica has all its keys locked when the first reports come.
+        let mut long_reader = all.others()[0].client();
         long_reader.run("READONLY");
-        long_reader.send(&["EVAL_RO", "while true do redis.call('DBSIZE') end", "0"]).unwrap();
-        killer.run("READONLY");
-        until("the script runs", || killer.line("GET k").is_error());
+        long_reader.send(&["EVAL_RO", "redis.call('DBSIZE') for _ = 1, 2e8 do end", "0"]).unwrap();
         for_each(&mut client, 2000, &each_hot("for _ = 1, 3 do call('GET', key) end"));
+        assert!(long_reader.read_unless(Duration::from_secs(60), || false).unwrap().is_nil());
         let sign = if question == "FREQ" { ">" } else { "<" };
         let is_hot = each_hot(&format!(
             "if not (call('OBJECT', '{question}', key) {sign} call('OBJECT', '{question}', 19999)) then return 0 end"
         ));
         let script = format!("local call = redis.call for i = 0, 1999 do {is_hot} end return 1");
-        let learns = |replica: &TestNode| {
+        for replica in all.others() {
             let mut reader = replica.client();
             reader.run_all(&["READONLY", "SELECT 2"]);
             until("the replica knows the hot keys", || {
                 reader.call(&["EVAL_RO", &script, "0"]) == TestReply::Int(1)
             });
-        };
-        learns(replicas[0]);
-        killer.run("SCRIPT KILL");
-        assert!(long_reader.read().unwrap().is_error());
-        learns(replicas[1]);
+        }
         let moved = number(&all.nodes[all.primary()], "replication", "master_repl_offset")
             - written.parse::<i64>().unwrap();
         assert!(moved < 5000, "the stream has grown by {moved} bytes");
