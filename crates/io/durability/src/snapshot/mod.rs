@@ -274,7 +274,8 @@ impl Snapshots {
     }
 
     fn is_cancelled(&self) -> bool {
-        self.cancelled.load(Relaxed)
+        // SHUTDOWN ABORT may come just before the last save begins, which clears `cancelled`.
+        self.cancelled.load(Relaxed) || (self.ending.is_running() && self.ending.is_aborted())
     }
 
     fn note_cut(&self, keys: u64) {
