@@ -138,6 +138,10 @@ impl IdIndex {
         let added = self.segments.len() as u32;
         let [low, high] = halves;
         self.segments[number as usize] = low;
+        // Segments come in powers of two, so doubling would leave half of the list unused after one early split.
+        if self.segments.len() == self.segments.capacity() {
+            self.segments.reserve_exact(self.segments.len() / 8 + 1);
+        }
         self.segments.push(high);
         // The slots of a segment are neighbours; those with the new bit set are the upper half of them.
         let span = 1usize << (self.depth - depth);
