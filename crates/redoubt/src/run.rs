@@ -10,8 +10,8 @@ use redoubt_server::{Handle, Server, StartError, logging, process, supervisor};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// Runs the server until a signal or SHUTDOWN ends it. The error is for the operator.
@@ -154,19 +154,22 @@ fn end_by_signal(
     follower: Option<Arc<WorkloadFollower>>,
 ) -> Result<(), String> {
     let shared = Arc::clone(server.shared());
-    let watched = Arc::clone(&shared);
-    redoubt_threads::spawn("signals", move || handle_signals(&signals, &shared, follower.as_ref()))
-        .and_then(|_| redoubt_threads::spawn("stop-watch", move || crate::stopping::watch(&watched)))
+    let (watched, asked) = (Arc::clone(&shared), Arc::new(OnceLock::new()));
+    let noted = Arc::clone(&asked);
+    redoubt_threads::spawn("signals", move || handle_signals(&signals, &shared, follower.as_ref(), &noted))
+        .and_then(|_| redoubt_threads::spawn("stop-watch", move || crate::stopping::watch(&watched, &asked)))
         .map(drop)
         .map_err(|error| format!("could not start a thread: {error}"))
 }
 
 /// Ends the server at a signal, as its setting says. Shells and containers send signals twice: another one meanwhile cuts
-/// short the wait for replicas, never the save. After a save that failed, the next one ends the server without.
+/// short the wait for replicas, never the save. After a signal whose save has failed, the next one ends the server without. `asked` gets
+/// the options of the first.
 fn handle_signals(
     signals: &process::Signals,
     shared: &Arc<Shared>,
     follower: Option<&Arc<WorkloadFollower>>,
+    asked: &OnceLock<Shutdown>,
 ) {
     let ending = Arc::new(AtomicBool::new(false));
     loop {
@@ -186,7 +189,7 @@ fn handle_signals(
             process::Signal::Int => &values.shutdown_on_sigint,
             process::Signal::Term => &values.shutdown_on_sigterm,
         });
-        how.force |= shared.snapshots.has_shutdown_failed_to_save();
+        how.force |= asked.set(how).is_err() && shared.snapshots.has_shutdown_failed_to_save();
         let (shared, again, follower) = (Arc::clone(shared), Arc::clone(&ending), follower.cloned());
         let end = move || {
             if let Some(follower) = &follower {

@@ -4,9 +4,12 @@
 use redoubt_server::shared::Shared;
 use redoubt_server::snapshot::{Shutdown, shut_down};
 use redoubt_server::supervisor;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+
+/// Time after which a stop whose save has failed is tried again under a service manager.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 fn is_safe_elsewhere(shared: &Shared) -> bool {
     shared.ha.as_ref().is_some_and(|ha| ha.view().is_safe_elsewhere())
@@ -22,14 +25,28 @@ pub(crate) fn stop(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     shut_down(shared, Shutdown { force: true, ..how })
 }
 
-/// Tells systemd that the process is alive, and ends it if the stop makes no progress and need not be completed.
-pub(crate) fn watch(shared: &Shared) {
-    let mut began = None;
+/// Tells systemd that the process is alive, and ends it if the stop makes no progress and need not be completed. `asked` has the options
+/// of the first signal, once one has come.
+pub(crate) fn watch(shared: &Arc<Shared>, asked: &OnceLock<Shutdown>) {
+    let (mut began, mut tried) = (None, Instant::now());
     let (mut saved, mut moved, mut is_safe) = (None, Instant::now(), false);
     loop {
         let (values, now) = (shared.values(), shared.snapshots.running().map(|running| running.keys));
         let is_stopping = shared.snapshots.ending.running.load(Relaxed) || *shared.stop.borrow();
-        began = began.or(is_stopping.then(Instant::now));
+        began = began.or((is_stopping || asked.get().is_some()).then(Instant::now));
+        // A service manager waits for the end, and sends no second signal.
+        let has_failed = !is_stopping
+            && supervisor::is_supervised(&values)
+            && shared.snapshots.has_shutdown_failed_to_save();
+        let retry = asked.get().copied().filter(|_| has_failed);
+        if retry.is_none() {
+            tried = Instant::now();
+        }
+        if let Some(how) = retry.filter(|_| tried.elapsed() >= RETRY_AFTER) {
+            let own = Arc::clone(shared);
+            drop(shared.in_background("shutdown", move || stop(&own, how)));
+            tried = Instant::now();
+        }
         // Also after a stop that has failed, since systemd would then kill the only copy.
         if began.is_some_and(|began| began.elapsed().as_secs() > 10) {
             supervisor::notify(&values, "EXTEND_TIMEOUT_USEC=90000000\n");

@@ -310,6 +310,22 @@ fn a_second_signal_ends_the_wait_for_replicas() {
 }
 
 #[test]
+fn a_stop_whose_save_has_failed_is_tried_again_under_a_supervisor() {
+    let folder = TestDir::empty();
+    let (path, obstacle) = (folder.0.join("notify.sock").display().to_string(), folder.0.join("dump.rdb"));
+    let _socket = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
+    let settings = ["--supervised", "systemd", "--save", "3600", "1", "--dir", folder.path()];
+    let mut server = CliServer::start_in(&[("NOTIFY_SOCKET", &path)], &settings);
+    std::fs::create_dir(&obstacle).unwrap();
+    assert!(server.ask("SET k v").contains("OK") && server.ask("SHUTDOWN").starts_with("-ERR"));
+    // That command has not made the first signal a forced one.
+    server.signal("TERM");
+    server.wait_for("The next signal ends the server without saving");
+    std::fs::remove_dir(&obstacle).unwrap();
+    assert!(server.process.0.wait().unwrap().success() && obstacle.is_file());
+}
+
+#[test]
 fn a_supervisor_is_told() {
     let folder = TestDir::empty();
     let path = folder.0.join("notify.sock").display().to_string();
