@@ -72,9 +72,13 @@ impl RaftTransport {
     /// Prepares an offer for these peers, by this machine's routes.
     pub(crate) fn expect_peers(&self, peers: &[SocketAddr]) {
         let (near, far): (Vec<SocketAddr>, _) = peers.iter().partition(|at| at.ip().is_loopback());
-        if let Some(local) = (if far.is_empty() { near } else { far }).into_iter().find_map(route_source) {
-            self.note_connection(local);
-        }
+        let routes = (if far.is_empty() { near } else { far })
+            .into_iter()
+            .filter_map(route_source)
+            .map(|ip| ip.to_canonical());
+        // Only the first look needs all of them.
+        let routes = Vec::from_iter(routes.take(if self.search.lock().is_former() { usize::MAX } else { 1 }));
+        self.change_address(|search| search.follow_routes(&routes, has_ip));
     }
 
     /// Returns the address with which this node introduces itself to a peer that sees it at `local`.

@@ -36,6 +36,8 @@ pub(super) struct AddressSearch {
     own: OwnAddress,
     /// False if the offered address leads here through address translation.
     is_of_machine: bool,
+    /// True while the offer is that of the last run, and has not been compared with the routes.
+    is_former: bool,
     missed: BTreeMap<SocketAddr, Instant>,
 }
 
@@ -58,7 +60,26 @@ impl AddressSearch {
         *self = AddressSearch { listening, is_of_machine: true, ..AddressSearch::default() };
         let former = former.filter(|at| self.listening_near(at.ip()) == Some(*at) && has_ip(at.ip()));
         let mut named = self.listening.iter().copied().filter(|at| !at.ip().is_unspecified());
-        self.own.offered = former.or_else(|| named.next());
+        (self.own.offered, self.is_former) = (former.or_else(|| named.next()), former.is_some());
+    }
+
+    pub(super) fn is_former(&self) -> bool {
+        self.is_former
+    }
+
+    /// Notes the source addresses of the routes to `ha-peers`. The address of the last run stays only if it is one of them, since the
+    /// operator may have named another network.
+    pub(super) fn follow_routes(&mut self, routes: &[IpAddr], has_ip: impl Fn(IpAddr) -> bool) {
+        let Some(first) = routes.first().copied() else { return };
+        let is_outdated = !first.is_loopback()
+            && std::mem::take(&mut self.is_former)
+            && self.own.offered.is_some_and(|at| !routes.contains(&at.ip()));
+        match self.listening_near(first).filter(|near| is_outdated && near.ip() == first) {
+            Some(near) => {
+                (self.own, self.is_of_machine) = (OwnAddress { offered: Some(near), is_reached: false }, true)
+            }
+            None => self.connect(first, has_ip),
+        }
     }
 
     /// Returns the address at which this node listens, for a peer that sees it at `local`.
@@ -148,6 +169,19 @@ mod tests {
         assert_eq!(search(&["0.0.0.0"], Some("10.0.0.1")).own(), own("10.0.0.1", false));
         assert_eq!(search(&["0.0.0.0"], Some("192.0.2.1")).own(), OwnAddress::default());
         assert_eq!(search(&["10.0.0.2"], Some("10.0.0.1")).own(), own("10.0.0.2", false));
+    }
+
+    #[test]
+    fn the_address_of_the_last_run_stays_only_on_a_network_of_the_peers() {
+        for (routes, offered) in [
+            (&["10.1.0.1", "10.2.0.1"][..], "10.2.0.1"),
+            (&["10.1.0.1"], "10.1.0.1"),
+            (&["127.0.0.1"], "10.2.0.1"),
+        ] {
+            let mut search = search(&["0.0.0.0"], Some("10.2.0.1"));
+            search.follow_routes(&Vec::from_iter(routes.iter().map(|ip| at(ip).ip())), has_ip);
+            assert_eq!(search.own(), own(offered, false));
+        }
     }
 
     #[test]
