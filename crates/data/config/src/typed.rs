@@ -657,9 +657,17 @@ impl Config {
     }
 
     fn output_limits(&self) -> OutputLimits {
+        const FIXED_BUFFER_BYTES: u64 = 16 * 1024;
         match self.value("client-output-buffer-limit") {
             Value::Limits([normal, replica, pubsub]) => {
-                OutputLimits { normal: *normal, replica: *replica, pubsub: *pubsub }
+                // Redis does not count a client's fixed buffer, so that a short reply passes under any limit.
+                let floor = |bytes| if bytes == 0 { 0 } else { FIXED_BUFFER_BYTES.max(bytes) };
+                let normal = OutputLimit {
+                    hard_bytes: floor(normal.hard_bytes),
+                    soft_bytes: floor(normal.soft_bytes),
+                    ..*normal
+                };
+                OutputLimits { normal, replica: *replica, pubsub: *pubsub }
             }
             other => unreachable!("client-output-buffer-limit is {other:?}"),
         }
