@@ -6,12 +6,11 @@ use crate::ha;
 use crate::http;
 use crate::net::workers::Workers;
 use crate::net::{accept, bind_watch, worker};
-use crate::secrets::{FollowedPassword, SecretFiles, SecretsWatcher};
+use crate::secrets::{SecretFiles, SecretsWatcher};
 use crate::shutdown::{Shutdown, shut_down};
 use crate::state::Shared;
 use redoubt_config::{Config, ConfigError};
 use redoubt_engine::client::flag;
-use redoubt_failover::files::{self, FileContents};
 use redoubt_node::settings;
 use redoubt_os::listen::{self, ClientListeners, ClientPort, ListenAddresses, Listeners, RebindRequest};
 use redoubt_persistence::disk::Folder;
@@ -101,9 +100,7 @@ impl Builder {
         // Before the other steps, because a caller may try again until the addresses are there.
         let mut listeners = listen::open(&self.config.values()).map_err(StartError::Listen)?;
         let refused = |why| StartError::Listen(std::io::Error::other(why));
-        let users = self.config.listed_users().map_err(refused)?;
-        let password = FollowedPassword::open(&self.secrets, &mut self.config).map_err(refused)?;
-        let contents = FileContents::open(&self.config, &users);
+        let (secrets, contents) = SecretsWatcher::read(self.secrets, &self.config).map_err(refused)?;
         ha::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
         settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();
@@ -114,10 +111,7 @@ impl Builder {
         let shared = Arc::new(Shared::new(self.config, garbage, values.io_threads));
         shared.tls.configure(&values.tls).map_err(refused)?;
         shared.publish(&shared.config.read());
-        if let Some(node) = &shared.node {
-            files::declare(&node.failover, contents);
-        }
-        let secrets = SecretsWatcher::load(&shared, self.secrets, password, users).map_err(refused)?;
+        shared.files.start(contents);
         self.disk.into_iter().for_each(|disk| shared.use_disk(disk));
         shared.ha.iter().for_each(|ha| ha.set_founders(self.founders));
         shared.loading.begin(0);

@@ -3,7 +3,7 @@
 use redoubt_cluster::{ClusterContext, Migrations};
 use redoubt_commands::CommandError;
 use redoubt_engine::admission::gate::Gate;
-use redoubt_failover::files::FollowedFiles;
+use redoubt_failover::files::ServerFiles;
 use redoubt_failover::{FailoverContext, FailoverHost};
 use redoubt_forwarding::{Figures, ForwardingContext};
 use redoubt_node::Ha;
@@ -35,8 +35,8 @@ pub struct Shared {
     pub(crate) node: Option<NodeContexts>,
     /// Activity statistics of the workers.
     pub activities: Activities,
-    /// The state of the password file and the users file, by which ACL LOAD skips outdated lines.
-    pub(crate) followed_files: redoubt_locks::Mutex<FollowedFiles>,
+    /// The files with users and settings.
+    pub(crate) files: ServerFiles,
 }
 
 /// The subsystems that a server has if failover is on.
@@ -83,6 +83,7 @@ impl Shared {
             cluster: ClusterContext::new(Arc::clone(&replicated), ha.clone(), Arc::clone(&jobs)),
         });
         Shared {
+            files: ServerFiles::new(&replicated, node.as_ref().map(|node| &node.failover)),
             replicated,
             forward,
             ha,
@@ -90,7 +91,6 @@ impl Shared {
             jobs,
             node,
             activities: Activities::default(),
-            followed_files: Default::default(),
         }
     }
 

@@ -80,11 +80,11 @@ fn changed_secrets_reach_the_nodes_and_lock_none_out() {
     until("who is not named any more is gone", || {
         nodes.iter().all(|node| node.log_in(&["gone", "g"]).is_none())
     });
-    // A node that starts now has never heard of the former password.
+    // The grace of the former password is the deployment's, so it outlasts a restart.
     drop(nodes[1].server.take());
     nodes[1].start(&peers);
     let server = nodes[1].server.as_ref().unwrap();
     assert!(server.wait_until_ready(Duration::from_secs(30)));
     until("both go on", || nodes.iter().all(|node| node.writes(&["new"]) && node.writes(&["app", "b"])));
-    assert!(nodes[1].log_in(&["old"]).is_none());
+    assert!(nodes[1].log_in(&["old"]).is_some() && nodes[1].log_in(&["app", "a"]).is_none());
 }

@@ -1,6 +1,8 @@
 //! A login that was withdrawn stays so, whether a command or an edit of a file has withdrawn it.
 
 mod histories;
+mod refusals;
+mod sampled;
 
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;

@@ -210,6 +210,15 @@ pub fn of_this_node(status: &ServerInfo) -> Vec<HealthFinding> {
         let name = name.escape_ascii();
         found.push((HealthLevel::Warning, format!("The source of this standby may have lost writes. The data from before are in {name}: take what you need, and remove the file.")));
     }
+    if !status.get("ha_settings_unapplied").is_empty() {
+        let names = status.get("ha_settings_unapplied");
+        found.push((
+            HealthLevel::Warning,
+            format!(
+                "This node cannot apply the deployment's value of {names}, and goes on trying: see the log."
+            ),
+        ));
+    }
     if is("ha_copy_lost", "1") {
         found.push((HealthLevel::Warning, "The files of this node are damaged: see the log.".into()));
     }

@@ -46,7 +46,8 @@ pub enum NodeCommand {
     Subscribers,
     /// `<deployment> <subcommand> <argument>...`: CLIENT LIST, KILL or UNBLOCK for the receiver's own clients.
     Client,
-    /// `<deployment>`: answered with the index up to which the Raft log is in effect on the receiver.
+    /// `<deployment> [<setting> <value>]...`: answered with the index up to which the Raft log is in effect on the receiver. Fails if
+    /// the receiver could not take these values.
     InEffect,
     /// `<deployment> lru|lfu <report>`: the idle times or frequencies of keys on the primary.
     KeyUse,

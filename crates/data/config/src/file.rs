@@ -201,7 +201,7 @@ impl Reader<'_> {
             if let Some(password) = password.as_ref().filter(|_| requirepass.is_empty()) {
                 self.config.note("requirepass", password);
             }
-            let line = self.config.users.iter().find(|user| user.name() == DEFAULT);
+            let line = self.config.user_lines().find(|user| user.name() == DEFAULT);
             if let Some(reason) = line.and_then(|user| user::contradiction(user, &requirepass)) {
                 return Err(FileError { reason: reason.into(), ..error.clone() });
             }
@@ -235,15 +235,15 @@ impl Reader<'_> {
                 self.config.renames.push(Rename { from: (*from).into(), to: (*to).into() });
             }
             ("user", rules) => {
-                let all_channels = self.config.all_channels_by_default();
-                let (user, password) = user::parse(rules, all_channels).map_err(explained)?;
-                if self.config.users.iter().any(|other| other.name() == user.name()) {
+                let (user, password) = user::parse(rules, false).map_err(explained)?;
+                if self.config.user_lines().any(|other| other.name() == user.name()) {
                     return Err(fail("a user can only be defined once".into()));
                 }
                 if user.name() == DEFAULT {
                     self.default_user = Some((password, fail(String::new())));
                 }
-                self.config.users.push(Arc::new(user));
+                let (with_channels, _) = user::parse(rules, true).unwrap_or_else(|_| (user.clone(), None));
+                self.config.users.push([user, with_channels].map(Arc::new));
             }
             ("loadmodule", _) => return Err(fail("modules are not supported".into())),
             ("sentinel", _) => {

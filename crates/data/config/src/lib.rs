@@ -43,10 +43,8 @@ pub use typed::{
 };
 pub use value::{OutputLimit, Value, ValueKind, os_reason};
 
-use redoubt_acl::User;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::LazyLock;
 use table::WITH_MAXMEMORY;
 
@@ -64,7 +62,7 @@ pub struct Config {
     file: Option<PathBuf>,
     renames: Vec<Rename>,
     /// Users defined by `user` lines.
-    users: Vec<Arc<User>>,
+    users: Vec<user::UserLine>,
 }
 
 /// Error of CONFIG SET, with the text of the reply.

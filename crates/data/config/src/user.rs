@@ -8,6 +8,9 @@ use redoubt_acl::{DEFAULT, User, Users, parse_users, split_at_blanks};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+/// The user of a line without and with all channels by default, since `acl-pubsub-default` may come after the line.
+pub(super) type UserLine = [Arc<User>; 2];
+
 /// Parses the arguments of a `user` line. Returns the user and its plaintext password, if the line has one.
 pub(super) fn parse(words: &[&str], all_channels: bool) -> Result<(User, Option<String>), String> {
     let Some((name, rules)) = words.split_first() else {
@@ -38,6 +41,12 @@ impl Config {
         matches!(self.value("acl-pubsub-default"), Value::Choice("allchannels"))
     }
 
+    /// Returns the users of the `user` lines.
+    pub(super) fn user_lines(&self) -> impl Iterator<Item = &Arc<User>> {
+        let all_channels = self.all_channels_by_default();
+        self.users.iter().map(move |line| &line[usize::from(all_channels)])
+    }
+
     /// The file that users are kept in.
     pub fn acl_file(&self) -> Option<PathBuf> {
         let name = self.text("aclfile");
@@ -62,7 +71,7 @@ impl Config {
     #[doc(hidden)]
     pub fn listed_users(&self) -> Result<Vec<User>, String> {
         let Some(path) = self.acl_file() else {
-            return Ok(self.users.iter().map(|user| User::clone(user)).collect());
+            return Ok(self.user_lines().map(|user| User::clone(user)).collect());
         };
         if !self.users.is_empty() {
             return Err("users are defined by 'user' lines and by 'aclfile': choose one of the two".into());
@@ -106,14 +115,34 @@ impl Config {
         }
     }
 
+    /// Returns the users that lines would give with the other value of `acl-pubsub-default`, without those that would be an error.
+    /// They are the lines of `users_file`, or else those of `listed_users`.
+    #[doc(hidden)]
+    pub fn users_by_other_default(&self, users_file: Option<&[u8]>) -> Vec<User> {
+        let all_channels = !self.all_channels_by_default();
+        let (text, split) = match (users_file, self.acl_file()) {
+            (Some(bytes), _) => (text::decode_text(bytes), text::split_words as fn(&str) -> _),
+            (None, Some(path)) => {
+                (text::decode_text(&std::fs::read(path).unwrap_or_default()), split_at_blanks as _)
+            }
+            (None, None) => {
+                return self.users.iter().map(|line| User::clone(&line[usize::from(all_channels)])).collect();
+            }
+        };
+        text::lines(&text)
+            .flat_map(|line| parse_users(line, split, all_channels).unwrap_or_default())
+            .collect()
+    }
+
     /// Makes `requirepass` the only password of the default user, if a `user` line defines that user.
     pub(super) fn set_default_password(&mut self) {
         let mut users = Users::new("");
         let password = self.text("requirepass");
-        let Some(user) = self.users.iter_mut().find(|user| user.name() == DEFAULT) else { return };
-        users.set(User::clone(user));
-        users.set_password(&password);
-        *user = Arc::clone(users.default_user());
+        for user in self.users.iter_mut().flatten().filter(|user| user.name() == DEFAULT) {
+            users.set(User::clone(user));
+            users.set_password(&password);
+            *user = Arc::clone(users.default_user());
+        }
     }
 
     /// Records the current users for CONFIG REWRITE. A default user that `requirepass` fully describes needs no line.
@@ -123,7 +152,7 @@ impl Config {
             let plain = Users::new(&self.text("requirepass"));
             let is_plain = |user: &User| user.describe() == plain.default_user().describe();
             let told = users.iter().filter(|user| user.name() != DEFAULT || !is_plain(user));
-            self.users = told.map(Arc::clone).collect();
+            self.users = told.map(|user| [user, user].map(Arc::clone)).collect();
         }
     }
 
@@ -131,7 +160,7 @@ impl Config {
     #[doc(hidden)]
     #[must_use]
     pub fn without_replaced_password(mut self) -> Config {
-        let line = self.users.iter().find(|user| user.name() == DEFAULT);
+        let line = self.user_lines().find(|user| user.name() == DEFAULT);
         if line.and_then(|user| contradiction(user, &self.text("requirepass"))).is_some() {
             // Clears an equal `masterauth` too, or the replaced password would go on admitting nodes.
             if self.values().ha.enabled && self.text("masterauth") == self.text("requirepass") {
@@ -156,7 +185,7 @@ fn included(text: &str) -> Vec<Arc<User>> {
     let mut read = Config::new();
     // Up to the first bad line, if somebody has broken a file meanwhile.
     let _ = read.reader().stdin(&lines.collect::<Vec<_>>().join("\n"));
-    read.users
+    read.user_lines().cloned().collect()
 }
 
 /// Returns the name of a user whom a file included by `text` defines differently from now, so that a rewrite cannot save it.
@@ -172,7 +201,7 @@ pub(super) fn changed_elsewhere(config: &Config, text: &str) -> Option<String> {
 /// Brings the `user` lines of a file in line with the users: those that still say the right thing stay.
 pub(super) fn rewrite(config: &Config, lines: &mut Vec<String>) -> Vec<String> {
     let elsewhere = included(&lines.join("\n"));
-    let mut missing = config.users.clone();
+    let mut missing = Vec::from_iter(config.user_lines().cloned());
     missing.retain(|user| elsewhere.iter().all(|other| other.name() != user.name()));
     let users = if config.acl_file().is_some() { None } else { config.users().ok() };
     lines.retain(|line| {

@@ -2,14 +2,22 @@
 
 use crate::FOLLOW;
 use crate::FailoverContext;
-use crate::settings::FOLLOWED_NODES;
-use crate::standby::{COPIED_USERS, check_login};
+use crate::agreement::settings::{COPIED_USERS, FOLLOWED_NODES};
+use crate::standby::check_login;
 use crate::users::agree_on_password;
+use redoubt_agreement::{MASTERAUTH, REQUIREPASS};
+use redoubt_client::PeerError;
 use redoubt_ha::Fact;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_node::Request;
+use redoubt_node::settings::{check, depends_on_machine};
+use redoubt_replication::NodeCommand;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
+use std::time::Instant;
+
+/// The start of the error of a node that cannot take a value. One of an earlier release does not know the question.
+const REFUSED: &str = "ERR CONFIG SET failed";
 
 /// Commits these settings through Raft. Returns when they hold on all nodes that answer.
 ///
@@ -17,6 +25,10 @@ use std::sync::atomic::Ordering::Acquire;
 /// Returns why they do not.
 pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>) -> Result<(), String> {
     let ha = &context.ha;
+    check_on_all(context, &settings)?;
+    add_masterauth(context, &mut settings);
+    // An edit that is not committed yet would come after this command.
+    crate::agreement::agreed_state::commit_files(context);
     let source = settings.iter().find(|(name, _)| name == FOLLOW).map(|(_, source)| source.clone());
     if source.as_ref().is_some_and(|source| !source.is_empty()) && context.server.slots.is_some() {
         return Err("a cluster follows no other server, because each of its shards has a part of the keys: \
@@ -35,7 +47,7 @@ pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>
     } else if source.is_some() && source.as_ref() == ha.view().topology.settings.get(FOLLOW) {
         ha.decide(&TopologyEntry::Fact(Fact::FollowRepeated(redoubt_clock::unix_ms())))?;
     }
-    if let Some((_, password)) = settings.iter().find(|(name, _)| name == "requirepass") {
+    if let Some((_, password)) = settings.iter().find(|(name, _)| name == REQUIREPASS) {
         agree_on_password(&context.server, ha, password)?;
     }
     for (name, value) in &settings {
@@ -56,6 +68,46 @@ pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>
     }
     ha.await_decisions();
     Ok(())
+}
+
+/// Asks each node that answers whether it can take these values, so that one which any of them refuses is never committed.
+fn check_on_all(context: &FailoverContext, settings: &[(String, String)]) -> Result<(), String> {
+    let pairs = Vec::from_iter(
+        settings.iter().filter(|(name, _)| depends_on_machine(name)).map(|(name, value)| (&**name, &**value)),
+    );
+    if pairs.is_empty() {
+        return Ok(());
+    }
+    let reason = |error: &str| error.trim_start_matches("ERR ").to_owned();
+    check(&context.server, &pairs).map_err(|error| reason(&error.to_string()))?;
+    let (ha, view) = (&context.ha, context.ha.view());
+    let words = Vec::from_iter(pairs.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
+    let (request, end) =
+        (ha.node_request(NodeCommand::InEffect, &words), Instant::now() + view.answer_time());
+    let is_awaited = |node| !ha.view().is_down(node, redoubt_consensus::now()) && Instant::now() < end;
+    let others = Vec::from_iter(view.others().filter(|to| is_awaited(to.node)));
+    for (to, answer) in
+        others.iter().zip(ha.ask_each(others.iter().map(|to| (to.clone(), request.clone())), is_awaited))
+    {
+        if let Err(PeerError::Reply(error)) = answer
+            && error.starts_with(REFUSED)
+        {
+            return Err(format!("{} (on {}:{})", reason(&error), to.host, to.port));
+        }
+    }
+    Ok(())
+}
+
+/// Adds `masterauth` to a change of `requirepass` if both are the same, or the former password would go on admitting nodes.
+fn add_masterauth(context: &FailoverContext, settings: &mut Vec<(String, String)>) {
+    let given = |setting| settings.iter().find(|(name, _)| name == setting).map(|(_, value)| value.clone());
+    let config = context.server.config.read();
+    if let (Some(password), None) = (given(REQUIREPASS), given(MASTERAUTH))
+        && config.value(MASTERAUTH) == config.value(REQUIREPASS)
+        && !config.holds(REQUIREPASS, "")
+    {
+        settings.push((MASTERAUTH.into(), password));
+    }
 }
 
 /// On the primary, waits for a limited time until the other nodes have everything that an external primary has sent. It is

@@ -1,12 +1,13 @@
 //! Starting a node: its file, its sockets, where it says it is.
 
-use super::address::is_own;
-use super::driver::{HaDriver, NodeResources, PreviousNode, ResetReason};
-use super::encryption::NodeEncryption;
-use super::own_address::NodePort;
-use super::password::passwords;
-use super::peers::RAFT_PORT_OFFSET;
-use crate::{FailoverContext, agreed_state};
+use crate::FailoverContext;
+use crate::admission::password::passwords;
+use crate::agreement::agreed_state;
+use crate::driver::{HaDriver, NodeResources, PreviousNode, ResetReason};
+use crate::network::address::is_own;
+use crate::network::encryption::NodeEncryption;
+use crate::network::own_address::NodePort;
+use crate::network::peers::RAFT_PORT_OFFSET;
 use redoubt_config::Values;
 use redoubt_consensus::DeploymentOrigin;
 use redoubt_consensus::{self, Applied, Inbox, Secret, Settings};
@@ -94,6 +95,15 @@ async fn begin_anew(
     let dir = context.server.values().dir.clone();
     // Where people make the cluster, who is forgotten is by itself again, without what it had copied, and whoever joins brings nothing.
     let is_by_hand = context.server.values().ha.cluster.is_by_hand();
+    if let ResetReason::Forgotten { .. } | ResetReason::Invited(_) = departure {
+        let brings_slots =
+            matches!(departure, ResetReason::Invited(invitation) if !invitation.slots.is_empty());
+        let own = Arc::clone(context);
+        let kept = context
+            .server
+            .in_background("settings", move || crate::agreement::proposals::keep_values(&own, brings_slots));
+        kept.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    }
     match departure {
         ResetReason::Forgotten { .. } => {
             let next = if is_by_hand { "it begins anew, by itself" } else { "it joins again, as another" };
@@ -110,7 +120,7 @@ async fn begin_anew(
         }
         ResetReason::Invited(invitation) => {
             tracing::info!("This node joins the deployment of {}", invitation.peers.join(", "));
-            let left = super::peers::invitation_notes(invitation)
+            let left = crate::network::peers::invitation_notes(invitation)
                 .and_then(|notes| redoubt_consensus::leave_for(&dir, invitation.cluster, notes));
             left.map_err(|error| error.to_string())?;
         }
@@ -144,7 +154,7 @@ async fn begin_anew(
         tokio::time::sleep(ATTEMPT).await;
     };
     if !is_by_hand && !matches!(departure, ResetReason::Refounds(..)) {
-        super::peers::only_join(&opened.group).await.map_err(|error| error.to_string())?;
+        crate::network::peers::only_join(&opened.group).await.map_err(|error| error.to_string())?;
     }
     Ok((HaDriver::new(opened, Some(former)).await, inbox))
 }
@@ -165,7 +175,7 @@ pub async fn start(context: &Arc<FailoverContext>) -> Result<ReadyNode, String> 
     if timeout > SLOW_TIMEOUT {
         tracing::warn!("ha-node-timeout is {timeout:?}: the start and each failover take about that long");
     }
-    super::damage::restore_in_cluster(&context.server.values())?;
+    crate::copies::damage::restore_in_cluster(&context.server.values())?;
     ha.had_record.store(redoubt_consensus::has_record(&context.server.values().dir), Relaxed);
     let (opened, mut inbox) = open(context).await?;
     let stored = apply_stored(&opened, &mut inbox);
@@ -230,14 +240,15 @@ async fn open(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<To
     let encryption = Arc::new(NodeEncryption(Arc::clone(&context.server.tls)));
     // A handshake has a limited size.
     let [name, identity] = [&values.ha.name, &values.ha.identity]
-        .map(|text| super::hex(&Sha256::digest(text))[..if text.is_empty() { 0 } else { 32 }].to_owned());
+        .map(|text| crate::hex(&Sha256::digest(text))[..if text.is_empty() { 0 } else { 32 }].to_owned());
     let origin = DeploymentOrigin { name: DeploymentName { name, identity }, fork: values.ha.fork.clone() };
     let started = redoubt_consensus::Driver::start_as(settings, encryption, origin).await;
     let (group, inbox) = started.map_err(|error| error.to_string())?;
     if values.ha.is_witness {
         group.be_witness();
     }
-    group.require_shape(super::shape::shape(&values));
+    context.files.node.store(group.me().node.0, Relaxed);
+    group.require_shape(crate::network::shape::shape(&values));
     Ok((NodeResources { context: Arc::clone(context), group, node_port }, inbox))
 }
 

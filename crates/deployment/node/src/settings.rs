@@ -35,6 +35,32 @@ pub fn change(
     Ok(())
 }
 
+/// True for a setting whose values a machine may be unable to take.
+#[doc(hidden)]
+#[must_use]
+pub fn depends_on_machine(name: &str) -> bool {
+    name == "maxclients" || name.starts_with("tls-")
+}
+
+/// Checks that this server could take these values, and changes no setting.
+///
+/// # Errors
+/// As `change` would fail.
+#[doc(hidden)]
+pub fn check(shared: &Storage, pairs: &[(&str, &str)]) -> Result<(), ConfigError> {
+    let mut wanted = shared.config.read().clone();
+    let (changed, values) = (wanted.set(pairs, true)?, wanted.values());
+    if changed.has("maxclients") {
+        fit_open_files(&values)?;
+    }
+    match changed.names().find(|name| name.starts_with("tls-")) {
+        Some(name) if values.tls.is_on() || shared.tls.for_clients().is_some() => {
+            redoubt_os::tls::check(&values).map_err(|why| ConfigError::refused(name, why))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Acts on changes that reading the settings again does not cover; what can fail comes first.
 fn apply(
     shared: &Arc<Storage>,

@@ -66,10 +66,10 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_relay_tls", u8::from(ha.peers.encrypts()));
     print_catch_up(shared, &view, page);
     print_repair(shared, page);
-    shared
-        .node
-        .iter()
-        .for_each(|node| page.field("ha_files_differ", redoubt_failover::files::differences(&node.failover)));
+    if let Some(node) = &shared.node {
+        page.field("ha_files_differ", redoubt_failover::files::differences(&node.failover));
+        page.field("ha_settings_unapplied", redoubt_failover::files::unapplied(&node.failover));
+    }
     print_forwarding(shared, page);
     page.field("ha_slots_leaving", shared.jobs.leaving());
     page.field("ha_slots_lacking_bytes", shared.jobs.lacking_bytes());

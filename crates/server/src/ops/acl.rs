@@ -7,7 +7,7 @@ use redoubt_commands::operation::AclOp;
 use redoubt_commands::spec::CATEGORY_NAMES;
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::session::{OpResult, RunStatus};
-use redoubt_failover::files;
+use redoubt_failover::files::ListedUsers;
 use redoubt_failover::users::{UserChange, edit};
 use redoubt_resp::Reply;
 use std::collections::BTreeSet;
@@ -72,7 +72,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: AclOp) -> OpResult {
                 _ => load(call),
             };
         }
-        AclOp::Save => save(call, &users)?,
+        AclOp::Save => return save(call),
     }
     Ok(RunStatus::Done)
 }
@@ -256,13 +256,14 @@ fn change(
     call: &mut ServerCall<'_, '_>,
     plan: impl Fn(&Users) -> Result<Vec<UserChange>, CommandError> + Send + 'static,
     counts: bool,
-    loaded: Option<Vec<User>>,
+    loaded: Option<ListedUsers>,
 ) -> OpResult {
     let shared = Arc::clone(call.shared);
     let Some(ha) = shared.ha.clone() else {
         let count = shared.change_users(Some(call.session.client().id), |users| {
             plan(users).map(|changes| changes.into_iter().map(|change| change.apply(users)).count())
         })?;
+        loaded.inspect(|listed| shared.files.note_loaded(listed));
         answer(call, counts.then_some(count));
         let is_there = shared.acl.users().get(&call.session.client().user.lock()).is_some();
         let goes_on = is_there && call.session.may_go_on_listening();
@@ -274,11 +275,14 @@ fn change(
     }
     call.forwarding.removed_users = counts.then_some(changes.len());
     Ok(call.session.wait_for("users", move || {
+        // An edit that is not committed yet would come after this command.
+        shared.files.await_committed();
         edit(&shared, &ha, plan)?;
-        ha.await_decisions();
-        if let Some(users) = loaded {
-            files::note_acl_file(&shared.node()?.failover, &users);
+        if let Some(listed) = loaded {
+            shared.files.note_loaded(&listed);
+            shared.files.await_committed();
         }
+        ha.await_decisions();
         Ok(())
     }))
 }
@@ -295,32 +299,19 @@ fn load(call: &mut ServerCall<'_, '_>) -> OpResult {
     if config.acl_file().is_none() {
         return Err(NO_FILE);
     }
-    let loaded = config
-        .listed_users()
+    let listed = ListedUsers::read(&config)
         .map_err(|why| CommandError::owned(format!("ERR {why}. The users are unchanged.")))?;
-    let (followed, dir) = (call.shared.followed_files.lock().clone(), config.values().dir);
-    let (listed, others) = (followed.current_lines(&dir, loaded.clone()), followed.user_names(&dir));
-    let plan = move |users: &Users| {
-        // The default user and those of the users file stay as they are if the `aclfile` does not name them.
-        let others = others.iter().map(String::as_bytes).chain([DEFAULT]);
-        let kept: BTreeSet<&[u8]> = listed.iter().map(User::name).chain(others).collect();
-        let gone = users.iter().filter(|user| !kept.contains(user.name()));
-        let gone = gone.map(|user| UserChange::Remove(user.name().to_vec()));
-        let differs = |user: &&User| users.get(user.name()).is_none_or(|present| **present != **user);
-        Ok(gone.chain(listed.iter().filter(differs).cloned().map(UserChange::Set)).collect())
-    };
-    change(call, plan, false, Some(loaded))
+    let plan = call.shared.files.plan_load(&listed);
+    change(call, move |users| Ok(plan(users)), false, Some(listed))
 }
 
-fn save(call: &mut ServerCall<'_, '_>, users: &Users) -> Result<(), CommandError> {
+fn save(call: &mut ServerCall<'_, '_>) -> OpResult {
     let path = call.shared.config.read().acl_file().ok_or(NO_FILE)?;
+    let users = call.shared.files.users_to_save();
     redoubt_config::replace_file(&path, &users.write()).map_err(|error| {
         CommandError::owned(format!("ERR the users could not be written to {}: {error}", path.display()))
     })?;
-    files::note_users_saved(call.shared);
-    if let Some(node) = &call.shared.node {
-        files::note_acl_file(&node.failover, &Vec::from_iter(users.iter().map(|user| User::clone(user))));
-    }
-    call.reply().ok();
-    Ok(())
+    call.shared.files.note_acl_file(&Vec::from_iter(users.iter().map(|user| User::clone(user))));
+    call.forwarding.removed_users = None;
+    Ok(super::config::answer_save(call))
 }

@@ -7,8 +7,7 @@ use redoubt_config::{Config, ConfigError};
 use redoubt_engine::admission::errors::LOADING;
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus};
-use redoubt_failover::files;
-use redoubt_node::settings::change;
+use redoubt_node::settings::{change, check};
 use redoubt_resp::Reply;
 use std::sync::Arc;
 
@@ -23,17 +22,31 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ConfigOp) -> OpResult {
             call.reply().ok();
         }
         ConfigOp::Rewrite => {
-            shared.config.write().set_users(&shared.acl.users());
+            if let Some(outcome) = call.job_answered() {
+                return outcome;
+            }
+            let users = shared.files.users_to_save();
+            shared.config.write().set_users(&users);
             let config = shared.config.read().clone().without_replaced_password();
             rewrite(&config)?;
-            if config.acl_file().is_none() {
-                files::note_users_saved(shared);
-            }
-            shared.node.iter().for_each(|node| files::note_rewritten(&node.failover, &config));
-            call.reply().ok();
+            shared.files.note_rewritten(&config);
+            return Ok(answer_save(call));
         }
     }
     Ok(RunStatus::Done)
+}
+
+/// Answers a command that has saved a file. On a node it waits for the deployment to know the lines, since others may share that file.
+pub(super) fn answer_save(call: &mut ServerCall<'_, '_>) -> RunStatus {
+    if call.shared.ha.is_none() || !call.batch.ctx.may_block {
+        call.reply().ok();
+        return RunStatus::Done;
+    }
+    let files = call.shared.files.clone();
+    call.session.wait_for("users", move || {
+        files.await_committed();
+        Ok(())
+    })
 }
 
 fn get(config: &Config, args: &Args<'_>, reply: &mut Reply<'_>) {
@@ -65,7 +78,6 @@ fn set(call: &mut ServerCall<'_, '_>, words: &[&[u8]]) -> OpResult {
         return Ok(RunStatus::Done);
     }
     let local = is_local(call);
-    let pairs = with_masterauth(&shared.config.read(), pairs);
     let agreed = shared.config.read().of_deployment(&pairs, local).map_err(in_words)?;
     if !agreed.is_empty() && !call.batch.ctx.may_block {
         return Err(CommandError::text(
@@ -74,6 +86,7 @@ fn set(call: &mut ServerCall<'_, '_>, words: &[&[u8]]) -> OpResult {
     }
     let is_agreed = |name: &str| agreed.iter().any(|(other, _)| Config::is_same(other, name));
     let own: Vec<(&str, &str)> = pairs.iter().filter(|(name, _)| !is_agreed(name)).copied().collect();
+    let before = shared.config.read().get(&Vec::from_iter(own.iter().map(|(name, _)| name)));
     change(shared, &shared.control, &own, local).map_err(in_words)?;
     call.batch.settings_changed(&shared.values());
     if agreed.is_empty() {
@@ -82,9 +95,23 @@ fn set(call: &mut ServerCall<'_, '_>, words: &[&[u8]]) -> OpResult {
     }
     let shared = Arc::clone(call.shared);
     Ok(call.session.wait_for("config-set", move || {
-        redoubt_failover::agreed_settings::agree(&shared.node()?.failover, agreed)
-            .map_err(|error| CommandError::owned(format!("ERR {error}")))
+        redoubt_failover::agreed_settings::agree(&shared.node()?.failover, agreed).map_err(|error| {
+            let before = Vec::from_iter(before.iter().map(|(name, value)| (&**name, &**value)));
+            match change(&shared, &shared.control, &before, true) {
+                Ok(()) => CommandError::owned(format!("ERR {error}")),
+                Err(_) => CommandError::owned(format!(
+                    "ERR {error}. The node's own settings have changed all the same"
+                )),
+            }
+        })
     }))
+}
+
+/// Checks for another node that this one could take these settings, which are names and values in turn.
+pub(super) fn check_for_node(shared: &crate::state::Shared, words: &[&[u8]]) -> Result<(), CommandError> {
+    let texts = Vec::from_iter(words.iter().map(|word| String::from_utf8_lossy(word)));
+    let pairs = Vec::from_iter(texts.chunks_exact(2).map(|pair| (&*pair[0], &*pair[1])));
+    if pairs.is_empty() { Ok(()) } else { check(shared, &pairs).map_err(in_words) }
 }
 
 /// FT.CONFIG GET option | SET option value. <https://redis.io/docs/latest/commands/ft.config-get/>
@@ -129,19 +156,6 @@ fn search(call: &mut ServerCall<'_, '_>) -> OpResult {
         return Err(CommandError::Syntax);
     }
     Ok(RunStatus::Done)
-}
-
-/// Adds `masterauth` to a change of `requirepass` if both are the same, or the former password would go on admitting nodes.
-fn with_masterauth<'p>(config: &Config, mut pairs: Vec<(&'p str, &'p str)>) -> Vec<(&'p str, &'p str)> {
-    let given =
-        |setting| pairs.iter().find(|(name, _)| Config::is_same(name, setting)).map(|(_, value)| *value);
-    if let (Some(password), None) = (given("requirepass"), given("masterauth"))
-        && config.value("masterauth") == config.value("requirepass")
-        && !config.values().requirepass.is_empty()
-    {
-        pairs.push(("masterauth", password));
-    }
-    pairs
 }
 
 fn rewrite(config: &Config) -> Result<(), CommandError> {

@@ -255,7 +255,8 @@ fn run_for_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usiz
         (NodeCommand::Client, [deployment, _, ..]) => {
             check_deployment(call, deployment).and_then(|()| super::clients::run_for_node(call, first))
         }
-        (NodeCommand::InEffect, [deployment]) => check_deployment(call, deployment)
+        (NodeCommand::InEffect, [deployment, settings @ ..]) => check_deployment(call, deployment)
+            .and_then(|()| super::config::check_for_node(call.shared, settings))
             .map(|()| call.reply().bulk(ha.in_effect().to_string().as_bytes()))
             .map(done),
         (NodeCommand::SentinelPort | NodeCommand::Room | NodeCommand::Workload, [deployment]) => {

@@ -4,7 +4,7 @@
 mod lag;
 
 use crate::FailoverContext;
-use crate::settings::{FOLLOW, FOLLOWED_NODES};
+use crate::agreement::settings::{COPIED_USERS, FOLLOW, FOLLOWED_NODES};
 use crate::users::commit;
 use lag::LagMeter;
 use redoubt_client::remote::{Frame, Remote, text};
@@ -19,8 +19,6 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The setting with the names of the users that came from the source.
-pub(crate) const COPIED_USERS: &str = "ha-follow-copied";
 /// Time without a usable answer after which the source counts as lost. A failover there takes less.
 const LOST_AFTER: Duration = Duration::from_secs(10);
 /// Time between two checks of the source.

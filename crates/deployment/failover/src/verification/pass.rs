@@ -3,7 +3,7 @@
 
 use super::messages::{CompareRequest, VerifyReport, decode, encode};
 use crate::FailoverContext;
-use crate::events::name;
+use crate::reports::events::name;
 use redoubt_client::PeerError;
 use redoubt_ha::differences::{CopyDifferences, CopyRepair};
 use redoubt_ha::{Epoch, Process};

@@ -9,7 +9,8 @@ use std::process::Command;
 const WRAPS_RUSTC: &str = "REDOUBT_WRAPS_RUSTC";
 
 /// The packages and crates of the test programs that would lose more time than their build saves.
-const OPTIMIZED: [(&str, &str); 6] = [
+const OPTIMIZED: [(&str, &str); 7] = [
+    ("redoubt-agreement", "model"),
     ("redoubt-persistence", "all"),
     ("redoubt-replication", "exactly_once"),
     ("redoubt-search", "redoubt_search"),

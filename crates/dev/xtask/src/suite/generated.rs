@@ -10,6 +10,8 @@ use std::path::Path;
 /// Parts of the names of the tests that ask `redoubt_effort` for their seed. A test that asks and is not here fails. Those
 /// in a `proptest!` block need no line.
 const GENERATED: &[&str] = &[
+    "agreement/model longer_histories",
+    "agreement/model only_commands",
     "e2e/deployments applications::",
     "e2e/deployments boots::a_loopback_address",
     "e2e/deployments boots::nodes_announce",
@@ -62,6 +64,7 @@ const GENERATED: &[&str] = &[
     "tests/servers random_scripts::",
     "tests/servers revocations::an_upgrade_undoes_no_command",
     "tests/servers revocations::histories::random",
+    "tests/servers revocations::sampled::random",
     "tests/servers role_changes::three_",
     "tests/servers search::beside_redis::",
     "tests/servers sessions::random::",
@@ -78,6 +81,8 @@ const SOAK_ONLY: &[&str] = &[
     "tests/servers control_format::a_new_deployment_switches",
     "tests/servers sessions::once::the_outcome_stays_unknown_beside",
     "tests/servers verdicts::builds_are_told_apart",
+    // `revocations::sampled::` draws these steps too.
+    "tests/servers revocations::histories::random_histories_of_three_nodes",
     // `applications::` and `matrix::imports::` kill nodes during moves too.
     "tests/servers cluster_slots::slots_move_while_clients_write_and_nodes_die",
     // `faults_meet_machines_of_random_slowness` draws such machines, and `cluster_slots::a_new_shard_gets_its_share` grows a cluster.

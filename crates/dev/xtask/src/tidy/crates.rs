@@ -19,6 +19,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("redoubt-search", &["redoubt-budget", "redoubt-json", "redoubt-resp", "redoubt-vectors"]),
     ("redoubt-store", &["redoubt-datatype", "redoubt-json", "redoubt-search", "redoubt-vectors"]),
     ("redoubt-ha", &[]),
+    ("redoubt-agreement", &[]),
     ("redoubt-persistence", &["redoubt-replication", "redoubt-store"]),
     ("redoubt-replication", &["redoubt-resp"]),
     ("redoubt-script", &["redoubt-lua", "redoubt-resp"]),
@@ -70,6 +71,7 @@ const PURE: &[&str] = &[
     "redoubt-replication",
     "redoubt-commands",
     "redoubt-acl",
+    "redoubt-agreement",
 ];
 const IMPURE_PACKAGES: &[&str] = &["tokio", "mio", "socket2", "async-std", "smol", "hyper", "quanta"];
 

@@ -469,6 +469,8 @@ fn meet(shared: &Arc<Shared>, ha: &Ha, host: &str, port: u16, bus_port: Option<u
     {
         fetch_libraries(&node.cluster);
     }
+    shared.files.await_committed();
+    ha.await_decisions();
     Ok(())
 }
 

@@ -1,0 +1,93 @@
+//! All short histories of the users and passwords of three nodes (docs/decisions/0052-files-and-commands.md).
+
+mod arrivals;
+mod world;
+
+use redoubt_agreement::AgreementRule;
+use stateright::{Checker, HasDiscoveries, Model, Property};
+use world::{FileSetup, HistoryStep, ModelWorld, SETUPS};
+
+/// The histories of these set-ups with up to so many steps.
+struct LoginModel {
+    setups: Vec<FileSetup>,
+    steps_max: usize,
+    without: Option<AgreementRule>,
+}
+
+impl Model for LoginModel {
+    type State = ModelWorld;
+    type Action = HistoryStep;
+
+    fn init_states(&self) -> Vec<ModelWorld> {
+        self.setups.iter().map(|setup| ModelWorld::new(*setup, self.without)).collect()
+    }
+
+    fn actions(&self, world: &ModelWorld, actions: &mut Vec<HistoryStep>) {
+        if world.steps < self.steps_max {
+            actions.extend(world.next_steps());
+        }
+    }
+
+    fn next_state(&self, world: &ModelWorld, step: HistoryStep) -> Option<ModelWorld> {
+        let mut next = world.clone();
+        next.take(step);
+        Some(next)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always("no other login works", |_, world: &ModelWorld| world.is_closed()),
+            Property::always("the last change holds", |_, world: &ModelWorld| world.admits_the_valid()),
+            Property::always("a separate masterauth stays", |_, world: &ModelWorld| world.keeps_masterauth()),
+        ]
+    }
+}
+
+/// Returns the first property that a history breaks, and that history.
+fn first_fault(model: LoginModel) -> Option<(&'static str, Vec<HistoryStep>)> {
+    let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_dfs().join();
+    println!("{} states", checker.unique_state_count());
+    checker.discoveries().into_iter().next().map(|(property, path)| (property, path.into_actions()))
+}
+
+#[test]
+fn only_commands_and_edits_change_the_logins() {
+    // Each further step takes about twelve times as long.
+    let steps_max = 3 + redoubt_effort::cases(1).ilog(10) as usize;
+    let fault = first_fault(LoginModel { setups: SETUPS.into(), steps_max, without: None });
+    assert!(fault.is_none(), "{fault:?}");
+}
+
+#[test]
+fn longer_histories_by_chance() {
+    for seed in redoubt_effort::seeds(90) {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let (setup, mut steps) = (SETUPS[seed as usize % 3], Vec::new());
+        let mut world = ModelWorld::new(setup, None);
+        for _ in 0..12 {
+            steps.push(rng.choice(world.next_steps()).expect("a command can always come"));
+            world.take(steps[steps.len() - 1]);
+            assert!(
+                world.is_closed() && world.admits_the_valid() && world.keeps_masterauth(),
+                "{setup:?}: {steps:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn each_rule_prevents_a_fault() {
+    use AgreementRule::*;
+    let cases = [
+        (DefaultIsAgreed, FileSetup::Own, 1),
+        (NewcomerOnlyOffers, FileSetup::Own, 1),
+        (KnownLineIsNoEdit, FileSetup::Shared, 4),
+        (SavedPasswordFollows, FileSetup::Followed, 3),
+        (PasswordFileBeatsLine, FileSetup::Followed, 2),
+        (SeparateMasterauthStays, FileSetup::Followed, 2),
+    ];
+    for (rule, setup, steps_max) in cases {
+        let fault = first_fault(LoginModel { setups: vec![setup], steps_max, without: Some(rule) });
+        println!("without {rule:?}: {:?}", fault.unwrap_or_else(|| panic!("{rule:?} is not needed")));
+    }
+}

@@ -1,0 +1,291 @@
+//! The users and settings in a server's files, on its command line and in its environment. This module reads their lines and keeps
+//! their records. `redoubt_agreement` decides what they mean (docs/decisions/0052-files-and-commands.md), and `single` or
+//! `agreed_state` with `proposals` carries that out. `leader_contact` tells which agreed states come late, and `settings` has
+//! what follows from them for the data.
+
+pub(crate) mod agreed_state;
+pub(crate) mod earlier;
+pub(crate) mod leader_contact;
+pub(crate) mod lines;
+pub(crate) mod proposals;
+pub(crate) mod records;
+pub(crate) mod settings;
+pub(crate) mod single;
+
+pub use lines::ListedUsers;
+
+use crate::FailoverContext;
+use crate::users::UserChange;
+use lines::{change_to, item_of};
+use redoubt_acl::{DEFAULT, User, Users};
+use redoubt_agreement::{AgreedItem, Agreement, FileLine, FileLines, NodeLines, Reconciliation, passwords};
+use redoubt_config::Config;
+use redoubt_locks::Mutex;
+use redoubt_replicator::Replicated;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+/// Most names in one list of the log or of INFO.
+const NAMES_MAX: usize = 20;
+
+/// The contents of a server's files.
+#[derive(Clone, Default)]
+pub struct FileContents {
+    lines: NodeLines,
+    /// The users of the configuration, and those of the users file.
+    users: [Vec<User>; 2],
+    /// True if the server has a password file or a users file, even a missing one.
+    follows_files: bool,
+    /// On a single server, the facts that a deployment has in its Raft log.
+    known: Agreement,
+}
+
+impl FileContents {
+    /// Takes the lines of a start and reads their records. `password` is that of the password file, if there is one.
+    ///
+    /// # Errors
+    /// If the `aclfile` or the folder cannot be used.
+    pub fn read(
+        config: &Config,
+        password: Option<&str>,
+        has_users_file: bool,
+    ) -> Result<FileContents, String> {
+        FileContents::of(config, ListedUsers::read(config)?, password, has_users_file)
+    }
+
+    pub(crate) fn of(
+        config: &Config,
+        listed: ListedUsers,
+        password: Option<&str>,
+        has_users_file: bool,
+    ) -> Result<FileContents, String> {
+        let (values, follows_files) = (config.values(), password.is_some() || has_users_file);
+        let (dir, is_new) = (&values.dir, values.ha.enabled && !redoubt_consensus::has_record(&values.dir));
+        let mut files = NodeLines { has_acl_file: config.acl_file().is_some(), ..NodeLines::default() };
+        files.configuration.lines = lines::of_settings(config).into_iter().chain(listed.lines).collect();
+        files.password_file = password.map(|password| {
+            let read = records::passwords(dir)
+                .0
+                .filter(|_| !is_new)
+                .map(|id| [(AgreedItem::requirepass(), vec![id])].into());
+            FileLines { lines: [(AgreedItem::requirepass(), FileLine::new(password))].into(), read }
+        });
+        if follows_files || values.ha.enabled {
+            files.earlier = earlier::of_folder(dir, &files);
+            if is_new {
+                records::discard(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+            }
+            records::open_configuration(dir, &mut files.configuration);
+            files.former = records::former_values(dir).filter(|_| values.ha.enabled);
+        }
+        Ok(FileContents {
+            lines: files,
+            users: [listed.users, Vec::new()],
+            follows_files,
+            known: Agreement::default(),
+        })
+    }
+
+    /// Takes the present users of the users file. `dir` is the server's folder.
+    pub fn set_users_file(&mut self, dir: &Path, listed: ListedUsers) {
+        match &mut self.lines.users_file {
+            Some(file) => file.replace(listed.lines),
+            None => records::open_users_file(
+                dir,
+                self.lines.users_file.insert(FileLines { lines: listed.lines, read: None }),
+            ),
+        }
+        (self.users[1], self.follows_files) = (listed.users, true);
+    }
+
+    fn set_acl_file(&mut self, listed: &ListedUsers) {
+        let lines = &mut self.lines.configuration.lines;
+        lines.retain(|item, _| !item.is_user());
+        lines.extend(listed.lines.clone());
+        self.users[0].clone_from(&listed.users);
+    }
+}
+
+/// The files of a single server or a node. Each event that concerns them is a method, and each ends in the same decision.
+#[derive(Clone)]
+pub struct ServerFiles {
+    server: Arc<Replicated>,
+    node: Option<Arc<FailoverContext>>,
+    /// Locked while a record is written, so the control thread does not take it.
+    contents: Arc<Mutex<FileContents>>,
+}
+
+impl ServerFiles {
+    /// Returns the files of a server that has not started, and is a node if it has that context.
+    pub fn new(server: &Arc<Replicated>, node: Option<&Arc<FailoverContext>>) -> ServerFiles {
+        let contents = node.map_or_else(Arc::default, |node| Arc::clone(&node.files.contents));
+        ServerFiles { server: Arc::clone(server), node: node.cloned(), contents }
+    }
+
+    /// Puts the files of a start into effect. Call it before any client is served.
+    pub fn start(&self, contents: FileContents) {
+        *self.contents.lock() = contents;
+        match &self.node {
+            Some(node) => agreed_state::apply(node),
+            None => single::start(&self.server, &mut self.contents.lock()),
+        }
+    }
+
+    /// Puts into effect what has changed, or is due by now. A node also begins to commit it.
+    pub fn reconcile(&self) {
+        match &self.node {
+            Some(node) => {
+                agreed_state::apply(node);
+                agreed_state::reconcile_if_due(node);
+            }
+            None => single::reconcile(&self.server, &mut self.contents.lock()),
+        }
+    }
+
+    /// Ends a grace that is over on a single server. A node does that with its other periodic checks.
+    pub fn end_grace_if_due(&self) {
+        if self.node.is_none()
+            && self.contents.lock().known.graces.values().any(|end| *end <= redoubt_clock::unix_ms())
+        {
+            self.reconcile();
+        }
+    }
+
+    /// Takes a new password of the password file, beside which the former one is valid until that Unix time in milliseconds.
+    pub fn set_password(&self, password: &str, grace_until_ms: i64) {
+        let mut contents = self.contents.lock();
+        contents.lines.grace_until_ms = Some(grace_until_ms);
+        contents
+            .lines
+            .password_file
+            .get_or_insert_default()
+            .replace([(AgreedItem::requirepass(), FileLine::new(password))].into());
+        drop(contents);
+        self.reconcile();
+    }
+
+    /// Takes the present users of the users file.
+    pub fn set_users_file(&self, listed: ListedUsers) {
+        self.contents.lock().set_users_file(&self.server.values().dir, listed);
+        self.reconcile();
+    }
+
+    fn decide(&self, contents: &FileContents) -> Reconciliation {
+        match &self.node {
+            Some(node) => proposals::decide(node, &contents.lines, &node.agreed.offered_topology()),
+            None => single::decide(&self.server, contents),
+        }
+    }
+
+    /// Returns the users that a command is to save: those that hold, without a password whose grace runs.
+    pub fn users_to_save(&self) -> Users {
+        let mut users = Users::clone(&self.server.acl.users());
+        let graces = self.decide(&self.contents.lock()).next.graces;
+        let passwords = users.default_user().passwords();
+        if passwords.iter().any(|password| !graces.contains_key(password)) {
+            let requirepass = passwords::digest(&self.server.values().requirepass);
+            graces
+                .keys()
+                .filter(|former| **former != requirepass)
+                .for_each(|former| users.change_default(&format!("!{former}")));
+        }
+        users
+    }
+
+    /// Records that ACL SAVE has written these users.
+    pub fn note_acl_file(&self, users: &[User]) {
+        self.note_saved(None, Some(ListedUsers::as_shown(users)));
+    }
+
+    /// Records that CONFIG REWRITE has written this configuration.
+    pub fn note_rewritten(&self, config: &Config) {
+        // Lines that still held have stayed as they were written.
+        let mut written = Config::new();
+        config.file().inspect(|path| drop(written.reader().in_parts().file(path)));
+        written.note(
+            "acl-pubsub-default",
+            if config.all_channels_by_default() { "allchannels" } else { "resetchannels" },
+        );
+        self.note_saved(
+            Some(config),
+            config.acl_file().is_none().then(|| ListedUsers::read(&written).ok()).flatten(),
+        );
+    }
+
+    fn note_saved(&self, config: Option<&Config>, listed: Option<ListedUsers>) {
+        let mut contents = self.contents.lock();
+        let (agreed, mut lines) =
+            (self.decide(&contents).next, config.map(lines::of_settings).unwrap_or_default());
+        lines.extend(listed.iter().flat_map(|listed| listed.lines.clone()));
+        let is_written = |item: &AgreedItem| if item.is_user() { listed.is_some() } else { config.is_some() };
+        let is_overridden = |item: &AgreedItem| {
+            !item.is_user() && config.is_some_and(|config| config.is_overridden(item.name()))
+        };
+        contents.lines.note_saved(&agreed, &lines, (is_written, is_overridden));
+        listed.into_iter().for_each(|listed| contents.users[0] = listed.users);
+        match &self.node {
+            Some(node) => {
+                records::store(&self.server.values().dir, &contents.lines);
+                node.files.set_due();
+            }
+            None => single::reconcile(&self.server, &mut contents),
+        }
+    }
+
+    /// Blocks until the deployment knows all that this node's files say, unless it has no majority. The node then goes on trying.
+    pub fn await_committed(&self) {
+        self.node.iter().for_each(|node| agreed_state::commit_files(node));
+    }
+
+    /// Returns the plan of ACL LOAD for an `aclfile` with these users: the changes to make of the users that hold. A line counts unless
+    /// the password file or the users file has changed since it was written. The default user and those of the users file need none.
+    pub fn plan_load(&self, listed: &ListedUsers) -> impl Fn(&Users) -> Vec<UserChange> + Send + use<> {
+        let mut contents = self.contents.lock().clone();
+        contents.set_acl_file(listed);
+        let mut wanted = BTreeMap::from_iter(
+            self.decide(&contents).by_files.into_iter().filter(|(item, _)| listed.lines.contains_key(item)),
+        );
+        wanted.retain(|_, rules| !rules.is_empty());
+        let others = contents.lines.users_file.iter().flat_map(|file| file.lines.keys());
+        let kept = BTreeSet::from_iter(wanted.keys().chain(others).cloned());
+        move |users: &Users| {
+            let gone = users.iter().filter(|user| user.name() != DEFAULT && !kept.contains(&item_of(user)));
+            let changed = wanted.iter().filter(|(item, rules)| {
+                users.get(item.name().as_bytes()).is_none_or(|user| user.describe() != rules.as_bytes())
+            });
+            let changed =
+                changed.map(|(item, rules)| change_to(item.name(), rules, contents.users.iter().flatten()));
+            gone.map(|user| UserChange::Remove(user.name().to_vec())).chain(changed).collect()
+        }
+    }
+
+    /// Records that ACL LOAD has put the `aclfile` with these users into effect.
+    pub fn note_loaded(&self, listed: &ListedUsers) {
+        self.contents.lock().set_acl_file(listed);
+        self.reconcile();
+    }
+}
+
+/// Returns the names of the users and settings that are not as this node's files say, separated by commas.
+pub fn differences(context: &FailoverContext) -> String {
+    context.files.differences.lock().clone()
+}
+
+/// Returns the names of the agreed settings that this node has not been able to apply, separated by commas.
+pub fn unapplied(context: &FailoverContext) -> String {
+    listed(context.files.unapplied.lock().keys())
+}
+
+/// True if the server with this folder has read its users file before.
+pub fn has_read_users_file(dir: &Path) -> bool {
+    dir.join(records::USERS_READ).exists()
+}
+
+/// Returns names for the log or for INFO.
+pub(crate) fn listed(names: impl IntoIterator<Item: ToString>) -> String {
+    let names = Vec::from_iter(names.into_iter().map(|name| name.to_string()));
+    let more = names.len().saturating_sub(NAMES_MAX);
+    let text = names[..names.len() - more].join(", ").replace(char::is_control, " ");
+    if more == 0 { text } else { format!("{text} and {more} more") }
+}
