@@ -93,7 +93,6 @@ fn check_announcements(site: &Site) {
         );
         let is_right = |text: &&str| text.parse().is_ok_and(|at: SocketAddr| addresses.contains(&at.ip()));
         assert!(!announced.is_empty() && announced.iter().all(is_right), "{announced:?} of {addresses:?}");
-        assert!(!log.contains("copies of one folder"));
     }
 }
 
@@ -133,6 +132,11 @@ fn nodes_announce_only_addresses_that_the_others_reach() {
             (0..2).for_each(|machine| site.addresses[machine].push(site::second_address(machine)));
         }
         check_announcements(&site);
+        // A new process with another address does pass for a copy, until the former one has been silent for a lease.
+        assert!(
+            !matches!(event, Move(_))
+                || site.nodes.iter().all(|node| !node.log().contains("copies of one folder"))
+        );
     }
 }
 

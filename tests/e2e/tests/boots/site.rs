@@ -129,6 +129,10 @@ impl Site {
 
     pub(super) fn lose_address(&self, machine: usize) {
         self.run(machine, "ip addr flush dev eth0 scope global");
+        // Otherwise the translation would keep the address alive for machines that still have it in their ARP cache.
+        if self.nft.is_file() {
+            self.run(machine, &format!("{} flush ruleset", self.nft.display()));
+        }
     }
 
     /// Chooses the next address of a machine. It gets that with `get_address`.
@@ -155,12 +159,12 @@ impl Site {
             }
             Wiring::Translated => format!(
                 "ip addr add {PRIVATE}/32 dev eth0; ip route replace {a}.{b}.{c}.0/24 dev eth0 src {PRIVATE}; {}; {}",
-                chain("prerouting", &format!("dnat to {PRIVATE}")),
+                chain("prerouting", &format!("ip daddr {ip} dnat to {PRIVATE}")),
                 chain("postrouting", &format!("oifname eth0 snat to {ip}"))
             ),
             Wiring::Sidecar => format!(
                 "echo 1 > /proc/sys/net/ipv4/conf/eth0/route_localnet; {}",
-                chain("prerouting", "dnat to 127.0.0.1")
+                chain("prerouting", &format!("ip daddr {ip} dnat to 127.0.0.1"))
             ),
             _ => String::new(),
         };
