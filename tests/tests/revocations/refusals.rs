@@ -33,8 +33,10 @@ fn a_value_that_one_node_cannot_take_is_refused_or_named() {
     client.run("CONFIG SET maxclients 500");
     // As in the middle of a renewal.
     std::fs::copy(files.text("client.key"), late.dir.join("key")).unwrap();
+    std::fs::write(late.dir.join("appendonlydir"), "").unwrap();
     let level = setting(&all.nodes[0], "loglevel");
-    for refused in ["maxclients 2000000000", "tls-protocols TLSv9", "tls-auth-clients yes"] {
+    for refused in ["maxclients 2000000000", "tls-protocols TLSv9", "tls-auth-clients yes", "appendonly yes"]
+    {
         let reply = client.line(&format!("CONFIG SET loglevel debug timeout 700 {refused}"));
         assert!(reply.is_error() && reply.text().contains(refused.split(' ').next().unwrap()), "{reply}");
     }

@@ -34,7 +34,7 @@ impl Reconciler<'_> {
         if self.next.values != before {
             self.edited.push(item.clone());
         }
-        self.next.add_latest(item, source, line.map_or(ABSENT, |line| &line.id));
+        self.next.add_latest(item, (source, 0), line.map_or(ABSENT, |line| &line.id));
     }
 
     /// Changes a setting that is agreed. Any other is each node's own, and holds already.
@@ -127,8 +127,7 @@ impl Reconciler<'_> {
 
     fn was_in_password_file(&self, id: &str) -> bool {
         let (item, files) = (AgreedItem::requirepass(), self.at.files);
-        let is_own = files.password().is_some_and(|line| line.id == id)
-            || files.password_file.iter().any(|file| file.former(&item).contains(&id));
+        let is_own = files.password().is_some_and(|line| line.id == id) || files.passwords_read.contains(id);
         is_own || self.next.version(&item, LineSource::PasswordFile, |known| known == id).is_some()
     }
 
@@ -144,7 +143,14 @@ impl Reconciler<'_> {
                 .map_or_else(|| passwords::NONE.to_owned(), |line| line.id.clone())
         };
         let (id, requirepass) = (id_of(item), AgreedItem::requirepass());
+        // A saved password stands for what was there before it.
+        let written = self
+            .next
+            .known(&requirepass, LineSource::Configuration)
+            .filter(|line| line.source == LineSource::Configuration)
+            .max();
         let is_saved = id == id_of(&requirepass)
+            && written.is_none_or(|line| line.id == ABSENT || self.was_in_password_file(&line.id))
             && self.next.version(&requirepass, LineSource::Saved, |known| known == id).is_some()
             && self.has_rule(AgreementRule::SavedPasswordFollows);
         self.at
@@ -178,10 +184,8 @@ impl Reconciler<'_> {
         let grace = replaced.into_iter().take(1).find(is_valid).zip(self.at.files.grace_until_ms);
         let valid =
             Vec::from_iter([line.id.clone()].into_iter().chain(grace.clone().map(|(former, _)| former)));
-        self.next.graces.remove(&line.id);
-        for (former, until_ms) in grace.into_iter() {
-            self.next.graces.entry(former).or_insert(until_ms);
-        }
+        self.next.graces.retain(|(former, _)| *former != line.id);
+        self.next.graces.extend(grace);
         self.next.values.insert(AgreedItem::default_user(), passwords::replaced(&rules, &valid));
     }
 

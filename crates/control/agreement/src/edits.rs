@@ -39,45 +39,75 @@ impl Reconciler<'_> {
 
     fn read_changed(&mut self, source: LineSource, file: &FileLines, item: &AgreedItem) {
         let (line, former) = (file.lines.get(item), file.former(item));
-        // Another node may have saved the same line later, so the node counts as having read it when it first came.
-        let version_of = |id: &&str| {
-            let versions =
-                self.next.known(item, source).filter(|known| known.id == *id).map(|known| known.version);
-            if *id == ABSENT { versions.max() } else { versions.min() }
-        };
-        let (unknown, last_read) = (
-            former.iter().filter(|id| version_of(id).is_none()),
-            former.iter().map(version_of).min().flatten(),
-        );
-        let unknown = Vec::from_iter(unknown.filter(|id| is_login(item) && **id != ABSENT));
-        let known = self.next.version(item, source, |id| is_id_of(line, id));
-        let version = known.unwrap_or(0);
-        // The removal of these lines changes nothing, so neither does their return.
-        let is_back =
-            former == [ABSENT] && known.is_some() && (item.is_default_user() || item.is_setting(REQUIREPASS));
-        // A removal that may be late is safer to apply than to ignore, and the next edit of that file undoes it.
-        let has_returned = self
-            .next
-            .known(item, source)
-            .any(|known| known.version > version && known.source != LineSource::Saved);
-        let is_known = is_back || version > last_read.unwrap_or(0) && !(line.is_none() && has_returned);
         let is_in_other_file =
             line.is_none() && self.at.files.line_of(item).is_some() && source == LineSource::Configuration;
-        if is_in_other_file || (is_known && self.has_rule(AgreementRule::KnownLineIsNoEdit)) {
+        if is_in_other_file
+            || (self.is_late_copy(source, item, line, &former)
+                && self.has_rule(AgreementRule::KnownLineIsNoEdit))
+        {
             return;
         }
+        let is_unknown = |id: &&&str| {
+            is_login(item)
+                && **id != ABSENT
+                && self.next.version(item, source, |known| known == **id).is_none()
+        };
+        let unknown = Vec::from_iter(former.iter().filter(is_unknown));
         self.edit(source, item, line, &former);
         // Another node may still have the former line, or come with it.
         unknown.into_iter().for_each(|id| self.next.add_first(item, source, id));
     }
 
+    /// True if the deployment has had this line since the node read the one with these ids.
+    fn is_late_copy(
+        &self,
+        source: LineSource,
+        item: &AgreedItem,
+        line: Option<&FileLine>,
+        former: &[&str],
+    ) -> bool {
+        let Some(version) = self.next.version(item, source, |id| is_id_of(line, id)) else { return false };
+        let known = || self.next.known(item, source);
+        // That another node has saved the former line too does not tell when this one read it.
+        let read_at = |id: &&str| {
+            let ranked = known()
+                .filter(|known| known.id == *id)
+                .map(|known| ([0, self.at.node].contains(&known.saver), known.version));
+            ranked.max().map_or(0, |(_, version)| version)
+        };
+        if line.is_none() && known().any(|known| known.version > version && known.source != LineSource::Saved)
+        {
+            // A removal that may be late is safer to apply than to ignore, and the next edit of that file undoes it.
+            return false;
+        }
+        // The removal of these lines changes nothing, so their return only closes a deployment that is open.
+        let is_back = former == [ABSENT] && (item.is_default_user() || item.is_setting(REQUIREPASS));
+        if is_back {
+            return !passwords::admit(&self.default_user(), passwords::NONE);
+        }
+        former.iter().any(|id| read_at(id) < version)
+    }
+
     /// Makes a line known, or offers it if the node has come with it (`is_brought`) and it would change a login.
     fn read_unchanged(&mut self, source: LineSource, item: &AgreedItem, line: &FileLine, is_brought: bool) {
-        if self.next.version(item, source, |id| line.has_id(id)).is_some() {
+        let is_known = self.next.version(item, source, |id| line.has_id(id)).is_some();
+        let of_source = || {
+            self.next
+                .known(item, source)
+                .filter(|known| known.source == source)
+                .map(|known| (known.version, line.has_id(&known.id)))
+        };
+        let is_former =
+            of_source().any(|(_, is_same)| is_same) && of_source().max().is_some_and(|(_, is_same)| !is_same);
+        let is_offered = is_brought
+            && self.at.membership != Membership::Founder
+            && (!is_known || is_former)
+            && self.is_news(item, line);
+        if !is_offered {
+            if !is_known {
+                self.next.add_first(item, source, &line.id);
+            }
             return;
-        }
-        if !is_brought || self.at.membership == Membership::Founder || !self.is_news(item, line) {
-            return self.next.add_first(item, source, &line.id);
         }
         let offer = |node: u64| (node, item.clone(), line.id.clone());
         let has_offered = |node: &u64| *node == self.at.node || self.next.offers.contains(&offer(*node));
@@ -88,7 +118,7 @@ impl Reconciler<'_> {
         }
     }
 
-    /// True if an unknown line says something else than the deployment, and cannot be the one that a command has overridden.
+    /// True if a line says something else than the deployment, and cannot be the one that a command has overridden.
     fn is_news(&self, item: &AgreedItem, line: &FileLine) -> bool {
         let has_lines = self.next.lines.contains_key(item);
         match self.next.values.get(item) {

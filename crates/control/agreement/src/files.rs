@@ -104,6 +104,8 @@ pub struct NodeLines {
     pub users_file: Option<FileLines>,
     /// The password file, as a line of `requirepass`.
     pub password_file: Option<FileLines>,
+    /// The digests of all passwords that the node has read there.
+    pub passwords_read: BTreeSet<String>,
     /// The end of the former password's grace in Unix milliseconds, if the password file has changed while the node ran.
     pub grace_until_ms: Option<i64>,
     /// The ids of lines that the node has saved, until the deployment knows them.
@@ -195,6 +197,7 @@ impl NodeLines {
         {
             file.mark_read(committed);
         }
+        self.passwords_read.extend(committed.password().map(|line| line.id.clone()));
         if keeps_records || self.configuration.read.is_some() {
             self.configuration.mark_read(&committed.configuration);
         }

@@ -153,21 +153,28 @@ impl Reconciler<'_> {
             };
             let passwords = version(&AgreedItem::requirepass(), &|_| item.is_default_user());
             if version(item, &|known| known == id) <= version(item, &|known| known != id).max(passwords) {
-                self.next.add_latest(item, LineSource::Saved, id);
+                self.next.add_latest(item, (LineSource::Saved, self.at.node), id);
             }
         }
     }
 
-    /// Withdraws the former passwords whose grace is over, except one that a command has made the only one or `requirepass`.
+    /// Withdraws the former passwords whose grace is over, except one that has become the only one or the present one again.
     fn end_graces(&mut self) {
-        let graces = std::mem::take(&mut self.next.graces);
-        let (over, running): (BTreeMap<_, _>, _) =
-            graces.into_iter().partition(|(_, until_ms)| *until_ms <= self.at.now_ms);
-        self.next.graces = running;
-        let chosen = self.next.values.get(&AgreedItem::requirepass()).map(|password| digest(password));
+        let over = self.next.graces.iter().filter(|(_, until_ms)| *until_ms <= self.at.now_ms);
+        let over = BTreeSet::from_iter(over.map(|(former, _)| former.clone()));
+        self.next.graces.retain(|(former, _)| !over.contains(former));
+        let item = AgreedItem::requirepass();
+        let of_file = || {
+            self.next
+                .known(&item, LineSource::PasswordFile)
+                .max()
+                .filter(|line| line.version > 0)
+                .map(|line| line.id.clone())
+        };
+        let present = self.next.values.get(&item).map(|password| digest(password)).or_else(of_file);
         let Some(rules) = self.next.values.get_mut(&AgreedItem::default_user()) else { return };
         let mut left = passwords::of(rules);
-        left.retain(|password| !over.contains_key(password) || chosen.as_ref() == Some(password));
+        left.retain(|password| !over.contains(password) || present.as_ref() == Some(password));
         if !over.is_empty() && !left.is_empty() {
             *rules = passwords::replaced(rules, &left);
         }

@@ -4,7 +4,7 @@
 //!
 //! | Note | Fact |
 //! |---|---|
-//! | `line <version> <source> <id> <item>` | A file has had this line. The highest version is the latest. |
+//! | `line <version> <source> <saver> <id> <item>` | A file has had this line. The highest version is the latest. |
 //! | `offer <node> <id> <item>` | A node has joined with this line, which does not apply until all members have it. |
 //! | `default <node> <rules>` | The node has this default user, and the nodes have not agreed on one. |
 //! | `grace <digest> <Unix ms>` | The password file has replaced this password, which is valid until then. |
@@ -15,7 +15,7 @@ use std::fmt::{self, Display};
 
 /// The id of a line that is not there.
 pub const ABSENT: &str = "-";
-/// Most lines that are known of one item. A file that is further behind counts as edited.
+/// Most lines that are known of one item from one source. A file that is further behind counts as edited.
 const LINES_MAX: usize = 32;
 
 /// A setting or a user, by its name.
@@ -108,6 +108,8 @@ pub struct KnownLine {
     pub version: u64,
     /// Its origin.
     pub source: LineSource,
+    /// The node that has saved it, or else 0.
+    pub saver: u64,
     /// Its `FileLine::id`, or `ABSENT`.
     pub id: String,
 }
@@ -123,8 +125,8 @@ pub struct Agreement {
     pub offers: BTreeSet<(u64, AgreedItem, String)>,
     /// The default user of each node that has one of its own.
     pub own_defaults: BTreeMap<u64, String>,
-    /// The end of the grace of each former password, by its digest, in Unix milliseconds.
-    pub graces: BTreeMap<String, i64>,
+    /// The digest of each former password, with the end of its grace in Unix milliseconds. Several nodes may each have stored one.
+    pub graces: BTreeSet<(String, i64)>,
 }
 
 /// One step from an agreed state to another.
@@ -139,12 +141,19 @@ pub enum AgreementChange {
 }
 
 impl Agreement {
+    /// True if the password with this digest is a former one whose grace runs.
+    #[must_use]
+    pub fn has_grace(&self, digest: &str) -> bool {
+        self.graces.iter().any(|(former, _)| former == digest)
+    }
+
     /// Returns the note of each fact. Each has a blank, which no name of a user has.
     #[must_use]
     pub fn notes(&self) -> BTreeSet<String> {
         let lines = self.lines.iter().flat_map(|(item, all)| {
             all.iter().map(move |line| {
-                format!("line {} {} {} {item}", line.version, SOURCES[line.source as usize].1, line.id)
+                let KnownLine { version, source, saver, id } = line;
+                format!("line {version} {} {saver} {id} {item}", SOURCES[*source as usize].1)
             })
         });
         let offers = self.offers.iter().map(|(node, item, id)| format!("offer {node} {id} {item}"));
@@ -160,9 +169,15 @@ impl Agreement {
         match kind {
             "line" => {
                 let (source, rest) = rest.split_once(' ')?;
+                let (saver, rest) = rest.split_once(' ')?;
                 let ((source, _), (id, item)) =
                     (SOURCES.into_iter().find(|(_, name)| *name == source)?, rest.split_once(' ')?);
-                let line = KnownLine { version: first.parse().ok()?, source, id: id.into() };
+                let line = KnownLine {
+                    version: first.parse().ok()?,
+                    source,
+                    saver: saver.parse().ok()?,
+                    id: id.into(),
+                };
                 self.lines.entry(AgreedItem::parse(item)).or_default().insert(line);
             }
             "offer" => {
@@ -170,7 +185,7 @@ impl Agreement {
                 self.offers.insert((first.parse().ok()?, AgreedItem::parse(item), id.into()));
             }
             "default" => _ = self.own_defaults.insert(first.parse().ok()?, rest.into()),
-            "grace" => _ = self.graces.insert(first.into(), rest.parse().ok()?),
+            "grace" => _ = self.graces.insert((first.into(), rest.parse().ok()?)),
             _ => return None,
         }
         Some(())
@@ -210,20 +225,31 @@ impl Agreement {
     }
 
     /// Makes a line known, as the latest of all.
-    pub(crate) fn add_latest(&mut self, item: &AgreedItem, source: LineSource, id: &str) {
+    pub(crate) fn add_latest(&mut self, item: &AgreedItem, (source, saver): (LineSource, u64), id: &str) {
         let version =
             self.lines.values().filter_map(BTreeSet::last).map(|line| line.version).max().unwrap_or(0) + 1;
         let lines = self.lines.entry(item.clone()).or_default();
-        lines.retain(|line| (line.source, &*line.id) != (source, id));
-        lines.insert(KnownLine { version, source, id: id.into() });
+        lines.retain(|line| (line.source, line.saver, &*line.id) != (source, saver, id));
+        lines.insert(KnownLine { version, source, saver, id: id.into() });
         // A line of version 0 would be made known again by each node that still has it.
-        let oldest =
-            Vec::from_iter(lines.iter().filter(|line| line.version > 0).rev().skip(LINES_MAX).cloned());
+        let oldest = Vec::from_iter(
+            lines
+                .iter()
+                .filter(|line| line.source == source && line.version > 0)
+                .rev()
+                .skip(LINES_MAX)
+                .cloned(),
+        );
         lines.retain(|line| !oldest.contains(line));
     }
 
     /// Makes a line known that no change has brought.
     pub(crate) fn add_first(&mut self, item: &AgreedItem, source: LineSource, id: &str) {
-        self.lines.entry(item.clone()).or_default().insert(KnownLine { version: 0, source, id: id.into() });
+        self.lines.entry(item.clone()).or_default().insert(KnownLine {
+            version: 0,
+            source,
+            saver: 0,
+            id: id.into(),
+        });
     }
 }

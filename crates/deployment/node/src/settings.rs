@@ -39,7 +39,7 @@ pub fn change(
 #[doc(hidden)]
 #[must_use]
 pub fn depends_on_machine(name: &str) -> bool {
-    name == "maxclients" || name.starts_with("tls-")
+    ["maxclients", "appendonly"].contains(&name) || name.starts_with("tls-")
 }
 
 /// Checks that this server could take these values, and changes no setting.
@@ -52,6 +52,15 @@ pub fn check(shared: &Storage, pairs: &[(&str, &str)]) -> Result<(), ConfigError
     let (changed, values) = (wanted.set(pairs, true)?, wanted.values());
     if changed.has("maxclients") {
         fit_open_files(&values)?;
+    }
+    if changed.has("appendonly") && values.appendonly && !values.ha.is_witness {
+        let folder = Some(values.dir.join(&values.appenddirname)).filter(|folder| folder.exists());
+        let probe =
+            folder.as_ref().unwrap_or(&values.dir).join(format!("temp-check-{}", shared.next_client_id()));
+        let outcome = std::fs::File::create(&probe).and_then(|_| std::fs::remove_file(&probe));
+        outcome.map_err(|error| {
+            ConfigError::refused("appendonly", format!("its folder cannot be written: {}", os_reason(&error)))
+        })?;
     }
     match changed.names().find(|name| name.starts_with("tls-")) {
         Some(name) if values.tls.is_on() || shared.tls.for_clients().is_some() => {

@@ -7,7 +7,7 @@ use redoubt_agreement::{
 };
 use std::collections::BTreeMap;
 
-fn with_password(password: &str) -> NodeLines {
+pub(crate) fn with_password(password: &str) -> NodeLines {
     let mut files = NodeLines::default();
     files
         .configuration
@@ -17,7 +17,7 @@ fn with_password(password: &str) -> NodeLines {
 }
 
 /// Lets one of the nodes 0 to 2 decide, and commits that.
-fn commit(
+pub(crate) fn commit(
     agreed: &mut Agreement,
     (node, membership): (u64, Membership),
     files: &NodeLines,

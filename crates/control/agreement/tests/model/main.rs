@@ -1,6 +1,7 @@
 //! All short histories of the users and passwords of three nodes (docs/decisions/0052-files-and-commands.md).
 
 mod arrivals;
+mod returns;
 mod world;
 
 use redoubt_agreement::AgreementRule;

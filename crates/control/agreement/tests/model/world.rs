@@ -372,7 +372,7 @@ impl ModelWorld {
             .collect();
         let default = node.disk.acl_file.get_mut(&AgreedItem::default_user()).expect("it is always there");
         let lasting = Vec::from_iter(
-            passwords::of(default).into_iter().filter(|password| !self.agreed.graces.contains_key(password)),
+            passwords::of(default).into_iter().filter(|password| !self.agreed.has_grace(password)),
         );
         *default = passwords::replaced(default, &lasting);
         let is_from_environment = |item: &AgreedItem| !item.is_user() && self.setup == FileSetup::Followed;

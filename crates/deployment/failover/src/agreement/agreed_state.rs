@@ -200,7 +200,7 @@ pub(crate) fn apply(context: &FailoverContext) {
         *context.files.differences.lock() = listed(&decided.differences);
     }
     let retry = (!context.files.unapplied.lock().is_empty()).then(|| unix_ms() + RETRY_MS);
-    let due = decided.next.graces.values().copied().chain(retry).chain((!is_settled).then_some(0));
+    let due = decided.next.graces.iter().map(|(_, end)| *end).chain(retry).chain((!is_settled).then_some(0));
     context.files.due_ms.fetch_min(due.min().unwrap_or(i64::MAX), Relaxed);
 }
 

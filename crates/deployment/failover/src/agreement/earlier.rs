@@ -9,7 +9,12 @@ use std::path::Path;
 pub(crate) const ACL_OUTDATED: &str = "acl-outdated";
 
 fn add(known: &mut Agreement, item: &AgreedItem, (version, source, id): (u64, LineSource, &str)) {
-    known.lines.entry(item.clone()).or_default().insert(KnownLine { version, source, id: id.into() });
+    known.lines.entry(item.clone()).or_default().insert(KnownLine {
+        version,
+        source,
+        saver: 0,
+        id: id.into(),
+    });
 }
 
 /// Returns the lines that the files in a server's folder tell of.

@@ -72,6 +72,8 @@ impl FileContents {
             FileLines { lines: [(AgreedItem::requirepass(), FileLine::new(password))].into(), read }
         });
         if follows_files || values.ha.enabled {
+            let (present, former) = records::passwords(dir);
+            files.passwords_read = present.into_iter().chain(former).collect();
             files.earlier = earlier::of_folder(dir, &files);
             if is_new {
                 records::discard(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
@@ -146,7 +148,7 @@ impl ServerFiles {
     /// Ends a grace that is over on a single server. A node does that with its other periodic checks.
     pub fn end_grace_if_due(&self) {
         if self.node.is_none()
-            && self.contents.lock().known.graces.values().any(|end| *end <= redoubt_clock::unix_ms())
+            && self.contents.lock().known.graces.iter().any(|(_, end)| *end <= redoubt_clock::unix_ms())
         {
             self.reconcile();
         }
@@ -181,13 +183,13 @@ impl ServerFiles {
     /// Returns the users that a command is to save: those that hold, without a password whose grace runs.
     pub fn users_to_save(&self) -> Users {
         let mut users = Users::clone(&self.server.acl.users());
-        let graces = self.decide(&self.contents.lock()).next.graces;
+        let agreed = self.decide(&self.contents.lock()).next;
         let passwords = users.default_user().passwords();
-        if passwords.iter().any(|password| !graces.contains_key(password)) {
+        if passwords.iter().any(|password| !agreed.has_grace(password)) {
             let requirepass = passwords::digest(&self.server.values().requirepass);
-            graces
-                .keys()
-                .filter(|former| **former != requirepass)
+            passwords
+                .iter()
+                .filter(|former| agreed.has_grace(former) && **former != requirepass)
                 .for_each(|former| users.change_default(&format!("!{former}")));
         }
         users

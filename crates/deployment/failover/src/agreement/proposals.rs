@@ -55,7 +55,8 @@ pub(crate) fn keeps_records(topology: &Topology) -> bool {
 }
 
 fn agreement(topology: &Topology) -> Agreement {
-    let mut agreed = Agreement { graces: topology.password_graces.clone(), ..Agreement::default() };
+    let mut agreed =
+        Agreement { graces: topology.password_graces.clone().into_iter().collect(), ..Agreement::default() };
     for (name, rules) in &topology.users {
         if name.contains(' ') {
             agreed.add_note(name);

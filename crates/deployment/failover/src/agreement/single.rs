@@ -79,7 +79,7 @@ fn carry_out(
         .iter()
         .filter(|(item, password)| !item.is_user() && !core.config.read().holds(item.name(), password))
     {
-        let has_grace = contents.known.graces.contains_key(&passwords::digest(&core.values().requirepass));
+        let has_grace = contents.known.has_grace(&passwords::digest(&core.values().requirepass));
         if item.name() == REQUIREPASS && has_grace {
             core.acl.prepare_rotation(password);
         }
