@@ -125,7 +125,14 @@ impl Reconciler<'_> {
             && self.has_rule(AgreementRule::SeparateMasterauthStays)
     }
 
-    fn was_in_password_file(&self, id: &str) -> bool {
+    /// Returns the id of the latest `requirepass` that somebody has written into a configuration, unless it is the password file's.
+    pub(crate) fn own_password(&self) -> Option<&str> {
+        let lines = self.next.lines.get(&AgreedItem::requirepass())?;
+        let latest = lines.iter().rfind(|line| line.source == LineSource::Configuration)?;
+        Some(&*latest.id).filter(|id| *id != ABSENT && !self.was_in_password_file(id))
+    }
+
+    pub(crate) fn was_in_password_file(&self, id: &str) -> bool {
         let (item, files) = (AgreedItem::requirepass(), self.at.files);
         let is_own = files.password().is_some_and(|line| line.id == id) || files.passwords_read.contains(id);
         is_own || self.next.version(&item, LineSource::PasswordFile, |known| known == id).is_some()
@@ -144,13 +151,8 @@ impl Reconciler<'_> {
         };
         let (id, requirepass) = (id_of(item), AgreedItem::requirepass());
         // A saved password stands for what was there before it.
-        let written = self
-            .next
-            .known(&requirepass, LineSource::Configuration)
-            .filter(|line| line.source == LineSource::Configuration)
-            .max();
         let is_saved = id == id_of(&requirepass)
-            && written.is_none_or(|line| line.id == ABSENT || self.was_in_password_file(&line.id))
+            && self.own_password().is_none()
             && self.next.version(&requirepass, LineSource::Saved, |known| known == id).is_some()
             && self.has_rule(AgreementRule::SavedPasswordFollows);
         self.at
@@ -210,6 +212,13 @@ impl Reconciler<'_> {
                 Some((self.next.version(item, deleter, |id| id == ABSENT)?, true, source, item, ""))
             }));
         }
+        // The edits of a users file that is missing have still outdated the lines before them.
+        let users = self.next.lines.keys().filter(|item| item.is_user() && !item.is_default_user());
+        lines.extend(users.filter(|_| self.at.files.users_file.is_none()).filter_map(|item| {
+            let version =
+                self.next.version(item, LineSource::UsersFile, |_| true).filter(|version| *version > 0)?;
+            Some((version, true, LineSource::UsersFile, item, ""))
+        }));
         lines.sort_unstable();
         let (mut values, mut default) = (BTreeMap::<AgreedItem, String>::new(), OPEN.to_owned());
         for (.., source, item, value) in lines {

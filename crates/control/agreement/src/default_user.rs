@@ -4,14 +4,14 @@
 //! same. If they differ, each keeps its own until a command or an edit decides.
 
 use crate::passwords::{self, OPEN, digest};
-use crate::reconcile::{AgreementRule, Membership, Reconciler};
+use crate::reconcile::{AgreementRule, NodeArrival, Reconciler};
 use crate::state::{ABSENT, AgreedItem};
 
 impl Reconciler<'_> {
     /// Returns the rules of the default user on this node.
     pub(crate) fn default_user(&self) -> String {
         let stored = &self.next.own_defaults;
-        let of_member = || stored.values().next().filter(|_| self.at.membership == Membership::Newcomer);
+        let of_member = || stored.values().next().filter(|_| self.at.membership == NodeArrival::Newcomer);
         let agreed = self.next.values.get(&AgreedItem::default_user()).filter(|rules| !rules.is_empty());
         agreed
             .or_else(|| stored.get(&self.at.node))

@@ -3,7 +3,7 @@
 use crate::REQUIREPASS;
 use crate::files::{FileLine, FileLines, is_id_of};
 use crate::passwords::{self, digest};
-use crate::reconcile::{AgreementRule, Membership, Reconciler};
+use crate::reconcile::{AgreementRule, NodeArrival, Reconciler};
 use crate::state::{ABSENT, AgreedItem, LineSource};
 use std::collections::BTreeSet;
 
@@ -20,10 +20,13 @@ impl Reconciler<'_> {
             self.next.offers.extract_if(.., |(owner, ..)| *owner == node).map(|(_, item, _)| item),
         );
         for (source, file) in files.sources() {
-            // A file that is new to a node with a record was added on a member.
-            let has_record = file.read.is_some() || files.configuration.read.is_some();
+            // A file that is new to a node with a record was added on a member, unless the node is new itself.
+            let is_member = files.configuration.read.is_some() && self.at.membership != NodeArrival::Newcomer;
+            let has_record = file.read.is_some() || is_member;
             for item in file.items() {
                 match file.lines.get(item) {
+                    // The node cannot have edited a line of a file that it has never read.
+                    Some(line) if is_member && file.read.is_none() && self.is_known(source, item, line) => {}
                     _ if has_record && !file.is_unchanged(item) => self.read_changed(source, file, item),
                     Some(line) if is_login(item) => {
                         self.read_unchanged(source, item, line, !has_record || offered.contains(item))
@@ -31,10 +34,14 @@ impl Reconciler<'_> {
                     _ => {}
                 }
             }
-            if source == LineSource::UsersFile && !has_record && self.at.membership != Membership::Founder {
+            if source == LineSource::UsersFile && !has_record && self.at.membership != NodeArrival::Founder {
                 self.remove_missing_users(file);
             }
         }
+    }
+
+    fn is_known(&self, source: LineSource, item: &AgreedItem, line: &FileLine) -> bool {
+        self.next.version(item, source, |id| line.has_id(id)).is_some()
     }
 
     fn read_changed(&mut self, source: LineSource, file: &FileLines, item: &AgreedItem) {
@@ -45,6 +52,13 @@ impl Reconciler<'_> {
             || (self.is_late_copy(source, item, line, &former)
                 && self.has_rule(AgreementRule::KnownLineIsNoEdit))
         {
+            // The line is no news, but that it has taken the place of the configuration's own password is.
+            let is_replaced = self.own_password().is_some_and(|own| former.contains(&own));
+            if let Some(line) = line.filter(|line| {
+                item.is_setting(REQUIREPASS) && is_replaced && self.was_in_password_file(&line.id)
+            }) {
+                self.next.add_latest(item, (source, 0), &line.id);
+            }
             return;
         }
         let is_unknown = |id: &&&str| {
@@ -66,6 +80,17 @@ impl Reconciler<'_> {
         line: Option<&FileLine>,
         former: &[&str],
     ) -> bool {
+        let is_of_password_file = |id: &str| {
+            source == LineSource::Configuration
+                && item.is_setting(REQUIREPASS)
+                && self.was_in_password_file(id)
+        };
+        if line.is_some_and(|line| is_of_password_file(&line.id))
+            && former.iter().all(|id| is_of_password_file(id))
+        {
+            // Both stand for that file's present password. df047ffd records that one, whichever the configuration has.
+            return true;
+        }
         let Some(version) = self.next.version(item, source, |id| is_id_of(line, id)) else { return false };
         let known = || self.next.known(item, source);
         // That another node has saved the former line too does not tell when this one read it.
@@ -82,7 +107,7 @@ impl Reconciler<'_> {
         }
         // The removal of these lines changes nothing, so their return only closes a deployment that is open.
         let is_back = former == [ABSENT] && (item.is_default_user() || item.is_setting(REQUIREPASS));
-        if is_back {
+        if is_back && version <= read_at(&ABSENT) {
             return !passwords::admit(&self.default_user(), passwords::NONE);
         }
         former.iter().any(|id| read_at(id) < version)
@@ -90,7 +115,7 @@ impl Reconciler<'_> {
 
     /// Makes a line known, or offers it if the node has come with it (`is_brought`) and it would change a login.
     fn read_unchanged(&mut self, source: LineSource, item: &AgreedItem, line: &FileLine, is_brought: bool) {
-        let is_known = self.next.version(item, source, |id| line.has_id(id)).is_some();
+        let is_known = self.is_known(source, item, line);
         let of_source = || {
             self.next
                 .known(item, source)
@@ -100,8 +125,8 @@ impl Reconciler<'_> {
         let is_former =
             of_source().any(|(_, is_same)| is_same) && of_source().max().is_some_and(|(_, is_same)| !is_same);
         let is_offered = is_brought
-            && self.at.membership != Membership::Founder
-            && (!is_known || is_former)
+            && self.at.membership != NodeArrival::Founder
+            && (!is_known || (is_former && self.latest_in_effect(item).is_some()))
             && self.is_news(item, line);
         if !is_offered {
             if !is_known {
@@ -116,6 +141,17 @@ impl Reconciler<'_> {
         } else {
             self.next.offers.insert(offer(self.at.node));
         }
+    }
+
+    /// Returns the id of a login's latest line, unless a command has changed the login since.
+    pub(crate) fn latest_in_effect(&self, item: &AgreedItem) -> Option<&str> {
+        let id = &*self.next.lines.get(item)?.last()?.id;
+        let holds = match self.next.values.get(item) {
+            _ if !item.is_user() => passwords::of(&self.default_user()).iter().any(|password| password == id),
+            Some(rules) if !rules.is_empty() => id.split('+').any(|part| part == digest(rules)),
+            _ => id == ABSENT,
+        };
+        holds.then_some(id)
     }
 
     /// True if a line says something else than the deployment, and cannot be the one that a command has overridden.

@@ -162,7 +162,7 @@ impl NodeLines {
                 continue;
             }
             match (&mut file.read, line) {
-                (Some(read), Some(_)) if is_overridden(&item) && first != id => {
+                (Some(read), _) if is_overridden(&item) && first != id => {
                     _ = read.insert(item.clone(), vec![first, id.clone()])
                 }
                 (Some(read), Some(_)) => _ = read.insert(item.clone(), vec![id.clone()]),

@@ -20,7 +20,7 @@ mod reconcile;
 mod state;
 
 pub use files::{FileLine, FileLines, FormerValues, NodeLines};
-pub use reconcile::{AgreementRule, Membership, NodeSituation, Reconciliation, reconcile};
+pub use reconcile::{AgreementRule, NodeArrival, NodeSituation, Reconciliation, reconcile};
 pub use state::{ABSENT, AgreedItem, Agreement, AgreementChange, KnownLine, LineSource};
 
 /// The setting with the password of the default user.

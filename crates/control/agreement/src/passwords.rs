@@ -53,7 +53,8 @@ pub fn replaced(rules: &str, digests: &[String]) -> String {
 /// True if a client logs in with the password that has this digest.
 #[must_use]
 pub fn admit(rules: &str, password: &str) -> bool {
-    rules.starts_with("on ") && of(rules).iter().any(|known| known == password || known == NONE)
+    let admits = |word: &str| word == NOPASS || word.strip_prefix('#') == Some(password);
+    rules.starts_with("on ") && split(rules).0.split(' ').any(admits)
 }
 
 #[cfg(test)]

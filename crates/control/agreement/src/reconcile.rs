@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The way in which a node has come to its deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Membership {
-    /// It is one of the nodes that begin the deployment, or knows of none yet.
+pub enum NodeArrival {
+    /// One of the nodes that begin the deployment, or one that knows of none yet.
     Founder,
-    /// It has joined with an empty folder since its start.
+    /// A node that has joined with an empty folder since its start.
     Newcomer,
-    /// It has been a member before its start, or is a single server that runs.
+    /// A node that has been a member before its start, or a single server that runs.
     Member,
 }
 
@@ -47,7 +47,7 @@ pub struct NodeSituation<'s> {
     /// The ids of all members.
     pub members: &'s BTreeSet<u64>,
     /// The way in which the node has come to them.
-    pub membership: Membership,
+    pub membership: NodeArrival,
     /// False while the node must not begin a record of its configuration, and so cannot see edits of it.
     pub keeps_records: bool,
     /// The defaults of those settings that get them back when their line is removed.
@@ -95,7 +95,7 @@ pub fn reconcile(at: NodeSituation<'_>) -> Reconciliation {
     step.bring_former_values();
     step.note_saved_lines();
     step.read_lines();
-    if at.membership == Membership::Founder {
+    if at.membership == NodeArrival::Founder {
         let users = step.by_files().into_iter().filter(|(item, _)| item.is_user() && !item.is_default_user());
         users.for_each(|(item, rules)| _ = step.next.values.entry(item).or_insert(rules));
     }
@@ -126,20 +126,22 @@ impl Reconciler<'_> {
     }
 
     /// Keeps the values of a node that begins a deployment of its own, or brings slots. They replace nothing that is agreed, except
-    /// for a default user that has no rules but the same passwords.
+    /// for a default user that has no rules but the same passwords, and a user who is only as a line says that this node has too.
     fn bring_former_values(&mut self) {
         let Some(former) = &self.at.files.former else { return };
-        let is_founder = self.at.membership == Membership::Founder;
+        let is_founder = self.at.membership == NodeArrival::Founder;
         if !(is_founder || former.brings_slots && self.has_rule(AgreementRule::SlotsBringUsers)) {
             return;
         }
         for (item, value) in &former.values {
             let is_plain = || self.default_user() == passwords::replaced(OPEN, &passwords::of(value));
-            if if item.is_default_user() && !is_founder {
+            let is_free = if item.is_default_user() && !is_founder {
                 is_plain()
             } else {
                 !self.next.values.contains_key(item)
-            } {
+            };
+            let own = self.at.files.line_of(item).filter(|_| item.is_user());
+            if is_free || own.zip(self.latest_in_effect(item)).is_some_and(|(own, id)| own.has_id(id)) {
                 self.next.values.insert(item.clone(), value.clone());
             }
         }
@@ -197,6 +199,13 @@ impl Reconciler<'_> {
             if let Some(line) = self.followed_password(&item) {
                 holds.entry(item).or_insert_with(|| line.value.clone());
             }
+        }
+        // A `masterauth` that only repeats `requirepass` changes with it, whichever node has got the command.
+        let line = |item| self.at.files.configuration.lines.get(&item).filter(|line| !line.value.is_empty());
+        if let Some(agreed) = self.next.values.get(&AgreedItem::requirepass())
+            && line(AgreedItem::masterauth()).is_some_and(|own| Some(own) == line(AgreedItem::requirepass()))
+        {
+            holds.entry(AgreedItem::masterauth()).or_insert_with(|| agreed.clone());
         }
         holds
     }

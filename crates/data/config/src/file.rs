@@ -155,6 +155,11 @@ impl Reader<'_> {
         if let Some((index, _)) = table::find(&words[0]) {
             self.config.overridden[index] = true;
         }
+        if let [directive, name, ..] = words
+            && directive.eq_ignore_ascii_case("user")
+        {
+            self.config.outside_users.push(format!("user {name}"));
+        }
         self.end_of_source()
     }
 

@@ -56,6 +56,8 @@ pub struct Config {
     named: Vec<bool>,
     /// For each setting, true if the command line or the program has given it a value, which counts more than the file's.
     overridden: Vec<bool>,
+    /// The users of the command line, each as `user NAME`.
+    outside_users: Vec<String>,
     /// The shares of the memory, such as `75%`, that settings were given as, by index. They mean other bytes on another machine.
     shares: BTreeMap<usize, String>,
     /// Path of the configuration file, if any. CONFIG REWRITE writes there.
@@ -118,6 +120,7 @@ impl Default for Config {
             values,
             named: vec![false; SETTINGS.len()],
             overridden: vec![false; SETTINGS.len()],
+            outside_users: Vec::new(),
             shares: BTreeMap::new(),
             file: None,
             renames: Vec::new(),
@@ -204,10 +207,12 @@ impl Config {
         self.share_text(index).cloned().unwrap_or_else(|| self.values[index].print(&SETTINGS[index].kind))
     }
 
-    /// True if this setting was given outside of the file, so that the next start may have that value again after CONFIG REWRITE.
+    /// True if the next start may find the former line of this setting, or of `user NAME`, in spite of CONFIG REWRITE: it was given
+    /// outside of the file, or is never written there.
     #[doc(hidden)]
     pub fn is_overridden(&self, name: &str) -> bool {
-        table::find(name).is_some_and(|(index, _)| self.overridden[index])
+        table::find(name).is_some_and(|(index, _)| self.overridden[index] || SETTINGS[index].passing)
+            || self.outside_users.iter().any(|user| user == name)
     }
 
     /// Returns the deployment-wide settings, printed as `of_deployment` does, each with true if it was given a value.

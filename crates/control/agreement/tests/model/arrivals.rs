@@ -2,7 +2,7 @@
 
 use redoubt_agreement::passwords::{OPEN, admit, digest};
 use redoubt_agreement::{
-    AgreedItem, Agreement, AgreementRule, FileLine, FormerValues, Membership, NodeLines, NodeSituation,
+    AgreedItem, Agreement, AgreementRule, FileLine, FormerValues, NodeArrival, NodeLines, NodeSituation,
     Reconciliation, reconcile,
 };
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ pub(crate) fn with_password(password: &str) -> NodeLines {
 /// Lets one of the nodes 0 to 2 decide, and commits that.
 pub(crate) fn commit(
     agreed: &mut Agreement,
-    (node, membership): (u64, Membership),
+    (node, membership): (u64, NodeArrival),
     files: &NodeLines,
     without: Option<AgreementRule>,
 ) -> Reconciliation {
@@ -51,7 +51,7 @@ fn upgraded_nodes_keep_their_logins_and_name_a_conflict() {
             // In the last round each node has lost its line.
             let mut files = with_password(if is_last_round { "" } else { own[node] });
             files.mark_committed(&with_password(own[node]), true);
-            let decided = commit(&mut agreed, (node as u64, Membership::Member), &files, None);
+            let decided = commit(&mut agreed, (node as u64, NodeArrival::Member), &files, None);
             let admits = |password| admit(&decided.holds[&AgreedItem::default_user()], &digest(password));
             assert!(
                 PASSWORDS
@@ -75,10 +75,11 @@ fn upgraded_nodes_keep_their_logins_and_name_a_conflict() {
 #[test]
 fn a_line_of_new_nodes_applies_once_all_have_it() {
     let mut agreed = Agreement::default();
-    (0..3)
-        .for_each(|node| drop(commit(&mut agreed, (node, Membership::Founder), &with_password("old"), None)));
+    (0..3).for_each(|node| {
+        drop(commit(&mut agreed, (node, NodeArrival::Founder), &with_password("old"), None))
+    });
     for node in 0..3 {
-        let holds = commit(&mut agreed, (node, Membership::Newcomer), &with_password("new"), None).holds;
+        let holds = commit(&mut agreed, (node, NodeArrival::Newcomer), &with_password("new"), None).holds;
         let admitted =
             ["old", "new"].map(|password| admit(&holds[&AgreedItem::default_user()], &digest(password)));
         assert_eq!(admitted, [node < 2, node == 2]);
@@ -94,7 +95,7 @@ fn only_a_node_with_slots_brings_its_users() {
         let former = Some(FormerValues { values: [(app.clone(), OPEN.to_owned())].into(), brings_slots });
         let decided = commit(
             &mut Agreement::default(),
-            (0, Membership::Member),
+            (0, NodeArrival::Member),
             &NodeLines { former, ..NodeLines::default() },
             without,
         );

@@ -2,7 +2,7 @@
 
 use crate::arrivals::{commit, with_password};
 use redoubt_agreement::passwords::{self, digest};
-use redoubt_agreement::{AgreedItem, Agreement, FileLine, Membership, NodeLines};
+use redoubt_agreement::{AgreedItem, Agreement, FileLine, FormerValues, NodeArrival, NodeLines};
 use std::collections::BTreeMap;
 
 /// The first of three nodes that have begun with the same files.
@@ -19,13 +19,13 @@ impl FirstNode {
     fn start(requirepass: &str, in_file: Option<&str>) -> FirstNode {
         let mut node = FirstNode { agreed: Agreement::default(), files: with_password(requirepass) };
         in_file.inspect(|password| node.files.password_file.get_or_insert_default().replace(line(password)));
-        (0..3).for_each(|id| drop(commit(&mut node.agreed, (id, Membership::Founder), &node.files, None)));
+        (0..3).for_each(|id| drop(commit(&mut node.agreed, (id, NodeArrival::Founder), &node.files, None)));
         node.settle();
         node
     }
 
     fn settle(&mut self) {
-        commit(&mut self.agreed, (0, Membership::Member), &self.files, None);
+        commit(&mut self.agreed, (0, NodeArrival::Member), &self.files, None);
         self.files.mark_committed(&self.files.clone(), true);
     }
 
@@ -80,7 +80,7 @@ fn new_nodes_may_all_go_back_to_an_earlier_line() {
     node.edit("second");
     for id in 0..3 {
         node.has_only("second");
-        commit(&mut node.agreed, (id, Membership::Newcomer), &with_password("first"), None);
+        commit(&mut node.agreed, (id, NodeArrival::Newcomer), &with_password("first"), None);
     }
     node.has_only("first");
 }
@@ -105,4 +105,107 @@ fn a_password_of_the_configuration_stays_apart_from_the_password_file_after_a_sa
     node.save("other");
     node.edit("next");
     node.has_only("other");
+}
+
+#[test]
+fn the_password_file_takes_the_place_of_a_line_for_good() {
+    let mut node = FirstNode::start("own", None);
+    node.files.password_file.get_or_insert_default().replace(line("first"));
+    node.files.configuration.lines = line("first");
+    node.settle();
+    node.config_set("second");
+    node.save("second");
+    node.edit("third");
+    node.has_only("third");
+}
+
+#[test]
+fn a_line_that_another_node_has_saved_gives_an_open_user_no_rights() {
+    let (mut node, item) = (FirstNode::start("", None), AgreedItem::default_user());
+    let (mut other, saved) = (node.files.clone(), [(item.clone(), FileLine::new(passwords::OPEN))].into());
+    node.files.note_saved(&node.agreed, &saved, (|_| true, |_| false));
+    node.settle();
+    let restricted = passwords::OPEN.replace("+@all", "-@all +get");
+    node.agreed.values.insert(item.clone(), restricted.clone());
+    other.configuration.lines = saved;
+    assert_eq!(commit(&mut node.agreed, (1, NodeArrival::Member), &other, None).holds[&item], restricted);
+}
+
+#[test]
+fn a_users_file_that_comes_late_revives_nobody() {
+    let (item, mut node) = (AgreedItem::User("bob".into()), FirstNode::start("first", None));
+    let lines = BTreeMap::from([(item.clone(), FileLine::new("on nopass"))]);
+    let mut other = node.files.clone();
+    other.users_file.get_or_insert_default().replace(lines);
+    let founder = NodeLines { configuration: with_password("first").configuration, ..other.clone() };
+    commit(&mut node.agreed, (0, NodeArrival::Founder), &founder, None);
+    node.agreed.values.insert(item.clone(), String::new());
+    for membership in [NodeArrival::Newcomer, NodeArrival::Member] {
+        assert_eq!(commit(&mut node.agreed, (1, membership), &other, None).holds[&item], "");
+    }
+}
+
+#[test]
+fn a_line_from_outside_of_the_file_is_no_edit_after_a_save_without_it() {
+    let mut node = FirstNode::start("first", None);
+    node.config_set("");
+    node.files.note_saved(&node.agreed, &line(""), (|_| true, |_| true));
+    node.settle();
+    node.config_set("second");
+    node.edit("first");
+    node.has_only("second");
+}
+
+#[test]
+fn a_masterauth_that_repeats_requirepass_follows_a_command_on_any_node() {
+    let mut node = FirstNode::start("first", None);
+    node.files.configuration.lines.insert(AgreedItem::masterauth(), FileLine::new("first"));
+    node.settle();
+    node.config_set("second");
+    let decided = commit(&mut node.agreed, (0, NodeArrival::Member), &node.files, None);
+    assert_eq!(decided.holds[&AgreedItem::masterauth()], "second");
+}
+
+#[test]
+fn a_former_password_of_the_file_in_the_configuration_is_no_edit() {
+    let mut node = FirstNode::start("old", Some("old"));
+    node.edit("new");
+    node.files.configuration.read = Some([(AgreedItem::requirepass(), vec![digest("new")])].into());
+    node.settle();
+    node.has_only("new");
+}
+
+#[test]
+fn new_nodes_with_an_earlier_line_undo_no_later_command() {
+    let mut node = FirstNode::start("first", None);
+    node.edit("second");
+    node.config_set("third");
+    (0..3).for_each(|id| {
+        drop(commit(&mut node.agreed, (id, NodeArrival::Newcomer), &with_password("first"), None))
+    });
+    node.has_only("third");
+}
+
+#[test]
+fn a_missing_users_file_revives_no_saved_user() {
+    let (item, mut node) = (AgreedItem::User("bob".into()), FirstNode::start("first", None));
+    let lines = BTreeMap::from([(item.clone(), FileLine::new("on nopass"))]);
+    node.files.users_file.get_or_insert_default().replace(lines.clone());
+    node.settle();
+    node.files.note_saved(&node.agreed, &lines, (AgreedItem::is_user, |_| false));
+    node.settle();
+    node.files.users_file.get_or_insert_default().replace(BTreeMap::new());
+    node.settle();
+    node.files.users_file = None;
+    assert_eq!(commit(&mut node.agreed, (0, NodeArrival::Member), &node.files, None).by_files[&item], "");
+}
+
+#[test]
+fn a_node_that_brings_slots_keeps_its_commands_against_the_same_lines() {
+    let (item, mut agreed, mut files) =
+        (AgreedItem::User("bob".into()), Agreement::default(), with_password("first"));
+    files.configuration.lines.insert(item.clone(), FileLine::new("on nopass"));
+    commit(&mut agreed, (0, NodeArrival::Founder), &files, None);
+    files.former = Some(FormerValues { values: [(item.clone(), String::new())].into(), brings_slots: true });
+    assert_eq!(commit(&mut agreed, (1, NodeArrival::Newcomer), &files, None).holds[&item], "");
 }

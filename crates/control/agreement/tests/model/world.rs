@@ -3,7 +3,7 @@
 
 use redoubt_agreement::passwords::{self, digest};
 use redoubt_agreement::{
-    AgreedItem, Agreement, AgreementRule, FileLine, FileLines, Membership, NodeLines, NodeSituation,
+    AgreedItem, Agreement, AgreementRule, FileLine, FileLines, NodeArrival, NodeLines, NodeSituation,
     Reconciliation, reconcile,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,7 +65,7 @@ pub(crate) struct ModelDisk {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ModelNode {
     id: u64,
-    membership: Membership,
+    membership: NodeArrival,
     pub(crate) disk: ModelDisk,
     lines: NodeLines,
     holds: BTreeMap<AgreedItem, String>,
@@ -144,7 +144,7 @@ impl ModelWorld {
         }
         let node = |id| ModelNode {
             id,
-            membership: Membership::Founder,
+            membership: NodeArrival::Founder,
             disk: disk.clone(),
             lines: NodeLines::default(),
             holds: BTreeMap::new(),
@@ -162,7 +162,7 @@ impl ModelWorld {
             separate_masterauth: (setup != FileSetup::Followed).then(|| OF_NODES.into()),
             has_saved_without_app: false,
         };
-        (0..3).for_each(|node| world.start(node, Membership::Founder));
+        (0..3).for_each(|node| world.start(node, NodeArrival::Founder));
         world.settle();
         world
     }
@@ -255,10 +255,10 @@ impl ModelWorld {
             CatchUp(at) => self.edit(at, self.latest.clone(), step),
             DropPasswordLine(at) => {
                 self.nodes[at].disk.settings.remove(&AgreedItem::requirepass());
-                self.start(at, Membership::Member);
+                self.start(at, NodeArrival::Member);
             }
             Save(at) => self.save(at),
-            Restart(at) => self.start(at, Membership::Member),
+            Restart(at) => self.start(at, NodeArrival::Member),
             Replace(at) | ReplaceByOpen(at) => {
                 let node = &mut self.nodes[at];
                 if step == ReplaceByOpen(at) {
@@ -266,7 +266,7 @@ impl ModelWorld {
                     node.disk.acl_file.extend(open.map(|user| (user, passwords::OPEN.to_owned())));
                 }
                 (node.id, node.lines) = (self.steps as u64 + 4, NodeLines::default());
-                self.start(at, Membership::Newcomer);
+                self.start(at, NodeArrival::Newcomer);
             }
             GracePasses => self.now_ms += 1,
             _ => self.run_command(step, &new),
@@ -345,7 +345,7 @@ impl ModelWorld {
                 self.share_acl_file(at);
             }
         }
-        self.start(at, Membership::Member);
+        self.start(at, NodeArrival::Member);
     }
 
     fn share_acl_file(&mut self, at: usize) {
@@ -387,7 +387,7 @@ impl ModelWorld {
     }
 
     /// Reads the files anew. Only the records outlast a start.
-    fn start(&mut self, at: usize, membership: Membership) {
+    fn start(&mut self, at: usize, membership: NodeArrival) {
         let node = &mut self.nodes[at];
         let mut lines = lines_of(node.disk.settings.iter().chain(&node.disk.acl_file));
         if self.setup == FileSetup::Followed {

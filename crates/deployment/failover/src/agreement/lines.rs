@@ -105,9 +105,10 @@ pub(super) fn change_to<'u>(
     let has_rights =
         |user: &&User| user.name() == name.as_bytes() && passwords::replaced(&rules_of(user), &[]) == rights;
     let Some(mut user) = known.find(has_rights).cloned() else { return users::read(name, rules) };
-    let added = passwords::of(rules)
-        .into_iter()
-        .map(|one| if one == digest("") { "nopass".into() } else { format!("#{one}") });
+    // The empty password is not `nopass`.
+    let is_open = rules.split(' ').nth(1) == Some("nopass");
+    let added =
+        passwords::of(rules).into_iter().map(|one| if is_open { "nopass".into() } else { format!("#{one}") });
     for rule in ["resetpass".into()].into_iter().chain(added) {
         user.apply(rule.as_bytes()).expect("rules have only whole digests");
     }
@@ -126,6 +127,18 @@ mod tests {
             rules_of(Users::new("p").default_user()),
             passwords::replaced(passwords::OPEN, &[digest("p")])
         );
+    }
+
+    #[test]
+    fn an_empty_password_stays_apart_from_none() {
+        for rule in [">", "nopass"] {
+            let mut user = User::new(b"a", false);
+            ["on", rule].into_iter().for_each(|rule| user.apply(rule.as_bytes()).unwrap());
+            let UserChange::Set(changed) = change_to("a", &rules_of(&user), [&user].into_iter()) else {
+                panic!("{rule}")
+            };
+            assert_eq!(rules_of(&changed), rules_of(&user));
+        }
     }
 
     #[test]

@@ -221,9 +221,8 @@ impl ServerFiles {
             (self.decide(&contents).next, config.map(lines::of_settings).unwrap_or_default());
         lines.extend(listed.iter().flat_map(|listed| listed.lines.clone()));
         let is_written = |item: &AgreedItem| if item.is_user() { listed.is_some() } else { config.is_some() };
-        let is_overridden = |item: &AgreedItem| {
-            !item.is_user() && config.is_some_and(|config| config.is_overridden(item.name()))
-        };
+        let is_overridden =
+            |item: &AgreedItem| config.is_some_and(|config| config.is_overridden(&item.to_string()));
         contents.lines.note_saved(&agreed, &lines, (is_written, is_overridden));
         listed.into_iter().for_each(|listed| contents.users[0] = listed.users);
         match &self.node {

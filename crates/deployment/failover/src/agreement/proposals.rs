@@ -8,7 +8,7 @@ use crate::FailoverContext;
 use crate::agreement::settings::FOLLOW;
 use crate::users::commit;
 use redoubt_agreement::{
-    AgreedItem, Agreement, AgreementChange, FormerValues, Membership, NodeLines, NodeSituation,
+    AgreedItem, Agreement, AgreementChange, FormerValues, NodeArrival, NodeLines, NodeSituation,
     Reconciliation, passwords,
 };
 use redoubt_config::SETTINGS;
@@ -75,11 +75,11 @@ pub(crate) fn decide(context: &FailoverContext, lines: &NodeLines, topology: &To
     let mut files = lines.clone();
     earlier::add_told(topology, &mut files);
     let membership = if topology.shards.is_empty() || context.files.is_founder.load(Relaxed) {
-        Membership::Founder
+        NodeArrival::Founder
     } else if context.ha.had_record.load(Relaxed) {
-        Membership::Member
+        NodeArrival::Member
     } else {
-        Membership::Newcomer
+        NodeArrival::Newcomer
     };
     redoubt_agreement::reconcile(NodeSituation {
         files: &files,

@@ -4,7 +4,7 @@
 use super::lines::{DEFAULTS, change_to, item_of, rules_of};
 use super::{FileContents, listed, records};
 use redoubt_agreement::{
-    AgreedItem, Agreement, AgreementChange, MASTERAUTH, Membership, NodeSituation, REQUIREPASS,
+    AgreedItem, Agreement, AgreementChange, MASTERAUTH, NodeArrival, NodeSituation, REQUIREPASS,
     Reconciliation, passwords,
 };
 use redoubt_engine::core::Core;
@@ -16,7 +16,7 @@ fn decide_with(contents: &FileContents, agreed: &Agreement) -> Reconciliation {
         agreed,
         node: 0,
         members: &[0].into(),
-        membership: Membership::Founder,
+        membership: NodeArrival::Founder,
         keeps_records: true,
         defaults: &DEFAULTS,
         now_ms: redoubt_clock::unix_ms(),
