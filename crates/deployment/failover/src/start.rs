@@ -144,19 +144,23 @@ async fn begin_anew(
             .await;
         emptied.map_err(|error| error.to_string())?;
     }
-    let mut attempts = 0;
-    let (opened, inbox) = loop {
-        match open(context).await {
-            Ok(open) => break open,
-            Err(error) if attempts == ATTEMPTS => return Err(error),
-            Err(_) => attempts += 1,
-        }
-        tokio::time::sleep(ATTEMPT).await;
-    };
+    let (opened, inbox) = open_again(context).await?;
     if !is_by_hand && !matches!(departure, ResetReason::Refounds(..)) {
         crate::network::peers::only_join(&opened.group).await.map_err(|error| error.to_string())?;
     }
     Ok((HaDriver::new(opened, Some(former)).await, inbox))
+}
+
+/// Like `open`, with several attempts while the former node lets go of its file and port.
+async fn open_again(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<Topology>), String> {
+    let mut attempts = 0;
+    loop {
+        match open(context).await {
+            Err(_) if attempts < ATTEMPTS => attempts += 1,
+            outcome => return outcome,
+        }
+        tokio::time::sleep(ATTEMPT).await;
+    }
 }
 
 /// Opens what a node needs. Its tasks run on the current runtime.

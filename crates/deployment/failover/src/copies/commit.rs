@@ -33,7 +33,7 @@ pub(crate) struct SharedCommit {
     /// A copy of `CommitTracker::is_alone`, which saves writers the lock.
     is_alone: AtomicBool,
     /// Notified when a replica is behind another.
-    pub(crate) held_up: Notify,
+    pub(super) held_up: Notify,
 }
 
 impl SharedCommit {

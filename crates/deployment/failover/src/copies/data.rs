@@ -34,7 +34,7 @@ pub(crate) struct OrderTask {
 pub(crate) struct DataPlaneEvents {
     /// Weak, because the log of the core owns this watcher.
     core: Weak<Core>,
-    pub(crate) commit: SharedCommit,
+    pub(super) commit: SharedCommit,
     receiving: Mutex<BTreeSet<(Process, Epoch)>>,
     /// The epoch of a primary that cannot go on from what is held, and 1; 0: none.
     resync: AtomicU64,
@@ -42,12 +42,21 @@ pub(crate) struct DataPlaneEvents {
     done: AtomicU64,
     /// The last of the drains that are over.
     drained: AtomicU64,
-    pub(crate) arrived: Notify,
+    pub(super) arrived: Notify,
 }
 
 impl DataPlaneEvents {
     pub(crate) fn new(core: &Arc<Core>) -> DataPlaneEvents {
         DataPlaneEvents { core: Arc::downgrade(core), ..DataPlaneEvents::default() }
+    }
+
+    pub(crate) fn commit(&self) -> &SharedCommit {
+        &self.commit
+    }
+
+    /// Waits until there may be a new report.
+    pub(crate) async fn arrival(&self) {
+        self.arrived.notified().await;
     }
 
     /// Returns the state of the data plane, and takes its events.

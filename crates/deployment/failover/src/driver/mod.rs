@@ -48,18 +48,18 @@ use watchdog::Watchdog;
 /// The failover driver: feeds Raft's output, messages and data plane reports into this node's `HaNode` state machine,
 /// and carries out its effects. Owns the state machine and the handle to Raft.
 pub(crate) struct HaDriver {
-    pub(crate) context: Arc<FailoverContext>,
-    pub(crate) group: HaRaftGroup,
-    pub(crate) node: HaNode,
-    pub(crate) shown: LastPublished,
-    pub(crate) timing: Timing,
+    pub(super) context: Arc<FailoverContext>,
+    pub(super) group: HaRaftGroup,
+    pub(super) node: HaNode,
+    pub(super) shown: LastPublished,
+    pub(super) timing: Timing,
     orders: OrderQueue,
     data_events: Arc<DataPlaneEvents>,
     watchdog: Watchdog,
     probes: PortProbes,
     promise: peers::StoredPromise,
-    pub(crate) search: PeerSearch,
-    pub(crate) outage: LoggedOutage,
+    pub(super) search: PeerSearch,
+    pub(super) outage: LoggedOutage,
     /// A step of a change of the group.
     regrouping: Option<JoinHandle<()>>,
     /// Another led the shard when this node was last part of one.
@@ -67,22 +67,22 @@ pub(crate) struct HaDriver {
     /// This node has no place in its deployment any more: it begins anew.
     departure: Option<ResetReason>,
     /// The invitation with which this node joined the deployment.
-    pub(crate) invitation: Invitation,
+    pub(super) invitation: Invitation,
     /// Addresses at which to look for other nodes, besides `ha-peers`.
-    pub(crate) named_addresses: Vec<String>,
+    pub(super) named_addresses: Vec<String>,
     /// The number of the last order that changes settings.
     settings_order: u64,
     /// Slots that nobody serves and this node is to have, and when it last asked for them.
-    pub(crate) claims: Vec<(u16, u16)>,
+    pub(super) claims: Vec<(u16, u16)>,
     /// Number of requests for slots.
-    pub(crate) asked_for_slots: u64,
-    pub(crate) claimed: Option<std::time::Instant>,
+    pub(super) asked_for_slots: u64,
+    pub(super) claimed: Option<std::time::Instant>,
     /// Time at which this node began to listen to the others.
-    pub(crate) began: redoubt_ha::Time,
+    pub(super) began: redoubt_ha::Time,
     logins: NodeLogins,
     /// The last proposal of a change of keys.
     fact_proposal: Option<JoinHandle<()>>,
-    pub(crate) address: AddressFollower,
+    pub(super) address: AddressFollower,
     /// The slots of this node's shard, in a cluster, as the data threads know them.
     slots: Vec<SlotAssignment>,
     /// The slots of the other shards, which the keyspace hides.
@@ -91,7 +91,7 @@ pub(crate) struct HaDriver {
     is_up: bool,
     /// Ticks since the last housekeeping.
     ticks: u32,
-    pub(crate) has_overdue_script: bool,
+    pub(super) has_overdue_script: bool,
     /// The deployment that this folder belonged to before its Raft file was deleted.
     former_deployment: Option<u128>,
     /// Time at which replicas last made progress on writes that clients wait for.
@@ -137,7 +137,7 @@ impl PreviousNode {
         let (data_events, asked) = (Arc::clone(&self.data_events), self.asked);
         async move {
             while data_events.last_done() < asked {
-                data_events.arrived.notified().await;
+                data_events.arrival().await;
             }
         }
     }
@@ -242,7 +242,7 @@ impl HaDriver {
             tokio::select! {
                 () = &mut stopped => break,
                 Some(first) = inbox.applied.recv() => self.apply_waiting(first, &mut inbox).await,
-                () = data_events.arrived.notified() => self.report_data_events().await,
+                () = data_events.arrival() => self.report_data_events().await,
                 Some((from, bytes)) = inbox.control.recv() => self.on_message(from, &bytes).await,
                 Ok(()) = inbox.standing.changed() => {
                     let standing = inbox.standing.borrow_and_update().clone();
@@ -623,13 +623,15 @@ impl HaDriver {
             NodeEffect::ChangeMembership(step) => self.change_membership(step),
             NodeEffect::TransferLeadership(to) => self.transfer(to),
             NodeEffect::Order(number, order) => self.order(number, order),
-            NodeEffect::HoldReplies(on) => self.data_events.commit.hold_replies(&self.context.server.log, on),
+            NodeEffect::HoldReplies(on) => {
+                self.data_events.commit().hold_replies(&self.context.server.log, on)
+            }
             NodeEffect::SetCommitRule(rule) => {
                 let mut spared = rule.spared.clone();
                 spared.retain(|process| {
                     rule.required.as_ref().is_some_and(|required| !required.contains(process))
                 });
-                self.data_events.commit.set_rule(&self.context.server.log, rule);
+                self.data_events.commit().set_rule(&self.context.server.log, rule);
                 self.context.server.replication.set_spared(&spared);
             }
             NodeEffect::RetainBacklog(from) => self.context.server.replication.keep_for_others(from),

@@ -1,4 +1,4 @@
-//! How this node finds and reaches the others.
+//! Finds and reaches the other nodes.
 //!
 //! - `peers` has the Raft group and the notes in its file, and `seeking` with `node_ports` resolves `ha-peers`.
 //! - `own_address` makes the addresses that this node announces, and `address` those by which it dials others.

@@ -99,8 +99,8 @@ pub(super) fn check(name: &str, text: &str) -> Vec<String> {
     if lines > FILE_LINES_MAX {
         offences.push(format!("{name}: {lines} lines, more than {FILE_LINES_MAX}"));
     }
-    if !name.ends_with("/compat.rs") && text.lines().any(|line| line.trim_start().starts_with("#[deprecated"))
-    {
+    let is_compat = name.ends_with("/compat.rs") || name.contains("/src/compat/");
+    if !is_compat && text.lines().any(|line| line.trim_start().starts_with("#[deprecated")) {
         offences.push(format!("{name}: a deprecated item belongs in its crate's `compat.rs`"));
     }
     match syn::parse_file(text) {
