@@ -1,9 +1,10 @@
 //! Forwarded clients as sessions on the links between nodes: their state, and what they notice of a failure.
 
 mod blocked;
+mod generated;
 mod listeners;
 mod once;
-mod random;
+mod open_calls;
 
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;

@@ -55,7 +55,7 @@ pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
         // It goes to where the queue is.
         client.call::<u64>(cmd("LLEN").arg(QUEUE))?;
         let lists = [(); CROWD].map(|()| format!("{QUEUE}:gone:{:016x}", client.rng.u64(..)));
-        let time = come_and_go(client, QUEUE, &lists.each_ref().map(|list| wait(list, "0")));
+        let time = come_and_go(client, &lists.each_ref().map(|list| wait(list, "0")));
         lock(&gone).extend(lists.map(|list| (list, time)));
         Ok(())
     });

@@ -49,7 +49,7 @@ pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
         // It goes to where the stream is.
         client.call::<u64>(cmd("XLEN").arg(STREAM))?;
         let names = [(); CROWD].map(|()| format!("gone:{:016x}", client.rng.u64(..)));
-        let left = come_and_go(client, STREAM, &names.each_ref().map(|name| wait(name, 0)));
+        let left = come_and_go(client, &names.each_ref().map(|name| wait(name, 0)));
         lock(&gone).extend(names.map(|name| (name, left)));
         Ok(())
     });

@@ -50,8 +50,8 @@ impl Tasks {
 }
 
 /// Workers that connect, send a call that waits for work, and hang up a moment later, as when a new version is rolled out. Some may not
-/// come to that. Returns the time by which all had hung up and the server of `key` had answered again, milliseconds.
-pub(super) fn come_and_go(client: &mut AppClient, key: &str, calls: &[Cmd]) -> u64 {
+/// come to that. Returns when all had hung up, milliseconds.
+pub(super) fn come_and_go(client: &mut AppClient, calls: &[Cmd]) -> u64 {
     let mut connections = Vec::new();
     for call in calls {
         let Ok(mut connection) = client.another() else { break };
@@ -61,7 +61,5 @@ pub(super) fn come_and_go(client: &mut AppClient, key: &str, calls: &[Cmd]) -> u
     }
     std::thread::sleep(Duration::from_millis(client.rng.u64(1..30)));
     drop(connections);
-    // Calls that wait behind a long call still run after their client has left, as in Redis. This one waits behind them.
-    let _ = client.call::<u64>(redis::cmd("EXISTS").arg(key));
     now()
 }

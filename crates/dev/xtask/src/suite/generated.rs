@@ -67,7 +67,7 @@ const GENERATED: &[&str] = &[
     "tests/servers revocations::sampled::random",
     "tests/servers role_changes::three_",
     "tests/servers search::beside_redis::",
-    "tests/servers sessions::random::",
+    "tests/servers sessions::generated::",
     "tests/servers sessions::sessions_move_between",
     "tests/servers shapes::a_node_without_cluster_mode",
     "tests/servers time_series::exchange::",

@@ -1,0 +1,284 @@
+//! Generated conversations through all nodes and ports while nodes fail, stop and hand over, each beside its twin on a single server.
+//!
+//! One client sends at a time, so both sides run the same calls in the same order. Replies, messages and data must be equal, no cache
+//! may stay stale, and no server may panic. A client of a healthy node is closed only for a gap that a crash has left, and never in
+//! the middle of a pipeline.
+
+mod calls;
+mod events;
+mod pipelines;
+mod twins;
+mod workers;
+
+use calls::{Call, Rule, TAGS, WITHDRAWN};
+use events::{Event, Nodes, SETTINGS, Shape};
+use fastrand::Rng;
+use pipelines::{Limits, PipelineMaker};
+use redoubt_tests::TestServer;
+use redoubt_tests::client::encode;
+use redoubt_tests::wait::until;
+use std::net::Shutdown;
+use twins::Twins;
+use workers::Worker;
+
+const CLIENTS: usize = 6;
+const WORKERS_MAX: usize = 5;
+
+/// A deployment and a single server with the same history.
+struct History {
+    nodes: Nodes,
+    single: TestServer,
+    maker: PipelineMaker,
+    clients: Vec<Twins>,
+    /// Clients that only subscribe to messages and keyspace events.
+    listeners: Vec<Twins>,
+    workers: Vec<Worker>,
+    /// The event that has been drawn and is not over.
+    event: Option<Event>,
+    may_block_as_limited: bool,
+}
+
+impl History {
+    /// Connects to this node or any healthy one. Only a client of a given node is sure to see one server.
+    fn connect(&mut self, node: Option<usize>) -> Twins {
+        let healthy = Vec::from_iter(
+            (0..self.nodes.all.nodes.len()).filter(|node| Some(*node) != self.event.and_then(Event::victim)),
+        );
+        let (is_ordinary, at) = (
+            node.is_none() && self.maker.rng.u8(..3) == 0,
+            node.unwrap_or_else(|| self.maker.pick(&healthy)),
+        );
+        let node = &self.nodes.all.nodes[at];
+        let mut twins = Twins::new(
+            (at, if is_ordinary { node.address() } else { node.service_address() }),
+            self.single.address(),
+        );
+        twins.sees_shards = is_ordinary && self.nodes.shape == Shape::Cluster;
+        twins
+    }
+
+    fn connect_to_service(&mut self) -> Twins {
+        let node = self.connect(None).node;
+        self.connect(Some(node))
+    }
+
+    /// Gives each node a listener, and replaces the clients that have gone.
+    fn fill(&mut self) {
+        for node in 0..self.nodes.all.nodes.len() {
+            if self.listeners.iter().all(|listener| listener.node != node) {
+                let mut listener = self.connect(Some(node));
+                listener.run(&[Call::of("HELLO 3").by(Rule::Kind), Call::of("SUBSCRIBE news")]);
+                for tag in TAGS {
+                    listener.run_lines(&[
+                        &format!("SSUBSCRIBE {tag}news"),
+                        &format!("SUBSCRIBE __keyspace@0__:{tag}event"),
+                    ]);
+                }
+                self.listeners.push(listener);
+            }
+        }
+        while self.clients.len() < CLIENTS {
+            let client = self.connect(None);
+            self.clients.push(client);
+        }
+    }
+
+    /// Has a client send a pipeline. `begins` is caused before it, after it or between two of its pieces.
+    fn exchange(&mut self, begins: Option<Event>) {
+        let mut client = match self.clients.len() {
+            0 => self.connect(None),
+            count => self.clients.swap_remove(self.maker.rng.usize(..count)),
+        };
+        let is_crashing = self.event.is_some_and(Event::is_crash);
+        let limits = Limits {
+            is_cluster: self.nodes.shape == Shape::Cluster,
+            is_crashing,
+            is_witness: self.nodes.is_witness(client.node),
+        };
+        let calls = self.maker.draw(&mut client, limits);
+        let listens = |call: &Call| call.is("SUBSCRIBE") || call.is("CLIENT TRACKING");
+        client.may_be_closed |= self.leaves_gap(client.node) && calls.iter().any(listens);
+        println!(
+            "node {}: {}",
+            client.node,
+            Vec::from_iter(calls.chunk_by(|one, next| one.words == next.words).map(|same| format!(
+                "{} x{}",
+                same[0].shown(),
+                same.len()
+            )))
+            .join("; ")
+        );
+        // A node takes a pause for the end of a pipeline.
+        let pieces = self.maker.pieces(&calls, if client.may_be_closed { 1 } else { 4 });
+        let at = self.maker.rng.usize(..=pieces.len());
+        pieces[..at].iter().for_each(|piece| client.ours.send(piece));
+        begins.into_iter().for_each(|event| self.nodes.begin(event));
+        pieces[at..].iter().for_each(|piece| client.ours.send(piece));
+        client.may_abort |= self.event.is_some();
+        if client.compare(&calls) {
+            client.may_abort = client.watches && (client.may_abort || self.event.is_some());
+            self.clients.push(client);
+        }
+    }
+
+    /// True if the present event may leave a gap in the messages or invalidations of this node.
+    fn leaves_gap(&self, node: usize) -> bool {
+        self.event.is_some_and(|event| {
+            event.is_crash() || (self.nodes.is_witness(node) && event.victim().is_some())
+        })
+    }
+
+    fn await_pushes(&mut self) {
+        self.clients.retain_mut(|client| client.multi.is_some() || client.await_pushes());
+        self.listeners.retain_mut(Twins::await_pushes);
+    }
+
+    /// Has a client end in one of the ways that there are, behind a last pipeline.
+    fn close_client(&mut self) {
+        let mut client = self.connect(None);
+        let key = calls::counter(&mut self.maker.rng, client.tag);
+        let mut calls = vec![Call::of(&format!("INCR {key}")); self.maker.rng.usize(1..100)];
+        let way = self.maker.rng.u8(..3);
+        println!("node {}: {} times INCR {key}, and the end of kind {way}", client.node, calls.len());
+        calls.extend((way == 0).then(|| Call::of("QUIT")));
+        client.ours.send(&Vec::from_iter(calls.iter().flat_map(|call| encode(&call.words))));
+        if way < 2 {
+            client.ours.stream.shutdown(Shutdown::Write).unwrap();
+            assert!(client.compare(&calls) && client.ours.reply().is_none());
+            return;
+        }
+        drop(client);
+        let (mut single, mut ours) = (self.single.client(), self.nodes.all.nodes[0].service());
+        let last = calls.iter().map(|call| single.call(&call.words).text()).last();
+        until("the pipeline has run", || {
+            Some(ours.call(&["GET", &key])).filter(|value| !value.is_nil()).map(|value| value.text()) == last
+        });
+    }
+
+    fn withdraw_rights(&mut self) {
+        let rule = self.maker.pick(&WITHDRAWN);
+        self.set_rights(rule);
+    }
+
+    fn set_rights(&mut self, rule: &str) {
+        println!("the user has {rule}");
+        self.may_block_as_limited = !["-@blocking", "-@read"].contains(&rule);
+        self.connect(None).run_lines(&[&format!("ACL SETUSER limited on nopass &* ~* +@all {rule}")]);
+    }
+
+    /// Runs a new script by its text, so that later calls can name its hash.
+    fn run_new_script(&mut self) {
+        let (tag, serial) = (self.maker.pick(&TAGS), self.maker.next_serial());
+        let (text, rest) = calls::script(&mut self.maker.rng, tag, serial, true);
+        self.connect_to_service().run_lines(&[&format!("EVAL \"{text}\" {rest}")]);
+        self.maker.hashes.push(self.single.client().call(&["SCRIPT", "LOAD", &text]).text());
+    }
+
+    /// Takes steps while nothing happens to the nodes.
+    fn take_quiet_steps(&mut self, count: usize) {
+        for _ in 0..count {
+            let worker = self.maker.rng.choice(0..self.workers.len());
+            match self.maker.rng.u8(..40) {
+                0 | 1 if self.workers.len() < WORKERS_MAX => self.add_worker(),
+                2 if let Some(at) = worker => match self.maker.rng.u8(..4) {
+                    0 => self.stop_worker(at),
+                    way => self.feed_worker(at, way == 1),
+                },
+                3..=5 => self.withdraw_rights(),
+                6 | 7 => self.run_new_script(),
+                8 => self.close_client(),
+                9..=12 => self.await_pushes(),
+                _ => self.exchange(None),
+            }
+        }
+        self.await_pushes();
+    }
+
+    /// Causes an event while clients go on.
+    fn take_event(&mut self) {
+        let slot = redoubt_store::slot_of(self.maker.pick(&TAGS).as_bytes());
+        let event = self.nodes.draw(&mut self.maker.rng, slot.into());
+        println!("{event:?}");
+        if !self.may_block_as_limited {
+            // A blocked call that moves is refused at once, and its twin only when a job comes.
+            self.set_rights(WITHDRAWN[0]);
+        }
+        let stays = |client: &Twins| Some(client.node) != event.victim();
+        self.clients.retain(stays);
+        self.listeners.retain(stays);
+        self.workers.retain(|worker| stays(&worker.twins));
+        self.await_workers((0, 0));
+        self.event = Some(event);
+        let gaps = Vec::from_iter((0..self.nodes.all.nodes.len()).map(|node| self.leaves_gap(node)));
+        for client in self.clients.iter_mut().chain(&mut self.listeners) {
+            client.may_abort = client.watches;
+            client.may_be_closed |= gaps[client.node] && (client.is_subscribed || client.tracks);
+        }
+        self.exchange(Some(event));
+        until("the event has happened", || {
+            (0..3).for_each(|_| self.exchange(None));
+            self.nodes.has_happened(event)
+        });
+        self.nodes.end(event);
+        self.event = None;
+        self.await_pushes();
+        self.clients.retain(|client| !client.may_be_closed);
+        self.listeners.retain(|listener| !listener.may_be_closed);
+        self.await_workers((0, 0));
+        self.fill();
+    }
+
+    fn compare_data(&mut self) {
+        let mut client = self.connect_to_service();
+        let counters = TAGS.map(|tag| format!("{tag}own1 {tag}own2 {tag}other")).join(" ");
+        assert!(
+            client.run(&[Call::of("KEYS {*").by(Rule::Unordered), Call::of(&format!("MGET {counters}"))])
+        );
+        // The keys of the conversation files begin anew, so that their calls find the types that they expect.
+        let keys = self.single.client().run("KEYS {?}[0-9]*").list();
+        let mut removal = Call::of("DEL none");
+        removal.words.extend(keys.iter().map(|key| key.text().into_bytes()));
+        assert!(client.run(&[removal]));
+        self.nodes.assert_no_panic();
+    }
+}
+
+fn run_history(shape: Shape, rounds: u32) {
+    let mut history = History {
+        nodes: Nodes::start(shape),
+        single: TestServer::ours(&SETTINGS),
+        maker: PipelineMaker::new(Rng::with_seed(redoubt_effort::varied(shape as u64))),
+        clients: Vec::new(),
+        listeners: Vec::new(),
+        workers: Vec::new(),
+        event: None,
+        may_block_as_limited: true,
+    };
+    history.withdraw_rights();
+    history.fill();
+    for round in 0..redoubt_effort::cases(rounds) {
+        let count = history.maker.rng.usize(20..120);
+        history.take_quiet_steps(count);
+        if round % 8 == 1 {
+            history.hold_key();
+        }
+        history.take_event();
+        history.compare_data();
+    }
+    (0..history.workers.len()).for_each(|_| history.feed_worker(0, false));
+}
+
+#[test]
+fn three_nodes_answer_as_one_server() {
+    run_history(Shape::Three, 10);
+}
+
+#[test]
+fn two_nodes_and_a_witness_answer_as_one_server() {
+    run_history(Shape::Witness, 3);
+}
+
+#[test]
+fn a_cluster_answers_as_one_server() {
+    run_history(Shape::Cluster, 8);
+}
