@@ -94,6 +94,15 @@ impl Host for ClientState {
         self.forwarding.is_node
     }
 
+    fn script_search(
+        &self,
+        hashes: Vec<String>,
+        is_patient: bool,
+    ) -> Option<Box<dyn FnOnce() -> Result<(), CommandError> + Send>> {
+        let (core, ha) = (self.shared.core(), self.shared.ha.clone()?);
+        Some(Box::new(move || ops::script_search::search(&core, &ha, hashes, is_patient)))
+    }
+
     fn shards(&self) -> Option<Arc<dyn ShardCaller>> {
         Some(Arc::new(redoubt_cluster::AllShards(Arc::clone(&self.shared.node.as_ref()?.cluster))))
     }

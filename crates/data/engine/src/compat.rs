@@ -7,6 +7,7 @@ use crate::core::Core;
 use crate::log::{Log, ReleaseGate};
 use crate::pubsub::ChannelKind;
 use crate::scripting::scripts::Scripts;
+use crate::session::Session;
 
 /// The name of [`ReleaseGate`] in earlier versions.
 #[deprecated(note = "it is called `ReleaseGate` now")]
@@ -53,5 +54,13 @@ impl Scripts {
     #[deprecated(note = "no script begins again on another node: use `end_harmless`")]
     pub fn send_away(&self) {
         self.end_harmless();
+    }
+}
+
+impl Session {
+    #[doc(hidden)]
+    #[deprecated(note = "the reply mode is that of a call until it ends: use `mutes`")]
+    pub fn mutes_notification(&self) -> bool {
+        self.mutes()
     }
 }

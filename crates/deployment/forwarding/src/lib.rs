@@ -13,7 +13,7 @@
 //! - `link`, `links`: the sessions of a worker's clients in one socket. `legacy` has what nodes of bfea3006 need.
 //! - `sent_calls`, `inquiry`, `served`: the outcomes of the calls of a lost session.
 //! - `blocked`: the deadline of a call that moves. `outage`: the clients of a node without a primary.
-//! - `redirects`: invalidations for a client of another node.
+//! - `tracked_reads`, `redirects`: the keys of a caching client's pipeline, and invalidations for a client of another node.
 
 mod action;
 mod all_shards;
@@ -44,6 +44,7 @@ mod split;
 mod spread;
 mod state;
 pub mod subscribers;
+mod tracked_reads;
 mod traits;
 mod upstream;
 mod upstream_event;

@@ -1,16 +1,19 @@
 //! Brings the calls, messages and changed keys of other nodes to the clients that see one server (docs/decisions/0056-one-server.md).
 //!
 //! This node listens only while it has such clients. A client's subscription is confirmed once nothing can be missing, and the client
-//! is closed as soon as something may be.
+//! is closed as soon as a message may be. For a missing invalidation, that of all keys will do.
 
 use crate::ForwardingContext;
 use crate::merge::{elements, payload};
+use crate::outage::max_wait;
+use redoubt_client::PeerError;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::core::Core;
 use redoubt_engine::pubsub::{Delivery, gets_foreign};
+use redoubt_ha::ShardId;
 use redoubt_ha::contact::Severed;
-use redoubt_ha::{NodeId, ShardId};
 use redoubt_node::{Endpoint, View};
+use redoubt_os::socket::Socket;
 use redoubt_replication::NodeCommand;
 use redoubt_resp::ReplyScanner;
 use std::cell::Cell;
@@ -19,9 +22,9 @@ use std::io;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::AsyncReadExt;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::AbortHandle;
 
 /// The pause after a connection has been refused.
@@ -29,12 +32,15 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// A buffer that a large message has grown beyond this is not kept.
 const KEPT_BYTES: usize = 64 * 1024;
 
+/// The name in `NodeCommand::Listen` for the messages that begin on the receiver. A node of df047ffd does not know it.
+pub const PRIMARY_MESSAGES: &str = "primary-messages";
+
 /// A kind of news that one node sends another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeNews {
     /// The lines of MONITOR, from every node.
     Calls,
-    /// Keyspace events and sharded channels, from one node of each other shard.
+    /// Keyspace events and sharded channels, from whichever node is the primary of each other shard.
     Messages,
     /// The invalidations of CLIENT TRACKING, from one node of each other shard.
     Keys,
@@ -75,19 +81,66 @@ struct NewsDemand {
 pub(crate) struct NodeListeners([NewsDemand; 3]);
 
 /// The stage of a connection to a source.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum SourceStage {
+    #[default]
     Dialling,
+    /// The node sends its messages once it is the primary.
+    Standby,
     Listening,
     Ended,
 }
 
-/// A connection to a node, for its own calls or for the news of a shard.
-struct NewsSource {
+/// The progress of a connection to a source, which its task reports.
+#[derive(Default)]
+struct SourceProgress {
+    stage: Cell<SourceStage>,
+    /// True if the node has had news just before the connection began, or at its end.
+    has_gap: Cell<bool>,
+}
+
+impl SourceProgress {
+    fn enter(&self, stage: SourceStage) {
+        use SourceStage::{Dialling, Ended, Listening};
+        let is_gap = matches!((self.stage.replace(stage), stage), (Dialling, Listening) | (Listening, Ended));
+        self.has_gap.set(self.has_gap.get() || is_gap);
+    }
+}
+
+/// A node from which news are needed, for its own calls or for a shard.
+#[derive(Clone, PartialEq, Eq)]
+struct NewsOrigin {
     shard: Option<ShardId>,
     to: Endpoint,
-    stage: Rc<Cell<SourceStage>>,
+}
+
+/// A connection to an origin.
+struct NewsSource {
+    origin: NewsOrigin,
+    progress: Rc<SourceProgress>,
+    /// Taken by the node of the shard whose messages are delivered, so that those of its successor come after them.
+    turn: Rc<Semaphore>,
     task: AbortHandle,
+}
+
+impl NewsSource {
+    fn dial(
+        context: &Arc<ForwardingContext>,
+        kind: NodeNews,
+        origin: NewsOrigin,
+        others: &[NewsSource],
+    ) -> NewsSource {
+        let sibling = others.iter().find(|other| other.origin.shard == origin.shard);
+        let turn = sibling.map_or_else(|| Rc::new(Semaphore::new(1)), |sibling| Rc::clone(&sibling.turn));
+        let progress = Rc::<SourceProgress>::default();
+        let task =
+            listen(Arc::clone(context), kind, origin.to.clone(), Rc::clone(&progress), Rc::clone(&turn));
+        NewsSource { origin, progress, turn, task: tokio::task::spawn_local(task).abort_handle() }
+    }
+
+    fn is_connected(&self) -> bool {
+        matches!(self.progress.stage.get(), SourceStage::Standby | SourceStage::Listening)
+    }
 }
 
 impl Drop for NewsSource {
@@ -103,7 +156,7 @@ pub async fn await_news(context: &Arc<ForwardingContext>, kind: NodeNews) -> boo
     let mut is_complete = demand.is_complete.subscribe();
     demand.is_wanted.store(true, Relaxed);
     demand.changed.notify_one();
-    let limit = crate::outage::max_wait(&context.ha.view());
+    let limit = max_wait(&context.ha.view());
     tokio::time::timeout(limit, is_complete.wait_for(|is| *is)).await.is_ok_and(|outcome| outcome.is_ok())
 }
 
@@ -118,67 +171,111 @@ pub fn follow_clients(context: &ForwardingContext) {
     }
 }
 
-/// Returns the sources that a kind needs: the shard, the node to dial if it is up, and true if news from there can be missed.
-fn needed(kind: NodeNews, view: &View) -> Vec<(Option<ShardId>, Option<Endpoint>, bool)> {
+/// Returns the nodes to which a kind keeps connections. A shard is listened to before its first slot arrives.
+fn origins(kind: NodeNews, view: &View, sources: &[NewsSource]) -> Vec<NewsOrigin> {
     let is_up = |to: &Endpoint| !view.is_down(to.node, redoubt_consensus::now());
     if kind == NodeNews::Calls {
-        return view.others().filter(is_up).map(|to| (None, Some(to), true)).collect();
+        return view.others().filter(is_up).map(|to| NewsOrigin { shard: None, to }).collect();
     }
-    let others = view.topology.shards.iter().filter(|(_, shard)| !shard.replicas.contains(&view.me.node));
-    // A shard is listened to before its first slot arrives.
-    let has_slots = |id: ShardId| view.topology.slots.iter().any(|range| range.shard == id);
-    // A shard without nodes still names its last primary, which may have the news of another shard by now.
-    let source = |id, node| view.endpoint(node).filter(|to| is_up(to) && has_news_of(id, node, view));
-    others.map(|(id, shard)| (Some(*id), source(*id, shard.primary.node), has_slots(*id))).collect()
+    let mut origins = Vec::new();
+    for (id, shard) in
+        view.topology.shards.iter().filter(|(_, shard)| !shard.replicas.contains(&view.me.node))
+    {
+        let nodes = shard.replicas.iter().filter_map(|node| view.endpoint(*node)).filter(is_up);
+        let all = nodes.map(|to| NewsOrigin { shard: Some(*id), to });
+        if kind == NodeNews::Messages {
+            origins.extend(all);
+            continue;
+        }
+        // A former primary has all changes of keys as long as it is in sync, and another source would begin with a gap.
+        let is_in_sync = |origin: &NewsOrigin| {
+            view.topology.current_in_sync(shard).any(|member| member.node == origin.to.node)
+        };
+        let is_used = |origin: &NewsOrigin| {
+            sources.iter().any(|source| source.origin == *origin && source.is_connected())
+        };
+        origins.extend(
+            all.filter(is_in_sync)
+                .max_by_key(|origin| (is_used(origin), origin.to.node == shard.primary.node)),
+        );
+    }
+    origins
 }
 
-/// True if a node is in sync in this shard, and the shard is not this node's own.
-fn has_news_of(id: ShardId, node: NodeId, view: &View) -> bool {
-    let shard = view.topology.shards.get(&id).filter(|shard| !shard.replicas.contains(&view.me.node));
-    shard.is_some_and(|shard| view.topology.current_in_sync(shard).any(|member| member.node == node))
+/// True if news from this shard or node can be missed.
+fn has_news(shard: Option<ShardId>, view: &View) -> bool {
+    let is_foreign =
+        |id| view.topology.shards.get(&id).is_some_and(|shard| !shard.replicas.contains(&view.me.node));
+    shard.is_none_or(|id| is_foreign(id) && view.topology.slots.iter().any(|range| range.shard == id))
 }
 
-/// True while a source has all news. A former primary has them as long as it is in sync, and a change would leave a gap.
-fn is_sound(source: &NewsSource, view: &View) -> bool {
-    let node = source.to.node;
-    source.stage.get() != SourceStage::Ended
-        && !view.is_down(node, redoubt_consensus::now())
-        && source.shard.is_none_or(|id| has_news_of(id, node, view))
+/// True if the connected sources bring all news of a kind from now on.
+fn is_complete(kind: NodeNews, view: &View, sources: &[NewsSource]) -> bool {
+    if kind == NodeNews::Calls {
+        return sources.iter().all(NewsSource::is_connected);
+    }
+    let mut needed = view.topology.shards.iter().filter(|(id, _)| has_news(Some(**id), view));
+    needed.all(|(id, shard)| {
+        let is_its = |NewsOrigin { shard: of, to }: &NewsOrigin| {
+            *of == Some(*id) && (kind == NodeNews::Keys || to.node == shard.primary.node)
+        };
+        sources.iter().any(|source| source.is_connected() && is_its(&source.origin))
+    })
 }
 
-/// Keeps the connections for one kind, and closes its clients when one is lost.
+/// Ends and opens connections as the view requires. Returns true if news may have been missed since the last call.
+fn follow_view(
+    context: &Arc<ForwardingContext>,
+    kind: NodeNews,
+    view: &View,
+    sources: &mut Vec<NewsSource>,
+) -> bool {
+    let (origins, mut has_gap) = (origins(kind, view, sources), false);
+    sources.retain(|NewsSource { origin, progress, .. }| {
+        if !origins.contains(origin) {
+            progress.enter(SourceStage::Ended);
+        }
+        has_gap |= progress.has_gap.take() && has_news(origin.shard, view);
+        progress.stage.get() != SourceStage::Ended
+    });
+    for origin in origins {
+        if sources.iter().all(|source| source.origin != origin) {
+            sources.push(NewsSource::dial(context, kind, origin, sources));
+        }
+    }
+    has_gap
+}
+
+/// Keeps the connections for one kind, and lets its clients know of each gap.
 async fn follow(context: Arc<ForwardingContext>, kind: NodeNews) {
     let (demand, mut views) = (&context.listeners.0[kind as usize], context.ha.watch());
-    let mut sources: Vec<NewsSource> = Vec::new();
+    let (mut sources, mut keys_missed_since) = (Vec::new(), None);
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         let is_wanted = demand.is_wanted.load(Relaxed) && context.core.values().ha.one_server;
-        sources.retain(|source| is_wanted && is_sound(source, &view));
-        let mut is_complete = is_wanted;
-        for (shard, to, is_needed) in needed(kind, &view).into_iter().filter(|_| is_wanted) {
-            let is_it = |source: &&NewsSource| {
-                source.shard == shard && (shard.is_some() || Some(&source.to) == to.as_ref())
-            };
-            let stage = sources.iter().find(is_it).map(|source| source.stage.get());
-            is_complete &= !is_needed || stage == Some(SourceStage::Listening);
-            if let Some(to) = to.filter(|_| stage.is_none()) {
-                let stage = Rc::new(Cell::new(SourceStage::Dialling));
-                let task = tokio::task::spawn_local(listen(
-                    Arc::clone(&context),
-                    kind,
-                    to.clone(),
-                    Rc::clone(&stage),
-                ));
-                sources.push(NewsSource { shard, to, stage, task: task.abort_handle() });
+        sources.retain(|_| is_wanted);
+        let has_gap = is_wanted && follow_view(&context, kind, &view, &mut sources);
+        let is_complete = is_wanted && is_complete(kind, &view, &sources);
+        let has_missed = *demand.is_complete.borrow() && (has_gap || !is_complete);
+        match kind {
+            NodeNews::Keys if has_missed || keys_missed_since.is_some() => {
+                // Once at the start of the gap, and once at its end for the values that were read meanwhile.
+                if has_missed || is_complete {
+                    invalidate_all(&context.core);
+                }
+                let since = *keys_missed_since.get_or_insert_with(Instant::now);
+                let gives_up = !is_complete && (!is_wanted || since.elapsed() >= max_wait(&view));
+                if gives_up {
+                    close_clients(&context.core, kind);
+                }
+                keys_missed_since.take_if(|_| is_complete || gives_up);
             }
+            // A node's calls end with it, so MONITOR misses nothing when it dies.
+            NodeNews::Calls if is_wanted => {}
+            _ if has_missed => close_clients(&context.core, kind),
+            _ => {}
         }
-        // A node's calls end with it, so MONITOR misses nothing when it dies.
-        if demand.is_complete.send_replace(is_complete)
-            && !is_complete
-            && (kind != NodeNews::Calls || !is_wanted)
-        {
-            close_clients(&context.core, kind);
-        }
+        demand.is_complete.send_replace(is_complete);
         tokio::select! {
             () = demand.changed.notified() => {}
             _ = views.changed(), if is_wanted => {}
@@ -186,44 +283,94 @@ async fn follow(context: Arc<ForwardingContext>, kind: NodeNews) {
     }
 }
 
+fn invalidate_all(core: &Core) {
+    let mut delivery = Delivery::default();
+    core.tracking.tell_foreign(&mut delivery, &core.clients, None);
+    delivery.wake_all();
+}
+
 fn close_clients(core: &Core, kind: NodeNews) {
     let ids = kind.clients(core);
     if kind == NodeNews::Keys {
         // The target of a redirection may stay connected.
-        let mut delivery = Delivery::default();
-        core.tracking.tell_foreign(&mut delivery, &core.clients, None);
-        delivery.wake_all();
+        invalidate_all(core);
     }
     core.send_away(|client: &Client| ids.contains(&client.id));
 }
 
-async fn listen(context: Arc<ForwardingContext>, kind: NodeNews, to: Endpoint, stage: Rc<Cell<SourceStage>>) {
-    let outcome =
-        context.ha.while_in_contact((to.node, Severed::Streams), receive(&context, kind, &to, &stage)).await;
+async fn listen(
+    context: Arc<ForwardingContext>,
+    kind: NodeNews,
+    to: Endpoint,
+    progress: Rc<SourceProgress>,
+    turn: Rc<Semaphore>,
+) {
+    let enter = |stage| {
+        progress.enter(stage);
+        context.listeners.0[kind as usize].changed.notify_one();
+    };
+    let work = receive_any(&context, kind, &to, (&enter, &turn));
+    let outcome = context.ha.while_in_contact((to.node, Severed::Streams), work).await;
     tracing::debug!("no {kind:?} from {}:{}: {outcome:?}", to.host, to.port);
-    if stage.get() == SourceStage::Dialling {
+    if progress.stage.get() == SourceStage::Dialling {
         tokio::time::sleep(PAUSE).await;
     }
-    stage.set(SourceStage::Ended);
-    context.listeners.0[kind as usize].changed.notify_one();
+    enter(SourceStage::Ended);
+}
+
+/// Delivers a node's news until the connection ends. `enter` gets each stage.
+async fn receive_any(
+    context: &ForwardingContext,
+    kind: NodeNews,
+    to: &Endpoint,
+    (enter, turn): (&impl Fn(SourceStage), &Semaphore),
+) -> Result<(), PeerError> {
+    let ha = &context.ha;
+    let connect =
+        |name: &str| ha.peers.connect(to, Some(ha.node_request(NodeCommand::Listen, &[name.as_bytes()])));
+    let listen_to_all = async {
+        let connection = connect(NodeNews::ALL[kind as usize].1).await?;
+        enter(SourceStage::Listening);
+        Ok(receive(context, kind, connection, (enter, turn)).await?)
+    };
+    if kind != NodeNews::Messages {
+        return listen_to_all.await;
+    }
+    match connect(PRIMARY_MESSAGES).await {
+        // A node of df047ffd passes on its primary's messages too, so it is a source only while it is the primary itself.
+        Err(PeerError::Reply(text)) if text.contains("syntax error") => {
+            ha.until(|view| view.leads(to.node)).await;
+            tokio::select! {
+                outcome = listen_to_all => outcome,
+                () = ha.until(|view| !view.leads(to.node)) => Ok(()),
+            }
+        }
+        connection => Ok(receive(context, kind, connection?, (enter, turn)).await?),
+    }
 }
 
 async fn receive(
     context: &ForwardingContext,
     kind: NodeNews,
-    to: &Endpoint,
-    stage: &Cell<SourceStage>,
+    (mut socket, mut input): (Socket, Vec<u8>),
+    (enter, turn): (&impl Fn(SourceStage), &Semaphore),
 ) -> io::Result<()> {
-    let request = context.ha.node_request(NodeCommand::Listen, &[NodeNews::ALL[kind as usize].1.as_bytes()]);
-    let (mut socket, mut input) = context.ha.peers.connect(to, Some(request)).await?;
     socket.limit_silence(context.ha.view().timing.replace.into())?;
-    stage.set(SourceStage::Listening);
-    context.listeners.0[kind as usize].changed.notify_one();
-    let (mut scanner, mut delivery) = (ReplyScanner::default(), Delivery::default());
+    let (mut scanner, mut delivery, mut permit) = (ReplyScanner::default(), Delivery::default(), None);
     while !context.ha.peers.is_outdated(&socket) {
         let mut taken = 0;
         while let Some(end) = scanner.next(&input).map_err(|_| io::Error::from(io::ErrorKind::InvalidData))? {
-            deliver(&context.core, kind, &input[std::mem::replace(&mut taken, end)..end], &mut delivery);
+            let frame = &input[std::mem::replace(&mut taken, end)..end];
+            if kind != NodeNews::Messages || !frame.starts_with(b"*1\r\n") {
+                deliver(&context.core, kind, frame, &mut delivery);
+            } else if frame.ends_with(b"leads\r\n") {
+                enter(SourceStage::Listening);
+                delivery.wake_all();
+                permit = tokio::time::timeout(context.ha.view().answer_time(), turn.acquire()).await.ok();
+            } else {
+                enter(SourceStage::Standby);
+                drop(permit.take());
+            }
         }
         delivery.wake_all();
         input.drain(..taken);

@@ -47,7 +47,11 @@ impl PrimaryOutage {
             self.had_primary_lately.store(view.has_primary(), Relaxed);
         }
         if timer.is_due(dependent, Instant::now(), max_wait(view)) {
-            core.send_away(|client| client.has(dependent) && !client.has(flag::EMBEDDING | flag::NODE));
+            // Without a primary no pipeline can be finished.
+            let time = if is_lost { Duration::ZERO } else { core.values().ha.drain_timeout };
+            core.close_within(time, |client| {
+                client.has(dependent) && !client.has(flag::EMBEDDING | flag::NODE)
+            });
             self.had_primary_lately.fetch_and(!is_lost, Relaxed);
         }
     }

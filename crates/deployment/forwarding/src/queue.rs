@@ -36,6 +36,9 @@ const OVERTAKEN: &str =
 /// The answer to a read that was sent again and again.
 const UNANSWERED: &str =
     "ERR the primary was lost before it answered this read, several times: send it again";
+/// The answer to the requests that were under way when a script among them did not end.
+const ENDLESS: &str =
+    "ERR the primary was lost during a script that did not end: the outcome of this command is unknown";
 /// The start of the answer to an EXEC that is refused. The cause follows.
 pub(crate) const ABORTED: &str = "EXECABORT Transaction discarded because of: ";
 /// A reply that is larger goes to the client as it comes; smaller ones in one piece, bytes. A reply that went in part
@@ -169,6 +172,8 @@ pub(crate) struct ForwardQueue {
     has_succeeded: bool,
     /// Number of connections lost with requests in flight since the last reply.
     losses: u32,
+    /// The primary has said that the oldest request is a script which does not end. It could hold up the next primary too.
+    has_endless_script: bool,
     /// The time from which the timeout of the oldest request counts, if that may block.
     blocked_since: Option<Instant>,
     /// That request with the ids for which it waits, as the primary has told them.
@@ -201,6 +206,7 @@ impl Default for ForwardQueue {
             passing: false,
             has_succeeded: false,
             losses: 0,
+            has_endless_script: false,
             blocked_since: None,
             resolved: None,
             has_written: false,
@@ -214,6 +220,12 @@ impl ForwardQueue {
     #[inline]
     pub(crate) fn is_idle(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// Returns the number of unanswered requests.
+    #[inline]
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
     }
 
     /// Bytes of requests that are not answered.
@@ -453,6 +465,7 @@ impl ForwardQueue {
     fn pop(&mut self) -> Option<ForwardedRequest> {
         let entry = self.entries.pop_front()?;
         self.has_written |= entry.traits.is_plain_write();
+        self.has_endless_script = false;
         if entry.traits.blocks {
             (self.blocked_since, self.resolved, self.unblocks) = (None, None, None);
         }
@@ -580,9 +593,14 @@ impl ForwardQueue {
         }
     }
 
-    /// Takes a push of the session: its offset, or the ids for which its call waits. Subscriptions and tracking stay on the client's node.
+    /// Takes a push of the session: its offset, the ids for which its call waits, or a status for a script that does not end.
+    /// Subscriptions and tracking stay on the client's node.
     #[cold]
     fn note_push(&mut self, frame: &[u8]) {
+        if frame.starts_with(b">1\r\n+") {
+            self.has_endless_script = true;
+            return;
+        }
         match frame
             .strip_prefix(b">1\r\n:")
             .and_then(|digits| str::from_utf8(digits).ok()?.trim_end().parse().ok())
@@ -652,7 +670,9 @@ impl ForwardQueue {
 
     /// True if all requests can be sent again, once an inquiry has shown that the stream has no effects of them.
     pub(crate) fn may_repeat_unrecorded(&self) -> bool {
-        self.losses < REPEATS_MAX && !self.sent_requests().any(|entry| entry.traits.acts_outside)
+        self.losses < REPEATS_MAX
+            && !self.has_endless_script
+            && !self.sent_requests().any(|entry| entry.traits.acts_outside)
     }
 
     /// True if no request has been repeated since the last reply, and all may be.
@@ -677,7 +697,7 @@ impl ForwardQueue {
             return None;
         }
         self.losses += u32::from(self.is_in_flight());
-        let repeats = self.losses <= REPEATS_MAX;
+        let repeats = self.losses <= REPEATS_MAX && !self.has_endless_script;
         let mut unknown = 0;
         let mut kept = Vec::new();
         let mut at = self.front;
@@ -689,6 +709,7 @@ impl ForwardQueue {
             let is_repeated = entry.traits.reads && repeats && !is_overtaken;
             if end <= self.sent && !is_repeated && entry.error.is_none() {
                 entry.error = Some(match entry.traits {
+                    RequestTraits { blocks: false, .. } if self.has_endless_script => ENDLESS,
                     RequestTraits { reads: true, .. } if is_overtaken => OVERTAKEN,
                     RequestTraits { reads: true, .. } => UNANSWERED,
                     RequestTraits { blocks: true, .. } => UNKNOWN_BLOCKED,

@@ -2,6 +2,7 @@
 
 use super::forwarding_state::{ForwardingState, routing_of};
 use super::routing::{CallTraits, ClientTraits, LATE, Placement, place, place_in_cluster};
+use super::traits::kills_own_script;
 use super::{ForwardingContext, slot_route, traits_of};
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
@@ -57,6 +58,9 @@ impl<'p> CallRouter<'p> {
         // The session closes instead of running it.
         if session.has_abandoned(command) {
             return Ok(Placement::Here);
+        }
+        if session.multi().is_none() && kills_own_script(session, command) {
+            return Ok(Placement::Ends);
         }
         let (call, client) = (traits_of_call(session, command, slot), self.traits_of_client(session));
         let routing = routing_of(session.client(), values);

@@ -23,10 +23,11 @@ use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
 use redoubt_config::Values;
 use redoubt_engine::client::flag;
-use redoubt_engine::session::Session;
 use redoubt_engine::session::local::BATCH;
+use redoubt_engine::session::{ForwardedRead, Session};
 use redoubt_resp::write_request;
 use smallvec::SmallVec;
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::Instant;
@@ -40,8 +41,21 @@ pub struct RequestRun {
     /// Length and traits of each.
     requests: SmallVec<[(usize, RequestTraits); BATCH]>,
     last: Option<&'static Command>,
+    /// The keys that are tracked for the client, each with the index of its request. `send_run` takes them.
+    reads: Cell<Vec<(usize, ForwardedRead)>>,
     /// True if each request goes into the lane of its shard.
     is_for_lanes: bool,
+}
+
+impl RequestRun {
+    /// Tracks the keys that a call of the next request reads. They are tracked before the other node reads them.
+    #[inline]
+    fn track(&mut self, session: &Session, command: &Command, words: &[&[u8]]) {
+        if session.tracking().options().is_some() && command.check_arity(words.len()).is_ok() {
+            let read = ForwardedRead::begin(session, command, &Args::new(words));
+            self.reads.get_mut().extend(read.map(|read| (self.requests.len(), read)));
+        }
+    }
 }
 
 impl Forwarder {
@@ -68,10 +82,14 @@ impl Forwarder {
         }
         let shard_of = |slot: Option<u16>| slot.map(|slot| view.topology.owner_of(slot));
         let mut shard = (!self.is_idle()).then(|| shard_of(self.upstreams.slot()));
+        let needs_words = self.context.core.slots.is_some() || session.tracking().options().is_some();
         while let Some((mut len, mut command, words)) = calls.next() {
             let traits = if matches!(command.spec.run, Run::Engine(EngineOp::Multi)) {
                 let all = std::iter::once((len, command, words)).chain(&mut calls);
-                let Some((whole, exec, traits)) = self.plan_transaction(session, &placer, all) else { break };
+                let Some((whole, exec, traits)) = self.plan_transaction((session, &placer), all, &mut run)
+                else {
+                    break;
+                };
                 if *shard.get_or_insert(shard_of(traits.slot)) != shard_of(traits.slot) {
                     break;
                 }
@@ -81,14 +99,16 @@ impl Forwarder {
                 // Otherwise it would wait until everything before it is answered.
                 traits_of(command)
             } else {
-                let Some(slot) = self.slot_if_unchanged(session, command, words) else { break };
+                let words: SmallVec<[&[u8]; 8]> = if needs_words { words.collect() } else { SmallVec::new() };
+                let Some(slot) = self.slot_if_unchanged(session, command, &words) else { break };
                 let is_forwarded = matches!(placer.place(session, command, slot), Ok(Placement::Forward));
                 if !is_forwarded || *shard.get_or_insert(shard_of(slot)) != shard_of(slot) {
                     break;
                 }
+                run.track(session, command, &words);
                 RequestTraits { slot, ..self.traits_of(command) }
             };
-            run.requests.push((len, traits));
+            run.requests.push((len, RequestTraits { muted: session.mutes(), ..traits }));
             run.last = Some(command);
         }
         run
@@ -103,13 +123,15 @@ impl Forwarder {
     ) -> RequestRun {
         let mut run = RequestRun { is_for_lanes: true, ..RequestRun::default() };
         for (len, command, words) in calls.take_while(|(_, command, _)| suits_lane(command)) {
-            let Some(slot) = self.slot_if_unchanged(session, command, words) else { break };
+            let words: SmallVec<[&[u8]; 8]> = words.collect();
+            let Some(slot) = self.slot_if_unchanged(session, command, &words) else { break };
             match placer.place(session, command, slot) {
                 Ok(Placement::Forward) => {}
                 // To run here, it would have to wait for the replies before it.
                 Ok(Placement::Here) if !(self.is_idle() && run.requests.is_empty()) => {}
                 _ => break,
             }
+            run.track(session, command, &words);
             run.requests.push((len, RequestTraits { slot, ..self.traits_of(command) }));
             run.last = Some(command);
         }
@@ -120,9 +142,9 @@ impl Forwarder {
     /// request. `None` if the session has to see them: EXEC has not arrived, keys are watched, or a call would not simply be queued.
     fn plan_transaction<'w, W: Iterator<Item = &'w [u8]>>(
         &self,
-        session: &Session,
-        placer: &CallRouter<'_>,
+        (session, placer): (&Session, &CallRouter<'_>),
         calls: impl Iterator<Item = (usize, &'static Command, W)>,
+        run: &mut RequestRun,
     ) -> Option<(usize, &'static Command, RequestTraits)> {
         let watches = session.transaction();
         if watches.has_watches() || watches.has_remote_watches() || watches.has_lost_watches() {
@@ -138,7 +160,7 @@ impl Forwarder {
                 Run::Engine(EngineOp::Exec) if is_forwarded && is_accepted(session, command, &args) => {
                     let traits = RequestTraits {
                         skips: before,
-                        confirms_skipped: true,
+                        confirms_skipped: !session.mutes(),
                         acts_outside,
                         slot: common_slot?,
                         ..RequestTraits::default()
@@ -146,12 +168,13 @@ impl Forwarder {
                     return Some((bytes, command, traits));
                 }
                 _ if is_plainly_queued(session, command, &args) => {
-                    let slot = self.slot_if_unchanged(session, command, words.iter().copied())?;
+                    let slot = self.slot_if_unchanged(session, command, &words)?;
                     if *common_slot.get_or_insert(slot) != slot {
                         return None;
                     }
                     acts_outside |= self.traits_of(command).acts_outside;
                     is_forwarded |= placer.place(session, command, slot).ok()? == Placement::Forward;
+                    run.track(session, command, &words);
                 }
                 _ => return None,
             }
@@ -168,11 +191,11 @@ impl Forwarder {
     }
 
     /// Returns the slot of a call, which it has only in a cluster; `None` if `send_call` has more to do for it than to send it.
-    fn slot_if_unchanged<'w>(
+    fn slot_if_unchanged(
         &self,
         session: &Session,
         command: &Command,
-        words: impl Iterator<Item = &'w [u8]>,
+        words: &[&[u8]],
     ) -> Option<Option<u16>> {
         if matches!(command.spec.run, Run::Engine(EngineOp::Watch | EngineOp::Exec)) {
             return None;
@@ -180,8 +203,7 @@ impl Forwarder {
         if self.context.core.slots.is_none() {
             return Some(None);
         }
-        let words: SmallVec<[&[u8]; 8]> = words.collect();
-        let args = Args::new(&words);
+        let args = Args::new(words);
         command.check_arity(args.len()).ok()?;
         let slot = session.slot_of(command, &args).ok()??;
         session.script_by_hash(command, &args).is_none().then_some(Some(slot))
@@ -203,6 +225,10 @@ impl Forwarder {
             }
             self.upstreams.queue.push_run(input, &run.requests);
         }
+        // A transaction behind the run may have been looked at in vain.
+        let mut reads = run.reads.take();
+        reads.retain(|(index, _)| *index < run.requests.len());
+        self.reads.add(run.requests.len(), reads);
         let calls = run.requests.iter().map(|(_, traits)| 1 + traits.skips).sum();
         self.count(calls, Some(last), session);
         calls
@@ -210,10 +236,9 @@ impl Forwarder {
 
     /// Takes a call that the session has admitted for another node. No request may be under way.
     pub fn send_call(&mut self, command: &'static Command, words: &[&[u8]], client: &mut ClientSide<'_>) {
-        self.is_muted = client.session.reply_mode().step();
         self.count(1, Some(command), client.session);
         let (args, traits) =
-            (Args::new(words), RequestTraits { muted: self.is_muted, ..self.traits_of(command) });
+            (Args::new(words), RequestTraits { muted: client.session.mutes(), ..self.traits_of(command) });
         let slot =
             if self.context.core.slots.is_some() { client.session.slot_of(command, &args) } else { Ok(None) };
         let sees_one = self.context.core.slots.is_some() && client.session.client().has(flag::ONE_SERVER);
@@ -261,10 +286,9 @@ impl Forwarder {
 
     /// Takes a blocking call that was parked here until its keys went to another node.
     pub fn send_parked(&mut self, words: &[&[u8]], slot: Option<u16>, session: &Session) {
-        self.is_muted = session.mutes();
         self.count(1, None, session);
         let traits = session.lookup(words[0]).map(traits_of).unwrap_or_default();
-        let traits = RequestTraits { blocks: true, muted: self.is_muted, ..traits };
+        let traits = RequestTraits { blocks: true, muted: session.mutes(), ..traits };
         self.send_exclusive(words, slot, traits, ExclusiveRequest::Call);
     }
 
@@ -300,11 +324,11 @@ impl Forwarder {
         let bound = bound_in(&multi).filter(|_| !is_aborted);
         if is_aborted || bound.is_some() {
             client.session.unwatch_all();
-            let Some(mut reply) = self.reply(client) else { return };
-            return match bound {
+            Forwarder::reply(client).into_iter().for_each(|mut reply| match bound {
                 Some(name) => reply.error(&format!("{ABORTED}{BOUND}{name}")),
                 None => reply.null_array(),
-            };
+            });
+            return self.end_call(client);
         }
         let mut request = SetupCommands::new(self.context.core.renamed.as_ref());
         request.add(b"MULTI", &[]);
@@ -312,7 +336,7 @@ impl Forwarder {
         request.add(b"EXEC", &[]);
         let traits = RequestTraits {
             skips: multi.queue().len() + 1,
-            muted: self.is_muted,
+            muted: client.session.mutes(),
             acts_outside: multi.queue().iter().any(|queued| self.traits_of(queued.command()).acts_outside),
             ..RequestTraits::default()
         };

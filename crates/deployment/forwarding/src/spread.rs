@@ -3,6 +3,7 @@
 use crate::all_shards::AllShardsCall;
 use crate::queue::RequestTraits;
 use crate::split::{SplitCall, deletes_keys, may_split};
+use crate::traits::kills_own_script;
 use redoubt_commands::Args;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
@@ -26,8 +27,10 @@ pub(crate) enum SpreadCall {
 /// True if a call whose keys are in several slots, or that concerns all shards, can run in parts for this client.
 pub fn may_spread(session: &Session, command: &Command, args: &Args<'_>) -> bool {
     let (client, watches) = (session.client(), session.transaction());
-    let sees_one = client.has(flag::ONE_SERVER) && !session.subscriber().is_restricted();
+    let sees_one = client.has(flag::ONE_SERVER);
     match session.multi() {
+        // The nodes that would run the parts do not know that the client has subscribed.
+        _ if session.subscriber().is_restricted() => false,
         Some(multi) => {
             let is_watching =
                 watches.has_watches() || watches.has_remote_watches() || watches.has_lost_watches();
@@ -36,7 +39,7 @@ pub fn may_spread(session: &Session, command: &Command, args: &Args<'_>) -> bool
                 && !is_watching
                 && multi.queue().iter().all(|queued| deletes_keys(queued.command()))
         }
-        None if command.concerns_all_shards() => sees_one,
+        None if command.concerns_all_shards() => sees_one && !kills_own_script(session, command),
         None => (sees_one || !client.has(flag::TRACKING)) && may_split(command, args),
     }
 }

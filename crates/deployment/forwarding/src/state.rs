@@ -32,6 +32,8 @@ pub(super) struct UpstreamState {
     pub(super) no_loop: u64,
     /// With `ha-one-server`: the client's address, and true if it sees the deployment as one server.
     pub(super) origin: Option<(String, bool)>,
+    /// True if the client's node sends a script without keys to the slot of its arguments.
+    pub(super) places_scripts: bool,
     /// The shard and the epoch of the session, if its outcomes are to be recorded.
     pub(super) recorded_in: Option<(u64, u64)>,
 }
@@ -93,6 +95,7 @@ impl UpstreamState {
             },
             origin: (session.core().values().ha.one_server)
                 .then(|| (client.addr.clone(), client.has(flag::ONE_SERVER))),
+            places_scripts: client.has(flag::ONE_SERVER),
             recorded_in: None,
         }
     }
@@ -107,6 +110,9 @@ impl UpstreamState {
         self.user.iter().for_each(|user| add(&[b"user", user]));
         if let Some((addr, sees_one)) = &self.origin {
             add(&[b"origin", addr.as_bytes(), &[u8::from(*sees_one)]]);
+        }
+        if self.places_scripts {
+            add(&[b"places-scripts"]);
         }
         if let Some((shard, epoch)) = self.recorded_in {
             add(&[b"recorded", &shard.to_be_bytes(), &epoch.to_be_bytes()]);
@@ -137,6 +143,7 @@ impl UpstreamState {
                 [b"origin", addr, &[sees_one]] => {
                     state.origin = Some((str::from_utf8(addr).ok()?.into(), sees_one == 1))
                 }
+                [b"places-scripts"] => state.places_scripts = true,
                 [b"recorded", shard, epoch] => state.recorded_in = Some((number(shard)?, number(epoch)?)),
                 [b"fieldset", name, ref fields @ ..] => state
                     .fieldsets
@@ -173,6 +180,7 @@ pub fn adopt_state(
         watches,
         no_loop,
         origin,
+        places_scripts,
         recorded_in,
     } = UpstreamState::decode(frame)?;
     if let Some((shard, epoch)) = recorded_in.filter(|_| !session.records_outcomes()) {
@@ -191,6 +199,9 @@ pub fn adopt_state(
     session.select(db);
     session.set_resp3(resp3, output);
     session.mirror(fieldsets, no_loop);
+    if places_scripts {
+        session.expect_placed_scripts();
+    }
     if !watches {
         session.unwatch_all();
     }
@@ -222,6 +233,7 @@ mod tests {
             watches: true,
             no_loop: 1 << 50,
             origin: Some(("10.0.0.1:5000".into(), true)),
+            places_scripts: true,
             recorded_in: Some((0, 7)),
         };
         state.fieldsets.add(b"set", vec![Box::from(&b"field"[..])]);

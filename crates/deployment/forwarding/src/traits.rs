@@ -3,9 +3,12 @@
 use super::queue::RequestTraits;
 use redoubt_commands::Args;
 use redoubt_commands::needs::Needs;
-use redoubt_commands::operation::{ConnectionOp, EngineOp, PubsubOp, ReplicationOp, ServerOp};
+use redoubt_commands::operation::{
+    ConnectionOp, EngineOp, FunctionOp, PubsubOp, ReplicationOp, ScriptOp, ServerOp,
+};
 use redoubt_commands::spec::{Flags, Run, internal};
 use redoubt_commands::table::Command;
+use redoubt_engine::client::flag;
 use redoubt_engine::session::{Multi, QueuedCommand, Session};
 
 /// Returns whether a command only reads, and whether it may block.
@@ -36,6 +39,17 @@ pub(super) fn is_same_everywhere(command: &Command) -> bool {
     matches!(command.spec.run, Run::Server(ServerOp::Connection(ConnectionOp::Ping | ConnectionOp::Echo)))
 }
 
+/// True for SCRIPT KILL or FUNCTION KILL on a node that runs a script although it does not serve, as for a client with READONLY.
+pub(super) fn kills_own_script(session: &Session, command: &Command) -> bool {
+    let core = session.core();
+    matches!(
+        command.spec.run,
+        Run::Engine(EngineOp::Script(ScriptOp::Kill) | EngineOp::Function(FunctionOp::Kill))
+    ) && !session.client().has(flag::FORWARDED)
+        && core.gate.as_ref().is_some_and(|gate| !gate.is_serving())
+        && core.scripts.longest_run(false) > core.scripts.longest_run(true)
+}
+
 /// The name of a queued command that only the client's own node can run, if there is one.
 pub(super) fn bound_in(multi: &Multi) -> Option<&'static str> {
     let mut bound = multi.queue().iter().map(QueuedCommand::command).filter(|command| !may_travel(command));
@@ -59,11 +73,12 @@ pub(super) fn is_accepted(session: &Session, command: &Command, args: &Args<'_>)
 /// True if a command may run on another node as part of a forwarded transaction.
 fn may_travel(command: &Command) -> bool {
     use ConnectionOp::{Echo, Ping};
-    use EngineOp::{Help, Publish, Script, Select, Spublish, Unwatch};
+    use EngineOp::{Function, Help, Publish, Script, Select, Spublish, Unwatch};
     use PubsubOp::{Channels, Numpat, Numsub, Shardchannels, Shardnumsub};
     use ReplicationOp::{Wait, Waitaof};
     match command.spec.run {
-        Run::Data(_) | Run::Engine(Help(_) | Publish | Script(_) | Select | Spublish | Unwatch) => true,
+        Run::Data(_)
+        | Run::Engine(Function(_) | Help(_) | Publish | Script(_) | Select | Spublish | Unwatch) => true,
         Run::Server(ServerOp::Pubsub(op)) => {
             matches!(op, Channels | Numpat | Numsub | Shardchannels | Shardnumsub)
         }

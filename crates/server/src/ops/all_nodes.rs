@@ -4,20 +4,22 @@
 
 use super::ServerCall;
 use super::parts::{self, NodePart};
-use redoubt_commands::operation::{AclOp, ClientOp, ConfigOp, ServerOp};
+use super::patience::{ASK_AGAIN, deadline};
+use redoubt_client::PeerError;
+use redoubt_commands::operation::{AclOp, ClientOp, CommandLogOp, ConfigOp, LatencyOp, ServerOp, SlowlogOp};
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::{self, Command};
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus, TrackingMode, TrackingState};
-use redoubt_forwarding::listening::NodeNews;
+use redoubt_forwarding::listening::{NodeNews, PRIMARY_MESSAGES};
+use redoubt_ha::NodeId;
+use redoubt_ha::topology::Shard;
 use redoubt_node::{Ha, View};
 use redoubt_replication::NodeCommand;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// The pause before the nodes are asked again because a shard has no primary.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
 const PAUSE_IN_MULTI: CommandError = CommandError::text(
     "ERR On the service port this command concerns all nodes, so it cannot be part of a transaction",
 );
@@ -34,6 +36,32 @@ fn has_parts(op: ServerOp) -> bool {
             op,
             Acl(AclOp::Log) | CommandLog(_) | Config(ConfigOp::Resetstat) | Info | Latency(_) | Slowlog(_)
         )
+}
+
+/// The nodes without which a call for all nodes fails.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AwaitedNodes {
+    /// For a call that only reads: none, as long as each shard has a node that is up. A node that is silent is left out.
+    Any,
+    /// For a change: all that are up, and one of each shard.
+    All,
+    /// For a pause: those, and the primary of each shard.
+    AllAndPrimaries,
+}
+
+impl AwaitedNodes {
+    fn of(op: ServerOp, args: &Args<'_>) -> AwaitedNodes {
+        match op {
+            ServerOp::Client(ClientOp::Pause) => AwaitedNodes::AllAndPrimaries,
+            ServerOp::Acl(AclOp::Log) if args.len() > 2 && args.is(2, "RESET") => AwaitedNodes::All,
+            ServerOp::Client(_)
+            | ServerOp::CommandLog(CommandLogOp::Reset)
+            | ServerOp::Config(_)
+            | ServerOp::Latency(LatencyOp::Reset)
+            | ServerOp::Slowlog(SlowlogOp::Reset) => AwaitedNodes::All,
+            _ => AwaitedNodes::Any,
+        }
+    }
 }
 
 /// True if this call is for all nodes.
@@ -77,34 +105,35 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ServerOp) -> OpResult {
     let protocol: &[u8] = if call.session.resp3() { b"3" } else { b"2" };
     let request = ha.node_request(NodeCommand::Part, &[&[protocol], &words[..]].concat());
     let answers = Arc::clone(call.forwarding.answers.insert(Arc::default()));
+    let awaited = AwaitedNodes::of(op, call.args);
     Ok(call.session.wait_for("all-nodes", move || {
-        *answers.lock() = ask(&ha, &request, op == ServerOp::Client(ClientOp::Pause))?;
+        *answers.lock() = ask(&ha, &request, awaited)?;
         Ok(())
     }))
 }
 
-/// Returns the time for which a client waits for the nodes: long enough for a failover.
-pub(super) fn deadline(view: &View) -> Instant {
-    Instant::now() + view.answer_time() + Duration::from(view.timing.handover)
-}
-
-/// Returns the answers of all nodes that are up, once each shard has one among them. With `needs_primaries`, that of its primary.
-fn ask(ha: &Ha, request: &[u8], needs_primaries: bool) -> Result<Vec<Vec<u8>>, CommandError> {
-    let deadline = deadline(&ha.view());
+/// Returns the answers of the nodes that are up, this one included, once the awaited ones are among them.
+fn ask(ha: &Ha, request: &[u8], awaited: AwaitedNodes) -> Result<Vec<Vec<u8>>, CommandError> {
+    let (deadline, needs_primaries) = (deadline(&ha.view()), awaited == AwaitedNodes::AllAndPrimaries);
     loop {
         let view = ha.view();
         // Each shard that has slots, or the only one.
         let has_keys =
             |id| view.topology.slots.is_empty() || view.topology.slots.iter().any(|range| range.shard == id);
         let shards = || view.topology.shards.iter().filter(|(id, _)| has_keys(**id));
-        let is_up = |node| !view.is_down(node, redoubt_consensus::now());
+        let is_up = |node| !ha.view().is_down(node, redoubt_consensus::now());
         // A call that is bound to fail pauses nobody.
         if shards().all(|(_, shard)| !needs_primaries || (is_up(shard.primary.node) && !view.is_cut_off)) {
-            let answers = ha.ask_all(request, true, deadline).map_err(CommandError::owned)?;
+            let (answers, slow) = match awaited {
+                AwaitedNodes::Any => ask_briefly(ha, request),
+                _ => (ha.ask_all(request, true, deadline).map_err(CommandError::owned)?, Vec::new()),
+            };
             let parts = || answers.iter().filter_map(|answer| NodePart::parse(answer));
             let has_answered =
                 |id: u64| parts().any(|part| part.shard == Some(id) && (part.leads || !needs_primaries));
-            if parts().next().is_some() && shards().all(|(id, _)| has_answered(id.0)) {
+            let is_slow =
+                |shard: &Shard| slow.iter().any(|node| shard.replicas.contains(node) && is_up(*node));
+            if parts().next().is_some() && shards().all(|(id, shard)| has_answered(id.0) || is_slow(shard)) {
                 return Ok(answers);
             }
         }
@@ -115,9 +144,34 @@ fn ask(ha: &Ha, request: &[u8], needs_primaries: bool) -> Result<Vec<Vec<u8>>, C
     }
 }
 
+/// Returns the answers that come within `View::answer_time`, and the nodes that have taken the request and are slow or busy.
+fn ask_briefly(ha: &Ha, request: &[u8]) -> (Vec<Vec<u8>>, Vec<NodeId>) {
+    let view = ha.view();
+    let (end, is_up) =
+        (Instant::now() + view.answer_time(), |node| !ha.view().is_down(node, redoubt_consensus::now()));
+    let nodes = Vec::from_iter(
+        view.endpoint(view.me.node).into_iter().chain(view.others()).filter(|to| is_up(to.node)),
+    );
+    let outcomes = ha.ask_each(nodes.iter().map(|to| (to.clone(), request.to_vec())), |node| {
+        is_up(node) && Instant::now() < end
+    });
+    let (mut answers, mut slow) = (Vec::new(), Vec::new());
+    for (to, outcome) in nodes.iter().zip(outcomes) {
+        match outcome {
+            Ok(answer) => answers.push(answer),
+            Err(PeerError::TimedOut | PeerError::Reply(_)) => slow.push(to.node),
+            Err(_) => {}
+        }
+    }
+    (answers, slow)
+}
+
 /// Runs `NodeCommand::Part`, whose protocol is the word at index `at`.
 pub(super) fn run_part(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
     let args = Args::new(call.args.rest(at + 1));
+    if let [b"SCRIPT", b"SHOW", hashes @ ..] = args.words() {
+        return Ok(super::script_search::answer(call, hashes));
+    }
     let op = command_of(&args)
         .and_then(|command| if let Run::Server(op) = command.spec.run { Some(op) } else { None });
     let op = op.filter(|op| has_parts(*op)).ok_or(CommandError::Syntax)?;
@@ -136,7 +190,7 @@ pub(super) fn run_part(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
     }
     let reply = call.batch.output.buffer.split_off(position);
     call.session.set_resp3(resp3, call.batch.output);
-    if let Ok(RunStatus::NotYet) = outcome {
+    if let Ok(RunStatus::NotYet | RunStatus::Long) = outcome {
         return outcome;
     }
     let ha = call.shared.ha.as_ref().ok_or(CommandError::NO_CLUSTER)?;
@@ -150,12 +204,15 @@ pub(super) fn run_part(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
 
 /// Runs `NodeCommand::Listen`: the connection gets one kind of this node's news from now on.
 pub(super) fn send_news(call: &mut ServerCall<'_, '_>, name: &[u8]) -> OpResult {
-    let (kind, _) =
-        NodeNews::ALL.into_iter().find(|(_, known)| known.as_bytes() == name).ok_or(CommandError::Syntax)?;
+    let mut kinds = NodeNews::ALL.into_iter().chain([(NodeNews::Messages, PRIMARY_MESSAGES)]);
+    let (kind, name) = kinds.find(|(_, known)| known.as_bytes() == name).ok_or(CommandError::Syntax)?;
     call.client().set(flag::ONE_SERVER, true);
     call.reply().ok();
     match kind {
         NodeNews::Calls => call.session.monitor(),
+        NodeNews::Messages if name == PRIMARY_MESSAGES => {
+            call.shared.hub.add_primary_tap(call.session.client())
+        }
         NodeNews::Messages => call.shared.hub.add_tap(call.session.client()),
         NodeNews::Keys => {
             call.session.set_resp3(true, call.batch.output);

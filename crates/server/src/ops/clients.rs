@@ -11,9 +11,15 @@ use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_forwarding::is_one_server;
 use redoubt_locks::Mutex;
+use redoubt_node::Ha;
 use redoubt_replication::NodeCommand;
 use std::fmt::Write;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+/// Time between two looks at a client whose call is ending on another node.
+const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
 /// A parsed command about other clients.
 enum ClientQuery<'a> {
@@ -99,7 +105,45 @@ impl<'a> ClientQuery<'a> {
     }
 }
 
-/// Runs CLIENT LIST, KILL or UNBLOCK. If other nodes have to be asked, it runs again with their answers.
+/// Clients whose calls block on another node, each with the bytes that it has been sent.
+struct RemotelyBlocked(Vec<(Arc<Client>, u64)>);
+
+impl RemotelyBlocked {
+    /// Returns those among the clients of a KILL or UNBLOCK. A transaction cannot wait for them.
+    fn of(call: &ServerCall<'_, '_>, query: &ClientQuery<'_>, clients: &[Arc<Client>]) -> RemotelyBlocked {
+        let waits = call.batch.ctx.may_block && !matches!(query, ClientQuery::List(_));
+        let is_it = |client: &&Arc<Client>| {
+            waits
+                && client.has(flag::NEEDS_PRIMARY)
+                && client.has(flag::BLOCKED)
+                && client.parked.lock().is_none()
+        };
+        RemotelyBlocked(
+            clients
+                .iter()
+                .filter(is_it)
+                .map(|client| (Arc::clone(client), client.net_out.load(Relaxed)))
+                .collect(),
+        )
+    }
+
+    fn clients(&self) -> Vec<Arc<Client>> {
+        self.0.iter().map(|(client, _)| Arc::clone(client)).collect()
+    }
+
+    /// Blocks until the other nodes have ended these calls, so that no later write serves one. A silent node is left out.
+    fn await_end(&self, ha: &Ha) {
+        let end = Instant::now() + ha.view().answer_time();
+        let waits = |(client, sent): &(Arc<Client>, u64)| {
+            client.has(flag::BLOCKED) && client.net_out.load(Relaxed) == *sent
+        };
+        while self.0.iter().any(waits) && Instant::now() < end {
+            std::thread::sleep(LOOK_AGAIN);
+        }
+    }
+}
+
+/// Runs CLIENT LIST, KILL or UNBLOCK. If other nodes have a part in it, it runs again with their answers.
 pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
     let answers = call.forwarding.answers.take().map(|answers| std::mem::take(&mut *answers.lock()));
     call.session.job_done().transpose()?;
@@ -107,11 +151,21 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
     let query = ClientQuery::parse(call, op, args)?;
     let is_one = call.client().has(flag::ONE_SERVER)
         || (is_one_server(call.batch.values) && !call.session.is_sentinel());
-    // A transaction cannot wait.
-    if answers.is_none() && is_one && call.batch.ctx.may_block && query.reaches_beyond(call) {
-        return Ok(ask_others(call));
+    let mut clients = query.choose(call);
+    if answers.is_none() {
+        // A transaction cannot wait.
+        let asks = is_one && call.batch.ctx.may_block && query.reaches_beyond(call);
+        let blocked = RemotelyBlocked::of(call, &query, &clients);
+        if asks || !blocked.0.is_empty() {
+            let own = lines(call, &blocked.clients());
+            query.act(call, &blocked.clients());
+            return Ok(ask_others(call, asks, (blocked, own)));
+        }
+    } else if matches!(query, ClientQuery::Unblock { .. }) {
+        // The client may be in its next call by now.
+        clients.clear();
     }
-    let (mut clients, answers) = (query.choose(call), answers.unwrap_or_default().concat());
+    let answers = answers.unwrap_or_default().concat();
     if is_one {
         // Another node's connection stands for clients that are listed and killed there.
         clients.retain(|client| {
@@ -138,20 +192,28 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
     Ok(if kills_itself { RunStatus::Close } else { RunStatus::Done })
 }
 
-fn ask_others(call: &mut ServerCall<'_, '_>) -> RunStatus {
-    let (shared, answers) = (Arc::clone(call.shared), Arc::new(Mutex::new(Vec::new())));
+/// Has the call wait for the end of the `blocked` calls, whose clients have these `lines`, and if it `asks`, for the other nodes.
+fn ask_others(
+    call: &mut ServerCall<'_, '_>,
+    asks: bool,
+    (blocked, lines): (RemotelyBlocked, String),
+) -> RunStatus {
+    let (shared, answers) = (Arc::clone(call.shared), Arc::new(Mutex::new(vec![lines.into_bytes()])));
     let words: Vec<Box<[u8]>> = call.args.rest(1).iter().map(|word| Box::from(*word)).collect();
     call.forwarding.answers = Some(Arc::clone(&answers));
-    let needs_all = call.client().has(flag::ONE_SERVER);
+    let needs_all = call.client().has(flag::ONE_SERVER) && !call.args.is(1, "LIST");
     call.session.wait_for("clients", move || {
         let Some(ha) = &shared.ha else { return Ok(()) };
         let request = ha.node_request(NodeCommand::Client, &Vec::from_iter(words.iter().map(|word| &**word)));
-        *answers.lock() = match needs_all {
+        blocked.await_end(ha);
+        let others = match needs_all {
+            _ if !asks => Vec::new(),
             true => ha
-                .ask_all(&request, false, super::all_nodes::deadline(&ha.view()))
+                .ask_all(&request, false, super::patience::deadline(&ha.view()))
                 .map_err(CommandError::owned)?,
             false => ha.ask_some(|_| true, &request),
         };
+        answers.lock().extend(others);
         Ok(())
     })
 }
@@ -159,14 +221,21 @@ fn ask_others(call: &mut ServerCall<'_, '_>) -> RunStatus {
 /// Runs the command of another node's client, whose subcommand follows the word at index `at`. Answers with the lines of the
 /// clients that it has concerned.
 pub(super) fn run_for_node(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
+    if let Some(outcome) = call.session.job_done() {
+        let text = call.forwarding.answers.take().map(|answers| answers.lock().concat());
+        return outcome.map(|()| call.reply().bulk(&text.unwrap_or_default())).map(|()| RunStatus::Done);
+    }
     let args = Args::new(call.args.rest(at));
     let known = [("LIST", ClientOp::List), ("KILL", ClientOp::Kill), ("UNBLOCK", ClientOp::Unblock)];
     let (_, op) = known.into_iter().find(|(name, _)| args.is(1, name)).ok_or(CommandError::Syntax)?;
     let query = ClientQuery::parse(call, op, &args)?;
     let mut clients = query.choose(call);
     clients.retain(|client| ![flag::NODE, flag::REPLICA, flag::PRIMARY].iter().any(|kind| client.has(*kind)));
-    let text = lines(call, &clients);
+    let (text, blocked) = (lines(call, &clients), RemotelyBlocked::of(call, &query, &clients));
     query.act(call, &clients);
+    if !blocked.0.is_empty() {
+        return Ok(ask_others(call, false, (blocked, text)));
+    }
     call.reply().bulk(text.as_bytes());
     Ok(RunStatus::Done)
 }

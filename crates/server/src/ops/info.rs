@@ -2,22 +2,31 @@
 
 use super::ServerCall;
 use crate::info::{InfoContext, KeyCount, counts_keys, report};
-use redoubt_commands::CommandError;
-use redoubt_engine::core::Core;
-use redoubt_store::Txn;
+use redoubt_engine::session::RunStatus;
 
-pub(super) fn run(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
-    let text = text(call, call.args.rest(1), call.session.is_sentinel());
-    call.reply().verbatim("txt", text.as_bytes());
-    Ok(())
+pub(super) fn run(call: &mut ServerCall<'_, '_>) -> RunStatus {
+    let (sections, sentinel) = (call.args.rest(1), call.session.is_sentinel());
+    let keys = match sentinel || !counts_keys(sections) {
+        true => Ok(Vec::new()),
+        false => count_keys(call),
+    };
+    keys.map_or_else(
+        |status| status,
+        |keys| {
+            let text = text(call, sections, (keys, sentinel));
+            call.reply().verbatim("txt", text.as_bytes());
+            RunStatus::Done
+        },
+    )
 }
 
-/// Returns the INFO text of the given sections. With `sentinel`, the text is the one that the Sentinel API reports.
-pub(super) fn text(call: &mut ServerCall<'_, '_>, sections: &[&[u8]], sentinel: bool) -> String {
-    let keys = match sentinel || !counts_keys(sections) {
-        true => Vec::new(),
-        false => count_keys(&mut call.batch.ctx.txn, call.shared),
-    };
+/// Returns the INFO text of the given sections, with these counts of keys. With `sentinel`, the text is the one that the Sentinel API
+/// reports.
+pub(super) fn text(
+    call: &ServerCall<'_, '_>,
+    sections: &[&[u8]],
+    (keys, sentinel): (Vec<KeyCount>, bool),
+) -> String {
     let context = InfoContext {
         shared: call.shared,
         values: call.batch.values,
@@ -30,25 +39,16 @@ pub(super) fn text(call: &mut ServerCall<'_, '_>, sections: &[&[u8]], sentinel: 
     report(&context, sections)
 }
 
-/// Returns the key counts of each database. Locks one partition at a time, unless a transaction already holds them all.
-pub(super) fn count_keys(txn: &mut Txn<'_>, core: &Core) -> Vec<KeyCount> {
-    let mut counts = vec![KeyCount::default(); core.keyspace.databases()];
-    let mut add = |txn: &Txn<'_>| {
+/// Returns the key counts of each database, or the status with which the call waits for a long call first.
+pub(super) fn count_keys(call: &mut ServerCall<'_, '_>) -> Result<Vec<KeyCount>, RunStatus> {
+    let mut counts = vec![KeyCount::default(); call.shared.keyspace.databases()];
+    call.session.visit_partitions(call.batch, |txn| {
         for db in txn.databases() {
             let Some(count) = counts.get_mut(db) else { break };
             count.keys += txn.visible_len(db);
             count.expires += txn.expires(db);
             count.expiring_hashes += txn.expiring_hashes(db);
         }
-    };
-    if !txn.held().is_empty() {
-        add(txn);
-        return counts;
-    }
-    for partition in 0..core.keyspace.partitions() {
-        txn.acquire_one(partition);
-        add(txn);
-        txn.release();
-    }
-    counts
+    })?;
+    Ok(counts)
 }

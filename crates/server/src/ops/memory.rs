@@ -3,9 +3,9 @@
 use super::ServerCall;
 use super::info::count_keys;
 use crate::info::{AllocatorStats, ratio, resident_bytes};
-use redoubt_commands::CommandError;
 use redoubt_commands::operation::MemoryOp;
 use redoubt_engine::data::memory::purge;
+use redoubt_engine::session::RunStatus;
 use redoubt_resp::Reply;
 
 /// Below this there is too little to judge, bytes.
@@ -25,14 +25,15 @@ struct MemoryStats {
     allocator: AllocatorStats,
 }
 
-pub(super) fn run(call: &mut ServerCall<'_, '_>, op: MemoryOp) -> Result<(), CommandError> {
+/// Answers the call, or returns the status with which it waits for a long call first.
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: MemoryOp) -> Result<(), RunStatus> {
     match op {
         MemoryOp::Stats => {
-            let figures = figures(call);
+            let figures = figures(call)?;
             write_stats(&figures, &mut call.reply());
         }
         MemoryOp::Doctor => {
-            let text = diagnosis(&figures(call));
+            let text = diagnosis(&figures(call)?);
             call.reply().verbatim("txt", text.as_bytes());
         }
         MemoryOp::Purge => {
@@ -47,12 +48,12 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: MemoryOp) -> Result<(), Com
     Ok(())
 }
 
-fn figures(call: &mut ServerCall<'_, '_>) -> MemoryStats {
+fn figures(call: &mut ServerCall<'_, '_>) -> Result<MemoryStats, RunStatus> {
     let shared = call.shared;
     let memory = &shared.memory;
-    let keys = count_keys(&mut call.batch.ctx.txn, shared);
+    let keys = count_keys(call)?;
     let used = memory.measured();
-    MemoryStats {
+    Ok(MemoryStats {
         used,
         peak: memory.peak(),
         startup: memory.startup().min(used),
@@ -62,7 +63,7 @@ fn figures(call: &mut ServerCall<'_, '_>) -> MemoryStats {
         keys: keys.iter().map(|count| count.keys as u64).sum(),
         append_only: shared.aof.waiting_bytes(),
         allocator: AllocatorStats::read(),
-    }
+    })
 }
 
 impl MemoryStats {

@@ -22,9 +22,11 @@ mod memory;
 mod migrate;
 mod module;
 mod parts;
+mod patience;
 mod persistence;
 mod pubsub;
 mod replication;
+pub(crate) mod script_search;
 mod sentinel;
 mod slowlog;
 
@@ -109,10 +111,12 @@ fn run_here(op: ServerOp, call: &mut ServerCall<'_, '_>) -> OpResult {
         ServerOp::Connection(op) => return connection::run(call, op),
         ServerOp::Debug => return debug::run(call),
         ServerOp::Hotkeys(op) => hotkeys::run(call, op),
-        ServerOp::Info => info::run(call),
+        ServerOp::Info => return Ok(info::run(call)),
         ServerOp::Latency(op) => latency::run(shared, values, op, (args, is_part), &mut call.reply()),
         ServerOp::Lolwut => debug::lolwut(call),
-        ServerOp::Memory(op) => memory::run(call, op),
+        ServerOp::Memory(op) => {
+            return Ok(memory::run(call, op).map_or_else(|status| status, |()| RunStatus::Done));
+        }
         ServerOp::Migrate => return migrate::run(call),
         ServerOp::Module(op) => module::run(op, &mut call.reply()),
         ServerOp::Persistence(op) => return persistence::run(call, op),

@@ -75,7 +75,8 @@ pub(super) fn merge_parts(
 }
 
 fn info(call: &mut ServerCall<'_, '_>, parts: &[NodePart<'_>]) {
-    let own = super::info::text(call, call.args.rest(1), false);
+    // The parts have the keys.
+    let own = super::info::text(call, call.args.rest(1), (Vec::new(), false));
     // The primary's keys stand for those of its shard, or else those of its first replica.
     let stands_for_shard = |at: usize| {
         let of_shard = (0..parts.len())

@@ -40,7 +40,10 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: SentinelOp) -> OpResult {
         &SentinelView { view: &view, at: ReportTime::now(shared, shared.sentinel.as_ref(), &view) };
     match op {
         SentinelOp::Failover => return failover(call, sentinels),
-        SentinelOp::InfoCache => info_cache(call, sentinels),
+        SentinelOp::InfoCache => match info::count_keys(call) {
+            Ok(keys) => info_cache(call, sentinels, keys),
+            Err(status) => return Ok(status),
+        },
         SentinelOp::Reset => {
             let fits = glob::matches(args.get(2), view.name.as_bytes());
             shared.sentinel.iter().filter(|_| fits).for_each(sentinel::Sentinel::reset);
@@ -149,11 +152,11 @@ fn failover(call: &mut ServerCall<'_, '_>, sentinels: &SentinelView<'_>) -> OpRe
 }
 
 /// Replies to SENTINEL INFO-CACHE. Only this node's INFO text is included, since nodes do not exchange theirs.
-fn info_cache(call: &mut ServerCall<'_, '_>, sentinels: &SentinelView<'_>) {
+fn info_cache(call: &mut ServerCall<'_, '_>, sentinels: &SentinelView<'_>, keys: Vec<crate::info::KeyCount>) {
     let args = call.args;
     let view = sentinels.view;
     let known = args.rest(2).contains(&view.name.as_bytes());
-    let own = known.then(|| info::text(call, &[], false));
+    let own = known.then(|| info::text(call, &[], (keys, false)));
     let mut reply = call.reply();
     let Some(own) = own else { return reply.array(0) };
     reply.array(2);

@@ -85,6 +85,8 @@ struct InboxState {
     served: bool,
     /// More came than the output limit allows: the connection must go.
     overflown: bool,
+    /// The client is being closed for a gap, and must get no message from behind that.
+    is_sealed: bool,
 }
 
 /// Output that other connections have left for one client, in the order in which it was sent: push messages, MONITOR
@@ -114,7 +116,7 @@ impl Inbox {
     pub fn push(&self, message: &mut Message, unsent: usize, limit: usize, hold: ReplyWait) -> bool {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
-        if inner.overflown {
+        if inner.overflown || inner.is_sealed {
             return false;
         }
         let size = message.len();
@@ -143,6 +145,11 @@ impl Inbox {
         inner.served = true;
         inner.hold = inner.hold.and(hold);
         !self.filled.swap(true, Release)
+    }
+
+    /// Refuses all further messages. The reply of a blocked call still comes.
+    pub(crate) fn seal(&self) {
+        self.inner.lock().is_sealed = true;
     }
 
     /// True if the inbox is not empty.
@@ -189,8 +196,10 @@ impl Inbox {
     }
 
     fn drain_inner(inner: &mut InboxState, output: &mut Output, mut shared: impl FnMut(&mut Output, Bytes)) {
-        if !inner.hold.is_nothing() {
-            output.hold(output.buffer.len(), std::mem::take(&mut inner.hold));
+        let (hold, is_empty) =
+            (std::mem::take(&mut inner.hold), inner.frames.is_empty() && inner.shared.is_empty());
+        if !hold.is_nothing() && !is_empty {
+            output.hold(output.buffer.len(), hold);
         }
         if inner.shared.is_empty() {
             output.append(&mut inner.frames);

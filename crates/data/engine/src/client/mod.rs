@@ -281,6 +281,8 @@ pub struct Client {
     pub parked: Mutex<Option<Arc<dyn Blocked>>>,
     /// The address of another node's client whose calls this session runs.
     forwarded_addr: OnceLock<String>,
+    /// True once the client is known to have closed its side.
+    has_left: AtomicBool,
     /// Callback that closes a connection that has no task of its own.
     cutter: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -339,8 +341,18 @@ impl Client {
             commands: AtomicU64::new(0),
             parked: Mutex::default(),
             forwarded_addr: OnceLock::new(),
+            has_left: AtomicBool::new(false),
             cutter: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn note_left(&self) {
+        self.has_left.store(true, Release);
+    }
+
+    #[inline]
+    pub(crate) fn has_left(&self) -> bool {
+        self.has_left.load(Acquire)
     }
 
     /// Sets the callback that closes the connection if no task reads its mailbox.

@@ -102,6 +102,14 @@ impl Output {
         true
     }
 
+    /// Takes back the reply that begins at `position` of `buffer`. A hold belongs to its reply, so it ends too.
+    #[inline]
+    pub(crate) fn truncate(&mut self, position: usize) {
+        self.buffer.truncate(position);
+        let end = self.end();
+        while self.holds.pop_back_if(|(offset, _)| *offset >= end).is_some() {}
+    }
+
     /// Appends `frames` to the output. If the output is empty the two buffers are swapped; `frames` keeps memory for
     /// reuse either way.
     pub fn append(&mut self, frames: &mut Vec<u8>) {

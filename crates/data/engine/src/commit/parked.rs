@@ -25,9 +25,9 @@ pub(crate) struct ParkedCall {
     pub(crate) words: Vec<Box<[u8]>>,
     /// True if `words` differ from the request, in which some meant "as of now".
     pub(crate) is_resolved: bool,
+    /// The state of its session, for the thread that serves it.
     pub(crate) db: usize,
     pub(crate) resp3: bool,
-    /// True if CLIENT REPLY has asked for no reply to it.
     pub(crate) is_muted: bool,
     /// User whose rights apply; none: no limits.
     pub(crate) user: Option<Box<[u8]>>,
@@ -55,11 +55,6 @@ pub(crate) struct CallState {
 }
 
 impl CallState {
-    /// True if other clients' writes must pass the call over.
-    pub(crate) fn is_withdrawn(&self) -> bool {
-        self.is_withdrawn.load(Acquire)
-    }
-
     /// True if the call has not ended, and no thread runs it just now.
     pub(crate) fn is_waiting(&self) -> bool {
         self.phase.load(Acquire) == WAITING
@@ -114,6 +109,11 @@ impl Blocked for ParkedCall {
 }
 
 impl ParkedCall {
+    /// True if the call must take nothing any more, because it is about to end or its client has left.
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.state.is_withdrawn.load(Acquire) || self.client.has_left()
+    }
+
     pub(crate) fn with_args<T>(&self, run: impl FnOnce(&Args<'_>) -> T) -> T {
         let words: Vec<&[u8]> = self.words.iter().map(|word| &**word).collect();
         run(&Args::new(&words))

@@ -366,18 +366,26 @@ impl Core {
         }
     }
 
-    /// Closes the chosen clients without running further requests. Those that have begun get their replies first.
+    /// Closes the chosen clients as a stop does: each gets the replies to its whole pipeline, and the end of its connection with them.
+    /// It gets no further message.
     #[doc(hidden)]
     pub fn send_away(&self, is_chosen: impl Fn(&Client) -> bool) {
-        let deadline = std::time::Instant::now();
-        let limits = DrainLimits {
-            deadline,
-            give_up: deadline + std::time::Duration::from(self.values().ha.timing.handover),
-        };
-        let exempt = flag::SENTINEL | flag::REPLICA | flag::INTERNAL | flag::SHUTS_DOWN | flag::DRAINING;
+        self.close_within(self.values().ha.drain_timeout, is_chosen);
+    }
+
+    /// Like `send_away`, but no request begins after `time`. Zero is for clients whose requests cannot or must not run.
+    #[doc(hidden)]
+    pub fn close_within(&self, time: std::time::Duration, is_chosen: impl Fn(&Client) -> bool) {
+        let (now, grace) =
+            (std::time::Instant::now(), std::time::Duration::from(self.values().ha.timing.handover));
+        let mut exempt = flag::SENTINEL | flag::REPLICA | flag::INTERNAL | flag::SHUTS_DOWN;
+        exempt |= if time.is_zero() { 0 } else { flag::DRAINING };
         for client in self.clients.iter().filter(|client| !client.has(exempt) && is_chosen(client)) {
+            // Another node sends no pipeline on a connection on which it listens.
+            let deadline = if client.has(flag::NODE) { now } else { now + time };
+            client.inbox.seal();
             client.set(flag::DRAINING, true);
-            client.mailbox.post(Mail::Drain(limits));
+            client.mailbox.post(Mail::Drain(DrainLimits { deadline, give_up: deadline + grace }));
         }
     }
 

@@ -139,7 +139,7 @@ pub struct Hub {
     monitors: CacheAligned<RwLock<Vec<Arc<Client>>>>,
     /// True if `monitors` is not empty.
     monitored: AtomicBool,
-    taps: CacheAligned<RwLock<Subscribers>>,
+    taps: CacheAligned<RwLock<taps::Taps>>,
     /// True if `taps` is not empty.
     is_tapped: AtomicBool,
     /// See `order_events`.

@@ -144,7 +144,9 @@ impl Scripts {
         self.generation.load(Relaxed)
     }
 
-    pub(crate) fn get(&self, sha: &str) -> Option<Arc<Script>> {
+    /// Returns the script with this hash, in lower case.
+    #[doc(hidden)]
+    pub fn get(&self, sha: &str) -> Option<Arc<Script>> {
         self.known.read().get(sha).cloned()
     }
 

@@ -1,9 +1,9 @@
 //! Setup and cleanup of a batch, and the statistics of its commands.
 
+use super::open_call::BlockedCall;
 use super::{Batch, Origin, RunStatus, Session, StatsSlot};
 use crate::admission::situation::Situation;
 use crate::client::flag;
-use crate::commit::parked::ParkedCall;
 use crate::monitoring::hotkeys::CallCost;
 use crate::monitoring::slowlog::{SlowLog, SlowLogLimits, without_secrets};
 use crate::pubsub::Caller;
@@ -167,9 +167,9 @@ impl Session {
         if self.core.hub.is_monitored() {
             self.show(command, args, Caller::Client);
         }
-        if self.is_parked() {
+        if let Some(blocked) = self.open.blocked_mut() {
             // Counted when it ends.
-            self.blocked.note_spent(now.saturating_sub(started));
+            blocked.spent = now.saturating_sub(started);
             return now;
         }
         let nanos = batch.clock.delta_as_nanos(started, now);
@@ -209,11 +209,17 @@ impl Session {
     }
 
     /// Counts a parked call that has ended, with an error if `failed`. The time it waited is not counted.
-    pub(super) fn account_parked(&self, call: &ParkedCall, failed: Option<&str>, stats_slot: StatsSlot<'_>) {
+    pub(super) fn account_parked(
+        &self,
+        blocked: &BlockedCall,
+        failed: Option<&str>,
+        stats_slot: StatsSlot<'_>,
+    ) {
+        let BlockedCall { call, spent, .. } = blocked;
         let StatsSlot { worker, values, clock } = stats_slot;
         let (stats, id) = (&self.core.stats, call.command.id);
-        let nanos = clock.delta_as_nanos(0, self.blocked.spent());
-        stats.ran(worker, id, self.blocked.spent(), values.latency_tracking.then_some(nanos));
+        let nanos = clock.delta_as_nanos(0, *spent);
+        stats.ran(worker, id, *spent, values.latency_tracking.then_some(nanos));
         if let Some(text) = failed {
             stats.failed(worker, id, text);
         }

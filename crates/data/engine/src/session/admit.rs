@@ -1,6 +1,7 @@
 //! Admission of calls: login, rights and transaction of the client are checked here, the state of the server by the rules in
 //! `admission`, and the node that has to run the call is chosen by the host.
 
+use super::open_call::CallWait;
 use super::{Batch, RunStatus, Session};
 use crate::admission::AdmissionVerdict;
 use crate::admission::errors::{IMPORT_OPEN, NO_MULTI, NOAUTH, TOO_MANY, subscribers_only};
@@ -197,11 +198,11 @@ impl Session {
             AdmissionVerdict::Refuse(error) => return Err(error.clone()),
             AdmissionVerdict::RefuseForDisk => self.core.refusal.error().map_or(Ok(()), Err)?,
             AdmissionVerdict::RefuseSubscriber => return Err(subscribers_only(command.full_name)),
-            AdmissionVerdict::AwaitHandover => self.waits.await_handover(),
+            AdmissionVerdict::AwaitHandover => self.begin_wait(CallWait::Handover),
             AdmissionVerdict::AwaitImport if self.postpone(IMPORT_PATIENCE_MS, 1) => {}
             AdmissionVerdict::AwaitImport => return Err(IMPORT_OPEN),
             AdmissionVerdict::AwaitPause => {
-                self.pause(self.pause_end());
+                self.pause_end().into_iter().for_each(|until| self.begin_wait(CallWait::Pause(until)));
                 self.client.last_command.store(command.id + 1, Relaxed);
             }
         }
@@ -215,9 +216,16 @@ impl Session {
     /// Admits a command on the Sentinel port, which works whatever state the data are in.
     #[cold]
     fn admit_sentinel(&self, command: &Command) -> Result<Admission, CommandError> {
-        let is_confused =
-            self.subscriber.is_subscribed() && !self.resp3 && command.needs.intersects(Needs::REPLY);
-        if is_confused { Err(subscribers_only(command.full_name)) } else { Ok(Admission::Run) }
+        if self.is_refused_as_subscriber(command) {
+            Err(subscribers_only(command.full_name))
+        } else {
+            Ok(Admission::Run)
+        }
+    }
+
+    /// True if the client could take the reply to this command for a message.
+    pub(super) fn is_refused_as_subscriber(&self, command: &Command) -> bool {
+        self.subscriber.is_subscribed() && !self.resp3 && command.needs.intersects(Needs::REPLY)
     }
 
     /// Returns the preconditions of a command; for EXEC, those of the queued commands too.
@@ -294,7 +302,7 @@ impl Session {
 }
 
 /// True for the commands that run at once inside MULTI instead of being queued: MULTI, EXEC, DISCARD, WATCH, QUIT and RESET.
-fn controls_transaction(command: &Command) -> bool {
+pub(super) fn controls_transaction(command: &Command) -> bool {
     use ConnectionOp::{Quit, Reset};
     use EngineOp::{Discard, Exec, Multi, Watch};
     matches!(

@@ -3,7 +3,8 @@
 //! A call is parked under the locks of its keys. Whoever later signals one of them runs it there and then, under the
 //! same locks, before anybody else can touch the key: clients are served in the order in which they were parked.
 
-use super::{Batch, Flow, ReplyMode, Session, StatsSlot};
+use super::open_call::{BlockedCall, CallWait};
+use super::{Batch, Flow, Session, StatsSlot};
 use crate::admission::errors::{DEMOTED, UNBLOCKED};
 use crate::admission::situation::Situation;
 use crate::client::Mail;
@@ -70,8 +71,27 @@ impl Session {
             let key = ctx.txn.key(bytes);
             ctx.txn.park(&key, call.order, Arc::clone(&call) as Arc<dyn Waiter>);
         }
-        self.blocked.begin(call, &self.core, &self.client);
-        self.blocked.recheck_at(park.again_ms.map(|at| steady_after(at, ctx.now_ms())));
+        let recheck_at = park.again_ms.map(|at| steady_after(at, ctx.now_ms()));
+        self.begin_wait(CallWait::Keys(BlockedCall { call, recheck_at, spent: 0 }));
+    }
+
+    /// Sets or clears the time at which the parked call runs again.
+    fn recheck_at(&mut self, at: Option<i64>) {
+        self.open.blocked_mut().into_iter().for_each(|blocked| blocked.recheck_at = at);
+    }
+
+    /// Runs a parked call again with its user's present rights, on whichever thread. Returns what `call` does.
+    fn call_parked(
+        &self,
+        ctx: &mut Context<'_>,
+        call: &ParkedCall,
+        out: &mut Vec<u8>,
+    ) -> Result<Option<CommandError>, ()> {
+        let Some(text) = call.denial(&self.core) else {
+            return call.with_args(|args| self.call(ctx, call.command, args, call.resp3, out));
+        };
+        Reply::new(out, call.resp3).error(&text);
+        Ok(Some(CommandError::owned(text)))
     }
 
     /// Runs the calls that wait for the signalled keys, in order of arrival, until the keys hold nothing for them.
@@ -122,7 +142,7 @@ impl Session {
             return call.client.mailbox.post(Mail::Recheck);
         }
         self.hold(&mut ctx.txn, &needed);
-        if self.is_refused(call) || call.state.is_withdrawn() {
+        if self.is_refused(call) || call.is_withdrawn() {
             return;
         }
         if call.recorded.as_ref().is_some_and(|recorded| recorded.is_outdated(&self.core)) {
@@ -137,13 +157,7 @@ impl Session {
         let recorded = ctx.txn.effects.is_enabled();
         ctx.txn.effects.enable(self.core.log.is_active());
         let mut frames = Vec::new();
-        let called = match call.denial(&self.core) {
-            Some(text) => {
-                Reply::new(&mut frames, call.resp3).error(&text);
-                Ok(Some(CommandError::owned(text)))
-            }
-            None => call.with_args(|args| self.call(ctx, call.command, args, call.resp3, &mut frames)),
-        };
+        let called = self.call_parked(ctx, call, &mut frames);
         if let Some(park) = ctx.parked.take() {
             // Nothing for it after all: it keeps its place.
             call.state.wait_on();
@@ -190,8 +204,9 @@ impl Session {
 
     /// Unblocks the session and counts its parked call in the statistics, once the reply to that call has arrived.
     pub fn served(&mut self, stats_slot: StatsSlot<'_>) {
-        if let Some(call) = self.blocked.end(&self.core, &self.client) {
-            self.account_parked(&call, call.failed.get().map(String::as_str), stats_slot);
+        if let Some(blocked) = self.end_parked() {
+            self.account_parked(&blocked, blocked.call.failed.get().map(String::as_str), stats_slot);
+            self.reply_mode.step();
         }
     }
 
@@ -199,10 +214,11 @@ impl Session {
     /// deadline has passed. Returns false if a handler panicked, so that the connection must end.
     pub fn timed_out(&mut self, local: &mut WorkerLocal, output: &mut Output) -> bool {
         let now = steady_ms();
-        if self.blocked.take_recheck(now) && !self.recheck(local, output) {
+        let due = self.open.blocked_mut().and_then(|blocked| blocked.recheck_at.take_if(|at| *at <= now));
+        if due.is_some() && !self.recheck(local, output) {
             return false;
         }
-        if self.blocked.call().and_then(|call| call.deadline_ms).is_some_and(|at| at <= now) {
+        if self.open.parked().and_then(|call| call.deadline_ms).is_some_and(|at| at <= now) {
             self.give_up(local, None, output);
         }
         true
@@ -227,7 +243,7 @@ impl Session {
 
     /// The hash slot of the keys that the parked call waits for.
     pub fn parked_slot(&self) -> Option<u16> {
-        let call = self.blocked.call()?;
+        let call = self.open.parked()?;
         call.keys().first().map(|key| redoubt_store::slot_of(key))
     }
 
@@ -244,14 +260,13 @@ impl Session {
     /// Ends the parked call with `error`, or with the timeout reply if there is none. Does nothing if the call has been
     /// served.
     fn give_up(&mut self, local: &mut WorkerLocal, error: Option<&str>, output: &mut Output) {
-        let Some(call) = self.blocked.call().cloned() else { return };
+        let Some(call) = self.open.parked().cloned() else { return };
         if !call.state.give_up() {
             return;
         }
         self.unpark(&call);
-        self.blocked.end(&self.core, &self.client);
         let stats_slot = StatsSlot { worker: local.index, values: &local.values, clock: &local.clock };
-        self.account_parked(&call, error, stats_slot);
+        self.end_parked().inspect(|blocked| self.account_parked(blocked, error, stats_slot));
         let position = output.buffer.len();
         let mut reply = Reply::new(&mut output.buffer, self.resp3);
         match error {
@@ -262,48 +277,43 @@ impl Session {
                 self.hold_reply(output, position, self.core.log.end(), self.core.refusal.append_fails());
             }
         }
-        self.end_late_reply(&call, output, position);
+        self.end_late_call(output, position);
     }
 
-    /// Records the reply of a parked call, which begins at `position`, and takes it back if the client wants none.
-    fn end_late_reply(&mut self, call: &ParkedCall, output: &mut Output, position: usize) {
+    /// Records the reply of a call that was parked, which begins at `position`, and ends the call.
+    fn end_late_call(&mut self, output: &mut Output, position: usize) {
         self.note_late_reply(&output.buffer[position..]);
-        if call.is_muted {
-            output.buffer.truncate(position);
-        }
+        self.end_call(output, position);
     }
 
     /// Returns the deadline of the parked call, by `steady_ms`.
     #[doc(hidden)]
     pub fn parked_deadline(&self) -> Option<i64> {
-        self.blocked.call()?.deadline_ms
+        self.open.parked()?.deadline_ms
     }
 
     /// Returns the words of the parked call, if they differ from its request.
     #[doc(hidden)]
     pub fn resolved_words(&self) -> Option<&[Box<[u8]>]> {
-        self.blocked.call().filter(|call| call.is_resolved).map(|call| &call.words[..])
+        self.open.parked().filter(|call| call.is_resolved).map(|call| &call.words[..])
     }
 
     /// Cancels the parked call and returns its words, so that it can be forwarded. Returns `None` if there is none or
-    /// it was served. The reply mode is that of the call again.
+    /// it was served.
     pub fn take_parked(&mut self) -> Option<Vec<Box<[u8]>>> {
-        let call = self.blocked.call().cloned()?;
+        let call = self.open.parked().cloned()?;
         if !call.state.give_up() {
             return None;
         }
-        self.blocked.end(&self.core, &self.client);
+        self.end_parked();
         self.unpark(&call);
-        if call.is_muted {
-            self.reply_mode.skip(ReplyMode::SkipNext);
-        }
         Some(call.words.clone())
     }
 
     /// Runs the parked call again, because a stream that it needs was removed while nobody could run the call. Returns
     /// false if it panicked or its reply is void, so that the connection must end.
     pub fn recheck(&mut self, local: &mut WorkerLocal, output: &mut Output) -> bool {
-        let Some(call) = self.blocked.call().cloned() else { return true };
+        let Some(call) = self.open.parked().cloned() else { return true };
         let (values, core) = (Arc::clone(&local.values), Arc::clone(&self.core));
         let end = output.end();
         let mut batch = Batch::new(&core, &values, local, output);
@@ -316,7 +326,7 @@ impl Session {
         let partitions = call.with_args(|args| self.partitions_of(call.command, args));
         let may_run = |_: &Permit| self.lost_slot().is_none() && self.lock(&mut batch.ctx.txn, partitions);
         let Some(permit) = permit.ok().filter(may_run) else {
-            self.blocked.recheck_at(Some(steady_ms() + RECHECK_AGAIN_MS));
+            self.recheck_at(Some(steady_ms() + RECHECK_AGAIN_MS));
             return true;
         };
         let goes_on = self.recheck_held(&call, permit, &mut batch);
@@ -330,32 +340,33 @@ impl Session {
         if self.is_outdated() {
             return false;
         }
-        if !call.state.begin() {
+        if call.is_withdrawn() || !call.state.begin() {
             return true;
         }
         let position = batch.output.buffer.len();
-        let (ctx, out) = (&mut batch.ctx, &mut batch.output.buffer);
-        let called = call.with_args(|args| self.call(ctx, call.command, args, call.resp3, out));
+        let called = self.call_parked(&mut batch.ctx, call, &mut batch.output.buffer);
         let (goes_on, park) = (called.is_ok(), batch.ctx.parked.take());
         if let Some(park) = park.filter(|_| goes_on) {
             call.again_ms.store(park.again_ms.unwrap_or(i64::MAX), Release);
             call.state.wait_on();
-            self.blocked.recheck_at(park.again_ms.map(|at| steady_after(at, batch.ctx.now_ms())));
+            self.recheck_at(park.again_ms.map(|at| steady_after(at, batch.ctx.now_ms())));
         } else {
             call.state.end();
             call.unpark(&mut batch.ctx.txn);
-            self.blocked.end(&self.core, &self.client);
             let failed = called.ok().flatten().map(|error| error.to_string());
-            self.account_parked(call, failed.as_deref(), batch.stats_slot());
+            self.end_parked()
+                .inspect(|blocked| self.account_parked(blocked, failed.as_deref(), batch.stats_slot()));
         }
         self.commit(permit, batch, position, None);
-        self.end_late_reply(call, batch.output, position);
+        if !self.is_parked() {
+            self.end_late_call(batch.output, position);
+        }
         goes_on
     }
 
     /// Cancels the parked call without a reply, because the connection is gone.
     pub(super) fn abandon_parked(&mut self) {
-        let Some(call) = self.blocked.end(&self.core, &self.client) else { return };
+        let Some(BlockedCall { call, .. }) = self.end_parked() else { return };
         if !call.state.give_up() {
             return;
         }

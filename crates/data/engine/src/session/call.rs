@@ -63,6 +63,35 @@ impl Session {
         true
     }
 
+    /// Calls `look` for a server command with each partition locked in turn, or once in a transaction that holds them. No worker waits
+    /// for a partition that a long call holds.
+    ///
+    /// # Errors
+    /// The status with which the command waits for its turn. It then begins again.
+    #[doc(hidden)]
+    pub fn visit_partitions(
+        &mut self,
+        batch: &mut Batch<'_>,
+        mut look: impl FnMut(&Txn<'_>),
+    ) -> Result<(), RunStatus> {
+        let txn = &mut batch.ctx.txn;
+        if !txn.held().is_empty() {
+            look(txn);
+            return Ok(());
+        }
+        for partition in 0..self.core.keyspace.partitions() {
+            if !batch.ctx.may_block {
+                // Part of a transaction cannot begin again.
+                txn.acquire_one(partition);
+            } else if !self.lock(txn, PartitionSet::of(partition)) {
+                return Err(self.wait_turn(self.core.keyspace.all_partitions()));
+            }
+            look(txn);
+            txn.release();
+        }
+        Ok(())
+    }
+
     /// Partitions of all keys of a call.
     pub(super) fn partitions_of(&self, command: &Command, args: &Args<'_>) -> PartitionSet {
         let space = &self.core.keyspace;
@@ -311,6 +340,12 @@ impl Session {
     ) -> RunStatus {
         if !self.has_begun() {
             batch.ctx.txn.release();
+        }
+        if self.core.slots.is_some()
+            && matches!(command.spec.run, Run::Engine(_))
+            && let Some(status) = self.await_scripts(command, args, batch)
+        {
+            return status;
         }
         if let Run::Server(op) = command.spec.run
             && command.spec.flags.any(Flags::WRITE.with(internal::ALL_PARTITIONS))

@@ -195,7 +195,8 @@ impl Session {
     pub(super) fn hold_reply(&self, output: &mut Output, position: usize, offset: u64, spares_disk: bool) {
         let held = self.core.log.held(offset);
         let held = if spares_disk { held.sparing(ReleaseSource::Disk) } else { held };
-        if !self.core.log.released().frees(held) {
+        // A call that is parked has no reply yet. That gets a hold of its own.
+        if output.buffer.len() > position && !self.core.log.released().frees(held) {
             output.hold(position, held);
         }
     }

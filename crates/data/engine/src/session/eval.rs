@@ -102,7 +102,7 @@ impl Session {
         Ok(RunStatus::Done)
     }
 
-    /// For EVALSHA or EVALSHA_RO of a cached script, returns the equivalent command (EVAL or EVAL_RO) and the script, if the user
+    /// For EVALSHA or EVALSHA_RO of a cached script, returns the equivalent command (EVAL or EVAL_RO) and the script, if the client
     /// may call both.
     pub fn script_by_hash(
         &self,
@@ -116,7 +116,9 @@ impl Session {
         };
         // Another node checks the call that it gets, and must come to the same verdict.
         let equivalent = redoubt_commands::table::find(&Args::new(&[by_text])).ok()?;
-        if !(self.may_call(command, args) && self.may_call(equivalent, args)) {
+        let is_disabled =
+            self.core.renamed.as_ref().is_some_and(|renamed| renamed.name_of(by_text).is_none());
+        if is_disabled || !(self.may_call(command, args) && self.may_call(equivalent, args)) {
             return None;
         }
         let sha = String::from_utf8(args.get(1).to_ascii_lowercase()).unwrap_or_default();

@@ -82,7 +82,7 @@ impl Session {
     ) -> RunStatus {
         // The call is counted when it ends.
         self.ran = None;
-        self.show_held();
+        self.show_wait();
         let (core, long) = (&self.core, self.long.as_mut().expect("the call has left"));
         let mut is_busy = false;
         if long.kind != CallKind::Waiter {
@@ -141,6 +141,6 @@ impl Session {
     pub(super) fn end_long_call(&mut self) {
         self.long = None;
         self.script.abandon();
-        self.show_held();
+        self.show_wait();
     }
 }

@@ -1,7 +1,7 @@
 //! One client's session: its state as commands see it, and the execution of its requests.
 //!
-//! The state is in parts, each with a type and a file of its own: `transaction`, `subscriber`, `tracking`, `blocked_call`,
-//! `script`, `waits`, `stream`, `reply_mode`. Each keeps its fields to itself. The way of a request is in the others: `run` plans a batch and calls handlers, `admit` says whether a command may run now, `commit` tells
+//! The state is in parts, each with a type and a file of its own: `transaction`, `subscriber`, `tracking`, `open_call`,
+//! `script`, `stream`, `reply_mode`. Each keeps its fields to itself. The way of a request is in the others: `run` plans a batch and calls handlers, `admit` says whether a command may run now, `commit` tells
 //! what it has changed, `blocking` parks calls and serves them, `exec` and `script` run other commands, `long_call`
 //! takes a call to the pool.
 //!
@@ -9,7 +9,6 @@
 
 mod account;
 mod admit;
-mod blocked_call;
 mod blocking;
 mod call;
 mod commit;
@@ -20,6 +19,8 @@ pub mod interpreter;
 mod key_slot;
 pub mod local;
 mod long_call;
+mod missing_scripts;
+mod open_call;
 mod publish;
 mod recording;
 mod reply_mode;
@@ -31,7 +32,6 @@ mod stream;
 mod subscriber;
 mod tracking;
 mod transaction;
-mod waits;
 
 pub use admit::Admission;
 pub use reply_mode::ReplyMode;
@@ -39,6 +39,8 @@ pub use rights::Rights;
 pub(crate) use stream::CommandStream;
 pub use stream::{Fault, Origin, StreamProgress};
 pub use subscriber::SubscriberState;
+#[doc(hidden)]
+pub use tracking::ForwardedRead;
 pub use tracking::{ClientTracking, TrackingMode, TrackingState};
 pub use transaction::{Multi, QueuedCommand, Transaction};
 
@@ -49,8 +51,8 @@ use crate::commit::recorded::RecordedCall;
 use crate::core::Core;
 use crate::pubsub::{Delivery, Hub};
 use crate::session::local::WorkerLocal;
-use blocked_call::BlockedCall;
 use long_call::LongCall;
+use open_call::OpenCall;
 use redoubt_clock::unix_ms;
 use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_commands::operation::ServerOp;
@@ -63,7 +65,6 @@ use script::ScriptProgress;
 use std::cell::{Cell, RefCell, RefMut};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use waits::SessionWaits;
 
 /// Result of trying to run a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,6 +157,18 @@ pub trait Host {
         false
     }
 
+    /// Returns the work that looks for these scripts on the other nodes of a cluster, and adds those that it finds to the script
+    /// cache. With `is_patient` it waits for a failover, and fails if a shard that may have one of them stays silent.
+    #[doc(hidden)]
+    #[allow(clippy::type_complexity, reason = "a name for it would be one more export")]
+    fn script_search(
+        &self,
+        _hashes: Vec<String>,
+        _is_patient: bool,
+    ) -> Option<Box<dyn FnOnce() -> Result<(), CommandError> + Send>> {
+        None
+    }
+
     /// Returns connections to all shards, in a cluster.
     fn shards(&self) -> Option<Arc<dyn redoubt_commands::search_call::ShardCaller>> {
         None
@@ -232,9 +245,8 @@ pub struct Session {
     transaction: Transaction,
     subscriber: SubscriberState,
     tracking: ClientTracking,
-    blocked: BlockedCall,
+    open: OpenCall,
     script: ScriptProgress,
-    waits: SessionWaits,
     /// Its commands come from a stream, not from a client.
     stream: Option<Box<CommandStream>>,
     /// The call that is in the pool.
@@ -247,6 +259,8 @@ pub struct Session {
     written: Cell<u64>,
     /// The id of the client on the node that forwards it, if it has CLIENT TRACKING NOLOOP there. Otherwise 0.
     no_loop: u64,
+    /// True if the node that forwards the client sends a script without keys to the slot of its arguments.
+    places_scripts: bool,
     /// The running, parked or next request, if another node forwards the client and its outcomes go into the log.
     recorded: Option<RecordedCall>,
     /// True if that request has committed effects, has run or was parked.
@@ -275,15 +289,15 @@ impl Session {
             transaction: Transaction::default(),
             subscriber: SubscriberState::new(hub),
             tracking: ClientTracking::default(),
-            blocked: BlockedCall::default(),
+            open: OpenCall::default(),
             script: ScriptProgress::default(),
-            waits: SessionWaits::default(),
             stream: None,
             long: None,
             may_leave: false,
             ran: None,
             written: Cell::new(0),
             no_loop: 0,
+            places_scripts: false,
             recorded: None,
             is_recorded_done: false,
             needs_record: false,
@@ -448,15 +462,15 @@ impl Session {
         &mut self.tracking
     }
 
-    /// True if every call concerns the session, also one that another node runs.
+    /// True if the next call concerns the session, also if another node runs it.
     pub fn sees_every_call(&self) -> bool {
         !self.authenticated
             || self.multi().is_some()
             || self.subscriber.is_restricted()
-            || self.tracking.options().is_some()
-            || self.mutes()
-            // A call whose job has run on another thread comes for its reply, also if its slot has moved since.
-            || self.awaits_job()
+            || self.tracking.options().is_some_and(|options| options.is_told)
+            || matches!(self.reply_mode, ReplyMode::SkipThis | ReplyMode::SkipNext)
+            || self.open.exists()
+            || !self.has_current_rights()
     }
 
     /// The open MULTI.
@@ -508,7 +522,6 @@ impl Session {
         self.client.name.lock().clear();
         self.client.set(flag::NO_EVICT, false);
         self.client.set(flag::NO_TOUCH, false);
-        self.waits.end_postponement();
         self.authenticated = authenticated;
     }
 
@@ -519,9 +532,7 @@ impl Session {
             std::process::abort();
         }
         self.abandon_parked();
-        self.pause(None);
-        self.set_job(None);
-        self.end_word();
+        self.forget_call();
         self.leave_channels();
         self.track(None);
         self.unwatch_all();

@@ -38,7 +38,7 @@ impl Session {
     pub fn unanswered_since(&self) -> Option<u64> {
         // First: a call that still waits afterwards is recorded behind this offset.
         let end = self.core.log.end();
-        self.blocked.call().is_none_or(|call| call.state.is_waiting()).then_some(end)
+        self.open.parked().is_none_or(|call| call.state.is_waiting()).then_some(end)
     }
 
     /// Gives the next request its number. One that had to wait keeps it.

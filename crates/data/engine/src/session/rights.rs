@@ -2,14 +2,16 @@
 //! initially is.
 
 use super::Session;
+use super::admit::controls_transaction;
 use crate::client::flag;
 use crate::pubsub::ChannelKind;
 use redoubt_acl::{DEFAULT, Denial, DenialContext, User};
-use redoubt_commands::operation::{ReplicationOp, ServerOp};
+use redoubt_commands::operation::{EngineOp, ReplicationOp, ServerOp};
 use redoubt_commands::spec::{Flags, Run};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError, Context};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// A client's ACL user, cached since the last change of users.
 #[derive(Clone, Default)]
@@ -53,6 +55,12 @@ impl Session {
         if self.rights.generation != generation {
             self.look_up_rights(generation);
         }
+    }
+
+    /// True unless users may have changed since the session has last looked.
+    #[inline]
+    pub(super) fn has_current_rights(&self) -> bool {
+        self.rights.generation == self.core.generation.load(Relaxed)
     }
 
     #[cold]
@@ -112,12 +120,19 @@ impl Session {
         }
     }
 
-    /// True for a command between nodes on a connection that a node has given the rights of its client. The verb's row decides then.
+    /// True for a call on a forwarded session whose rights are not this node's to check. A command between nodes has those of its
+    /// verb's row. A transaction was queued on the client's node, and EXEC checks each of its commands again.
     #[cold]
     fn is_from_forwarder(&self, command: &Command, args: &Args<'_>) -> bool {
-        matches!(command.spec.run, Run::Server(ServerOp::Replication(ReplicationOp::Replconf)))
-            && self.client.has(flag::FORWARDED)
-            && ["redoubt", "redoubt-unblock"].iter().any(|option| args.len() > 1 && args.is(1, option))
+        let is_queued = self.multi().is_some() && !controls_transaction(command);
+        self.client.has(flag::FORWARDED)
+            && match command.spec.run {
+                Run::Server(ServerOp::Replication(ReplicationOp::Replconf)) => {
+                    ["redoubt", "redoubt-unblock"].iter().any(|option| args.len() > 1 && args.is(1, option))
+                }
+                Run::Engine(EngineOp::Multi) => true,
+                _ => is_queued,
+            }
     }
 
     /// Records an ACL denial in the ACL log and returns the text of its error message.

@@ -5,7 +5,8 @@
 
 use super::account::about_bytes;
 use super::key_slot::says_where;
-use super::{Batch, Flow, Host, RunStatus, Session, StreamProgress};
+use super::{Batch, Flow, Host, Multi, RunStatus, Session, StreamProgress};
+use crate::client::flag;
 use crate::client::output::{FLUSH_BYTES, Output};
 use crate::commit::permit::Permit;
 use crate::commit::stages::{CallStage, reach};
@@ -104,9 +105,6 @@ impl Session {
             if step == RunStatus::Long {
                 self.long.iter_mut().for_each(|long| long.spent = batch.clock.raw().saturating_sub(started));
                 return (index, Flow::Long);
-            }
-            if step != RunStatus::NotYet {
-                self.waits.end_postponement();
             }
             let mut reply = batch.output.buffer.len().saturating_sub(position) as u64;
             if !batch.shared_strings.is_empty() {
@@ -241,24 +239,22 @@ impl Session {
         if self.records_outcomes() {
             self.end_recorded(step, batch.output.buffer.get(position..).unwrap_or_default());
         }
-        if self.mutes() {
-            self.mute(plan, step, position, batch);
+        match step {
+            RunStatus::Done | RunStatus::Close if self.mutes() => self.end_muted(plan, position, batch),
+            RunStatus::Done | RunStatus::Close | RunStatus::Forward => self.forget_call(),
+            RunStatus::Parked | RunStatus::NotYet | RunStatus::Long => {}
         }
         step
     }
 
-    /// Takes back the reply that begins at `position` of the output, if the client wants none.
+    /// Ends a call whose client wants no reply, which begins at `position` of the output.
     #[cold]
-    fn mute(&mut self, plan: &PlannedRequest<'_>, step: RunStatus, position: usize, batch: &mut Batch<'_>) {
+    fn end_muted(&mut self, plan: &PlannedRequest<'_>, position: usize, batch: &mut Batch<'_>) {
         // Confirmations of subscriptions are pushes, not replies.
         let pushes = Flags::PUBSUB.with(Flags::NOSCRIPT);
         let subscribes = plan.command.is_some_and(|command| command.spec.flags.has(pushes));
-        if !matches!(step, RunStatus::NotYet | RunStatus::Forward | RunStatus::Long)
-            && self.reply_mode.step()
-            && !subscribes
-        {
-            batch.output.buffer.truncate(position);
-        }
+        let position = if subscribes { batch.output.buffer.len() } else { position };
+        self.end_call(batch.output, position);
     }
 
     /// Resolves subcommands, checks the arity and the rules of admission, then runs or queues.
@@ -313,6 +309,12 @@ impl Session {
                 text = format!("EXECABORT Transaction discarded because of: {why}");
             }
         } else {
+            // A forwarded transaction is one unit: its commands are on their way, and must not run without it.
+            let is_multi =
+                command.is_some_and(|command| matches!(command.spec.run, Run::Engine(EngineOp::Multi)));
+            if is_multi && self.client.has(flag::FORWARDED) {
+                self.transaction.open(Multi::default(), &self.client);
+            }
             self.transaction.doom();
         }
         self.core.stats.rejected(batch.worker, command.map(|command| command.id), &text);

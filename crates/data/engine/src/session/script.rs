@@ -1,9 +1,11 @@
 //! Running a script: it is a transaction over its keys, or over all where it could touch others. It runs in slices, the
 //! first on its worker and the others in the pool, and keeps its interpreter and its stack between them.
 
-use super::key_slot::slot_of_call;
+use super::key_slot::{slot_of_call, slot_of_pattern};
 use super::{Batch, OpResult, RunStatus, Session};
-use crate::admission::errors::{FOREIGN_KEY, IMPORT_OPEN, MASTERDOWN, READ_ONLY, refusal_padding};
+use crate::admission::errors::{
+    ACROSS_SHARDS, FOREIGN_KEY, IMPORT_OPEN, MASTERDOWN, READ_ONLY, refusal_padding,
+};
 use crate::admission::situation::Situation;
 use crate::admission::{AdmissionVerdict, decide};
 use crate::client::flag;
@@ -106,10 +108,14 @@ impl Session {
         }
         check_flags(script.flags, read_only, permit)?;
         let slots = self.core.slots.as_ref().filter(|_| self.stream.is_none());
+        // In a transaction, other commands may have decided where it runs.
+        let placed = || self.slot_of_script(self.ran.filter(|_| batch.ctx.may_block)?, words);
         let limits = ScriptLimits {
             refuses_writes: read_only || script.flags.no_writes,
             allows_oom: script.flags.allow_oom,
-            slots: slots.map(|slots| Box::new((slots.snapshot(), keys.first().map(|key| slot_of(key))))),
+            slots: slots.map(|slots| {
+                Box::new((slots.snapshot(), keys.first().map(|key| slot_of(key)).or_else(placed)))
+            }),
         };
         let interpreter = Interpreter::take(&self.core).map_err(CommandError::owned)?;
         interpreter.activity.begin(permit.has_written());
@@ -294,10 +300,10 @@ impl SessionScriptHost<'_, '_> {
         let ignored = if self.limits.allows_oom { Needs::MEMORY } else { Needs::empty() };
         session.check_permit(self.permit, command.needs - ignored)?;
         if let Some((slots, own)) = self.limits.slots.as_deref() {
-            if session.client.has(crate::client::flag::ONE_SERVER) && command.concerns_all_shards() {
-                return Err(crate::admission::errors::ACROSS_SHARDS);
-            }
-            let slot = slot_of_call(command.spec, args).map_err(|_| FOREIGN_KEY)?;
+            let slot = match session.client.has(flag::ONE_SERVER) && command.concerns_all_shards() {
+                true => Some(slot_of_pattern(command, args).ok_or(ACROSS_SHARDS)?),
+                false => slot_of_call(command.spec, args).map_err(|_| FOREIGN_KEY)?,
+            };
             if slot != *own && slot.is_some_and(|slot| !slots.has(slot)) {
                 return Err(FOREIGN_KEY);
             }

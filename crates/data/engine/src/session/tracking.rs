@@ -41,10 +41,67 @@ pub struct TrackingState {
 }
 
 /// Keys of a forwarded read, kept for client-side cache tracking until the reply arrives.
-struct ForwardedRead {
+pub struct ForwardedRead {
+    client: u64,
     keys: Vec<Box<[u8]>>,
     /// Number of invalidation messages sent to the client before the read.
     told: usize,
+}
+
+impl ForwardedRead {
+    /// Tracks the keys of a call that goes to another node without passing the session, if the client's mode asks for that.
+    pub fn begin(session: &Session, command: &Command, args: &Args<'_>) -> Option<ForwardedRead> {
+        let (active, mut read) = (session.tracking.0.as_deref()?, None);
+        track_reads(&session.core, (active.client, &active.options), (command, args), Some(&mut read));
+        read
+    }
+
+    /// Notes the reply. The replication stream may have overtaken it, so a client that got an invalidation meanwhile gets another.
+    pub fn end(self, core: &Core) {
+        if core.tracking.told(self.client) != self.told {
+            let keys: Vec<&[u8]> = self.keys.iter().map(|key| &**key).collect();
+            let mut delivery = Delivery::default();
+            core.tracking.tell_again(&mut delivery, &core.clients, self.client, &keys);
+            delivery.wake_all();
+        }
+    }
+}
+
+/// Tracks the keys that a call reads, if the client's tracking mode asks for that. They are added to `forwarded` if another node
+/// runs the call.
+fn track_reads(
+    core: &Core,
+    (client, options): (u64, &TrackingState),
+    (command, args): (&Command, &Args<'_>),
+    forwarded: Option<&mut Option<ForwardedRead>>,
+) {
+    let is_wanted = match options.wanted {
+        TrackingMode::Read => true,
+        TrackingMode::OptIn => options.is_told,
+        TrackingMode::OptOut => !options.is_told,
+        TrackingMode::Broadcast => forwarded.is_some(),
+    };
+    // The calls of a script count. Those that it makes on another node are not known here, so its keys stand for them.
+    let reads = match command.spec.run {
+        Run::Engine(EngineOp::Script(_)) => forwarded.is_some(),
+        _ => command.spec.flags.has(Flags::READONLY),
+    };
+    let mut keys = KeyList::new();
+    if !is_wanted || !reads || keys_of(command.spec, args, &mut keys).is_err() || keys.is_empty() {
+        return;
+    }
+    let keys = || keys.iter().map(|key| args.get(key.index));
+    if let Some(forwarded) = forwarded {
+        let read = forwarded.get_or_insert_with(|| ForwardedRead {
+            client,
+            keys: Vec::new(),
+            told: core.tracking.told(client),
+        });
+        read.keys.extend(keys().map(Box::from));
+    }
+    if options.wanted != TrackingMode::Broadcast {
+        keys().for_each(|key| core.tracking.remember(key, client));
+    }
 }
 
 /// The state of a client with CLIENT TRACKING on.
@@ -88,33 +145,10 @@ impl ClientTracking {
         Ok(())
     }
 
-    /// Tracks the keys that a call reads, if the client's tracking mode asks for that. `is_forwarded`: another node runs the
-    /// call and has yet to answer.
+    /// Tracks the keys that a call reads. `is_forwarded`: another node runs the call and has yet to answer.
     pub(super) fn note_reads(&mut self, core: &Core, command: &Command, args: &Args<'_>, is_forwarded: bool) {
-        let Some(ActiveTracking { client, options, forwarded }) = self.0.as_deref_mut() else { return };
-        let is_wanted = match options.wanted {
-            TrackingMode::Read => true,
-            TrackingMode::OptIn => options.is_told,
-            TrackingMode::OptOut => !options.is_told,
-            TrackingMode::Broadcast => is_forwarded,
-        };
-        // The calls of a script count. Those that it makes on another node are not known here, so its keys stand for them.
-        let reads = match command.spec.run {
-            Run::Engine(EngineOp::Script(_)) => is_forwarded,
-            _ => command.spec.flags.has(Flags::READONLY),
-        };
-        let mut keys = KeyList::new();
-        if !is_wanted || !reads || keys_of(command.spec, args, &mut keys).is_err() {
-            return;
-        }
-        let keys = || keys.iter().map(|key| args.get(key.index));
-        if is_forwarded {
-            let read = forwarded
-                .get_or_insert_with(|| ForwardedRead { keys: Vec::new(), told: core.tracking.told(*client) });
-            read.keys.extend(keys().map(Box::from));
-        }
-        if options.wanted != TrackingMode::Broadcast {
-            keys().for_each(|key| core.tracking.remember(key, *client));
+        if let Some(ActiveTracking { client, options, forwarded }) = self.0.as_deref_mut() {
+            track_reads(core, (*client, options), (command, args), is_forwarded.then_some(forwarded));
         }
     }
 
@@ -127,19 +161,13 @@ impl ClientTracking {
         }
     }
 
-    /// Notes that a forwarded call was answered. The replication stream may have overtaken the reply, so a client that got an
-    /// invalidation meanwhile gets another.
+    /// Notes that the forwarded call which the session has last seen was answered.
     pub fn note_answer(&mut self, core: &Core) {
-        let Some(active) = &mut self.0 else { return };
-        let Some(read) =
-            active.forwarded.take().filter(|read| core.tracking.told(active.client) != read.told)
-        else {
-            return;
-        };
-        let keys: Vec<&[u8]> = read.keys.iter().map(|key| &**key).collect();
-        let mut delivery = Delivery::default();
-        core.tracking.tell_again(&mut delivery, &core.clients, active.client, &keys);
-        delivery.wake_all();
+        self.0
+            .as_mut()
+            .and_then(|active| active.forwarded.take())
+            .into_iter()
+            .for_each(|read| read.end(core));
     }
 }
 

@@ -247,7 +247,7 @@ fn close_clients(context: &FailoverContext, users: &BTreeSet<Vec<u8>>) {
     tracing::warn!("Logins have changed while this node was away: closing its {} clients", clients.len());
     // Calls that have begun get their replies: one of them may have made the change.
     let ids = BTreeSet::from_iter(clients.iter().map(|client| client.id));
-    context.server.send_away(|client| ids.contains(&client.id));
+    context.server.close_within(std::time::Duration::ZERO, |client| ids.contains(&client.id));
     clients
         .iter()
         .filter(|client| !client.has(flag::DRAINING))

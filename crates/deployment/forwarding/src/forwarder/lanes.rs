@@ -52,6 +52,12 @@ impl ShardLanes {
         self.order.is_empty()
     }
 
+    /// Returns the number of unanswered requests.
+    #[inline]
+    pub(crate) fn len(&self) -> usize {
+        self.order.len()
+    }
+
     /// True unless slots have moved since the oldest unanswered request. Further requests then wait for its reply.
     pub(crate) fn takes_more(&self, topology: &Arc<Topology>) -> bool {
         let is_same = |own: &Arc<Topology>| Arc::ptr_eq(own, topology) || own.slots == topology.slots;
@@ -90,15 +96,15 @@ impl ShardLanes {
         Poll::Pending
     }
 
-    /// Moves the replies that are next in order to `out`, or to the call whose parts they answer.
-    fn merge(&mut self, out: &mut Vec<u8>) {
-        let is_for_client = self.spread.is_none();
-        let out = self.spread.as_mut().map_or(out, |spread| &mut spread.1);
+    /// Moves the replies that are next in order to the call whose parts they answer, or else to `out` if the client wants them.
+    fn merge(&mut self, out: Option<&mut Vec<u8>>) {
+        let is_for_client = self.spread.is_none() && out.is_some();
+        let mut out = self.spread.as_mut().map(|spread| &mut spread.1).or(out);
         while let Some(lane) = self.order.front().map(|number| &mut self.lanes[*number]) {
             let is_whole = matches!(lane.scanner.next(&lane.replies.buffer), Ok(Some(_)));
             // A lane has the start of a reply only if that is too large to wait for.
             let (start, end) = (std::mem::replace(&mut lane.taken, lane.scanner.at()), lane.scanner.at());
-            out.extend_from_slice(&lane.replies.buffer[start..end]);
+            out.iter_mut().for_each(|out| out.extend_from_slice(&lane.replies.buffer[start..end]));
             self.is_within_reply = is_for_client && !is_whole && (self.is_within_reply || start < end);
             if !is_whole {
                 break;
@@ -150,8 +156,8 @@ impl Forwarder {
         let at_once = client.session.client().has(flag::ONE_SERVER);
         let requests = call.next_requests(replies, &self.upstreams.view().topology, at_once, Instant::now());
         if requests.is_empty() {
-            self.reply(client).into_iter().for_each(|mut reply| call.answer(&mut reply));
-            return client.session.tracking_mut().note_answer(&self.context.core);
+            Forwarder::reply(client).into_iter().for_each(|mut reply| call.answer(&mut reply));
+            return self.end_call(client);
         }
         requests.iter().for_each(|(request, traits)| self.send_in_lane(request, *traits));
         self.lanes.spread = Some(Box::new((call, Vec::new())));
@@ -169,7 +175,7 @@ impl Forwarder {
                 ClientSide { session: client.session, state: client.state, output: &mut lane.replies };
             work(number, &mut lane.forwarder, &mut side)
         });
-        self.lanes.merge(&mut client.output.buffer);
+        self.lanes.merge((!client.session.mutes()).then_some(&mut client.output.buffer));
         if self.lanes.is_idle()
             && let Some(spread) = self.lanes.spread.take()
         {

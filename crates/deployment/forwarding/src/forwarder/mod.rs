@@ -9,13 +9,14 @@ use crate::links::WorkerLinks;
 use crate::queue::ReceiveStatus;
 use crate::routing::LATE;
 use crate::state::exec_request;
+use crate::tracked_reads::TrackedReads;
 use crate::upstream::Upstreams;
 use crate::upstream_event::UpstreamEvent;
 use crate::{ForwardingContext, down};
 use lanes::ShardLanes;
 use redoubt_engine::client::flag;
 use redoubt_engine::client::output::Output;
-use redoubt_engine::session::{Multi, ReplyMode, Session};
+use redoubt_engine::session::{Multi, Session};
 use redoubt_resp::Reply;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -61,8 +62,8 @@ pub struct Forwarder {
     pub(crate) context: Arc<ForwardingContext>,
     pub(crate) upstreams: Upstreams,
     pub(crate) exclusive: Option<ExclusiveRequest>,
-    /// The client wants no reply to the exclusive request.
-    pub(crate) is_muted: bool,
+    /// The tracked keys of the unanswered requests in runs.
+    pub(crate) reads: TrackedReads,
     /// Requests for several shards. Either these or those of `upstreams` are under way, never both.
     pub(crate) lanes: ShardLanes,
     /// True for the forwarder of a lane. It watches no keys, and sends its requests over a link even to this node.
@@ -86,7 +87,7 @@ impl Forwarder {
 
     fn over(context: &Arc<ForwardingContext>, upstreams: Upstreams, is_lane: bool) -> Forwarder {
         let (context, lanes) = (Arc::clone(context), ShardLanes::default());
-        Forwarder { context, upstreams, exclusive: None, is_muted: false, lanes, is_lane }
+        Forwarder { context, upstreams, exclusive: None, reads: TrackedReads::default(), lanes, is_lane }
     }
 
     /// True if all requests are answered.
@@ -163,7 +164,12 @@ impl Forwarder {
     /// blocking call has to wait, so it either answers or ends the session.
     #[doc(hidden)]
     pub fn note_half_closed(&self) -> bool {
-        !self.may_block() || self.upstreams.half_close()
+        // Only a WAIT for all shards blocks in lanes. It takes nothing, so it may still be sent.
+        self.lanes
+            .forwarders()
+            .filter(|lane| lane.may_block())
+            .for_each(|lane| _ = lane.upstreams.half_close());
+        !self.upstreams.queue.may_block() || self.upstreams.half_close()
     }
 
     /// Passes CLIENT UNBLOCK on to the node where the client's call waits.
@@ -216,6 +222,21 @@ impl Forwarder {
 
     /// Connects, disconnects or fails requests as the deployment requires. `is_held_up`: the client reads no replies.
     pub fn steer(&mut self, client: &mut ClientSide<'_>, is_held_up: bool) -> Steering {
+        let steering = self.steer_requests(client, is_held_up);
+        if steering == Steering::Stay {
+            self.end_reads();
+        }
+        steering
+    }
+
+    /// Ends the tracked reads whose requests have been answered.
+    #[inline]
+    fn end_reads(&mut self) {
+        self.reads.end_answered(self.upstreams.queue.len() + self.lanes.len(), &self.context.core);
+    }
+
+    #[inline]
+    fn steer_requests(&mut self, client: &mut ClientSide<'_>, is_held_up: bool) -> Steering {
         if !self.steer_lanes(client, is_held_up) {
             return Steering::Close;
         }
@@ -250,6 +271,13 @@ impl Forwarder {
 
     /// Handles an event of `poll`. False if the client must be disconnected.
     pub fn handle(&mut self, event: UpstreamEvent, client: &mut ClientSide<'_>) -> bool {
+        let goes_on = self.take_event(event, client);
+        self.end_reads();
+        goes_on
+    }
+
+    #[inline]
+    fn take_event(&mut self, event: UpstreamEvent, client: &mut ClientSide<'_>) -> bool {
         if let Some(lane) = self.lanes.polled.take() {
             return self.in_lanes(client, |number, forwarder, client| {
                 number != lane || forwarder.handle(event, client)
@@ -384,7 +412,7 @@ impl Forwarder {
         lose_watches(&self.context, client.session);
         if watched && matches!(self.exclusive, Some(ExclusiveRequest::Transaction(_))) && !self.is_idle() {
             self.upstreams.queue.take_back(client.output);
-            self.reply(client).into_iter().for_each(|mut reply| reply.null_array());
+            Forwarder::reply(client).into_iter().for_each(|mut reply| reply.null_array());
         }
         if self.is_idle() {
             self.end_exclusive(false, client);
@@ -392,23 +420,22 @@ impl Forwarder {
     }
 
     /// Returns the writer of the reply to the exclusive request, unless the client wants none.
-    pub(crate) fn reply<'c>(&self, client: &'c mut ClientSide<'_>) -> Option<Reply<'c>> {
-        (!self.is_muted).then(|| Reply::new(&mut client.output.buffer, client.session.resp3()))
+    pub(crate) fn reply<'c>(client: &'c mut ClientSide<'_>) -> Option<Reply<'c>> {
+        (!client.session.mutes()).then(|| Reply::new(&mut client.output.buffer, client.session.resp3()))
     }
 
     /// Returns the unanswered requests, and gives the session back the state that it had before them.
     fn take_back(&mut self, client: &mut ClientSide<'_>) -> Vec<u8> {
         self.upstreams.resume_blocked(client.session);
         let mut requests = self.upstreams.queue.take_back(client.output);
-        if let Some(exclusive) = self.exclusive.take().filter(|_| !requests.is_empty()) {
+        if requests.is_empty() {
+            self.end_exclusive(false, client);
+        } else if let Some(exclusive) = self.exclusive.take() {
             if let ExclusiveRequest::Transaction(multi) = exclusive {
                 client.session.put_multi(multi);
                 requests = exec_request(self.context.core.renamed.as_ref());
             }
             client.session.tracking_mut().note_return();
-            if self.is_muted && !client.session.mutes() {
-                *client.session.reply_mode() = ReplyMode::SkipNext;
-            }
         }
         lose_watches(&self.context, client.session);
         requests
@@ -420,7 +447,7 @@ impl Forwarder {
             None => return,
             Some(ExclusiveRequest::Call) => {}
             // A client that got an error sends no UNWATCH.
-            Some(ExclusiveRequest::Watch) if !succeeded && !self.is_muted => {}
+            Some(ExclusiveRequest::Watch) if !succeeded && !client.session.mutes() => {}
             // Only its reply says where the keys are watched: until then it may go to any primary.
             Some(ExclusiveRequest::Watch) => {
                 client.session.watch_remotely();
@@ -437,6 +464,12 @@ impl Forwarder {
                 }
             }
         }
+        self.end_call(client);
+    }
+
+    /// Ends the call that the session has handed over, once it is answered.
+    pub(crate) fn end_call(&self, client: &mut ClientSide<'_>) {
+        client.session.reply_mode().step();
         client.session.tracking_mut().note_answer(&self.context.core);
     }
 }

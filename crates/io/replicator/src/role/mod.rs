@@ -244,6 +244,7 @@ impl Replication {
         let before = shared.data_end();
         self.begin_epoch(shared, membership, outside.is_some());
         shared.recovery.note_epoch_record(before, shared.data_end());
+        shared.hub.set_leads(true);
         match outside {
             Some(source) => self.link_outside(shared, source),
             None => self.take_writes(shared),
@@ -304,6 +305,7 @@ impl Replication {
         self.copy.lock().change_role();
         *self.deployment.role.lock() = StreamRole::Follows(membership);
         self.drop_feeds(shared);
+        shared.hub.set_leads(false);
         self.start_link(shared, PrimaryAddress::Server(host.to_owned(), port))
     }
 
@@ -319,6 +321,7 @@ impl Replication {
         self.end_link();
         *self.deployment.role.lock() = StreamRole::Rests;
         self.drop_feeds(shared);
+        shared.hub.set_leads(false);
     }
 
     /// Takes another process id. Under the new id nothing is acknowledged and no stream is requested before `allow_replacement` or

@@ -45,6 +45,13 @@ impl ClientConnection {
         }
     }
 
+    /// Has the connection close within these limits, unless it has earlier ones.
+    pub(super) fn limit_drain(&mut self, limits: DrainLimits) {
+        let known = self.drain_limits.get_or_insert_with(|| Box::new(limits));
+        (known.deadline, known.give_up) =
+            (known.deadline.min(limits.deadline), known.give_up.min(limits.give_up));
+    }
+
     /// Returns the present limits, which a second signal can shorten.
     fn time_limits(&self) -> DrainLimits {
         *self.drain_limits.as_deref().expect("the connection drains")

@@ -53,6 +53,22 @@ impl ClientConnection {
         (self.forwarder, self.closing) = (None, true);
     }
 
+    /// Before the connection ends, waits until its call no longer blocks on another node. CLIENT KILL answers only then.
+    pub(super) async fn withdraw_forwarded(&mut self) {
+        let Some(limit) = self.state.shared.ha.as_ref().map(|ha| ha.view().answer_time()) else { return };
+        let Some((forwarder, mut client)) = self.forwarding() else { return };
+        let ended = async {
+            while forwarder.is_blocked() && forwarder.note_half_closed() {
+                let event = poll_fn(|cx| forwarder.poll(cx, true)).await;
+                if !forwarder.handle(event, &mut client) {
+                    break;
+                }
+            }
+        };
+        let _ = tokio::time::timeout(limit, ended).await;
+        self.client.set(flag::BLOCKED, false);
+    }
+
     /// Waits until a client that gets its confirmation is counted by every node, and misses nothing of them. False if that fails.
     pub(super) async fn await_other_nodes(&mut self) -> bool {
         let state = &mut self.state.forwarding;
@@ -204,7 +220,7 @@ impl ClientConnection {
             self.requests.rewind();
             return false;
         }
-        let forwarded = self.command_of(request).filter(|_| flow == Flow::Forward);
+        let forwarded = if flow == Flow::Forward { self.command_of(request) } else { None };
         if let Some(forwarder) = &mut self.forwarder {
             if let Some(command) = forwarded {
                 let words: SmallVec<[&[u8]; 8]> = self.requests.words_of(request).collect();
@@ -217,7 +233,7 @@ impl ClientConnection {
             }
             forwarder.note_local_call();
         }
-        self.discard(request.end, false);
+        self.discard(self.requests.end_of(1).unwrap_or(0), false);
         !self.closing && flow != Flow::Wait
     }
 
@@ -291,7 +307,7 @@ impl ClientConnection {
         let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
         if !self.state.forwarding.forwards(&self.client, &self.worker.local.borrow().values) {
             let error = self.state.forwarding.demoted(&mut self.session).to_string();
-            if !self.session.mutes() {
+            if !self.session.reply_mode().step() {
                 Reply::new(&mut self.replies.output.buffer, false).error(&error);
             }
         } else if self.begin_forwarding()
@@ -300,6 +316,5 @@ impl ClientConnection {
             forwarder.send_parked(&words, slot, &self.session);
             deadline.into_iter().for_each(|at| forwarder.keep_deadline(at, &self.session));
         }
-        self.session.reply_mode().step();
     }
 }

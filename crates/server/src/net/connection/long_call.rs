@@ -1,13 +1,13 @@
 //! A connection whose next request runs in the pool of long calls. It lends its session to the pool, and does nothing but
 //! send earlier replies and watch its socket until the session is back.
 
-use super::{AHEAD_BYTES_MAX, ClientConnection, beginning};
+use super::{AHEAD_BYTES_MAX, ClientConnection, ClientInput, beginning};
 use crate::host::ClientState;
 use redoubt_engine::client::output::Output;
 use redoubt_engine::pool::PoolJob;
 use redoubt_engine::session::local::WorkerLocal;
 use redoubt_engine::session::{Flow, Session};
-use redoubt_resp::{RequestLimits, WordSpan};
+use redoubt_resp::{Reply, RequestLimits, WordSpan};
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -21,6 +21,9 @@ use tokio::sync::oneshot;
 const LAST_READ: Duration = Duration::from_secs(1);
 /// Shortest time between two tries of a waiter whose partitions something other than a long call holds.
 const RETRY: Duration = Duration::from_millis(1);
+
+/// Most time that one slice counts for the run time of a script. The process may have been suspended during it.
+const SLICE_MAX: Duration = Duration::from_millis(100);
 
 /// The parts of a connection that are in the pool, and the outcome of the request there.
 struct LentSession {
@@ -43,9 +46,18 @@ impl Drop for LentSession {
     }
 }
 
-/// Returns the job that runs the request until it needs the pool no more, and then sends everything back.
-fn job(lent: Box<LentSession>, back: oneshot::Sender<Box<LentSession>>) -> PoolJob {
+/// Returns the job that runs the request until it needs the pool no more, and then sends everything back. `endless` gets word of a
+/// script that has run for so long that a primary may be replaced because of it.
+fn job(
+    lent: Box<LentSession>,
+    back: oneshot::Sender<Box<LentSession>>,
+    endless: oneshot::Sender<()>,
+) -> PoolJob {
     let core = lent.session.core();
+    let ha = &core.values().ha;
+    let forced = Duration::from(ha.timing.handover.part(1, 2));
+    let (mut left, mut endless) =
+        (ha.script_timeout.map_or(forced, |limit| limit.min(forced)) * 3 / 4, Some(endless));
     let mut local = WorkerLocal::new(core.stats.background(), core);
     let mut parts = Some((lent, back));
     Box::new(move || {
@@ -62,6 +74,10 @@ fn job(lent: Box<LentSession>, back: oneshot::Sender<Box<LentSession>>) -> PoolJ
             parts.take().into_iter().for_each(|(lent, back)| drop(back.send(lent)));
         } else if !session.has_begun() {
             std::thread::sleep(RETRY.saturating_sub(began.elapsed()));
+        } else {
+            // Only a script runs in slices.
+            left = left.saturating_sub(began.elapsed().min(SLICE_MAX));
+            endless.take_if(|_| left.is_zero()).into_iter().for_each(|endless| _ = endless.send(()));
         }
         parts.is_some()
     })
@@ -92,9 +108,9 @@ impl ClientConnection {
             is_returned: false,
         });
         self.exchange(&mut lent);
-        let (back, returned) = oneshot::channel();
-        shared.pool.submit(id, job(lent, back));
-        let Some(mut lent) = self.await_session(returned, &cancelled, is_last).await else {
+        let ((back, returned), (endless, is_endless)) = (oneshot::channel(), oneshot::channel());
+        shared.pool.submit(id, job(lent, back, endless));
+        let Some(mut lent) = self.await_session((returned, is_endless), &cancelled, is_last).await else {
             cancelled.store(true, Relaxed);
             return false;
         };
@@ -123,7 +139,7 @@ impl ClientConnection {
     /// `is_last`: no request stands behind the call in the input.
     async fn await_session(
         &mut self,
-        mut returned: oneshot::Receiver<Box<LentSession>>,
+        (mut returned, is_endless): (oneshot::Receiver<Box<LentSession>>, oneshot::Receiver<()>),
         cancelled: &AtomicBool,
         is_last: bool,
     ) -> Option<Box<LentSession>> {
@@ -134,6 +150,8 @@ impl ClientConnection {
             cancelled.store(true, Relaxed);
             std::future::pending::<()>().await;
         });
+        let mut is_endless =
+            Some(is_endless).filter(|_| self.socket.session().is_some_and(|session| !session.is_legacy()));
         poll_fn(|cx| {
             if let Poll::Ready(lent) = Pin::new(&mut returned).poll(cx) {
                 return Poll::Ready(lent.ok());
@@ -142,11 +160,20 @@ impl ClientConnection {
             if self.client.mailbox.has_kill() {
                 return Poll::Ready(None);
             }
+            if let Some(Poll::Ready(word)) = is_endless.as_mut().map(|word| Pin::new(word).poll(cx))
+                && is_endless.take().is_some()
+                && word.is_ok()
+            {
+                // The forwarding node must not send this script to the next primary.
+                let mut push = Reply::new(&mut self.replies.output.buffer, true);
+                push.push(1);
+                push.simple("endless");
+            }
             if self.poll_socket(cx).is_err() {
                 // Writes that have arrived still run, as in Redis.
-                self.ended = true;
+                self.end_input(ClientInput::Ended);
                 cancelled.store(true, Relaxed);
-            } else if (self.ended || self.half_closed) && is_last && self.requests.ahead() == 0 {
+            } else if self.input != ClientInput::Open && is_last && self.requests.ahead() == 0 {
                 let _ = last_read.as_mut().poll(cx);
             }
             Poll::Pending
@@ -159,10 +186,10 @@ impl ClientConnection {
         if self.replies.output.pending() > 0 {
             let _ = self.poll_flush(cx)?;
         }
-        while !self.ended && !self.half_closed && self.requests.ahead() < AHEAD_BYTES_MAX {
+        while self.input == ClientInput::Open && self.requests.ahead() < AHEAD_BYTES_MAX {
             match self.requests.poll_read_ahead(cx, &mut self.socket)? {
                 Poll::Pending => break,
-                Poll::Ready(0) => self.ended = true,
+                Poll::Ready(0) => self.end_input(ClientInput::Ended),
                 Poll::Ready(bytes) => self.count_read(bytes),
             }
         }

@@ -16,7 +16,7 @@ impl ClientConnection {
             match mail {
                 Mail::Kill => return false,
                 Mail::Unblock { with_error } => self.unblock(with_error),
-                Mail::Drain(limits) => self.drain_limits = Some(Box::new(limits)),
+                Mail::Drain(limits) => self.limit_drain(limits),
                 Mail::Demoted if self.session.is_parked() => {
                     self.session.demoted(&mut self.worker.local.borrow_mut(), &mut self.replies.output);
                     self.closing = true;
@@ -114,7 +114,7 @@ impl ClientConnection {
             Reply::new(&mut self.replies.output.buffer, self.session.resp3()).error(&error);
             self.closing |= shared.ha.is_none();
         }
-        if self.session.mutes_notification() {
+        if outcome != WaitOutcome::Nothing && self.session.reply_mode().step() {
             self.replies.output.buffer.truncate(position);
         }
     }

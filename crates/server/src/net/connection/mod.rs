@@ -65,6 +65,16 @@ enum ConnectionEvent {
     Upstream(UpstreamEvent),
 }
 
+/// The state of a client's sending side, in its order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum ClientInput {
+    Open,
+    /// Its end has been read ahead of requests that have not run yet.
+    Ended,
+    /// The connection has come to its end, and the client is still to be answered.
+    Closed,
+}
+
 /// The state of the task that serves one client: its socket and session, requests that have not run, replies that were
 /// not sent, and its forwarding to the primary.
 pub(crate) struct ClientConnection {
@@ -84,10 +94,7 @@ pub(crate) struct ClientConnection {
     closing: bool,
     /// Set while other nodes run calls of the client.
     forwarder: Option<Box<Forwarder>>,
-    /// The client has sent its last byte, and not everything has run yet.
-    ended: bool,
-    /// The client sends nothing more, and is still to be answered.
-    half_closed: bool,
+    input: ClientInput,
     /// The end of the output when a cancelled call was last unblocked.
     cancelled_at: Option<u64>,
     /// The end of the output and the kind of CLIENT UNBLOCK, if that came for a call which has since returned from another node.
@@ -140,8 +147,7 @@ impl ClientConnection {
             quiet: (Instant::now(), 0),
             closing: false,
             forwarder: None,
-            ended: false,
-            half_closed: false,
+            input: ClientInput::Open,
             cancelled_at: None,
             pending_unblock: None,
             drain_limits: None,
@@ -156,6 +162,7 @@ impl ClientConnection {
         loop {
             let event = poll_fn(|cx| self.poll_event(cx)).await;
             if !self.handle(event).await {
+                Box::pin(self.withdraw_forwarded()).await;
                 return None;
             }
             if self.drain_limits.is_some() {
@@ -187,7 +194,7 @@ impl ClientConnection {
             return false;
         }
         let is_sent = self.closing && self.replies.output.pending() == 0;
-        !is_sent && (!self.half_closed || self.note_half_closed())
+        !is_sent && (self.input != ClientInput::Closed || self.note_half_closed())
     }
 
     /// Waits for whatever comes first. Polls the socket last: on the busy path mail and timer are looked at cheaply.
@@ -217,17 +224,19 @@ impl ClientConnection {
         {
             return Poll::Ready(Ok(ConnectionEvent::Upstream(happened)));
         }
-        // The end is told once: whoever is told it again and again would let nobody else run.
-        if self.half_closed {
-            return Poll::Pending;
+        match self.input {
+            ClientInput::Open if self.may_read() => self.poll_read(cx),
+            ClientInput::Ended if !self.has_rest() => Poll::Ready(Ok(ConnectionEvent::Closed)),
+            // The end is told once: whoever is told it again and again would let nobody else run.
+            _ => Poll::Pending,
         }
-        if self.ended {
-            return if self.has_rest() { Poll::Pending } else { Poll::Ready(Ok(ConnectionEvent::Closed)) };
-        }
-        if !self.may_read() {
-            return Poll::Pending;
-        }
-        self.poll_read(cx)
+    }
+
+    /// Notes that the client sends nothing more.
+    #[cold]
+    fn end_input(&mut self, input: ClientInput) {
+        self.input = self.input.max(input);
+        self.session.note_half_closed();
     }
 
     /// True if requests that the client sent before closing its side have yet to be forwarded.
@@ -239,8 +248,7 @@ impl ClientConnection {
     /// Notes that the client has closed its side. Returns true if requests are still to run, or replies to be sent. A
     /// blocking command is not waited for, since the element it got would be lost.
     fn note_half_closed(&mut self) -> bool {
-        self.half_closed = true;
-        self.session.note_half_closed();
+        self.end_input(ClientInput::Closed);
         let forwarder = self.forwarder.as_ref().filter(|forwarder| !forwarder.is_idle());
         let has_replies = self.replies.output.pending() > 0 && !self.session.subscriber().is_restricted();
         let is_blocked =
@@ -253,7 +261,9 @@ impl ClientConnection {
     #[cold]
     fn outlives(&mut self, error: &io::Error) -> bool {
         let has_left = matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset);
-        self.half_closed |= has_left;
+        if has_left {
+            self.end_input(ClientInput::Closed);
+        }
         has_left && self.forwarder.as_ref().is_some_and(|forwarder| !forwarder.is_idle())
     }
 
@@ -265,10 +275,9 @@ impl ClientConnection {
     /// True if requests are paused until the client reads some replies. Requests sent before it closed its side always
     /// run.
     fn is_held_up(&self) -> bool {
-        let has_ended = self.ended || self.half_closed;
         self.replies.output.pending() >= OUTPUT_PAUSE_BYTES
             && self.requests.ahead() < AHEAD_BYTES_MAX
-            && !has_ended
+            && self.input == ClientInput::Open
     }
 
     /// True if new requests can be neither run nor forwarded at once.
@@ -313,7 +322,7 @@ impl ClientConnection {
             Poll::Ready(Err(error)) if self.outlives(&error) => Poll::Ready(Ok(ConnectionEvent::Closed)),
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             Poll::Ready(Ok(0)) if ahead => {
-                self.ended = true;
+                self.end_input(ClientInput::Ended);
                 Poll::Ready(Ok(ConnectionEvent::Read))
             }
             Poll::Ready(Ok(0)) => Poll::Ready(Ok(ConnectionEvent::Closed)),
@@ -420,6 +429,8 @@ impl ClientConnection {
                 return false;
             }
         }
+        let output = &self.replies.output;
+        debug_assert!(output.pending() > 0 || output.waits_for().is_none(), "a hold ends with its reply");
         if self.session.subscriber().listens() {
             self.replies.output.give_back();
         }
@@ -496,11 +507,7 @@ impl ClientConnection {
         if let Some(input) = as_it_came.filter(|_| waits) {
             self.requests.input = input;
         }
-        let end = match ran {
-            0 if waits => start,
-            _ if waits => self.requests.batch[ran - 1].end,
-            _ => self.requests.parsed(),
-        };
+        let end = if waits { self.requests.end_of(ran).unwrap_or(start) } else { self.requests.parsed() };
         self.discard(end, !waits);
         if let Some(error) = failed.filter(|_| !waits && !self.closing) {
             self.state.shared.stats.protocol_error(&self.client, &error);

@@ -3,7 +3,7 @@
 use super::reading::RequestBuffer;
 use super::transport::ClientTransport;
 use super::writing::ReplyBuffer;
-use super::{ClientConnection, beginning};
+use super::{ClientConnection, ClientInput, beginning};
 use crate::host::ClientState;
 use crate::net::worker_state::WorkerState;
 use redoubt_engine::session::Session;
@@ -41,7 +41,7 @@ impl ClientConnection {
         let worker = self.state.shared.replication.worker_for(self.state.replica.feed.as_ref()?)?;
         let is_fixed = matches!(self.socket.own(), None | Some(Socket::Memory(_)));
         let may_move =
-            self.forwarder.is_none() && !(is_fixed || self.closing || self.ended || self.half_closed);
+            self.forwarder.is_none() && !is_fixed && !self.closing && self.input == ClientInput::Open;
         (may_move && worker != self.worker.local.borrow().index).then_some(worker)
     }
 

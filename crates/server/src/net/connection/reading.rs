@@ -251,13 +251,19 @@ impl RequestBuffer {
         is_long.then(|| Bytes::from(std::mem::take(&mut self.input)))
     }
 
-    /// Ends `lend`: drops the lent buffer if its request `has_run`, and otherwise makes it the input again.
+    /// Ends `lend`: drops the lent buffer and its request if that `has_run`, and otherwise makes it the input again.
     pub(super) fn take_back(&mut self, lent: Bytes, has_run: bool) {
         if has_run {
+            self.batch.clear();
             self.rewind();
         } else {
             self.input = lent.into();
         }
+    }
+
+    /// Returns the position behind the first `count` requests of the batch; `None` if the input has no such request.
+    pub(super) fn end_of(&self, count: usize) -> Option<usize> {
+        Some(self.batch.get(count.checked_sub(1)?)?.end)
     }
 
     pub(super) fn ranges(&self) -> impl Iterator<Item = (usize, usize)> {

@@ -5,6 +5,7 @@
 
 use super::{NOT_QUEUED, ServerCall, named, slot};
 use crate::ha::{Ha, Invitation, Request, Role, View};
+use crate::ops::info::count_keys;
 use crate::state::Shared;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_client::TIMEOUT;
@@ -38,7 +39,14 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View, op: ClusterOp) -> 
     if let Some(outcome) = call.job_answered() {
         return outcome;
     }
-    let work = plan(call, view, op)?;
+    let has_keys = match op {
+        ClusterOp::Flushslots | ClusterOp::Replicate | ClusterOp::Reset => match count_keys(call) {
+            Ok(counts) => counts.iter().any(|count| count.keys > 0),
+            Err(status) => return Ok(status),
+        },
+        _ => false,
+    };
+    let work = plan(call, view, op, has_keys)?;
     let shared = Arc::clone(call.shared);
     let own_shard = view.topology.shard_of(view.me.node).map(|(id, _)| id);
     let gets_first_slots = matches!(op, ClusterOp::Addslots | ClusterOp::Addslotsrange)
@@ -89,6 +97,7 @@ fn plan(
     call: &mut ServerCall<'_, '_>,
     view: &View,
     op: ClusterOp,
+    has_keys: bool,
 ) -> Result<Option<ClusterAction>, CommandError> {
     let (args, topology) = (call.args, &*view.topology);
     let own_shard = topology.shard_of(view.me.node).map(|(id, _)| id);
@@ -101,14 +110,14 @@ fn plan(
             let is_queued = !call.batch.ctx.may_block;
             remove_slots(view, own_shard, &slots(args, op == ClusterOp::Delslotsrange)?, is_queued)
         }
-        ClusterOp::Flushslots if count_keys(call) > 0 => {
+        ClusterOp::Flushslots if has_keys => {
             Err(CommandError::text("ERR DB must be empty to perform CLUSTER FLUSHSLOTS."))
         }
         ClusterOp::Flushslots => Ok(give_up_slots(topology, own_shard)),
         ClusterOp::SetConfigEpoch => check_epoch(args, topology).map(|()| None),
         ClusterOp::Meet => plan_meeting(args).map(Some),
-        ClusterOp::Replicate => plan_copy(call, view, own_shard),
-        ClusterOp::Reset => plan_reset(call, view, own_shard),
+        ClusterOp::Replicate => plan_copy(call, view, own_shard, has_keys),
+        ClusterOp::Reset => plan_reset(call, view, own_shard, has_keys),
         _ => Err(CommandError::Syntax),
     }
 }
@@ -209,6 +218,7 @@ fn plan_copy(
     call: &mut ServerCall<'_, '_>,
     view: &View,
     own_shard: Option<ShardId>,
+    has_keys: bool,
 ) -> Result<Option<ClusterAction>, CommandError> {
     const NO_PRIMARY: CommandError = CommandError::text("ERR I can only replicate a master, not a replica.");
     if call.args.len() > 3 {
@@ -225,7 +235,7 @@ fn plan_copy(
         let may_move = topology.format >= redoubt_ha::ControlFormat::V3 && topology.shard_count() != 0;
         return Ok(may_move.then(|| ClusterAction::Decide(vec![pin])));
     }
-    if leads(view, own_shard) && (own_slots(topology, own_shard).next().is_some() || count_keys(call) > 0) {
+    if leads(view, own_shard) && (own_slots(topology, own_shard).next().is_some() || has_keys) {
         return Err(CommandError::text(
             "ERR To set a master the node must be empty and without assigned slots.",
         ));
@@ -250,12 +260,13 @@ fn plan_reset(
     call: &mut ServerCall<'_, '_>,
     view: &View,
     own_shard: Option<ShardId>,
+    has_keys: bool,
 ) -> Result<Option<ClusterAction>, CommandError> {
     let (args, topology) = (call.args, &view.topology);
     if args.len() > 3 || (args.len() == 3 && !args.is(2, "SOFT") && !args.is(2, "HARD")) {
         return Err(CommandError::Syntax);
     }
-    if leads(view, own_shard) && count_keys(call) > 0 {
+    if leads(view, own_shard) && has_keys {
         return Err(CommandError::text(
             "ERR CLUSTER RESET can't be called with master nodes containing keys",
         ));
@@ -269,11 +280,6 @@ fn plan_reset(
 /// True if this node is the primary of its shard.
 fn leads(view: &View, own_shard: Option<ShardId>) -> bool {
     own_shard.is_some_and(|own_shard| view.topology.shards[&own_shard].primary.node == view.me.node)
-}
-
-fn count_keys(call: &mut ServerCall<'_, '_>) -> usize {
-    let counts = crate::ops::info::count_keys(&mut call.batch.ctx.txn, call.shared);
-    counts.iter().map(|count| count.keys).sum()
 }
 
 /// Slots of a shard, first and last of each range.
