@@ -597,7 +597,7 @@ impl ForwardQueue {
     /// Subscriptions and tracking stay on the client's node.
     #[cold]
     fn note_push(&mut self, frame: &[u8]) {
-        if frame.starts_with(b">1\r\n+") {
+        if frame == b">1\r\n+endless\r\n" {
             self.has_endless_script = true;
             return;
         }

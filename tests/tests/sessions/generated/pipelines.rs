@@ -75,7 +75,9 @@ impl PipelineMaker {
             }
             4..=6 if !client.sees_shards && !limits.is_witness => Call::of(self.pick(&calls::OF_TRACKING)),
             7 if !(limits.is_cluster && limits.is_crashing) => {
-                Call::of(&format!("PUBLISH news {serial}")).by(Rule::Kind)
+                // The messages of different shards may interleave in any order.
+                let origin = if limits.is_cluster { client.node } else { 0 };
+                Call::of(&format!("PUBLISH news {serial}@{origin}")).by(Rule::Kind)
             }
             8 => Call::of(self.pick(&["INFO", "SLOWLOG LEN", "CLIENT LIST", "WAIT 0 0"])).by(Rule::Kind),
             9 if !client.sees_shards => Call::of("KEYS *own*").by(Rule::Unordered),

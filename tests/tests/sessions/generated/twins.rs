@@ -24,7 +24,7 @@ fn shown(frame: &[u8]) -> String {
 pub(super) struct Side {
     pub(super) stream: TcpStream,
     input: Vec<u8>,
-    /// The messages of each channel.
+    /// The messages of each channel, and of each origin where a message names one.
     pub(super) messages: BTreeMap<String, Vec<String>>,
     /// The keys that it has read, and of which no invalidation has come since.
     cached: BTreeSet<String>,
@@ -66,7 +66,8 @@ impl Side {
             let is_push = frame[0] == b'>';
             match &Vec::from_iter(is_push.then(|| lines(&frame)).iter().flatten().map(String::as_str))[..] {
                 ["message" | "smessage", channel, text] => {
-                    self.messages.entry((*channel).into()).or_default().push((*text).into())
+                    let origin = text.find('@').map_or("", |at| &text[at..]);
+                    self.messages.entry(format!("{channel}{origin}")).or_default().push((*text).into())
                 }
                 ["invalidate", "_"] => self.cached.clear(),
                 ["invalidate", keys @ ..] => keys.iter().for_each(|key| _ = self.cached.remove(*key)),
