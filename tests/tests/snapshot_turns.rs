@@ -1,6 +1,7 @@
 //! The automatic snapshots of a deployment: rare beside the append-only file, and on one node of a shard at a time.
 
 use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{TestClient, TestServer};
 
@@ -55,4 +56,24 @@ fn rewrites_and_saves_that_are_due_together_run_one_after_the_other() {
             (0..3).all(|node| now[node] > before[node] && busy[node] == 0)
         });
     }
+}
+
+#[test]
+fn a_rewrite_that_hangs_does_not_let_the_files_of_the_others_grow() {
+    let mut deployment =
+        TestDeployment::new(3, &[("appendonly", "yes"), ("auto-aof-rewrite-min-size", "1mb")]);
+    // Its rewrite takes a minute for each key.
+    deployment.nodes[2].set("rdb-key-save-delay", "60000000");
+    deployment.nodes[2].set("replica-priority", "0");
+    deployment.nodes.iter_mut().for_each(TestNode::start);
+    let mut client = deployment.nodes[deployment.wait_ready()].client();
+    let figure = |node: usize, name| number(&deployment.nodes[node], "persistence", name);
+    let mut write = || assert_eq!(client.call(&[&b"SET"[..], b"key", &[b'v'; 10_000]]).text(), "OK");
+    until("the slow node has its turn", || {
+        write();
+        figure(2, "aof_rewrite_in_progress") == 1
+    });
+    (0..500).for_each(|_| write());
+    until("the others have rewritten", || (0..2).all(|node| figure(node, "aof_current_size") < 3 << 20));
+    assert_eq!(figure(2, "aof_rewrite_in_progress"), 1);
 }

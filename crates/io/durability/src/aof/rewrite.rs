@@ -7,6 +7,7 @@ use super::ticket::RotationTicket;
 use super::writer::AofWriter;
 use super::{ActiveAof, Appender};
 use crate::Storage;
+use crate::snapshot::shard_queue::QueuedSnapshot;
 use crate::snapshot::{self, Format, Purpose};
 use redoubt_clock::steady_ms;
 use redoubt_config::os_reason;
@@ -17,6 +18,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
+/// Growth that a file may have while its rewrite waits for a turn, however small it is.
+const WAIT_BYTES_MIN: u128 = 1 << 20;
 /// Between two attempts to begin the log again.
 const RESUME_MS: i64 = 1000;
 /// Between two looks whether the files are there.
@@ -159,8 +162,12 @@ pub fn look(shared: &Arc<Storage>) {
     }
     let base = aof.figures.base_bytes.load(Relaxed).max(1);
     let growth = (u128::from(size) * 100 / u128::from(base)).saturating_sub(100);
-    if growth >= u128::from(values.auto_aof_rewrite_percentage)
-        && shared.snapshots.shard_queue.may_begin(steady_ms())
+    let percentage = u128::from(values.auto_aof_rewrite_percentage);
+    // Another node's turn may hang, and this disk must not fill meanwhile.
+    let due_at = (u128::from(base) * (100 + percentage) / 100).max(values.auto_aof_rewrite_min_size.into());
+    let is_overdue = u128::from(size) > due_at + (due_at / 4).max(WAIT_BYTES_MIN);
+    if growth >= percentage
+        && (shared.snapshots.shard_queue.may_begin(QueuedSnapshot::Rewrite, steady_ms()) || is_overdue)
     {
         tracing::info!("Starting automatic rewriting of AOF on {growth}% growth");
         let _ = begin(shared);

@@ -1,6 +1,7 @@
 //! Snapshots that are made from time to time and kept beside the file `dbfilename`, so many of them (`snapshot-every`,
 //! `snapshot-keep`).
 
+use super::shard_queue::QueuedSnapshot;
 use crate::Storage;
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_config::Values;
@@ -42,7 +43,9 @@ impl KeptSnapshots {
         let (before, is_idle) = (self.before.load(Relaxed), shared.snapshots.running().is_none());
         if before == NOBODY {
             let newest = kept(&folder).pop().filter(|(at, _)| !is_future(*at)).map_or(0, |(at, _)| at);
-            if unix_ms() / 1000 - newest >= every && shared.snapshots.shard_queue.may_begin(steady_ms()) {
+            if unix_ms() / 1000 - newest >= every
+                && shared.snapshots.shard_queue.may_begin(QueuedSnapshot::Kept, steady_ms())
+            {
                 self.before.store(saves.succeeded(), Relaxed);
                 saves.schedule();
             }

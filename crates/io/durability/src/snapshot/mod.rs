@@ -5,7 +5,7 @@ mod file;
 mod kept;
 mod run;
 mod saves;
-mod shard_queue;
+pub(crate) mod shard_queue;
 mod shutdown_state;
 mod sink;
 

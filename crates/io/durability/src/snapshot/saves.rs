@@ -1,6 +1,7 @@
 //! Saving to the file `dbfilename`: what INFO says of it, `save` rules, what its failure means for writes.
 
 use super::file::{FileTarget, SaveTrigger};
+use super::shard_queue::QueuedSnapshot;
 use super::{Busy, Format, Purpose, SnapshotError, Ticket};
 use crate::Storage;
 use crate::{AppendPosition, BASE_FIELD, BESIDE_FIELD};
@@ -173,7 +174,7 @@ impl Saves {
         let changes = self.changes(shared);
         let since = seconds_since(&self.last_ms);
         let due = values.snapshot.save.iter().find(|(seconds, least)| changes >= *least && since > *seconds);
-        let due = due.filter(|_| shared.snapshots.shard_queue.may_begin(steady_ms()));
+        let due = due.filter(|_| shared.snapshots.shard_queue.may_begin(QueuedSnapshot::Save, steady_ms()));
         if let Some((seconds, least)) = due {
             tracing::info!("{least} changes in {seconds} seconds. Saving...");
         }

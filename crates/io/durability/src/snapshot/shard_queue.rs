@@ -1,7 +1,7 @@
 //! The nodes of a shard take turns at automatic snapshots and rewrites, so that their disks and processors are not all busy at once.
 //!
 //! A node draws a number above those in the heartbeats of the others, and begins when no lower one is left. If two miss each other's
-//! numbers they only run side by side.
+//! numbers they only run side by side. A turn is a courtesy: a rewrite whose file has outgrown its size begins without one.
 
 use redoubt_locks::Mutex;
 
@@ -11,6 +11,17 @@ const PATIENCE_MS: i64 = 10 * 60 * 1000;
 const WITHDRAWN_MS: i64 = 3000;
 /// Time within which a snapshot begins once it has its turn, milliseconds.
 const BEGUN_MS: i64 = 300;
+
+/// A kind of automatic snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum QueuedSnapshot {
+    /// That of a `save` rule.
+    Save,
+    /// That of `snapshot-every`.
+    Kept,
+    /// A rewrite of the append-only file.
+    Rewrite,
+}
 
 /// A node's place in the queue of its shard.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,6 +47,20 @@ struct ShardQueueState {
     others: Vec<(u64, bool)>,
     /// Time after which a new number has reached the others, and theirs this node, milliseconds.
     settle_ms: i64,
+    /// The kinds that have asked, each with the time of its last request. One that has had a turn goes to the end.
+    kinds: Vec<(QueuedSnapshot, Option<i64>)>,
+}
+
+impl ShardQueueState {
+    /// Notes a request, and returns true if no other kind that is due has waited longer for a turn.
+    fn is_next(&mut self, kind: QueuedSnapshot, now_ms: i64) -> bool {
+        match self.kinds.iter_mut().find(|(known, _)| *known == kind) {
+            Some((_, asked_ms)) => *asked_ms = Some(now_ms),
+            None => self.kinds.insert(0, (kind, Some(now_ms))),
+        }
+        let is_due = |asked_ms: Option<i64>| asked_ms.is_some_and(|at| now_ms - at < WITHDRAWN_MS);
+        self.kinds.iter().find(|(_, asked_ms)| is_due(*asked_ms)).is_some_and(|(first, _)| *first == kind)
+    }
 }
 
 /// The queue for automatic snapshots. A server that hears of no other node never waits.
@@ -44,8 +69,9 @@ pub(crate) struct ShardSnapshotQueue(Mutex<ShardQueueState>);
 
 impl ShardSnapshotQueue {
     /// Returns true if a snapshot that is due may begin now. Otherwise the caller asks again for as long as it is due.
-    pub(crate) fn may_begin(&self, now_ms: i64) -> bool {
+    pub(crate) fn may_begin(&self, kind: QueuedSnapshot, now_ms: i64) -> bool {
         let queue = &mut *self.0.lock();
+        let is_next = queue.is_next(kind, now_ms);
         let (number, since_ms) = match queue.place {
             _ if queue.others.is_empty() => return true,
             QueuePlace::Running { .. } => return false,
@@ -57,8 +83,12 @@ impl ShardSnapshotQueue {
         let is_ahead =
             |&(other, wins_tie): &(u64, bool)| (1..number).contains(&other) || (other == number && wins_tie);
         let waited_ms = now_ms - since_ms;
-        let begins =
-            waited_ms >= if queue.others.iter().any(is_ahead) { PATIENCE_MS } else { queue.settle_ms };
+        let begins = is_next
+            && waited_ms >= if queue.others.iter().any(is_ahead) { PATIENCE_MS } else { queue.settle_ms };
+        if begins {
+            queue.kinds.retain(|(known, _)| *known != kind);
+            queue.kinds.push((kind, None));
+        }
         queue.place = match begins {
             true => QueuePlace::Running { number, since_ms: now_ms },
             false => QueuePlace::Waiting { number, since_ms, asked_ms: now_ms },
@@ -101,7 +131,7 @@ mod tests {
                 let is_saving = begun[own].last().is_some_and(|at| now < at + lasts_ms[own]);
                 let others = (0..3).filter(|other| *other != own).map(|other| (sent[other], other < own));
                 heard[own] = node.exchange(now, is_saving, others.collect(), 300);
-                if now >= due_from_ms[own] && !is_saving && node.may_begin(now) {
+                if now >= due_from_ms[own] && !is_saving && node.may_begin(QueuedSnapshot::Save, now) {
                     begun[own].push(now);
                 }
             }
@@ -130,8 +160,26 @@ mod tests {
     }
 
     #[test]
+    fn no_kind_that_is_always_due_starves_another() {
+        use QueuedSnapshot::{Kept, Rewrite, Save};
+        for order in [[Save, Kept, Rewrite], [Rewrite, Save, Kept], [Kept, Rewrite, Save]] {
+            let (node, mut begun) = (ShardSnapshotQueue::default(), Vec::<(QueuedSnapshot, i64)>::new());
+            for now in (0..180_000).step_by(100) {
+                let is_saving = |begun: &[(_, i64)]| begun.last().is_some_and(|(_, at)| now < at + 5000);
+                node.exchange(now, is_saving(&begun), vec![(0, false)], 300);
+                for kind in order {
+                    let asks = if kind == Kept { now % 1000 == 0 } else { !is_saving(&begun) };
+                    begun.extend((asks && node.may_begin(kind, now)).then_some((kind, now)));
+                }
+            }
+            let counts = order.map(|kind| begun.iter().filter(|(other, _)| *other == kind).count());
+            assert!(counts.iter().all(|count| *count >= 9), "{order:?}: {counts:?}");
+        }
+    }
+
+    #[test]
     fn a_server_alone_never_waits() {
         let turns = ShardSnapshotQueue::default();
-        assert!(turns.may_begin(0) && turns.may_begin(0));
+        assert!(turns.may_begin(QueuedSnapshot::Save, 0) && turns.may_begin(QueuedSnapshot::Save, 0));
     }
 }
