@@ -75,6 +75,10 @@ impl Write for DiskFile {
         self.0.write(buf)
     }
 
+    fn write_vectored(&mut self, slices: &[std::io::IoSlice<'_>]) -> Result<usize> {
+        self.0.write_vectored(slices)
+    }
+
     fn flush(&mut self) -> Result<()> {
         Ok(())
     }

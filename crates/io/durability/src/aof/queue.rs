@@ -13,6 +13,7 @@ use redoubt_locks::{Condvar, Mutex};
 use redoubt_persistence::aof::{annotate_follows, annotate_place, annotate_position, annotate_time};
 use redoubt_replication::{NOT_DATA, ReplId, StreamEffect, StreamPosition, stream_commands};
 use std::collections::VecDeque;
+use std::io::{self, ErrorKind, IoSlice, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -62,6 +63,34 @@ impl AofBatch {
         parts.chain([&self.bytes[rest..]]).filter(|part| !part.is_empty())
     }
 
+    /// Writes the batch in one system call, or in one for each `step` bytes, and calls `before_step` before each. A write for each
+    /// part would let a kill end the file between two commands, which a start takes for those of another program.
+    pub(super) fn write_to(
+        &self,
+        file: &mut dyn Write,
+        step: usize,
+        mut before_step: impl FnMut(),
+    ) -> io::Result<()> {
+        if self.shared.is_empty() && self.bytes.len() <= step {
+            return file.write_all(&self.bytes);
+        }
+        let (mut slices, mut room) = (Vec::new(), step);
+        for mut part in self.parts() {
+            // A step ends only inside a part, so never at the end of a long command.
+            while part.len() > room {
+                let (first, rest) = part.split_at(room.max(1));
+                slices.push(IoSlice::new(first));
+                before_step();
+                write_slices(file, &mut slices)?;
+                (part, room) = (rest, step);
+            }
+            slices.push(IoSlice::new(part));
+            room -= part.len();
+        }
+        before_step();
+        write_slices(file, &mut slices)
+    }
+
     /// Copies the shared commands into `bytes`, and returns that.
     pub(super) fn joined(&mut self) -> &mut Vec<u8> {
         if !self.shared.is_empty() {
@@ -70,6 +99,22 @@ impl AofBatch {
         }
         &mut self.bytes
     }
+}
+
+/// Writes all of these slices, and empties the list.
+fn write_slices(file: &mut dyn Write, slices: &mut Vec<IoSlice<'_>>) -> io::Result<()> {
+    slices.retain(|slice| !slice.is_empty());
+    let mut rest = &mut slices[..];
+    while !rest.is_empty() {
+        match file.write_vectored(rest) {
+            Ok(0) => return Err(ErrorKind::WriteZero.into()),
+            Ok(count) => IoSlice::advance_slices(&mut rest, count),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    slices.clear();
+    Ok(())
 }
 
 /// The state behind the lock of an `AofQueue`: the waiting batches, signals to the writer, and the state of annotations.
@@ -410,5 +455,53 @@ impl AofQueue {
     pub(super) fn len(&self) -> usize {
         let inner = self.inner.lock();
         inner.current.size() + inner.sealed.iter().map(AofBatch::size).sum::<usize>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A file that takes at most `most` bytes in a call, with its length after each.
+    struct CountingFile {
+        bytes: Vec<u8>,
+        ends: Vec<usize>,
+        most: usize,
+    }
+
+    impl Write for CountingFile {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.write_vectored(&[IoSlice::new(bytes)])
+        }
+
+        fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+            let before = self.bytes.len();
+            self.bytes.extend(slices.iter().flat_map(|slice| slice.iter()).take(self.most));
+            self.ends.push(self.bytes.len());
+            Ok(self.bytes.len() - before)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn no_write_of_a_batch_ends_behind_a_long_command() {
+        let shared = Vec::from_iter([0, 0, 10].map(|at| (at, Bytes::from(vec![b'a' + at as u8; 20]))));
+        let batch = AofBatch { bytes: (0..20).collect(), shared, shared_bytes: 60, ..AofBatch::default() };
+        for (step, most) in (2..100).flat_map(|step| [(step, usize::MAX), (step, 7)]) {
+            let mut file = CountingFile { bytes: Vec::new(), ends: Vec::new(), most };
+            batch.write_to(&mut file, step, || {}).unwrap();
+            assert_eq!(file.bytes, Vec::from_iter(batch.parts()).concat(), "{step} {most}");
+            if most == usize::MAX {
+                assert!(file.ends.len() <= batch.size().div_ceil(step), "{step}: {:?}", file.ends);
+                assert!(
+                    file.ends.iter().all(|end| ![20, 40, 50, 70].contains(end)),
+                    "{step}: {:?}",
+                    file.ends
+                );
+            }
+        }
     }
 }

@@ -311,12 +311,12 @@ impl AofWriter {
 
     fn write(&mut self, batch: &AofBatch) -> io::Result<()> {
         let started = Instant::now();
-        let written = batch.parts().flat_map(|part| part.chunks(PROGRESS_BYTES)).try_for_each(|part| {
-            // A disk that makes progress does not hang, unless replies wait for the whole batch.
-            if part.len() < batch.size() && self.policy() != Policy::Always {
+        // A disk that makes progress does not hang, unless replies wait for the whole batch.
+        let shows_progress = batch.size() > PROGRESS_BYTES && self.policy() != Policy::Always;
+        let written = batch.write_to(&mut self.file, PROGRESS_BYTES, || {
+            if shows_progress {
                 *self.shared.aof.figures.writing.lock() = Some(Instant::now());
             }
-            self.file.write_all(part)
         });
         let shared = &self.shared;
         shared.note_latency("aof-write", started);
