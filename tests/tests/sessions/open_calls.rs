@@ -91,3 +91,78 @@ fn a_wait_for_all_shards_is_answered_after_its_client_has_closed_its_side() {
     client.stream().shutdown(Shutdown::Write).unwrap();
     assert_eq!(client.read().unwrap().int(), 0);
 }
+
+#[test]
+fn the_reply_behind_muted_writes_waits_for_their_commit() {
+    let all = TestDeployment::start(3, &[QUICK]);
+    let primary = &all.nodes[all.wait_ready()];
+    let mut client = primary.client();
+    all.others().iter().for_each(|node| node.signal("STOP"));
+    client.send_raw(&encode_lines(&["CLIENT REPLY OFF", "SET a 1", "SET b 1", "CLIENT REPLY ON"])).unwrap();
+    until("the lease has ended", || number(primary, "ha", "ha_lease_left_ms") == 0);
+    let is_confirmed = client.has_data(Duration::from_millis(10)).unwrap_or(false)
+        && client.read().is_ok_and(|reply| reply == ok());
+    assert!(!is_confirmed);
+}
+
+#[test]
+fn a_half_closed_pipeline_runs_past_a_pop_that_need_not_wait() {
+    let all = TestDeployment::start(3, &[]);
+    let long = "EVAL \"for i = 1, 3000000 do end\" 0";
+    for (node, first) in all
+        .nodes
+        .iter()
+        .flat_map(|node| ["SELECT 0", "CONFIG SET maxmemory 0", long].map(|first| (node, first)))
+    {
+        let (mut admin, mut client) = (node.client(), node.client());
+        admin.run_all(&["FLUSHALL", "RPUSH list a"]);
+        client
+            .send_raw(
+                format!("SET a 1\r\n{first}\r\nBLMOVE list other LEFT LEFT 1\r\nSET last 1\r\n").as_bytes(),
+            )
+            .unwrap();
+        client.stream().shutdown(Shutdown::Write).unwrap();
+        let replies = [(); 4].map(|()| client.read().unwrap_or_else(|error| panic!("{first}: {error}")));
+        assert_eq!((replies[2].text(), &replies[3]), ("a".into(), &ok()));
+    }
+}
+
+#[test]
+fn the_first_forwarded_read_is_invalidated_behind_its_reply() {
+    let all = TestDeployment::start(3, &[]);
+    let (mut writer, mut client) = (all.nodes[all.wait_ready()].client(), all.other().client());
+    client.hello3();
+    client.run("CLIENT TRACKING ON OPTIN");
+    // The read waits for the script, whose write reaches the replica before the reply.
+    let script = "redis.call('set', KEYS[1], 1) for i = 1, 30000000 do end redis.call('set', KEYS[1], 2)";
+    writer.send(&["EVAL", script, "1", "k"]).unwrap();
+    client.send_raw(&encode_lines(&["CLIENT CACHING YES", "GET k"])).unwrap();
+    let mut replies = 0;
+    while replies < 2 {
+        replies += usize::from(!matches!(client.read().unwrap(), TestReply::Push(_)));
+    }
+    writer.read().unwrap();
+    writer.run("INCR k");
+    assert!(matches!(client.read().unwrap(), TestReply::Push(_)));
+}
+
+#[test]
+fn a_caching_client_that_is_being_closed_for_a_gap_keeps_no_reply() {
+    let options = [ONE_SERVER, &[QUICK, ("ha-drain-timeout", "600000")]].concat();
+    let mut cluster = TestDeployment::start_cluster(3, 0, &options);
+    let has_key = |node: &TestNode| !node.client().line("GET a").is_error();
+    let own = cluster.nodes.iter().position(has_key).unwrap();
+    let mut client = cluster.nodes[own].service();
+    client.hello3();
+    // An open transaction delays the close.
+    client.run_all(&["CLIENT TRACKING ON", "WATCH a"]);
+    cluster.nodes[(own + 1) % 3].kill();
+    let mut in_a_row = 0;
+    until("each reply is invalidated", || {
+        send(&mut client, "GET a");
+        let pushes =
+            std::iter::repeat_with(|| client.read().unwrap()).take_while(|reply| !reply.is_nil()).count();
+        in_a_row = if pushes > 0 { in_a_row + 1 } else { 0 };
+        in_a_row == 20
+    });
+}

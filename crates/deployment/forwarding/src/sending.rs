@@ -27,7 +27,6 @@ use redoubt_engine::session::local::BATCH;
 use redoubt_engine::session::{ForwardedRead, Session};
 use redoubt_resp::write_request;
 use smallvec::SmallVec;
-use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::Instant;
@@ -41,8 +40,8 @@ pub struct RequestRun {
     /// Length and traits of each.
     requests: SmallVec<[(usize, RequestTraits); BATCH]>,
     last: Option<&'static Command>,
-    /// The keys that are tracked for the client, each with the index of its request. `send_run` takes them.
-    reads: Cell<Vec<(usize, ForwardedRead)>>,
+    /// The keys that are tracked for the client, each with the index of its request.
+    reads: Vec<(usize, ForwardedRead)>,
     /// True if each request goes into the lane of its shard.
     is_for_lanes: bool,
 }
@@ -53,7 +52,7 @@ impl RequestRun {
     fn track(&mut self, session: &Session, command: &Command, words: &[&[u8]]) {
         if session.tracking().options().is_some() && command.check_arity(words.len()).is_ok() {
             let read = ForwardedRead::begin(session, command, &Args::new(words));
-            self.reads.get_mut().extend(read.map(|read| (self.requests.len(), read)));
+            self.reads.extend(read.map(|read| (self.requests.len(), read)));
         }
     }
 }
@@ -226,9 +225,8 @@ impl Forwarder {
             self.upstreams.queue.push_run(input, &run.requests);
         }
         // A transaction behind the run may have been looked at in vain.
-        let mut reads = run.reads.take();
-        reads.retain(|(index, _)| *index < run.requests.len());
-        self.reads.add(run.requests.len(), reads);
+        let reads = run.reads.iter().filter(|(index, _)| *index < run.requests.len());
+        self.reads.add(run.requests.len(), reads.cloned());
         let calls = run.requests.iter().map(|(_, traits)| 1 + traits.skips).sum();
         self.count(calls, Some(last), session);
         calls

@@ -16,8 +16,8 @@ pub(crate) struct TrackedReads {
 impl TrackedReads {
     /// Notes a run of `count` requests, and its reads with the index of the request that has each.
     #[inline]
-    pub(crate) fn add(&mut self, count: usize, reads: Vec<(usize, ForwardedRead)>) {
-        self.reads.extend(reads.into_iter().map(|(index, read)| (self.next + index as u64, read)));
+    pub(crate) fn add(&mut self, count: usize, reads: impl Iterator<Item = (usize, ForwardedRead)>) {
+        self.reads.extend(reads.map(|(index, read)| (self.next + index as u64, read)));
         self.next += count as u64;
     }
 

@@ -152,6 +152,10 @@ impl Inbox {
         self.inner.lock().is_sealed = true;
     }
 
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.inner.lock().is_sealed
+    }
+
     /// True if the inbox is not empty.
     #[inline]
     pub fn is_filled(&self) -> bool {
@@ -196,10 +200,8 @@ impl Inbox {
     }
 
     fn drain_inner(inner: &mut InboxState, output: &mut Output, mut shared: impl FnMut(&mut Output, Bytes)) {
-        let (hold, is_empty) =
-            (std::mem::take(&mut inner.hold), inner.frames.is_empty() && inner.shared.is_empty());
-        if !hold.is_nothing() && !is_empty {
-            output.hold(output.buffer.len(), hold);
+        if !inner.hold.is_nothing() {
+            output.hold(output.buffer.len(), std::mem::take(&mut inner.hold));
         }
         if inner.shared.is_empty() {
             output.append(&mut inner.frames);

@@ -346,7 +346,9 @@ impl Client {
         }
     }
 
-    pub(crate) fn note_left(&self) {
+    /// Notes that no blocking call of this client may take anything, on whichever thread it waits.
+    #[doc(hidden)]
+    pub fn note_left(&self) {
         self.has_left.store(true, Release);
     }
 

@@ -56,7 +56,8 @@ impl Output {
         self.front_bytes + self.buffer.capacity()
     }
 
-    /// Holds back the bytes from `position` of `buffer` on until the log has released `held`.
+    /// Holds back the bytes from `position` of `buffer` on until the log has released `held`. If the client wants no reply, the hold
+    /// passes to the next one, which is all that confirms such writes.
     pub fn hold(&mut self, position: usize, held: ReplyWait) {
         debug_assert!(
             (self.sent..=self.buffer.len()).contains(&position),
@@ -64,6 +65,7 @@ impl Output {
         );
         let offset = self.next + (self.front_bytes + position - self.sent) as u64;
         if !self.holds.back().is_some_and(|(_, last)| last.covers(held)) {
+            while self.holds.pop_back_if(|(at, last)| *at == offset && held.covers(*last)).is_some() {}
             self.holds.push_back((offset, held));
         }
     }
@@ -100,14 +102,6 @@ impl Output {
         }
         while self.holds.pop_back_if(|(offset, _)| *offset >= end).is_some() {}
         true
-    }
-
-    /// Takes back the reply that begins at `position` of `buffer`. A hold belongs to its reply, so it ends too.
-    #[inline]
-    pub(crate) fn truncate(&mut self, position: usize) {
-        self.buffer.truncate(position);
-        let end = self.end();
-        while self.holds.pop_back_if(|(offset, _)| *offset >= end).is_some() {}
     }
 
     /// Appends `frames` to the output. If the output is empty the two buffers are swapped; `frames` keeps memory for
@@ -288,6 +282,20 @@ mod tests {
         let mut huge = vec![0u8; KEPT_BUSY_BYTES + 1];
         empty(&mut huge);
         assert!(huge.capacity() <= KEPT_BYTES);
+    }
+
+    #[test]
+    fn replies_that_are_taken_back_leave_one_hold_for_the_next() {
+        let mut output = Output::default();
+        for offset in 1..=100 {
+            output.buffer.extend_from_slice(b"muted");
+            output.hold(0, held(offset));
+            output.buffer.clear();
+        }
+        output.buffer.extend_from_slice(b"next");
+        assert_eq!(output.holds.len(), 1);
+        assert_eq!(text(output.sendable(released(99))), "");
+        assert_eq!(text(output.sendable(released(100))), "next");
     }
 
     #[test]

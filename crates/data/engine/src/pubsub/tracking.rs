@@ -92,9 +92,15 @@ impl Tracking {
         self.trackers.get(&client).map_or(0, |tracker| tracker.told.load(Relaxed))
     }
 
-    /// Sends a client invalidations for these keys as if they had changed.
-    pub(crate) fn tell_again(&self, delivery: &mut Delivery, clients: &Clients, id: u64, keys: &[&[u8]]) {
-        self.send_invalidation(delivery, clients, id, Some(keys), 0);
+    /// Sends a client invalidations for these keys, or for all, as if they had changed.
+    pub(crate) fn tell_again(
+        &self,
+        delivery: &mut Delivery,
+        clients: &Clients,
+        id: u64,
+        keys: Option<&[&[u8]]>,
+    ) {
+        self.send_invalidation(delivery, clients, id, keys, 0);
     }
 
     /// Sends invalidations for keys changed by client `by` (0: the server). Their partitions are locked.

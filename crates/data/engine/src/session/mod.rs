@@ -467,7 +467,7 @@ impl Session {
         !self.authenticated
             || self.multi().is_some()
             || self.subscriber.is_restricted()
-            || self.tracking.options().is_some_and(|options| options.is_told)
+            || self.tracking.concerns_next_call()
             || matches!(self.reply_mode, ReplyMode::SkipThis | ReplyMode::SkipNext)
             || self.open.exists()
             || !self.has_current_rights()

@@ -127,7 +127,7 @@ impl Session {
     pub(super) fn end_call(&mut self, output: &mut Output, position: usize) {
         self.forget_call();
         if self.reply_mode.step() {
-            output.truncate(position);
+            output.buffer.truncate(position);
         }
     }
 
@@ -177,10 +177,13 @@ impl Session {
         self.is_waiting().then_some(matches!(self.open.wait, Some(Keys(_) | Notification(_) | Pause(_))))
     }
 
-    /// Notes that the client has closed its side. From now on none of its blocking calls takes anything, on whichever thread it waits.
+    /// Notes that the client has closed its side. It has left if its call waits for longer than a job takes, since an element may come
+    /// meanwhile. Otherwise its pipeline runs to the end, as on a server that reads that end afterwards.
     #[doc(hidden)]
     pub fn note_half_closed(&mut self) {
-        self.client.note_left();
+        if self.open.exists() && !matches!(self.open.wait, Some(CallWait::Job(_) | CallWait::Scripts(_))) {
+            self.client.note_left();
+        }
     }
 
     /// True for a blocking write that has not run by the time that its client has left. The element that it took would be lost.

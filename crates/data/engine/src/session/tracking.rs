@@ -2,6 +2,7 @@
 
 use super::{RunStatus, Session};
 use crate::client::flag;
+use crate::client::output::Output;
 use crate::core::Core;
 use crate::pubsub::{Delivery, Tracker};
 use redoubt_commands::keys::{KeyList, keys_of};
@@ -9,6 +10,7 @@ use redoubt_commands::operation::{ClientOp, EngineOp, ServerOp};
 use redoubt_commands::spec::{Flags, Run};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
+use redoubt_resp::Reply;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -41,6 +43,7 @@ pub struct TrackingState {
 }
 
 /// Keys of a forwarded read, kept for client-side cache tracking until the reply arrives.
+#[derive(Clone)]
 pub struct ForwardedRead {
     client: u64,
     keys: Vec<Box<[u8]>>,
@@ -61,7 +64,7 @@ impl ForwardedRead {
         if core.tracking.told(self.client) != self.told {
             let keys: Vec<&[u8]> = self.keys.iter().map(|key| &**key).collect();
             let mut delivery = Delivery::default();
-            core.tracking.tell_again(&mut delivery, &core.clients, self.client, &keys);
+            core.tracking.tell_again(&mut delivery, &core.clients, self.client, Some(&keys));
             delivery.wake_all();
         }
     }
@@ -120,6 +123,12 @@ impl ClientTracking {
     #[inline]
     pub fn options(&self) -> Option<&TrackingState> {
         self.0.as_ref().map(|active| &active.options)
+    }
+
+    /// True if the next call depends on CLIENT CACHING, or has been seen once and is yet to be forwarded.
+    #[inline]
+    pub(super) fn concerns_next_call(&self) -> bool {
+        self.0.as_ref().is_some_and(|active| active.options.is_told || active.forwarded.is_some())
     }
 
     /// Records CLIENT CACHING YES or NO, which decides if the keys that the next command reads are tracked.
@@ -197,6 +206,22 @@ impl Session {
         self.tracking.0 = wanted.map(|options| Box::new(ActiveTracking { client, options, forwarded: None }));
         self.core.tracking.settle(&self.core.keyspace);
         self.subscriber.settle(&self.client, self.resp3);
+    }
+
+    /// Invalidates all keys of a client that is being closed for a gap. It must keep nothing of its last replies.
+    #[doc(hidden)]
+    pub fn invalidate_if_closing(&self, output: &mut Output) {
+        let Some(options) = self.tracking.options().filter(|_| self.client.inbox.is_sealed()) else { return };
+        if options.redirect != 0 {
+            let mut delivery = Delivery::default();
+            self.core.tracking.tell_again(&mut delivery, &self.core.clients, self.client.id, None);
+            delivery.wake_all();
+        } else if self.resp3 {
+            let mut push = Reply::new(&mut output.buffer, true);
+            push.push(2);
+            push.bulk(b"invalidate");
+            push.null();
+        }
     }
 
     /// Updates CLIENT TRACKING after a request has finished or goes to another node, by recording the keys that it reads.

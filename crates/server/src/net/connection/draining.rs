@@ -73,7 +73,7 @@ impl ClientConnection {
 
     /// Serves requests until the moment to close has come. False if the connection has ended before.
     async fn await_closing(&mut self, traffic: &mut LastChange) -> bool {
-        let (mut held_since, mut unblocked_at) = (None, None);
+        let (mut held_since, mut unblocked_at, mut invalidated_at) = (None, None, None);
         while !self.closing {
             let DrainLimits { deadline, give_up } = self.time_limits();
             // Clients repeat a request whose connection closes, but not one that gets an error.
@@ -98,8 +98,14 @@ impl ClientConnection {
                 is_late: Instant::now() >= deadline,
             });
             let end = self.replies.output.end();
+            let is_within_reply =
+                self.forwarder.as_ref().is_some_and(|forwarder| forwarder.is_within_reply());
             match step {
                 DrainStep::Close => break,
+                DrainStep::Send if invalidated_at != Some(end) && !is_within_reply => {
+                    self.session.invalidate_if_closing(&mut self.replies.output);
+                    invalidated_at = Some(self.replies.output.end());
+                }
                 DrainStep::Unblock if unblocked_at != Some(end) => {
                     unblocked_at = Some(end);
                     self.unblock(false);

@@ -173,7 +173,9 @@ impl ClientConnection {
                 // Writes that have arrived still run, as in Redis.
                 self.end_input(ClientInput::Ended);
                 cancelled.store(true, Relaxed);
-            } else if self.input != ClientInput::Open && is_last && self.requests.ahead() == 0 {
+            }
+            if self.input != ClientInput::Open && is_last && self.requests.ahead() == 0 {
+                self.client.note_left();
                 let _ = last_read.as_mut().poll(cx);
             }
             Poll::Pending

@@ -202,7 +202,8 @@ impl ClientConnection {
         if self.client.mailbox.poll(cx.waker()) {
             return Poll::Ready(Ok(ConnectionEvent::Mail));
         }
-        if self.replies.output.pending() > 0 {
+        // A hold without a reply must end when it is released, since that is known for only one more generation.
+        if self.replies.output.pending() > 0 || self.replies.output.waits_for().is_some() {
             match self.poll_flush(cx) {
                 Poll::Ready(Ok(true)) => return Poll::Ready(Ok(ConnectionEvent::Written)),
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
@@ -233,10 +234,8 @@ impl ClientConnection {
     }
 
     /// Notes that the client sends nothing more.
-    #[cold]
     fn end_input(&mut self, input: ClientInput) {
         self.input = self.input.max(input);
-        self.session.note_half_closed();
     }
 
     /// True if requests that the client sent before closing its side have yet to be forwarded.
@@ -249,6 +248,7 @@ impl ClientConnection {
     /// blocking command is not waited for, since the element it got would be lost.
     fn note_half_closed(&mut self) -> bool {
         self.end_input(ClientInput::Closed);
+        self.session.note_half_closed();
         let forwarder = self.forwarder.as_ref().filter(|forwarder| !forwarder.is_idle());
         let has_replies = self.replies.output.pending() > 0 && !self.session.subscriber().is_restricted();
         let is_blocked =
@@ -429,8 +429,6 @@ impl ClientConnection {
                 return false;
             }
         }
-        let output = &self.replies.output;
-        debug_assert!(output.pending() > 0 || output.waits_for().is_none(), "a hold ends with its reply");
         if self.session.subscriber().listens() {
             self.replies.output.give_back();
         }
