@@ -166,3 +166,49 @@ fn a_caching_client_that_is_being_closed_for_a_gap_keeps_no_reply() {
         in_a_row == 20
     });
 }
+
+#[test]
+fn a_shard_that_has_flushed_its_scripts_fetches_only_newer_ones() {
+    let cluster = TestDeployment::start_cluster(3, 0, ONE_SERVER);
+    let mut client = cluster.nodes[0].service();
+    let sha = client.run("SCRIPT LOAD 'return 7'").text();
+    let owner = cluster.nodes.iter().find(|node| !node.client().line("GET a").is_error()).unwrap();
+    let loaded = std::time::Instant::now();
+    until("the script is older than a question takes", || loaded.elapsed() > Duration::from_secs(3));
+    owner.client().run("SCRIPT FLUSH");
+    assert!(client.line(&format!("EVALSHA {sha} 1 a")).text().starts_with("NOSCRIPT"));
+    client.run_all(&["SCRIPT FLUSH", "EVAL 'return 7' 1 b"]);
+    assert_eq!(client.run(&format!("EVALSHA {sha} 1 a")).int(), 7);
+}
+
+#[test]
+fn a_busy_former_primary_holds_back_no_invalidation() {
+    let cluster = TestDeployment::start_cluster(2, 1, ONE_SERVER);
+    let reads = |node: &&TestNode| {
+        let mut client = node.client();
+        client.run("READONLY");
+        !client.line("GET a").is_error()
+    };
+    let (mut shard, others): (Vec<_>, Vec<_>) = cluster.nodes.iter().partition(reads);
+    shard.sort_by_key(|node| node.field("ha", "ha_serving") == "0");
+    let caching = || {
+        let mut client = others[0].service();
+        client.hello3();
+        client.run("CLIENT TRACKING ON");
+        client
+    };
+    let _listener = caching();
+    shard[1].client().run("CLUSTER FAILOVER");
+    until("the replica leads", || shard[1].field("ha", "ha_serving") == "1");
+    cluster.wait_cluster();
+    let (mut busy, mut client) = (shard[0].client(), caching());
+    until("the former primary follows", || reads(&shard[0]));
+    busy.run("READONLY");
+    busy.send(&["EVAL_RO", "while true do end", "1", "a"]).unwrap();
+    for _ in 0..20 {
+        send(&mut client, "GET a");
+        while matches!(client.read().unwrap(), TestReply::Push(_)) {}
+        shard[1].client().run("INCR a");
+        assert!(matches!(client.read().unwrap(), TestReply::Push(_)));
+    }
+}

@@ -42,7 +42,7 @@ pub enum NodeNews {
     Calls,
     /// Keyspace events and sharded channels, from whichever node is the primary of each other shard.
     Messages,
-    /// The invalidations of CLIENT TRACKING, from one node of each other shard.
+    /// The invalidations of CLIENT TRACKING, from the primary of each other shard.
     Keys,
 }
 
@@ -172,7 +172,7 @@ pub fn follow_clients(context: &ForwardingContext) {
 }
 
 /// Returns the nodes to which a kind keeps connections. A shard is listened to before its first slot arrives.
-fn origins(kind: NodeNews, view: &View, sources: &[NewsSource]) -> Vec<NewsOrigin> {
+fn origins(kind: NodeNews, view: &View) -> Vec<NewsOrigin> {
     let is_up = |to: &Endpoint| !view.is_down(to.node, redoubt_consensus::now());
     if kind == NodeNews::Calls {
         return view.others().filter(is_up).map(|to| NewsOrigin { shard: None, to }).collect();
@@ -183,21 +183,9 @@ fn origins(kind: NodeNews, view: &View, sources: &[NewsSource]) -> Vec<NewsOrigi
     {
         let nodes = shard.replicas.iter().filter_map(|node| view.endpoint(*node)).filter(is_up);
         let all = nodes.map(|to| NewsOrigin { shard: Some(*id), to });
-        if kind == NodeNews::Messages {
-            origins.extend(all);
-            continue;
-        }
-        // A former primary has all changes of keys as long as it is in sync, and another source would begin with a gap.
-        let is_in_sync = |origin: &NewsOrigin| {
-            view.topology.current_in_sync(shard).any(|member| member.node == origin.to.node)
-        };
-        let is_used = |origin: &NewsOrigin| {
-            sources.iter().any(|source| source.origin == *origin && source.is_connected())
-        };
-        origins.extend(
-            all.filter(is_in_sync)
-                .max_by_key(|origin| (is_used(origin), origin.to.node == shard.primary.node)),
-        );
+        // A replica may be in sync and not apply its stream, so only the primary has each change of a key at once.
+        origins
+            .extend(all.filter(|origin| kind == NodeNews::Messages || origin.to.node == shard.primary.node));
     }
     origins
 }
@@ -216,9 +204,8 @@ fn is_complete(kind: NodeNews, view: &View, sources: &[NewsSource]) -> bool {
     }
     let mut needed = view.topology.shards.iter().filter(|(id, _)| has_news(Some(**id), view));
     needed.all(|(id, shard)| {
-        let is_its = |NewsOrigin { shard: of, to }: &NewsOrigin| {
-            *of == Some(*id) && (kind == NodeNews::Keys || to.node == shard.primary.node)
-        };
+        let is_its =
+            |NewsOrigin { shard: of, to }: &NewsOrigin| *of == Some(*id) && to.node == shard.primary.node;
         sources.iter().any(|source| source.is_connected() && is_its(&source.origin))
     })
 }
@@ -230,7 +217,7 @@ fn follow_view(
     view: &View,
     sources: &mut Vec<NewsSource>,
 ) -> bool {
-    let (origins, mut has_gap) = (origins(kind, view, sources), false);
+    let (origins, mut has_gap) = (origins(kind, view), false);
     sources.retain(|NewsSource { origin, progress, .. }| {
         if !origins.contains(origin) {
             progress.enter(SourceStage::Ended);

@@ -7,13 +7,13 @@ use redoubt_commands::CommandError;
 use redoubt_engine::core::Core;
 use redoubt_engine::session::RunStatus;
 use redoubt_engine::session::interpreter::remember_script;
-use redoubt_forwarding::merge::{elements, payload};
+use redoubt_forwarding::merge::{elements, integer, payload};
 use redoubt_ha::ShardId;
 use redoubt_node::Ha;
 use redoubt_replication::NodeCommand;
 use redoubt_resp::Reply;
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const SILENT: CommandError =
     CommandError::text("CLUSTERDOWN A shard that may have the script does not answer");
@@ -50,7 +50,12 @@ pub(crate) fn search(
                 Err(_) => continue,
             };
             answered.insert(*shard);
-            for [hash, body] in elements(&answer).as_chunks().0 {
+            for [hash, body, age] in elements(&answer).as_chunks().0 {
+                // A SCRIPT FLUSH that this shard has run may have yet to reach that one.
+                let age = Duration::from_micros(integer(age).unsigned_abs());
+                if core.scripts.was_flushed_within(age) {
+                    continue;
+                }
                 remember_script(core, payload(body), false);
                 hashes.retain(|missing| missing.as_bytes() != payload(hash));
             }
@@ -68,16 +73,18 @@ pub(crate) fn search(
     }
 }
 
-/// Answers another node with the hash and the text of each of these scripts that this node has.
+/// Answers another node with the hash, the text and the age in microseconds of each of these scripts that this node has.
 pub(super) fn answer(call: &mut ServerCall<'_, '_>, hashes: &[&[u8]]) -> RunStatus {
-    let known =
-        hashes.iter().filter_map(|hash| Some((hash, call.shared.scripts.get(str::from_utf8(hash).ok()?)?)));
+    let known = hashes
+        .iter()
+        .filter_map(|hash| Some((hash, call.shared.scripts.with_age(str::from_utf8(hash).ok()?)?)));
     let (known, mut answer) = (Vec::from_iter(known), Vec::new());
-    let mut pairs = Reply::new(&mut answer, false);
-    pairs.map(known.len());
-    for (hash, script) in known {
-        pairs.bulk(hash);
-        pairs.bulk(&script.body);
+    let mut list = Reply::new(&mut answer, false);
+    list.array(3 * known.len());
+    for (hash, (script, age)) in known {
+        list.bulk(hash);
+        list.bulk(&script.body);
+        list.int(age.as_micros() as i64);
     }
     call.reply().bulk(&answer);
     RunStatus::Done

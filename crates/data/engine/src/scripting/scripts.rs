@@ -11,7 +11,7 @@ use std::sync::atomic::{
     AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed,
 };
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Scripts that are kept although nobody has loaded them: programs that make a new one for each call would fill the memory.
 const PASSING_MAX: usize = 500;
@@ -31,6 +31,7 @@ pub struct Script {
     pub(crate) keeps_to_keys: bool,
     /// SCRIPT LOAD has brought it: it stays.
     pub(crate) loaded: AtomicBool,
+    added_at: Instant,
 }
 
 /// A Lua interpreter, with its activity, its memory use, and the versions of the functions and scripts that it has.
@@ -112,6 +113,7 @@ pub struct Scripts {
     evicted: AtomicU64,
     /// Grows when all are forgotten.
     generation: AtomicU64,
+    flushed_at: Mutex<Option<Instant>>,
     /// Memory of the interpreters.
     pub memory: VmMemory,
     /// Interpreters that long scripts have left.
@@ -123,7 +125,13 @@ pub struct Scripts {
 
 impl Script {
     pub(crate) fn new(body: &[u8], flags: ScriptFlags, keeps_to_keys: bool, loaded: bool) -> Script {
-        Script { body: body.into(), flags, keeps_to_keys, loaded: AtomicBool::new(loaded) }
+        Script {
+            body: body.into(),
+            flags,
+            keeps_to_keys,
+            loaded: AtomicBool::new(loaded),
+            added_at: Instant::now(),
+        }
     }
 
     /// Creates the stand-in script through which a function with these flags runs.
@@ -145,9 +153,20 @@ impl Scripts {
     }
 
     /// Returns the script with this hash, in lower case.
-    #[doc(hidden)]
-    pub fn get(&self, sha: &str) -> Option<Arc<Script>> {
+    pub(crate) fn get(&self, sha: &str) -> Option<Arc<Script>> {
         self.known.read().get(sha).cloned()
+    }
+
+    /// Like `get`, with the time for which this server has had the script.
+    #[doc(hidden)]
+    pub fn with_age(&self, sha: &str) -> Option<(Arc<Script>, Duration)> {
+        self.get(sha).map(|script| (Arc::clone(&script), script.added_at.elapsed()))
+    }
+
+    /// True if the cache has been flushed within this time.
+    #[doc(hidden)]
+    pub fn was_flushed_within(&self, time: Duration) -> bool {
+        self.flushed_at.lock().is_some_and(|at| at.elapsed() < time)
     }
 
     /// Adds a script to the cache. Returns the cached instance.
@@ -186,6 +205,7 @@ impl Scripts {
         let flushed = std::mem::take(&mut *self.known.write());
         self.passing.lock().clear();
         self.bytes.store(0, Relaxed);
+        *self.flushed_at.lock() = Some(Instant::now());
         self.generation.fetch_add(1, Relaxed);
         flushed
     }
