@@ -31,7 +31,8 @@ pub struct Script {
     pub(crate) keeps_to_keys: bool,
     /// SCRIPT LOAD has brought it: it stays.
     pub(crate) loaded: AtomicBool,
-    added_at: Instant,
+    /// The time at which this server got it.
+    pub(crate) added_at: Instant,
 }
 
 /// A Lua interpreter, with its activity, its memory use, and the versions of the functions and scripts that it has.
