@@ -170,9 +170,10 @@ fn a_caching_client_that_is_being_closed_for_a_gap_keeps_no_reply() {
 #[test]
 fn a_shard_that_has_flushed_its_scripts_fetches_only_newer_ones() {
     let cluster = TestDeployment::start_cluster(3, 0, ONE_SERVER);
-    let mut client = cluster.nodes[0].service();
-    let sha = client.run("SCRIPT LOAD 'return 7'").text();
     let owner = cluster.nodes.iter().find(|node| !node.client().line("GET a").is_error()).unwrap();
+    // Another node would send the text from its own cache.
+    let mut client = owner.service();
+    let sha = client.run("SCRIPT LOAD 'return 7'").text();
     let loaded = std::time::Instant::now();
     until("the script is older than a question takes", || loaded.elapsed() > Duration::from_secs(3));
     owner.client().run("SCRIPT FLUSH");
