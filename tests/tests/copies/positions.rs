@@ -130,3 +130,28 @@ fn a_torn_end_costs_no_full_sync_even_after_another_restart() {
     await_equal(&mut all);
     assert_eq!(full_syncs(&all), before);
 }
+
+/// The cuts are at the ends of lines, which include the ends of all commands and annotations.
+#[test]
+fn a_file_that_is_cut_anywhere_costs_no_full_sync() {
+    const LINES: usize = 64;
+    let (mut all, order) = deploy(3, &[ALWAYS, DEBUG].concat());
+    let (before, mut primary) = (full_syncs(&all), local(&all.nodes[order[0]]));
+    let long = format!("SET long {}", "x".repeat(20_000));
+    let calls =
+        ["INCR n", &long, "PUBLISH news 1", "MULTI", "INCR n", "DEL long", "EXEC", "INCR n", "INCR n"];
+    // The last two lines are the position and the checksum of the last command.
+    for line in [2].into_iter().chain(redoubt_effort::sample_of(1..LINES, 3)) {
+        primary.send_raw(&encode_lines(&calls)).unwrap();
+        calls.iter().for_each(|_| assert!(!primary.read().unwrap().is_error()));
+        primary.run("WAITAOF 1 2 0");
+        let replica = &mut all.nodes[order[1]];
+        replica.kill();
+        edit(&aof_file(replica, ".incr.aof"), |file| {
+            let mut ends = (2..=file.len()).rev().filter(|end| file[..*end].ends_with(b"\r\n"));
+            file.truncate(ends.nth(line).unwrap());
+        });
+        await_equal(&mut all);
+        assert_eq!(full_syncs(&all), before, "without the last {line} lines");
+    }
+}

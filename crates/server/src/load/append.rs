@@ -178,7 +178,7 @@ impl AofFileLoader<'_> {
                 Ok(Some(chunk)) => chunk,
                 Ok(None) => {
                     if self.last {
-                        traced.finish(self.shared, false);
+                        traced.finish(self.shared, reader.lacks_last_position());
                     }
                     let is_cut =
                         self.entry.name.ends_with(".base.aof") && !self.last && reader.lacks_last_checksum();

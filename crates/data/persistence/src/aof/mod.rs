@@ -59,3 +59,12 @@ pub fn annotate_position(out: &mut Vec<u8>, position: &StreamPosition) {
     // A vector takes everything.
     let _ = write!(out, "#{}:{position}\r\n", StreamPosition::NAME);
 }
+
+/// The line before commands that a position will follow.
+const BATCH: &str = "#batch\r\n";
+
+/// Adds the line that announces a position. A file that ends before that position is torn, even between two commands.
+#[doc(hidden)]
+pub fn annotate_batch(out: &mut Vec<u8>) {
+    out.extend_from_slice(BATCH.as_bytes());
+}

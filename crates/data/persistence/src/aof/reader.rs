@@ -70,6 +70,7 @@ pub struct CommandReader<R> {
     base: u64,
     intact: u64,
     in_multi: bool,
+    in_batch: bool,
     timestamp: Option<(u64, i64)>,
     follows: u64,
     place: Option<Place>,
@@ -113,6 +114,7 @@ impl<R: Read> CommandReader<R> {
             base: offset,
             intact: offset,
             in_multi: false,
+            in_batch: false,
             timestamp: None,
             place: None,
             reached: None,
@@ -139,6 +141,12 @@ impl<R: Read> CommandReader<R> {
     #[doc(hidden)]
     pub fn lacks_last_checksum(&self) -> bool {
         self.checksum.is_some() && self.verified != self.position()
+    }
+
+    /// True if the bytes so far have announced a position that has not come.
+    #[doc(hidden)]
+    pub fn lacks_last_position(&self) -> bool {
+        self.in_batch
     }
 
     /// The next commands, `None` at the end. Chunks end anywhere between commands, within MULTI and EXEC too.
@@ -301,13 +309,16 @@ impl<R: Read> CommandReader<R> {
     fn note_annotation(&mut self, from: usize, len: usize) {
         let line = std::str::from_utf8(&self.buf[from..from + len]).unwrap_or_default();
         let seconds = line.trim_end().strip_prefix("#TS:").and_then(|text| text.parse().ok());
-        if let Some(seconds) = seconds {
+        if line == super::BATCH {
+            self.in_batch = true;
+        } else if let Some(seconds) = seconds {
             self.timestamp = Some((self.base + from as u64, seconds));
         } else if let Some(offset) = line.trim_end().strip_prefix(super::FOLLOWS) {
             self.follows = offset.parse().unwrap_or(0);
         } else if let Some(position) =
             StreamPosition::parse_named(line.trim_end().trim_start_matches('#').as_bytes())
         {
+            self.in_batch = false;
             *self.place.as_mut().map_or(&mut self.reached, |place| &mut place.position) = Some(position);
         } else if let Some(place) = Place::parse(line.trim_end(), std::mem::take(&mut self.follows)) {
             // Without a command in between, only the first place says what has preceded.

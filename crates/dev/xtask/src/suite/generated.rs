@@ -41,6 +41,7 @@ const GENERATED: &[&str] = &[
     "tests/servers copies::addresses::",
     "tests/servers copies::damage::a_sample_of_the_matrix",
     "tests/servers copies::former_singles::a_primary_and_its_replicas",
+    "tests/servers copies::positions::a_file_that_is_cut",
     "tests/servers copies::power_cut::released_and_new_nodes",
     "tests/servers copies::rewind::a_crash_at_any_step",
     "tests/servers copies::rewind::random_tails",

@@ -10,7 +10,9 @@ use redoubt_clock::unix_ms;
 use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::log::{Consumer, LogPiece};
 use redoubt_locks::{Condvar, Mutex};
-use redoubt_persistence::aof::{annotate_follows, annotate_place, annotate_position, annotate_time};
+use redoubt_persistence::aof::{
+    annotate_batch, annotate_follows, annotate_place, annotate_position, annotate_time,
+};
 use redoubt_replication::{NOT_DATA, ReplId, StreamEffect, StreamPosition, stream_commands};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Write};
@@ -22,8 +24,6 @@ use std::time::{Duration, Instant};
 const WAYPOINT_BYTES: u64 = 256 * 1024;
 /// A step is left out if a write has ended within so many bytes before it.
 const WAYPOINT_GAP_BYTES: u64 = 1024;
-/// Shared bytes in a batch from which on commands are copied. `maxmemory` counts shared ones as data, also when their key has changed.
-const SHARED_BYTES_MAX: usize = 8 << 20;
 
 /// Whole commands to be written to the append-only file in one go, with the log offset at which they end.
 #[derive(Default)]
@@ -63,8 +63,7 @@ impl AofBatch {
         parts.chain([&self.bytes[rest..]]).filter(|part| !part.is_empty())
     }
 
-    /// Writes the batch in one system call, or in one for each `step` bytes, and calls `before_step` before each. A write for each
-    /// part would let a kill end the file between two commands, which a start takes for those of another program.
+    /// Writes the batch in one system call, or in one for each `step` bytes, and calls `before_step` before each.
     pub(super) fn write_to(
         &self,
         file: &mut dyn Write,
@@ -76,7 +75,6 @@ impl AofBatch {
         }
         let (mut slices, mut room) = (Vec::new(), step);
         for mut part in self.parts() {
-            // A step ends only inside a part, so never at the end of a long command.
             while part.len() > room {
                 let (first, rest) = part.split_at(room.max(1));
                 slices.push(IoSlice::new(first));
@@ -123,7 +121,7 @@ struct AofQueueState {
     current: AofBatch,
     /// Batches before it that end a file.
     sealed: VecDeque<AofBatch>,
-    /// Memory of the batch that the writer is at, bytes.
+    /// Memory of the batch that the writer is at, and of its spare buffer, bytes.
     taken: usize,
     /// Length of the longest piece that has come since the writer last had nothing to do, bytes.
     longest: usize,
@@ -270,9 +268,12 @@ impl AofQueueState {
         if self.expected != Some(start.offset) {
             self.annotate_place(start);
         }
+        if self.unstated.is_none() && self.states(&end) {
+            annotate_batch(&mut self.current.bytes);
+        }
         self.longest = self.longest.max(frames.len());
         let batch = &mut self.current;
-        match shared.filter(|_| batch.shared_bytes < SHARED_BYTES_MAX) {
+        match shared {
             Some(shared) => {
                 batch.shared.push((batch.bytes.len(), shared.clone()));
                 batch.shared_bytes += shared.len();
@@ -316,9 +317,13 @@ impl AofQueueState {
 
     /// Writes the position that the queued commands lead to, so that a start can check what it computes from them.
     fn state_position(&mut self) {
-        let position =
-            self.unstated.take().filter(|position| position.checksum.is_some() && self.stream.is_some());
+        let position = self.unstated.take().filter(|position| self.states(position));
         position.iter().for_each(|position| annotate_position(&mut self.current.bytes, position));
+    }
+
+    /// True if the file gets a line for this position.
+    fn states(&self, position: &StreamPosition) -> bool {
+        position.checksum.is_some() && self.stream.is_some()
     }
 }
 
@@ -341,8 +346,8 @@ impl AofQueue {
     }
 
     /// Updates the memory accounting when the writer has finished its previous batch and takes `batch`.
-    fn note_taken(&self, inner: &mut AofQueueState, batch: Option<&AofBatch>) {
-        inner.taken = batch.map_or(0, |batch| batch.bytes.capacity());
+    fn note_taken(&self, inner: &mut AofQueueState, batch: Option<&AofBatch>, spare: &Vec<u8>) {
+        inner.taken = batch.map_or(0, |batch| batch.bytes.capacity()) + spare.capacity();
         if batch.is_none() {
             inner.longest = 0;
         }
@@ -427,7 +432,7 @@ impl AofQueue {
     pub(super) fn take(&self, spare: &mut Vec<u8>) -> Option<AofBatch> {
         let mut inner = self.inner.lock();
         let batch = inner.sealed.pop_front().or_else(|| inner.take_current(spare));
-        self.note_taken(&mut inner, batch.as_ref());
+        self.note_taken(&mut inner, batch.as_ref(), spare);
         batch
     }
 
@@ -438,7 +443,7 @@ impl AofQueue {
             return Err(());
         }
         let batch = inner.take_current(spare);
-        self.note_taken(&mut inner, batch.as_ref());
+        self.note_taken(&mut inner, batch.as_ref(), spare);
         Ok(batch)
     }
 

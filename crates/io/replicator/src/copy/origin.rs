@@ -111,7 +111,8 @@ impl Origin {
     #[doc(hidden)]
     pub fn finish(&mut self, shared: &Replicated, torn: bool) {
         let (end, unstated) = (self.trace.position(), self.trace.finish());
-        self.has_unstated_end = unstated.is_some() || end != self.trace.position();
+        self.has_unstated_end =
+            unstated.is_some() || end != self.trace.position() || (torn && end.checksum.is_some());
         if let Some(intact) = unstated.filter(|_| !torn)
             && self.distrust_after(shared, intact)
         {
