@@ -48,12 +48,15 @@ fn calls_that_have_run_get_the_replies_of_a_single_server_up_to_the_stated_size(
         client.hello3();
         client.run_all(&["RPUSH jobs a b", "SADD one a"]);
         client.call(&["RPUSH", "large", &more, &most]);
+        client.call(&["SET", "page", &most[..50_000]]);
     }
     let lines = [
         "INCR n",
         "LPOP large",
         "LPOP large",
         "GET n",
+        "MGET page n page",
+        "APPEND page more",
         "SETNX n 0",
         "DEL n",
         "BLPOP jobs 0",

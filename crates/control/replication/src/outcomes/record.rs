@@ -3,10 +3,12 @@
 //! A record is `PING <message>`. The message has `OUTCOME_MARK`, the session's link (8 bytes) and number (4), the number of the first
 //! reply (8), the count of earlier replies that are not confirmed (4), and the replies. Numbers are little-endian.
 
-use super::replies::ReplyRun;
+use super::replies::{REPLY_BYTES_MAX, ReplyRun};
 use super::take;
 use crate::commands::OUTCOME_MARK;
+use bytes::Bytes;
 use redoubt_resp::Reply;
+use std::collections::VecDeque;
 
 const HEADER_BYTES: usize = OUTCOME_MARK.len() + 24;
 /// Most bytes of replies that wait for a record, but for small ones. Flow control keeps them below that while the forwarder reads.
@@ -51,34 +53,73 @@ pub struct CallRecorder {
     session: ForwardedSessionId,
     confirmed: u64,
     unrecorded: ReplyRun,
+    /// The replies behind those, from the first one that shares a string with its key, each in its parts. One without parts is a gap.
+    /// Most are confirmed before a record needs them, and so are never copied.
+    split: VecDeque<Vec<Bytes>>,
+    split_bytes: usize,
 }
 
 impl CallRecorder {
     /// Begins a session, whose first request has the number 0.
     pub fn new(session: ForwardedSessionId) -> CallRecorder {
-        CallRecorder { session, confirmed: 0, unrecorded: ReplyRun::default() }
+        CallRecorder {
+            session,
+            confirmed: 0,
+            unrecorded: ReplyRun::default(),
+            split: VecDeque::new(),
+            split_bytes: 0,
+        }
     }
 
     /// Notes the reply to a request, unless it has been noted. Earlier requests whose replies were never noted get a gap.
     #[inline]
     pub fn note(&mut self, number: u64, reply: &[u8]) {
-        let fits = reply.len() <= SMALL_REPLY_BYTES
-            || self.unrecorded.bytes.len() + reply.len() <= UNRECORDED_BYTES_MAX;
+        if !self.split.is_empty() {
+            return self.note_parts(number, vec![Bytes::copy_from_slice(reply)]);
+        }
+        let fits = self.has_room(reply.len());
         while self.unrecorded.end <= number {
             self.unrecorded.push((self.unrecorded.end == number && fits).then_some(reply));
         }
+    }
+
+    /// Like `note`, for a reply in parts, which are kept instead of a copy.
+    #[doc(hidden)]
+    pub fn note_parts(&mut self, number: u64, parts: Vec<Bytes>) {
+        let Some(index) = number.checked_sub(self.unrecorded.end).map(|index| index as usize) else { return };
+        if index >= self.split.len() {
+            let bytes = length(&parts);
+            let fits = bytes <= REPLY_BYTES_MAX && self.has_room(bytes);
+            self.split.resize(index, Vec::new());
+            self.split.push_back(if fits { parts } else { Vec::new() });
+            self.split_bytes += if fits { bytes } else { 0 };
+        }
+    }
+
+    #[inline]
+    fn has_room(&self, bytes: usize) -> bool {
+        bytes <= SMALL_REPLY_BYTES
+            || self.unrecorded.bytes.len() + self.split_bytes + bytes <= UNRECORDED_BYTES_MAX
     }
 
     /// Notes that the forwarder has this many further replies.
     #[inline]
     pub fn confirm(&mut self, count: u64) {
         self.confirmed += count;
+        if !self.split.is_empty() {
+            let confirmed = self.split.len().min(self.confirmed.saturating_sub(self.unrecorded.end) as usize);
+            self.split_bytes -= self.split.drain(..confirmed).map(|parts| length(&parts)).sum::<usize>();
+        }
         self.unrecorded.drop_before(self.confirmed);
     }
 
     /// Appends the record of the noted replies, if there are any. The effects of the last call must follow it at once.
     #[inline]
     pub fn record(&mut self, out: &mut Vec<u8>) {
+        while let Some(parts) = self.split.pop_front() {
+            self.split_bytes -= length(&parts);
+            self.unrecorded.push((!parts.is_empty()).then(|| parts.concat()).as_deref());
+        }
         let ReplyRun { first, end, bytes } = &self.unrecorded;
         if bytes.is_empty() {
             return;
@@ -101,6 +142,50 @@ impl CallRecorder {
 
     /// Returns the memory of the replies, bytes.
     pub fn memory(&self) -> usize {
-        self.unrecorded.bytes.capacity()
+        self.unrecorded.bytes.capacity() + self.split_bytes
+    }
+}
+
+fn length(parts: &[Bytes]) -> usize {
+    parts.iter().map(Bytes::len).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn replies_in_parts_give_the_same_records(steps in prop::collection::vec((0..6u8, 0..3u64, 1..300_000usize), 1..60)) {
+            let mut whole = CallRecorder::new(ForwardedSessionId::default());
+            let (mut split, mut next, mut confirmed) = (whole.clone(), 0, 0);
+            for (step, count, bytes) in steps.into_iter().chain([(0, 0, 1)]) {
+                let reply = Bytes::from(vec![bytes as u8; if step == 2 { 5 } else { bytes }]);
+                match step {
+                    0 => {
+                        let (mut expected, mut record) = (Vec::new(), Vec::new());
+                        whole.record(&mut expected);
+                        split.record(&mut record);
+                        prop_assert!(record == expected);
+                    }
+                    1 => {
+                        let count = count.min(next - confirmed);
+                        [&mut whole, &mut split].into_iter().for_each(|recorder| recorder.confirm(count));
+                        confirmed += count;
+                    }
+                    _ => {
+                        // The same request again, the next one, or one behind a gap.
+                        let number = (next + count).saturating_sub(1);
+                        whole.note(number, &reply);
+                        match step {
+                            2 | 3 => split.note(number, &reply),
+                            _ => split.note_parts(number, vec![reply.slice(..1), reply.slice(1..)]),
+                        }
+                        next = next.max(number + 1);
+                    }
+                }
+            }
+        }
     }
 }

@@ -51,6 +51,11 @@ impl RecordedCall {
         recorder
     }
 
+    /// Like `note`, for a reply in parts.
+    pub(crate) fn note_parts(&self, parts: Vec<bytes::Bytes>) {
+        self.recorder().note_parts(self.number, parts);
+    }
+
     /// True if the call must not run, because the primary of another epoch may have said that it has not.
     #[inline]
     pub(crate) fn is_outdated(&self, core: &Core) -> bool {

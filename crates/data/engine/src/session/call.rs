@@ -132,8 +132,8 @@ impl Session {
         let own = own.as_deref().map(Args::new);
         let args = own.as_ref().unwrap_or(sent);
         let Counters { dirty, hits, misses, .. } = batch.ctx.txn.counters;
-        // Only a connection sends its output in parts, and a reply that is recorded or muted is read from the buffer.
-        let shares = self.may_leave && !self.records_outcomes() && !self.mutes();
+        // Only a connection sends its output in parts, and a reply that is muted is taken out of the buffer.
+        let shares = self.may_leave && !self.mutes();
         let out = (&mut batch.output.buffer, shares.then_some(&mut batch.shared_strings));
         match self.call_sharing(&mut batch.ctx, command, args, self.resp3, out) {
             Ok(None) => {}
@@ -157,6 +157,9 @@ impl Session {
         }
         if !batch.ctx.txn.lapsed.is_empty() {
             self.remove_lapsed(permit, &mut batch.ctx);
+        }
+        if !batch.shared_strings.is_empty() {
+            self.note_split_reply((&batch.output.buffer, position), &batch.shared_strings);
         }
         RunStatus::Done
     }

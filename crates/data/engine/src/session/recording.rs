@@ -2,7 +2,9 @@
 //! (docs/decisions/0053-exactly-once.md).
 
 use super::{RunStatus, Session};
+use crate::client::output::SharedStrings;
 use crate::commit::recorded::RecordedCall;
+use bytes::Bytes;
 use redoubt_commands::Context;
 use redoubt_replication::ForwardedSessionId;
 
@@ -31,6 +33,21 @@ impl Session {
     #[doc(hidden)]
     pub fn note_late_reply(&self, reply: &[u8]) {
         self.recorded.iter().for_each(|call| drop(call.note(reply)));
+    }
+
+    /// Notes a reply that begins at a position of the buffer and leaves out these strings. The commit would note it without them.
+    #[cold]
+    pub(super) fn note_split_reply(&self, (buffer, mut from): (&[u8], usize), strings: &SharedStrings) {
+        let Some(call) = &self.recorded else { return };
+        let mut parts = Vec::with_capacity(2 * strings.len() + 1);
+        for (at, string) in strings {
+            parts.extend([
+                Bytes::copy_from_slice(&buffer[std::mem::replace(&mut from, *at)..*at]),
+                string.clone(),
+            ]);
+        }
+        parts.push(Bytes::copy_from_slice(&buffer[from..]));
+        call.note_parts(parts);
     }
 
     /// Returns an offset before which no call has run whose reply is not in the output yet. `None` while a parked call is being served.
