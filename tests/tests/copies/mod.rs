@@ -1,5 +1,6 @@
 //! A good copy of the data is never thrown away: not by a full sync, a recovery, a standby or a start.
 
+mod accounts;
 mod addresses;
 mod automatic_steps;
 mod comparison;

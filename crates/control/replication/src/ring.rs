@@ -33,6 +33,8 @@ pub struct BacklogRing {
     size: u64,
     /// Replicas that are not connected may ask for the bytes from here on; `u64::MAX`: none.
     needed: u64,
+    /// Offset after the last block that was appended without a copy.
+    shared_end: u64,
     /// By cursor; none: not in use.
     cursors: Vec<Option<u64>>,
 }
@@ -47,6 +49,7 @@ impl BacklogRing {
             end: start,
             size,
             needed: u64::MAX,
+            shared_end: start,
             cursors: Vec::new(),
         }
     }
@@ -131,8 +134,20 @@ impl BacklogRing {
             self.last.clear();
         }
         self.end += bytes.len() as u64;
+        self.shared_end = self.end;
         self.blocks.push_back((bytes, self.end));
         self.trim();
+    }
+
+    /// Replaces what `append_shared` has added by copies.
+    #[doc(hidden)]
+    pub fn unshare(&mut self) {
+        if self.shared_end > self.first {
+            let (blocks, last) = (std::mem::take(&mut self.blocks), std::mem::take(&mut self.last));
+            self.restart(self.first);
+            blocks.into_iter().for_each(|(block, _)| self.append(&block));
+            self.append(&last);
+        }
     }
 
     /// Returns the index of the block that has an offset of the ring, and the number of bytes before it there. For `last` that is the
@@ -151,7 +166,7 @@ impl BacklogRing {
     pub fn restart(&mut self, start: u64) {
         self.blocks.clear();
         self.last = Vec::new();
-        (self.first, self.end) = (start, start);
+        (self.first, self.end, self.shared_end) = (start, start, start);
     }
 
     /// A new cursor at an offset.
@@ -252,6 +267,7 @@ mod tests {
         Close(usize),
         Read(usize, usize),
         Resize(u64),
+        Unshare,
     }
 
     fn steps() -> impl Strategy<Value = Vec<BacklogOp>> {
@@ -262,6 +278,7 @@ mod tests {
             1 => (0..4usize).prop_map(BacklogOp::Close),
             4 => (0..4usize, 0..150_000usize).prop_map(|(cursor, most)| BacklogOp::Read(cursor, most)),
             1 => (1..200_000u64).prop_map(BacklogOp::Resize),
+            1 => Just(BacklogOp::Unshare),
         ];
         proptest::collection::vec(step, 1..40)
     }
@@ -308,6 +325,10 @@ mod tests {
                     BacklogOp::Resize(size) => {
                         ring.resize(size);
                         assured = assured.min(size);
+                    }
+                    BacklogOp::Unshare => {
+                        ring.unshare();
+                        prop_assert!(ring.blocks.iter().all(|(block, _)| block.len() <= BLOCK_BYTES));
                     }
                     BacklogOp::Close(_) | BacklogOp::Read(..) | BacklogOp::Share(_) => {}
                 }

@@ -88,7 +88,7 @@ impl Effects {
         (self.enabled && self.is_empty() && Effects::SHARED_BYTES.contains(&bytes)).then(|| {
             let mut frame = Vec::with_capacity(bytes + 4 * words.len());
             write_frame(&mut frame, words);
-            frame.into()
+            frame.into_boxed_slice().into()
         })
     }
 

@@ -128,7 +128,7 @@ impl Value {
             Value::Raw(bytes) => InitialPayload::Raw(std::mem::take(bytes)),
             Value::Bytes(bytes) => match bytes.len() {
                 0..=EMBED_BYTES_MAX => InitialPayload::Embedded(bytes),
-                _ => InitialPayload::Shared(std::mem::take(bytes).into()),
+                _ => InitialPayload::Shared(std::mem::take(bytes).into_boxed_slice().into()),
             },
             Value::List(list) => InitialPayload::Collection(Collection::List(std::mem::take(list))),
             Value::Hash(hash) => InitialPayload::Collection(Collection::Hash(std::mem::take(hash))),

@@ -58,6 +58,7 @@ pub struct FailoverContext {
     standby: redoubt_locks::Mutex<Option<standby::StandbyStatus>>,
     verification: verification::Verification,
     workload: redoubt_locks::Mutex<workload_reports::SharedWorkload>,
+    limit_question: redoubt_locks::Mutex<Option<copies::primary_limit::LimitQuestion>>,
     /// The addresses to which the port for nodes has yet to move.
     bound: redoubt_locks::Mutex<Option<Vec<std::net::IpAddr>>>,
 }
@@ -74,6 +75,7 @@ impl FailoverContext {
             verification: verification::Verification::default(),
             workload: Default::default(),
             standby: Default::default(),
+            limit_question: Default::default(),
             bound: Default::default(),
         })
     }
@@ -87,6 +89,7 @@ impl FailoverContext {
 /// Starts the periodic checks of the copies and of a followed source, and the proposal of edits of files, as far as they are due.
 pub fn start_due_checks(context: &Arc<FailoverContext>) {
     verification::start_if_due(context);
+    copies::primary_limit::ask_if_due(context);
     standby::start_if_due(context);
     agreed_state::reconcile_if_due(context);
 }

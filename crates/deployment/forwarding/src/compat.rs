@@ -20,7 +20,7 @@ pub async fn serve_channels(
         tokio::task::spawn_local(async move { tokio::io::copy_bidirectional(&mut session, &mut own).await });
         accept(theirs);
     };
-    LinkDriver::default().run(socket, adopt).await
+    LinkDriver::default().run(socket, Default::default(), adopt).await
 }
 
 impl Forwarder {

@@ -60,7 +60,7 @@ async fn attempt(
     (links, to): (&WorkerLinks, &Endpoint),
     inquiry: &OutcomeInquiry,
 ) -> Option<Option<Vec<u8>>> {
-    let session = links.open(&context.ha, to);
+    let session = links.open(context, to);
     let is_up = poll_fn(|cx| session.poll_up(cx)).await;
     if is_up && session.is_legacy() {
         return Some(None);

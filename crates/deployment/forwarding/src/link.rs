@@ -3,11 +3,14 @@
 //! A frame is the number of its session, a kind and a count, and for `DATA`, `STATE` and `PLACE` that many bytes. A session has at most
 //! `WINDOW` bytes under way in each direction, so one whose reader is slow holds up no other.
 
-use redoubt_engine::client::output;
+use bytes::Bytes;
+use redoubt_engine::client::output::Output;
+use redoubt_engine::data::memory::LinkBooking;
+use redoubt_ha::release::Released;
 use redoubt_os::socket::{Socket, poll_fill};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
@@ -18,6 +21,7 @@ const OPEN: u8 = 0;
 const DATA: u8 = 1;
 /// The receiver has read this many more bytes.
 const CREDIT: u8 = 2;
+/// With a count of 1, the session has exceeded a limit for clients. Nodes of df047ffd ignore the count.
 const CLOSE: u8 = 3;
 /// The client's state for the requests that follow. All earlier ones are answered.
 const STATE: u8 = 4;
@@ -36,6 +40,10 @@ const FRAME_BYTES: usize = 64 * 1024;
 const BUFFER_BYTES: usize = 256 * 1024;
 /// Writes up to this size never wait for other sessions, and an idle session keeps a buffer of it.
 const SMALL_BYTES: usize = 8 * 1024;
+/// Most parts of one write.
+const PARTS_MAX: usize = 64;
+/// Any value would do, since no frame waits for the log.
+const UNHELD: Released = Released { upto: [0; _], ended: [0; _], life: 0 };
 /// Most turns of the worker for which a small write waits for further requests.
 const GATHER_TURNS: usize = 4;
 
@@ -78,6 +86,8 @@ struct SessionBuffers {
     confirmed: u64,
     /// The other side has closed the session.
     has_ended: bool,
+    /// The serving node has closed it, or will, for a limit of clients.
+    is_over_limit: bool,
     /// `END` was sent or has arrived.
     is_half_closed: bool,
     awaits_turn: bool,
@@ -101,7 +111,8 @@ pub(crate) struct NodeLink {
     phase: Cell<LinkPhase>,
     sessions: RefCell<BTreeMap<u32, Rc<RefCell<SessionBuffers>>>>,
     last_number: Cell<u32>,
-    unsent: RefCell<Vec<u8>>,
+    /// Frames to be written. Long strings in them are those of their keys, not copies.
+    unsent: RefCell<Output>,
     /// The sessions that wait for room in `unsent`.
     writers: RefCell<VecDeque<Rc<RefCell<SessionBuffers>>>>,
     heard_at: Cell<Option<Instant>>,
@@ -128,6 +139,7 @@ impl LinkDriver {
     pub(crate) async fn run(
         &self,
         socket: &mut Socket,
+        mut booking: LinkBooking,
         mut accept: impl FnMut(LinkSession),
     ) -> io::Result<()> {
         let (link, mut input, mut gathered) = (&self.0, Vec::new(), (0, 0));
@@ -147,6 +159,7 @@ impl LinkDriver {
             // Replies that came before a reset still count.
             while turn < BUFFER_BYTES || written.is_err() {
                 input.reserve(FRAME_BYTES.max(BUFFER_BYTES.saturating_sub(input.len())));
+                booking.set(input.capacity() + link.unsent.borrow().buffer.capacity());
                 match poll_fill(&mut input, |buf| socket.poll_read(cx, buf))? {
                     Poll::Pending if written.is_ok() => return Poll::Pending,
                     Poll::Pending => return Poll::Ready(written),
@@ -217,7 +230,7 @@ impl NodeLink {
     #[inline]
     fn send_later(&self, number: u32, kind: u8, count: usize, bytes: &[u8]) {
         let ([a, b, c, d], [e, f, g, h]) = (number.to_be_bytes(), (count as u32).to_be_bytes());
-        let mut unsent = self.unsent.borrow_mut();
+        let unsent = &mut self.unsent.borrow_mut().buffer;
         unsent.extend_from_slice(&[a, b, c, d, kind, e, f, g, h]);
         unsent.extend_from_slice(bytes);
     }
@@ -225,7 +238,7 @@ impl NodeLink {
     /// True if requests wait another turn for those of other clients, because the last turn has brought some. Each write
     /// wakes all nodes of the shard. `gathered` has the bytes and turns so far.
     fn gathers(&self, gathered: &mut (usize, usize)) -> bool {
-        let (unsent, (bytes, turns)) = (self.unsent.borrow().len(), *gathered);
+        let (unsent, (bytes, turns)) = (self.unsent.borrow().pending(), *gathered);
         let has_clients = self.last_number.get() > 0 && self.sessions.borrow().len() > 1;
         let waits = has_clients && (bytes + 1..SMALL_BYTES).contains(&unsent) && turns < GATHER_TURNS;
         *gathered = if waits { (unsent, turns + 1) } else { (0, 0) };
@@ -233,21 +246,23 @@ impl NodeLink {
     }
 
     fn write(&self, cx: &mut Context<'_>, socket: &mut Socket) -> io::Result<()> {
-        let (mut unsent, mut written) = (self.unsent.borrow_mut(), 0);
-        while written < unsent.len() {
-            match socket.poll_write(cx, &unsent[written..])? {
+        let mut unsent = self.unsent.borrow_mut();
+        while unsent.pending() > 0 {
+            let written = if unsent.is_split() {
+                let mut parts = [IoSlice::new(&[]); PARTS_MAX];
+                let filled = unsent.parts(UNHELD, &mut parts);
+                socket.poll_write_parts(cx, &parts[..filled])
+            } else {
+                socket.poll_write(cx, unsent.sendable(UNHELD))
+            };
+            match written? {
                 Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Poll::Ready(count) => written += count,
+                Poll::Ready(count) => unsent.advance(count),
                 Poll::Pending => break,
             }
         }
-        match written {
-            0 => {}
-            _ if written == unsent.len() => output::empty(&mut unsent),
-            _ => drop(unsent.drain(..written)),
-        }
         let mut writers = self.writers.borrow_mut();
-        if unsent.len() < BUFFER_BYTES && !writers.is_empty() {
+        if unsent.pending() < BUFFER_BYTES && !writers.is_empty() {
             for writer in std::iter::from_fn(|| writers.pop_front()).take(BUFFER_BYTES / FRAME_BYTES) {
                 writer.borrow_mut().awaits_turn = false;
                 writer.borrow().wake();
@@ -290,12 +305,16 @@ impl NodeLink {
             };
             match kind {
                 DATA if session.input.len() - session.read + count <= WINDOW => {
+                    if count == FRAME_BYTES && session.input.len() < FRAME_BYTES {
+                        // Another frame will follow.
+                        session.input.reserve(2 * FRAME_BYTES);
+                    }
                     session.input.extend_from_slice(bytes)
                 }
                 CREDIT if count <= session.sent => session.sent -= count,
                 STATE => session.state = Some(bytes.to_vec()),
                 CONFIRM => session.confirmed += count as u64,
-                CLOSE => session.has_ended = true,
+                CLOSE => (session.has_ended, session.is_over_limit) = (true, count == 1),
                 END => session.is_half_closed = true,
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             }
@@ -372,6 +391,21 @@ impl LinkSession {
         self.buffers.borrow().is_half_closed
     }
 
+    /// Has the end of the session close its client too, because that has exceeded a limit here.
+    #[doc(hidden)]
+    pub fn note_over_limit(&self) {
+        self.buffers.borrow_mut().is_over_limit = true;
+    }
+
+    pub(crate) fn is_over_limit(&self) -> bool {
+        self.buffers.borrow().is_over_limit
+    }
+
+    /// Waits for `is_over_limit`, without taking what has arrived.
+    pub(crate) fn poll_over_limit(&self, cx: &Context<'_>) -> Poll<()> {
+        if self.is_over_limit() { Poll::Ready(()) } else { self.buffers.borrow_mut().wait(cx) }
+    }
+
     pub(crate) fn send_state(&self, state: &[u8]) {
         self.link.send(self.number, STATE, state.len(), state);
     }
@@ -389,22 +423,30 @@ impl LinkSession {
 
     /// Returns the number of bytes that the link has yet to write.
     pub fn unsent(&self) -> usize {
-        self.link.unsent.borrow().len()
+        self.link.unsent.borrow().pending()
     }
 
-    /// Appends all that has arrived to `to`, also from a lost link. False at the end of the session.
+    /// Appends all that has arrived to `to`, also from a lost link. False at the end of the session. While it waits, the link has the
+    /// bytes of `to`, so that the rest of a reply is put behind them without a further copy.
     #[inline]
     pub(crate) fn poll_take(&self, cx: &Context<'_>, to: &mut Vec<u8>) -> Poll<bool> {
         let (is_open, mut buffers) = (self.is_open(), self.buffers.borrow_mut());
-        let count = buffers.input.len();
+        let count = buffers.input.len() - buffers.read;
         match count {
-            0 if is_open => return buffers.wait(cx),
-            0 => return Poll::Ready(false),
+            0 if is_open => {
+                if !to.is_empty() {
+                    debug_assert!(buffers.input.is_empty(), "the start of a reply is in one place");
+                    std::mem::swap(to, &mut buffers.input);
+                    buffers.read = buffers.input.len();
+                }
+                return buffers.wait(cx);
+            }
             _ if to.is_empty() => std::mem::swap(to, &mut buffers.input),
             _ => to.append(&mut buffers.input),
         }
+        buffers.read = 0;
         self.credit(&mut buffers, count);
-        Poll::Ready(true)
+        Poll::Ready(count > 0)
     }
 
     #[inline]
@@ -416,6 +458,43 @@ impl LinkSession {
         if buffers.owed >= WINDOW / 4 {
             self.link.send(self.number, CREDIT, std::mem::take(&mut buffers.owed), &[]);
         }
+    }
+
+    /// Like `AsyncWrite::poll_write`, without a copy of long strings.
+    #[doc(hidden)]
+    pub fn poll_write_shared(&self, cx: &Context<'_>, bytes: &Bytes) -> Poll<io::Result<usize>> {
+        self.poll_frame(cx, bytes.len(), |count| {
+            if count <= SMALL_BYTES {
+                return self.link.send(self.number, DATA, count, &bytes[..count]);
+            }
+            self.link.send(self.number, DATA, count, &[]);
+            self.link.unsent.borrow_mut().append_shared(bytes.slice(..count));
+        })
+    }
+
+    /// Waits for this session's turn, and has `send` queue a frame with as many of `len` bytes as it may. Returns their number.
+    #[inline]
+    fn poll_frame(&self, cx: &Context<'_>, len: usize, send: impl FnOnce(usize)) -> Poll<io::Result<usize>> {
+        ready!(self.poll_up(cx));
+        self.check()?;
+        let mut buffers = self.buffers.borrow_mut();
+        // The requests of a client that has left still run, as in Redis.
+        if buffers.has_ended {
+            return Poll::Ready(Ok(len));
+        }
+        if buffers.sent == WINDOW {
+            return buffers.wait(cx);
+        }
+        if len > SMALL_BYTES && self.unsent() >= BUFFER_BYTES {
+            if !std::mem::replace(&mut buffers.awaits_turn, true) {
+                self.link.writers.borrow_mut().push_back(Rc::clone(&self.buffers));
+            }
+            return buffers.wait(cx);
+        }
+        let count = len.min(FRAME_BYTES).min(WINDOW - buffers.sent);
+        buffers.sent += count;
+        send(count);
+        Poll::Ready(Ok(count))
     }
 
     /// Fails once the link is lost.
@@ -430,7 +509,7 @@ impl LinkSession {
 
     fn close(&mut self) {
         if !std::mem::replace(&mut self.is_closed, true) {
-            self.link.send(self.number, CLOSE, 0, &[]);
+            self.link.send(self.number, CLOSE, self.is_over_limit().into(), &[]);
         }
     }
 }
@@ -458,26 +537,7 @@ impl AsyncRead for LinkSession {
 impl AsyncWrite for LinkSession {
     #[inline]
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.poll_up(cx));
-        self.check()?;
-        let mut buffers = self.buffers.borrow_mut();
-        // The requests of a client that has left still run, as in Redis.
-        if buffers.has_ended {
-            return Poll::Ready(Ok(bytes.len()));
-        }
-        if buffers.sent == WINDOW {
-            return buffers.wait(cx);
-        }
-        if bytes.len() > SMALL_BYTES && self.unsent() >= BUFFER_BYTES {
-            if !std::mem::replace(&mut buffers.awaits_turn, true) {
-                self.link.writers.borrow_mut().push_back(Rc::clone(&self.buffers));
-            }
-            return buffers.wait(cx);
-        }
-        let count = bytes.len().min(FRAME_BYTES).min(WINDOW - buffers.sent);
-        buffers.sent += count;
-        self.link.send(self.number, DATA, count, &bytes[..count]);
-        Poll::Ready(Ok(count))
+        self.poll_frame(cx, bytes.len(), |count| self.link.send(self.number, DATA, count, &bytes[..count]))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

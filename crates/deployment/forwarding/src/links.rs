@@ -4,6 +4,7 @@ use crate::link::{LinkDriver, LinkPlace, LinkSession, NodeLink};
 use crate::served::ServedLink;
 use crate::{ForwardingContext, legacy};
 use redoubt_client::PeerError;
+use redoubt_engine::data::memory::LinkBooking;
 use redoubt_ha::contact::Severed;
 use redoubt_node::{Endpoint, Ha, View};
 use redoubt_os::socket::Socket;
@@ -23,14 +24,15 @@ pub struct WorkerLinks(RefCell<Vec<(Endpoint, bool, Rc<NodeLink>)>>);
 
 impl WorkerLinks {
     /// Opens a session to a node, and dials if there is no link yet.
-    pub(crate) fn open(&self, ha: &Ha, to: &Endpoint) -> LinkSession {
+    pub(crate) fn open(&self, context: &ForwardingContext, to: &Endpoint) -> LinkSession {
+        let ha = &context.ha;
         let (mut links, encrypts) = (self.0.borrow_mut(), ha.peers.encrypts());
         links.retain(|(_, is_encrypted, link)| *is_encrypted == encrypts && link.takes_sessions());
         if let Some((.., link)) = links.iter().find(|(known, ..)| known == to) {
             return link.open();
         }
         let (driver, ha, to) = (LinkDriver::default(), ha.clone(), to.clone());
-        let session = driver.0.open();
+        let (session, booking) = (driver.0.open(), LinkBooking::new(&context.core.memory));
         links.push((to.clone(), encrypts, Rc::clone(&driver.0)));
         tokio::task::spawn_local(async move {
             let is_wanted = |view: &View| {
@@ -38,7 +40,7 @@ impl WorkerLinks {
             };
             tokio::select! {
                 biased;
-                outcome = ha.while_in_contact((to.node, Severed::Forwarding), run(&ha, &to, &driver)) => {
+                outcome = ha.while_in_contact((to.node, Severed::Forwarding), run(&ha, &to, &driver, booking)) => {
                     tracing::debug!("the link to {}:{} has ended: {outcome:?}", to.host, to.port);
                 }
                 () = ha.until(|view| driver.0.is_unused() && !is_wanted(view)) => {}
@@ -48,7 +50,7 @@ impl WorkerLinks {
     }
 }
 
-async fn run(ha: &Ha, to: &Endpoint, driver: &LinkDriver) -> io::Result<()> {
+async fn run(ha: &Ha, to: &Endpoint, driver: &LinkDriver, booking: LinkBooking) -> io::Result<()> {
     let mut connected = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Link, &[]))).await;
     let is_legacy = connected.as_ref().is_err_and(legacy::knows_no_links);
     if is_legacy {
@@ -62,7 +64,7 @@ async fn run(ha: &Ha, to: &Endpoint, driver: &LinkDriver) -> io::Result<()> {
             if !is_legacy {
                 driver.0.await_place();
             }
-            driver.run(&mut socket, drop).await
+            driver.run(&mut socket, booking, drop).await
         }
         Err(error) => {
             if matches!(error, PeerError::TimedOut)
@@ -133,7 +135,7 @@ pub async fn serve_link(
     tokio::select! {
         biased;
         () = follow_views => Ok(()),
-        outcome = driver.run(socket, accept) => outcome,
+        outcome = driver.run(socket, LinkBooking::new(&context.core.memory), accept) => outcome,
     }
 }
 

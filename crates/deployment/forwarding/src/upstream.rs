@@ -321,7 +321,7 @@ impl Upstreams {
     /// Opens a session on a node.
     pub(super) fn connect(&mut self, endpoint: Endpoint) {
         let ha = &self.context.ha;
-        let (session, is_encrypted) = (self.links.open(ha, &endpoint), ha.peers.encrypts());
+        let (session, is_encrypted) = (self.links.open(&self.context, &endpoint), ha.peers.encrypts());
         self.upstream = Some(Upstream { endpoint, session, is_encrypted, state: None, calls: None });
     }
 
@@ -382,6 +382,11 @@ impl Upstreams {
         let sessions = self.upstream.as_ref().map(|upstream| &upstream.session);
         let session = sessions.filter(|session| !session.is_legacy() && self.queue.is_in_flight());
         session.inspect(|session| session.half_close()).is_some()
+    }
+
+    /// True if the other node has closed the session for a limit of clients.
+    pub(super) fn is_over_limit(&self) -> bool {
+        self.upstream.as_ref().is_some_and(|upstream| upstream.session.is_over_limit())
     }
 
     /// True if requests are in flight in a session that `half_close` has ended.
@@ -459,6 +464,9 @@ impl Upstreams {
             } else {
                 UpstreamEvent::Lost
             });
+        }
+        if !room && session.poll_over_limit(cx).is_ready() {
+            return Poll::Ready(UpstreamEvent::Lost);
         }
         if room && let Poll::Ready(has_replies) = session.poll_take(cx, &mut self.replies) {
             return Poll::Ready(if has_replies { UpstreamEvent::Read } else { UpstreamEvent::Lost });

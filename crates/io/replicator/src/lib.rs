@@ -200,7 +200,7 @@ impl Replication {
 
     /// Applies changed settings: the size of the backlog, and the conditions that depend on replication.
     pub(crate) fn configure(&self, values: &Values) {
-        self.backlog.resize(values.replication.repl_backlog_size);
+        self.backlog.configure(values);
         self.set_replica_gates(values);
         self.count_replicas(values);
         self.refresh_stale(values);

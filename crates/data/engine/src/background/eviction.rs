@@ -142,6 +142,7 @@ pub fn evict_clients(core: &Core, limit: u64) -> u64 {
             client.id,
             client.addr
         );
+        client.note_over_limit();
         core.kill(&client);
         core.stats.evicted_clients.fetch_add(1, Relaxed);
         used -= bytes;

@@ -283,6 +283,8 @@ pub struct Client {
     forwarded_addr: OnceLock<String>,
     /// True once the client is known to have closed its side.
     has_left: AtomicBool,
+    /// It is closed for `client-output-buffer-limit` or `maxmemory-clients`.
+    is_over_limit: AtomicBool,
     /// Callback that closes a connection that has no task of its own.
     cutter: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -342,6 +344,7 @@ impl Client {
             parked: Mutex::default(),
             forwarded_addr: OnceLock::new(),
             has_left: AtomicBool::new(false),
+            is_over_limit: AtomicBool::new(false),
             cutter: OnceLock::new(),
         }
     }
@@ -350,6 +353,16 @@ impl Client {
     #[doc(hidden)]
     pub fn note_left(&self) {
         self.has_left.store(true, Release);
+    }
+
+    pub(crate) fn note_over_limit(&self) {
+        self.is_over_limit.store(true, Release);
+    }
+
+    /// True if the client is closed because its buffers have exceeded a limit.
+    #[doc(hidden)]
+    pub fn is_over_limit(&self) -> bool {
+        self.is_over_limit.load(Acquire)
     }
 
     #[inline]

@@ -176,6 +176,13 @@ impl Output {
         &first[..free.min(first.len())]
     }
 
+    /// Like `sendable`, if these bytes can be kept without a copy.
+    #[doc(hidden)]
+    pub fn sendable_shared(&mut self, released: Released) -> Option<Bytes> {
+        let (free, first) = (self.free(released), self.front.front()?);
+        Some(first.slice(..free.min(first.len()))).filter(|bytes| !bytes.is_empty())
+    }
+
     /// Fills `parts` with what may be sent now, in order; returns how many it filled.
     pub fn parts<'p>(&'p mut self, released: Released, parts: &mut [IoSlice<'p>]) -> usize {
         let mut free = self.free(released);

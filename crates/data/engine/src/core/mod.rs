@@ -278,6 +278,7 @@ impl Core {
         self.hub.configure(values);
         self.acl.follow_password(&values.requirepass);
         self.acl.limit_log(values.acl_log_max);
+        self.log.hand_copies(values.maxmemory != 0);
         let limit = self.memory.set_limit(values.maxmemory);
         if limit == 0 && values.maxmemory != 0 && !memory::is_measured() {
             tracing::warn!(

@@ -1,5 +1,8 @@
 //! Memory in use, for `maxmemory` and INFO.
 //!
+//! Each byte is in one account (docs/decisions/0060-memory-accounts.md). Those of the stream and of work in progress are `Buffers`, and do
+//! not count. The rest, which is the base, the data and the clients, does.
+//!
 //! jemalloc counts allocated and freed bytes per thread at no cost. Where there is a limit, each worker publishes the difference
 //! since its last report, so that the sum is exact up to what workers did since. Without one nobody reports: the sum is what the
 //! allocator said last, and a thread that reports again must not add what that had in it (`readings`).
@@ -10,18 +13,18 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering:
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
-/// Sizes in bytes of the buffers that `maxmemory` does not count, as in Redis: they shrink when drained, not when keys
+/// Sizes in bytes of the buffers that `maxmemory` does not count: they shrink when drained, not when keys
 /// are evicted. Each buffer's owner reports its size here.
 #[derive(Debug, Default)]
 pub struct Buffers {
-    /// Bytes in the backlog beyond `repl-backlog-size`, kept for replicas that have not read them.
+    /// Bytes of the backlog.
     pub replicas: AtomicUsize,
     /// Bytes queued for the append-only file.
     pub append_only: AtomicUsize,
     /// Bytes that a snapshot has saved and not yet written.
     pub snapshot: AtomicUsize,
-    /// Bytes of the values that snapshots, rewinds and slot moves keep until they have sent them, and of the recorded replies of
-    /// forwarded calls. Each adds its own.
+    /// Bytes of the values that snapshots, rewinds and slot moves keep until they have sent them, of the recorded replies of
+    /// forwarded calls, and of links between nodes. Each adds its own.
     #[doc(hidden)]
     pub copies: AtomicUsize,
 }
@@ -41,6 +44,38 @@ impl Buffers {
             .iter()
             .map(|counter| counter.load(Relaxed))
             .sum()
+    }
+}
+
+/// The bytes that the buffers of one link between nodes have in `Buffers::copies`, until this is dropped.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct LinkBooking {
+    buffers: Arc<Buffers>,
+    bytes: usize,
+}
+
+impl LinkBooking {
+    /// Begins with no bytes.
+    pub fn new(memory: &Memory) -> LinkBooking {
+        LinkBooking { buffers: Arc::clone(&memory.buffers), bytes: 0 }
+    }
+
+    /// Sets the bytes that the link has now.
+    #[inline]
+    pub fn set(&mut self, bytes: usize) {
+        if bytes != self.bytes {
+            // The sum wraps to a subtraction if they have shrunk.
+            self.buffers
+                .copies
+                .fetch_add(bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes)), Relaxed);
+        }
+    }
+}
+
+impl Drop for LinkBooking {
+    fn drop(&mut self) {
+        self.set(0);
     }
 }
 
@@ -88,8 +123,10 @@ pub struct Memory {
     of_clients: AtomicU64,
     /// Held from a measurement until its budget is stored, so that an older one never replaces a newer one.
     measuring: Mutex<()>,
-    /// Bytes that were in use when this server took over from one with a higher limit: nothing is removed for those.
+    /// The limit in place of `maxmemory` after a takeover from a primary with a higher one; 0 = none. It only falls.
     taken_over: AtomicU64,
+    /// The `maxmemory` of this replica's primary, or `u64::MAX` if that has none; 0 = not known.
+    primary_limit: AtomicU64,
     /// The fewest bytes that have counted against `maxmemory` at its last change, or after an eviction since.
     lowest: AtomicU64,
     /// Time since which `maxmemory` has been exceeded, by `micros`; 0 = not exceeded.
@@ -202,6 +239,8 @@ impl Memory {
         let measured = tikv_jemalloc_ctl::epoch::advance().ok();
         let measured = measured.and_then(|_| tikv_jemalloc_ctl::stats::allocated::read().ok());
         let Some(allocated) = measured else { return self.used() };
+        // The allocator takes the free blocks in the caches of threads for used. They vary with the work that a thread has done.
+        let allocated = allocated.saturating_sub(figure(b"stats.arenas.4096.tcache_bytes\0"));
         self.peak.fetch_max(allocated as i64, Relaxed);
         allocated as u64
     }
@@ -227,6 +266,7 @@ impl Memory {
         let off = self.measured() as i64 - self.used.load(Relaxed);
         let before = self.off.swap(off, Relaxed);
         self.used.fetch_add(lasting(before, off), Relaxed);
+        self.taken_over.fetch_min(self.with_margin(self.counted()), Relaxed);
         self.follow_use(self.used());
     }
 
@@ -267,8 +307,7 @@ impl Memory {
     #[inline]
     pub fn is_over(&self) -> bool {
         let limit = self.limit.load(Relaxed);
-        let used = self.used();
-        limit != 0 && used > limit && self.counted() > limit && used > self.taken_over.load(Relaxed)
+        limit != 0 && self.used() > limit && self.counted() > limit.max(self.taken_over.load(Relaxed))
     }
 
     /// True if memory use exceeds `maxmemory`, and the lowest use since that was set, by more than an eighth of `maxmemory`.
@@ -295,6 +334,7 @@ impl Memory {
         let before = self.limit.swap(limit, Relaxed);
         if before != limit {
             self.taken_over.store(0, Relaxed);
+            self.primary_limit.store(0, Relaxed);
             // A new limit holds at once, for what INFO says is in use.
             self.recalibrate();
             self.lowest.store(self.counted(), Relaxed);
@@ -320,15 +360,30 @@ impl Memory {
         self.buffer_max((data / 2).max(32 << 20)).min((free / 4).max(BUFFER_MIN))
     }
 
-    /// Called when this server takes over as primary. If the data far exceeds its own `maxmemory`, exempts the current
-    /// use from eviction and returns it in bytes.
+    /// Notes the `maxmemory` of the primary that this server follows; 0 if it has none.
+    #[doc(hidden)]
+    pub fn note_primary_limit(&self, limit: u64) {
+        self.primary_limit.store(if limit == 0 { u64::MAX } else { limit }, Relaxed);
+    }
+
+    /// Called when this server takes over as primary. If the former one had a higher `maxmemory`, and the data exceed this server's,
+    /// exempts them from eviction and returns their bytes.
     pub fn take_over(&self) -> Option<u64> {
-        let (used, limit) = (self.measured(), self.limit.load(Relaxed));
-        // Copies of the same data take a little more or less.
-        let is_much = limit != 0 && used.saturating_sub(self.not_counted()) > limit.saturating_add(limit / 8);
-        // Clients and buffers come to it.
-        self.taken_over.store(if is_much { used + used / 8 } else { 0 }, Relaxed);
-        is_much.then_some(used)
+        self.take_over_data(
+            self.measured().saturating_sub(self.not_counted() + self.of_clients.load(Relaxed)),
+        )
+    }
+
+    fn take_over_data(&self, data: u64) -> Option<u64> {
+        let (limit, former) = (self.limit.load(Relaxed), self.primary_limit.swap(0, Relaxed));
+        let is_smaller = (1..former.min(data)).contains(&limit);
+        self.taken_over.store(if is_smaller { self.with_margin(data).min(former) } else { 0 }, Relaxed);
+        is_smaller.then_some(data)
+    }
+
+    /// Adds room for clients to the bytes of data.
+    fn with_margin(&self, data: u64) -> u64 {
+        data + self.limit.load(Relaxed) / 8
     }
 
     /// True if more is in use than `maxmemory` allows and nothing is left to evict.
@@ -392,16 +447,17 @@ fn lasting(before: i64, now: i64) -> i64 {
 /// Returns the bytes of jemalloc's muzzy pages: offered back to the system, which may or may not have taken them. 0
 /// without jemalloc.
 pub fn muzzy_bytes() -> usize {
-    // All arenas together have this number (`MALLCTL_ARENAS_ALL`).
-    let figures = [&b"stats.arenas.4096.pmuzzy\0"[..], b"arenas.page\0"].map(|name| {
-        // SAFETY: both figures have the C type size_t, and the names end with a zero byte.
-        #[allow(unsafe_code)]
-        unsafe { tikv_jemalloc_ctl::raw::read::<usize>(name) }.unwrap_or(0)
-    });
-    figures[0] * figures[1]
+    figure(b"stats.arenas.4096.pmuzzy\0") * figure(b"arenas.page\0")
 }
 
-/// Empties this thread's cache of freed blocks, which count as used memory. For threads that free much once and then rest.
+/// Reads one of jemalloc's figures of the C type size_t; 0 without jemalloc. All arenas together have the number 4096.
+fn figure(name: &'static [u8]) -> usize {
+    // SAFETY: the callers name only figures of that type, and their names end with a zero byte.
+    #[allow(unsafe_code)]
+    unsafe { tikv_jemalloc_ctl::raw::read::<usize>(name) }.unwrap_or(0)
+}
+
+/// Empties this thread's cache of freed blocks. For threads that free much once and then rest.
 pub fn flush_thread_cache() {
     switch_thread_cache(switch_thread_cache(false));
 }
@@ -484,6 +540,21 @@ mod tests {
             memory.used.fetch_add(100, Relaxed);
             assert!(memory.is_over());
             assert_eq!(memory.not_counted(), 100 + 100 * number as u64);
+        }
+    }
+
+    #[test]
+    fn only_a_smaller_node_exceeds_its_limit_after_a_takeover() {
+        for (former, most) in [(None, 32), (Some(16), 32), (Some(32), 32), (Some(62), 62), (Some(0), 64)] {
+            let memory = Memory::default();
+            memory.limit.store(32 << 20, Relaxed);
+            former.into_iter().for_each(|mb: u64| memory.note_primary_limit(mb << 20));
+            assert_eq!(memory.take_over_data(60 << 20).is_some(), most > 32, "{former:?}");
+            for (used, is_over) in [(most << 20, false), ((most << 20) + 1, true)] {
+                memory.used.store(used, Relaxed);
+                assert_eq!(memory.is_over(), is_over, "{former:?}");
+            }
+            assert_eq!(memory.take_over_data(64 << 20), None, "the next takeover is from another primary");
         }
     }
 

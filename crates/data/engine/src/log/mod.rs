@@ -97,6 +97,8 @@ struct LogAppendState {
     foreign: bool,
     /// True while `Log::while_frozen` runs.
     is_frozen: bool,
+    /// The same flag as in `Log`.
+    hands_copies: Arc<AtomicBool>,
     scratch: Vec<u8>,
 }
 
@@ -111,6 +113,7 @@ impl LogAppendState {
             has_transient |= effect == StreamEffect::Transient;
         }
         self.outcomes.report();
+        let shared = shared.filter(|_| !self.hands_copies.load(Relaxed));
         let piece = LogPiece { frames, shared, start, end: self.trail.end(), has_transient };
         self.attached.iter().for_each(|consumer| consumer.append_piece(&piece));
     }
@@ -179,9 +182,16 @@ pub struct Log {
     reader: OnceLock<Arc<dyn Reader>>,
     /// The reader wants to be woken, and also wants commands that change no data (PUBLISH).
     is_read: AtomicBool,
+    /// True if consumers get no bytes that a key has too.
+    hands_copies: Arc<AtomicBool>,
 }
 
 impl Log {
+    /// Makes consumers copy long commands, or lets them share their bytes with keys. Shared bytes would be in two accounts of `Memory`.
+    pub(crate) fn hand_copies(&self, on: bool) {
+        self.hands_copies.store(on, Relaxed);
+    }
+
     /// Sets the reader. It is woken once `set_read` has switched that on.
     pub fn set_reader(&self, reader: Arc<dyn Reader>) {
         let _ = self.reader.set(reader);

@@ -39,7 +39,10 @@ impl Log {
     pub(crate) fn reporting_to(buffers: &Arc<Buffers>) -> Log {
         let log = Log::default();
         let (buffers, figures) = (Arc::clone(buffers), Arc::clone(&log.outcome_figures));
-        log.inner.lock().outcomes = LoggedOutcomes { table: OutcomeTable::default(), buffers, figures };
+        let mut inner = log.inner.lock();
+        inner.outcomes = LoggedOutcomes { table: OutcomeTable::default(), buffers, figures };
+        inner.hands_copies = Arc::clone(&log.hands_copies);
+        drop(inner);
         log
     }
 

@@ -280,6 +280,7 @@ impl Stats {
 
     /// Counts and logs the disconnection of a client that exceeded `client-output-buffer-limit`.
     pub fn output_buffer_limit(&self, client: &Client) {
+        client.note_over_limit();
         self.output_buffer_disconnections.fetch_add(1, Relaxed);
         tracing::warn!(
             "closing client {} {}: output buffer limit reached (client-output-buffer-limit)",

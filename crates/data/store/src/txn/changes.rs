@@ -18,6 +18,11 @@ use bytes::Bytes;
 #[doc(hidden)]
 pub struct PreparedKey(KeyEntry);
 
+/// Returns the bytes that jemalloc takes for a long string: it has four sizes from one power of two to the next.
+fn size_class(len: usize) -> usize {
+    len.next_multiple_of(len.next_power_of_two() / 8)
+}
+
 impl Drop for PreparedKey {
     fn drop(&mut self) {
         // SAFETY: the entry is in no table, and this is its only handle.
@@ -108,13 +113,13 @@ impl<'k> Txn<'k> {
         }
     }
 
-    /// Builds the payload for a string that is too long to be stored inline. Shares the request's buffer if the string
-    /// makes up nearly all of it, and copies the string otherwise.
+    /// Builds the payload for a string that is too long to be stored inline. Shares the request's buffer if a copy
+    /// of the string would take as much memory, so that a key counts the same however it has arrived.
     #[cold]
     fn long_text(&self, bytes: &[u8]) -> InitialPayload<'static> {
         let is_in = |request: &&Bytes| {
             let (whole, part) = (request.as_ptr_range(), bytes.as_ptr_range());
-            whole.start <= part.start && part.end <= whole.end && bytes.len() > request.len() / 16 * 15
+            whole.start <= part.start && part.end <= whole.end && request.len() <= size_class(bytes.len())
         };
         match self.request.as_ref().filter(is_in) {
             Some(request) => InitialPayload::Shared(request.slice_ref(bytes)),

@@ -380,6 +380,11 @@ impl Forwarder {
 
     /// Closes the session on the other node, and asks for the outcomes of its writes. False if the client's connection must end too.
     fn leave(&mut self, client: &mut ClientSide<'_>) -> bool {
+        if self.upstreams.is_over_limit() {
+            // At once, since it may never take the replies that it has.
+            self.context.core.kill(client.session.client());
+            return false;
+        }
         (!self.upstreams.is_ending() && self.upstreams.inquire()) || self.leave_unknown(client)
     }
 

@@ -14,12 +14,14 @@ fn run(test: impl Future<Output = ()>) {
 fn connect(pipe: usize) -> (Rc<NodeLink>, JoinHandle<io::Result<()>>, mpsc::UnboundedReceiver<LinkSession>) {
     let ((near, far), (accepted, sessions)) = (tokio::io::duplex(pipe), mpsc::unbounded_channel());
     spawn_local(async move {
-        LinkDriver::default().run(&mut Socket::Memory(far), |one| drop(accepted.send(one))).await
+        LinkDriver::default()
+            .run(&mut Socket::Memory(far), LinkBooking::default(), |one| drop(accepted.send(one)))
+            .await
     });
     let driver = LinkDriver::default();
     (
         Rc::clone(&driver.0),
-        spawn_local(async move { driver.run(&mut Socket::Memory(near), drop).await }),
+        spawn_local(async move { driver.run(&mut Socket::Memory(near), LinkBooking::default(), drop).await }),
         sessions,
     )
 }
@@ -73,11 +75,22 @@ proptest! {
         run(async {
             let (link, _task, mut sessions) = connect(pipe);
             for (mut session, length) in lengths.iter().map(|length| (link.open(), *length)) {
-                spawn_local(async move { session.write_all(&pattern(length)).await });
+                spawn_local(async move {
+                    let mut shared = Bytes::from(pattern(length)).split_off(length / 3);
+                    session.write_all(&pattern(length)[..length / 3]).await.unwrap();
+                    while !shared.is_empty() {
+                        let count = std::future::poll_fn(|cx| session.poll_write_shared(cx, &shared)).await;
+                        shared = shared.split_off(count.unwrap());
+                    }
+                });
             }
             for length in lengths {
-                let mut received = Vec::new();
-                sessions.recv().await.unwrap().read_to_end(&mut received).await.unwrap();
+                let (mut received, mut session) = (Vec::new(), sessions.recv().await.unwrap());
+                if length % 2 == 0 {
+                    session.read_to_end(&mut received).await.unwrap();
+                } else {
+                    while std::future::poll_fn(|cx| session.poll_take(cx, &mut received)).await {}
+                }
                 assert!(received == pattern(length));
             }
         });

@@ -38,6 +38,7 @@ const GENERATED: &[&str] = &[
     "tests/servers cluster_slots::slots_move_to_and_from_a_released_node",
     "tests/servers cluster_tools::redis_cli_works_on_nodes_that_have_just_started",
     "tests/servers control_format::",
+    "tests/servers copies::accounts::every_node",
     "tests/servers copies::addresses::",
     "tests/servers copies::damage::a_sample_of_the_matrix",
     "tests/servers copies::former_singles::a_primary_and_its_replicas",

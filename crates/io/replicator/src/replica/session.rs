@@ -19,6 +19,7 @@ use redoubt_config::Values;
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::output;
 use redoubt_engine::client::{Client, flag};
+use redoubt_engine::data::memory::LinkBooking;
 use redoubt_engine::log::frame;
 use redoubt_ha::{Epoch, ShardPosition};
 use redoubt_locks::Mutex;
@@ -311,7 +312,8 @@ impl PrimarySocket {
             let ahead = Arc::clone(&ahead);
             applier.while_waiting(Box::new(move || ahead.lock().wait()));
         }
-        let (mut ack_at, before) = (Instant::now(), self.bytes_read);
+        let (mut ack_at, before, mut booking) =
+            (Instant::now(), self.bytes_read, LinkBooking::new(&shared.memory));
         while !state.is_over() {
             self.check_encryption(shared, is_member)?;
             if is_member && shared.replication.diverge_if_outvoted(shared) {
@@ -331,6 +333,7 @@ impl PrimarySocket {
                 shared.replication.note_receiving(!self.input.is_empty() || applier.in_transaction());
             }
             client.query_bytes.store(self.input.len(), Relaxed);
+            booking.set(self.input.capacity() + self.scratch.len());
             state.read.store(shared.log.end() + self.input.len() as u64, Relaxed);
             if state.ack_wanted.swap(false, AcqRel) || ack_at <= Instant::now() {
                 let delay = match self.acknowledge(shared, state, is_member)? {

@@ -1,6 +1,7 @@
 //! The backlog as a consumer of the log.
 
 use bytes::Bytes;
+use redoubt_config::Values;
 use redoubt_engine::admission::situation::{SharedSituation, Situation};
 use redoubt_engine::client::output::Output;
 use redoubt_engine::core::Core;
@@ -12,10 +13,6 @@ use redoubt_replication::{BacklogCursor, BacklogRing, Overrun, PositionTrail};
 use std::sync::Arc;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-
-/// Excess of the backlog from which on long commands are copied while `maxmemory` is set. That limit does not count the excess, so it
-/// would miss the keys that share it.
-const SHARED_EXCESS_BYTES: u64 = 8 << 20;
 
 /// The replication backlog as a consumer of the log: the ring that replicas are fed from, while there is one, the
 /// offset from which it must be kept, and the offset at which writes wait.
@@ -29,7 +26,6 @@ pub(crate) struct Backlog {
     /// Writes wait once there is more than up to here, until it is raised; `u64::MAX`: they do not.
     ceiling: AtomicU64,
     situation: Arc<SharedSituation>,
-    buffers: Arc<Buffers>,
     core: Weak<Core>,
 }
 
@@ -54,17 +50,11 @@ impl Backlog {
             if ring.end() != offset {
                 ring.restart(offset);
             }
-            match shared.filter(|_| self.may_share(ring.excess() as u64)) {
+            match shared {
                 Some(shared) => ring.append_shared(shared.clone()),
                 None => ring.append(frames),
             }
         });
-    }
-
-    fn may_share(&self, excess: u64) -> bool {
-        self.core.upgrade().is_some_and(|core| {
-            !core.memory.is_limited() || excess <= core.memory.buffer_max(SHARED_EXCESS_BYTES)
-        })
     }
 
     pub(crate) fn new(core: &Arc<Core>) -> Backlog {
@@ -73,7 +63,6 @@ impl Backlog {
             needed: AtomicU64::new(u64::MAX),
             ceiling: AtomicU64::new(u64::MAX),
             situation: Arc::clone(&core.situation),
-            buffers: Arc::clone(&core.memory.buffers),
             core: Arc::downgrade(core),
         }
     }
@@ -101,20 +90,30 @@ impl Backlog {
     #[inline]
     fn change<T>(&self, change: impl FnOnce(&mut Option<BacklogRing>) -> T) -> T {
         let mut ring = self.ring.lock();
-        if let Some(ring) = &mut *ring {
-            let needed = self.needed.load(Relaxed);
-            if needed != ring.needed()
-                && let Some(core) = self.core.upgrade()
-            {
-                // Freed bytes leave the used memory before they leave the buffers, or keys would be evicted for them.
-                core.memory.report_if_limited();
-                ring.need(needed);
-                core.memory.report_if_limited();
-            }
+        let (before, needed) = (ring.as_ref().map(BacklogRing::memory), self.needed.load(Relaxed));
+        if let Some(ring) = ring.as_mut().filter(|ring| ring.needed() != needed) {
+            // A thread's first report after a new limit counts nothing, and this may free much.
+            self.core.upgrade().inspect(|core| core.memory.report_if_limited());
+            ring.need(needed);
         }
         let result = change(&mut ring);
-        Buffers::note(&self.buffers.replicas, ring.as_ref().map_or(0, BacklogRing::excess));
+        if ring.as_ref().map(BacklogRing::memory) != before {
+            self.account(ring.as_ref());
+        }
         result
+    }
+
+    /// Books the ring to the stream's account. What it keeps for `repl-backlog-size` is there only as far as the machine has room
+    /// beside `maxmemory`.
+    fn account(&self, ring: Option<&BacklogRing>) {
+        let Some(core) = self.core.upgrade() else { return };
+        let (all, excess) = ring.map_or((0, 0), |ring| (ring.memory(), ring.excess()));
+        let bytes = excess + core.memory.buffer_max((all - excess) as u64) as usize;
+        // Bytes are in the account for as long as they count as used, or keys would be evicted for them.
+        if bytes <= core.memory.buffers.replicas.load(Relaxed) {
+            core.memory.report_if_limited();
+        }
+        Buffers::note(&core.memory.buffers.replicas, bytes);
     }
 
     /// Creates the backlog at offset `start`. If it exists already, only sets its size.
@@ -153,9 +152,15 @@ impl Backlog {
         self.change(|ring| ring.iter_mut().for_each(|ring| ring.restart(start)));
     }
 
-    /// Changes `repl-backlog-size`.
-    pub(crate) fn resize(&self, size: u64) {
-        self.change(|ring| ring.iter_mut().for_each(|ring| ring.resize(size)));
+    /// Follows `repl-backlog-size` and `maxmemory`.
+    pub(crate) fn configure(&self, values: &Values) {
+        if let Some(ring) = &mut *self.ring.lock() {
+            ring.resize(values.replication.repl_backlog_size);
+            if values.maxmemory != 0 {
+                ring.unshare();
+            }
+            self.account(Some(ring));
+        }
     }
 
     /// Offsets of the first byte and after the last one.

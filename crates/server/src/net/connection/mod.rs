@@ -680,9 +680,9 @@ impl ClientConnection {
             self.state.shared.stats.query_buffer_limit(&self.client);
             return false;
         }
-        // The client's own node applies its limits.
-        let pending =
-            if self.state.forwarding.is_forwarded { 0 } else { self.replies.output.pending() as u64 };
+        // A session without a user is another node's own, or that of a program which embeds it.
+        let is_unlimited = self.state.forwarding.is_forwarded && self.session.user().is_none();
+        let pending = if is_unlimited { 0 } else { self.replies.output.pending() as u64 };
         let is_within = self.replies.is_within(pending, &limit, self.session.is_authenticated());
         if !is_within {
             self.state.shared.stats.output_buffer_limit(&self.client);
@@ -698,6 +698,9 @@ impl Drop for ClientConnection {
             return;
         }
         self.client.mailbox.set_queue(None);
+        if let Some(session) = self.socket.session().filter(|_| self.client.is_over_limit()) {
+            session.note_over_limit();
+        }
         // `connected` excludes connections of nodes, but `ConnectionGuard` decrements it for all. The flag `NODE` stays set, so that
         // CLIENT LIST and KILL skip the connection while it closes.
         self.state.shared.connected.fetch_add(self.client.has(flag::NODE).into(), Relaxed);

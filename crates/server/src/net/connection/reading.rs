@@ -248,7 +248,8 @@ impl RequestBuffer {
         let is_long = self.input.len() >= LONG_REQUEST_BYTES
             && self.batch.len() == 1
             && self.batch[0].end == self.input.len();
-        is_long.then(|| Bytes::from(std::mem::take(&mut self.input)))
+        // Without its spare room, which the value would keep too.
+        is_long.then(|| Bytes::from(std::mem::take(&mut self.input).into_boxed_slice()))
     }
 
     /// Ends `lend`: drops the lent buffer and its request if that `has_run`, and otherwise makes it the input again.

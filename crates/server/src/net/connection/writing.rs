@@ -50,7 +50,12 @@ impl ReplyBuffer {
         let mut wrote = false;
         loop {
             let released = state.shared.log.released();
-            let written = if self.output.is_split() {
+            let written = if self.output.is_split()
+                && let Some(session) = socket.session()
+                && let Some(bytes) = self.output.sendable_shared(released)
+            {
+                session.poll_write_shared(cx, &bytes)
+            } else if self.output.is_split() {
                 let mut parts = [IoSlice::new(&[]); PARTS_MAX];
                 match self.output.parts(released, &mut parts) {
                     0 => break,

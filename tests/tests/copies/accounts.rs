@@ -1,0 +1,290 @@
+//! `maxmemory` means the same on every node, after every event. The oracle is a single server with the same keys.
+
+use super::rewind::{PATIENT, branch};
+use super::*;
+use redoubt_tests::client::encode;
+use redoubt_tests::wait::number;
+use redoubt_tests::{TestReply, TestServer};
+
+const MB: i64 = 1 << 20;
+const LIMIT: i64 = 48 * MB;
+/// The keys of a history fill a single server up to this.
+const FILLED: i64 = LIMIT * 85 / 100;
+/// Lengths of values: around those at which a string is stored or logged in another way, and the sizes of the allocator.
+const LENGTHS: [usize; 12] =
+    [9, 300, 8000, 16_384, 16_385, 32_768, 40_000, 65_500, 200_000, 1 << 19, 1 << 20, 1_300_000];
+const POLICIES: [&str; 8] = [
+    "noeviction",
+    "allkeys-lru",
+    "allkeys-lfu",
+    "allkeys-random",
+    "volatile-lru",
+    "volatile-lfu",
+    "volatile-random",
+    "volatile-ttl",
+];
+
+type Event = fn(&mut History);
+
+const EVENTS: [(&str, Event); 8] = [
+    ("a crash while clients of the replicas wait", History::crash),
+    ("a replica that is away", History::restart),
+    ("clients that do not read", History::silent_clients),
+    ("a rewrite that hangs", History::hanging_rewrite),
+    ("planned failovers", History::handovers),
+    ("a rewind", History::rewind),
+    ("a full sync", History::full_sync),
+    ("a client that reads slowly", History::slow_client),
+];
+
+/// Three nodes, and the keys that they are to have.
+struct History {
+    all: TestDeployment,
+    /// The primary first.
+    order: Vec<usize>,
+    /// The length of each key's value.
+    lengths: Vec<usize>,
+    /// The bytes that count on a single server with these keys.
+    expected: i64,
+    /// The start of each value. It does not compress.
+    noise: Vec<u8>,
+    rng: fastrand::Rng,
+}
+
+/// Returns the bytes that count against the limit.
+fn counted(node: &TestNode) -> i64 {
+    let info = node.client().run("INFO memory").text();
+    let field = |name: &str| -> i64 {
+        info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).unwrap()
+    };
+    field("used_memory") - field("mem_not_counted_for_evict")
+}
+
+/// Sets keys in pipelines of some 100 kB, and returns the number of refusals.
+fn set_all(client: &mut TestClient, keys: impl Iterator<Item = (String, usize)>, noise: &[u8]) -> usize {
+    let (mut keys, mut refused) = (keys.peekable(), 0);
+    while keys.peek().is_some() {
+        let (mut bytes, mut calls) = (Vec::new(), 0);
+        while let Some((key, length)) = keys.next_if(|_| bytes.len() < 100_000) {
+            bytes.extend(encode(&[b"SET", key.as_bytes(), &noise[..length], b"EX", b"90000"]));
+            calls += 1;
+        }
+        client.send_raw(&bytes).unwrap();
+        for reply in (0..calls).map(|_| client.read().unwrap()).filter(TestReply::is_error) {
+            assert!(reply.text().starts_with("OOM"), "{reply}");
+            refused += 1;
+        }
+    }
+    refused
+}
+
+fn folder_bytes(folder: &Path) -> i64 {
+    // A rewrite may remove a file meanwhile.
+    let entries = std::fs::read_dir(folder).unwrap().flatten();
+    entries.filter_map(|entry| entry.metadata().ok()).map(|file| file.len() as i64).sum()
+}
+
+impl History {
+    fn begin(mut rng: fastrand::Rng) -> History {
+        let limit = LIMIT.to_string();
+        let settings = [
+            ("maxmemory", &*limit),
+            ("maxmemory-policy", rng.choice(POLICIES).unwrap()),
+            ("repl-backlog-size", rng.choice(["1mb", "12mb"]).unwrap()),
+            ("client-output-buffer-limit", "normal 3mb 0 0"),
+            ("appendonly", "yes"),
+            ("auto-aof-rewrite-min-size", "8mb"),
+        ];
+        let drawn = [(); 3].map(|()| rng.choice(LENGTHS).unwrap());
+        println!("{settings:?}, values of {drawn:?} bytes");
+        let noise = Vec::from_iter(std::iter::repeat_with(|| rng.u8(..)).take(LENGTHS[11]));
+        let (single, mut lengths) = (TestServer::ours(&settings[..2]), Vec::new());
+        let mut client = single.client();
+        // Short values come first, since they are too many to fill the memory.
+        for turn in 0.. {
+            let length = if turn < 60 { drawn[turn % 3] } else { drawn.into_iter().max().unwrap().max(8000) };
+            let keys = lengths.len()..lengths.len() + (200_000 / length).clamp(1, 200);
+            if counted(&single) + length as i64 > FILLED {
+                break;
+            }
+            assert_eq!(set_all(&mut client, keys.clone().map(|key| (key.to_string(), length)), &noise), 0);
+            lengths.extend(keys.map(|_| length));
+        }
+        drop(client);
+        let mut all = TestDeployment::new(3, &[PATIENT, &settings].concat());
+        // The check of the lock order takes more than a megabyte.
+        all.nodes.iter_mut().for_each(|node| node.environment.push(("REDOUBT_LOCK_ORDER", "".into())));
+        let order = start_all(&mut all);
+        let mut history = History { all, order, lengths, expected: counted(&single), noise, rng };
+        history.overwrite();
+        history
+    }
+
+    fn node(&self, rank: usize) -> &TestNode {
+        &self.all.nodes[self.order[rank]]
+    }
+
+    /// Writes all keys, through the primary or the first replica. They fit, so none is refused.
+    fn overwrite(&mut self) {
+        let rank = self.rng.usize(..2);
+        let keys = self.lengths.iter().enumerate().map(|(key, length)| (key.to_string(), *length));
+        assert_eq!(set_all(&mut self.node(rank).client(), keys, &self.noise), 0, "writes were refused");
+    }
+
+    /// Checks that no key is gone, and that each node comes to count what the single server does.
+    fn assert_as_single(&mut self) {
+        self.order = start_all(&mut self.all);
+        let names = (0..self.lengths.len()).map(|key| key.to_string());
+        let exists = Vec::from_iter(["EXISTS".to_owned()].into_iter().chain(names));
+        assert_eq!(self.node(0).client().call(&exists).int(), self.lengths.len() as i64, "keys were evicted");
+        let mut last = None;
+        until(&format!("each node counts {} bytes", self.expected), || {
+            let counts = [0, 1, 2].map(|rank| counted(self.node(rank)));
+            if last.replace(counts.map(|bytes| bytes / MB)) != last {
+                println!("{counts:?} for {}", self.expected);
+            }
+            counts.iter().all(|bytes| (bytes - self.expected).abs() < self.expected / 20)
+        });
+    }
+
+    /// Writes more than fits, checks that the limit has acted where it should, and returns to the keys of the history.
+    fn assert_limit_holds(&mut self) {
+        self.order = start_all(&mut self.all);
+        let (mut client, count) = (self.node(0).client(), LIMIT as usize / 40_000);
+        set_all(&mut client, (0..count).map(|key| (format!("more{key}"), 40_000)), &self.noise);
+        until("the primary is at its limit", || (counted(self.node(0)) - LIMIT).abs() < LIMIT / 20);
+        client.run("FLUSHALL SYNC");
+        self.overwrite();
+    }
+
+    fn crash(&mut self) {
+        let mut clients = Vec::from_iter((0..160).map(|number| self.node(1 + number % 2).client()));
+        self.all.nodes[self.order[0]].kill();
+        for (number, client) in clients.iter_mut().enumerate() {
+            client
+                .send(&[b"SET", format!("page{number}").as_bytes(), &self.noise[..200_000], b"EX", b"90000"])
+                .unwrap();
+        }
+        // As in Redis their buffers count, so they may be refused, and may evict keys.
+        clients.into_iter().for_each(|mut client| drop(client.read().unwrap()));
+        self.assert_limit_holds();
+    }
+
+    fn handovers(&mut self) {
+        for _ in 0..3 {
+            let old = self.order[0];
+            until("a handover begins", || {
+                self.node(0).ask("FAILOVER").is_some_and(|reply| !reply.is_error())
+            });
+            until("another node leads", || self.all.leader().is_some_and(|new| new != old));
+            self.order = start_all(&mut self.all);
+        }
+        self.assert_limit_holds();
+    }
+
+    fn restart(&mut self) {
+        let away = &mut self.all.nodes[self.order[2]];
+        if self.rng.bool() {
+            away.stop()
+        } else {
+            away.kill()
+        }
+        self.overwrite();
+    }
+
+    fn full_sync(&mut self) {
+        self.all.nodes[self.order[2]].stop();
+        std::fs::remove_dir_all(self.node(2).dir.join("appendonlydir")).unwrap();
+        let _ = std::fs::remove_file(self.node(2).dir.join("dump.rdb"));
+        self.all.nodes[self.order[2]].start();
+        self.overwrite();
+    }
+
+    fn rewind(&mut self) {
+        let key = self.rng.usize(..self.lengths.len()).to_string();
+        let (old, _) = branch(&mut self.all, &encode(&["DEL", &key]));
+        self.all.nodes[old].signal("CONT");
+        until("the former primary follows", || self.all.nodes[old].field("ha", "ha_role") == "replica");
+    }
+
+    /// Returns a call whose reply has at least so many bytes.
+    fn long_read(&self, bytes: usize) -> Vec<String> {
+        let last = self.lengths.len() - 1;
+        let count = bytes.div_ceil(self.lengths[last]);
+        ["MGET".to_owned()].into_iter().chain(std::iter::repeat_n(last.to_string(), count)).collect()
+    }
+
+    /// Each is closed, through whichever node. The keys stay, which `assert_as_single` checks.
+    fn silent_clients(&mut self) {
+        let closed = || -> i64 {
+            let name = "client_output_buffer_limit_disconnections";
+            self.all.nodes.iter().map(|node| number(node, "stats", name)).sum()
+        };
+        let mut clients = Vec::new();
+        for rank in [1, 2, 0, 1] {
+            let (before, mut client) = (closed(), self.node(rank).client());
+            let id = client.run("CLIENT ID").int();
+            client.send(&self.long_read(20 << 20)).unwrap();
+            let mut admin = self.node(rank).client();
+            until("the client is closed", || admin.run(&format!("CLIENT LIST ID {id}")).text().is_empty());
+            until("it is counted once", || closed() == before + 1);
+            clients.push(client);
+        }
+    }
+
+    /// It asks for much more than its limit, in calls that are each below it. So it is held up, and not closed.
+    fn slow_client(&mut self) {
+        let (mut client, call) = (self.node(1).client(), self.long_read(100_000));
+        client.send_raw(&encode(&call).repeat(200)).unwrap();
+        self.overwrite();
+        (0..200).for_each(|_| assert_eq!(client.read().unwrap().list().len(), call.len() - 1));
+    }
+
+    /// The files of the other nodes stay within four times the data, as docs/sizing.md says.
+    fn hanging_rewrite(&mut self) {
+        // CONFIG SET would change it on all nodes.
+        let hanging = self.order[2];
+        self.all.nodes[hanging].stop();
+        self.all.nodes[hanging].set("rdb-key-save-delay", "60000000");
+        self.order = start_all(&mut self.all);
+        for _ in 0..6 {
+            self.overwrite();
+            for node in (0..3).filter(|node| *node != hanging).map(|node| &self.all.nodes[node]) {
+                until("the files are within their bound", || {
+                    folder_bytes(&node.dir.join("appendonlydir")) < 4 * FILLED
+                });
+            }
+        }
+        assert_eq!(self.all.nodes[hanging].field("persistence", "aof_rewrite_in_progress"), "1");
+        self.all.nodes[hanging].kill();
+        self.all.nodes[hanging].set("rdb-key-save-delay", "0");
+    }
+}
+
+#[test]
+fn every_node_counts_what_a_single_server_counts() {
+    let mut rng = fastrand::Rng::with_seed(redoubt_effort::seed());
+    let mut events = redoubt_effort::sample_of(EVENTS, 3);
+    rng.shuffle(&mut events);
+    let mut history = History::begin(rng);
+    history.assert_as_single();
+    for (name, event) in events {
+        println!("{name}");
+        event(&mut history);
+        history.assert_as_single();
+        history.overwrite();
+        history.assert_as_single();
+    }
+}
+
+#[test]
+fn a_client_that_takes_too_much_of_the_primary_is_evicted_on_its_own_node() {
+    let (all, order) = deploy(3, &[("maxmemory-clients", "8mb")]);
+    let (primary, replica) = (&all.nodes[order[0]], &all.nodes[order[1]]);
+    assert_eq!(primary.client().call(&["SET", "page", &"x".repeat(10_000)]).text(), "OK");
+    let (mut silent, mut admin) = (replica.client(), replica.client());
+    let id = silent.run("CLIENT ID").int();
+    silent.send(&[&["MGET"][..], &["page"; 3000]].concat()).unwrap();
+    until("the client is closed", || admin.run(&format!("CLIENT LIST ID {id}")).text().is_empty());
+    assert_eq!((number(primary, "stats", "evicted_clients"), admin.run("STRLEN page").int()), (1, 10_000));
+}
