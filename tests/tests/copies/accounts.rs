@@ -136,9 +136,13 @@ impl History {
         self.order = start_all(&mut self.all);
         let names = (0..self.lengths.len()).map(|key| key.to_string());
         let exists = Vec::from_iter(["EXISTS".to_owned()].into_iter().chain(names));
-        assert_eq!(self.node(0).client().call(&exists).int(), self.lengths.len() as i64, "keys were evicted");
         let mut last = None;
         until(&format!("each node counts {} bytes", self.expected), || {
+            assert_eq!(
+                self.node(0).client().call(&exists).int(),
+                self.lengths.len() as i64,
+                "keys were evicted"
+            );
             let counts = [0, 1, 2].map(|rank| counted(self.node(rank)));
             if last.replace(counts.map(|bytes| bytes / MB)) != last {
                 println!("{counts:?} for {}", self.expected);

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use redoubt_engine::client::output::Output;
-use redoubt_engine::data::memory::LinkBooking;
+use redoubt_engine::data::memory::BookedBytes;
 use redoubt_ha::release::Released;
 use redoubt_os::socket::{Socket, poll_fill};
 use std::cell::{Cell, RefCell};
@@ -139,7 +139,7 @@ impl LinkDriver {
     pub(crate) async fn run(
         &self,
         socket: &mut Socket,
-        mut booking: LinkBooking,
+        mut booking: BookedBytes,
         mut accept: impl FnMut(LinkSession),
     ) -> io::Result<()> {
         let (link, mut input, mut gathered) = (&self.0, Vec::new(), (0, 0));

@@ -4,7 +4,7 @@ use crate::link::{LinkDriver, LinkPlace, LinkSession, NodeLink};
 use crate::served::ServedLink;
 use crate::{ForwardingContext, legacy};
 use redoubt_client::PeerError;
-use redoubt_engine::data::memory::LinkBooking;
+use redoubt_engine::data::memory::BookedBytes;
 use redoubt_ha::contact::Severed;
 use redoubt_node::{Endpoint, Ha, View};
 use redoubt_os::socket::Socket;
@@ -32,7 +32,7 @@ impl WorkerLinks {
             return link.open();
         }
         let (driver, ha, to) = (LinkDriver::default(), ha.clone(), to.clone());
-        let (session, booking) = (driver.0.open(), LinkBooking::new(&context.core.memory));
+        let (session, booking) = (driver.0.open(), BookedBytes::new(&context.core.memory));
         links.push((to.clone(), encrypts, Rc::clone(&driver.0)));
         tokio::task::spawn_local(async move {
             let is_wanted = |view: &View| {
@@ -50,7 +50,7 @@ impl WorkerLinks {
     }
 }
 
-async fn run(ha: &Ha, to: &Endpoint, driver: &LinkDriver, booking: LinkBooking) -> io::Result<()> {
+async fn run(ha: &Ha, to: &Endpoint, driver: &LinkDriver, booking: BookedBytes) -> io::Result<()> {
     let mut connected = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Link, &[]))).await;
     let is_legacy = connected.as_ref().is_err_and(legacy::knows_no_links);
     if is_legacy {
@@ -135,7 +135,7 @@ pub async fn serve_link(
     tokio::select! {
         biased;
         () = follow_views => Ok(()),
-        outcome = driver.run(socket, LinkBooking::new(&context.core.memory), accept) => outcome,
+        outcome = driver.run(socket, BookedBytes::new(&context.core.memory), accept) => outcome,
     }
 }
 

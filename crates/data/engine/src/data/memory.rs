@@ -7,6 +7,7 @@
 //! since its last report, so that the sum is exact up to what workers did since. Without one nobody reports: the sum is what the
 //! allocator said last, and a thread that reports again must not add what that had in it (`readings`).
 
+use bytes::Bytes;
 use redoubt_locks::Mutex;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -47,21 +48,21 @@ impl Buffers {
     }
 }
 
-/// The bytes that the buffers of one link between nodes have in `Buffers::copies`, until this is dropped.
+/// The bytes that one link between nodes, or one piece of a snapshot, has in `Buffers::copies`, until this is dropped.
 #[doc(hidden)]
 #[derive(Debug, Default)]
-pub struct LinkBooking {
+pub struct BookedBytes {
     buffers: Arc<Buffers>,
     bytes: usize,
 }
 
-impl LinkBooking {
+impl BookedBytes {
     /// Begins with no bytes.
-    pub fn new(memory: &Memory) -> LinkBooking {
-        LinkBooking { buffers: Arc::clone(&memory.buffers), bytes: 0 }
+    pub fn new(memory: &Memory) -> BookedBytes {
+        BookedBytes { buffers: Arc::clone(&memory.buffers), bytes: 0 }
     }
 
-    /// Sets the bytes that the link has now.
+    /// Sets the bytes that its owner has now.
     #[inline]
     pub fn set(&mut self, bytes: usize) {
         if bytes != self.bytes {
@@ -73,9 +74,21 @@ impl LinkBooking {
     }
 }
 
-impl Drop for LinkBooking {
+impl Drop for BookedBytes {
     fn drop(&mut self) {
         self.set(0);
+    }
+}
+
+/// Bytes that are booked for as long as anybody has them.
+struct BookedCopy {
+    bytes: Box<[u8]>,
+    _booking: BookedBytes,
+}
+
+impl AsRef<[u8]> for BookedCopy {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 
@@ -212,6 +225,14 @@ impl Memory {
         let before = thread_balance();
         work();
         self.credit(before - thread_balance());
+    }
+
+    /// Returns a copy that does not count for `maxmemory`.
+    #[doc(hidden)]
+    pub fn booked_copy(&self, bytes: &[u8]) -> Bytes {
+        let mut booking = BookedBytes::new(self);
+        booking.set(bytes.len());
+        Bytes::from_owner(BookedCopy { bytes: bytes.into(), _booking: booking })
     }
 
     /// Notes that the server is ready: what is in use now is not data.

@@ -15,13 +15,13 @@ fn connect(pipe: usize) -> (Rc<NodeLink>, JoinHandle<io::Result<()>>, mpsc::Unbo
     let ((near, far), (accepted, sessions)) = (tokio::io::duplex(pipe), mpsc::unbounded_channel());
     spawn_local(async move {
         LinkDriver::default()
-            .run(&mut Socket::Memory(far), LinkBooking::default(), |one| drop(accepted.send(one)))
+            .run(&mut Socket::Memory(far), BookedBytes::default(), |one| drop(accepted.send(one)))
             .await
     });
     let driver = LinkDriver::default();
     (
         Rc::clone(&driver.0),
-        spawn_local(async move { driver.run(&mut Socket::Memory(near), LinkBooking::default(), drop).await }),
+        spawn_local(async move { driver.run(&mut Socket::Memory(near), BookedBytes::default(), drop).await }),
         sessions,
     )
 }

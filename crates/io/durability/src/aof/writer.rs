@@ -266,11 +266,13 @@ impl AofWriter {
         if let Some(ticket) = &batch.then {
             self.rotate(ticket);
         }
-        if batch.bytes.capacity() <= SPARE_BYTES {
+        if batch.bytes.capacity() <= SPARE_BYTES && self.spare.capacity() == 0 {
             self.spare = batch.bytes;
-        } else if self.shared.memory.limit.load(Relaxed) != 0 {
-            // The next large value would be refused otherwise.
-            self.shared.memory.credit_freed(|| drop(batch));
+        } else {
+            // The bytes leave the memory in use before they leave the queue's account, or keys would be evicted for them.
+            self.shared.memory.report_if_limited();
+            drop(batch);
+            self.shared.memory.report_if_limited();
         }
         Ok(())
     }

@@ -48,6 +48,8 @@ struct DbKeyCounts {
 /// failed.
 pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     let SnapshotJob { format, aux, mut targets } = job;
+    // This thread frees what workers have saved. Its first report counts nothing.
+    shared.memory.report_if_limited();
     let facts = facts(shared);
     let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
     txn.acquire(shared.keyspace.all_partitions());
@@ -89,6 +91,7 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     writing.end(outcome);
     sink.settle_freed(&shared.memory);
     drop(sink);
+    shared.memory.report_if_limited();
     Buffers::note(&shared.memory.buffers.snapshot, 0);
 }
 
@@ -319,6 +322,9 @@ impl SnapshotWriter<'_> {
         bytes.clear();
         if bytes.capacity() <= KEPT_BYTES {
             self.spare = bytes;
+        } else {
+            drop(bytes);
+            self.shared.memory.report_if_limited();
         }
         written
     }

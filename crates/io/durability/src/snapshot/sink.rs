@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 /// Elements from which on a value is saved in parts; a string from 256 KB on.
 const PARTS_FROM: usize = 2048;
+/// Most bytes of a key or a part after which its encoder is used again.
+const KEPT_ENCODER_BYTES: usize = 128 * 1024;
 
 /// Selects the eviction metadata that a snapshot writes with each key (none, idle time or frequency), with the clock to
 /// compute it.
@@ -31,6 +33,8 @@ struct StagingBuffer {
     bytes: Vec<u8>,
     /// Memory of what is being written, bytes.
     taken: usize,
+    /// Memory of the parts of a big key, bytes.
+    parts: usize,
 }
 
 /// The encoded bytes and the cursor of the big key that a snapshot is saving in parts. The parts must follow each
@@ -104,7 +108,7 @@ impl Sink {
                 spare.append(&mut stage.bytes);
             }
         }
-        stage.taken = spare.capacity();
+        (stage.taken, stage.parts) = (spare.capacity(), parts.bytes.capacity());
         self.note_memory(&stage);
     }
 
@@ -124,6 +128,7 @@ impl Sink {
                 KeyEncoder::Commands => aof::write_select(bytes, key.db),
             }
         }
+        let before = bytes.len();
         let written = match &mut encoder {
             KeyEncoder::Rdb(writer) => {
                 let written = writer.key_part(key.key, key.value, self.info(key), cursor);
@@ -139,21 +144,30 @@ impl Sink {
             }
         };
         *open = matches!(written, Ok(true));
+        self.keep_encoder(encoder, bytes.len() - before);
         self.bound(bytes);
-        self.encoders.lock().push(encoder);
+        let mut stage = self.stage.lock();
+        stage.parts = bytes.capacity();
+        self.note_memory(&stage);
         written
+    }
+
+    /// Keeps an encoder for the next key, unless its buffers have grown with these bytes. They are in no account.
+    fn keep_encoder(&self, encoder: KeyEncoder, bytes: usize) {
+        if bytes <= KEPT_ENCODER_BYTES {
+            self.encoders.lock().push(encoder);
+        }
     }
 
     /// Notes the memory of what waits.
     fn note_memory(&self, stage: &StagingBuffer) {
-        Buffers::note(&self.buffers.snapshot, stage.bytes.capacity() + stage.taken);
+        Buffers::note(&self.buffers.snapshot, stage.bytes.capacity() + stage.taken + stage.parts);
     }
 
-    /// Takes the kept values that the walk has freed out of the memory in use, and only then out of what `maxmemory` does not count.
+    /// Takes what the snapshot's thread has freed out of the memory in use, and only then out of what `maxmemory` does not count.
     pub(super) fn settle_freed(&self, memory: &Memory) {
-        let bytes = self.freed.swap(0, Relaxed);
-        memory.credit(bytes as i64);
-        self.buffers.copies.fetch_sub(bytes, Relaxed);
+        memory.report_if_limited();
+        self.buffers.copies.fetch_sub(self.freed.swap(0, Relaxed), Relaxed);
     }
 
     /// True if the buffer exceeded its limit, which aborts the snapshot.
@@ -250,7 +264,7 @@ impl CutSink for Sink {
         let saved = || {
             let mut encoder = self.encoder()?;
             let appended = self.append(&mut encoder, key);
-            self.encoders.lock().push(encoder);
+            self.keep_encoder(encoder, *appended.as_ref().unwrap_or(&0));
             appended
         };
         match saved() {

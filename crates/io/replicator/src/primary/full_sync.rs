@@ -4,6 +4,7 @@ use super::feed::Feed;
 use crate::Replicated;
 use bytes::Bytes;
 use redoubt_durability::snapshot::{Format, SnapshotError, Target};
+use redoubt_engine::data::memory::Memory;
 use redoubt_engine::version::REDIS_VERSION;
 use redoubt_persistence::rdb;
 use std::fs::File;
@@ -11,7 +12,7 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Bytes read from the file at a time.
+/// Bytes that are queued for a replica at a time.
 const CHUNK_BYTES: usize = 256 * 1024;
 
 /// Starts a snapshot for the replicas that wait for one, unless another one runs: then they go on waiting.
@@ -137,8 +138,10 @@ impl Target for FullSyncTarget {
             spool.write_all(bytes)?;
         }
         if !self.streamed.is_empty() {
-            let chunk = Bytes::copy_from_slice(bytes);
-            self.streamed.retain(|feed| feed.push(chunk.clone()));
+            for piece in bytes.chunks(CHUNK_BYTES) {
+                let chunk = self.shared.memory.booked_copy(piece);
+                self.streamed.retain(|feed| feed.push(chunk.clone()));
+            }
         }
         if self.streamed.is_empty() && self.spooled.is_empty() {
             return Err(io::Error::other("all replicas are gone"));
@@ -158,7 +161,7 @@ impl Target for FullSyncTarget {
         }
         let spooled = std::mem::take(&mut self.spooled);
         match self.spool.take().filter(|_| outcome.is_ok()) {
-            Some(spool) if !spooled.is_empty() => send_later(spool, spooled),
+            Some(spool) if !spooled.is_empty() => send_later(Arc::clone(&self.shared), spool, spooled),
             _ => spooled.iter().for_each(|feed| feed.finish(false)),
         }
     }
@@ -173,10 +176,10 @@ fn nameless_file(folder: &Path) -> io::Result<File> {
 }
 
 /// Sends the file to the replicas, on a thread of its own: whoever made it need not wait for them.
-fn send_later(spool: File, feeds: Vec<Arc<Feed>>) {
+fn send_later(shared: Arc<Replicated>, spool: File, feeds: Vec<Arc<Feed>>) {
     let sent = feeds.clone();
     let started = redoubt_threads::spawn("full-sync", move || {
-        let outcome = send(spool, &feeds);
+        let outcome = send(spool, &feeds, &shared.memory);
         feeds.iter().for_each(|feed| feed.finish(outcome.is_ok()));
     });
     if let Err(error) = started {
@@ -185,7 +188,7 @@ fn send_later(spool: File, feeds: Vec<Arc<Feed>>) {
     }
 }
 
-fn send(mut spool: File, feeds: &[Arc<Feed>]) -> io::Result<()> {
+fn send(mut spool: File, feeds: &[Arc<Feed>], memory: &Memory) -> io::Result<()> {
     let header = Bytes::from(format!("${}\r\n", spool.seek(SeekFrom::End(0))?));
     spool.seek(SeekFrom::Start(0))?;
     let mut left: Vec<&Arc<Feed>> = feeds.iter().filter(|feed| feed.push_header(header.clone())).collect();
@@ -195,7 +198,7 @@ fn send(mut spool: File, feeds: &[Arc<Feed>]) -> io::Result<()> {
         if count == 0 {
             break;
         }
-        let chunk = Bytes::copy_from_slice(&buffer[..count]);
+        let chunk = memory.booked_copy(&buffer[..count]);
         left.retain(|feed| feed.push(chunk.clone()));
     }
     Ok(())

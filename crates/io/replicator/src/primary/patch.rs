@@ -3,7 +3,6 @@
 
 use crate::stream::stale_keys::StaleKeys;
 use crate::{Feed, LogCursor, Replicated};
-use bytes::Bytes;
 use redoubt_durability::snapshot::{Format, SnapshotError, Target};
 use redoubt_engine::core::uncounted::UncountedMemory;
 use redoubt_engine::log::frame;
@@ -99,7 +98,7 @@ impl PatchWriter {
             for name in self.stale.names() {
                 frame(&mut self.out, &[b"UNLINK", name]);
                 if self.out.len() >= STEP_BYTES {
-                    push(&self.feed, &std::mem::take(&mut self.out))?;
+                    push(&self.shared, &self.feed, &std::mem::take(&mut self.out))?;
                 }
             }
         }
@@ -107,14 +106,14 @@ impl PatchWriter {
     }
 
     fn send(&mut self) -> io::Result<()> {
-        push(&self.feed, &std::mem::take(&mut self.out))
+        push(&self.shared, &self.feed, &std::mem::take(&mut self.out))
     }
 }
 
 /// Queues bytes for the member, in pieces, so that a large command does not wait there at once.
-fn push(feed: &Feed, bytes: &[u8]) -> io::Result<()> {
+fn push(shared: &Replicated, feed: &Feed, bytes: &[u8]) -> io::Result<()> {
     let is_taken =
-        feed.is_fed() && bytes.chunks(STEP_BYTES).all(|piece| feed.push(Bytes::copy_from_slice(piece)));
+        feed.is_fed() && bytes.chunks(STEP_BYTES).all(|piece| feed.push(shared.memory.booked_copy(piece)));
     if is_taken { Ok(()) } else { Err(io::Error::other("it has disconnected")) }
 }
 
@@ -135,7 +134,7 @@ impl Target for PatchWriter {
         if let Some(replayed) = self.at_cut.take() {
             replayed.and_then(|()| self.remove_stale())?;
         }
-        push(&self.feed, bytes)
+        push(&self.shared, &self.feed, bytes)
     }
 
     fn end(self: Box<Self>, outcome: Result<(), SnapshotError>) {

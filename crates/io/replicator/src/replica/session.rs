@@ -19,7 +19,7 @@ use redoubt_config::Values;
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::output;
 use redoubt_engine::client::{Client, flag};
-use redoubt_engine::data::memory::LinkBooking;
+use redoubt_engine::data::memory::BookedBytes;
 use redoubt_engine::log::frame;
 use redoubt_ha::{Epoch, ShardPosition};
 use redoubt_locks::Mutex;
@@ -313,7 +313,7 @@ impl PrimarySocket {
             applier.while_waiting(Box::new(move || ahead.lock().wait()));
         }
         let (mut ack_at, before, mut booking) =
-            (Instant::now(), self.bytes_read, LinkBooking::new(&shared.memory));
+            (Instant::now(), self.bytes_read, BookedBytes::new(&shared.memory));
         while !state.is_over() {
             self.check_encryption(shared, is_member)?;
             if is_member && shared.replication.diverge_if_outvoted(shared) {
