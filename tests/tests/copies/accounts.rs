@@ -240,8 +240,12 @@ impl History {
     fn slow_client(&mut self) {
         let (mut client, call) = (self.node(1).client(), self.long_read(100_000));
         client.send_raw(&encode(&call).repeat(200)).unwrap();
-        self.overwrite();
+        let waiting = || number(self.node(1), "clients", "client_recent_max_output_buffer");
+        until("the client is held up", || waiting() >= MB);
         (0..200).for_each(|_| assert_eq!(client.read().unwrap().list().len(), call.len() - 1));
+        // As in Redis its replies count, so they may have evicted keys.
+        drop(client);
+        self.overwrite();
     }
 
     /// The files of the other nodes stay within four times the data, as docs/sizing.md says.
@@ -251,11 +255,15 @@ impl History {
         self.all.nodes[hanging].stop();
         self.all.nodes[hanging].set("rdb-key-save-delay", "60000000");
         self.order = start_all(&mut self.all);
-        for _ in 0..6 {
-            self.overwrite();
+        let (mut client, count) = (self.node(0).client(), self.lengths.len());
+        // An eighth of the keys at a time, since what is written during a rewrite comes on top.
+        for part in 0..48 {
+            let keys = (part % 8..count).step_by(8).map(|key| (key.to_string(), self.lengths[key]));
+            assert_eq!(set_all(&mut client, keys, &self.noise), 0, "writes were refused");
             for node in (0..3).filter(|node| *node != hanging).map(|node| &self.all.nodes[node]) {
                 until("the files are within their bound", || {
-                    folder_bytes(&node.dir.join("appendonlydir")) < 4 * FILLED
+                    node.field("persistence", "aof_rewrite_in_progress") == "0"
+                        && folder_bytes(&node.dir.join("appendonlydir")) < 4 * FILLED
                 });
             }
         }
