@@ -132,13 +132,11 @@ fn the_backlog_for_an_absent_replica_shares_the_bytes_of_keys_unless_maxmemory_i
         deployment.nodes[(primary + 1) % 3].kill();
         let node = &deployment.nodes[primary];
         let (mut client, before) = (node.client(), number(node, "memory", "used_memory"));
-        // The whole command fits into the block that the value needs.
-        let value = vec![b'v'; (1 << 19) - 100];
         for key in 0..WRITTEN >> 19 {
-            let reply = client.call(&[&b"SET"[..], key.to_string().as_bytes(), &value]);
+            let reply = client.call(&[&b"SET"[..], key.to_string().as_bytes(), &vec![b'v'; 1 << 19]]);
             assert!(!reply.is_error(), "{reply}");
         }
-        assert!(number(node, "replication", "repl_backlog_histlen") >= WRITTEN - 48 * 100);
+        assert!(number(node, "replication", "repl_backlog_histlen") >= WRITTEN);
         let beside_keys = number(node, "memory", "used_memory") - before - WRITTEN;
         assert_eq!(beside_keys < WRITTEN / 2, shares, "maxmemory {maxmemory}: {beside_keys} bytes");
     }

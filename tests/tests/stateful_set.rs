@@ -320,16 +320,16 @@ fn slots_move_only_where_there_is_room() {
         return;
     };
     pods.grow(2);
-    fill(&pods.all.nodes[0], 70);
+    fill(&pods.all.nodes[0], 80);
     pods.scale(1);
     let leaving = &pods.all.nodes[1];
     until("it says what is missing", || leaving.log().contains("their targets lack"));
     assert_ne!(field(leaving, "ha", "ha_slots_lacking_bytes"), "0");
     assert!(!leaving.log().contains("slots go to"));
-    assert_filled(leaving, 70);
+    assert_filled(leaving, 80);
     pods.all.nodes[0].client().run("CONFIG SET maxmemory 200mb");
     pods.stop(1..2);
-    assert_filled(&pods.all.nodes[0], 70);
+    assert_filled(&pods.all.nodes[0], 80);
 }
 
 #[test]
@@ -338,11 +338,11 @@ fn a_cluster_keeps_the_shards_that_its_data_need() {
         [("cluster-enabled", "yes"), ("cluster-shards", "3"), ("ha-route", "forward"), ("maxmemory", "80mb")];
     let Some(mut pods) = TestPods::new(6, true, &options) else { return };
     pods.grow(6);
-    fill(&pods.all.nodes[0], 130);
+    fill(&pods.all.nodes[0], 150);
     pods.scale(3);
     pods.stop(3..6);
     assert!(pods.all.nodes[0].client().line("CLUSTER INFO").text().contains("cluster_size:3\r"));
-    assert_filled(&pods.all.nodes[0], 130);
+    assert_filled(&pods.all.nodes[0], 150);
 }
 
 #[test]

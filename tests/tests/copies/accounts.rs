@@ -2,7 +2,7 @@
 
 use super::rewind::{PATIENT, branch};
 use super::*;
-use redoubt_tests::client::encode;
+use redoubt_tests::client::{encode, encode_lines};
 use redoubt_tests::wait::number;
 use redoubt_tests::{TestReply, TestServer};
 
@@ -26,7 +26,7 @@ const POLICIES: [&str; 8] = [
 
 type Event = fn(&mut History);
 
-const EVENTS: [(&str, Event); 8] = [
+const EVENTS: [(&str, Event); 9] = [
     ("a crash while clients of the replicas wait", History::crash),
     ("a replica that is away", History::restart),
     ("clients that do not read", History::silent_clients),
@@ -35,6 +35,7 @@ const EVENTS: [(&str, Event); 8] = [
     ("a rewind", History::rewind),
     ("a full sync", History::full_sync),
     ("a client that reads slowly", History::slow_client),
+    ("a backlog that grows and shrinks", History::resized_backlog),
 ];
 
 /// Three nodes, and the keys that they are to have.
@@ -186,6 +187,13 @@ impl History {
         self.assert_limit_holds();
     }
 
+    fn resized_backlog(&mut self) {
+        self.node(0).client().run("CONFIG SET repl-backlog-size 32mb");
+        self.overwrite();
+        self.node(1).client().run("CONFIG SET repl-backlog-size 1mb");
+        self.overwrite();
+    }
+
     fn restart(&mut self) {
         let away = &mut self.all.nodes[self.order[2]];
         if self.rng.bool() {
@@ -236,7 +244,7 @@ impl History {
         }
     }
 
-    /// It asks for much more than its limit, in calls that are each below it. So it is held up, and not closed.
+    /// A client asks for much more than its limit, in calls that are each below it. So it is held up, and not closed.
     fn slow_client(&mut self) {
         let (mut client, call) = (self.node(1).client(), self.long_read(100_000));
         client.send_raw(&encode(&call).repeat(200)).unwrap();
@@ -299,4 +307,48 @@ fn a_client_that_takes_too_much_of_the_primary_is_evicted_on_its_own_node() {
     silent.send(&[&["MGET"][..], &["page"; 3000]].concat()).unwrap();
     until("the client is closed", || admin.run(&format!("CLIENT LIST ID {id}")).text().is_empty());
     assert_eq!((number(primary, "stats", "evicted_clients"), admin.run("STRLEN page").int()), (1, 10_000));
+}
+
+#[test]
+fn a_client_of_a_replica_that_takes_all_its_replies_meets_no_limit_and_leaves_nothing_behind() {
+    let (all, order) = deploy(3, &[("client-output-buffer-limit", "normal 4mb 0 0")]);
+    let (primary, mut client) = (&all.nodes[order[0]], all.nodes[order[1]].client());
+    for (key, length) in [("page", 20_000), ("large", 6 << 20), ("larger", 20 << 20)] {
+        assert_eq!(primary.client().call(&["SET", key, &"x".repeat(length)]).text(), "OK");
+    }
+    client.send_raw(&encode_lines(&["CLIENT REPLY SKIP", "GETDEL large"])).unwrap();
+    assert_eq!(client.run("EXISTS large").int(), 0);
+    let before = counted(primary);
+    client.send_raw(&encode_lines(&[vec!["GET page"; 500], vec!["GET none"; 40_000]].concat())).unwrap();
+    (0..40_500).for_each(|_| assert!(!client.read().unwrap().is_error()));
+    until("the session has given its memory back", || {
+        client.run("GET none");
+        counted(primary) < before + MB / 2
+    });
+    client.send_raw(&encode_lines(&["CLIENT REPLY SKIP", "GET none", "GET larger"])).unwrap();
+    until("the limit holds again", || {
+        number(primary, "stats", "client_output_buffer_limit_disconnections") == 1
+    });
+}
+
+#[test]
+fn room_that_a_smaller_node_has_taken_over_goes_to_the_next_and_does_not_grow() {
+    let mut all = TestDeployment::new(3, &[("maxmemory-policy", "allkeys-lru"), ("maxmemory", "16mb")]);
+    all.nodes[0].set("maxmemory", "100mb");
+    start_all(&mut all);
+    let lead = |to: usize| {
+        let call = format!("FAILOVER TO {} {}", all.nodes[to].ip, all.nodes[to].address().port());
+        until("the node leads", || all.leader() == Some(to) || all.nodes[to].ask(&call).is_none());
+    };
+    let room = |node: usize| number(&all.nodes[node], "memory", "redoubt_maxmemory_taken_over");
+    lead(0);
+    let pages = (0..300).map(|key| (key.to_string(), 100_000));
+    assert_eq!(set_all(&mut all.nodes[0].client(), pages, &[b'x'; 100_000]), 0);
+    lead(1);
+    let first = room(1);
+    for next in [2, 1] {
+        lead(next);
+        all.nodes[next].client().run("SET 0 small EX 90000");
+        assert!(room(next) <= first && keys(&all.nodes[next]) == 300, "{} after {first}", room(next));
+    }
 }

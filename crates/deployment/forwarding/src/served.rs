@@ -6,7 +6,7 @@ use redoubt_locks::Mutex;
 use redoubt_replication::ForwardedSessionId;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 /// The links of other nodes, for as long as they or any of their sessions last.
@@ -35,6 +35,8 @@ pub struct ServedSession {
     number: u32,
     /// The last round in which the session has named its offset.
     round: u64,
+    /// True if the output limit of clients applies.
+    is_limited: AtomicBool,
 }
 
 impl ServedLinks {
@@ -75,7 +77,12 @@ impl ServedLink {
             return None;
         }
         sessions.clients.insert(number, Some(Arc::clone(client)));
-        Some(ServedSession { link: Arc::clone(self), number, round: self.round.load(Relaxed) })
+        Some(ServedSession {
+            link: Arc::clone(self),
+            number,
+            round: self.round.load(Relaxed),
+            is_limited: false.into(),
+        })
     }
 
     pub(crate) fn id(&self) -> u64 {
@@ -105,6 +112,16 @@ impl ServedLink {
 impl ServedSession {
     pub(crate) fn id(&self) -> ForwardedSessionId {
         ForwardedSessionId { link: self.link.id, number: self.number }
+    }
+
+    pub(crate) fn set_limited(&self, on: bool) {
+        self.is_limited.store(on, Relaxed);
+    }
+
+    /// True if the output limit of clients applies, because the forwarding node has asked for that.
+    #[doc(hidden)]
+    pub fn is_limited(&self) -> bool {
+        self.is_limited.load(Relaxed)
     }
 
     /// True once after each request for the session's offset.

@@ -34,6 +34,8 @@ pub(super) struct UpstreamState {
     pub(super) origin: Option<(String, bool)>,
     /// True if the client's node sends a script without keys to the slot of its arguments.
     pub(super) places_scripts: bool,
+    /// True if the replies count against the client's output limit. Those that it does not want do not.
+    pub(super) is_limited: bool,
     /// The shard and the epoch of the session, if its outcomes are to be recorded.
     pub(super) recorded_in: Option<(u64, u64)>,
 }
@@ -96,6 +98,7 @@ impl UpstreamState {
             origin: (session.core().values().ha.one_server)
                 .then(|| (client.addr.clone(), client.has(flag::ONE_SERVER))),
             places_scripts: client.has(flag::ONE_SERVER),
+            is_limited: session.user().is_some() && !session.mutes(),
             recorded_in: None,
         }
     }
@@ -113,6 +116,9 @@ impl UpstreamState {
         }
         if self.places_scripts {
             add(&[b"places-scripts"]);
+        }
+        if self.is_limited {
+            add(&[b"limited"]);
         }
         if let Some((shard, epoch)) = self.recorded_in {
             add(&[b"recorded", &shard.to_be_bytes(), &epoch.to_be_bytes()]);
@@ -144,6 +150,7 @@ impl UpstreamState {
                     state.origin = Some((str::from_utf8(addr).ok()?.into(), sees_one == 1))
                 }
                 [b"places-scripts"] => state.places_scripts = true,
+                [b"limited"] => state.is_limited = true,
                 [b"recorded", shard, epoch] => state.recorded_in = Some((number(shard)?, number(epoch)?)),
                 [b"fieldset", name, ref fields @ ..] => state
                     .fieldsets
@@ -181,6 +188,7 @@ pub fn adopt_state(
         no_loop,
         origin,
         places_scripts,
+        is_limited,
         recorded_in,
     } = UpstreamState::decode(frame)?;
     if let Some((shard, epoch)) = recorded_in.filter(|_| !session.records_outcomes()) {
@@ -195,6 +203,7 @@ pub fn adopt_state(
         Some(name) => session.become_user(core.acl.users().get(&name)?),
         None => session.become_node(),
     }
+    served.set_limited(is_limited);
     session.set_authenticated(true);
     session.select(db);
     session.set_resp3(resp3, output);
@@ -234,6 +243,7 @@ mod tests {
             no_loop: 1 << 50,
             origin: Some(("10.0.0.1:5000".into(), true)),
             places_scripts: true,
+            is_limited: true,
             recorded_in: Some((0, 7)),
         };
         state.fieldsets.add(b"set", vec![Box::from(&b"field"[..])]);

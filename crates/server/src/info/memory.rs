@@ -35,6 +35,9 @@ pub(super) fn memory(context: &InfoContext<'_>, page: &mut InfoPage) {
     }
     scripts(context, page);
     print_size(page, "maxmemory", context.values.maxmemory);
+    if let Some(limit) = context.shared.memory.taken_over().filter(|_| !context.shared.follows()) {
+        page.field("redoubt_maxmemory_taken_over", limit);
+    }
     page.field("maxmemory_policy", context.values.maxmemory_policy);
     fragmentation(page, &allocator, used, rss);
     page.field("mem_not_counted_for_evict", context.shared.memory.not_counted().min(used));

@@ -13,6 +13,8 @@ use std::collections::VecDeque;
 const HEADER_BYTES: usize = OUTCOME_MARK.len() + 24;
 /// Most bytes of replies that wait for a record, but for small ones. Flow control keeps them below that while the forwarder reads.
 const UNRECORDED_BYTES_MAX: usize = 4 << 20;
+/// Most replies that are kept in parts. Short ones take more memory so.
+const SPLIT_MAX: usize = 128;
 const SMALL_REPLY_BYTES: usize = 32;
 const PING: &[u8] = b"*2\r\n$4\r\nPING\r\n";
 
@@ -94,6 +96,18 @@ impl CallRecorder {
             self.split.push_back(if fits { parts } else { Vec::new() });
             self.split_bytes += if fits { bytes } else { 0 };
         }
+        if self.split.len() >= SPLIT_MAX {
+            self.join();
+        }
+    }
+
+    /// Copies the replies that are kept in parts behind the others.
+    #[inline]
+    fn join(&mut self) {
+        while let Some(parts) = self.split.pop_front() {
+            self.split_bytes -= length(&parts);
+            self.unrecorded.push((!parts.is_empty()).then(|| parts.concat()).as_deref());
+        }
     }
 
     #[inline]
@@ -116,10 +130,7 @@ impl CallRecorder {
     /// Appends the record of the noted replies, if there are any. The effects of the last call must follow it at once.
     #[inline]
     pub fn record(&mut self, out: &mut Vec<u8>) {
-        while let Some(parts) = self.split.pop_front() {
-            self.split_bytes -= length(&parts);
-            self.unrecorded.push((!parts.is_empty()).then(|| parts.concat()).as_deref());
-        }
+        self.join();
         let ReplyRun { first, end, bytes } = &self.unrecorded;
         if bytes.is_empty() {
             return;
@@ -140,9 +151,9 @@ impl CallRecorder {
         self.unrecorded.drop_before(*end);
     }
 
-    /// Returns the memory of the replies, bytes.
+    /// Returns the memory of the replies without the strings that they share, bytes.
     pub fn memory(&self) -> usize {
-        self.unrecorded.bytes.capacity() + self.split_bytes
+        self.unrecorded.bytes.capacity() + self.split.capacity() * size_of::<Vec<Bytes>>()
     }
 }
 

@@ -283,7 +283,7 @@ pub struct Client {
     forwarded_addr: OnceLock<String>,
     /// True once the client is known to have closed its side.
     has_left: AtomicBool,
-    /// It is closed for `client-output-buffer-limit` or `maxmemory-clients`.
+    /// True if it is closed for `client-output-buffer-limit` or `maxmemory-clients`.
     is_over_limit: AtomicBool,
     /// Callback that closes a connection that has no task of its own.
     cutter: OnceLock<Box<dyn Fn() + Send + Sync>>,

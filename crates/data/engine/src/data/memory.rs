@@ -136,9 +136,9 @@ pub struct Memory {
     of_clients: AtomicU64,
     /// Held from a measurement until its budget is stored, so that an older one never replaces a newer one.
     measuring: Mutex<()>,
-    /// The limit in place of `maxmemory` after a takeover from a primary with a higher one; 0 = none. It only falls.
+    /// The limit in place of `maxmemory` after a takeover from a primary with a higher one; 0 = none.
     taken_over: AtomicU64,
-    /// The `maxmemory` of this replica's primary, or `u64::MAX` if that has none; 0 = not known.
+    /// The limit that holds on this replica's primary, or `u64::MAX` if that has none; 0 = not known.
     primary_limit: AtomicU64,
     /// The fewest bytes that have counted against `maxmemory` at its last change, or after an eviction since.
     lowest: AtomicU64,
@@ -287,7 +287,6 @@ impl Memory {
         let off = self.measured() as i64 - self.used.load(Relaxed);
         let before = self.off.swap(off, Relaxed);
         self.used.fetch_add(lasting(before, off), Relaxed);
-        self.taken_over.fetch_min(self.with_margin(self.counted()), Relaxed);
         self.follow_use(self.used());
     }
 
@@ -381,13 +380,13 @@ impl Memory {
         self.buffer_max((data / 2).max(32 << 20)).min((free / 4).max(BUFFER_MIN))
     }
 
-    /// Notes the `maxmemory` of the primary that this server follows; 0 if it has none.
+    /// Notes the limit that holds on the primary that this server follows; 0 if it has none.
     #[doc(hidden)]
     pub fn note_primary_limit(&self, limit: u64) {
         self.primary_limit.store(if limit == 0 { u64::MAX } else { limit }, Relaxed);
     }
 
-    /// Called when this server takes over as primary. If the former one had a higher `maxmemory`, and the data exceed this server's,
+    /// Called when this server takes over as primary. If the former one had a higher limit, and the data exceed this server's,
     /// exempts them from eviction and returns their bytes.
     pub fn take_over(&self) -> Option<u64> {
         self.take_over_data(
@@ -398,13 +397,15 @@ impl Memory {
     fn take_over_data(&self, data: u64) -> Option<u64> {
         let (limit, former) = (self.limit.load(Relaxed), self.primary_limit.swap(0, Relaxed));
         let is_smaller = (1..former.min(data)).contains(&limit);
-        self.taken_over.store(if is_smaller { self.with_margin(data).min(former) } else { 0 }, Relaxed);
+        // With room for clients.
+        self.taken_over.store(if is_smaller { (data + limit / 8).min(former) } else { 0 }, Relaxed);
         is_smaller.then_some(data)
     }
 
-    /// Adds room for clients to the bytes of data.
-    fn with_margin(&self, data: u64) -> u64 {
-        data + self.limit.load(Relaxed) / 8
+    /// Returns the limit that holds in place of `maxmemory` since a takeover, if there is one.
+    #[doc(hidden)]
+    pub fn taken_over(&self) -> Option<u64> {
+        Some(self.taken_over.load(Relaxed)).filter(|bytes| *bytes != 0)
     }
 
     /// True if more is in use than `maxmemory` allows and nothing is left to evict.

@@ -18,9 +18,10 @@ use bytes::Bytes;
 #[doc(hidden)]
 pub struct PreparedKey(KeyEntry);
 
-/// Returns the bytes that jemalloc takes for a long string: it has four sizes from one power of two to the next.
-fn size_class(len: usize) -> usize {
-    len.next_multiple_of(len.next_power_of_two() / 8)
+/// True if a request takes hardly more memory than a long string in it would by itself. jemalloc gives each of them whole pages.
+fn costs_little(request: &[u8], string: &[u8]) -> bool {
+    let taken = |bytes: &[u8]| bytes.len().next_multiple_of(4096);
+    taken(request) <= taken(string) + string.len() / 64
 }
 
 impl Drop for PreparedKey {
@@ -114,12 +115,12 @@ impl<'k> Txn<'k> {
     }
 
     /// Builds the payload for a string that is too long to be stored inline. Shares the request's buffer if a copy
-    /// of the string would take as much memory, so that a key counts the same however it has arrived.
+    /// of the string would take about as much memory, so that a key counts the same however it has arrived.
     #[cold]
     fn long_text(&self, bytes: &[u8]) -> InitialPayload<'static> {
         let is_in = |request: &&Bytes| {
             let (whole, part) = (request.as_ptr_range(), bytes.as_ptr_range());
-            whole.start <= part.start && part.end <= whole.end && request.len() <= size_class(bytes.len())
+            whole.start <= part.start && part.end <= whole.end && costs_little(request, bytes)
         };
         match self.request.as_ref().filter(is_in) {
             Some(request) => InitialPayload::Shared(request.slice_ref(bytes)),

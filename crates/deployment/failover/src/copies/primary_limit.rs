@@ -1,4 +1,4 @@
-//! A replica learns the `maxmemory` of its primary. Only one whose own is lower may exceed that when it takes over.
+//! A replica learns the memory limit of its primary. Only one whose own is lower may exceed that when it takes over.
 
 use crate::FailoverContext;
 use redoubt_ha::Process;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Time after which the question is repeated, while it has no answer or this replica is above its limit.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 /// The last question to a primary.
 #[derive(Clone, Copy)]
@@ -38,14 +38,17 @@ pub(crate) fn ask_if_due(context: &Arc<FailoverContext>) {
     }
     let own = Arc::clone(context);
     server.in_background("primary-limit", move || {
-        let (at, request) = (Instant::now(), own.ha.peers.request(&[b"INFO", b"memory"]));
+        let (at, request) = (Instant::now(), own.ha.peers.request(&[b"INFO", b"memory", b"replication"]));
         let answers = own.ha.ask_some(|node| node == subject.0.node, &request);
-        let limit = answers.first().and_then(|info| maxmemory_in(info));
+        let limit = answers.first().and_then(|info| limit_in(str::from_utf8(info).ok()?));
         limit.into_iter().for_each(|limit| own.server.memory.note_primary_limit(limit));
         *own.limit_question.lock() = Some(LimitQuestion { subject, at, is_answered: limit.is_some() });
     });
 }
 
-fn maxmemory_in(info: &[u8]) -> Option<u64> {
-    str::from_utf8(info).ok()?.lines().find_map(|line| line.strip_prefix("maxmemory:")?.parse().ok())
+/// Returns the limit that holds on a node, if it has taken over already.
+fn limit_in(info: &str) -> Option<u64> {
+    let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    field("role").filter(|role| *role == "master")?;
+    field("redoubt_maxmemory_taken_over").or_else(|| field("maxmemory"))?.parse().ok()
 }

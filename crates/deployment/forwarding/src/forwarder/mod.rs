@@ -469,6 +469,8 @@ impl Forwarder {
                 }
             }
         }
+        // The next reply may be wanted again.
+        self.upstreams.changed |= client.session.mutes();
         self.end_call(client);
     }
 

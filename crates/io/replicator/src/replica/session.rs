@@ -50,10 +50,11 @@ const LAST_WORD: Duration = Duration::from_millis(20);
 /// Time between two looks at what waits for the append-only file.
 const DISK_PAUSE: Duration = Duration::from_millis(10);
 
-/// Guard that keeps the link in the list of clients until dropped.
+/// Guard that keeps the link in the list of clients, and its buffers in their account, until dropped.
 struct LinkRegistration<'s> {
     shared: &'s Replicated,
     client: Arc<Client>,
+    buffers: BookedBytes,
 }
 
 impl<'s> LinkRegistration<'s> {
@@ -69,7 +70,12 @@ impl<'s> LinkRegistration<'s> {
         client.set_cutter(move || link.cut());
         let client = Arc::new(client);
         shared.clients.insert(client.id, Arc::clone(&client));
-        Ok(LinkRegistration { shared, client })
+        Ok(LinkRegistration { shared, client, buffers: BookedBytes::new(&shared.memory) })
+    }
+
+    fn show_buffers(&mut self, socket: &PrimarySocket) {
+        self.client.query_bytes.store(socket.input.len(), Relaxed);
+        self.buffers.set(socket.input.capacity() + socket.scratch.len());
     }
 }
 
@@ -291,8 +297,8 @@ impl PrimarySocket {
         state: &Arc<PrimaryLinkState>,
         is_member: bool,
     ) -> Result<(), SessionError> {
-        let listed = LinkRegistration::new(shared, state, self.stream.socket())?;
-        let client = &listed.client;
+        let mut listed = LinkRegistration::new(shared, state, self.stream.socket())?;
+        let client = &Arc::clone(&listed.client);
         let mut applier = Applier::of_client(shared, Origin::Primary, Arc::clone(client));
         if !applier.select(shared.log.end_position().db.unwrap_or(0)) {
             return Err(SessionError::Databases);
@@ -312,8 +318,7 @@ impl PrimarySocket {
             let ahead = Arc::clone(&ahead);
             applier.while_waiting(Box::new(move || ahead.lock().wait()));
         }
-        let (mut ack_at, before, mut booking) =
-            (Instant::now(), self.bytes_read, BookedBytes::new(&shared.memory));
+        let (mut ack_at, before) = (Instant::now(), self.bytes_read);
         while !state.is_over() {
             self.check_encryption(shared, is_member)?;
             if is_member && shared.replication.diverge_if_outvoted(shared) {
@@ -332,8 +337,7 @@ impl PrimarySocket {
             if client.net_in.swap(self.bytes_read, Relaxed) != self.bytes_read {
                 shared.replication.note_receiving(!self.input.is_empty() || applier.in_transaction());
             }
-            client.query_bytes.store(self.input.len(), Relaxed);
-            booking.set(self.input.capacity() + self.scratch.len());
+            listed.show_buffers(self);
             state.read.store(shared.log.end() + self.input.len() as u64, Relaxed);
             if state.ack_wanted.swap(false, AcqRel) || ack_at <= Instant::now() {
                 let delay = match self.acknowledge(shared, state, is_member)? {

@@ -92,8 +92,7 @@ impl Backlog {
         let mut ring = self.ring.lock();
         let (before, needed) = (ring.as_ref().map(BacklogRing::memory), self.needed.load(Relaxed));
         if let Some(ring) = ring.as_mut().filter(|ring| ring.needed() != needed) {
-            // A thread's first report after a new limit counts nothing, and this may free much.
-            self.core.upgrade().inspect(|core| core.memory.report_if_limited());
+            self.report();
             ring.need(needed);
         }
         let result = change(&mut ring);
@@ -101,6 +100,11 @@ impl Backlog {
             self.account(ring.as_ref());
         }
         result
+    }
+
+    /// Reports this thread's memory before a step that may free much, because a thread's first report counts nothing.
+    fn report(&self) {
+        self.core.upgrade().inspect(|core| core.memory.report_if_limited());
     }
 
     /// Books the ring to the stream's account. What it keeps for `repl-backlog-size` is there only as far as the machine has room
@@ -144,16 +148,19 @@ impl Backlog {
 
     /// Drops the backlog.
     pub(crate) fn close(&self) {
+        self.report();
         self.change(|ring| *ring = None);
     }
 
     /// Empties the backlog and continues at offset `start`. Replicas that were reading from it notice that.
     pub(crate) fn restart(&self, start: u64) {
+        self.report();
         self.change(|ring| ring.iter_mut().for_each(|ring| ring.restart(start)));
     }
 
     /// Follows `repl-backlog-size` and `maxmemory`.
     pub(crate) fn configure(&self, values: &Values) {
+        self.report();
         if let Some(ring) = &mut *self.ring.lock() {
             ring.resize(values.replication.repl_backlog_size);
             if values.maxmemory != 0 {
@@ -182,6 +189,7 @@ impl Backlog {
 
     /// Gives a cursor up.
     pub(crate) fn release(&self, cursor: BacklogCursor) {
+        self.report();
         self.change(|ring| ring.iter_mut().for_each(|ring| ring.close(cursor)));
     }
 

@@ -44,6 +44,8 @@ use writing::ReplyBuffer;
 
 /// Output beyond which no further request of the client runs before some of it was taken, bytes.
 const OUTPUT_PAUSE_BYTES: usize = 1024 * 1024;
+/// The same for a client of another node, where more of its replies wait.
+const SESSION_PAUSE_BYTES: usize = 128 * 1024;
 /// Bytes read of such a client meanwhile. If it goes on sending its requests run all the same, as in Redis, and what its
 /// replies may take is for `client-output-buffer-limit` and `maxmemory-clients` to say.
 const AHEAD_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -275,14 +277,18 @@ impl ClientConnection {
     /// True if requests are paused until the client reads some replies. Requests sent before it closed its side always
     /// run.
     fn is_held_up(&self) -> bool {
-        self.replies.output.pending() >= OUTPUT_PAUSE_BYTES
-            && self.requests.ahead() < AHEAD_BYTES_MAX
-            && self.input == ClientInput::Open
+        self.has_much_output() && self.requests.ahead() < AHEAD_BYTES_MAX && self.input == ClientInput::Open
     }
 
     /// True if new requests can be neither run nor forwarded at once.
     fn is_behind(&self) -> bool {
-        self.replies.output.pending() >= OUTPUT_PAUSE_BYTES || self.is_backlogged()
+        self.has_much_output() || self.is_backlogged()
+    }
+
+    #[inline]
+    fn has_much_output(&self) -> bool {
+        let most = if self.socket.session().is_some() { SESSION_PAUSE_BYTES } else { OUTPUT_PAUSE_BYTES };
+        self.replies.output.pending() >= most
     }
 
     fn may_read(&self) -> bool {
@@ -680,8 +686,9 @@ impl ClientConnection {
             self.state.shared.stats.query_buffer_limit(&self.client);
             return false;
         }
-        // A session without a user is another node's own, or that of a program which embeds it.
-        let is_unlimited = self.state.forwarding.is_forwarded && self.session.user().is_none();
+        let forwarding = &self.state.forwarding;
+        let is_unlimited =
+            forwarding.is_forwarded && !forwarding.served.as_ref().is_some_and(|served| served.is_limited());
         let pending = if is_unlimited { 0 } else { self.replies.output.pending() as u64 };
         let is_within = self.replies.is_within(pending, &limit, self.session.is_authenticated());
         if !is_within {
