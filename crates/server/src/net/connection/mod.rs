@@ -44,7 +44,7 @@ use writing::ReplyBuffer;
 
 /// Output beyond which no further request of the client runs before some of it was taken, bytes.
 const OUTPUT_PAUSE_BYTES: usize = 1024 * 1024;
-/// The same for a client of another node, where more of its replies wait.
+/// The same for a client of another node, where more of its replies wait, unless they wait here for their commit.
 const SESSION_PAUSE_BYTES: usize = 128 * 1024;
 /// Bytes read of such a client meanwhile. If it goes on sending its requests run all the same, as in Redis, and what its
 /// replies may take is for `client-output-buffer-limit` and `maxmemory-clients` to say.
@@ -287,8 +287,9 @@ impl ClientConnection {
 
     #[inline]
     fn has_much_output(&self) -> bool {
-        let most = if self.socket.session().is_some() { SESSION_PAUSE_BYTES } else { OUTPUT_PAUSE_BYTES };
-        self.replies.output.pending() >= most
+        let output = &self.replies.output;
+        let waits_for_link = self.socket.session().is_some() && output.waits_for().is_none();
+        output.pending() >= if waits_for_link { SESSION_PAUSE_BYTES } else { OUTPUT_PAUSE_BYTES }
     }
 
     fn may_read(&self) -> bool {
