@@ -337,6 +337,9 @@ fn room_that_a_smaller_node_has_taken_over_goes_to_the_next_and_does_not_grow() 
     all.nodes[0].set("maxmemory", "100mb");
     start_all(&mut all);
     let lead = |to: usize| {
+        // Nothing shows that a replica has its primary's answer. It asks four times a second.
+        let since = std::time::Instant::now();
+        until("the replicas have asked", || since.elapsed().as_secs() >= 2);
         let call = format!("FAILOVER TO {} {}", all.nodes[to].ip, all.nodes[to].address().port());
         until("the node leads", || all.leader() == Some(to) || all.nodes[to].ask(&call).is_none());
     };

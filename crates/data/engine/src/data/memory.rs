@@ -395,10 +395,13 @@ impl Memory {
     }
 
     fn take_over_data(&self, data: u64) -> Option<u64> {
-        let (limit, former) = (self.limit.load(Relaxed), self.primary_limit.swap(0, Relaxed));
+        let (limit, former) = (self.limit.load(Relaxed), self.primary_limit.load(Relaxed));
         let is_smaller = (1..former.min(data)).contains(&limit);
         // With room for clients.
-        self.taken_over.store(if is_smaller { (data + limit / 8).min(former) } else { 0 }, Relaxed);
+        let taken_over = if is_smaller { (data + limit / 8).min(former) } else { 0 };
+        self.taken_over.store(taken_over, Relaxed);
+        // The next primary takes this over, and may hand it back before it has been asked.
+        self.primary_limit.store(taken_over, Relaxed);
         is_smaller.then_some(data)
     }
 
@@ -576,7 +579,12 @@ mod tests {
                 memory.used.store(used, Relaxed);
                 assert_eq!(memory.is_over(), is_over, "{former:?}");
             }
-            assert_eq!(memory.take_over_data(64 << 20), None, "the next takeover is from another primary");
+            memory.take_over_data(70 << 20);
+            assert_eq!(
+                memory.taken_over(),
+                (most > 32).then_some(most as u64 * (1 << 20)),
+                "it does not grow"
+            );
         }
     }
 
