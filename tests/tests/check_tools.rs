@@ -151,9 +151,15 @@ fn append_only_files_are_judged_as_by_the_reference() {
             damaged[marks[rng.usize(..marks.len())]] = b'!';
         }
         appended.write(&damaged);
-        tools.judge(&[manifest], &format!("round {round}, all files"));
-        tools.judge(&[increment], &format!("round {round}, one file"));
+        // A cut annotation is checked below. The file has one for each second in which it was written.
+        if !damaged.rsplit(|byte| *byte == b'\n').next().is_some_and(|line| line.starts_with(b"#")) {
+            tools.judge(&[manifest], &format!("round {round}, all files"));
+            tools.judge(&[increment], &format!("round {round}, one file"));
+        }
     }
+    // The reference accepts this end, although the next command that is appended becomes part of the annotation.
+    appended.write(&[&appended.whole[..], b"#TS:17"].concat());
+    assert!(!run(&tools.ours, &[manifest], "").0);
     appended.write(b"");
     tools.judge(&[manifest], "empty");
     tools.judge(&[increment], "empty");
