@@ -282,7 +282,9 @@ fn close_clients(core: &Core, kind: NodeNews) {
         // The target of a redirection may stay connected.
         invalidate_all(core);
     }
-    core.send_away(|client: &Client| ids.contains(&client.id));
+    core.send_away("messages or invalidations of another node may be missing", |client: &Client| {
+        ids.contains(&client.id)
+    });
 }
 
 async fn listen(

@@ -49,7 +49,7 @@ impl PrimaryOutage {
         if timer.is_due(dependent, Instant::now(), max_wait(view)) {
             // Without a primary no pipeline can be finished.
             let time = if is_lost { Duration::ZERO } else { core.values().ha.drain_timeout };
-            core.close_within(time, |client| {
+            core.close_within(time, "this node is cut off from a primary", |client| {
                 client.has(dependent) && !client.has(flag::EMBEDDING | flag::NODE)
             });
             self.had_primary_lately.fetch_and(!is_lost, Relaxed);

@@ -166,7 +166,9 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         }
         (NodeCommand::Gap, [deployment, _]) => check_deployment(call, deployment).and_then(|()| {
             let until_ms = unix_ms().saturating_sub(call.args.int(first + 1)?);
-            call.shared.send_away(|client| client.has(flag::PUBSUB) && client.created_ms <= until_ms);
+            call.shared.send_away("another node could not deliver messages", |client| {
+                client.has(flag::PUBSUB) && client.created_ms <= until_ms
+            });
             call.reply().ok();
             Ok(RunStatus::Done)
         }),

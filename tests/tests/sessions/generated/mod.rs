@@ -129,8 +129,17 @@ impl History {
     }
 
     fn await_pushes(&mut self) {
-        self.clients.retain_mut(|client| client.multi.is_some() || client.await_pushes());
-        self.listeners.retain_mut(Twins::await_pushes);
+        let stays = |client: &mut Twins| {
+            let is_open = client.multi.is_some() || client.await_pushes();
+            if !is_open && !client.may_be_closed {
+                let log = self.nodes.all.nodes[client.node].log();
+                let why = log.lines().rfind(|line| line.contains(" clients: "));
+                panic!("a client of the healthy node {} was closed: {why:?}", client.node);
+            }
+            is_open
+        };
+        self.clients.retain_mut(stays);
+        self.listeners.retain_mut(stays);
     }
 
     /// Has a client end in one of the ways that there are, behind a last pipeline.

@@ -368,25 +368,30 @@ impl Core {
     }
 
     /// Closes the chosen clients as a stop does: each gets the replies to its whole pipeline, and the end of its connection with them.
-    /// It gets no further message.
+    /// It gets no further message. The log says `why`.
     #[doc(hidden)]
-    pub fn send_away(&self, is_chosen: impl Fn(&Client) -> bool) {
-        self.close_within(self.values().ha.drain_timeout, is_chosen);
+    pub fn send_away(&self, why: &str, is_chosen: impl Fn(&Client) -> bool) {
+        self.close_within(self.values().ha.drain_timeout, why, is_chosen);
     }
 
     /// Like `send_away`, but no request begins after `time`. Zero is for clients whose requests cannot or must not run.
     #[doc(hidden)]
-    pub fn close_within(&self, time: std::time::Duration, is_chosen: impl Fn(&Client) -> bool) {
+    pub fn close_within(&self, time: std::time::Duration, why: &str, is_chosen: impl Fn(&Client) -> bool) {
         let (now, grace) =
             (std::time::Instant::now(), std::time::Duration::from(self.values().ha.timing.handover));
         let mut exempt = flag::SENTINEL | flag::REPLICA | flag::INTERNAL | flag::SHUTS_DOWN;
         exempt |= if time.is_zero() { 0 } else { flag::DRAINING };
+        let mut count = 0;
         for client in self.clients.iter().filter(|client| !client.has(exempt) && is_chosen(client)) {
+            count += 1;
             // Another node sends no pipeline on a connection on which it listens.
             let deadline = if client.has(flag::NODE) { now } else { now + time };
             client.inbox.seal();
             client.set(flag::DRAINING, true);
             client.mailbox.post(Mail::Drain(DrainLimits { deadline, give_up: deadline + grace }));
+        }
+        if count > 0 {
+            tracing::info!("Closing {count} clients: {why}");
         }
     }
 
@@ -404,7 +409,9 @@ impl Core {
         // The target of a redirection may be no subscriber, or on another node.
         self.invalidate_caches();
         let taps = self.hub.tap_ids();
-        self.send_away(|client| client.has(flag::PUBSUB | flag::TRACKING) || taps.contains(&client.id));
+        self.send_away("this node has missed messages of its primary", |client| {
+            client.has(flag::PUBSUB | flag::TRACKING) || taps.contains(&client.id)
+        });
     }
 
     /// Returns the total bytes read from and written to the currently connected clients.

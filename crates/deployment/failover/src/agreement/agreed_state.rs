@@ -7,7 +7,7 @@ use crate::agreement::{listed, proposals};
 use crate::network::peers::HaRaftGroup;
 use crate::users::read;
 use redoubt_acl::{User, Users};
-use redoubt_agreement::AgreedItem;
+use redoubt_agreement::{AgreedItem, NodeLines};
 use redoubt_clock::unix_ms;
 use redoubt_config::Values;
 use redoubt_engine::client::flag;
@@ -43,6 +43,8 @@ struct AppliedValues {
     settings: BTreeMap<String, String>,
     /// True once the data are loaded, so that the settings of `DURABILITY` may change.
     has_data: bool,
+    /// The lines whose differences the log has named.
+    named: Option<NodeLines>,
 }
 
 /// The last offered state, and how far this node has followed it.
@@ -197,7 +199,11 @@ pub(crate) fn apply(context: &FailoverContext) {
     context.agreed.has_caught_up.send_if_modified(|has| is_current && !std::mem::replace(has, true));
     let is_settled = decided.proposals.is_empty() && lines.is_recorded(proposals::keeps_records(&topology));
     if is_settled && is_current {
-        *context.files.differences.lock() = listed(&decided.differences);
+        let names = listed(&decided.differences);
+        if applied.named.replace(lines.clone()).is_none_or(|named| named != lines) && !names.is_empty() {
+            tracing::warn!("The deployment differs from this node's files in: {names}");
+        }
+        *context.files.differences.lock() = names;
     }
     let retry = (!context.files.unapplied.lock().is_empty()).then(|| unix_ms() + RETRY_MS);
     let due = decided.next.graces.iter().map(|(_, end)| *end).chain(retry).chain((!is_settled).then_some(0));
@@ -247,7 +253,9 @@ fn close_clients(context: &FailoverContext, users: &BTreeSet<Vec<u8>>) {
     tracing::warn!("Logins have changed while this node was away: closing its {} clients", clients.len());
     // Calls that have begun get their replies: one of them may have made the change.
     let ids = BTreeSet::from_iter(clients.iter().map(|client| client.id));
-    context.server.close_within(std::time::Duration::ZERO, |client| ids.contains(&client.id));
+    context.server.close_within(std::time::Duration::ZERO, "their logins may be withdrawn", |client| {
+        ids.contains(&client.id)
+    });
     clients
         .iter()
         .filter(|client| !client.has(flag::DRAINING))
@@ -263,13 +271,7 @@ pub(crate) fn commit_files(context: &FailoverContext) {
     }
     match proposals::commit_all(context) {
         Ok(false) => {}
-        Ok(true) => {
-            apply(context);
-            let names = crate::agreement::differences(context);
-            if !names.is_empty() {
-                tracing::warn!("The deployment differs from this node's files in: {names}");
-            }
-        }
+        Ok(true) => apply(context),
         Err(why) => tracing::debug!("The edits of this node's files are not committed yet: {why}"),
     }
 }
