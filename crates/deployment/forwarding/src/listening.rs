@@ -70,10 +70,29 @@ impl NodeNews {
 #[derive(Default)]
 struct NewsDemand {
     start: OnceLock<()>,
+    /// Set by each client that begins to get the kind. Only the task clears it.
     is_wanted: AtomicBool,
+    /// True if the task is to look whether any client is left.
+    is_count_due: AtomicBool,
     changed: Notify,
     /// True while every source is connected.
     is_complete: watch::Sender<bool>,
+}
+
+impl NewsDemand {
+    /// Ends the demand if no client is left. A client registers before it reads `is_complete`, so one that has come meanwhile is either
+    /// seen by the second look or waits for new connections.
+    fn count_clients(&self, has_clients: impl Fn() -> bool) {
+        if has_clients() {
+            return self.is_wanted.store(true, Relaxed);
+        }
+        self.is_wanted.store(false, Relaxed);
+        let was_complete = self.is_complete.send_replace(false);
+        if has_clients() {
+            self.is_wanted.store(true, Relaxed);
+            self.is_complete.send_replace(was_complete);
+        }
+    }
 }
 
 /// The demand for each kind of news.
@@ -165,7 +184,7 @@ pub fn follow_clients(context: &ForwardingContext) {
     for (kind, _) in NodeNews::ALL {
         let demand = &context.listeners.0[kind as usize];
         if demand.start.get().is_some() {
-            demand.is_wanted.store(!kind.clients(&context.core).is_empty(), Relaxed);
+            demand.is_count_due.store(true, Relaxed);
             demand.changed.notify_one();
         }
     }
@@ -239,6 +258,10 @@ async fn follow(context: Arc<ForwardingContext>, kind: NodeNews) {
     let (mut sources, mut keys_missed_since) = (Vec::new(), None);
     loop {
         let view = Arc::clone(&views.borrow_and_update());
+        if demand.is_count_due.swap(false, Relaxed) {
+            demand.count_clients(|| !kind.clients(&context.core).is_empty());
+            keys_missed_since.take_if(|_| !demand.is_wanted.load(Relaxed));
+        }
         let is_wanted = demand.is_wanted.load(Relaxed) && context.core.values().ha.one_server;
         sources.retain(|_| is_wanted);
         let has_gap = is_wanted && follow_view(&context, kind, &view, &mut sources);
@@ -386,5 +409,21 @@ fn deliver(core: &Core, kind: NodeNews, frame: &[u8], delivery: &mut Delivery) {
             core.tracking.tell_foreign(delivery, &core.clients, keys.starts_with(b"*").then_some(&names));
         }
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_connections_stay_for_a_client_that_comes_while_the_clients_are_counted() {
+        for (looks, stays) in [([false, true], true), ([false, false], false)] {
+            let (demand, looks) = (NewsDemand::default(), std::cell::RefCell::new(looks.into_iter()));
+            demand.is_complete.send_replace(true);
+            demand.count_clients(|| looks.borrow_mut().next().unwrap());
+            // Complete and not wanted would pass for a gap, and close the next client.
+            assert_eq!((demand.is_wanted.load(Relaxed), *demand.is_complete.borrow()), (stays, stays));
+        }
     }
 }
