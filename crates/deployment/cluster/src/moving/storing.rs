@@ -98,13 +98,14 @@ impl<'m> TargetFiles<'m> {
     }
 
     /// True if the in-sync set of the target has yet to store the keys that the source's files may have. Snapshots are not expected to
-    /// have the changes since the copy was complete.
+    /// have the changes since the copy was complete. A group without keys is stored too: the target's files may have some from the
+    /// time when it last owned the slots.
     pub(super) fn lack(&self, topology: &Topology, writes: u64) -> bool {
         let has_new_holder = self.members(topology).iter().any(|member| !self.holders.contains_key(member));
         // A primary without persistence cannot tell which kind its replicas have.
         let appends = self.context.core.values().appendonly || !self.context.replicated.is_persistent();
         let has_changes = writes != self.stored && appends;
-        writes != self.began && self.source_stores(topology) && (has_new_holder || has_changes)
+        self.source_stores(topology) && (has_new_holder || has_changes)
     }
 
     /// True if a node of the source's in-sync set has persistence, or is not known yet to have none.
@@ -167,7 +168,8 @@ impl<'m> TargetFiles<'m> {
             }
         }
         let ha = &self.context.ha;
-        while answers.values().all(|answer| answer == VOLATILE) && self.source_stores(&ha.view().topology) {
+        let is_volatile = writes != self.began && answers.values().all(|answer| answer == VOLATILE);
+        while is_volatile && self.source_stores(&ha.view().topology) {
             // A replica that has just started counts as persistent until a Raft entry says otherwise.
             if self.context.replicated.is_persistent() || began.elapsed() > ha.view().timing.handover.into() {
                 return Err(NO_PERSISTENCE.into());
