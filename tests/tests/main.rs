@@ -24,6 +24,7 @@ mod clients;
 mod cluster;
 mod cluster_by_hand;
 mod cluster_growth;
+mod cluster_layout;
 mod cluster_recovery;
 mod cluster_scan;
 mod cluster_slots;

@@ -61,13 +61,13 @@ impl ListWriter {
 }
 
 /// Returns the exit code and the output of a command.
-fn tool(line: &str) -> (i32, String) {
+pub(crate) fn tool(line: &str) -> (i32, String) {
     let output = Command::new(our_program()).args(line.split_whitespace()).output().unwrap();
     (output.status.code().unwrap(), printed(&output))
 }
 
 #[track_caller]
-fn assert_tool(line: &str, code: i32, text: &str) {
+pub(crate) fn assert_tool(line: &str, code: i32, text: &str) {
     let found = tool(line);
     assert!(found.0 == code && found.1.contains(text), "{line}: exit code {}\n{}", found.0, found.1);
 }

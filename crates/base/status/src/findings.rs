@@ -86,8 +86,17 @@ pub fn findings_of_all(
         found.push((HealthLevel::Good, no_fault(status, &members, &writes)));
     }
     found.extend(Some((HealthLevel::Good, verdict(status))).filter(|_| status.get("ha_majority") == "1"));
+    found.extend(of_layout(status));
     found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
     found
+}
+
+/// Returns the plan of a cluster's layout, which needs no attention by itself.
+fn of_layout(status: &ServerInfo) -> impl Iterator<Item = HealthFinding> {
+    let texts =
+        [("The layout changes", "ha_layout_plan"), ("The planned layout falls short", "ha_layout_shortfall")];
+    let known = texts.into_iter().filter(|(_, name)| !status.get(name).is_empty());
+    known.map(|(what, name)| (HealthLevel::Good, format!("{what}: {}.", status.get(name))))
 }
 
 impl WriteStop {
@@ -257,6 +266,10 @@ pub fn of_this_node(status: &ServerInfo) -> Vec<HealthFinding> {
     }
     if let Ok(bytes @ 1..) = status.get("ha_slots_lacking_bytes").parse::<u64>() {
         found.push((HealthLevel::Bad, format!("Slots cannot leave this node: the other shards lack {} MB. Raise maxmemory, or keep more nodes.", bytes.div_ceil(1 << 20))));
+    }
+    if !status.get("ha_layout_obstacle").is_empty() {
+        let why = status.get("ha_layout_obstacle").trim_end_matches('.');
+        found.push((HealthLevel::Warning, format!("The layout cannot change as planned: {why}.")));
     }
     if !status.get("ha_refuses").is_empty() {
         found.push((HealthLevel::Bad, format!("This node holds no copy: {}", status.get("ha_refuses"))));

@@ -1,11 +1,12 @@
 //! A node that leaves for good while it still runs: it hands over, gives up its vote, leaves the in-sync set and is forgotten, in
 //! this order. Each entry is void if the node is needed by the time it is applied, so any node may propose it.
 
-use crate::draining::{DRAIN, DrainPlan, named};
+use crate::draining::{DRAIN, named};
 use crate::entry::{ShardChange, TopologyEntry};
 use crate::event::LeaveReason;
 use crate::fact::Fact;
 use crate::ids::{NodeId, Process, ShardId};
+use crate::layout::{LayoutPlan, LayoutSettings};
 pub use crate::topology::Departure;
 use crate::topology::{Shard, Topology};
 use std::collections::BTreeSet;
@@ -87,7 +88,9 @@ impl Topology {
         };
         let (process, mandate) = (Process { node, incarnation: member.incarnation }, self.mandate);
         let own = self.shard_of(node);
-        if let Some(step) = own.and_then(|own| self.step_in_shard(process, departure, own, copies)) {
+        let is_needed = departure == Departure::Removed
+            && LayoutPlan::new(self, LayoutSettings::new(copies, false, false), &is_live).needs(node);
+        if let Some(step) = own.and_then(|own| self.step_in_shard(process, departure, own, is_needed)) {
             return step;
         }
         if voters.contains(&node) {
@@ -118,12 +121,12 @@ impl Topology {
         process: Process,
         departure: Departure,
         (id, shard): (ShardId, &Shard),
-        copies: usize,
+        is_needed: bool,
     ) -> Option<DepartureStep> {
         let stays = |node: &NodeId| self.departure_of(*node).is_none();
         let has_slots = self.slots.iter().any(|range| range.shard == id);
         let leads = shard.primary.node == process.node;
-        if leads && !has_slots && shard.replicas.len() == 1 {
+        if leads && !has_slots && shard.replicas.len() == 1 && !is_needed {
             // Unlike a removal, this entry is void if slots have arrived meanwhile.
             let shard = self.slots.first()?.shard;
             return Some(DepartureStep::Propose(TopologyEntry::Resettle { process, shard }));
@@ -132,10 +135,6 @@ impl Topology {
             let in_sync = self.current_in_sync(shard).map(|process| process.node);
             return Some(DepartureStep::HandOver(in_sync.filter(stays).collect()));
         }
-        // The nodes that stay leave a shard without slots first, for which it needs a primary.
-        let is_needed = departure == Departure::Removed
-            && (DrainPlan::new(self, copies).needs(self, process.node)
-                || (!has_slots && shard.replicas.iter().any(stays)));
         (leads || is_needed).then_some(DepartureStep::Wait)
     }
 }

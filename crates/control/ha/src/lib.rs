@@ -3,6 +3,7 @@
 //!
 //! - [`topology`]: the facts all nodes agree on, and [`entry`]: how one entry of the Raft log changes them.
 //! - [`automatic`]: the rule for the steps that no operator has asked for, which is checked when their entries are applied.
+//! - [`layout`]: the final layout of a cluster, from which each of those steps is derived.
 //! - [`agent`]: runs on every node. Topology and leases in; lead, follow, fence and the rule for commits out.
 //! - [`controller`]: runs on every node, acts on the Raft leader. Heartbeats in; leases and proposals out.
 //! - [`node`]: both of them, and all else that is decided between them, the Raft group, the data and the other nodes. This
@@ -51,6 +52,8 @@ pub mod handover;
 pub mod holdups;
 pub mod ids;
 mod invariants;
+#[doc(hidden)]
+pub mod layout;
 pub mod lease;
 pub mod membership;
 pub mod message;
@@ -64,7 +67,6 @@ mod record;
 pub mod release;
 pub mod rules;
 pub mod slot_move;
-mod spares;
 pub mod spread;
 mod steps;
 pub mod stored_copy;

@@ -1,9 +1,9 @@
-//! Replica placement: shards get equally many copies, and the copies of one shard are in different zones.
+//! The shares of slots, and the first primaries of a cluster.
 
-use crate::draining::DrainPlan;
+#[allow(deprecated)]
+pub use crate::compat::{newcomers, replica_for_orphan, transfers_from, use_spare};
 use crate::ids::{NodeId, ShardId};
-pub use crate::spares::{replica_for_orphan, use_spare};
-use crate::topology::{Shard, Topology};
+use crate::topology::Topology;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Hash slots.
@@ -75,26 +75,6 @@ pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<SlotTra
     transfers
 }
 
-/// Returns the automatic moves out of a shard whose targets are ready for them: enough slots to even out the shards if the cluster
-/// `rebalances`, and all if the shard is drained. `wanted` is the desired number of copies per shard.
-#[doc(hidden)]
-#[must_use]
-pub fn transfers_from(
-    topology: &Topology,
-    from: ShardId,
-    wanted: usize,
-    rebalances: bool,
-) -> Vec<SlotTransfer> {
-    let draining = DrainPlan::new(topology, wanted);
-    if !rebalances && !draining.shards.contains(&from) {
-        return Vec::new();
-    }
-    let (copies, mut all) =
-        (draining.copies_after_move(topology, from, wanted), even_out(topology, &draining.shards));
-    all.retain(|(_, source, to)| *source == from && topology.check_target(from, *to, copies).is_ok());
-    all
-}
-
 /// Removes and returns the last `count` slots of `ranges`.
 fn take_last(ranges: &mut Vec<(u16, u16)>, mut count: u64) -> Vec<(u16, u16)> {
     let mut taken = Vec::new();
@@ -133,14 +113,6 @@ pub fn primaries(topology: &Topology, nodes: &[NodeId], shards: &[ShardId]) -> V
     chosen
 }
 
-/// Chooses a shard for each unassigned member. A member with the address of another node gets that node's shard. Copies on nodes that
-/// are not `live` count for less.
-#[must_use]
-pub fn newcomers(topology: &Topology, live: impl Fn(NodeId) -> bool) -> Vec<(ShardId, NodeId)> {
-    let arrivals = unplaced(topology).map(|node| (node, shard_at_address(topology, node)));
-    place(topology, arrivals.collect(), live)
-}
-
 /// Returns the members that are to hold a copy, and have no shard.
 pub(crate) fn unplaced(topology: &Topology) -> impl Iterator<Item = NodeId> {
     topology
@@ -148,47 +120,6 @@ pub(crate) fn unplaced(topology: &Topology) -> impl Iterator<Item = NodeId> {
         .keys()
         .copied()
         .filter(|node| topology.shard_of(*node).is_none() && !topology.is_witness(*node))
-}
-
-/// Chooses a shard for each of these nodes, unless it comes with the shard that it belongs in.
-pub(crate) fn place(
-    topology: &Topology,
-    arrivals: Vec<(NodeId, Option<ShardId>)>,
-    live: impl Fn(NodeId) -> bool,
-) -> Vec<(ShardId, NodeId)> {
-    if arrivals.is_empty() {
-        // As nearly always, and the controller asks at every step.
-        return Vec::new();
-    }
-    // A shard that has lost its slots and its last node has ended.
-    let exists = |(id, shard): &(&ShardId, &Shard)| !shard.replicas.is_empty() || topology.has_slots(**id);
-    let mut copies: BTreeMap<ShardId, Vec<NodeId>> = topology
-        .shards
-        .iter()
-        .filter(exists)
-        .map(|(&id, shard)| (id, shard.replicas.iter().copied().collect()))
-        .collect();
-    let (mut inherited, mut chosen) = (Vec::new(), Vec::new());
-    for (node, home) in arrivals {
-        if let Some(home) = home.filter(|home| copies.contains_key(home)) {
-            copies.entry(home).or_default().push(node);
-            inherited.push((home, node));
-            continue;
-        }
-        let need = |(id, nodes): &(&ShardId, &Vec<NodeId>)| {
-            let alike = clashes(topology, nodes, node, node);
-            // A shard with neither slots nor live nodes is the last choice: it has no primary from which a new replica could sync.
-            let is_useless =
-                !topology.has_slots(**id) && !topology.shards[id].replicas.iter().any(|other| live(*other));
-            (is_useless, nodes.iter().filter(|other| live(**other)).count(), nodes.len(), alike, **id)
-        };
-        let Some(shard) = copies.iter().min_by_key(need).map(|(id, _)| *id) else { break };
-        copies.entry(shard).or_default().push(node);
-        chosen.push((shard, node));
-    }
-    spread(topology, &mut copies, &mut chosen);
-    inherited.extend(chosen);
-    inherited
 }
 
 /// Returns the shard of another member that has the same peer address as `node`, if any.
@@ -199,43 +130,11 @@ pub(crate) fn shard_at_address(topology: &Topology, node: NodeId) -> Option<Shar
     others.find_map(|old| topology.shard_of(*old)).map(|(id, _)| id)
 }
 
-/// Number of copies in the zone of `node`, not counting `node` and `other`.
-pub(crate) fn clashes(topology: &Topology, copies: &[NodeId], node: NodeId, other: NodeId) -> usize {
-    let is_alike =
-        |one: &&NodeId| **one != node && **one != other && topology.zone_of(**one) == topology.zone_of(node);
-    copies.iter().filter(is_alike).count()
-}
-
-/// Swaps assignments where that leaves fewer copies of a shard in one zone; the nodes assigned last had no choice.
-fn spread(
-    topology: &Topology,
-    copies: &mut BTreeMap<ShardId, Vec<NodeId>>,
-    chosen: &mut [(ShardId, NodeId)],
-) {
-    for first in 0..chosen.len() {
-        for second in 0..first {
-            let ((a, one), (b, other)) = (chosen[first], chosen[second]);
-            let now = clashes(topology, &copies[&a], one, one) + clashes(topology, &copies[&b], other, other);
-            if a == b || now == 0 {
-                continue;
-            }
-            let then =
-                clashes(topology, &copies[&b], one, other) + clashes(topology, &copies[&a], other, one);
-            if then < now {
-                (chosen[first].0, chosen[second].0) = (b, a);
-                for (shard, leaves, enters) in [(a, one, other), (b, other, one)] {
-                    let nodes = copies.entry(shard).or_default();
-                    nodes.retain(|node| *node != leaves);
-                    nodes.push(enters);
-                }
-            }
-        }
-    }
-}
-
 #[cfg(test)]
+#[allow(deprecated, reason = "the released functions still give their results")]
 mod tests {
     use super::*;
+    use crate::draining::DrainPlan;
     use crate::entry::{ShardChange, TopologyEntry};
     use crate::ids::{Epoch, Incarnation, Mandate, Process, SetVersion};
     use crate::rules::SafetyRules;
@@ -316,8 +215,8 @@ mod tests {
         topology.shards.get_mut(&ShardId(1)).unwrap().version = SetVersion(3);
         assert_eq!(moves(&topology, 0, 1), None, "none is in sync");
         sync_all(&mut topology);
-        assert_eq!(moves(&topology, 0, 1), Some((5, 1)));
-        assert_eq!(moves(&topology, 5, 1), Some((6, 1)));
+        assert_eq!(moves(&topology, 0, 1), Some((6, 1)));
+        assert_eq!(moves(&topology, 6, 1), Some((5, 1)));
         assert_eq!(moves(&topology, 2, 1), None, "nobody follows the dead");
         assert_eq!(moves(&topology, 0, 3), None);
     }

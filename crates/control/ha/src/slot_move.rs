@@ -99,8 +99,13 @@ impl MoveProposal {
             MoveCause::Operator => plan.entry(),
             MoveCause::Pinned => TopologyEntry::PinnedMove(plan),
             MoveCause::Automatic(wanted) => {
-                let copies =
-                    DrainPlan::new(topology, wanted).copies_after_move(topology, plan.from.0, wanted);
+                // The check of the entry derives from its number which shards end, and knows nothing of dead nodes and zones.
+                let keeps_target =
+                    |copies: &usize| !DrainPlan::new(topology, *copies).shards.contains(&plan.to.0);
+                let copies = (1..=wanted).rev().find(keeps_target).unwrap_or(wanted);
+                if copies < wanted {
+                    topology.check_target(plan.from.0, plan.to.0, wanted)?;
+                }
                 topology.entry_for(
                     AutomaticStep::MoveSlots(plan, topology.versions_of(&plan)),
                     copies,

@@ -6,9 +6,10 @@ use crate::files::Fsync;
 use crate::world::{SimEvent, Simulation};
 use fastrand::Rng;
 use redoubt_ha::controller::{ControllerRequest, SparePolicy};
-use redoubt_ha::draining::{DRAIN, DrainPlan};
+use redoubt_ha::draining::DRAIN;
+use redoubt_ha::layout::{LayoutPlan, LayoutSettings};
 use redoubt_ha::topology::Shard;
-use redoubt_ha::{ControlFormat, NodeId, ShardId, TimeSpan, claims, placement};
+use redoubt_ha::{ControlFormat, NodeId, ShardId, TimeSpan, claims};
 
 /// Time between two looks of an operator who waits for a drain.
 const LOOK: u64 = 250_000;
@@ -65,6 +66,10 @@ impl ChangePlan {
         SparePolicy { copies: self.copies, barrier: 1, begins_shards: true, patience: TimeSpan::millis(1500) }
     }
 
+    pub(crate) fn settings(&self) -> LayoutSettings {
+        LayoutSettings::new(self.copies, true, true)
+    }
+
     /// Returns the time that the deployment gets after the last fault: a drain and a growth take several full syncs in a row.
     pub(crate) fn time_to_heal(&self) -> u64 {
         30_000_000 + 10 * self.sync_time
@@ -117,10 +122,12 @@ impl Simulation {
             self.oracle.drained = None;
             return;
         }
-        let plan = DrainPlan::new(topology, changes.copies);
+        let runs = |node| self.machines.iter().any(|one| one.running.is_some() && one.id() == Some(node));
+        let plan = LayoutPlan::new(topology, changes.settings(), runs);
+        let (leaves, is_free) = (plan.leaves(node), plan.needed() == 0);
         match machine {
-            _ if !plan.nodes.contains(&node) => self.set(DRAIN, Some(&format!("{:016x}", node.0))),
-            Some(machine) if plan.needed(topology) == 0 => self.forget(machine),
+            _ if !leaves => self.set(DRAIN, Some(&format!("{:016x}", node.0))),
+            Some(machine) if is_free => self.forget(machine),
             _ => {}
         }
         self.schedule(self.now + LOOK, SimEvent::Draining);
@@ -174,8 +181,6 @@ impl Simulation {
     /// True if no drain is under way, no replica or slot would move by itself, and no node is left idle.
     pub(crate) fn has_come_to_rest(&self) -> bool {
         let (Some(changes), topology) = (self.plan.changes, &self.oracle.topology) else { return true };
-        let has_transfers =
-            |id: &ShardId| !placement::transfers_from(topology, *id, changes.copies, true).is_empty();
         let is_idle = |(id, shard): (&ShardId, &Shard)| {
             let is_free = shard.replicas.is_disjoint(&topology.pins.replicas);
             shard.replicas.len() == 1 && is_free && topology.slots.iter().all(|range| range.shard != *id)
@@ -188,7 +193,9 @@ impl Simulation {
         self.plan.shards == 1
             || (self.oracle.drained.is_none()
                 && !is_stranded
-                && placement::use_spare(topology, |_| true, changes.copies, &DrainPlan::default()).is_none()
-                && !topology.shards.keys().any(has_transfers))
+                && LayoutPlan::new(topology, changes.settings(), |_| true).summary().is_none_or(|text| {
+                    // A shard that an operator has left poor gets no slots.
+                    !topology.pins.replicas.is_empty() && text.ends_with("has its copies")
+                }))
     }
 }

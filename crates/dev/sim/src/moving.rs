@@ -6,11 +6,11 @@ use crate::data::{KEYS, SimReply};
 use crate::moves::{KeyExport, KeyImport, KeyMoveStage, MoveMessage, slot_of};
 use crate::process::{Recipient, SimMessage};
 use crate::raft::PayloadKind;
-use redoubt_ha::draining::DrainPlan;
+use redoubt_ha::layout::{LayoutPlan, LayoutSettings};
 use redoubt_ha::node::OperatorRequest;
 use redoubt_ha::slot_move::{MoveCause, MoveOutcome, MoveProposal, SlotMove};
 use redoubt_ha::stored_copy::PersistenceKind;
-use redoubt_ha::{ControlFormat, NodeId, SafetyRule, ShardId, TimeSpan, placement};
+use redoubt_ha::{ControlFormat, NodeId, SafetyRule, ShardId, TimeSpan};
 use std::sync::Arc;
 
 /// The source's timeout for an answer, after which the connection counts as broken.
@@ -41,18 +41,20 @@ impl ActiveProcess<'_> {
     }
 
     /// Takes the next step that the cluster takes by itself: a handover for a drain, or a move of one key's slot or of slots without keys.
-    fn rebalance(&mut self, copies: usize) {
+    fn rebalance(&mut self, settings: LayoutSettings) {
         let (facts, from) = (Arc::clone(&self.running.topology), self.running.data.shard);
         if !self.serves() || !self.running.moves.are_over() {
             return;
         }
-        if let Some(to) = DrainPlan::new(&facts, copies).successors(&facts, from).pop() {
+        let plan = LayoutPlan::new(&facts, settings, |_| true);
+        if let Some(to) = plan.successors(from).pop() {
             self.request(OperatorRequest::FailOver { to: Some(to), leaving: false });
         }
-        let Some((ranges, _, to)) = placement::transfers_from(&facts, from, copies, true).pop() else {
+        let Some((ranges, _, to)) = plan.transfers_from(from).pop() else {
             return;
         };
-        let ((first, last), cause, shards) = (ranges[0], MoveCause::Automatic(copies), self.setup.shards);
+        let ((first, last), cause, shards) =
+            (ranges[0], MoveCause::Automatic(plan.copies()), self.setup.shards);
         let keys = (0..(shards * KEYS as u64) as u8).map(|key| (slot_of(key, shards), key));
         match keys.filter(|(slot, _)| (first..=last).contains(slot)).min() {
             Some((slot, key)) if slot == first => self.begin_move(key, to, cause),
@@ -266,7 +268,7 @@ impl ActiveProcess<'_> {
         self.end_fills();
         self.clean();
         if let Some(changes) = self.setup.changes.filter(|_| self.running.ticks.is_multiple_of(8)) {
-            self.rebalance(changes.copies);
+            self.rebalance(changes.settings());
         }
     }
 

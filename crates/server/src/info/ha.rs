@@ -5,7 +5,6 @@ use redoubt_clock::unix_ms;
 use redoubt_ha::ControlFormat;
 use redoubt_ha::NodeId;
 use redoubt_ha::contact::ContactFault;
-use redoubt_ha::draining::DrainPlan;
 use redoubt_ha::spread;
 use redoubt_node::{NodeMeasures, Role, View};
 use redoubt_os::page::InfoPage;
@@ -73,19 +72,28 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     print_forwarding(shared, page);
     page.field("ha_slots_leaving", shared.jobs.leaving());
     page.field("ha_slots_lacking_bytes", shared.jobs.lacking_bytes());
-    page.field("ha_nodes_draining", count_draining(shared, &view));
+    print_layout(shared, &view, page);
     print_members(&view, &measures, page);
 }
 
-/// Returns the number of leaving nodes that cannot be stopped yet.
-fn count_draining(shared: &Shared, view: &View) -> usize {
-    let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
-    match draining.needed(&view.topology) {
+/// Prints the plan of the layout, and the number of leaving nodes that cannot be stopped yet.
+fn print_layout(shared: &Shared, view: &View, page: &mut InfoPage) {
+    let plan = view.layout(&shared.values());
+    let draining = match plan.needed() {
         // Stopping voters could end the majority. A Raft leader of an earlier version leaves some of them their votes.
         0 if view.topology.format >= ControlFormat::V3 => {
-            draining.nodes.intersection(&view.standing.voters).count()
+            view.standing.voters.iter().filter(|node| plan.leaves(**node)).count()
         }
         needed => needed,
+    };
+    page.field("ha_nodes_draining", draining);
+    let texts = [
+        ("ha_layout_plan", plan.summary()),
+        ("ha_layout_obstacle", plan.obstacle().or_else(|| shared.jobs.hindrance())),
+        ("ha_layout_shortfall", plan.shortfall()),
+    ];
+    for (name, text) in texts {
+        text.into_iter().for_each(|text| page.field(name, text.replace(char::is_control, " ")));
     }
 }
 

@@ -1,8 +1,9 @@
 //! `failover`, `remove-node` and `promote`: each checks first, and then waits for its result.
 
 mod checks;
+mod drain;
 
-use crate::connection::{InfoFacts, NodeOptions, RefusalKind, RemoteError, RemoteServer, seconds};
+use crate::connection::{InfoFacts, NodeOptions, RefusalKind, RemoteServer, seconds};
 use crate::error::ToolError;
 use crate::progress::ProgressLine;
 use redoubt_server::config::host_and_port;
@@ -33,7 +34,7 @@ pub(crate) struct RemoveOptions {
     /// The node, by address or id, as status shows them
     #[arg(value_name = "NODE")]
     name: String,
-    /// Remove a running node although fewer than three are left
+    /// Remove a running node although fewer than three are left or slots lose protection, and a dead one without moving anything
     #[arg(long)]
     force: bool,
     /// The time for each step, such as the move of the node's slots
@@ -209,17 +210,13 @@ pub(crate) fn remove_node(options: &RemoveOptions) -> Result<(), ToolError> {
         if node.leads && !is_cluster {
             hand_over(&options.node, first, &node.shard, None)?;
         }
-        options
-            .node
-            .connect_to(&node)?
-            .with_timeout(REPLY_TIMEOUT)?
-            .run(&["CONFIG", "SET", DRAIN, &node.id])?;
-        stop_when_drained(options, &node, is_cluster).inspect_err(|_| {
-            eprintln!(
-                "{} is not removed. Repeat the command, or keep the node with CONFIG SET {DRAIN} \"\".",
-                node.address
-            )
-        })?;
+        drain::stop_when_drained(options, &node, is_cluster, draining == node.id)?;
+    } else if is_cluster
+        && !options.force
+        && others().count() + 1 == members.len()
+        && ["", &node.id].contains(&&*draining)
+    {
+        drain::make_up_for(options, &node)?;
     }
     wait_until(&format!("{} has stopped", node.address), options.wait, || {
         let mut connection = connect()?;
@@ -237,42 +234,6 @@ pub(crate) fn remove_node(options: &RemoveOptions) -> Result<(), ToolError> {
     println!("{} is removed. Do not start it again, or it joins as a new node.", node.address);
     println!("{}", verdict(&connection.info("ha")?));
     Ok(())
-}
-
-/// Waits until nothing depends on a node, and sends it SHUTDOWN.
-fn stop_when_drained(options: &RemoveOptions, node: &NodeStatus, is_cluster: bool) -> Result<(), ToolError> {
-    wait_until(&format!("the other nodes have taken over from {}", node.address), options.wait, || {
-        let mut connection = options.node.connect_to(node)?;
-        if connection.setting(DRAIN)? != node.id {
-            return Err(ToolError::Unhealthy(format!("another client has changed {DRAIN}")));
-        }
-        let info = connection.info("ha")?;
-        if let Ok(bytes @ 1..) = info.get("ha_slots_lacking_bytes").parse::<u64>() {
-            return Err(ToolError::Unhealthy(format!(
-                "the other shards lack {bytes} bytes. Raise maxmemory"
-            )));
-        }
-        let (now, members) = (find(&info, &node.id)?, counted_members(&info));
-
-        // In earlier versions the primary of a shard without slots keeps its vote.
-        let is_free = if is_cluster {
-            info.get("ha_nodes_draining") == "0" && (now.leads || !now.is_voter)
-        } else {
-            !now.is_voter
-        };
-        let mut others = members.iter().filter(|other| other.id != node.id);
-        if !is_free || others.clone().any(NodeStatus::is_behind) {
-            return Ok(None);
-        }
-        others.try_for_each(|other| options.node.connect_to(other).map(drop))?;
-        checks::removal_obstacle(&now, &members, is_cluster, None, options.force)
-            .map_or(Ok(Some(())), |why| Err(ToolError::Unhealthy(why)))
-    })?;
-    // SHUTDOWN has no reply unless it fails. The caller waits until the others miss the node.
-    match options.node.connect_to(node)?.with_timeout(options.wait)?.run(&["SHUTDOWN"]) {
-        Err(refusal @ RemoteError::Refused { .. }) => Err(refusal.into()),
-        _ => Ok(()),
-    }
 }
 
 pub(crate) fn promote(options: &PromoteOptions) -> Result<(), ToolError> {

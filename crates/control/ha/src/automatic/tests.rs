@@ -97,11 +97,6 @@ fn a_node_without_persistence_is_no_stored_copy() {
     cluster.apply(&TopologyEntry::Fact(Fact::Caches([NodeId(4), NodeId(5)].into()))).unwrap();
     assert_eq!(cluster.resettle(2), Err(VoidReason::CostsCopy));
     assert_eq!(cluster.0.check_target(ShardId(0), ShardId(1), 2), Err(VoidReason::CostsCopy));
-    let spares =
-        crate::spares::surplus(&cluster.0, &cluster.0.shards[&ShardId(0)], &[1, 2, 5].map(NodeId), 2, |_| {
-            true
-        });
-    assert_eq!(spares.len(), 1);
     assert_eq!(cluster.resettle(5), Ok(()));
 }
 

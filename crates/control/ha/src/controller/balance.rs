@@ -1,18 +1,18 @@
-//! The controller's improvements of a deployment that works: primaries with right clocks, spare replicas where they are needed,
-//! and an even spread over the zones.
+//! The controller's improvements of a deployment that works: primaries with right clocks, and the pace of the steps towards the
+//! planned layout.
 
 use super::{Controller, ControllerEffect};
 use crate::automatic::AutomaticStep;
-use crate::draining::DrainPlan;
 use crate::entry::TopologyEntry;
 use crate::event::HaEvent;
 use crate::fact::Fact;
 use crate::ids::{NodeId, Process, ShardId};
+use crate::layout::{LayoutPlan, LayoutSettings, LayoutStep, MoveAim, replica_for_orphan};
 use crate::message::HandoverRequest;
 use crate::ranking::{FailoverCandidate, best};
+use crate::rules::SafetyRule;
 use crate::time::{Time, TimeSpan};
 use crate::topology::ControlFormat;
-use crate::{placement, spares, spread};
 
 /// The moves between zones that the settings allow.
 #[derive(Debug, Clone, Copy, Default)]
@@ -39,15 +39,15 @@ pub struct SparePolicy {
     pub patience: TimeSpan,
 }
 
-/// The move of a spare replica that the controller is about to make.
+/// The steps of the last plan.
 #[derive(Debug, Default)]
-pub(super) struct SpareTimer {
+pub(super) struct PlannedSteps {
     next_look: Time,
-    /// The best move, and the time since which it has been that.
-    intent: Option<((NodeId, ShardId), Time)>,
+    /// For the node and the shard of each step, the time since which every plan has had it.
+    since: Vec<((NodeId, ShardId), Time)>,
 }
 
-/// The pace of moves between zones.
+/// The pace of handovers, and of the moves that only even things out.
 #[derive(Debug, Default)]
 pub(super) struct SpreadTimer {
     next: Time,
@@ -81,101 +81,115 @@ impl Controller {
         .unwrap_or(chosen)
     }
 
-    /// Moves a spare replica to a shard that needs one, or lets it begin a shard.
-    pub(super) fn decide_spares(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
-        let Some(policy) = self.spare_policy.filter(|_| now >= self.spares.next_look) else { return };
-        // A gap means that this node has not been the controller all the time.
-        let last = self.spares.intent.take().filter(|_| now.since(self.spares.next_look) < self.timing.retry);
-        self.spares.next_look = now.plus(self.timing.heartbeat.times(2));
-        let draining = DrainPlan::new(&self.topology, policy.copies);
-        let Some((choice @ (node, shard), copies)) = self.best_spare(now, &policy, &draining) else { return };
-        let since = last.filter(|(before, _)| *before == choice).map_or(now, |(_, since)| since);
-        if draining.nodes.is_empty() && now.since(since) < policy.patience {
-            self.spares.intent = Some((choice, since));
-        } else if self.take_step(now, AutomaticStep::Resettle(self.process_of(node), shard), copies, effects)
-        {
-            effects.push(ControllerEffect::Event(HaEvent::UsingSpare(node, shard)));
-        }
+    /// Returns the settings by which spares are used. Without any, the cluster only spreads its nodes.
+    fn spare_settings(&self) -> SparePolicy {
+        let begins_shards = self.policy.moves_primaries;
+        self.spare_policy.unwrap_or(SparePolicy {
+            copies: 2,
+            barrier: 1,
+            begins_shards,
+            patience: self.timing.replace,
+        })
     }
 
-    /// Returns a spare replica with the shard that it should move to, and the copies that its own shard is to keep.
-    fn best_spare(
-        &self,
-        now: Time,
-        policy: &SparePolicy,
-        draining: &DrainPlan,
-    ) -> Option<((NodeId, ShardId), usize)> {
-        let (topology, drains) = (&*self.topology, !draining.nodes.is_empty());
+    pub(super) fn layout_settings(&self) -> LayoutSettings {
+        let SparePolicy { copies, begins_shards, .. } = self.spare_settings();
+        LayoutSettings::new(copies, begins_shards, self.policy.moves_replicas)
+    }
+
+    /// Takes the next step towards the planned layout, when it is due.
+    pub(super) fn decide_layout(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
+        if now < self.planned.next_look || self.topology.shards.len() < 2 {
+            return;
+        }
+        let (topology, policy) = (self.topology.clone(), self.spare_settings());
         let is_live = |node: NodeId| self.silent_for(now, node) <= self.timing.lease;
-        if !drains && (!self.policy.moves_replicas || topology.shard_count() == 1) {
-            return None;
-        }
-        if !drains && topology.shard_count() == 0 {
-            return Some((
-                spares::replica_for_orphan(topology, is_live, policy.barrier)?,
+        let plan = LayoutPlan::new(&topology, self.layout_settings(), is_live);
+        let (steps, copies) = if topology.shard_count() == 0 && !plan.drains() && self.policy.moves_replicas {
+            let choice = replica_for_orphan(&topology, &is_live, policy.barrier);
+            (
+                Vec::from_iter(choice.map(|(node, to)| LayoutStep::Move { node, to, aim: MoveAim::Copies })),
                 policy.barrier + 1,
-            ));
+            )
+        } else {
+            (plan.steps().to_vec(), plan.copies())
+        };
+        self.note_planned(now, &steps);
+        if plan.awaited().is_some() && self.rules.hold(SafetyRule::KeepCopies) {
+            return;
         }
-        // Newcomers are given a place first.
-        if placement::unplaced(topology).any(is_live) {
-            return None;
+        let (node, shard, aim, is_handover) = match steps.first() {
+            Some(&LayoutStep::Move { node, to, aim }) => (node, to, aim, false),
+            // In a drain the primary hands over by itself, as it does for a Raft leader of an earlier version.
+            Some(&LayoutStep::HandOver { shard, to, aim })
+                if !plan.drains() && self.policy.moves_primaries =>
+            {
+                (to, shard, aim, true)
+            }
+            _ => return self.spreading.is_moving = false,
+        };
+        let (is_paced, since) = (is_handover || aim == MoveAim::Evenness, self.planned.since[0].1);
+        let is_due = plan.drains()
+            || ((!is_paced || now >= self.spreading.next)
+                && if aim == MoveAim::Evenness {
+                    self.is_all_well(now)
+                } else {
+                    now.since(since) >= policy.patience
+                });
+        if !is_due {
+            return;
         }
-        let choice = spares::spare_move(topology, is_live, policy.copies, draining, self.rules)?;
-        let is_allowed = policy.begins_shards || choice.1 != topology.next_shard();
-        is_allowed.then(|| (choice, draining.copies_to_keep(topology, policy.copies)))
+        if is_paced {
+            // A handover that fails has held writes, so it is not repeated soon.
+            self.spreading = SpreadTimer { next: now.plus(self.timing.replace.times(3)), is_moving: true };
+        }
+        if is_handover {
+            let (primary, epoch) = (topology.shards[&shard].primary, topology.shards[&shard].epoch);
+            effects.push(ControllerEffect::HandOver(HandoverRequest { primary, epoch, to: Some(node) }));
+        } else if !self.take_step(now, AutomaticStep::Resettle(self.process_of(node), shard), copies, effects)
+        {
+            return;
+        }
+        let is_spare = aim == MoveAim::Copies && !is_handover;
+        effects.push(ControllerEffect::Event(if is_spare {
+            HaEvent::UsingSpare(node, shard)
+        } else {
+            HaEvent::Spreading(node, shard)
+        }));
     }
 
-    /// Puts the next move off, because the topology has changed.
+    /// Notes since when each step has been planned.
+    fn note_planned(&mut self, now: Time, steps: &[LayoutStep]) {
+        let mut known = std::mem::take(&mut self.planned.since);
+        // A gap means that this node has not been the controller all the time.
+        known.retain(|_| now.since(self.planned.next_look) < self.timing.retry);
+        let subjects = steps.iter().filter_map(|step| match *step {
+            LayoutStep::Move { node, to: shard, .. } | LayoutStep::HandOver { shard, to: node, .. } => {
+                Some((node, shard))
+            }
+            LayoutStep::Empty(_) => None,
+        });
+        let since =
+            |subject| known.iter().find(|(other, _)| *other == subject).map_or(now, |(_, since)| *since);
+        let since = subjects.map(|subject| (subject, since(subject))).collect();
+        self.planned = PlannedSteps { next_look: now.plus(self.timing.heartbeat.times(2)), since };
+    }
+
+    /// Puts the next paced step off, because the topology has changed.
     pub(super) fn delay_spreading(&mut self, now: Time) {
         self.spreading.next =
             now.plus(if self.spreading.is_moving { self.timing.retry } else { self.timing.replace });
     }
 
-    /// Takes one step towards a better spread, while all members are healthy and in sync.
-    pub(super) fn decide_spread(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
-        let (topology, policy) = (self.topology.clone(), self.policy);
-        if now < self.spreading.next || topology.shard_count() < 2 {
-            return;
-        }
-        self.spreading.next = now.plus(self.timing.retry);
+    /// True if all members are healthy and in sync, and none is leaving.
+    fn is_all_well(&self, now: Time) -> bool {
         let is_well = |process: Process| {
             self.is_fit(now, process)
                 && self.is_writable(process)
                 && self.blocked_for(now, process.node) == 0
-                && topology.shard_of(process.node).is_some_and(|(_, shard)| shard.is_in_sync(process))
+                && self.topology.shard_of(process.node).is_some_and(|(_, shard)| shard.is_in_sync(process))
         };
-        if !topology.members.keys().map(|node| self.process_of(*node)).all(is_well)
-            || !topology.departures.is_empty()
-            || !topology.draining().is_empty()
-        {
-            return;
-        }
-        let copies = self.spare_policy.map_or(2, |policy| policy.copies);
-        let replica = policy.moves_replicas.then(|| spread::better_place(&topology, copies)).flatten();
-        let primary = || {
-            policy
-                .moves_primaries
-                .then(|| spread::primary_move(&topology, |node| !self.wrong_clocks.contains(&node)))?
-        };
-        let step = replica.or_else(primary);
-        // A handover that fails has held writes, so it is not repeated soon.
-        self.spreading =
-            SpreadTimer { next: now.plus(self.timing.replace.times(3)), is_moving: step.is_some() };
-        let Some((node, shard)) = step else { return };
-        let (primary, epoch) = (topology.shards[&shard].primary, topology.shards[&shard].epoch);
-        effects.push(ControllerEffect::Event(HaEvent::Spreading(node, shard)));
-        match replica {
-            Some(_) => {
-                _ = self.take_step(
-                    now,
-                    AutomaticStep::Resettle(self.process_of(node), shard),
-                    copies,
-                    effects,
-                )
-            }
-            None => {
-                effects.push(ControllerEffect::HandOver(HandoverRequest { primary, epoch, to: Some(node) }))
-            }
-        }
+        self.topology.departures.is_empty()
+            && self.topology.members.keys().map(|node| self.process_of(*node)).all(is_well)
     }
 }

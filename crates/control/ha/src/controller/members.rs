@@ -6,6 +6,7 @@ use crate::automatic::{AutomaticStep, GiveUpReason};
 use crate::entry::{ShardChange, TopologyEntry};
 use crate::fact::Fact;
 use crate::ids::{Epoch, NodeId, Process, ShardId};
+use crate::layout;
 use crate::placement;
 use crate::rules::SafetyRule;
 use crate::stored_copy::{HeldData, PersistenceKind, StorageReport};
@@ -43,7 +44,7 @@ impl Controller {
         let topology = self.topology.clone();
         let arrivals =
             placement::unplaced(&topology).filter_map(|node| Some((node, self.home_of(now, node, effects)?)));
-        let arrivals = arrivals.collect();
+        let arrivals = Vec::from_iter(arrivals);
         // A replica leaves the in-sync set long before it counts as dead. Before format 3 it looks like one that is still copying.
         let has_left = |node: NodeId| {
             topology.format >= ControlFormat::V3
@@ -53,7 +54,7 @@ impl Controller {
         let is_live =
             |node: NodeId| self.silent_for(now, node) < self.timing.replica_timeout && !has_left(node);
         let mut is_deferred = false;
-        for (id, node) in placement::place(&topology, arrivals, is_live) {
+        for (id, node) in layout::place(&topology, self.layout_settings(), &arrivals, is_live) {
             let shard = &topology.shards[&id];
             if topology.format < ControlFormat::V3
                 && topology.shard_count() == 1

@@ -170,7 +170,7 @@ pub struct Controller {
     spreading: balance::SpreadTimer,
     /// `None` outside of a cluster.
     pub(crate) spare_policy: Option<SparePolicy>,
-    spares: balance::SpareTimer,
+    planned: balance::PlannedSteps,
 }
 
 impl Controller {
@@ -210,7 +210,7 @@ impl Controller {
             policy: SpreadPolicy::default(),
             spreading: Default::default(),
             spare_policy: None,
-            spares: Default::default(),
+            planned: Default::default(),
         }
     }
 
@@ -463,8 +463,7 @@ impl Controller {
         }
         self.forget_members(now, effects);
         self.decide_voters(now, effects);
-        self.decide_spares(now, effects);
-        self.decide_spread(now, effects);
+        self.decide_layout(now, effects);
     }
 
     fn decide_shard_of(&mut self, now: Time, node: NodeId, effects: &mut Vec<ControllerEffect>) {

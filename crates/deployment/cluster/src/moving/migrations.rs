@@ -36,6 +36,10 @@ pub struct Migrations {
     turn: Mutex<()>,
     /// The bytes that other shards lack for the slots that this one is to give away.
     pub(super) lacking: std::sync::atomic::AtomicU64,
+    /// Another reason why the slots that this node is to give away stay.
+    pub(super) hindrance: Mutex<Option<String>>,
+    /// The texts of the layout's plan that this node has last logged.
+    pub(super) logged_plan: Mutex<[Option<String>; 3]>,
     /// The last group of slots that its target had no room for.
     pub(super) refused: Mutex<Option<super::room::RefusedGroup>>,
     queue: SlotMoveQueue,
@@ -162,6 +166,12 @@ impl Migrations {
         self.lacking.load(std::sync::atomic::Ordering::Relaxed)
     }
 
+    /// Returns the reason, other than memory, why slots that this node is to give away stay.
+    #[doc(hidden)]
+    pub fn hindrance(&self) -> Option<String> {
+        self.hindrance.lock().clone()
+    }
+
     /// True if slots are migrating from this node, or are about to.
     pub(crate) fn are_busy(&self) -> bool {
         self.leaving() > 0
@@ -221,6 +231,9 @@ fn run(context: &Arc<ClusterContext>, task: &MigrationTask, is_gentle: bool) -> 
         Err(_) if task.is_cancelled() => task.enter(MigrationState::Cancelled, String::new()),
         Err(why) => {
             tracing::warn!("slots did not move: {why}");
+            if is_gentle {
+                *context.migrations.hindrance.lock() = Some(why.clone());
+            }
             context.ha.wait_for(AFTER_FAILURE, || !is_gentle || *context.core.stop.borrow());
             task.enter(MigrationState::Failed, why.clone());
         }
@@ -238,13 +251,12 @@ fn route_of(view: &View, task: &MigrationTask) -> Result<MigrationRoute, String>
     Ok(MigrationRoute { from, to: led(task.target).ok_or("the other node is not the primary any more")? })
 }
 
-/// Returns the cause of a move, for its entries. That of an operator is refused if the cluster would undo it.
-fn cause_of(context: &ClusterContext, is_automatic: bool) -> Result<MoveCause, String> {
+/// Returns the cause of an operator's move, for its entries. It is refused if the cluster would undo it.
+fn operators_cause(context: &ClusterContext) -> Result<MoveCause, String> {
     let (ha, values) = (&context.ha, context.core.values());
     // A new cluster switches its format a moment after it has formed.
     let can_pin = || ha.wait_for(ha.apply_timeout(), || ha.view().topology.format >= ControlFormat::V3);
     match () {
-        () if is_automatic => Ok(MoveCause::Automatic(values.ha.cluster.copies())),
         () if !values.ha.cluster.rebalances => Ok(MoveCause::Operator),
         () if can_pin() => Ok(MoveCause::Pinned),
         () => Err(format!(
@@ -286,10 +298,16 @@ fn move_all(
             if !(slot..=end).all(|slot| ha.view().topology.owner_of(slot) == Some(route.from.0)) {
                 return Err("some of the slots were taken away meanwhile".into());
             }
-            let cause = cause_of(context, is_gentle)?;
-            if is_gentle {
+            let cause = if is_gentle {
+                let Some(copies) = super::rebalance::planned_copies(context, route.from.0, route.to.0) else {
+                    task.cancel();
+                    return Err("the plan has changed".into());
+                };
                 super::room::check(context, (slot, end), route.to.0)?;
-            }
+                MoveCause::Automatic(copies)
+            } else {
+                operators_cause(context)?
+            };
             GroupMigration { context, ha, task, route, slots: (slot, end), cause, offered: &offered }
                 .run(&mut link)?;
             slot = end + 1;

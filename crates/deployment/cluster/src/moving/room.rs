@@ -1,4 +1,4 @@
-//! Checks that the targets of automatic slot moves have the memory for them.
+//! Checks that the targets of automatic slot moves take writes, and have the memory for them.
 
 use crate::ClusterContext;
 use redoubt_client::PeerError;
@@ -46,29 +46,45 @@ fn own_memory(context: &ClusterContext) -> ShardMemory {
 
 /// Returns this node's answer to `NodeCommand::Room`.
 pub fn room_report(context: &ClusterContext) -> String {
-    let ShardMemory { data, limit } = own_memory(context);
-    format!("{data} {limit}")
+    let (ShardMemory { data, limit }, obstacle) =
+        (own_memory(context), context.core.write_obstacle(&context.core.values()));
+    // The figures say how much a full node lacks. Earlier versions take the third word for no answer, and so move nothing either.
+    match obstacle.filter(|obstacle| obstacle.cause != "full").and_then(|obstacle| obstacle.error) {
+        Some(error) => format!("{data} {limit} {error}"),
+        None => format!("{data} {limit}"),
+    }
 }
 
-/// Asks a shard's primary; `None` if it does not answer.
-fn memory_of(context: &ClusterContext, shard: ShardId) -> Option<ShardMemory> {
+/// Asks a shard's primary. Returns the reply with which it refuses writes too, if it does.
+fn report_of(context: &ClusterContext, shard: ShardId) -> Option<(ShardMemory, Option<String>)> {
     let (ha, view) = (&context.ha, context.ha.view());
     let primary = view.topology.shards.get(&shard)?.primary.node;
     if primary == view.me.node {
-        return Some(own_memory(context));
+        return Some((own_memory(context), None));
     }
     let (request, end) =
         (ha.node_request(NodeCommand::Room, &[]), Instant::now() + view.timing.handover.into());
     match ha.ask_each([(view.endpoint(primary)?, request)], |_| Instant::now() < end).next()? {
         // A node of ac13d391 does not know the question.
         Err(PeerError::Reply(why)) if why.contains("unknown version or verb") => {
-            Some(ShardMemory { data: 0, limit: u64::MAX })
+            Some((ShardMemory { data: 0, limit: u64::MAX }, None))
         }
         answer => {
             let text = String::from_utf8(answer.ok()?).ok()?;
-            let (data, limit) = text.split_once(' ')?;
-            Some(ShardMemory { data: data.parse().ok()?, limit: limit.parse().ok()? })
+            let mut words = text.splitn(3, ' ');
+            let memory =
+                ShardMemory { data: words.next()?.parse().ok()?, limit: words.next()?.parse().ok()? };
+            Some((memory, words.next().map(str::to_owned)))
         }
+    }
+}
+
+/// Returns the memory of a shard that is to get slots, or the reason why it gets none.
+fn target_memory(context: &ClusterContext, target: ShardId) -> Result<ShardMemory, String> {
+    match report_of(context, target) {
+        Some((memory, None)) => Ok(memory),
+        Some((_, Some(refusal))) => Err(format!("their target, shard {target}, refuses writes: {refusal}")),
+        None => Err(format!("their target, shard {target}, does not say how much memory it has")),
     }
 }
 
@@ -104,7 +120,7 @@ fn measure(context: &ClusterContext, (first, last): SlotBounds) -> Result<u64, S
 /// # Errors
 /// Returns why the group must stay.
 pub(super) fn check(context: &ClusterContext, slots: SlotBounds, target: ShardId) -> Result<(), String> {
-    let memory = memory_of(context, target).ok_or("their target does not say how much memory it has")?;
+    let memory = target_memory(context, target)?;
     let fits = |bytes: u64| memory.data.saturating_add(bytes) <= memory.limit;
     if fits(own_memory(context).data) {
         return Ok(());
@@ -117,20 +133,24 @@ pub(super) fn check(context: &ClusterContext, slots: SlotBounds, target: ShardId
     Err(format!("their target has no room for the {bytes} bytes of slots {} to {}", slots.0, slots.1))
 }
 
-/// Returns the bytes that `target` lacks for all transfers to it; `None` without its answer. The slots of a shard count as equally
+/// Returns the bytes that `target` lacks for all transfers to it, or another reason why it gets none. The slots of a shard count as equally
 /// full, unless `check` has found a larger group.
-pub(super) fn lacking(context: &ClusterContext, transfers: &[SlotTransfer], target: ShardId) -> Option<u64> {
-    let (view, ShardMemory { mut data, limit }) = (context.ha.view(), memory_of(context, target)?);
+pub(super) fn lacking(
+    context: &ClusterContext,
+    transfers: &[SlotTransfer],
+    target: ShardId,
+) -> Result<u64, String> {
+    let (view, ShardMemory { mut data, limit }) = (context.ha.view(), target_memory(context, target)?);
     let refused = context.migrations.refused.lock().filter(|group| group.at.elapsed() < MEASURE_AGAIN);
     for (ranges, from, _) in transfers.iter().filter(|(.., to)| *to == target && limit != u64::MAX) {
         let moved: u64 = ranges.iter().map(|(first, last)| u64::from(last - first) + 1).sum();
         let own = view.topology.slots.iter().filter(|range| range.shard == *from);
         let all: u64 = own.map(|range| u64::from(range.last - range.first) + 1).sum();
         // A source that is down sends nothing, and checks for itself when it is back.
-        let share = memory_of(context, *from).map_or(0, |source| source.data) * moved / all.max(1);
+        let share = report_of(context, *from).map_or(0, |(source, _)| source.data) * moved / all.max(1);
         let is_moved =
             |group: &RefusedGroup| ranges.iter().any(|(first, last)| (*first..=*last).contains(&group.slot));
         data += share.max(refused.filter(is_moved).map_or(0, |group| group.bytes));
     }
-    Some(data.saturating_sub(limit))
+    Ok(data.saturating_sub(limit))
 }

@@ -248,7 +248,9 @@ impl WorkloadFollower {
             };
             if complained.elapsed() > COMPLAINT {
                 complained = Instant::now();
-                tracing::warn!("This node does not stop yet: {why}");
+                let plan = view.layout(&self.context.server.values());
+                let detail = plan.obstacle().or_else(|| plan.summary()).map(|text| format!(" ({text})"));
+                tracing::warn!("This node does not stop yet: {why}{}", detail.unwrap_or_default());
             }
             std::thread::sleep(POLL_STOPPING);
         }

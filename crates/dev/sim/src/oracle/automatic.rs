@@ -116,6 +116,9 @@ impl Oracle {
             &self.topology,
             setup.changes.map_or(setup.machines / setup.shards as usize, |plan| plan.copies),
         );
+        // Too few members for all copies are shared out, down to two for each shard.
+        let shards = BTreeSet::from_iter(before.slots.iter().map(|range| range.shard)).len();
+        let wanted = wanted.min((after.members.len() / shards.max(1)).max(2));
         let edges = before.slots.iter().chain(&after.slots).map(|range| range.first);
         let owners: BTreeSet<(ShardId, ShardId)> =
             edges.filter_map(|slot| before.owner_of(slot).zip(after.owner_of(slot))).collect();

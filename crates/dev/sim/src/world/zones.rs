@@ -63,10 +63,22 @@ impl Simulation {
         while self.violation.is_none() && !holds(self) {
             self.advance(STEP, |_, _| {});
             if self.now > began + seconds * SECOND {
-                self.check(Err(format!("not {what} after {seconds} s")));
+                self.check(Err(format!("not {what} after {seconds} s: {}", self.zones_of_shards())));
             }
         }
         (self.now - began) as f64 / SECOND as f64
+    }
+
+    /// Returns the zones of each shard's nodes, with a star behind the primary.
+    fn zones_of_shards(&self) -> String {
+        let topology = &self.oracle.topology;
+        let shards = topology.shards.values().map(|shard| {
+            let star = |node: NodeId| if node == shard.primary.node { "*" } else { "" };
+            String::from_iter(
+                shard.replicas.iter().map(|node| format!("{}{}", topology.zone_of(*node), star(*node))),
+            )
+        });
+        Vec::from_iter(shards).join(" ")
     }
 
     fn all_serve(&self) -> bool {

@@ -20,7 +20,7 @@ const GENERATED: &[&str] = &[
     "e2e/deployments machines::with_a_witness",
     "e2e/deployments survivors::",
     "e2e/deployments workers::",
-    "ha/unit spread::tests::moves_end",
+    "ha/unit layout::tests::drawn",
     "persistence/all aof_crash::",
     "persistence/all damage::bytes_changed",
     "persistence/all parts::damaged_files",

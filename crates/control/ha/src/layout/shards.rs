@@ -1,0 +1,192 @@
+//! The choice of the shards that a cluster keeps. Shards with slots end only while nodes leave, and others begin only if no slot is
+//! worse off for it.
+
+use super::draft::{DraftShard, LayoutDraft};
+use super::moves::SearchLimits;
+use super::protection::Protection;
+use super::{LayoutSettings, LayoutStep, MoveAim};
+use crate::ids::{NodeId, ShardId};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// Most shards that begin at a time. It bounds the time that a plan takes on the Raft leader's control thread.
+const BEGUN_MAX: usize = 8;
+
+/// The reason why the leaving nodes cannot go.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DrainObstacle {
+    /// Fewer nodes stay than this, which writes need.
+    TooFewNodes(usize),
+    /// No node that stays may lead.
+    NoLeader,
+    /// This member stays, and is needed.
+    NodeDown(NodeId),
+    /// This shard has no primary, and the drain needs it.
+    NoPrimary(ShardId),
+    /// The data need so many shards, and the nodes that stay cannot form them.
+    Memory(usize),
+    /// No safe order of steps was found.
+    NoSafeSteps,
+}
+
+impl<'t> LayoutDraft<'t> {
+    /// Returns the final layout of a cluster that keeps all its nodes.
+    pub(super) fn grown(&self, settings: LayoutSettings) -> LayoutDraft<'t> {
+        let aim = if self.nodes.iter().all(|node| node.is_live) { MoveAim::Evenness } else { MoveAim::Zones };
+        let aim = settings.moves_replicas.then_some(aim);
+        let limits = SearchLimits { aim, hands_over: settings.rebalances, keeps_pins: true };
+        let (full, copies) =
+            (self.shards.iter().filter(|shard| shard.slots > 0).count(), self.scale.full.copies);
+        let may_begin = settings.rebalances && settings.moves_replicas && self.unplaced.is_empty();
+        let possible = (self.nodes.iter().filter(|node| node.is_live).count() / copies).saturating_sub(full);
+        let most = possible.min((self.shards.len() - full).max(if may_begin { BEGUN_MAX } else { 0 }));
+        if most == 0 {
+            return self.with_further_shards(0, limits);
+        }
+        // Spares mend the present shards before they begin another.
+        let mending = SearchLimits { aim: aim.and(Some(MoveAim::Zones)), ..limits };
+        let base = if self.shards.len() == full { &self.with_further_shards(0, mending) } else { self };
+        let needed = Protection { takes_writes: true, copies, ..base.weakest() };
+        let had = |shard: &DraftShard| {
+            base.shard(shard.id).filter(|own| own.slots > 0).map(|own| base.present(own)).unwrap_or_default()
+        };
+        let attempt = |further: usize| {
+            let draft = base.with_further_shards(further, limits);
+            let is_good = |shard: &DraftShard| match shard.primary {
+                Some(_) => draft.lasting(shard).covers(needed) && draft.lasting(shard).covers(had(shard)),
+                None => shard.slots > 0,
+            };
+            let are_good = draft.kept().all(is_good);
+            are_good.then_some(draft)
+        };
+        let fewer = || {
+            let counts = Vec::from_iter(1..most);
+            counts[..counts.partition_point(|count| attempt(*count).is_some())]
+                .last()
+                .copied()
+                .and_then(attempt)
+        };
+        attempt(most).or_else(fewer).unwrap_or_else(|| base.with_further_shards(0, limits))
+    }
+
+    /// Returns the best layout with so many shards beside those that have slots. The most complete ones without slots come first.
+    fn with_further_shards(&self, count: usize, limits: SearchLimits) -> LayoutDraft<'t> {
+        let mut draft = LayoutDraft { long_tries: 0, ..self.clone() };
+        let shards = count + self.shards.iter().filter(|shard| shard.slots > 0).count();
+        // If the members are too few for all copies, no shard keeps more than its share beside one that has a single copy.
+        draft.copies_min = (self.nodes.len() / shards.max(1)).max(2).min(self.scale.full.copies);
+        let mut empty = Vec::from_iter(draft.shards.iter_mut().filter(|shard| shard.slots == 0));
+        empty.sort_by_key(|shard| (Reverse(self.present(shard)), shard.id));
+        empty.iter_mut().skip(count).for_each(|shard| shard.ends = true);
+        let (ids, missing) = (self.topology.next_shard().0.., count.saturating_sub(empty.len()));
+        let begun = |id| DraftShard { id: ShardId(id), is_new: true, ..DraftShard::default() };
+        draft.shards.extend(ids.take(missing).map(begun));
+        draft.improve(limits);
+        draft
+    }
+
+    /// Returns the final layout of a cluster that nodes leave, with as many shards as the others can fill, and `least` for its data.
+    ///
+    /// # Errors
+    /// When there is none. The layout has the steps that can be taken meanwhile.
+    pub(super) fn drained(
+        &self,
+        least: usize,
+        aim: MoveAim,
+    ) -> Result<LayoutDraft<'t>, (DrainObstacle, Box<LayoutDraft<'t>>)> {
+        let limits = SearchLimits { aim: Some(aim), hands_over: true, keeps_pins: false };
+        let (staying, full) =
+            (self.staying().count(), self.shards.iter().filter(|shard| shard.slots > 0).count());
+        let (needed, least) = (self.scale.min_replicas.unwrap_or(0) + 1, least.clamp(1, full.max(1)));
+        let leaders = self.staying().filter(|node| node.kind.may_lead).count();
+        let most = (staying / self.scale.full.copies).min(full).min(leaders).max(least);
+        // A large cluster does not try each number.
+        let counts =
+            std::iter::successors(Some(most), |count| (*count > least).then(|| (count * 3 / 4).max(least)));
+        let obstacle = match () {
+            () if staying < needed => DrainObstacle::TooFewNodes(needed),
+            () if leaders == 0 => DrainObstacle::NoLeader,
+            () if staying < least * needed => DrainObstacle::Memory(least),
+            () => {
+                for count in counts {
+                    let (draft, is_safe) = self.with_shards(count, limits);
+                    // A node that restarts must not cost a shard, so no smaller number is tried.
+                    if let Some(obstacle) = self.failure_in_the_way(&draft, is_safe) {
+                        return Err((obstacle, Box::new(draft)));
+                    } else if is_safe {
+                        return Ok(draft);
+                    }
+                }
+                if least > 1 { DrainObstacle::Memory(least) } else { DrainObstacle::NoSafeSteps }
+            }
+        };
+        let mut draft = self.clone();
+        draft.improve(SearchLimits { aim: None, ..limits });
+        Err((obstacle, Box::new(draft)))
+    }
+
+    /// Returns the dead node or the shard without a primary that keeps the cluster from reaching `end`.
+    fn failure_in_the_way(&self, end: &LayoutDraft<'_>, is_safe: bool) -> Option<DrainObstacle> {
+        let moves_slots = end.steps.iter().any(|step| matches!(step, LayoutStep::Empty(_)));
+        let is_needed = |shard: &&DraftShard| {
+            let is_left = shard.live.iter().chain(&shard.dead).any(|node| !self.nodes[*node].kind.stays);
+            shard.slots > 0 && shard.primary.is_none() && (moves_slots || is_left)
+        };
+        let dead = self
+            .staying()
+            .find(|node| !node.is_live && !is_safe)
+            .map(|node| DrainObstacle::NodeDown(node.id));
+        self.shards.iter().find(is_needed).map(|shard| DrainObstacle::NoPrimary(shard.id)).or(dead)
+    }
+
+    /// Returns the best layout with so many of the shards that have slots, and true if it is safe to reach and to keep.
+    fn with_shards(&self, count: usize, limits: SearchLimits) -> (LayoutDraft<'t>, bool) {
+        let mut draft = self.clone();
+        draft.copies_min = (self.staying().count() / count).clamp(1, self.scale.full.copies);
+        let mut ranked = Vec::from_iter(draft.shards.iter_mut());
+        // Slots may only go to shards that are as safe. Once a shard has given some away, it stays the first to end.
+        ranked.sort_by_cached_key(|shard| {
+            let staying = shard.live.iter().chain(&shard.dead).filter(|node| self.nodes[**node].kind.stays);
+            Reverse((shard.slots > 0, self.offered(shard), staying.count(), shard.slots, shard.id))
+        });
+        for (rank, shard) in ranked.into_iter().enumerate() {
+            shard.ends = rank >= count || shard.slots == 0;
+        }
+        draft.improve(limits);
+        let mut sources = Vec::from_iter(draft.sources().map(|shard| (draft.present(shard), shard.id)));
+        // The nodes of the weakest sources may be needed to make the targets ready for the others.
+        sources.sort_unstable();
+        // The check of an entry wants a copy at the target for each node of the source that stays, also a dead one.
+        let staying = |shard: &DraftShard| {
+            let nodes = shard.live.iter().chain(&shard.dead).map(|node| self.nodes[*node]);
+            nodes.filter(|node| node.kind.stays && !self.topology.uncounted.contains(&node.id)).count()
+        };
+        let counted = BTreeMap::from_iter(draft.sources().map(|shard| (shard.id, staying(shard))));
+        let mut offers = Vec::new();
+        for (_, id) in &sources {
+            offers.push(Vec::from_iter(draft.kept().map(|shard| draft.offered(shard))));
+            draft.shards.iter_mut().filter(|shard| shard.id == *id).for_each(|shard| shard.slots = 0);
+            draft.steps.push(LayoutStep::Empty(*id));
+            draft.improve(limits);
+        }
+        // A leaving primary cannot be forgotten beside a replica that stays.
+        for at in 0..draft.shards.len() {
+            let DraftShard { ends, dead, primary, .. } = draft.shards[at].clone();
+            let left =
+                dead.into_iter().filter(|node| ends && primary.is_some() && self.nodes[*node].kind.stays);
+            left.for_each(|node| draft.clear_out(node, at, MoveAim::Copies));
+        }
+        let least = Protection { takes_writes: true, copies: draft.copies_min, ..Protection::default() };
+        let (mut is_safe, mut has_weak_phase) = (true, false);
+        for (at, shard) in draft.kept().enumerate() {
+            let (lasting, had) = (draft.lasting(shard), self.shard(shard.id).map(|own| self.present(own)));
+            is_safe &= lasting.covers(had.unwrap_or_default().common(least));
+            for ((source, id), offers) in sources.iter().zip(&offers) {
+                is_safe &= offers[at].copies >= counted[id].min(draft.copies_min);
+                is_safe &= offers[at].takes_writes && offers[at].common(lasting).covers(source.common(least));
+                has_weak_phase |= !offers[at].covers(source.common(lasting));
+            }
+        }
+        (LayoutDraft { has_weak_phase, ..draft }, is_safe)
+    }
+}

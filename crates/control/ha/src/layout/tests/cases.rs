@@ -1,0 +1,179 @@
+//! The clusters that the plan is tried on.
+
+use crate::draining::DRAIN;
+use crate::ids::{Epoch, Incarnation, NodeId, Process, SetVersion, ShardId};
+use crate::topology::{
+    Announcement, ControlFormat, MIN_REPLICAS, SHARDS, Shard, SlotAssignment, Topology, TopologyMember,
+};
+use fastrand::Rng;
+
+/// Slots of each shard. All 16,384 would only make the runs slow.
+const SHARD_SLOTS: u16 = 12;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct NodeCase {
+    pub(super) zone: u8,
+    /// True with `replica-priority 0`.
+    pub(super) never_leads: bool,
+    pub(super) leaves: bool,
+    pub(super) is_dead: bool,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct ClusterCase {
+    /// The first node of each is its primary.
+    pub(super) shards: Vec<Vec<NodeCase>>,
+    pub(super) joining: Vec<NodeCase>,
+    pub(super) copies: usize,
+    pub(super) min_replicas: Option<usize>,
+    /// The number of shards that have the memory for all data.
+    pub(super) shards_min: usize,
+}
+
+impl std::fmt::Debug for ClusterCase {
+    /// A node is its zone, as a capital if it leaves, with 0 for that priority and + if it is dead.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let node = |node: &NodeCase| {
+            let zone = char::from(if node.leaves { b'A' } else { b'a' } + node.zone);
+            format!(
+                "{zone}{}{}",
+                if node.never_leads { "0" } else { "" },
+                if node.is_dead { "+" } else { "" }
+            )
+        };
+        let word = |nodes: &Vec<NodeCase>| String::from_iter(nodes.iter().map(node));
+        let ClusterCase { copies, min_replicas, shards_min, .. } = self;
+        let shards = Vec::from_iter(self.shards.iter().map(word)).join(" ");
+        write!(
+            f,
+            "[{shards}] + [{}], copies {copies}, min {min_replicas:?}, shards {shards_min}",
+            word(&self.joining)
+        )
+    }
+}
+
+impl ClusterCase {
+    /// Returns the nodes in the order of their ids.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeCase> {
+        self.shards.iter().flatten().chain(&self.joining).copied()
+    }
+
+    /// Visits all clusters of so many nodes, but for the order of nodes and shards and the names of zones.
+    pub(super) fn for_each(nodes: usize, visit: &mut dyn FnMut(&ClusterCase)) {
+        ClusterCase::default().complete(nodes, visit);
+    }
+
+    fn complete(&mut self, left: usize, visit: &mut dyn FnMut(&ClusterCase)) {
+        if left == 0 {
+            return self.visit_settings(visit);
+        }
+        let zones = self.nodes().map(|node| node.zone + 2).max().unwrap_or(1).min(3);
+        let may_die = self.nodes().all(|node| !node.is_dead);
+        for (zone, bits) in
+            (0..zones).flat_map(|zone| (0..if may_die { 8 } else { 4 }).map(move |bits| (zone, bits)))
+        {
+            let node =
+                NodeCase { zone, never_leads: bits & 1 != 0, leaves: bits & 2 != 0, is_dead: bits & 4 != 0 };
+            let is_next = |nodes: &[NodeCase]| nodes.last().is_none_or(|last| *last <= node);
+            if !(self.shards.is_empty() || node.leaves || node.is_dead) && is_next(&self.joining) {
+                self.joining.push(node);
+                self.complete(left - 1, visit);
+                self.joining.pop();
+            }
+            if !self.joining.is_empty() {
+                continue;
+            }
+            if !node.never_leads && self.shards.last().is_none_or(|last| last[0] <= node) {
+                self.shards.push(vec![node]);
+                self.complete(left - 1, visit);
+                self.shards.pop();
+            }
+            if let Some(last) =
+                self.shards.len().checked_sub(1).filter(|last| is_next(&self.shards[*last][1..]))
+            {
+                self.shards[last].push(node);
+                self.complete(left - 1, visit);
+                self.shards[last].pop();
+            }
+        }
+    }
+
+    fn visit_settings(&mut self, visit: &mut dyn FnMut(&ClusterCase)) {
+        let memories = if self.nodes().any(|node| node.leaves) { self.shards.len() } else { 1 };
+        for (copies, min_replicas) in
+            (1..=3).flat_map(|copies| [None, Some(0), Some(1), Some(2)].map(|min| (copies, min)))
+        {
+            for shards_min in 1..=memories {
+                (self.copies, self.min_replicas, self.shards_min) = (copies, min_replicas, shards_min);
+                visit(self);
+            }
+        }
+    }
+
+    /// Draws a cluster, mostly one whose shards have about the copies that they should have.
+    pub(super) fn draw(nodes: usize, rng: &mut Rng) -> ClusterCase {
+        let (zones, copies) = (rng.u8(1..=3), [1, 2, 2, 2, 3, 3, 4][rng.usize(..7)]);
+        let (readers, leavers) = ([0, 0, 2, 4][rng.usize(..4)], [0, 1, 3, 5][rng.usize(..4)]);
+        let dead = rng.bool().then(|| rng.usize(..2 * nodes));
+        let (joining, is_even) = ([0, 0, rng.usize(..nodes / 2)][rng.usize(..3)], rng.u8(..4) > 0);
+        let placed = nodes - joining;
+        let shards = if is_even { (placed / copies).max(1) } else { rng.usize(1..=placed) };
+        let min_replicas = [None, None, None, Some(0), Some(1), Some(copies - 1)][rng.usize(..6)];
+        let shards_min = if rng.u8(..4) == 0 { rng.usize(1..=shards) } else { 1 };
+        let mut case = ClusterCase {
+            shards: vec![Vec::new(); shards],
+            copies,
+            min_replicas,
+            shards_min,
+            joining: Vec::new(),
+        };
+        for number in 0..nodes {
+            let node = NodeCase {
+                zone: rng.u8(..zones),
+                never_leads: number >= shards && rng.u8(..10) < readers,
+                leaves: number < placed && rng.u8(..10) < leavers,
+                is_dead: number < placed && dead == Some(number),
+            };
+            let shard = if is_even || number < shards { number % shards } else { rng.usize(..shards) };
+            if number < placed { &mut case.shards[shard] } else { &mut case.joining }.push(node);
+        }
+        case
+    }
+
+    pub(super) fn topology(&self) -> Topology {
+        let (mut topology, incarnation) =
+            (Topology { format: ControlFormat::V3, ..Topology::default() }, Incarnation(1));
+        for (id, node) in (0..).map(NodeId).zip(self.nodes()) {
+            let (zone, priority) = (node.zone.to_string(), if node.never_leads { 0 } else { 100 });
+            let announcement =
+                Announcement { clients: format!("n{}", id.0), zone, priority, ..Announcement::default() };
+            topology.members.insert(id, TopologyMember { incarnation, announcement });
+        }
+        let mut ids = (0..).map(NodeId);
+        for (number, nodes) in (0..).zip(&self.shards) {
+            let (nodes, first) = (Vec::from_iter(ids.by_ref().take(nodes.len())), number * SHARD_SLOTS);
+            let shard = Shard {
+                epoch: Epoch(1),
+                version: SetVersion(1),
+                primary: Process { node: nodes[0], incarnation },
+                in_sync: nodes.iter().map(|node| (*node, incarnation)).collect(),
+                replicas: nodes.into_iter().collect(),
+                cause: crate::event::FailoverCause::First,
+                recoveries: 0,
+            };
+            topology.shards.insert(ShardId(number.into()), shard);
+            topology.slots.push(SlotAssignment {
+                first,
+                last: first + SHARD_SLOTS - 1,
+                shard: ShardId(number.into()),
+            });
+        }
+        let leaving = (0u64..).zip(self.nodes()).filter(|(_, node)| node.leaves);
+        topology
+            .settings
+            .insert(DRAIN.into(), Vec::from_iter(leaving.map(|(id, _)| format!("{id:016x}"))).join(" "));
+        topology.settings.insert(SHARDS.into(), self.shards.len().min(2).to_string());
+        topology.settings.extend(self.min_replicas.map(|count| (MIN_REPLICAS.into(), count.to_string())));
+        topology
+    }
+}

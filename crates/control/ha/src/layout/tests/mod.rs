@@ -1,0 +1,105 @@
+//! Small clusters are enumerated, and each follows its plan on a real topology, with the check of every entry.
+
+mod cases;
+mod oracle;
+mod run;
+
+use super::{LayoutPlan, LayoutSettings, LayoutStep};
+use cases::{ClusterCase, NodeCase};
+use run::{ClusterRun, Interruption};
+
+/// Checks a case as it is, and with each interruption after each step.
+fn check_with_interruptions(case: &ClusterCase) {
+    let steps = ClusterRun::check(case, None);
+    let crashes = (0..case.nodes().count()).map(Interruption::Crash);
+    for interruption in crashes.chain([Interruption::Cancel]) {
+        (1..steps).for_each(|after| _ = ClusterRun::check(case, Some((after, interruption))));
+    }
+}
+
+#[test]
+fn every_small_cluster_reaches_its_best_layout() {
+    let most = std::env::var("REDOUBT_LAYOUT_NODES").map_or(3, |nodes| nodes.parse().unwrap());
+    let mut count = 0u64;
+    for nodes in 1..=most {
+        ClusterCase::for_each(nodes, &mut |case| {
+            count += 1;
+            ClusterRun::check(case, None);
+        });
+    }
+    println!("{count} clusters of up to {most} nodes");
+}
+
+#[test]
+fn drawn_clusters_reach_their_best_layout() {
+    for seed in redoubt_effort::seeds(1000) {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        ClusterRun::check(&ClusterCase::draw(rng.usize(4..=9), &mut rng), None);
+    }
+}
+
+#[test]
+fn drawn_clusters_survive_a_crash_or_a_cancellation_after_any_step() {
+    for seed in redoubt_effort::seeds(15) {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        check_with_interruptions(&ClusterCase::draw(rng.usize(4..=9), &mut rng));
+    }
+}
+
+#[test]
+fn drawn_large_clusters_come_to_rest() {
+    for seed in redoubt_effort::seeds(2) {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        ClusterRun::check(&ClusterCase::draw(rng.usize(10..=30), &mut rng), None);
+    }
+}
+
+/// Returns the steps of a cluster whose shards are words. Each node is the letter of its zone, a capital one if it leaves.
+fn steps_of(shards: &str) -> Vec<LayoutStep> {
+    let node = |letter: u8| NodeCase {
+        zone: letter.to_ascii_lowercase() - b'a',
+        leaves: letter.is_ascii_uppercase(),
+        ..NodeCase::default()
+    };
+    let shards = shards.split(' ').map(|word| word.bytes().map(node).collect()).collect();
+    let topology = ClusterCase { shards, copies: 2, ..ClusterCase::default() }.topology();
+    LayoutPlan::new(&topology, LayoutSettings::new(2, true, true), |_| true).steps().to_vec()
+}
+
+#[test]
+fn a_plan_changes_as_little_as_it_can() {
+    let moves =
+        |shards| steps_of(shards).iter().filter(|step| matches!(step, LayoutStep::Move { .. })).count();
+    for (shards, expected) in [
+        ("ab bc ca", 0),
+        ("abc bc ca", 0),
+        ("abC bc ca", 0),
+        ("abc bC ca", 1),
+        ("AB bc ca", 0),
+        ("aB bC ca", 1),
+        ("abc bca ca", 2),
+        ("aba aba", 0),
+        ("aa bb cc", 0),
+    ] {
+        assert_eq!(moves(shards), expected, "{shards}: {:?}", steps_of(shards));
+    }
+}
+
+/// Prints the time of plans for 100 nodes, for docs/decisions/0061-layout-plan.md. It asserts only that they have steps.
+#[test]
+fn a_hundred_nodes_are_planned() {
+    let pairs =
+        |count: usize, words: [&str; 3]| Vec::from_iter(words.into_iter().cycle().take(count)).join(" ");
+    for (what, shards) in [
+        ("one leaves", pairs(49, ["ab", "bc", "ca"]) + " aB"),
+        ("a zone leaves", pairs(50, ["aB", "Bc", "ca"])),
+        ("half leave", pairs(50, ["aB", "bC", "cA"])),
+        ("twice the nodes", pairs(25, ["abca", "bcab", "cabc"])),
+        ("each shard in one zone", pairs(48, ["aa", "bb", "cc"]) + " abc"),
+    ] {
+        let began = std::time::Instant::now();
+        let steps = steps_of(&shards).len();
+        println!("{what}: {steps} steps in {:?}", began.elapsed());
+        assert!(steps > 0, "{what}");
+    }
+}
