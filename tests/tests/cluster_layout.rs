@@ -43,6 +43,7 @@ fn a_cancelled_drain_stops_and_a_target_that_refuses_writes_gets_no_slots() {
     until("status names the cause", || {
         tool(&format!("status -h {}", target.ip)).1.contains("their target, shard")
     });
+    assert!(tool(&format!("status -h {}", target.ip)).1.contains("gives its slots away"));
     assert_eq!(cluster.slot_counts(), counts);
 }
 

@@ -305,9 +305,11 @@ fn close_clients(core: &Core, kind: NodeNews) {
         // The target of a redirection may stay connected.
         invalidate_all(core);
     }
-    core.send_away("messages or invalidations of another node may be missing", |client: &Client| {
-        ids.contains(&client.id)
-    });
+    core.close_within(
+        core.values().ha.drain_timeout,
+        "the connection to another shard has had a gap",
+        |client: &Client| ids.contains(&client.id),
+    );
 }
 
 async fn listen(

@@ -116,9 +116,7 @@ async fn run(context: Arc<ForwardingContext>, to: Endpoint, relay: Arc<RedirectR
     }
     context.redirects.lock().remove(&to.node);
     let trackers = std::mem::take(&mut relay.queue.lock().trackers);
-    context.core.send_away("the target of their invalidations cannot be reached", |client| {
-        trackers.contains_key(&client.id)
-    });
+    context.core.send_away(|client| trackers.contains_key(&client.id));
 }
 
 async fn deliver(context: &ForwardingContext, to: &Endpoint, relay: &RedirectRelay) -> io::Result<()> {
@@ -178,8 +176,6 @@ pub fn receive(
 /// Closes the clients that got their invalidations through a connection which has ended.
 pub fn close_targets(core: &Core, state: &ForwardingState) {
     if !state.redirect_targets.is_empty() {
-        core.send_away("the connection that brought their invalidations has ended", |client| {
-            state.redirect_targets.contains_key(&client.id)
-        });
+        core.send_away(|client| state.redirect_targets.contains_key(&client.id));
     }
 }

@@ -195,7 +195,7 @@ impl Simulation {
                 && !is_stranded
                 && LayoutPlan::new(topology, changes.settings(), |_| true).summary().is_none_or(|text| {
                     // A shard that an operator has left poor gets no slots.
-                    !topology.pins.replicas.is_empty() && text.ends_with("has its copies")
+                    !topology.pins.replicas.is_empty() && text.contains("has its copies")
                 }))
     }
 }

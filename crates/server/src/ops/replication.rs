@@ -166,7 +166,8 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         }
         (NodeCommand::Gap, [deployment, _]) => check_deployment(call, deployment).and_then(|()| {
             let until_ms = unix_ms().saturating_sub(call.args.int(first + 1)?);
-            call.shared.send_away("another node could not deliver messages", |client| {
+            let time = call.shared.values().ha.drain_timeout;
+            call.shared.close_within(time, "another node could not deliver messages", |client| {
                 client.has(flag::PUBSUB) && client.created_ms <= until_ms
             });
             call.reply().ok();

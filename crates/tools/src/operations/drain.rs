@@ -5,6 +5,7 @@ use crate::connection::{InfoFacts, RemoteError, RemoteServer};
 use crate::error::ToolError;
 use crate::progress::ProgressLine;
 use redoubt_status::{NodeStatus, ServerInfo};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// Time for which an obstacle may last in a drain that has begun, as during a failover.
@@ -39,7 +40,9 @@ fn follow(
         if last_clear.is_none() && !own.is_empty() {
             return Ok(DrainEnd::Refused(own.into()));
         }
-        if !shortfall.is_empty() && !options.force && !node.down {
+        // Later plans compare with layouts that are on their way. Only a lack of memory shows late.
+        let is_short = !shortfall.is_empty() && (last_clear.is_none() || shortfall.ends_with("lack memory"));
+        if is_short && !options.force && !node.down {
             return Ok(DrainEnd::Refused(format!(
                 "without {}, {shortfall}. Add a node first, or give --force",
                 node.address
@@ -84,7 +87,7 @@ pub(super) fn stop_when_drained(
     is_cluster: bool,
     is_repeated: bool,
 ) -> Result<(), ToolError> {
-    let connect = || options.node.connect_to(node).map_err(ToolError::from);
+    let connect = || options.node.connect_to(node);
     let is_done = |info: &ServerInfo| {
         let (now, members) = (find(info, &node.id)?, counted_members(info));
         // In earlier versions the primary of a shard without slots keeps its vote.
@@ -123,10 +126,16 @@ pub(super) fn stop_when_drained(
     Err(error)
 }
 
-/// Has a cluster that forms by itself restore the copy that a dead node held, as far as it can. The node is of no use either way.
+/// Has a cluster that forms by itself restore the copy that a dead node held, as far as it can. One that returns meanwhile is stopped.
 pub(super) fn make_up_for(options: &RemoveOptions, node: &NodeStatus) -> Result<(), ToolError> {
-    let connect = || options.node.connect().map_err(ToolError::from);
-    if connect()?.setting("cluster-shards")? == "0" {
+    let connect = || options.node.connect();
+    let members = connect()?.info("ha")?.members();
+    let build = |member: &NodeStatus| {
+        Some(options.node.connect_to(member).ok()?.info("server").ok()?.get("redis_build_id").to_owned())
+    };
+    // During an upgrade the Raft leader may not take the steps of the plan.
+    let builds = BTreeSet::from_iter(members.iter().filter(|member| !member.down).map(build));
+    if builds.len() > 1 || connect()?.setting("ha-peers")?.is_empty() {
         return Ok(());
     }
     // Earlier versions have no plan, and may wait for a dead node for ever.
@@ -134,5 +143,7 @@ pub(super) fn make_up_for(options: &RemoveOptions, node: &NodeStatus) -> Result<
     if let DrainEnd::Refused(why) | DrainEnd::Stuck(why) = follow(options, node, connect, is_done)? {
         eprintln!("The copy that {} held is not restored: {why}.", node.address);
     }
-    Ok(())
+    let members = connect()?.info("ha")?.members();
+    let returned = members.iter().find(|member| member.id == node.id && !member.down);
+    returned.map_or(Ok(()), |node| stop_when_drained(options, node, true, true))
 }

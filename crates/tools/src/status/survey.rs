@@ -3,9 +3,7 @@
 use crate::connection::{NodeOptions, RefusalKind, RemoteError, RemoteServer};
 use crate::error::ToolError;
 use redoubt_server::remote::text;
-use redoubt_status::{
-    HealthFinding, HealthLevel, MemberAnswer, NodeStatus, PastFailover, ServerInfo, findings_of_all,
-};
+use redoubt_status::{HealthFinding, MemberAnswer, NodeStatus, PastFailover, ServerInfo, findings_of_all};
 
 /// A member, and what it says about itself.
 #[derive(Clone, Default)]
@@ -103,7 +101,9 @@ impl DeploymentSurvey {
                 (&node.member, answer)
             });
         let mut all = findings_of_all(&self.info, &Vec::from_iter(others));
-        all.truncate(all.iter().filter(|(level, _)| *level != HealthLevel::Good).count().max(1));
+        // The verdict has a place of its own.
+        let verdict = redoubt_status::verdict(&self.info);
+        all.extract_if(1.., |(_, text)| *text == verdict).for_each(drop);
         all
     }
 

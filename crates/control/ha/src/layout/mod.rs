@@ -19,7 +19,7 @@ pub(crate) use orphans::replica_for_orphan;
 use crate::ids::{NodeId, ShardId};
 use crate::placement::{SlotTransfer, even_out};
 use crate::spread::primary_move;
-use crate::topology::Topology;
+use crate::topology::{Shard, Topology};
 use draft::{DraftShard, LayoutDraft};
 use shards::DrainObstacle;
 use std::collections::BTreeSet;
@@ -86,9 +86,7 @@ impl<'t> LayoutPlan<'t> {
     ) -> LayoutPlan<'t> {
         let (leaving, is_automatic) = (topology.draining(), topology.shard_count() > 0);
         let drains = !leaving.is_empty() && !topology.slots.is_empty();
-        // A drain does not halve the shards of a cluster that has never had replicas.
-        let has_replicas = topology.shards.values().any(|shard| topology.counted(shard).count() > 1);
-        let copies = if drains && !has_replicas { 1 } else { settings.copies };
+        let copies = if drains && !has_replicas(topology, &leaving) { 1 } else { settings.copies };
         let start = LayoutDraft::new(topology, &leaving, copies, &is_live);
         let (end, obstacle) = if drains {
             let aim = if is_automatic { MoveAim::Zones } else { MoveAim::Copies };
@@ -278,6 +276,16 @@ impl<'t> LayoutPlan<'t> {
         });
         !self.end.steps.is_empty() || !self.start.unplaced.is_empty() || is_own_work_left == Some(true)
     }
+}
+
+/// False if a drain is not to merge shards for the sake of replicas, because the cluster runs without. In one that is made by hand the
+/// shards that no node leaves decide that, since the others may have a second node only to replace the first.
+fn has_replicas(topology: &Topology, leaving: &BTreeSet<NodeId>) -> bool {
+    let is_replicated = |shard: &&Shard| topology.counted(shard).count() > 1;
+    let full = topology.shards.iter().filter(|(id, _)| topology.has_slots(**id)).map(|(_, shard)| shard);
+    let untouched = full.filter(|shard| topology.shard_count() == 0 && shard.replicas.is_disjoint(leaving));
+    topology.shards.values().any(|shard| is_replicated(&shard))
+        && 2 * untouched.clone().filter(is_replicated).count() >= untouched.count()
 }
 
 /// Chooses a shard for each of these new members, unless it comes with the shard that it belongs in.

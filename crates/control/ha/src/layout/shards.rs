@@ -139,19 +139,31 @@ impl<'t> LayoutDraft<'t> {
         self.shards.iter().find(is_needed).map(|shard| DrainObstacle::NoPrimary(shard.id)).or(dead)
     }
 
-    /// Returns the best layout with so many of the shards that have slots, and true if it is safe to reach and to keep.
-    fn with_shards(&self, count: usize, limits: SearchLimits) -> (LayoutDraft<'t>, bool) {
+    /// Returns the present layout, in which all but so many of the shards that have slots are to end.
+    fn keeping(&self, count: usize) -> LayoutDraft<'t> {
         let mut draft = self.clone();
         draft.copies_min = (self.staying().count() / count).clamp(1, self.scale.full.copies);
         let mut ranked = Vec::from_iter(draft.shards.iter_mut());
-        // Slots may only go to shards that are as safe. Once a shard has given some away, it stays the first to end.
+        // Slots may only go to shards that are as safe. Once a shard has given some away it stays the first to end, also while a node
+        // that stays restarts.
         ranked.sort_by_cached_key(|shard| {
-            let staying = shard.live.iter().chain(&shard.dead).filter(|node| self.nodes[**node].kind.stays);
-            Reverse((shard.slots > 0, self.offered(shard), staying.count(), shard.slots, shard.id))
+            let nodes = shard.live.iter().chain(&shard.dead).map(|node| self.nodes[*node]);
+            let staying = nodes.clone().filter(|node| node.kind.stays).count();
+            let kinds = nodes.filter(|node| node.is_live || node.kind.stays).map(|node| node.kind);
+            let protection = self.scale.measure(kinds);
+            // The check of an entry insists on these, and not on a successor.
+            let required = (staying > 0, protection.takes_writes, protection.copies, protection.stored);
+            Reverse((shard.slots > 0, required, protection, staying, shard.slots, shard.id))
         });
         for (rank, shard) in ranked.into_iter().enumerate() {
             shard.ends = rank >= count || shard.slots == 0;
         }
+        draft
+    }
+
+    /// Returns the best layout with so many of the shards that have slots, and true if it is safe to reach and to keep.
+    fn with_shards(&self, count: usize, limits: SearchLimits) -> (LayoutDraft<'t>, bool) {
+        let mut draft = self.keeping(count);
         draft.improve(limits);
         let mut sources = Vec::from_iter(draft.sources().map(|shard| (draft.present(shard), shard.id)));
         // The nodes of the weakest sources may be needed to make the targets ready for the others.
@@ -159,7 +171,8 @@ impl<'t> LayoutDraft<'t> {
         // The check of an entry wants a copy at the target for each node of the source that stays, also a dead one.
         let staying = |shard: &DraftShard| {
             let nodes = shard.live.iter().chain(&shard.dead).map(|node| self.nodes[*node]);
-            nodes.filter(|node| node.kind.stays && !self.topology.uncounted.contains(&node.id)).count()
+            let counted = nodes.filter(|node| node.kind.stays && !self.topology.uncounted.contains(&node.id));
+            self.scale.measure(counted.map(|node| node.kind))
         };
         let counted = BTreeMap::from_iter(draft.sources().map(|shard| (shard.id, staying(shard))));
         let mut offers = Vec::new();
@@ -182,7 +195,8 @@ impl<'t> LayoutDraft<'t> {
             let (lasting, had) = (draft.lasting(shard), self.shard(shard.id).map(|own| self.present(own)));
             is_safe &= lasting.covers(had.unwrap_or_default().common(least));
             for ((source, id), offers) in sources.iter().zip(&offers) {
-                is_safe &= offers[at].copies >= counted[id].min(draft.copies_min);
+                is_safe &= offers[at].copies >= counted[id].copies.min(draft.copies_min);
+                is_safe &= offers[at].stored >= counted[id].stored.min(draft.copies_min);
                 is_safe &= offers[at].takes_writes && offers[at].common(lasting).covers(source.common(least));
                 has_weak_phase |= !offers[at].covers(source.common(lasting));
             }

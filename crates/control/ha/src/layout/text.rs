@@ -87,10 +87,9 @@ impl LayoutPlan<'_> {
                         .map(|node| format!("{} is back or removed", self.name(node.id)))
                 })
         };
-        shards
-            .into_iter()
-            .find_map(cause)
-            .or_else(|| is_blocked.map(|id| format!("shard {id} takes writes and has its copies")))
+        shards.into_iter().find_map(cause).or_else(|| {
+            is_blocked.map(|id| format!("shard {id} takes writes and has its copies in sync and on disk"))
+        })
     }
 
     /// Returns the reason why the leaving nodes cannot go, if there is one.
@@ -116,7 +115,7 @@ impl LayoutPlan<'_> {
         })
     }
 
-    /// Returns the protection that the final layout lacks. While nodes leave that is what all slots have now, and otherwise what the
+    /// Returns the protection that the final layout lacks. While nodes leave that is what its slots have now, and otherwise what the
     /// nodes could give.
     #[must_use]
     pub fn shortfall(&self) -> Option<String> {
@@ -126,9 +125,18 @@ impl LayoutPlan<'_> {
         }
         let live = self.start.staying().filter(|node| node.is_live);
         let together = self.start.scale.measure(live.clone().map(|node| node.kind));
-        let due = if self.drains() { self.start.weakest().common(together) } else { together };
+        // The slots of a shard that ends go to all others.
+        let had = |shard: &DraftShard| {
+            let former = self.start.shards.iter().filter(|own| {
+                own.slots > 0 && (own.id == shard.id || self.end.shard(own.id).is_some_and(|own| own.ends))
+            });
+            former
+                .map(|own| self.start.present(own).common(together))
+                .find(|had| !self.end.lasting(shard).covers(*had))
+        };
         let lack = |shard: &DraftShard| {
             let (has, id) = (self.end.lasting(shard), shard.id);
+            let due = if self.drains() { had(shard)? } else { together };
             let Protection { copies, leaders, stored, zones, .. } = has;
             Some(match () {
                 // The reports of dead nodes say that.

@@ -368,13 +368,18 @@ impl Core {
     }
 
     /// Closes the chosen clients as a stop does: each gets the replies to its whole pipeline, and the end of its connection with them.
-    /// It gets no further message. The log says `why`.
+    /// It gets no further message.
     #[doc(hidden)]
-    pub fn send_away(&self, why: &str, is_chosen: impl Fn(&Client) -> bool) {
-        self.close_within(self.values().ha.drain_timeout, why, is_chosen);
+    pub fn send_away(&self, is_chosen: impl Fn(&Client) -> bool) {
+        self.close_within(
+            self.values().ha.drain_timeout,
+            "messages or invalidations for them may be missing",
+            is_chosen,
+        );
     }
 
     /// Like `send_away`, but no request begins after `time`. Zero is for clients whose requests cannot or must not run.
+    /// The log says `why`.
     #[doc(hidden)]
     pub fn close_within(&self, time: std::time::Duration, why: &str, is_chosen: impl Fn(&Client) -> bool) {
         let (now, grace) =
@@ -409,9 +414,7 @@ impl Core {
         // The target of a redirection may be no subscriber, or on another node.
         self.invalidate_caches();
         let taps = self.hub.tap_ids();
-        self.send_away("this node has missed messages of its primary", |client| {
-            client.has(flag::PUBSUB | flag::TRACKING) || taps.contains(&client.id)
-        });
+        self.send_away(|client| client.has(flag::PUBSUB | flag::TRACKING) || taps.contains(&client.id));
     }
 
     /// Returns the total bytes read from and written to the currently connected clients.

@@ -36,7 +36,7 @@ pub struct Migrations {
     turn: Mutex<()>,
     /// The bytes that other shards lack for the slots that this one is to give away.
     pub(super) lacking: std::sync::atomic::AtomicU64,
-    /// Another reason why the slots that this node is to give away stay.
+    /// Another reason why the slots that this node is to give away stay, until some have moved.
     pub(super) hindrance: Mutex<Option<String>>,
     /// The texts of the layout's plan that this node has last logged.
     pub(super) logged_plan: Mutex<[Option<String>; 3]>,
@@ -313,6 +313,7 @@ fn move_all(
             slot = end + 1;
             task.has_moved(u64::from(slot - begin));
             if is_gentle {
+                context.migrations.hindrance.lock().take();
                 std::thread::sleep(began.elapsed());
             }
         }

@@ -83,8 +83,10 @@ fn start_if_room(context: &Arc<ClusterContext>, view: &View, mut own: Vec<SlotTr
             "Slots do not move: their targets lack {megabytes} MB. Raise maxmemory, delete keys, or keep more nodes"
         );
     }
-    if std::mem::replace(&mut *context.migrations.hindrance.lock(), refusal.clone()) != refusal {
-        refusal.into_iter().for_each(|why| tracing::warn!("Slots do not move: {why}"));
+    if let Some(why) = refusal
+        && context.migrations.hindrance.lock().replace(why.clone()).as_ref() != Some(&why)
+    {
+        tracing::warn!("Slots do not move: {why}");
     }
     if own.is_empty() {
         return;

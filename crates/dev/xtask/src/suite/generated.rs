@@ -21,6 +21,7 @@ const GENERATED: &[&str] = &[
     "e2e/deployments survivors::",
     "e2e/deployments workers::",
     "ha/unit layout::tests::drawn",
+    "ha/unit layout::tests::the_restart",
     "persistence/all aof_crash::",
     "persistence/all damage::bytes_changed",
     "persistence/all parts::damaged_files",

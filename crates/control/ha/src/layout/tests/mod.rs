@@ -5,6 +5,8 @@ mod oracle;
 mod run;
 
 use super::{LayoutPlan, LayoutSettings, LayoutStep};
+use crate::ids::{NodeId, ShardId};
+use crate::topology::{SHARDS, Topology};
 use cases::{ClusterCase, NodeCase};
 use run::{ClusterRun, Interruption};
 
@@ -54,16 +56,19 @@ fn drawn_large_clusters_come_to_rest() {
     }
 }
 
-/// Returns the steps of a cluster whose shards are words. Each node is the letter of its zone, a capital one if it leaves.
-fn steps_of(shards: &str) -> Vec<LayoutStep> {
+/// Returns a cluster whose shards are words. Each node is the letter of its zone, a capital one if it leaves.
+fn topology_of(shards: &str) -> Topology {
     let node = |letter: u8| NodeCase {
         zone: letter.to_ascii_lowercase() - b'a',
         leaves: letter.is_ascii_uppercase(),
         ..NodeCase::default()
     };
     let shards = shards.split(' ').map(|word| word.bytes().map(node).collect()).collect();
-    let topology = ClusterCase { shards, copies: 2, ..ClusterCase::default() }.topology();
-    LayoutPlan::new(&topology, LayoutSettings::new(2, true, true), |_| true).steps().to_vec()
+    ClusterCase { shards, copies: 2, ..ClusterCase::default() }.topology()
+}
+
+fn steps_of(shards: &str) -> Vec<LayoutStep> {
+    LayoutPlan::new(&topology_of(shards), LayoutSettings::new(2, true, true), |_| true).steps().to_vec()
 }
 
 #[test]
@@ -82,6 +87,60 @@ fn a_plan_changes_as_little_as_it_can() {
         ("aa bb cc", 0),
     ] {
         assert_eq!(moves(shards), expected, "{shards}: {:?}", steps_of(shards));
+    }
+}
+
+#[test]
+fn a_loss_of_protection_is_named_although_another_shard_is_weak_already() {
+    let shortfall = |shards| {
+        LayoutPlan::new(&topology_of(shards), LayoutSettings::new(2, true, true), |_| true).shortfall()
+    };
+    assert!(shortfall("aa ab aaB").is_some_and(|text| text.contains("zones")));
+    assert_eq!(shortfall("aa ab abB"), None);
+}
+
+#[test]
+fn a_drain_keeps_the_shard_with_persistence() {
+    let mut topology = topology_of("aa aA");
+    topology.members.values_mut().nth(1).unwrap().announcement.priority = 0;
+    topology.caches = [2, 3].map(NodeId).into();
+    assert_eq!(emptied(&topology, None), [ShardId(1)]);
+}
+
+/// Returns the shards that a drain empties.
+fn emptied(topology: &Topology, dead: Option<u64>) -> Vec<ShardId> {
+    let plan = LayoutPlan::new(topology, LayoutSettings::new(2, true, true), |node| Some(node.0) != dead);
+    plan.end.shards.iter().filter(|shard| shard.ends).map(|shard| shard.id).collect()
+}
+
+#[test]
+fn the_restart_of_a_node_that_stays_does_not_change_which_shards_end() {
+    for seed in redoubt_effort::seeds(300) {
+        let case = ClusterCase::draw(7, &mut fastrand::Rng::with_seed(seed));
+        let nodes = Vec::from_iter(case.nodes());
+        // Without a dead node the plan may settle for fewer shards.
+        if case.joining.is_empty()
+            && nodes.iter().any(|node| node.leaves)
+            && nodes.iter().all(|node| !node.never_leads)
+        {
+            let (topology, staying) = (case.topology(), (0..).zip(&nodes).filter(|(_, node)| !node.leaves));
+            let planned = emptied(&topology, None);
+            for (dead, _) in staying.filter(|_| !planned.is_empty()) {
+                assert!(
+                    emptied(&topology, Some(dead)).iter().all(|id| planned.contains(id)),
+                    "{case:?} without {dead}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_cluster_that_is_made_by_hand_keeps_its_shards_when_a_lone_primary_is_replaced() {
+    for (shards, ended) in [("Aa a a", 0), ("Aa Aa a", 0), ("A aa a", 1), ("aA aa a", 1), ("aA aa aa", 1)] {
+        let mut topology = topology_of(shards);
+        topology.settings.insert(SHARDS.into(), "0".into());
+        assert_eq!(emptied(&topology, None).len().min(1), ended, "{shards}");
     }
 }
 
