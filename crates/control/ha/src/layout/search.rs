@@ -297,6 +297,7 @@ impl LayoutDraft<'_> {
                 let (after, has_slots) = (self.lasting(&self.shards[*at]), self.shards[*at].slots > 0);
                 !has_slots
                     || (lowest.covers(change.kept_meanwhile(before.common(after)))
+                        && lowest.copies >= change.untouchable(before).copies
                         && after.covers(change.untouchable(lasting)))
             });
         self.take_back(moves);
