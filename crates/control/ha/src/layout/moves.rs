@@ -52,7 +52,8 @@ impl LayoutDraft<'_> {
         };
         let (before, after) = (self.present(shard), self.measure(shard, |other| other.id != id));
         let least = self.copies_min;
-        let needed = match shard.ends {
+        // While slots have yet to move, any shard may still turn out to be one that ends.
+        let needed = match self.sources().next().is_some() {
             true => before,
             false => before.common(Protection {
                 copies: least,

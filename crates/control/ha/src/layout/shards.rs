@@ -164,6 +164,10 @@ impl<'t> LayoutDraft<'t> {
     /// Returns the best layout with so many of the shards that have slots, and true if it is safe to reach and to keep.
     fn with_shards(&self, count: usize, limits: SearchLimits) -> (LayoutDraft<'t>, bool) {
         let mut draft = self.keeping(count);
+        // Shards that are short of copies have no node to lend for the sake of zones.
+        let is_short = draft.copies_min < self.scale.full.copies;
+        let limits =
+            SearchLimits { aim: if is_short { Some(MoveAim::Copies) } else { limits.aim }, ..limits };
         draft.improve(limits);
         let mut sources = Vec::from_iter(draft.sources().map(|shard| (draft.present(shard), shard.id)));
         // The nodes of the weakest sources may be needed to make the targets ready for the others.
