@@ -17,7 +17,7 @@ pub type Step = GroupStep;
 pub type Held = ReplyWait;
 
 /// Returns the first step of a plan if it is the move of a replica that can begin now.
-fn first_move(plan: &LayoutPlan<'_>) -> Option<(NodeId, ShardId, MoveAim)> {
+fn first_move(plan: &LayoutPlan) -> Option<(NodeId, ShardId, MoveAim)> {
     let LayoutStep::Move { node, to, aim } = *plan.steps().first()? else { return None };
     plan.awaited().is_none().then_some((node, to, aim))
 }
@@ -26,7 +26,7 @@ fn first_move(plan: &LayoutPlan<'_>) -> Option<(NodeId, ShardId, MoveAim)> {
 #[must_use]
 #[deprecated(note = "the controller moves a replica only if its shard keeps the copies that it should have")]
 pub fn replica_move(topology: &Topology, _may_leave_one: bool) -> Option<(NodeId, ShardId)> {
-    let plan = LayoutPlan::new(topology, LayoutSettings::new(2, false, true), |_| true);
+    let plan = LayoutPlan::new(&topology.clone().into(), LayoutSettings::new(2, false, true), |_| true);
     first_move(&plan).map(|(node, to, _)| (node, to))
 }
 
@@ -49,7 +49,7 @@ pub fn use_spare(
             .map(|(slot, (id, _))| SlotAssignment { first: slot, last: slot, shard: *id })
             .collect();
     }
-    let plan = LayoutPlan::new(&cluster, LayoutSettings::new(wanted, true, true), |node| {
+    let plan = LayoutPlan::new(&cluster.into(), LayoutSettings::new(wanted, true, true), |node| {
         live(node) && topology.shard_of(node).is_some()
     });
     first_move(&plan).filter(|(.., aim)| *aim == MoveAim::Copies).map(|(node, to, _)| (node, to))
@@ -63,7 +63,7 @@ pub fn replica_for_orphan(
     live: impl Fn(NodeId) -> bool,
     barrier: usize,
 ) -> Option<(NodeId, ShardId)> {
-    layout::replica_for_orphan(topology, &live, barrier)
+    layout::replica_for_orphan(&topology.clone().into(), &live, barrier)
 }
 
 /// Chooses a shard for each unassigned member. A member with the address of another node gets that node's shard.
@@ -84,13 +84,14 @@ pub fn transfers_from(
     wanted: usize,
     rebalances: bool,
 ) -> Vec<SlotTransfer> {
-    LayoutPlan::new(topology, LayoutSettings::new(wanted, rebalances, true), |_| true).transfers_from(from)
+    LayoutPlan::new(&topology.clone().into(), LayoutSettings::new(wanted, rebalances, true), |_| true)
+        .transfers_from(from)
 }
 
 impl DrainPlan {
-    fn layout<'t>(&self, topology: &'t Topology) -> Option<LayoutPlan<'t>> {
+    fn layout(&self, topology: &Topology) -> Option<LayoutPlan> {
         let settings = LayoutSettings::new(self.copies, false, true);
-        (!self.nodes.is_empty()).then(|| LayoutPlan::new(topology, settings, |_| true))
+        (!self.nodes.is_empty()).then(|| LayoutPlan::new(&topology.clone().into(), settings, |_| true))
     }
 
     /// Returns the nodes that a shard's primary should hand over to.

@@ -28,6 +28,19 @@ pub fn mark(node: NodeId, departure: Option<Departure>) -> TopologyEntry {
     TopologyEntry::Fact(Fact::Departure(node, departure))
 }
 
+impl LayoutPlan {
+    /// Returns the next step of a marked member, as [`Topology::departure_step`] does, by this plan.
+    #[must_use]
+    pub fn departure_step(
+        &self,
+        node: NodeId,
+        voters: &BTreeSet<NodeId>,
+        is_live: impl Fn(NodeId) -> bool,
+    ) -> DepartureStep {
+        self.topology().step_of(node, voters, || self.needs(node), is_live)
+    }
+}
+
 impl Topology {
     /// Returns the nodes that are marked as leaving, members or not.
     pub fn departures(&self) -> impl Iterator<Item = (NodeId, Departure)> {
@@ -83,13 +96,25 @@ impl Topology {
         copies: usize,
         is_live: impl Fn(NodeId) -> bool,
     ) -> DepartureStep {
+        // The other settings do not matter while nodes leave.
+        let plan =
+            || LayoutPlan::new(&self.clone().into(), LayoutSettings::new(copies, false, false), &is_live);
+        self.step_of(node, voters, || plan().needs(node), &is_live)
+    }
+
+    fn step_of(
+        &self,
+        node: NodeId,
+        voters: &BTreeSet<NodeId>,
+        is_needed: impl FnOnce() -> bool,
+        is_live: impl Fn(NodeId) -> bool,
+    ) -> DepartureStep {
         let (Some(departure), Some(member)) = (self.departure_of(node), self.members.get(&node)) else {
             return DepartureStep::Wait;
         };
         let (process, mandate) = (Process { node, incarnation: member.incarnation }, self.mandate);
         let own = self.shard_of(node);
-        let is_needed = departure == Departure::Removed
-            && LayoutPlan::new(self, LayoutSettings::new(copies, false, false), &is_live).needs(node);
+        let is_needed = departure == Departure::Removed && is_needed();
         if let Some(step) = own.and_then(|own| self.step_in_shard(process, departure, own, is_needed)) {
             return step;
         }

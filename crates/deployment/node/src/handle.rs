@@ -10,6 +10,7 @@ use redoubt_engine::admission::gate::Gate;
 use redoubt_ha::NodeId;
 use redoubt_ha::claims::ranges;
 use redoubt_ha::entry::TopologyEntry;
+use redoubt_ha::layout::{LayoutPlan, LayoutSettings};
 use redoubt_ha::stored_copy::StoredCopy;
 use redoubt_locks::Mutex;
 use redoubt_os::runtime::TaskQueue;
@@ -34,14 +35,20 @@ const NOT_APPLIED: &str = "the change is committed, but this node has not applie
 /// The server's handle to built-in failover: the lease gate, the current view of the deployment,
 /// and the channel for requests to the driver. Part of `Shared` if failover is on.
 #[derive(Clone)]
-pub struct Ha(Arc<HaState>);
+pub struct Ha(Arc<HaShared>);
+
+struct HaShared {
+    state: HaState,
+    /// The last plan of the layout. That of a large cluster takes milliseconds, and INFO asks for it.
+    layout: Mutex<Option<Arc<LayoutPlan>>>,
+}
 
 impl std::ops::Deref for Ha {
     type Target = HaState;
 
     #[inline]
     fn deref(&self) -> &HaState {
-        &self.0
+        &self.0.state
     }
 }
 
@@ -146,7 +153,7 @@ impl Ha {
     #[doc(hidden)]
     pub fn new(values: &HaValues, gate: Arc<Gate>, peers: Arc<PeerClient>) -> Ha {
         let (requests, pending) = mpsc::unbounded_channel();
-        Ha(Arc::new(HaState {
+        let state = HaState {
             gate,
             peers,
             tasks: TaskQueue::default(),
@@ -173,7 +180,23 @@ impl Ha {
             last_arrival: Mutex::new(Instant::now()),
             connections: Mutex::default(),
             pending: Mutex::new(Some(pending)),
-        }))
+        };
+        Ha(Arc::new(HaShared { state, layout: Mutex::default() }))
+    }
+
+    /// Returns the plan of the cluster's layout, with the nodes that `view` has heard as the live ones.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn layout(&self, view: &View, values: &redoubt_config::Values) -> Arc<LayoutPlan> {
+        let (cluster, now) = (&values.ha.cluster, redoubt_consensus::now());
+        let settings = LayoutSettings::new(cluster.copies(), cluster.rebalances, cluster.moves_replicas);
+        let is_live = |node| !view.is_down(node, now);
+        let last = self.0.layout.lock().clone();
+        last.filter(|plan| plan.is_for(&view.topology, settings, is_live)).unwrap_or_else(|| {
+            let plan = Arc::new(LayoutPlan::new(&view.topology, settings, is_live));
+            *self.0.layout.lock() = Some(Arc::clone(&plan));
+            plan
+        })
     }
 
     /// Sets the source of the number of nodes that begin the deployment.

@@ -6,7 +6,6 @@ use redoubt_consensus::Standing;
 use redoubt_ha::contact::{Contact, Severed};
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::event::FailoverCause;
-use redoubt_ha::layout::{LayoutPlan, LayoutSettings};
 use redoubt_ha::membership::voters_for_zones;
 use redoubt_ha::node::FailoverCheck;
 pub use redoubt_ha::node::Heard;
@@ -431,14 +430,6 @@ impl View {
         } else {
             Ok(())
         }
-    }
-
-    /// Returns the plan of the cluster's layout, with the nodes that this one has heard as the live ones.
-    #[doc(hidden)]
-    pub fn layout(&self, values: &redoubt_config::Values) -> LayoutPlan<'_> {
-        let (cluster, now) = (&values.ha.cluster, redoubt_consensus::now());
-        let settings = LayoutSettings::new(cluster.copies(), cluster.rebalances, cluster.moves_replicas);
-        LayoutPlan::new(&self.topology, settings, |node| !self.is_down(node, now))
     }
 
     /// True if the slot belongs to this node's shard.

@@ -123,7 +123,7 @@ impl Simulation {
             return;
         }
         let runs = |node| self.machines.iter().any(|one| one.running.is_some() && one.id() == Some(node));
-        let plan = LayoutPlan::new(topology, changes.settings(), runs);
+        let plan = LayoutPlan::new(&topology.clone().into(), changes.settings(), runs);
         let (leaves, is_free) = (plan.leaves(node), plan.needed() == 0);
         match machine {
             _ if !leaves => self.set(DRAIN, Some(&format!("{:016x}", node.0))),
@@ -193,9 +193,11 @@ impl Simulation {
         self.plan.shards == 1
             || (self.oracle.drained.is_none()
                 && !is_stranded
-                && LayoutPlan::new(topology, changes.settings(), |_| true).summary().is_none_or(|text| {
-                    // A shard that an operator has left poor gets no slots.
-                    !topology.pins.replicas.is_empty() && text.contains("has its copies")
-                }))
+                && LayoutPlan::new(&topology.clone().into(), changes.settings(), |_| true)
+                    .summary()
+                    .is_none_or(|text| {
+                        // A shard that an operator has left poor gets no slots.
+                        !topology.pins.replicas.is_empty() && text.contains("has its copies")
+                    }))
     }
 }

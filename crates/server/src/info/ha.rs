@@ -6,7 +6,7 @@ use redoubt_ha::ControlFormat;
 use redoubt_ha::NodeId;
 use redoubt_ha::contact::ContactFault;
 use redoubt_ha::spread;
-use redoubt_node::{NodeMeasures, Role, View};
+use redoubt_node::{Ha, NodeMeasures, Role, View};
 use redoubt_os::page::InfoPage;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -72,13 +72,13 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     print_forwarding(shared, page);
     page.field("ha_slots_leaving", shared.jobs.leaving());
     page.field("ha_slots_lacking_bytes", shared.jobs.lacking_bytes());
-    print_layout(shared, &view, page);
+    print_layout(shared, ha, &view, page);
     print_members(&view, &measures, page);
 }
 
 /// Prints the plan of the layout, and the number of leaving nodes that cannot be stopped yet.
-fn print_layout(shared: &Shared, view: &View, page: &mut InfoPage) {
-    let plan = view.layout(&shared.values());
+fn print_layout(shared: &Shared, ha: &Ha, view: &View, page: &mut InfoPage) {
+    let plan = ha.layout(view, &shared.values());
     let draining = match plan.needed() {
         // Stopping voters could end the majority. A Raft leader of an earlier version leaves some of them their votes.
         0 if view.topology.format >= ControlFormat::V3 => {
@@ -87,6 +87,19 @@ fn print_layout(shared: &Shared, view: &View, page: &mut InfoPage) {
         needed => needed,
     };
     page.field("ha_nodes_draining", draining);
+    if view.topology.shard_count() == 0 {
+        page.field("ha_layout_manual", 1);
+    }
+    if view.topology.kept_shards > 0 {
+        page.field("ha_layout_shards_min", view.topology.kept_shards);
+    }
+    // A node without a majority takes the others for dead, and its topology may be old.
+    if view.is_cut_off {
+        if plan.drains() {
+            page.field("ha_layout_obstacle", "this node cannot reach a majority");
+        }
+        return;
+    }
     let texts = [
         ("ha_layout_plan", plan.summary()),
         ("ha_layout_obstacle", plan.obstacle().or_else(|| shared.jobs.hindrance())),

@@ -41,7 +41,7 @@ fn follow(
             return Ok(DrainEnd::Refused(own.into()));
         }
         // Later plans compare with layouts that are on their way. Only a lack of memory shows late.
-        let is_short = !shortfall.is_empty() && (last_clear.is_none() || shortfall.ends_with("lack memory"));
+        let is_short = !shortfall.is_empty() && (last_clear.is_none() || info.has("ha_layout_shards_min"));
         if is_short && !options.force && !node.down {
             return Ok(DrainEnd::Refused(format!(
                 "without {}, {shortfall}. Add a node first, or give --force",
@@ -129,13 +129,14 @@ pub(super) fn stop_when_drained(
 /// Has a cluster that forms by itself restore the copy that a dead node held, as far as it can. One that returns meanwhile is stopped.
 pub(super) fn make_up_for(options: &RemoveOptions, node: &NodeStatus) -> Result<(), ToolError> {
     let connect = || options.node.connect();
-    let members = connect()?.info("ha")?.members();
+    let info = connect()?.info("ha")?;
+    let members = info.members();
     let build = |member: &NodeStatus| {
         Some(options.node.connect_to(member).ok()?.info("server").ok()?.get("redis_build_id").to_owned())
     };
     // During an upgrade the Raft leader may not take the steps of the plan.
     let builds = BTreeSet::from_iter(members.iter().filter(|member| !member.down).map(build));
-    if builds.len() > 1 || connect()?.setting("ha-peers")?.is_empty() {
+    if builds.len() > 1 || info.has("ha_layout_manual") {
         return Ok(());
     }
     // Earlier versions have no plan, and may wait for a dead node for ever.

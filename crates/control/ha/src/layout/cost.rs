@@ -2,7 +2,7 @@
 
 use super::MoveAim;
 use super::draft::{DraftShard, LayoutDraft};
-use super::protection::{COPY_MEASURES, MEASURES, Protection};
+use super::protection::{COPY_MEASURES, MEASURES, Protection, SUCCESSOR};
 
 /// The faults of a layout, or their change. The order of the fields is that of their importance.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,11 +52,13 @@ impl LayoutCost {
 
     /// Returns the part of a shard's protection that this gain is not worth.
     pub(super) fn untouchable(self, own: Protection) -> Protection {
+        let Protection { takes_writes, copies, .. } = own;
         match self.first_measure() {
-            Some(..COPY_MEASURES) => Protection::default(),
+            Some(..SUCCESSOR) => Protection::default(),
+            Some(SUCCESSOR) => Protection { takes_writes, copies, ..Protection::default() },
             // A node without a shard has to go somewhere, also where it is a third copy.
             gain if self.homeless < 0 || gain.is_some_and(|measure| measure < MEASURES - 1) => {
-                Protection { survives_zone: false, zones: 0, ..own }
+                Protection { survives_zone: false, zones: own.zones.min(2), ..own }
             }
             _ => own,
         }
@@ -75,7 +77,7 @@ impl LayoutCost {
     }
 }
 
-impl LayoutDraft<'_> {
+impl LayoutDraft {
     /// Returns a shard's part of the cost.
     pub(super) fn cost_of(&self, shard: &DraftShard, moves_slots: bool) -> LayoutCost {
         if shard.ends {

@@ -5,6 +5,7 @@ use super::protection::{NodeKind, Protection, ProtectionScale};
 use crate::ids::{NodeId, ShardId};
 use crate::topology::{MIN_REPLICAS, Topology};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// A member that holds a copy, or is to.
 #[derive(Debug, Clone, Copy)]
@@ -32,12 +33,14 @@ pub(super) struct DraftShard {
     pub(super) ends: bool,
     /// True if the plan begins it.
     pub(super) is_new: bool,
+    /// The least protection with which a move has left it.
+    pub(super) lowest: Option<Protection>,
 }
 
 /// A layout, with the steps that have led to it from the topology.
 #[derive(Debug, Clone)]
-pub(super) struct LayoutDraft<'t> {
-    pub(super) topology: &'t Topology,
+pub(super) struct LayoutDraft {
+    pub(super) topology: Arc<Topology>,
     pub(super) scale: ProtectionScale,
     pub(super) nodes: Vec<DraftNode>,
     pub(super) shards: Vec<DraftShard>,
@@ -47,19 +50,19 @@ pub(super) struct LayoutDraft<'t> {
     pub(super) copies_min: usize,
     pub(super) steps: Vec<LayoutStep>,
     /// True if slots have to pass through a shard that is less spread than both their first and their last one.
-    pub(super) has_weak_phase: bool,
+    pub(super) has_weak_targets: bool,
     /// The work that searches have spent on chains of several moves.
     pub(super) long_tries: usize,
 }
 
-impl<'t> LayoutDraft<'t> {
+impl LayoutDraft {
     /// Returns the present layout. A shard is to have `copies`, or as many as `min-replicas-to-write` needs.
     pub(super) fn new(
-        topology: &'t Topology,
+        topology: &Arc<Topology>,
         leaving: &BTreeSet<NodeId>,
         copies: usize,
         is_live: &dyn Fn(NodeId) -> bool,
-    ) -> LayoutDraft<'t> {
+    ) -> LayoutDraft {
         let (mut shards, mut homes) = (BTreeMap::new(), BTreeMap::new());
         for (&id, shard) in &topology.shards {
             shards.insert(id, DraftShard { id, ..DraftShard::default() });
@@ -102,14 +105,14 @@ impl<'t> LayoutDraft<'t> {
             shards.into_values().filter(exists).collect(),
         );
         LayoutDraft {
-            topology,
+            topology: Arc::clone(topology),
             scale,
             nodes,
             shards,
             unplaced,
             copies_min: copies,
             steps: Vec::new(),
-            has_weak_phase: false,
+            has_weak_targets: false,
             long_tries: 0,
         }
     }
@@ -172,6 +175,16 @@ impl<'t> LayoutDraft<'t> {
     pub(super) fn weakest(&self) -> Protection {
         let full = self.shards.iter().filter(|shard| shard.slots > 0);
         full.map(|shard| self.present(shard)).fold(self.scale.full, Protection::common)
+    }
+
+    /// True if a shard gives up something for another's greater need, and gets it back later on the way to `end`. Whether writes
+    /// survive a zone is left out, since they cannot while a shard passes through three copies.
+    pub(super) fn lends_on_the_way_to(&self, end: &LayoutDraft) -> bool {
+        end.kept().filter(|shard| shard.slots > 0).any(|last| {
+            let first = self.shard(last.id).map(|first| self.present(first)).unwrap_or_default();
+            let due = Protection { survives_zone: false, ..first.common(end.lasting(last)) };
+            last.lowest.is_some_and(|lowest| !lowest.covers(due))
+        })
     }
 
     /// Returns the nodes that a shard's primary can hand over to, the best first.

@@ -1,10 +1,11 @@
 //! The final layout of a cluster, and the steps towards it (docs/decisions/0061-layout-plan.md).
 //!
-//! [`LayoutPlan::new`] is a function of the topology, three settings and the live nodes. Nobody stores a plan: each node derives it
-//! again when it acts or reports. The Raft leader moves the replicas, and each primary its own slots and role.
+//! [`LayoutPlan::new`] is a function of the topology, three settings and the live nodes. Each node derives it again
+//! when one of them has changed. The Raft leader moves the replicas, and each primary its own slots and role.
 
 mod cost;
 mod draft;
+mod improve;
 mod moves;
 mod orphans;
 mod protection;
@@ -19,13 +20,14 @@ pub(crate) use orphans::replica_for_orphan;
 use crate::ids::{NodeId, ShardId};
 use crate::placement::{SlotTransfer, even_out};
 use crate::spread::primary_move;
-use crate::topology::{Shard, Topology};
+use crate::topology::Topology;
 use draft::{DraftShard, LayoutDraft};
 use shards::DrainObstacle;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The settings of a layout that the topology does not have.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LayoutSettings {
     /// `cluster-replicas-per-shard`, and the primary.
@@ -68,22 +70,22 @@ pub(crate) enum LayoutStep {
 
 /// The final layout of a cluster with the steps that lead to it, or the reason why there is none.
 #[derive(Debug)]
-pub struct LayoutPlan<'t> {
+pub struct LayoutPlan {
     settings: LayoutSettings,
     leaving: BTreeSet<NodeId>,
-    start: LayoutDraft<'t>,
-    end: LayoutDraft<'t>,
+    start: LayoutDraft,
+    end: LayoutDraft,
     obstacle: Option<DrainObstacle>,
 }
 
-impl<'t> LayoutPlan<'t> {
+impl LayoutPlan {
     /// Plans the layout.
     #[must_use]
     pub fn new(
-        topology: &'t Topology,
+        topology: &Arc<Topology>,
         settings: LayoutSettings,
         is_live: impl Fn(NodeId) -> bool,
-    ) -> LayoutPlan<'t> {
+    ) -> LayoutPlan {
         let (leaving, is_automatic) = (topology.draining(), topology.shard_count() > 0);
         let drains = !leaving.is_empty() && !topology.slots.is_empty();
         let copies = if drains && !has_replicas(topology, &leaving) { 1 } else { settings.copies };
@@ -110,6 +112,28 @@ impl<'t> LayoutPlan<'t> {
             (start.clone(), None)
         };
         LayoutPlan { settings, leaving, start, end, obstacle }
+    }
+
+    /// True if [`LayoutPlan::new`] would return this plan again.
+    pub fn is_for(
+        &self,
+        topology: &Arc<Topology>,
+        settings: LayoutSettings,
+        is_live: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        Arc::ptr_eq(topology, &self.start.topology)
+            && settings == self.settings
+            && self.start.nodes.iter().all(|node| node.is_live == is_live(node.id))
+    }
+
+    /// True if some slots are for a while less protected than both now and in the end.
+    fn has_weak_phase(&self) -> bool {
+        self.end.has_weak_targets || self.start.lends_on_the_way_to(&self.end)
+    }
+
+    /// Returns the topology from which the plan begins.
+    pub(crate) fn topology(&self) -> &Topology {
+        &self.start.topology
     }
 
     /// True if nodes are to leave.
@@ -198,7 +222,7 @@ impl<'t> LayoutPlan<'t> {
         if !self.drains() && !self.settings.rebalances {
             return Vec::new();
         }
-        let mut all = even_out(self.start.topology, &ending);
+        let mut all = even_out(&self.start.topology, &ending);
         all.retain(|(_, from, _)| !self.drains() || ending.contains(from));
         all
     }
@@ -214,7 +238,7 @@ impl<'t> LayoutPlan<'t> {
         let (offered, due) =
             (self.start.offered(target), self.start.present(source).common(self.end.lasting(end)));
         let is_next = matches!(self.steps().first(), Some(&LayoutStep::Empty(shard)) if shard == from);
-        let may_be_weak = self.end.has_weak_phase && is_next && offered.copies >= due.copies;
+        let may_be_weak = self.end.has_weak_targets && is_next && offered.copies >= due.copies;
         source.primary.is_some()
             && in_sync.takes_writes
             && offered.takes_writes
@@ -278,14 +302,15 @@ impl<'t> LayoutPlan<'t> {
     }
 }
 
-/// False if a drain is not to merge shards for the sake of replicas, because the cluster runs without. In one that is made by hand the
-/// shards that no node leaves decide that, since the others may have a second node only to replace the first.
+/// False if a drain is not to merge shards for the sake of replicas, because the cluster runs without. In one that is made by hand a
+/// shard may have a second node only to replace the first. So a third of the shards need two that stay.
 fn has_replicas(topology: &Topology, leaving: &BTreeSet<NodeId>) -> bool {
-    let is_replicated = |shard: &&Shard| topology.counted(shard).count() > 1;
-    let full = topology.shards.iter().filter(|(id, _)| topology.has_slots(**id)).map(|(_, shard)| shard);
-    let untouched = full.filter(|shard| topology.shard_count() == 0 && shard.replicas.is_disjoint(leaving));
-    topology.shards.values().any(|shard| is_replicated(&shard))
-        && 2 * untouched.clone().filter(is_replicated).count() >= untouched.count()
+    if topology.shard_count() > 0 {
+        return topology.shards.values().any(|shard| topology.counted(shard).count() > 1);
+    }
+    let full = topology.shards.iter().filter(|(id, _)| topology.has_slots(**id));
+    let counts = full.map(|(_, shard)| shard.replicas.difference(leaving).count()).filter(|count| *count > 0);
+    3 * counts.clone().filter(|count| *count > 1).count() >= counts.count()
 }
 
 /// Chooses a shard for each of these new members, unless it comes with the shard that it belongs in.
@@ -308,6 +333,6 @@ pub(crate) fn place(
     placed.iter().for_each(|(id, node)| _ = ahead.shard_mut(*id).replicas.insert(*node));
     let has_arrived = |node| arrivals.iter().any(|(new, _)| *new == node);
     let counts = |node| has_arrived(node) || (is_live(node) && topology.shard_of(node).is_some());
-    placed.extend(LayoutPlan::new(&ahead, settings, counts).placements());
+    placed.extend(LayoutPlan::new(&Arc::new(ahead), settings, counts).placements());
     placed
 }

@@ -16,14 +16,14 @@ pub(super) struct SearchLimits {
 }
 
 /// The move of a node between two shards, all by their indexes. A node without a shard comes from `None`.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct DraftMove {
     pub(super) node: usize,
     pub(super) from: Option<usize>,
     pub(super) to: usize,
 }
 
-impl LayoutDraft<'_> {
+impl LayoutDraft {
     /// True if the check of automatic steps lets a node leave its shard, and the limits do.
     pub(super) fn may_leave(&self, node: usize, shard: &DraftShard, limits: SearchLimits) -> bool {
         let DraftNode { id, is_new, is_pinned, .. } = self.nodes[node];
@@ -92,6 +92,10 @@ impl LayoutDraft<'_> {
             self.replace_primary(from, aim);
         }
         self.shift(node, from, Some(to));
+        if let Some(from) = from.filter(|_| !self.nodes[node].is_new) {
+            let (left, lowest) = (self.present(&self.shards[from]), &mut self.shards[from].lowest);
+            *lowest = Some(lowest.map_or(left, |lowest| lowest.common(left)));
+        }
         if self.shards[to].is_new {
             self.shards[to].primary.get_or_insert(node);
         }

@@ -6,11 +6,12 @@ use super::moves::SearchLimits;
 use crate::ids::{NodeId, SetVersion, ShardId};
 use crate::topology::Topology;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Chooses a replica and its new shard. It comes from the shard with most replicas in sync, if that has more than `barrier`. A primary
 /// that never had one gets none.
 pub(crate) fn replica_for_orphan(
-    topology: &Topology,
+    topology: &Arc<Topology>,
     is_live: &dyn Fn(NodeId) -> bool,
     barrier: usize,
 ) -> Option<(NodeId, ShardId)> {

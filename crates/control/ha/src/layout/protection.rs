@@ -28,6 +28,8 @@ pub(super) struct Protection {
 
 /// The number of respects in which a `Protection` can fall short.
 pub(super) const MEASURES: usize = 7;
+/// The index of the nodes that may lead among them.
+pub(super) const SUCCESSOR: usize = 2;
 /// The number of those that are not about zones.
 pub(super) const COPY_MEASURES: usize = 4;
 

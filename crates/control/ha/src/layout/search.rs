@@ -1,8 +1,6 @@
-//! The search for moves of replicas that improve a draft.
+//! The search for the best improvement of a draft.
 //!
 //! An improvement is a chain: a node that its shard can spare goes to another shard, which may then spare one of its own, and so on.
-//! The best chain is applied until none is left. A chain ends in a better layout than any of its middles, so a plan that is derived
-//! again after each move does not turn back.
 
 use super::MoveAim;
 use super::cost::LayoutCost;
@@ -18,11 +16,8 @@ const ALIKE_MAX: usize = 3;
 /// Chains of one length times shards that are tried at most, and the chains that are tried in any case.
 const TRIES_MAX: usize = 600;
 const WIDTH_MIN: usize = 12;
-/// Tries of longer chains in one draft, after which only single moves are tried. The first steps, which are the ones that are taken, get
-/// the whole search. A plan runs on the Raft leader's control thread.
-const LONG_TRIES_MAX: usize = 6000;
 /// Most moves in a chain. The enumeration of small clusters finds no use for more.
-const CHAIN_MAX: usize = 4;
+pub(super) const CHAIN_MAX: usize = 4;
 
 /// A chain whose last node has left its shard and has no other yet.
 #[derive(Debug, Clone)]
@@ -39,35 +34,9 @@ struct OpenChain {
 /// pinned node, and moves the newest nodes.
 type ChainRank = (LayoutCost, usize, usize, Reverse<usize>);
 
-impl LayoutDraft<'_> {
-    /// Applies the best chain until there is none. Those that only even things out are slow to find and are taken one by one.
-    pub(super) fn improve(&mut self, limits: SearchLimits) {
-        while let Some(((change, ..), moves)) = self.next_chain(limits) {
-            let aim = change.aim().expect("only improvements are kept");
-            let count = self.steps.len();
-            moves.into_iter().for_each(|one| self.carry_out(one, aim));
-            if aim == MoveAim::Evenness && self.steps.len() > count {
-                break;
-            }
-        }
-    }
-
-    /// Returns the best chain, unless it begins with a handover that the next plan would take back.
-    fn next_chain(&mut self, limits: SearchLimits) -> Option<(ChainRank, Vec<DraftMove>)> {
-        let handover = |draft: &Self, DraftMove { node, from, .. }: DraftMove| {
-            from.filter(|from| draft.shards[*from].primary == Some(node) && !draft.shards[*from].ends)
-        };
-        let best = self.best_chain(limits)?;
-        let Some(shard) = handover(self, best.1[0]) else { return Some(best) };
-        let mut after = self.clone();
-        after.replace_primary(shard, MoveAim::Copies);
-        match after.best_chain(limits).and_then(|(_, moves)| handover(&after, moves[0])) {
-            Some(_) => self.best_chain(SearchLimits { hands_over: false, ..limits }),
-            None => Some(best),
-        }
-    }
-
-    fn is_homeless(&self, node: usize, from: Option<usize>) -> bool {
+impl LayoutDraft {
+    /// True if a node needs another shard.
+    pub(super) fn is_homeless(&self, node: usize, from: Option<usize>) -> bool {
         from.map(|from| &self.shards[from])
             .is_none_or(|shard| shard.ends && shard.slots == 0 && self.nodes[node].kind.stays)
     }
@@ -146,16 +115,22 @@ impl LayoutDraft<'_> {
         Some(OpenChain { moves: chain.moves.clone(), node, from: Some(from), change, debtor })
     }
 
-    fn best_chain(&mut self, limits: SearchLimits) -> Option<(ChainRank, Vec<DraftMove>)> {
+    /// Returns the best chain of up to `length_max` moves that begins with none of the `barred` ones, and its change of the cost.
+    pub(super) fn best_chain(
+        &mut self,
+        limits: SearchLimits,
+        length_max: usize,
+        barred: &[DraftMove],
+    ) -> Option<(LayoutCost, Vec<DraftMove>)> {
         let moves_slots = self.sources().next().is_some();
         let (mut open, mut best) =
             (self.beginnings(limits, moves_slots), None::<(ChainRank, Vec<DraftMove>)>);
-        let is_spent = self.long_tries > LONG_TRIES_MAX;
-        for length in 1..=CHAIN_MAX {
+        for length in 1..=length_max {
             self.narrow(&mut open);
             let mut arrived = Vec::new();
             for chain in &open {
-                for (change, last) in self.arrivals(chain, moves_slots) {
+                let arrivals = self.arrivals(chain, moves_slots).into_iter();
+                for (change, last) in arrivals.filter(|(_, last)| length > 1 || !barred.contains(last)) {
                     let is_wanted = match change.aim() {
                         _ if change.homeless < 0 => true,
                         _ if moves_slots => change.present < [0; MEASURES],
@@ -177,7 +152,7 @@ impl LayoutDraft<'_> {
             self.long_tries += if length > 1 { arrived.len() } else { 0 };
             let is_settled =
                 |(_, moves): &(ChainRank, Vec<DraftMove>)| length == 1 && self.is_plain_gain(moves[0]);
-            if length == CHAIN_MAX || is_spent || best.as_ref().is_some_and(is_settled) {
+            if length == length_max || best.as_ref().is_some_and(is_settled) {
                 break;
             }
             let longer = arrived.into_iter().flat_map(|(chain, change, last)| {
@@ -186,7 +161,7 @@ impl LayoutDraft<'_> {
             });
             open = longer.collect();
         }
-        best
+        best.map(|((change, ..), moves)| (change, moves))
     }
 
     /// Keeps the best few of the chains that can end alike.

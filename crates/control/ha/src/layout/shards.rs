@@ -29,9 +29,9 @@ pub(super) enum DrainObstacle {
     NoSafeSteps,
 }
 
-impl<'t> LayoutDraft<'t> {
+impl LayoutDraft {
     /// Returns the final layout of a cluster that keeps all its nodes.
-    pub(super) fn grown(&self, settings: LayoutSettings) -> LayoutDraft<'t> {
+    pub(super) fn grown(&self, settings: LayoutSettings) -> LayoutDraft {
         let aim = if self.nodes.iter().all(|node| node.is_live) { MoveAim::Evenness } else { MoveAim::Zones };
         let aim = settings.moves_replicas.then_some(aim);
         let limits = SearchLimits { aim, hands_over: settings.rebalances, keeps_pins: true };
@@ -70,7 +70,7 @@ impl<'t> LayoutDraft<'t> {
     }
 
     /// Returns the best layout with so many shards beside those that have slots. The most complete ones without slots come first.
-    fn with_further_shards(&self, count: usize, limits: SearchLimits) -> LayoutDraft<'t> {
+    fn with_further_shards(&self, count: usize, limits: SearchLimits) -> LayoutDraft {
         let mut draft = LayoutDraft { long_tries: 0, ..self.clone() };
         let shards = count + self.shards.iter().filter(|shard| shard.slots > 0).count();
         // If the members are too few for all copies, no shard keeps more than its share beside one that has a single copy.
@@ -93,13 +93,19 @@ impl<'t> LayoutDraft<'t> {
         &self,
         least: usize,
         aim: MoveAim,
-    ) -> Result<LayoutDraft<'t>, (DrainObstacle, Box<LayoutDraft<'t>>)> {
+    ) -> Result<LayoutDraft, (DrainObstacle, Box<LayoutDraft>)> {
         let limits = SearchLimits { aim: Some(aim), hands_over: true, keeps_pins: false };
         let (staying, full) =
             (self.staying().count(), self.shards.iter().filter(|shard| shard.slots > 0).count());
         let (needed, least) = (self.scale.min_replicas.unwrap_or(0) + 1, least.clamp(1, full.max(1)));
         let leaders = self.staying().filter(|node| node.kind.may_lead).count();
-        let most = (staying / self.scale.full.copies).min(full).min(leaders).max(least);
+        let is_untouched = |shard: &&DraftShard| {
+            shard.slots > 0 && shard.live.iter().chain(&shard.dead).all(|node| self.nodes[*node].kind.stays)
+        };
+        // An operator's own shards are not merged for the sake of copies, beyond those that nodes leave.
+        let untouched = self.shards.iter().filter(is_untouched).filter(|_| self.topology.shard_count() == 0);
+        let most =
+            (staying / self.scale.full.copies).max(untouched.count()).min(full).min(leaders).max(least);
         // A large cluster does not try each number.
         let counts =
             std::iter::successors(Some(most), |count| (*count > least).then(|| (count * 3 / 4).max(least)));
@@ -126,7 +132,7 @@ impl<'t> LayoutDraft<'t> {
     }
 
     /// Returns the dead node or the shard without a primary that keeps the cluster from reaching `end`.
-    fn failure_in_the_way(&self, end: &LayoutDraft<'_>, is_safe: bool) -> Option<DrainObstacle> {
+    fn failure_in_the_way(&self, end: &LayoutDraft, is_safe: bool) -> Option<DrainObstacle> {
         let moves_slots = end.steps.iter().any(|step| matches!(step, LayoutStep::Empty(_)));
         let is_needed = |shard: &&DraftShard| {
             let is_left = shard.live.iter().chain(&shard.dead).any(|node| !self.nodes[*node].kind.stays);
@@ -140,7 +146,7 @@ impl<'t> LayoutDraft<'t> {
     }
 
     /// Returns the present layout, in which all but so many of the shards that have slots are to end.
-    fn keeping(&self, count: usize) -> LayoutDraft<'t> {
+    fn keeping(&self, count: usize) -> LayoutDraft {
         let mut draft = self.clone();
         draft.copies_min = (self.staying().count() / count).clamp(1, self.scale.full.copies);
         let mut ranked = Vec::from_iter(draft.shards.iter_mut());
@@ -162,7 +168,7 @@ impl<'t> LayoutDraft<'t> {
     }
 
     /// Returns the best layout with so many of the shards that have slots, and true if it is safe to reach and to keep.
-    fn with_shards(&self, count: usize, limits: SearchLimits) -> (LayoutDraft<'t>, bool) {
+    fn with_shards(&self, count: usize, limits: SearchLimits) -> (LayoutDraft, bool) {
         let mut draft = self.keeping(count);
         // Shards that are short of copies have no node to lend for the sake of zones.
         let is_short = draft.copies_min < self.scale.full.copies;
@@ -194,7 +200,7 @@ impl<'t> LayoutDraft<'t> {
             left.for_each(|node| draft.clear_out(node, at, MoveAim::Copies));
         }
         let least = Protection { takes_writes: true, copies: draft.copies_min, ..Protection::default() };
-        let (mut is_safe, mut has_weak_phase) = (true, false);
+        let (mut is_safe, mut has_weak_targets) = (true, false);
         for (at, shard) in draft.kept().enumerate() {
             let (lasting, had) = (draft.lasting(shard), self.shard(shard.id).map(|own| self.present(own)));
             is_safe &= lasting.covers(had.unwrap_or_default().common(least));
@@ -202,9 +208,9 @@ impl<'t> LayoutDraft<'t> {
                 is_safe &= offers[at].copies >= counted[id].copies.min(draft.copies_min);
                 is_safe &= offers[at].stored >= counted[id].stored.min(draft.copies_min);
                 is_safe &= offers[at].takes_writes && offers[at].common(lasting).covers(source.common(least));
-                has_weak_phase |= !offers[at].covers(source.common(lasting));
+                has_weak_targets |= !offers[at].covers(source.common(lasting));
             }
         }
-        (LayoutDraft { has_weak_phase, ..draft }, is_safe)
+        (LayoutDraft { has_weak_targets, ..draft }, is_safe)
     }
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 /// Most steps that a summary names.
 const NAMED_MAX: usize = 4;
 
-impl LayoutPlan<'_> {
+impl LayoutPlan {
     fn name(&self, node: NodeId) -> String {
         self.start.topology.members[&node].announcement.clients.clone()
     }
@@ -55,7 +55,7 @@ impl LayoutPlan<'_> {
 
     /// Returns the condition that holds up the next step.
     fn wait(&self) -> Option<String> {
-        let (topology, in_sync) = (self.start.topology, |node| format!("{} is in sync", self.name(node)));
+        let (topology, in_sync) = (self.topology(), |node| format!("{} is in sync", self.name(node)));
         if let Some(node) = self.awaited() {
             return Some(in_sync(node));
         }
@@ -110,7 +110,7 @@ impl LayoutPlan<'_> {
                 format!("fewer than {shards} shards lack memory, and the remaining nodes cannot form so many")
             }
             DrainObstacle::NoSafeSteps => {
-                "slots would have to go to a shard with too few copies. Add a node first".into()
+                "slots would have to go to a shard with too few copies, or too few with persistence. Add a node first".into()
             }
         })
     }
@@ -119,7 +119,7 @@ impl LayoutPlan<'_> {
     /// nodes could give.
     #[must_use]
     pub fn shortfall(&self) -> Option<String> {
-        let topology = self.start.topology;
+        let topology = self.topology();
         if self.obstacle.is_some() || !(self.drains() || topology.shard_count() > 1) {
             return None;
         }
@@ -164,8 +164,8 @@ impl LayoutPlan<'_> {
         };
         let growth =
             || format!("another shard would be worse protected than these, with nodes in {zones} zones");
-        let phase = || "some slots are less protected while they move".to_owned();
+        let phase = || "some slots are less protected on the way".to_owned();
         let lack = self.end.kept().find_map(lack).map(|lack| lack + memory);
-        lack.or_else(|| self.end.has_weak_phase.then(phase)).or_else(|| could_grow.then(growth))
+        lack.or_else(|| self.has_weak_phase().then(phase)).or_else(|| could_grow.then(growth))
     }
 }

@@ -17,7 +17,7 @@ pub fn rebalance(context: &Arc<ClusterContext>) {
     if context.core.slots.is_none() {
         return;
     }
-    let plan = view.layout(&context.core.values());
+    let plan = context.ha.layout(&view, &context.core.values());
     log_plan(context, &view, &plan);
     // The memory check starts its migration before it ends, so testing it first cannot miss both.
     if context.core.background.is_busy("slots-room") || context.migrations.are_busy() {
@@ -38,7 +38,7 @@ pub fn rebalance(context: &Arc<ClusterContext>) {
 }
 
 /// Has the Raft leader log the plan whenever it changes.
-fn log_plan(context: &ClusterContext, view: &View, plan: &LayoutPlan<'_>) {
+fn log_plan(context: &ClusterContext, view: &View, plan: &LayoutPlan) {
     let texts = if view.standing.leads {
         [plan.summary(), plan.obstacle(), plan.shortfall()]
     } else {
@@ -60,7 +60,7 @@ fn keep_shards(ha: &Ha, count: usize) {
 
 /// Starts the transfers whose targets have room. If a drain lacks room, it keeps one more shard, as far as its nodes suffice.
 fn start_if_room(context: &Arc<ClusterContext>, view: &View, mut own: Vec<SlotTransfer>) {
-    let (topology, plan, mut lacking) = (&view.topology, view.layout(&context.core.values()), 0);
+    let (topology, plan, mut lacking) = (&view.topology, context.ha.layout(view, &context.core.values()), 0);
     let (all, mut refusal) = (plan.transfers(), None);
     own.retain(|(.., to)| {
         let bytes = super::room::lacking(context, &all, *to).map_err(|why| refusal = Some(why));
@@ -108,12 +108,12 @@ fn start_if_room(context: &Arc<ClusterContext>, view: &View, mut own: Vec<SlotTr
 /// Returns the copies that the slots must have at their target, if the present plan still moves slots between these shards.
 pub(super) fn planned_copies(context: &ClusterContext, from: ShardId, to: ShardId) -> Option<usize> {
     let view = context.ha.view();
-    let plan = view.layout(&context.core.values());
+    let plan = context.ha.layout(&view, &context.core.values());
     plan.goes_on(from, to).then(|| plan.copies())
 }
 
 /// Starts a planned failover of this node's shard if the plan wants another node to lead it.
-fn hand_over_if_due(ha: &Ha, view: &View, plan: &LayoutPlan<'_>, shard: ShardId) {
+fn hand_over_if_due(ha: &Ha, view: &View, plan: &LayoutPlan, shard: ShardId) {
     if let Some(successor) =
         plan.successors(shard).into_iter().find(|node| view.may_fail_over(Some(*node)).is_ok())
     {

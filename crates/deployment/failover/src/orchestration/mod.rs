@@ -197,11 +197,12 @@ impl WorkloadFollower {
     /// A node that runs keeps its copy until it `stops`, because its clients are served until then. Returns true once this node is
     /// forgotten.
     fn take_steps(&self, view: &View, stops: bool) -> bool {
-        let (now, copies) = (redoubt_consensus::now(), self.context.server.values().ha.cluster.copies());
+        let now = redoubt_consensus::now();
         let is_live = |node: NodeId| !view.is_down(node, now);
         for (node, _) in view.topology.departures().filter(|_| !view.is_cut_off && view.standing.settled) {
             let is_me = node == view.me.node;
-            match view.topology.departure_step(node, &view.standing.voters, copies, is_live) {
+            let plan = self.ha().layout(view, &self.context.server.values());
+            match plan.departure_step(node, &view.standing.voters, is_live) {
                 DepartureStep::HandOver(successors) if is_me => {
                     let _ = successors.into_iter().find(|to| self.ha().fail_over(Some(*to)).is_ok());
                 }
@@ -248,7 +249,7 @@ impl WorkloadFollower {
             };
             if complained.elapsed() > COMPLAINT {
                 complained = Instant::now();
-                let plan = view.layout(&self.context.server.values());
+                let plan = self.ha().layout(&view, &self.context.server.values());
                 let detail = plan.obstacle().or_else(|| plan.summary()).map(|text| format!(" ({text})"));
                 tracing::warn!("This node does not stop yet: {why}{}", detail.unwrap_or_default());
             }

@@ -17,6 +17,10 @@ pub(super) struct NodeCase {
     pub(super) never_leads: bool,
     pub(super) leaves: bool,
     pub(super) is_dead: bool,
+    /// True without persistence.
+    pub(super) is_cache: bool,
+    /// True if an operator has chosen its shard, or made it the primary.
+    pub(super) is_pinned: bool,
 }
 
 #[derive(Clone, Default)]
@@ -28,25 +32,30 @@ pub(super) struct ClusterCase {
     pub(super) min_replicas: Option<usize>,
     /// The number of shards that have the memory for all data.
     pub(super) shards_min: usize,
+    /// True for a cluster that was made by hand.
+    pub(super) is_manual: bool,
 }
 
 impl std::fmt::Debug for ClusterCase {
-    /// A node is its zone, as a capital if it leaves, with 0 for that priority and + if it is dead.
+    /// A node is its zone, as a capital if it leaves. 0 is that priority, + dead, ~ without persistence and ! pinned.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let node = |node: &NodeCase| {
             let zone = char::from(if node.leaves { b'A' } else { b'a' } + node.zone);
-            format!(
-                "{zone}{}{}",
-                if node.never_leads { "0" } else { "" },
-                if node.is_dead { "+" } else { "" }
-            )
+            let marks = [
+                (true, zone),
+                (node.never_leads, '0'),
+                (node.is_dead, '+'),
+                (node.is_cache, '~'),
+                (node.is_pinned, '!'),
+            ];
+            String::from_iter(marks.into_iter().filter_map(|(is, mark)| is.then_some(mark)))
         };
         let word = |nodes: &Vec<NodeCase>| String::from_iter(nodes.iter().map(node));
-        let ClusterCase { copies, min_replicas, shards_min, .. } = self;
+        let ClusterCase { copies, min_replicas, shards_min, is_manual, .. } = self;
         let shards = Vec::from_iter(self.shards.iter().map(word)).join(" ");
         write!(
             f,
-            "[{shards}] + [{}], copies {copies}, min {min_replicas:?}, shards {shards_min}",
+            "[{shards}] + [{}], copies {copies}, min {min_replicas:?}, shards {shards_min}, manual {is_manual}",
             word(&self.joining)
         )
     }
@@ -72,8 +81,13 @@ impl ClusterCase {
         for (zone, bits) in
             (0..zones).flat_map(|zone| (0..if may_die { 8 } else { 4 }).map(move |bits| (zone, bits)))
         {
-            let node =
-                NodeCase { zone, never_leads: bits & 1 != 0, leaves: bits & 2 != 0, is_dead: bits & 4 != 0 };
+            let node = NodeCase {
+                zone,
+                never_leads: bits & 1 != 0,
+                leaves: bits & 2 != 0,
+                is_dead: bits & 4 != 0,
+                ..NodeCase::default()
+            };
             let is_next = |nodes: &[NodeCase]| nodes.last().is_none_or(|last| *last <= node);
             if !(self.shards.is_empty() || node.leaves || node.is_dead) && is_next(&self.joining) {
                 self.joining.push(node);
@@ -120,7 +134,9 @@ impl ClusterCase {
         let shards = if is_even { (placed / copies).max(1) } else { rng.usize(1..=placed) };
         let min_replicas = [None, None, None, Some(0), Some(1), Some(copies - 1)][rng.usize(..6)];
         let shards_min = if rng.u8(..4) == 0 { rng.usize(1..=shards) } else { 1 };
+        let (caches, pins) = ([0, 0, 0, 3][rng.usize(..4)], [0, 0, 0, 2][rng.usize(..4)]);
         let mut case = ClusterCase {
+            is_manual: joining == 0 && leavers > 0 && rng.u8(..5) == 0,
             shards: vec![Vec::new(); shards],
             copies,
             min_replicas,
@@ -133,6 +149,8 @@ impl ClusterCase {
                 never_leads: number >= shards && rng.u8(..10) < readers,
                 leaves: number < placed && rng.u8(..10) < leavers,
                 is_dead: number < placed && dead == Some(number),
+                is_cache: rng.u8(..10) < caches,
+                is_pinned: number < placed && rng.u8(..10) < pins,
             };
             let shard = if is_even || number < shards { number % shards } else { rng.usize(..shards) };
             if number < placed { &mut case.shards[shard] } else { &mut case.joining }.push(node);
@@ -148,10 +166,14 @@ impl ClusterCase {
             let announcement =
                 Announcement { clients: format!("n{}", id.0), zone, priority, ..Announcement::default() };
             topology.members.insert(id, TopologyMember { incarnation, announcement });
+            topology.caches.extend(node.is_cache.then_some(id));
         }
         let mut ids = (0..).map(NodeId);
-        for (number, nodes) in (0..).zip(&self.shards) {
-            let (nodes, first) = (Vec::from_iter(ids.by_ref().take(nodes.len())), number * SHARD_SLOTS);
+        for (number, cases) in (0..).zip(&self.shards) {
+            let (nodes, first) = (Vec::from_iter(ids.by_ref().take(cases.len())), number * SHARD_SLOTS);
+            for (at, id) in nodes.iter().enumerate().filter(|(at, _)| cases[*at].is_pinned) {
+                if at == 0 { &mut topology.pins.primaries } else { &mut topology.pins.replicas }.insert(*id);
+            }
             let shard = Shard {
                 epoch: Epoch(1),
                 version: SetVersion(1),
@@ -172,7 +194,8 @@ impl ClusterCase {
         topology
             .settings
             .insert(DRAIN.into(), Vec::from_iter(leaving.map(|(id, _)| format!("{id:016x}"))).join(" "));
-        topology.settings.insert(SHARDS.into(), self.shards.len().min(2).to_string());
+        let shards = if self.is_manual { 0 } else { self.shards.len().min(2) };
+        topology.settings.insert(SHARDS.into(), shards.to_string());
         topology.settings.extend(self.min_replicas.map(|count| (MIN_REPLICAS.into(), count.to_string())));
         topology
     }

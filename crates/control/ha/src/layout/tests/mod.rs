@@ -68,7 +68,9 @@ fn topology_of(shards: &str) -> Topology {
 }
 
 fn steps_of(shards: &str) -> Vec<LayoutStep> {
-    LayoutPlan::new(&topology_of(shards), LayoutSettings::new(2, true, true), |_| true).steps().to_vec()
+    LayoutPlan::new(&topology_of(shards).into(), LayoutSettings::new(2, true, true), |_| true)
+        .steps()
+        .to_vec()
 }
 
 #[test]
@@ -93,7 +95,7 @@ fn a_plan_changes_as_little_as_it_can() {
 #[test]
 fn a_loss_of_protection_is_named_although_another_shard_is_weak_already() {
     let shortfall = |shards| {
-        LayoutPlan::new(&topology_of(shards), LayoutSettings::new(2, true, true), |_| true).shortfall()
+        LayoutPlan::new(&topology_of(shards).into(), LayoutSettings::new(2, true, true), |_| true).shortfall()
     };
     assert!(shortfall("aa ab aaB").is_some_and(|text| text.contains("zones")));
     assert_eq!(shortfall("aa ab abB"), None);
@@ -109,7 +111,9 @@ fn a_drain_keeps_the_shard_with_persistence() {
 
 /// Returns the shards that a drain empties.
 fn emptied(topology: &Topology, dead: Option<u64>) -> Vec<ShardId> {
-    let plan = LayoutPlan::new(topology, LayoutSettings::new(2, true, true), |node| Some(node.0) != dead);
+    let plan = LayoutPlan::new(&topology.clone().into(), LayoutSettings::new(2, true, true), |node| {
+        Some(node.0) != dead
+    });
     plan.end.shards.iter().filter(|shard| shard.ends).map(|shard| shard.id).collect()
 }
 
@@ -120,6 +124,7 @@ fn the_restart_of_a_node_that_stays_does_not_change_which_shards_end() {
         let nodes = Vec::from_iter(case.nodes());
         // Without a dead node the plan may settle for fewer shards.
         if case.joining.is_empty()
+            && !case.is_manual
             && nodes.iter().any(|node| node.leaves)
             && nodes.iter().all(|node| !node.never_leads)
         {

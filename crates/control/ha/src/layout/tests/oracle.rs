@@ -3,8 +3,12 @@
 use super::cases::NodeCase;
 use std::collections::BTreeSet;
 
-/// True or a number for each of: writes work, copies, writes survive a node, data survive a zone, writes survive a zone, zones.
-pub(super) type Survival = [usize; 6];
+/// True or a number for each of: writes work, copies, writes survive a node, data survive a zone, writes survive a zone, zones, copies on disk.
+pub(super) type Survival = [usize; 7];
+/// The index of "writes survive a zone".
+pub(super) const SURVIVES_ZONE: usize = 4;
+/// The index of the copies on disk. No step may lose them, but they do not make one layout better than another.
+pub(super) const STORED: usize = 6;
 
 /// The settings that say which losses a shard should survive.
 #[derive(Debug, Clone, Copy)]
@@ -40,15 +44,17 @@ impl SurvivalOracle {
             (zones.len().min(self.copies).min(self.zones) > 1).into(),
             survives_zone.into(),
             zones.len().min(self.copies).min(self.zones),
+            nodes.iter().filter(|node| !node.is_cache).count().min(self.copies),
         ]
     }
 
-    /// Returns the best survival that all shards have in any roughly even layout to which replicas can move one by one. A shard keeps `least` copies
-    /// and its successor, and on the way no shard gets worse than it is in both layouts.
+    /// Returns the best survival that all shards have in any roughly even layout to which replicas can move one by one. A shard keeps `least` copies,
+    /// also on disk, and its successor, and on the way no shard gets worse than it is in both layouts.
     pub(super) fn reachable(&self, start: &[Vec<NodeCase>], least: usize) -> Survival {
         let each = |layout: &[Vec<NodeCase>]| Vec::from_iter(layout.iter().map(|shard| self.of(shard)));
         let leaders =
             |shard: &[NodeCase]| shard.iter().filter(|node| !node.never_leads).count().min(least).min(2);
+        let stored = |shard: &[NodeCase]| shard.iter().filter(|node| !node.is_cache).count().min(least);
         let (first, mut best) = (each(start), Survival::default());
         let (mut open, mut seen) = (vec![(start.to_vec(), first.clone())], BTreeSet::new());
         while let Some((layout, lowest)) = open.pop() {
@@ -67,8 +73,9 @@ impl SurvivalOracle {
                 let mut next = layout.clone();
                 let node = next[from].remove(at);
                 let keeps_writes = self.of(&next[from])[0] >= self.of(&layout[from])[0];
-                if next[from].len() >= least && leaders(&next[from]) == leaders(&layout[from]) && keeps_writes
-                {
+                let keeps_roles = leaders(&next[from]) == leaders(&layout[from])
+                    && stored(&next[from]) == stored(&layout[from]);
+                if next[from].len() >= least && keeps_roles && keeps_writes {
                     next[to].push(node);
                     next[to].sort();
                     let lowest = Vec::from_iter(

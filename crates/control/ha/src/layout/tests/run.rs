@@ -1,7 +1,7 @@
 //! One cluster follows its plan to the end, as the Raft leader, the primaries and `remove-node` would have it.
 
 use super::cases::{ClusterCase, NodeCase};
-use super::oracle::{Survival, SurvivalOracle, common};
+use super::oracle::{STORED, SURVIVES_ZONE, Survival, SurvivalOracle, common};
 use crate::automatic::AutomaticStep;
 use crate::draining::DRAIN;
 use crate::entry::{ShardChange, TopologyEntry};
@@ -10,10 +10,12 @@ use crate::fact::Fact;
 use crate::ids::{NodeId, Process, ShardId};
 use crate::layout::shards::DrainObstacle;
 use crate::layout::{LayoutPlan, LayoutSettings, LayoutStep};
+use crate::pins::OperatorPins;
 use crate::rules::SafetyRules;
 use crate::slot_move::{MoveCause, MoveProposal, SlotMove};
 use crate::topology::{Shard, Topology};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// An event that the plan has not foreseen.
 #[derive(Debug, Clone, Copy)]
@@ -25,20 +27,22 @@ pub(super) enum Interruption {
 pub(super) struct ClusterRun<'c> {
     case: &'c ClusterCase,
     nodes: Vec<NodeCase>,
-    topology: Topology,
+    topology: Arc<Topology>,
     /// The entries so far, for the message of a failure.
     history: Vec<String>,
-    /// For the start and each step since the last interruption, the live nodes that have each slot.
-    holders: Vec<Vec<Vec<NodeCase>>>,
+    /// For the start and each step since the last interruption, the shard of each slot with its live nodes.
+    holders: Vec<Vec<(ShardId, Vec<NodeCase>)>>,
     lacks_memory: bool,
     /// True if a plan has said that slots are less protected on their way, for which `remove-node` needs `--force`.
     was_forced: bool,
+    /// The fewest copies that a plan has kept. A cluster that is made by hand may run without replicas.
+    copies_min: usize,
 }
 
 impl ClusterRun<'_> {
     /// Runs a case and checks its steps and its end. Returns the number of steps.
     pub(super) fn check(case: &ClusterCase, interruption: Option<(usize, Interruption)>) -> usize {
-        let (nodes, topology) = (Vec::from_iter(case.nodes()), case.topology());
+        let (nodes, topology) = (Vec::from_iter(case.nodes()), Arc::new(case.topology()));
         let mut run = ClusterRun {
             case,
             nodes,
@@ -47,6 +51,7 @@ impl ClusterRun<'_> {
             holders: Vec::new(),
             lacks_memory: false,
             was_forced: false,
+            copies_min: usize::MAX,
         };
         for count in 0..100 + 40 * run.nodes.len() {
             match interruption.filter(|(after, _)| *after == count) {
@@ -62,7 +67,6 @@ impl ClusterRun<'_> {
                 run.note_holders();
             }
             run.lose_dead_nodes();
-            run.was_forced |= run.plan().end.has_weak_phase;
             let Some(entry) = run.next_entry().or_else(|| run.next_sync()) else {
                 run.check_end();
                 return count;
@@ -80,7 +84,7 @@ impl ClusterRun<'_> {
         !self.nodes[node.0 as usize].is_dead
     }
 
-    fn plan(&self) -> LayoutPlan<'_> {
+    fn plan(&self) -> LayoutPlan {
         LayoutPlan::new(&self.topology, LayoutSettings::new(self.case.copies, true, true), |node| {
             self.is_live(node)
         })
@@ -111,7 +115,7 @@ impl ClusterRun<'_> {
     }
 
     fn apply(&mut self, entry: TopologyEntry) {
-        let outcome = self.topology.apply(&entry, SafetyRules::default());
+        let outcome = Arc::make_mut(&mut self.topology).apply(&entry, SafetyRules::default());
         let shard = |(id, shard): (&ShardId, &Shard)| {
             let slots = self
                 .topology
@@ -145,7 +149,7 @@ impl ClusterRun<'_> {
     fn note_holders(&mut self) {
         let owners =
             self.topology.slots.iter().flat_map(|range| (range.first..=range.last).map(|_| range.shard));
-        self.holders.push(owners.map(|id| self.holders_of(&self.topology.shards[&id])).collect());
+        self.holders.push(owners.map(|id| (id, self.holders_of(&self.topology.shards[&id]))).collect());
     }
 
     /// Fails dead primaries over, and takes dead replicas out of the in-sync sets, as far as the rules allow.
@@ -161,7 +165,7 @@ impl ClusterRun<'_> {
                 let version = self.topology.shards[&id].version;
                 let entry =
                     self.change(id, ShardChange::Shrink { version, member, why: LeaveReason::Silent });
-                let _ = self.topology.apply(&entry, SafetyRules::default());
+                let _ = Arc::make_mut(&mut self.topology).apply(&entry, SafetyRules::default());
             }
         }
     }
@@ -186,6 +190,15 @@ impl ClusterRun<'_> {
 
     fn next_entry(&mut self) -> Option<TopologyEntry> {
         let (topology, plan) = (&self.topology, self.plan());
+        for step in plan.steps().iter().filter(|_| !plan.drains()) {
+            let moves_pinned = match step {
+                LayoutStep::Move { node, .. } => topology.pins.replicas.contains(node),
+                _ => false,
+            };
+            assert!(!moves_pinned, "{}", self.failure("a pinned node moves"));
+        }
+        self.was_forced |= plan.has_weak_phase();
+        self.copies_min = self.copies_min.min(plan.copies());
         if let Some((shard, node)) = plan.placements().pop() {
             return Some(self.change(shard, ShardChange::AddReplica(node)));
         }
@@ -269,7 +282,8 @@ impl ClusterRun<'_> {
                     !self.is_live(self.topology.shards[&shard].primary.node)
                 }
                 Some(DrainObstacle::NoSafeSteps) => {
-                    self.holders[0].iter().any(|nodes| oracle.of(nodes)[0] == 0)
+                    self.holders[0].iter().any(|(_, nodes)| oracle.of(nodes)[0] == 0)
+                        || self.nodes.iter().any(|node| node.is_cache != self.nodes[0].is_cache)
                 }
                 None => false,
             };
@@ -287,15 +301,22 @@ impl ClusterRun<'_> {
         let shards = BTreeSet::from_iter(self.topology.slots.iter().map(|range| range.shard));
         let shards = Vec::from_iter(shards.iter().map(|id| &self.topology.shards[id]));
         let live = Vec::from_iter(staying.into_iter().filter(|node| !node.is_dead));
-        if live.len() > 9 || shards.iter().any(|shard| !self.is_live(shard.primary.node)) {
+        // What an operator has placed stays, whatever would be better.
+        let is_free = !case.is_manual && self.topology.pins == OperatorPins::default();
+        // The check of an entry may refuse a step while a node is dead, and the plan says so.
+        if !is_free
+            || !plan.steps().is_empty()
+            || live.len() > 9
+            || shards.iter().any(|shard| !self.is_live(shard.primary.node))
+        {
             return;
         }
         let layout = Vec::from_iter(shards.iter().map(|shard| self.holders_of(shard)));
         let end = layout.iter().map(|nodes| oracle.of(nodes)).reduce(common).unwrap();
-        if end < oracle.best(&live, &mut Vec::new(), shards.len()) {
+        if end[..STORED] < oracle.best(&live, &mut Vec::new(), shards.len())[..STORED] {
             let best = oracle.reachable(&layout, plan.copies());
             // If the members are too few, no shard gives up a copy for the sake of zones.
-            let compared = if plan.copies() < oracle.copies { 2 } else { end.len() };
+            let compared = if plan.copies() < oracle.copies { 2 } else { STORED };
             let (end, best) = (&end[..compared], &best[..compared]);
             assert!(
                 end >= best,
@@ -310,26 +331,32 @@ impl ClusterRun<'_> {
     fn check_steps(&self, oracle: &SurvivalOracle) {
         let (first, last) = (&self.holders[0], self.holders.last().unwrap());
         // Members that are too few for all copies are shared out, and it may change which shard is short.
-        let oracle = SurvivalOracle { copies: self.plan().copies().min(oracle.copies), ..*oracle };
-        let lasting = |nodes: &Vec<NodeCase>| {
+        let copies = if self.case.is_manual { self.copies_min } else { self.plan().copies() };
+        let oracle = SurvivalOracle { copies: copies.min(oracle.copies), ..*oracle };
+        let lasting = |(_, nodes): &(ShardId, Vec<NodeCase>)| {
             oracle.of(&Vec::from_iter(nodes.iter().copied().filter(|node| !node.leaves)))
         };
         let [weakest_first, weakest_last] =
             [first, last].map(|all| all.iter().map(lasting).reduce(common).unwrap());
         // For a while a shard may give up its writes after a zone's loss, if the cluster as a whole lacks as much.
-        let may_lend = weakest_first[4] == 0 || weakest_first[..4] < weakest_last[..4];
-        for (slot, (first, last)) in first.iter().zip(last).enumerate() {
+        let may_lend = weakest_first[SURVIVES_ZONE] == 0
+            || weakest_first[..SURVIVES_ZONE] < weakest_last[..SURVIVES_ZONE];
+        let ends = BTreeMap::from_iter(last.iter().map(|(id, nodes)| (id, oracle.of(nodes))));
+        for (slot, ((_, first), (_, last))) in first.iter().zip(last).enumerate() {
             let mut least: Survival = common(oracle.of(first), oracle.of(last));
-            least[4] = if may_lend { 0 } else { least[4] };
+            least[SURVIVES_ZONE] = if may_lend { 0 } else { least[SURVIVES_ZONE] };
             least[2..].iter_mut().filter(|_| self.was_forced).for_each(|measure| *measure = 0);
             for (step, holders) in self.holders.iter().enumerate() {
-                let mut has = oracle.of(&holders[slot]);
+                let (shard, nodes) = &holders[slot];
+                // It is no fault if the slots are evened out later, and this one comes to a better shard than it has left.
+                let (mut has, least) =
+                    (oracle.of(nodes), ends.get(shard).map_or(least, |end| common(least, *end)));
                 // With `auto` a third copy raises the minimum. No shard gets from two to four in another way, and syncs end in any order.
-                let staying = holders[slot].iter().filter(|node| !node.leaves).count();
+                let staying = nodes.iter().filter(|node| !node.leaves).count();
                 if oracle.min_replicas.is_none()
                     && (staying == 3 || (staying > 3 && !self.case.joining.is_empty()))
                 {
-                    has[4] = 1;
+                    has[SURVIVES_ZONE] = 1;
                 }
                 assert!(
                     common(has, least) == least && has[0] >= oracle.of(first)[0],
