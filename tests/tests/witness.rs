@@ -1,6 +1,5 @@
 //! Two servers and a witness, as clients and operators see them. The faults under load are in `e2e`.
 
-use redoubt_tests::TestClient;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::needs;
 use redoubt_tests::node::TestNode;
@@ -66,33 +65,18 @@ fn a_witness_joins_released_servers_and_stays_through_their_upgrade() {
     settle(&deployment);
 }
 
-/// Returns a subscriber of the witness that has got a message. One that came before the witness had dialled the primary is closed.
-fn subscribe(deployment: &TestDeployment, publisher: &mut TestClient) -> TestClient {
-    let mut listening = None;
-    until("a message arrives", || {
-        let mut subscriber = deployment.nodes[WITNESS].client();
-        let calls = [["SUBSCRIBE", "news"], ["SSUBSCRIBE", "shard"], ["PSUBSCRIBE", "__keyspace*"]];
-        let is_subscribed = calls.iter().all(|call| subscriber.call_within(call, PATIENCE).is_ok());
-        publisher.line("PUBLISH news first");
-        listening = (is_subscribed && subscriber.read().is_ok()).then_some(subscriber);
-        listening.is_some()
-    });
-    listening.unwrap()
-}
-
 #[test]
 fn subscribers_of_a_witness_get_messages_and_events_from_each_primary() {
     let mut deployment = start(&[("notify-keyspace-events", "K$")]);
     for _ in 0..2 {
         let primary = deployment.primary();
         let mut publisher = deployment.nodes[primary].client();
-        let mut subscriber = subscribe(&deployment, &mut publisher);
-        until("the subscriber counts, and the witness does not", || {
-            publisher.line("PUBLISH news next").int() == 1
-        });
-        publisher.run_all(&["PUBLISH news last", "SPUBLISH shard second", "SET third 1"]);
-        while !subscriber.read().unwrap().to_string().contains("last") {}
-        for word in ["second", "__keyspace@0__:third"] {
+        let mut subscriber = deployment.nodes[WITNESS].client();
+        subscriber.run_all(&["SUBSCRIBE news", "SSUBSCRIBE shard", "PSUBSCRIBE __keyspace*"]);
+        until("the subscriber counts", || publisher.run("PUBSUB NUMSUB news").list()[1].int() == 1);
+        assert_eq!(publisher.run("PUBLISH news first").int(), 1, "the witness itself does not count");
+        publisher.run_all(&["SPUBLISH shard second", "SET third 1"]);
+        for word in ["first", "second", "__keyspace@0__:third"] {
             assert!(subscriber.read().unwrap().to_string().contains(word), "{word}");
         }
         deployment.nodes[primary].kill();

@@ -485,7 +485,6 @@ async fn control(
     if let Some(node) = &shared.node {
         tasks.spawn(bind_watch::follow_bind(Arc::clone(&shared), listening.subscribe()));
         tasks.spawn(redoubt_forwarding::watch(Arc::clone(&node.forwarding)));
-        tasks.spawn(redoubt_forwarding::witness::tap_primary(Arc::clone(&node.forwarding)));
         tasks.spawn(publish_sentinel_events(Arc::clone(&shared)));
         ha::know_oneself(&node.failover).await;
     }

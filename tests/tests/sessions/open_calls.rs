@@ -213,3 +213,14 @@ fn a_busy_former_primary_holds_back_no_invalidation() {
         assert!(matches!(client.read().unwrap(), TestReply::Push(_)));
     }
 }
+
+#[test]
+fn a_pause_of_one_node_holds_up_no_client_of_another() {
+    let all = TestDeployment::start(3, &[]);
+    let (others, mut client) = (all.others(), all.nodes[all.primary()].client());
+    let mut paused = others[0].client();
+    paused.run("CLIENT PAUSE 300000 ALL");
+    until("the paused node answers", || {
+        client.run("CLIENT LIST").text().contains(&format!("node={}", others[0].address()))
+    });
+}

@@ -2,14 +2,14 @@
 //! (docs/forwarding.md). A connection knows only `Forwarder`.
 //!
 //! - `routing` (pure), `route_call`, `slot_route`: which node runs a call.
-//! - `subscribers`, `witness`: messages and their counts on all nodes.
+//! - `subscribers`: the counts of subscribers on all nodes.
 //! - `forwarder`, `sending`: what becomes of one client's requests and replies.
 //! - `upstream`: its sessions on other nodes, with the session's `state` on them.
 //! - `queue`: requests and replies on their way, and what a lost primary means for them; pure.
 //! - `action`: where requests go now; pure.
 //! - `lanes`: requests for several shards at once, in a cluster.
-//! - `spread`, `split`, `all_shards`, `merge`: a call that several shards run, and its one reply; pure.
-//! - `listening`: the calls, messages and changed keys of other nodes, for clients that see one server.
+//! - `spread`, `split`, `all_shards`, `scan`, `merge`: a call that several shards run, and its one reply; pure.
+//! - `listening`: the calls, messages and changed keys of other nodes, for clients that see one server and those of a witness.
 //! - `link`, `links`: the sessions of a worker's clients in one socket. `legacy` has what nodes of bfea3006 need.
 //! - `sent_calls`, `inquiry`, `served`: the outcomes of the calls of a lost session.
 //! - `blocked`: the deadline of a call that moves. `outage`: the clients of a node without a primary.
@@ -36,6 +36,7 @@ mod queue;
 pub mod redirects;
 mod route_call;
 mod routing;
+mod scan;
 mod sending;
 mod sent_calls;
 mod served;

@@ -1,4 +1,5 @@
 //! Brings the calls, messages and changed keys of other nodes to the clients that see one server (docs/decisions/0056-one-server.md).
+//! A witness gets no replication stream, so all its subscribers get their messages in this way.
 //!
 //! This node listens only while it has such clients. A client's subscription is confirmed once nothing can be missing, and the client
 //! is closed as soon as a message may be. For a missing invalidation, that of all keys will do.
@@ -9,9 +10,10 @@ use crate::outage::max_wait;
 use redoubt_client::PeerError;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::core::Core;
-use redoubt_engine::pubsub::{Delivery, gets_foreign};
+use redoubt_engine::pubsub::{Delivery, Hub, gets_foreign};
 use redoubt_ha::ShardId;
 use redoubt_ha::contact::Severed;
+use redoubt_ha::release::ReplyWait;
 use redoubt_node::{Endpoint, View};
 use redoubt_os::socket::Socket;
 use redoubt_replication::NodeCommand;
@@ -35,6 +37,9 @@ const KEPT_BYTES: usize = 64 * 1024;
 /// The name in `NodeCommand::Listen` for the messages that begin on the receiver. A node of df047ffd does not know it.
 pub const PRIMARY_MESSAGES: &str = "primary-messages";
 
+/// The same for a witness, which gets the messages of PUBLISH too.
+pub const WITNESS_MESSAGES: &str = "witness-messages";
+
 /// A kind of news that one node sends another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeNews {
@@ -54,16 +59,21 @@ impl NodeNews {
     /// Returns the ids of the clients that get this kind.
     fn clients(self, core: &Core) -> BTreeSet<u64> {
         let wanted = match self {
+            NodeNews::Messages if is_witness(core) => flag::PUBSUB,
             NodeNews::Messages => return core.hub.foreign_subscribers(),
             NodeNews::Calls => flag::MONITOR,
             NodeNews::Keys => flag::TRACKING,
         };
         core.clients
             .iter()
-            .filter(|client| gets_foreign(client) && client.has(wanted))
+            .filter(|client| (gets_foreign(client) || wanted == flag::PUBSUB) && client.has(wanted))
             .map(|client| client.id)
             .collect()
     }
+}
+
+fn is_witness(core: &Core) -> bool {
+    core.values().ha.is_witness
 }
 
 /// The state that clients share with the listening task of one kind.
@@ -152,8 +162,7 @@ impl NewsSource {
         let sibling = others.iter().find(|other| other.origin.shard == origin.shard);
         let turn = sibling.map_or_else(|| Rc::new(Semaphore::new(1)), |sibling| Rc::clone(&sibling.turn));
         let progress = Rc::<SourceProgress>::default();
-        let task =
-            listen(Arc::clone(context), kind, origin.to.clone(), Rc::clone(&progress), Rc::clone(&turn));
+        let task = listen(Arc::clone(context), kind, origin.clone(), Rc::clone(&progress), Rc::clone(&turn));
         NewsSource { origin, progress, turn, task: tokio::task::spawn_local(task).abort_handle() }
     }
 
@@ -213,13 +222,17 @@ fn origins(kind: NodeNews, view: &View) -> Vec<NewsOrigin> {
 fn has_news(shard: Option<ShardId>, view: &View) -> bool {
     let is_foreign =
         |id| view.topology.shards.get(&id).is_some_and(|shard| !shard.replicas.contains(&view.me.node));
-    shard.is_none_or(|id| is_foreign(id) && view.topology.slots.iter().any(|range| range.shard == id))
+    let has_slots = |id| view.topology.slots.iter().any(|range| range.shard == id);
+    shard.is_none_or(|id| is_foreign(id) && (view.is_witness() || has_slots(id)))
 }
 
 /// True if the connected sources bring all news of a kind from now on.
 fn is_complete(kind: NodeNews, view: &View, sources: &[NewsSource]) -> bool {
     if kind == NodeNews::Calls {
         return sources.iter().all(NewsSource::is_connected);
+    }
+    if view.topology.shards.is_empty() {
+        return false;
     }
     let mut needed = view.topology.shards.iter().filter(|(id, _)| has_news(Some(**id), view));
     needed.all(|(id, shard)| {
@@ -262,7 +275,9 @@ async fn follow(context: Arc<ForwardingContext>, kind: NodeNews) {
             demand.count_clients(|| !kind.clients(&context.core).is_empty());
             keys_missed_since.take_if(|_| !demand.is_wanted.load(Relaxed));
         }
-        let is_wanted = demand.is_wanted.load(Relaxed) && context.core.values().ha.one_server;
+        let is_on =
+            context.core.values().ha.one_server || (kind == NodeNews::Messages && is_witness(&context.core));
+        let is_wanted = demand.is_wanted.load(Relaxed) && is_on;
         sources.retain(|_| is_wanted);
         let has_gap = is_wanted && follow_view(&context, kind, &view, &mut sources);
         let is_complete = is_wanted && is_complete(kind, &view, &sources);
@@ -307,7 +322,7 @@ fn close_clients(core: &Core, kind: NodeNews) {
     }
     core.close_within(
         core.values().ha.drain_timeout,
-        "the connection to another shard has had a gap",
+        "the connection to another node has had a gap",
         |client: &Client| ids.contains(&client.id),
     );
 }
@@ -315,13 +330,19 @@ fn close_clients(core: &Core, kind: NodeNews) {
 async fn listen(
     context: Arc<ForwardingContext>,
     kind: NodeNews,
-    to: Endpoint,
+    NewsOrigin { shard, to }: NewsOrigin,
     progress: Rc<SourceProgress>,
     turn: Rc<Semaphore>,
 ) {
+    let demand = &context.listeners.0[kind as usize];
     let enter = |stage| {
         progress.enter(stage);
-        context.listeners.0[kind as usize].changed.notify_one();
+        // At once, or another connection could deliver a message from behind the gap first.
+        let has_missed = progress.has_gap.get() && *demand.is_complete.borrow();
+        if kind == NodeNews::Messages && has_missed && has_news(shard, &context.ha.view()) {
+            close_clients(&context.core, kind);
+        }
+        demand.changed.notify_one();
     };
     let work = receive_any(&context, kind, &to, (&enter, &turn));
     let outcome = context.ha.while_in_contact((to.node, Severed::Streams), work).await;
@@ -342,15 +363,19 @@ async fn receive_any(
     let ha = &context.ha;
     let connect =
         |name: &str| ha.peers.connect(to, Some(ha.node_request(NodeCommand::Listen, &[name.as_bytes()])));
+    let is_witness = kind == NodeNews::Messages && is_witness(&context.core);
     let listen_to_all = async {
-        let connection = connect(NodeNews::ALL[kind as usize].1).await?;
+        let connection = match is_witness {
+            true => ha.peers.connect(to, Some(ha.node_request(NodeCommand::Messages, &[]))).await?,
+            false => connect(NodeNews::ALL[kind as usize].1).await?,
+        };
         enter(SourceStage::Listening);
         Ok(receive(context, kind, connection, (enter, turn)).await?)
     };
     if kind != NodeNews::Messages {
         return listen_to_all.await;
     }
-    match connect(PRIMARY_MESSAGES).await {
+    match connect(if is_witness { WITNESS_MESSAGES } else { PRIMARY_MESSAGES }).await {
         // A node of df047ffd passes on its primary's messages too, so it is a source only while it is the primary itself.
         Err(PeerError::Reply(text)) if text.contains("syntax error") => {
             ha.until(|view| view.leads(to.node)).await;
@@ -380,7 +405,11 @@ async fn receive(
             } else if frame.ends_with(b"leads\r\n") {
                 enter(SourceStage::Listening);
                 delivery.wake_all();
-                permit = tokio::time::timeout(context.ha.view().answer_time(), turn.acquire()).await.ok();
+                permit = tokio::time::timeout(max_wait(&context.ha.view()), turn.acquire()).await.ok();
+                if permit.is_none() {
+                    // The former primary has not said that its messages have ended.
+                    close_clients(&context.core, kind);
+                }
             } else {
                 enter(SourceStage::Standby);
                 drop(permit.take());
@@ -403,6 +432,10 @@ async fn receive(
 fn deliver(core: &Core, kind: NodeNews, frame: &[u8], delivery: &mut Delivery) {
     match (kind, &elements(frame)[..]) {
         (NodeNews::Calls, _) => core.hub.show_foreign(delivery, frame),
+        (NodeNews::Messages, &[kind, channel, text]) if is_witness(core) => {
+            let publish = if payload(kind) == b"smessage" { Hub::publish_shard } else { Hub::publish };
+            publish(&core.hub, delivery, payload(channel), payload(text), ReplyWait::default());
+        }
         (NodeNews::Messages, &[kind, channel, text]) => {
             core.hub.publish_foreign(delivery, [kind, channel, text].map(payload))
         }

@@ -6,6 +6,7 @@
 
 use super::forwarder::{ClientSide, ExclusiveRequest, Forwarder};
 use super::queue::{ABORTED, RequestTraits};
+use super::scan::ScanCall;
 use super::split::SplitCall;
 use super::spread::SpreadCall;
 use super::state::SetupCommands;
@@ -205,7 +206,8 @@ impl Forwarder {
         let args = Args::new(words);
         command.check_arity(args.len()).ok()?;
         let slot = session.slot_of(command, &args).ok()??;
-        session.script_by_hash(command, &args).is_none().then_some(Some(slot))
+        (session.script_by_hash(command, &args).is_none() && command.scanned_slot(&args).is_none())
+            .then_some(Some(slot))
     }
 
     /// Takes a run off the front of the input. Returns the number of its calls.
@@ -240,7 +242,7 @@ impl Forwarder {
         let slot =
             if self.context.core.slots.is_some() { client.session.slot_of(command, &args) } else { Ok(None) };
         let sees_one = self.context.core.slots.is_some() && client.session.client().has(flag::ONE_SERVER);
-        let slot = match slot {
+        let slot = match slot.map(|slot| slot.filter(|_| command.scanned_slot(&args).is_none())) {
             Ok(slot) if slot.is_some() || !(sees_one && command.concerns_all_shards()) => slot,
             _ => {
                 let spread = self.spread(command, words, client.session);
@@ -354,6 +356,9 @@ impl Forwarder {
         }
         if !command.concerns_all_shards() {
             return SplitCall::new(command, words).map(SpreadCall::Split);
+        }
+        if command.scanned_slot(&Args::new(words)).is_some() {
+            return Some(SpreadCall::Scan(Box::new(ScanCall::new(command, words, self.traits_of(command)))));
         }
         let (mut request, renames) = (Vec::new(), self.context.core.renamed.as_ref());
         write_request(&mut request, words);

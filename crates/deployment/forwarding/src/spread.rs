@@ -2,6 +2,7 @@
 
 use crate::all_shards::AllShardsCall;
 use crate::queue::RequestTraits;
+use crate::scan::ScanCall;
 use crate::split::{SplitCall, deletes_keys, may_split};
 use crate::traits::kills_own_script;
 use redoubt_commands::Args;
@@ -22,6 +23,8 @@ pub(crate) enum SpreadCall {
     Deletions(Vec<SplitCall>),
     /// A call without keys.
     AllShards(Box<AllShardsCall>),
+    /// A scan over keys, which visits one shard after the other.
+    Scan(Box<ScanCall>),
 }
 
 /// True if a call whose keys are in several slots, or that concerns all shards, can run in parts for this client.
@@ -61,6 +64,7 @@ impl SpreadCall {
     ) -> Vec<(Vec<u8>, RequestTraits)> {
         let calls = match self {
             SpreadCall::AllShards(call) => return call.next_requests(replies, topology, now),
+            SpreadCall::Scan(call) => return Vec::from_iter(call.next_request(replies, topology)),
             SpreadCall::Split(call) => std::slice::from_mut(call),
             SpreadCall::Deletions(calls) => calls,
         };
@@ -79,6 +83,7 @@ impl SpreadCall {
         match self {
             SpreadCall::Split(call) => call.held_bytes(),
             SpreadCall::AllShards(call) => call.held_bytes(),
+            SpreadCall::Scan(call) => call.held_bytes(),
             SpreadCall::Deletions(_) => 0,
         }
     }
@@ -87,6 +92,7 @@ impl SpreadCall {
         match self {
             SpreadCall::Split(call) => call.answer(reply),
             SpreadCall::AllShards(call) => call.answer(reply),
+            SpreadCall::Scan(call) => call.answer(reply),
             SpreadCall::Deletions(calls) => {
                 reply.array(calls.len());
                 calls.iter().for_each(|call| call.answer(reply));

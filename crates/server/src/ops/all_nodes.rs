@@ -12,7 +12,7 @@ use redoubt_commands::table::{self, Command};
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{OpResult, RunStatus, TrackingMode, TrackingState};
-use redoubt_forwarding::listening::{NodeNews, PRIMARY_MESSAGES};
+use redoubt_forwarding::listening::{NodeNews, PRIMARY_MESSAGES, WITNESS_MESSAGES};
 use redoubt_ha::NodeId;
 use redoubt_ha::topology::Shard;
 use redoubt_node::{Ha, View};
@@ -204,6 +204,11 @@ pub(super) fn run_part(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
 
 /// Runs `NodeCommand::Listen`: the connection gets one kind of this node's news from now on.
 pub(super) fn send_news(call: &mut ServerCall<'_, '_>, name: &[u8]) -> OpResult {
+    if name == WITNESS_MESSAGES.as_bytes() {
+        call.reply().ok();
+        call.shared.hub.add_primary_tap(call.session.client());
+        return Ok(RunStatus::Done);
+    }
     let mut kinds = NodeNews::ALL.into_iter().chain([(NodeNews::Messages, PRIMARY_MESSAGES)]);
     let (kind, name) = kinds.find(|(_, known)| known.as_bytes() == name).ok_or(CommandError::Syntax)?;
     call.client().set(flag::ONE_SERVER, true);

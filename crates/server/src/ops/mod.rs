@@ -71,10 +71,13 @@ impl ServerCall<'_, '_> {
         self.session.client()
     }
 
-    /// Has a client that sees one server wait for this kind of news from the other nodes, before it gets its reply.
+    /// Has a client that sees one server, or a subscriber of a witness, wait for this kind of news from the other nodes, before it gets its reply.
     fn await_news(&mut self, kind: NodeNews) {
         let has_sources = kind == NodeNews::Calls || self.shared.slots.is_some();
-        if has_sources && gets_foreign(self.client()) && !self.forwarding.awaited_news.contains(&kind) {
+        let is_for_witness =
+            kind == NodeNews::Messages && self.batch.values.ha.is_witness && !self.session.is_sentinel();
+        let is_due = is_for_witness || (has_sources && gets_foreign(self.client()));
+        if is_due && !self.forwarding.awaited_news.contains(&kind) {
             self.forwarding.awaited_news.push(kind);
         }
     }

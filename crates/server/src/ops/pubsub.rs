@@ -39,7 +39,7 @@ fn counts_all(call: &ServerCall<'_, '_>) -> bool {
 fn subscribe(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) {
     for name in call.args.rest(1) {
         let count = call.session.subscribe(kind, name);
-        if may_get_foreign(kind, name) {
+        if call.batch.values.ha.is_witness || may_get_foreign(kind, name) {
             call.await_news(NodeNews::Messages);
         }
         confirm(call, word, Some(name), count);

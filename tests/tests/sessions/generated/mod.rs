@@ -97,7 +97,7 @@ impl History {
         };
         let calls = self.maker.draw(&mut client, limits);
         let listens = |call: &Call| call.is("SUBSCRIBE") || call.is("CLIENT TRACKING");
-        client.may_be_closed |= self.leaves_gap(client.node) && calls.iter().any(listens);
+        client.may_be_closed |= is_crashing && calls.iter().any(listens);
         println!(
             "node {}: {}",
             client.node,
@@ -119,13 +119,6 @@ impl History {
             client.may_abort = client.watches && (client.may_abort || self.event.is_some());
             self.clients.push(client);
         }
-    }
-
-    /// True if the present event may leave a gap in the messages or invalidations of this node.
-    fn leaves_gap(&self, node: usize) -> bool {
-        self.event.is_some_and(|event| {
-            event.is_crash() || (self.nodes.is_witness(node) && event.victim().is_some())
-        })
     }
 
     fn await_pushes(&mut self) {
@@ -218,10 +211,9 @@ impl History {
         self.workers.retain(|worker| stays(&worker.twins));
         self.await_workers((0, 0));
         self.event = Some(event);
-        let gaps = Vec::from_iter((0..self.nodes.all.nodes.len()).map(|node| self.leaves_gap(node)));
         for client in self.clients.iter_mut().chain(&mut self.listeners) {
             client.may_abort = client.watches;
-            client.may_be_closed |= gaps[client.node] && (client.is_subscribed || client.tracks);
+            client.may_be_closed |= event.is_crash() && (client.is_subscribed || client.tracks);
         }
         self.exchange(Some(event));
         until("the event has happened", || {

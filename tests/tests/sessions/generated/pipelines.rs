@@ -83,6 +83,9 @@ impl PipelineMaker {
             9 if !client.sees_shards => Call::of("KEYS *own*").by(Rule::Unordered),
             // As in Redis, a cluster looks at the slots before it refuses the call of a subscriber.
             10 if !client.sees_shards => Call::of("MGET {a}own1 {b}own1 {c}own2"),
+            11 if !client.sees_shards && self.rng.bool() => {
+                Call::of("SCAN 0 MATCH *own* COUNT 100000").by(Rule::Unordered)
+            }
             _ => Call::of("PING"),
         }
     }

@@ -206,7 +206,7 @@ impl Twins {
         let what = format!("a client of node {} has all messages and invalidations", self.node);
         redoubt_tests::wait::until(&what, || {
             is_open = self.ours.call(&ping).is_some();
-            for (channel, messages) in self.ours.messages.iter().filter(|_| !self.may_be_closed) {
+            for (channel, messages) in &self.ours.messages {
                 let expected = self.single.messages.get(channel).map_or(&[][..], Vec::as_slice);
                 assert!(expected.starts_with(messages), "{channel}: {messages:?}, and not {expected:?}");
             }

@@ -12,7 +12,7 @@ use crate::commit::permit::Permit;
 use crate::session::interpreter::with_functions;
 use crate::session::local::PlannedRequest;
 use redoubt_commands::needs::Needs;
-use redoubt_commands::operation::{ConnectionOp, EngineOp, ScriptOp, ServerOp};
+use redoubt_commands::operation::{ConnectionOp, EngineOp, ReplicationOp, ScriptOp, ServerOp};
 use redoubt_commands::spec::{Flags, Run};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
@@ -164,9 +164,13 @@ impl Session {
         &mut self,
         command: &'static Command,
         (plan, queues): (&PlannedRequest<'_>, bool),
-        situation: Situation,
+        mut situation: Situation,
         batch: &mut Batch<'_>,
     ) -> Result<Admitted, CommandError> {
+        // A pause is for this node's clients. Those of the others would wait for its answers to their nodes.
+        if self.core.gate.is_some() && is_between_nodes(command, &plan.args) {
+            situation.remove(Situation::PAUSED);
+        }
         // It may have served when that was asked before, and be a replica by now: the next primary answers.
         let is_fenced = self.core.gate.as_ref().is_some_and(|gate| !gate.is_serving());
         if is_fenced && let Some(admission) = self.admit_unserved(command, plan, batch)? {
@@ -298,6 +302,19 @@ impl Session {
             command.needs.intersects(Needs::LOG),
         );
         memory.note_exceeded(memory.is_over());
+    }
+}
+
+/// True for the login of another node, and for the private command between nodes.
+fn is_between_nodes(command: &Command, args: &Args<'_>) -> bool {
+    match command.spec.run {
+        Run::Server(ServerOp::Connection(ConnectionOp::Auth)) => {
+            args.len() == 3 && args.is(1, "redoubt-node")
+        }
+        Run::Server(ServerOp::Replication(ReplicationOp::Replconf)) => {
+            args.len() > 1 && args.is(1, "redoubt")
+        }
+        _ => false,
     }
 }
 

@@ -63,7 +63,8 @@ impl Session {
             return Err(ACROSS_SHARDS);
         }
         let slot = self.slot_of(command, args);
-        if slot.as_ref().map_or(true, |slot| concerns_all && slot.is_none())
+        if (slot.as_ref().map_or(true, |slot| concerns_all && slot.is_none())
+            || (concerns_all && command.scanned_slot(args).is_some()))
             && batch.host.as_ref().is_some_and(|host| host.spreads(self, (command, args), values))
         {
             return Ok(Some(Admission::Forward));
