@@ -33,6 +33,7 @@ CASES = {
     "FailsOverOften": ({"redoubt_ha_unplanned_failovers_total": 9}, {"redoubt_ha_unplanned_failovers_total": f"0+1x{END}"}),
     "MemoryHigh": ({"redis_memory_used_bytes": 95, "redis_memory_max_bytes": 0}, {"redis_memory_max_bytes": 100}),
     "DiskRefuses": ({"redis_rdb_last_bgsave_status": 1, "redis_aof_last_write_status": 1}, {"redis_aof_last_write_status": 0}),
+    "JobFails": ({"redoubt_job_failed": 0}, {"redoubt_job_failed": 1}),
     "ClientsNearLimit": ({"redis_connected_clients": 5, "redis_config_maxclients": 100}, {"redis_connected_clients": 95}),
     "CertificateEnds": ({"redoubt_tls_certificate_expires_seconds": 9999999}, {"redoubt_tls_certificate_expires_seconds": 9}),
 }

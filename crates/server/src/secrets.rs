@@ -8,6 +8,7 @@ use redoubt_config::{Config, decode_text};
 use redoubt_failover::files::{self, FileContents, ListedUsers};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Between two looks at the files.
@@ -87,6 +88,7 @@ impl SecretsWatcher {
             Ok(users) => users.into_iter().for_each(|users| shared.files.set_users_file(users)),
             Err(why) => tracing::warn!("{why}. The users are unchanged"),
         }
+        shared.has_refused_users_file.store(matches!(self.users, Some(Err(_))), Relaxed);
     }
 
     /// Returns the password in its file, unless somebody is writing that or it has not changed since the last call.

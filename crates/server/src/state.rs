@@ -37,6 +37,8 @@ pub struct Shared {
     pub activities: Activities,
     /// The files with users and settings.
     pub(crate) files: ServerFiles,
+    /// True while the users file cannot be read or has a fault.
+    pub(crate) has_refused_users_file: std::sync::atomic::AtomicBool,
 }
 
 /// The subsystems that a server has if failover is on.
@@ -91,6 +93,7 @@ impl Shared {
             jobs,
             node,
             activities: Activities::default(),
+            has_refused_users_file: false.into(),
         }
     }
 

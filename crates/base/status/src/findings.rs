@@ -1,6 +1,6 @@
 //! Findings: faults of the deployment in words, with their severity.
 
-use crate::info::{NodeStatus, ServerInfo};
+use crate::info::{NodeStatus, ServerInfo, parts};
 use crate::writes::{WriteStop, WriteVerdict};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -261,9 +261,7 @@ pub fn of_this_node(status: &ServerInfo) -> Vec<HealthFinding> {
     if is("master_link_status", "down") && !is("ha_enabled", "1") {
         found.push((HealthLevel::Warning, "This replica has no connection to its primary.".into()));
     }
-    if is("rdb_last_bgsave_status", "err") || is("aof_last_write_status", "err") {
-        found.push((HealthLevel::Bad, "The disk does not take what is written: see the log.".into()));
-    }
+    found.extend(of_jobs(status));
     if let Ok(bytes @ 1..) = status.get("ha_slots_lacking_bytes").parse::<u64>() {
         found.push((HealthLevel::Bad, format!("Slots cannot leave this node: the other shards lack {} MB. Raise maxmemory, or keep more nodes.", bytes.div_ceil(1 << 20))));
     }
@@ -273,6 +271,23 @@ pub fn of_this_node(status: &ServerInfo) -> Vec<HealthFinding> {
     }
     if !status.get("ha_refuses").is_empty() {
         found.push((HealthLevel::Bad, format!("This node holds no copy: {}", status.get("ha_refuses"))));
+    }
+    found
+}
+
+/// Returns the problem of each background job whose last run has failed.
+fn of_jobs(status: &ServerInfo) -> BTreeSet<HealthFinding> {
+    let fields = status.sections.iter().flat_map(|(_, fields)| fields);
+    let jobs = fields.filter(|(name, _)| name.starts_with("redoubt_job_")).map(|(_, line)| parts(line));
+    let mut found = BTreeSet::from_iter(jobs.filter_map(|job| {
+        let level = if job.get("critical") == Some(&"1") { HealthLevel::Bad } else { HealthLevel::Warning };
+        Some((level, (*job.get("problem")?).to_owned()))
+    }));
+    // Redis and earlier versions have no such lines.
+    let has_failed =
+        ["rdb_last_bgsave_status", "aof_last_write_status"].iter().any(|name| status.get(name) == "err");
+    if has_failed && status.get("redoubt_job_save").is_empty() {
+        found.insert((HealthLevel::Bad, "The disk does not take what is written: see the log.".into()));
     }
     found
 }

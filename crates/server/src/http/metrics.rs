@@ -115,6 +115,7 @@ pub(super) fn write(status: &StatusData, values: &Values, history: &StatusHistor
         metrics.add(gauge, "redis_latency_spike_duration_seconds", &labels, *millis as f64 / 1000.0);
     }
     writes(status, &mut metrics);
+    jobs(status, &mut metrics);
     instance(status, &mut metrics);
     databases(status, values.databases, &mut metrics);
     commands(status, &mut metrics);
@@ -136,6 +137,19 @@ fn writes(status: &StatusData, metrics: &mut Metrics) {
             metrics.add(MetricType::Gauge, name, &[("cause", &stop.cause), ("remedy", stop.remedy)], 1.0)
         }
         _ => metrics.add(MetricType::Gauge, name, &[], 0.0),
+    }
+}
+
+fn jobs(status: &StatusData, metrics: &mut Metrics) {
+    for (name, line) in status.section("Server") {
+        let Some(name) = name.strip_prefix("redoubt_job_") else { continue };
+        let has_failed = line.starts_with("status=err");
+        metrics.add(
+            MetricType::Gauge,
+            "redoubt_job_failed",
+            &[("task", name)],
+            f64::from(u8::from(has_failed)),
+        );
     }
 }
 

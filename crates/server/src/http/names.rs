@@ -212,6 +212,7 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
         "redoubt_writes_stopped",
         "1 on a primary that refuses writes or makes them wait, with the labels cause and remedy, else 0",
     ),
+    ("redoubt_job_failed", "1 while the last run of the background job in the label task has failed, else 0"),
     ("redoubt_ha_recent_loss", "1 for a day after acknowledged writes may have been lost"),
     ("redoubt_ha_serving", "1 on a node that is the primary and takes commands, else 0"),
     (

@@ -5,6 +5,7 @@
 
 mod activity;
 mod ha;
+mod jobs;
 mod memory;
 mod node;
 mod sentinel;

@@ -54,6 +54,9 @@ pub(super) fn server(context: &InfoContext<'_>, page: &mut InfoPage) {
     {
         writes(context, page);
     }
+    if !context.sentinel {
+        super::jobs::print(shared, context.values, page);
+    }
     listeners(context, page);
     let [certificate, authority] = shared.tls.expire_in(now.as_secs() as i64);
     for (name, left) in

@@ -145,6 +145,14 @@ groups:
           summary: "The disk of {{ $labels.instance }} does not take what is written"
           description: "It may be full. The log names the file and the error."
           runbook: "docs/sizing.md#disk"
+      - alert: RedoubtJobFails
+        expr: redoubt_job_failed{} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The background job {{ $labels.task }} fails on {{ $labels.instance }}"
+          description: "redoubt-server status names the effect, and the log names the cause."
+          runbook: "docs/monitoring.md#background-jobs"
       - alert: RedoubtClientsNearLimit
         expr: (redis_connected_clients{} / redis_config_maxclients{} > 0.9) and on (job, instance) (up{job=~".*redoubt.*"} or redoubt_memory_limit_bytes{})
         for: 5m

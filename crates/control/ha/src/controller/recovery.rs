@@ -40,8 +40,23 @@ impl Controller {
             && self.complete_position(now, shard).is_none()
         {
             let from = self.candidate(candidate).and_then(|candidate| candidate.position).unwrap_or_default();
-            effects.push(ControllerEffect::Event(HaEvent::PossibleLoss { shard: id, from }));
+            let has_all = |copy: FailoverCandidate| {
+                self.has_kept_running(copy.process, shard)
+                    && copy.position.is_some_and(|position| position <= from)
+            };
+            if !self.present(now, shard).any(has_all) {
+                effects.push(ControllerEffect::Event(HaEvent::PossibleLoss { shard: id, from }));
+            }
         }
+    }
+
+    /// True for a member of the in-sync set that has only announced its stop, and so still has every acknowledged write in memory.
+    /// It has taken the next number for that, whereas a start skips some.
+    fn has_kept_running(&self, process: Process, shard: &Shard) -> bool {
+        let listed = shard.in_sync.get(&process.node).map(|&incarnation| Process { incarnation, ..process });
+        listed.is_some_and(|listed| {
+            listed.incarnation.next() == process.incarnation && !self.not_awaited.contains(&listed)
+        })
     }
 
     fn recovery_step(&self, now: Time, shard: &Shard) -> Result<ShardChange, FailoverBlocker> {

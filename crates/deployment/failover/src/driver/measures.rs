@@ -62,6 +62,10 @@ impl HaDriver {
         // A shard without any running node gets the plain error of Redis.
         let recovers =
             |shard: &&Shard| !view.is_cut_off && shard.replicas.iter().any(|node| !view.is_down(*node, now));
+        self.missing.follow(
+            view.topology.shards.values().flat_map(|shard| self.node.missing_members(now, shard)),
+            now,
+        );
         let awaited = self.missing_members(view.topology.shards.values().filter(recovers), now);
         measures.awaited = (!awaited.is_empty())
             .then(|| OutageCause::Awaited(awaited).to_string().replace(char::is_control, " "));
@@ -86,6 +90,7 @@ impl HaDriver {
         shards
             .into_iter()
             .flat_map(|shard| self.node.missing_members(now, shard))
+            .filter(|node| self.missing.is_proven(*node, self.timing.node_timeout))
             .map(|node| self.name(node))
             .collect()
     }

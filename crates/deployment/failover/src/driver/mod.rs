@@ -23,7 +23,7 @@ use crate::network::peers;
 use crate::network::peers::HaRaftGroup;
 use crate::network::port_probes::PortProbes;
 use crate::network::seeking::PeerSearch;
-use crate::reports::outage::LoggedOutage;
+use crate::reports::outage::{LoggedOutage, MissingMembers};
 use crate::reports::published::LastPublished;
 use redoubt_config::host_and_port;
 use redoubt_consensus::{self, Inbox, Peer, Standing};
@@ -60,6 +60,7 @@ pub(crate) struct HaDriver {
     promise: peers::StoredPromise,
     pub(super) search: PeerSearch,
     pub(super) outage: LoggedOutage,
+    pub(super) missing: MissingMembers,
     /// A step of a change of the group.
     regrouping: Option<JoinHandle<()>>,
     /// Another led the shard when this node was last part of one.
@@ -184,6 +185,7 @@ impl HaDriver {
             promise,
             search: PeerSearch::new(&values.ha, Arc::clone(group.addresses().lookups())),
             outage: None,
+            missing: MissingMembers::default(),
             regrouping: None,
             was_replica: false,
             departure: None,

@@ -1,6 +1,6 @@
 //! Names the cause of a time without a primary, from what this node has measured, and the setting that helps: a pure function.
 
-use redoubt_ha::Time;
+use redoubt_ha::{NodeId, Time, TimeSpan};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::mem::Discriminant;
@@ -56,6 +56,31 @@ pub(crate) enum OutageCause {
 
 /// The start of the present time without a primary, and the kinds of causes that were logged for it.
 pub(crate) type LoggedOutage = Option<(Time, Vec<Discriminant<OutageCause>>)>;
+
+/// The members that shards wait for, and the time for which this node has seen that without a break. The advice to give their data up
+/// needs proof, and a node that has hung for a moment misses everybody.
+#[derive(Debug, Default)]
+pub(crate) struct MissingMembers {
+    looked: Time,
+    watched: BTreeMap<NodeId, TimeSpan>,
+}
+
+impl MissingMembers {
+    /// The most that the time between two looks counts for. This node may have hung in between.
+    const STEP_MAX: TimeSpan = TimeSpan::millis(1000);
+
+    pub(crate) fn follow(&mut self, missing: impl Iterator<Item = NodeId>, now: Time) {
+        let step = now.since(std::mem::replace(&mut self.looked, now)).min(Self::STEP_MAX);
+        let watched =
+            |node| (node, self.watched.get(&node).map_or(TimeSpan(0), |time| TimeSpan(time.0 + step.0)));
+        self.watched = missing.map(watched).collect();
+    }
+
+    /// True if a member has been missing for longer than an election takes.
+    pub(crate) fn is_proven(&self, node: NodeId, node_timeout: TimeSpan) -> bool {
+        self.watched.get(&node).is_some_and(|time| *time > node_timeout.times(2).max(Self::STEP_MAX))
+    }
+}
 
 impl OutageFacts {
     pub(crate) fn cause(self) -> OutageCause {
@@ -142,6 +167,19 @@ impl fmt::Display for OutageCause {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_is_named_only_after_this_node_has_missed_it_for_a_while() {
+        let (mut missing, node, timeout) = (MissingMembers::default(), NodeId(1), TimeSpan::millis(500));
+        let mut look = |ms, is_missing: bool| {
+            missing
+                .follow(is_missing.then_some(node).into_iter(), Time::default().plus(TimeSpan::millis(ms)));
+            missing.is_proven(node, timeout)
+        };
+        assert!(!look(0, true) && !look(60_000, true), "this node has hung");
+        assert!(!look(60_100, false));
+        assert_eq!((602..).find(|tenth| look(tenth * 100, true)), Some(613));
+    }
 
     #[test]
     fn the_cause_that_keeps_the_nodes_apart_comes_before_slow_disks() {

@@ -21,7 +21,7 @@ const RETRY_SECONDS: i64 = 300;
 pub struct KeptSnapshots {
     /// Number of successful saves when the snapshot was requested.
     before: AtomicU64,
-    /// After a snapshot could not be kept: the earliest time of the next one, by `steady_ms`.
+    /// After a snapshot could not be kept: the earliest time of the next one, by `steady_ms`. Otherwise 0.
     retry_at_ms: AtomicI64,
 }
 
@@ -32,6 +32,11 @@ impl Default for KeptSnapshots {
 }
 
 impl KeptSnapshots {
+    /// True if the last periodic snapshot could not be kept.
+    pub fn has_failed(&self) -> bool {
+        self.retry_at_ms.load(Relaxed) != 0
+    }
+
     /// Requests a periodic snapshot when one is due, and keeps it once it is saved.
     pub fn look(&self, shared: &Storage, values: &Values) {
         let (every, saves) = (values.snapshot.every_s, &shared.snapshots.saves);
@@ -59,6 +64,8 @@ impl KeptSnapshots {
                     "The snapshot could not be kept in {}: {error}. The next attempt is in {wait} s",
                     folder.display()
                 );
+            } else {
+                self.retry_at_ms.store(0, Relaxed);
             }
         } else if is_idle {
             // The save may have failed, or FLUSHALL or a sync may have cancelled it.

@@ -121,12 +121,12 @@ impl Tls {
     /// Reloads the certificate files if they have changed. Open connections are not affected.
     pub fn follow_files(&self, values: &TlsValues) {
         if !values.has_certificate() {
-            return;
+            return self.refused.lock().clear();
         }
         let before = self.source.lock().as_ref().map(|(_, times)| times.clone());
         let now = times(values);
         if before.as_ref() == Some(&now) {
-            return;
+            return self.refused.lock().clear();
         }
         match self.configure(values) {
             Ok(()) => tracing::info!("New TLS connections use the certificate that is in the files now"),
@@ -137,6 +137,12 @@ impl Tls {
                 }
             }
         }
+    }
+
+    /// True if the files have changed, and `follow_files` has refused them.
+    #[doc(hidden)]
+    pub fn has_refused_files(&self) -> bool {
+        !self.refused.lock().is_empty()
     }
 
     /// Returns the TLS configuration for client connections, if there is one.
