@@ -123,8 +123,9 @@ fn run(shared: &Arc<Shared>) {
             }
             totals
         });
-        // While clients are paused the data stays as it is; while it is loaded it comes to be.
-        let idle = shared.is_paused() || shared.loading.is_on() || values.import_mode;
+        // While clients are paused or nothing is committed, the data stays as it is; while it is loaded it comes to be.
+        let lacks_copies = shared.gate.as_ref().is_some_and(|gate| gate.refuses_writes());
+        let idle = shared.is_paused() || lacks_copies || shared.loading.is_on() || values.import_mode;
         if shared.active_expire.load(Relaxed) && !idle {
             let share = EXPIRE_SHARE + 0.02 * f64::from(values.active_expire_effort - 1);
             let budget = period.mul_f64(share);

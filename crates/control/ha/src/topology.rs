@@ -258,6 +258,13 @@ impl Topology {
         shard.in_sync.len() > self.min_replicas(shard)
     }
 
+    /// True if a shard refuses writes only because a migration has fenced it, by a number of replicas that nobody has. The writes
+    /// that it has taken before are still committed, or reads would wait for them for ever.
+    pub(crate) fn is_only_fenced(&self, shard: &Shard) -> bool {
+        const FENCE_MIN: usize = 1_000_000;
+        self.min_replicas(shard) >= FENCE_MIN && shard.in_sync.len() >= self.counted(shard).count().min(2)
+    }
+
     /// Rule 3: whether writes are acknowledged without waiting for the in-sync set.
     #[must_use]
     pub fn acks_local(&self) -> bool {

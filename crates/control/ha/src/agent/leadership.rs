@@ -165,8 +165,9 @@ impl Leadership {
         CommitRule {
             epoch: Some(self.epoch),
             number: self.last_rule,
-            required: (!self.has_too_few(topology, rules))
-                .then(|| self.required(topology).filter(counts).collect()),
+            required: (!self.has_too_few(topology, rules)
+                || topology.is_only_fenced(&topology.shards[&self.shard]))
+            .then(|| self.required(topology).filter(counts).collect()),
             lease_until: if self.serving { self.lease_until } else { Time(0) },
             // Nodes of format 1 cannot read `Heartbeat::slow`.
             holdup: timing.holdup.filter(|_| topology.format > ControlFormat::V1 && !topology.acks_local()),

@@ -127,7 +127,7 @@ impl Gate {
         let state = self.state.load(Acquire);
         let is = |bit: u64| state & bit != 0;
         match is(SERVES) {
-            true if is(REFUSES_WRITES) => Situation::FEW_REPLICAS,
+            true if is(REFUSES_WRITES) => Situation::FEW_REPLICAS | Situation::NO_COMMIT,
             true if is(HOLDS_WRITES) => Situation::HANDOVER,
             true => Situation::empty(),
             // Messages of its clients are for its own subscribers, as on a replica of Redis.
@@ -282,7 +282,7 @@ mod tests {
         assert_eq!(gate.situation(), Situation::HANDOVER);
         gate.set_writes(WriteAdmission::Refused);
         assert!(gate.refuses_writes() && !gate.holds_writes());
-        assert_eq!(gate.situation(), Situation::FEW_REPLICAS);
+        assert_eq!(gate.situation(), Situation::FEW_REPLICAS | Situation::NO_COMMIT);
         gate.set_writes(WriteAdmission::Allowed);
         assert!(gate.is_open() && gate.situation().is_empty());
     }

@@ -44,13 +44,17 @@ bitflags! {
         const TORN = 1 << 16;
         /// A `FlushHold` is in force: slots may come to this server or leave it at any moment.
         const FLUSHES_PAUSED = 1 << 17;
+        /// This primary has too few copies to commit. A read would wait for the removal of a key that has expired.
+        const NO_COMMIT = 1 << 18;
     }
 }
 
 impl Situation {
     /// Conditions under which the data stay as they are: no key is removed because it has expired, or evicted.
-    pub const STANDS_STILL: Situation =
-        Situation::PAUSED.union(Situation::WRITES_PAUSED).union(Situation::HANDOVER);
+    pub const STANDS_STILL: Situation = Situation::PAUSED
+        .union(Situation::WRITES_PAUSED)
+        .union(Situation::HANDOVER)
+        .union(Situation::NO_COMMIT);
 
     /// Adds conditions if `holds` is true.
     #[inline]
