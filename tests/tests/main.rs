@@ -66,6 +66,7 @@ mod memory;
 mod memory_kept;
 mod migrate;
 mod migrate_checks;
+mod migrate_drawn;
 mod migrate_keys;
 mod migrate_killed;
 mod migrate_sources;

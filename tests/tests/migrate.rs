@@ -189,33 +189,6 @@ fn copy_service(settings: &[(&str, &str)]) {
     assert_eq!(state::difference(&read(&old), &read(&new)), None);
 }
 
-/// No event tells which keys FLUSHALL deletes.
-#[test]
-fn a_copy_that_misses_a_flush_says_so() {
-    let Some(old) = TestServer::start(ServerKind::Redis7, &[("save", "")]) else { return };
-    fill(&mut old.client(), 100);
-    let new = TestServer::ours(&[("save", "")]);
-    let mut copying = Command::new(our_program())
-        .args(["migrate", "--copy", "--from", &url(&old), "--to", &url(&new)])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    redoubt_tests::wait::until("the keys are there", || {
-        new.client().line("DBSIZE") == old.client().line("DBSIZE")
-    });
-    assert_eq!(old.client().line("FLUSHALL").text(), "OK");
-    // The word to end.
-    drop(copying.stdin.take());
-    let output = copying.wait_with_output().unwrap();
-    assert!(
-        !output.status.success() && printed(&output).contains("FLUSHALL was called"),
-        "{}",
-        printed(&output)
-    );
-}
-
 /// Naming a replica as the source migrates the data of its deployment.
 #[test]
 fn any_node_of_a_deployment_may_be_named() {

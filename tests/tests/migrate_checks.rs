@@ -207,22 +207,6 @@ fn copy_during(old: &TestNode, new: &TestNode, change: impl FnOnce()) -> Result<
 }
 
 #[test]
-fn a_copy_that_misses_changes_fails() {
-    for (rule, call, reason) in [
-        ("-config", "SET late 1", "keyspace events"),
-        ("-config|set", "SET late 1", "keyspace events"),
-        ("-psubscribe", "SET late 1", "keyspace events"),
-        ("+@all", "SWAPDB 0 1", "SWAPDB"),
-    ] {
-        let (old, new) =
-            (server_with(&[], &["SET k v", &format!("ACL SETUSER default {rule}")]), server_with(&[], &[]));
-        assert_fails(copy_during(&old, &new, || drop(old.client().run(call))), reason);
-        // Without writes, no events are needed.
-        migrate("--copy --replace", &url(&old), &url(&new)).unwrap();
-    }
-}
-
-#[test]
 fn a_copy_has_the_libraries_and_indexes_of_its_end() {
     let (old, new) = (server_with(&[], &["SET k v"]), server_with(&[], &[]));
     let change = || {
@@ -231,6 +215,9 @@ fn a_copy_has_the_libraries_and_indexes_of_its_end() {
     };
     copy_during(&old, &new, change).unwrap();
     new.client().run_all(&["FCALL version 0", "FT.INFO i"]);
+    let new = server_with(&[], &[]);
+    copy_during(&old, &new, || old.client().run_all(&["FUNCTION DELETE lib", "FT.DROPINDEX i"])).unwrap();
+    assert!(new.client().line("FCALL version 0").is_error() && new.client().line("FT.INFO i").is_error());
 }
 
 /// Returns an old server, and a new one that has got one key by a full sync and another from the stream.

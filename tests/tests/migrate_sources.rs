@@ -168,7 +168,8 @@ fn the_way_back_is_open_only_when_the_old_server_has_copied_the_new_one() {
     let (east, west) = (&east.nodes[0], &west.nodes[0]);
     east.client().run("SET k v");
     west.client().run("ACL SETUSER default -psync -sync");
-    let said = migrate("--cutover auto --replace", &url(east), west).unwrap_err();
+    assert_fails(migrate("--cutover auto --replace", &url(east), west), "the way back would not be open");
+    let said = migrate("--cutover auto --replace --force", &url(east), west).unwrap_err();
     assert!(said.contains("the way back is not open") && said.contains("NOPERM"), "{said}");
     west.client().run("SET later 1");
     let promote = format!("promote -h {}", east.ip);

@@ -112,7 +112,9 @@ impl Remote {
         let question: Vec<&str> = ["SENTINEL"].iter().chain(question).copied().collect();
         let answer = client.call(&question)?;
         match (&answer, &self.source.password) {
-            (OwnedFrame::Error(error), Some(password)) if error.starts_with("NOAUTH") => {
+            (OwnedFrame::Error(error), Some(password))
+                if error.starts_with("NOAUTH") || error.starts_with("NOPERM") =>
+            {
                 client.log_in(self.source.user.as_deref(), password)?;
                 client.call(&question)
             }

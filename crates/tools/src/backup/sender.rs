@@ -1,6 +1,6 @@
 //! Sends keys to a server that clients may be writing to: many at a time, and large values in parts.
 
-use crate::connection::{RefusalKind, RemoteServer};
+use crate::connection::{RefusalKind, RemoteServer, probe_key};
 use crate::migrate::requirements::{TargetRequirements, ValueTransfer};
 use redoubt_server::log::frame;
 use redoubt_server::persistence::PartPlace;
@@ -21,6 +21,9 @@ const SEND_BYTES: usize = 64 << 10;
 const VALUE_BYTES: usize = 4 << 20;
 /// The same for a stream that goes to Redoubt. In parts, its consumers lose the time of their last success.
 const STREAM_BYTES: usize = 256 << 20;
+
+/// The start of the name under which a large value is put together.
+const PART_PREFIX: &str = "restore";
 
 /// Treatment of a restored key that already exists on the target server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -63,6 +66,8 @@ pub(super) struct KeySender {
     bytes: usize,
     /// The definitions of indexes that were sent. The files of all shards have the same ones.
     defined: std::collections::BTreeSet<OwnedCall>,
+    /// The databases that have no parts of an interrupted restore.
+    swept: std::collections::BTreeSet<u64>,
     /// Keys that the server had, and that stayed.
     pub(super) kept: u64,
 }
@@ -79,6 +84,7 @@ impl KeySender {
             awaited,
             bytes: 0,
             defined: Default::default(),
+            swept: Default::default(),
             kept: 0,
         }
     }
@@ -150,13 +156,16 @@ impl KeySender {
         frame(&mut self.out, &words);
     }
 
-    /// Restores a large value in parts under a temporary key in the same hash slot, then renames it to its real name.
+    /// Restores a large value in parts under a new name in the same hash slot, checks its size, and renames it.
     /// An existing key is replaced only if the policy says so.
     fn restore_in_parts(&mut self, record: &KeyRecord) -> Result<(), String> {
-        let (slot, process) = (slot_of(&record.key), std::process::id());
-        let name = (0u64..).map(|number| format!("restore:{process}:{number}"));
-        let name = name.into_iter().find(|name| slot_of(name.as_bytes()) == slot).unwrap_or_default();
+        if self.existing != ExistingKeyPolicy::Refused && self.swept.insert(self.db) {
+            self.remove_old_parts()?;
+        }
+        let name =
+            String::from_utf8_lossy(&probe_key(PART_PREFIX.as_bytes(), slot_of(&record.key))).into_owned();
         let made = self.send_parts(record, name.as_bytes()).and_then(|()| self.settle(0));
+        let made = made.and_then(|()| self.check_size(record, &name));
         let rename: &[u8] =
             if self.existing == ExistingKeyPolicy::Replaced { b"RENAME" } else { b"RENAMENX" };
         let renamed = made.and_then(|()| {
@@ -167,6 +176,44 @@ impl KeySender {
         // Gone already, unless something went wrong or the key was there.
         let removed = self.call(&[b"UNLINK", name.as_bytes()]).and_then(|()| self.settle(0));
         renamed.and(removed)
+    }
+
+    /// Deletes the unfinished values that an interrupted restore has left in the selected database. A user who may not scan keeps them.
+    fn remove_old_parts(&mut self) -> Result<(), String> {
+        self.settle(0)?;
+        let (pattern, mut cursor) = (format!("{PART_PREFIX}:probe:[0-9a-f]*:[0-9]*"), "0".to_owned());
+        while let Frame::Array(reply) =
+            self.client.call(&["SCAN", &cursor, "MATCH", &pattern, "COUNT", "10000"])?
+            && let [next, Frame::Array(names)] = &reply[..]
+        {
+            names.iter().try_for_each(|name| self.client.order(&["UNLINK", &text(name)]))?;
+            cursor = text(next);
+            if cursor == "0" {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails unless the value under `name` has as many bytes or elements as the record. Those that expire may be gone.
+    fn check_size(&mut self, record: &KeyRecord, name: &str) -> Result<(), String> {
+        let (command, size, may_shrink) = match record.value.as_ref() {
+            ValueRef::Str(text) => ("STRLEN", text.len() as u64, false),
+            ValueRef::List(list) => ("LLEN", list.len() as u64, false),
+            ValueRef::Hash(hash) => ("HLEN", hash.len() as u64, hash.next_expiry().is_some()),
+            ValueRef::Set(set) => ("SCARD", set.len() as u64, set.next_expiry().is_some()),
+            ValueRef::SortedSet(set) => ("ZCARD", set.len() as u64, false),
+            ValueRef::Stream(stream) => ("XLEN", stream.len(), false),
+            ValueRef::Extension(_) => ("EXISTS", 1, false),
+        };
+        match text(&self.client.run(&[command, name])?).parse::<u64>() {
+            Ok(found) if found == size || (may_shrink && found < size) => Ok(()),
+            found => Err(format!(
+                "'{}' has not arrived whole: {command} is {}, and {size} in the backup. What was sent before stays",
+                record.key.escape_ascii(),
+                found.unwrap_or(0)
+            )),
+        }
     }
 
     fn send_parts(&mut self, record: &KeyRecord, name: &[u8]) -> Result<(), String> {

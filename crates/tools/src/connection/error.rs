@@ -16,6 +16,8 @@ pub(crate) enum RefusalKind {
     /// The server works, although its link to its primary or its disk does not.
     Impaired,
     OutOfMemory,
+    /// The server is a replica, or has too few, as under the fence of a migration.
+    NoWrites,
     /// Another node has the key, or is about to.
     Redirected,
     KeyExists,
@@ -39,11 +41,14 @@ impl RefusalKind {
             "BUSY" => RefusalKind::Busy,
             "LOADING" => RefusalKind::Loading,
             "MASTERDOWN" | "MISCONF" => RefusalKind::Impaired,
+            "READONLY" | "NOREPLICAS" => RefusalKind::NoWrites,
             "OOM" => RefusalKind::OutOfMemory,
             "MOVED" | "ASK" | "TRYAGAIN" => RefusalKind::Redirected,
             "BUSYKEY" => RefusalKind::KeyExists,
             // These share the code ERR.
-            _ if reply.contains("unknown command") => RefusalKind::UnknownCommand,
+            _ if reply.contains("unknown command") || reply.contains("nknown subcommand") => {
+                RefusalKind::UnknownCommand
+            }
             _ if reply.contains("Bad data format") => RefusalKind::UnknownFormat,
             _ if reply.contains("DUMP payload version") => RefusalKind::LaterFormat,
             _ if reply.contains("in progress") || reply.contains("is active") => RefusalKind::Saving,
@@ -78,7 +83,7 @@ impl RemoteError {
 
     /// True if the server has taken the connection, and has not answered in time.
     pub(crate) fn is_timeout(&self) -> bool {
-        matches!(self, RemoteError::NoReply(_, error) if error.kind() == io::ErrorKind::TimedOut)
+        matches!(self, RemoteError::NoReply(_, error) if matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock))
     }
 }
 

@@ -4,11 +4,13 @@ mod error;
 mod info;
 mod options;
 mod primary;
+mod sentinel_login;
 mod writes;
 
 pub(crate) use error::{RefusalKind, RemoteError};
 pub(crate) use info::InfoFacts;
 pub(crate) use options::{LoginArgs, NodeOptions, seconds};
+pub(crate) use sentinel_login::for_sentinels;
 pub(crate) use writes::probe_key;
 
 use crate::encryption;
@@ -38,8 +40,6 @@ pub(crate) struct RemoteServer {
     encryption: Encryption,
     timeout: Duration,
     client: Option<Client>,
-    /// Fixed host and port, once they are no longer looked up.
-    pinned: Option<(String, u16)>,
     /// True if each connection looks for the primary of the deployment at the address.
     seeks_primary: bool,
     reconnects: bool,
@@ -52,7 +52,6 @@ impl RemoteServer {
             encryption: encryption::installed(),
             timeout: TIMEOUT,
             client: None,
-            pinned: None,
             seeks_primary: false,
             reconnects: true,
         }
@@ -92,7 +91,7 @@ impl RemoteServer {
 
     /// Like `open`, with this time for connecting and for each reply.
     pub(crate) fn open_within(&self, timeout: Duration) -> Result<RemoteServer, RemoteError> {
-        RemoteServer { timeout, pinned: self.pinned.clone(), ..self.reopened() }.open()
+        RemoteServer { timeout, ..self.reopened() }.open()
     }
 
     /// Sets the time for each reply.
@@ -109,17 +108,9 @@ impl RemoteServer {
 
     /// Returns host and port, as they are now.
     pub(crate) fn host_and_port(&self) -> Result<(String, u16), RemoteError> {
-        let find = || Remote::new(&self.address, &self.encryption)?.find(self.timeout);
-        self.pinned
-            .clone()
-            .map_or_else(find, Ok)
-            .map_err(|error| RemoteError::Unreachable(self.shown(), error))
-    }
-
-    /// Resolves the address now, through Sentinel if it names one, and uses that host and port for all later connections.
-    pub(crate) fn pin(&mut self) -> Result<(), RemoteError> {
-        self.pinned = Some(self.host_and_port()?);
-        Ok(())
+        let found = Remote::new(&for_sentinels(&self.address), &self.encryption)
+            .and_then(|remote| remote.find(self.timeout));
+        found.map_err(|error| RemoteError::Unreachable(self.shown(), error))
     }
 
     /// Makes the next call connect again.

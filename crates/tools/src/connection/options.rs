@@ -14,15 +14,19 @@ pub(crate) struct LoginArgs {
     /// The user, for an address without a password
     #[arg(long, allow_hyphen_values = true, requires = "password")]
     user: Option<String>,
-    /// The password, for an address without one
+    /// The password, for an address without one. If Sentinels and their server have two, the address takes the other
     #[arg(short = 'a', long = "pass", allow_hyphen_values = true)]
     password: Option<String>,
 }
 
 impl LoginArgs {
     /// Adds the login to an address that has no password. A server that needs none would refuse one for its default user, so it
-    /// gets none.
+    /// gets none. Of two logins, one may be that of the Sentinels.
     pub(crate) fn complete(&self, server: &mut Source) {
+        if server.sentinel.is_some() && server.password.is_some() {
+            let other = Source { user: self.user.clone(), password: self.password.clone(), ..server.clone() };
+            return super::sentinel_login::separate(server, &other);
+        }
         if self.password.is_none() || server.password.is_some() {
             return;
         }

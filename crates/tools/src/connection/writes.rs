@@ -41,6 +41,19 @@ impl RemoteServer {
         Ok(())
     }
 
+    /// Fails unless the server refuses a write in `slot`, as a replica or under a fence. The write needs a key that does not exist.
+    pub(crate) fn require_refusal(&mut self, slot: u16) -> Result<(), String> {
+        match self.run(&[b"SET".as_slice(), &probe_key(b"redoubt", slot), b"", b"XX"]) {
+            Ok(_) => Err(format!("{} still takes writes", self.shown())),
+            Err(error) if error.refusal() == Some(RefusalKind::NoWrites) => Ok(()),
+            Err(RemoteError::Refused { reply, .. }) => {
+                println!("It was not checked that {} refuses all writes: {reply}", self.shown());
+                Ok(())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Waits until the primary at this address, which is no cluster, takes writes. The error has the cause and the remedy.
     pub(crate) fn await_writes(&self) -> Result<(), String> {
         let began = Instant::now();

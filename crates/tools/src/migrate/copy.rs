@@ -1,26 +1,25 @@
-//! The way for servers that feed no replicas, as managed services are: keys are read there and written here, first all of them, then
-//! those that keyspace events name. It cannot promise what a replica can: see `LIMITS`.
+//! The way for clusters, and for servers that feed no replicas: keys are read there and written here, first all of them, then those
+//! that have changed. The new server has the data of one moment only after the last round.
 
-use super::changes::{ChangeListener, LISTEN, SourceKey, write_calls};
+use super::changes::{ChangeListener, SourceKey, UnnamedKeys};
 use super::fence::SourceWriteStop;
-
 use super::indexes;
 use super::libraries::{self, NamedLibraries};
-use super::nodes::{ClusterWriter, TRIES_MAX, primaries, refuse_moving_slots, select};
+use super::nodes::{ClusterWriter, TRIES_MAX, primaries, refuse_moving_slots, select, shards};
 use super::plan::{BATCH, CheckedMigration, receive_value, request_values, scan};
 use super::requirements::{with_hint, without_evictions};
 use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::persistence::rdb::{RestoreCall, RestoreExpiry};
-use std::collections::BTreeSet;
+use redoubt_server::remote::text;
+use std::collections::{BTreeSet, HashSet};
+use std::hash::BuildHasher;
 use std::time::{Duration, Instant};
 
-/// Warning about the limits of copying key by key.
-pub(super) const LIMITS: &str = "\
-Keys are copied one by one, so the new server never has them as they were at one moment. A change arrives when its event does, and \
-events are lost if that connection breaks. If clients write meanwhile, the cutover makes the old server refuse them. Scripts that clients call by \
-their digest (EVALSHA) are not copied: libraries send them again when they are missing. Search indexes are created as FT.INFO \
-    shows them.";
+/// The types whose changes are always named.
+const NAMED_TYPES: [&str; 5] = ["string", "list", "set", "zset", "hash"];
+/// Time in which changes gather between two rounds.
+const ROUND: Duration = Duration::from_millis(200);
 /// Time between two lines.
 const LINE: Duration = Duration::from_secs(5);
 /// Keys that are named of those left out.
@@ -33,6 +32,10 @@ struct Copier<'s> {
     db: Option<u32>,
     /// Keys that have changed on the old server since they were copied.
     changes: ChangeListener,
+    /// The keys that may have changed too, until `copy_unnamed`.
+    unnamed: UnnamedKeys,
+    /// Hashes of the keys that were written to the target. No other key is deleted there for being absent at the source.
+    written: HashSet<u64>,
     /// Keys of types that the new server does not know; none where they are an error.
     left_out: Option<BTreeSet<SourceKey>>,
 }
@@ -49,6 +52,9 @@ impl Copier<'_> {
 
     /// Copies keys of one database to the target, following MOVED redirects. Keys that the source lacks are deleted there.
     fn copy(&mut self, db: u32, keys: &[Vec<u8>]) -> Result<(), String> {
+        if keys.is_empty() {
+            return Ok(());
+        }
         let mut rest = self.try_copy(db, keys)?;
         for _ in 0..TRIES_MAX {
             if rest.is_empty() {
@@ -69,6 +75,7 @@ impl Copier<'_> {
             let to = self.to.client(*connection);
             match receive_value(&mut self.from, key)? {
                 Some((ttl, value)) => {
+                    self.written.insert(self.written.hasher().hash_one((db, key)));
                     let expiry = RestoreExpiry::After(ttl);
                     RestoreCall { expiry, replace: true, ..RestoreCall::new(key, &value) }
                         .with_words(|words| to.send(words))
@@ -103,17 +110,70 @@ impl Copier<'_> {
         Ok(elsewhere)
     }
 
-    /// Copies keys that have changed. Returns how many there were.
-    fn catch_up(&mut self) -> Result<usize, String> {
-        let keys = self.changes.take()?;
-        for same_db in keys.chunk_by(|one, other| one.0 == other.0) {
-            for batch in same_db.chunks(BATCH) {
-                let names: Vec<Vec<u8>> = batch.iter().map(|(_, key)| key.clone()).collect();
-                self.copy(batch[0].0, &names)?;
-            }
+    /// Copies the keys that were named as changed. Returns true if there was a change of any kind.
+    fn copy_named(&mut self) -> Result<bool, String> {
+        let changes = self.changes.take()?;
+        self.unnamed = self.unnamed.max(changes.unnamed);
+        let keys = Vec::from_iter(changes.keys);
+        for batch in keys.chunk_by(|one, other| one.0 == other.0).flat_map(|same_db| same_db.chunks(BATCH)) {
+            self.copy(batch[0].0, &Vec::from_iter(batch.iter().map(|(_, key)| key.clone())))?;
         }
-        Ok(keys.len())
+        Ok(!keys.is_empty() || changes.unnamed != UnnamedKeys::None)
     }
+
+    /// Copies all keys that may have changed without being named. `target` is the new server.
+    fn copy_unnamed(&mut self, target: &RemoteServer) -> Result<(), String> {
+        let unnamed = std::mem::take(&mut self.unnamed);
+        if unnamed == UnnamedKeys::None {
+            return Ok(());
+        }
+        scan_all(&self.from.reopened(), |client, db, keys| match unnamed {
+            UnnamedKeys::All => self.copy(db, keys),
+            _ => self.copy(db, &keys_of_types(client, keys, |kind| !NAMED_TYPES.contains(&kind))?),
+        })?;
+        if unnamed != UnnamedKeys::All {
+            return Ok(());
+        }
+        primaries(&mut target.reopened())?.iter().try_for_each(|target| {
+            scan_all(target, |_, db, keys| {
+                let is_own =
+                    |key: &&Vec<u8>| self.written.contains(&self.written.hasher().hash_one((db, *key)));
+                let own = Vec::from_iter(keys.iter().filter(is_own).cloned());
+                if own.is_empty() {
+                    return Ok(());
+                }
+                self.select(db)?;
+                let gone = keys_of_types(&mut self.from, &own, |kind| kind == "none")?;
+                self.copy(db, &gone)
+            })
+        })
+    }
+}
+
+/// Passes the keys of all databases to `each` in batches, with a connection that has selected theirs.
+fn scan_all(
+    server: &RemoteServer,
+    mut each: impl FnMut(&mut RemoteServer, u32, &[Vec<u8>]) -> Result<(), String>,
+) -> Result<(), String> {
+    let mut client = server.open()?;
+    let keyspace = client.info("keyspace")?;
+    keyspace.databases().try_for_each(|(db, _)| scan(&mut client, db, |client, keys| each(client, db, keys)))
+}
+
+/// Returns the keys whose type is chosen. One whose type cannot be read counts as chosen, so that reading it names the fault.
+fn keys_of_types(
+    client: &mut RemoteServer,
+    keys: &[Vec<u8>],
+    is_chosen: impl Fn(&str) -> bool,
+) -> Result<Vec<Vec<u8>>, String> {
+    keys.iter().try_for_each(|key| client.send(&[b"TYPE".as_slice(), key]))?;
+    let mut chosen = Vec::new();
+    for key in keys {
+        let reply = client.receive()?;
+        chosen
+            .extend((matches!(reply, OwnedFrame::Error(_)) || is_chosen(&text(&reply))).then(|| key.clone()));
+    }
+    Ok(chosen)
 }
 
 /// The function libraries and search indexes that have been copied. No event reports their changes.
@@ -126,16 +186,21 @@ struct CopiedDefinitions {
 }
 
 impl CopiedDefinitions {
-    /// Gives each primary of the target the libraries that have changed and the indexes that are new.
+    /// Gives each primary of the target the libraries that have changed and the indexes that are new, and removes those that are gone.
     fn update(&mut self, plan: &CheckedMigration<'_>) -> Result<(), String> {
         let (mut from, mut to) = plan.servers();
         let mut libraries = libraries::read(&mut from)?;
+        let deleted = Vec::from_iter(self.libraries.extract_if(.., |name, _| !libraries.contains_key(name)));
         libraries.retain(|name, code| self.libraries.get(name) != Some(code));
         let mut names = indexes::names(&mut from, plan.options().skips_unknown)?;
+        let dropped = Vec::from_iter(self.indexes.extract_if(.., |name| !names.contains(name)));
         names.retain(|name| !self.indexes.contains(name));
         let definitions = indexes::definitions(&mut from.open()?, &names)?;
         indexes::name_existing(&mut to.open()?, &definitions)?;
         for mut primary in primaries(&mut to)? {
+            // A shard may have lost them together with another, and the target may have refused an index.
+            deleted.iter().try_for_each(|(name, _)| primary.call(&["FUNCTION", "DELETE", name]).map(drop))?;
+            dropped.iter().try_for_each(|name| primary.call(&["FT.DROPINDEX", name]).map(drop))?;
             libraries::load(&mut primary, &libraries)?;
             self.refused += indexes::define(&mut primary.open()?, &definitions)?;
         }
@@ -146,19 +211,15 @@ impl CopiedDefinitions {
 }
 
 /// Copies all functions, indexes and keys to the new server, then keeps copying changed keys until `wait` has returned.
-/// `wait` returns true if the new server is to take over.
+/// `wait` returns true if the new server is to take over. `confirm` is a last check of the source.
 pub(super) fn run(
     plan: &CheckedMigration<'_>,
     wait: impl FnOnce() -> bool + Send + 'static,
+    confirm: impl FnOnce() -> Result<(), String>,
 ) -> Result<(), String> {
     let mut stop = SourceWriteStop::default();
-    let outcome = copy(plan, wait, &mut stop);
-    stop.finish(outcome.is_ok());
-    outcome
-}
-
-fn count_writes(sources: &mut [RemoteServer]) -> Result<u64, String> {
-    sources.iter_mut().map(|source| Ok(write_calls(&source.info("commandstats")?))).sum()
+    let outcome = copy(plan, wait, &mut stop).and_then(|()| confirm()).and_then(|()| stop.confirm());
+    outcome.inspect_err(|_| stop.undo())
 }
 
 fn copy(
@@ -166,19 +227,22 @@ fn copy(
     wait: impl FnOnce() -> bool + Send + 'static,
     stop: &mut SourceWriteStop,
 ) -> Result<(), String> {
-    println!("{LIMITS}\n");
     let ((mut from, to), options) = (plan.servers(), plan.options());
-    let (owners, mut sources) = (refuse_moving_slots(&mut from)?, primaries(&mut from)?);
-    let (mut copiers, writes) = (Vec::new(), count_writes(&mut sources)?);
-    for source in &sources {
-        let (changes, left_out) = (ChangeListener::start(source)?, options.skips_unknown.then(BTreeSet::new));
+    let (owners, mut sources) = (refuse_moving_slots(&mut from)?, shards(&mut from)?);
+    let mut copiers = Vec::new();
+    for (source, _) in &sources {
         copiers.push(Copier {
+            changes: ChangeListener::start(source)?,
             from: source.open_for_reading()?,
             to: ClusterWriter::new(&to)?,
             db: None,
-            changes,
-            left_out,
+            unnamed: UnnamedKeys::None,
+            written: HashSet::new(),
+            left_out: options.skips_unknown.then(BTreeSet::new),
         });
+    }
+    for copier in &mut copiers {
+        copier.unnamed = copier.changes.take()?.unnamed;
     }
     if options.replaces {
         empty_target(plan)?;
@@ -186,24 +250,37 @@ fn copy(
     let mut definitions = CopiedDefinitions::default();
     without_evictions(&to, || {
         definitions.update(plan)?;
-        copy_all(&mut sources, &mut copiers)?;
+        copy_all(&mut copiers)?;
         let takes_over = follow(&mut copiers, wait)?;
-
-        catch_up(&mut copiers)?;
-        if takes_over && count_writes(&mut sources)? != writes {
-            let last_changes = || catch_up(&mut copiers).and_then(|_| definitions.update(plan));
-            let Some(why) = stop.run(&sources, &to, last_changes)? else { return Ok(()) };
-            println!(
-                "Writes cannot be stopped from here: {why}. Stop the clients; the copy ends when no key changes."
-            );
+        let mut copy_changes = || {
+            let has_changed = copy_named(&mut copiers)?;
+            copiers.iter_mut().try_for_each(|copier| copier.copy_unnamed(&to))?;
+            definitions.update(plan).map(|()| has_changed)
+        };
+        copy_changes()?;
+        if !takes_over {
+            println!("The old server still accepts writes. Later ones are not copied.");
+            return Ok(());
         }
-        while catch_up(&mut copiers)? > 0 {}
-        println!("The old server still accepts writes. Later ones are not copied.");
-        definitions.update(plan)
+        let began = Instant::now();
+        let Some(why) = stop.run(&mut sources, &to, || copy_changes().map(drop))? else {
+            println!("The last changes were copied in {} ms without writes.", began.elapsed().as_millis());
+            return Ok(());
+        };
+        println!(
+            "Writes cannot be stopped from here: {why}. Stop the clients; the copy ends when no key changes."
+        );
+        while {
+            std::thread::sleep(ROUND);
+            copy_changes()?
+        } {}
+        println!("WARNING: the old server still accepts writes. Later ones are not copied.");
+        Ok(())
     })?;
-    copiers.iter_mut().try_for_each(|copier| copier.changes.finish())?;
+    // A target that has restarted since the last write may have lost it.
+    copiers.iter_mut().try_for_each(|copier| copier.to.check_connections())?;
     if refuse_moving_slots(&mut from)? != owners {
-        return Err("slots have moved meanwhile, so keys may be missing. Begin again with --replace".into());
+        return Err("slots have moved meanwhile, so keys may be missing".into());
     }
     let left_out: usize =
         copiers.iter().filter_map(|copier| copier.left_out.as_ref()).map(BTreeSet::len).sum();
@@ -225,29 +302,26 @@ fn empty_target(plan: &CheckedMigration<'_>) -> Result<(), String> {
 }
 
 /// Copies the keys that the sources have now.
-fn copy_all(sources: &mut [RemoteServer], copiers: &mut [Copier<'_>]) -> Result<(), String> {
-    let total = sources.iter_mut().map(RemoteServer::keys).sum::<Result<u64, _>>()?;
+fn copy_all(copiers: &mut [Copier<'_>]) -> Result<(), String> {
+    let total = copiers.iter_mut().map(|copier| copier.from.keys()).sum::<Result<u64, _>>()?;
     let (mut copied, mut line) = (0, Instant::now());
-    for (source, copier) in sources.iter_mut().zip(copiers) {
-        for (db, _) in source.info("keyspace")?.databases() {
-            scan(&mut source.open()?, db, |_, keys| {
-                if line.elapsed() >= LINE {
-                    line = Instant::now();
-                    println!("{copied} of {total} keys");
-                }
-                copied += keys.len();
-                copier.copy(db, keys)
-            })?;
-        }
+    for copier in copiers {
+        scan_all(&copier.from.reopened(), |_, db, keys| {
+            if line.elapsed() >= LINE {
+                line = Instant::now();
+                println!("{copied} of {total} keys");
+            }
+            copied += keys.len();
+            copier.copy(db, keys)
+        })?;
     }
     println!("{copied} keys copied");
     Ok(())
 }
 
-/// Copies the keys that have changed, after a pause in which events gather. Returns their number.
-fn catch_up(copiers: &mut [Copier<'_>]) -> Result<usize, String> {
-    std::thread::sleep(LISTEN);
-    copiers.iter_mut().map(Copier::catch_up).sum()
+/// Copies the keys that were named as changed. Returns true if there was a change of any kind.
+fn copy_named(copiers: &mut [Copier<'_>]) -> Result<bool, String> {
+    copiers.iter_mut().try_fold(false, |has_changed, copier| Ok(copier.copy_named()? || has_changed))
 }
 
 /// Keeps copying changed keys until `wait` has returned, and returns its answer.
@@ -255,7 +329,8 @@ fn follow(copiers: &mut [Copier<'_>], wait: impl FnOnce() -> bool + Send + 'stat
     // On a thread of its own: a failure must not wait for the operator.
     let waiting = redoubt_threads::spawn("prompt", wait).map_err(|error| error.to_string())?;
     while !waiting.is_finished() {
-        catch_up(copiers)?;
+        copy_named(copiers)?;
+        std::thread::sleep(ROUND);
     }
     Ok(waiting.join().unwrap_or(false))
 }

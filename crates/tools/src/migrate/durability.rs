@@ -11,7 +11,7 @@ const START: Duration = Duration::from_secs(5);
 
 /// The command that writes the file from which a server starts, and the fields of INFO that report on it.
 pub(super) struct StoreMethod {
-    command: &'static str,
+    pub(super) command: &'static str,
     count: &'static str,
     status: &'static str,
 }

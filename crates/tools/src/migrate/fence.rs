@@ -1,7 +1,8 @@
 //! The fence: a setting by which the old server refuses writes, whatever becomes of this program.
 
+use super::nodes::RemoteShard;
+use super::probes;
 use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
-use std::time::{Duration, Instant};
 
 /// The settings by which a server refuses writes, by the names that all versions know.
 pub(super) const MIN_REPLICAS: &str = "min-slaves-to-write";
@@ -65,30 +66,42 @@ pub(super) fn fence(from: &mut RemoteServer, to: &mut RemoteServer) -> Result<()
     Ok(())
 }
 
-/// Runs `check` without the fences that an earlier migration has left on these servers. They return if it fails.
-pub(super) fn lift_unless_failed(
-    servers: &mut [RemoteServer],
-    check: impl FnOnce() -> Result<(), String>,
-) -> Result<(), String> {
-    let mut lifted = Vec::new();
-    let outcome = servers.iter_mut().try_for_each(|server| {
-        // A server that forbids CONFIG has no fence.
-        let Some(mark) = server.setting(MIN_REPLICAS).ok().filter(|mark| is_fence(mark)) else {
+/// True if the server has a fence. One that forbids CONFIG has none.
+pub(super) fn is_fenced(server: &mut RemoteServer) -> bool {
+    server.setting(MIN_REPLICAS).is_ok_and(|setting| is_fence(&setting))
+}
+
+/// The fences that an earlier migration had left on the target of a copy. They return when this is dropped, since the source of a copy
+/// that has failed goes on taking the writes.
+#[derive(Default)]
+pub(super) struct LiftedFences(Vec<(RemoteServer, String)>);
+
+impl LiftedFences {
+    /// Lifts the fence of a server, if it has one.
+    pub(super) fn lift(&mut self, server: &mut RemoteServer) -> Result<(), String> {
+        if !is_fenced(server) {
             return Ok(());
-        };
-        lifted.push((server.reopened(), mark));
+        }
+        self.0.push((server.reopened(), server.setting(MIN_REPLICAS)?));
         lift_fence(server, &[])
-    });
-    let outcome = outcome.and_then(|()| check());
-    for (mut server, mark) in lifted {
-        if outcome.is_ok() {
-            server.keep_settings()?;
-        } else {
-            server.set(MIN_REPLICAS, &mark)?;
-            println!("{} has its fence again.", server.shown());
+    }
+
+    pub(super) fn keep_lifted(mut self) -> Result<(), String> {
+        std::mem::take(&mut self.0).iter_mut().try_for_each(|(server, _)| server.keep_settings().map(drop))
+    }
+}
+
+impl Drop for LiftedFences {
+    fn drop(&mut self) {
+        for (server, mark) in &mut self.0 {
+            match server.set(MIN_REPLICAS, mark) {
+                Ok(()) => println!("{} has its fence again.", server.shown()),
+                Err(error) => println!(
+                    "WARNING: both servers may take writes, because the fence cannot be set again: {error}"
+                ),
+            }
         }
     }
-    outcome
 }
 
 /// Waits for the writes that the old server admitted before the fence. Redoubt answers a pause only when they have
@@ -103,63 +116,86 @@ pub(super) fn wait_for_running_writes(from: &mut RemoteServer) -> Result<(), Str
     }
 }
 
-/// Longest pause of writes at the end of a copy. The old servers resume by themselves afterwards.
-const COPY_PAUSE: Duration = Duration::from_secs(30);
+/// Longest pause of writes at the end of a copy, milliseconds. The old servers resume by themselves afterwards.
+const COPY_PAUSE_MS: &str = "30000";
+const PAUSED_REPLY: std::time::Duration = std::time::Duration::from_secs(40);
 
-/// The old servers of a copy that were paused, and those that were fenced, each with its former settings.
+/// The old servers of a copy that were paused, and those that were fenced, each with a slot of its own and its former settings.
 #[derive(Default)]
 pub(super) struct SourceWriteStop {
     paused: Vec<RemoteServer>,
-    fenced: Vec<(RemoteServer, FormerSettings)>,
+    fenced: Vec<(RemoteServer, u16, FormerSettings)>,
 }
 
 impl SourceWriteStop {
-    /// Pauses the writes, copies the last changes, and sets the fences. Returns the reason if the servers do not allow that.
+    /// Stops the writes for good, and has `copy_last` copy all changes. Returns the reason if the servers allow no fence.
     ///
-    /// The reading comes before the fence, because a fenced deployment commits nothing and holds the replies that wait for a commit.
+    /// Most of that work is done during a pause, so that clients get no error if it fails. The pause may run out, and the fence does not.
     pub(super) fn run(
         &mut self,
-        sources: &[RemoteServer],
+        sources: &mut [RemoteShard],
         to: &RemoteServer,
-        copy_last: impl FnOnce() -> Result<(), String>,
+        mut copy_last: impl FnMut() -> Result<(), String>,
     ) -> Result<Option<String>, String> {
-        let (began, millis) = (Instant::now(), COPY_PAUSE.as_millis().to_string());
-        self.paused = sources.iter().map(RemoteServer::reopened).collect();
-        let mut stopped = self
-            .paused
-            .iter_mut()
-            .try_for_each(|source| source.order(&["CLIENT", "PAUSE", &millis, "WRITE"]))
-            .map_err(String::from);
-        if stopped.is_ok() {
-            copy_last()?;
-            stopped = self.paused.iter_mut().try_for_each(|source| {
-                // Recorded first: the fence may be set although its reply is lost.
-                self.fenced.push((source.reopened(), former_settings(source)?));
-                fence(source, &mut to.reopened())
-            });
+        for (source, _) in &mut *sources {
+            if let why @ Some(_) = probes::refusal(source, &probes::FENCE)? {
+                return Ok(why);
+            }
         }
-        if stopped.is_ok() && began.elapsed() > COPY_PAUSE - Duration::from_secs(1) {
-            stopped = Err("the last changes took longer than the pause".into());
+        self.paused = sources.iter().map(|(source, _)| source.reopened()).collect();
+        for source in &mut self.paused {
+            // Versions before 6.2 refuse it.
+            source.call(&["CLIENT", "PAUSE", COPY_PAUSE_MS, "WRITE"])?;
         }
-        Ok(stopped.inspect_err(|_| self.finish(false)).err())
+        copy_last()?;
+        for (source, slots) in sources {
+            // Recorded first: the fence may be set although its reply is lost.
+            self.fenced.push((
+                source.reopened(),
+                slots.first().map_or(0, |(first, _)| *first),
+                former_settings(source)?,
+            ));
+            if let Err(why) = fence(source, &mut to.reopened()) {
+                // A service may refuse just this setting.
+                self.undo();
+                return Ok(Some(why));
+            }
+            wait_for_running_writes(source)?;
+        }
+        copy_last().map(|()| None)
     }
 
-    /// Ends the pauses. The fences stay only if the copy is complete.
-    pub(super) fn finish(&mut self, is_complete: bool) {
-        // The shards of a Redoubt cluster share the setting, and only the first knows its former value.
-        for (mut source, before) in self.fenced.drain(..).rev() {
-            if source.setting(MIN_REPLICAS).is_ok_and(|now| !is_fence(&now)) {
-                continue;
-            }
-            if is_complete || lift_fence(&mut source, &before).is_err() {
-                let undo = String::from_iter(before.iter().map(|(name, value)| format!(" {name} {value}")));
-                let undo = if undo.is_empty() { undo } else { format!(" CONFIG SET{undo} ends that.") };
-                println!("{} refuses writes now.{undo}", source.address.shown());
-            }
-        }
+    fn unpause(&mut self) {
         for mut source in self.paused.drain(..) {
             // The pause also ends by itself.
             let _ = source.call(&["CLIENT", "UNPAUSE"]);
         }
+    }
+
+    /// Ends the pauses after a complete copy, and checks that the fences hold.
+    pub(super) fn confirm(&mut self) -> Result<(), String> {
+        self.unpause();
+        for (source, slot, _) in &mut self.fenced {
+            // If it may not be unpaused, the reply comes after the pause.
+            source.reopened().with_timeout(PAUSED_REPLY)?.require_refusal(*slot)?;
+        }
+        for (mut source, _, before) in std::mem::take(&mut self.fenced) {
+            let undo = String::from_iter(before.iter().map(|(name, value)| format!(" {name} {value}")));
+            let undo = if undo.is_empty() { undo } else { format!(" CONFIG SET{undo} ends that.") };
+            println!("{} refuses writes now.{undo}", source.shown());
+            source.keep_refusing()?;
+        }
+        Ok(())
+    }
+
+    /// Lets the old servers take writes again, unless they had their fences before.
+    pub(super) fn undo(&mut self) {
+        // The shards of a Redoubt cluster share the setting, and only the first knows its former value.
+        for (mut source, _, before) in self.fenced.drain(..).filter(|(.., before)| !before.is_empty()) {
+            if let Err(why) = lift_fence(&mut source, &before) {
+                println!("{} may refuse writes until {MIN_REPLICAS} is set back: {why}", source.shown());
+            }
+        }
+        self.unpause();
     }
 }

@@ -1,6 +1,8 @@
 //! `redoubt-server migrate`: moves a running Redis here without stopping its clients. It looks before it acts; interrupted at any
 //! step, the old server serves on, and the same command goes on where it was.
 
+mod change_events;
+mod change_stream;
 mod changes;
 mod copy;
 mod durability;
@@ -10,6 +12,7 @@ pub(crate) mod indexes;
 pub(crate) mod libraries;
 pub(crate) mod nodes;
 mod plan;
+mod probes;
 mod profile;
 mod report;
 pub(crate) mod requirements;
@@ -23,6 +26,7 @@ use crate::encryption::TlsArgs;
 use crate::error::ToolError;
 use plan::CheckedMigration;
 use redoubt_server::config::Source;
+use report::{FindingWeight, MigrationFinding};
 use sentinels::SentinelPrimary;
 use steps::{CutoverStage, ServerMigration};
 
@@ -46,7 +50,7 @@ pub(crate) struct MigrateOptions {
     /// The new server, or any node of the new deployment that holds data
     #[arg(long, value_name = "URL", required_unless_present = "check")]
     to: Option<Source>,
-    /// Only report what a move would take
+    /// Only report what a move would take, and what would stop it
     #[arg(long)]
     check: bool,
     /// The moment at which the new server takes over
@@ -73,61 +77,65 @@ pub(crate) struct MigrateOptions {
 /// Checks the old server, and migrates its data if a new one is named. The error says what failed, and how to go on.
 pub(crate) fn run(mut options: MigrateOptions) -> Result<(), ToolError> {
     options.tls.install(options.to.iter().chain([&options.from]))?;
-    options.to.take_if(|_| options.check);
     options.to.iter_mut().chain([&mut options.from]).for_each(|server| options.login.complete(server));
     migrate(&options).map_err(ToolError::Transfer)
 }
 
 fn migrate(options: &MigrateOptions) -> Result<(), String> {
     let options = &MigrateOptions { from: source_address(options)?, ..options.clone() };
-    let profile = profile::inspect(&options.from)?;
-    if let Some(to) = &options.to
-        && steps::has_moved(&options.from, to, &profile)?
-    {
-        steps::finish(&RemoteServer::new(&options.from), &RemoteServer::new(to))?;
-        println!("{} follows {} already: nothing is left to do.", options.from.shown(), to.shown());
-        return Ok(());
+    let mut profile = profile::inspect(&options.from).map_err(|why| match options.from.sentinel {
+        Some(_) => format!("{why}\nIf an earlier run has dismissed the Sentinels, give the address of the old primary as --from."),
+        None => why,
+    })?;
+    let mut own = profile::defaults();
+    if let Some(to) = &options.to {
+        if steps::has_moved(&options.from, to, &profile)? {
+            if !options.check {
+                steps::complete_move(&options.from, to)?;
+            }
+            println!("{} follows {} already: nothing is left to do.", options.from.shown(), to.shown());
+            return Ok(());
+        }
+        let mut to = RemoteServer::new(to);
+        own = profile::settings(&mut to)?;
+        profile::drop_present_users(&mut profile, &mut to)?;
     }
-    let own = match &options.to {
-        Some(to) => profile::settings(&mut RemoteServer::new(to))?,
-        None => profile::defaults(),
-    };
-    let findings = report::findings(&profile, options, &own);
+    let mut findings = report::findings(&profile, options, &own);
+    findings.extend(probes::findings(options)?);
     println!("{}", report::summary(&options.from.shown(), &profile));
-    for finding in &findings {
-        println!("{finding}");
+    judge(findings, options)?;
+    let used = profile.info.number("used_memory").unwrap_or(0);
+    let plan = options.to.as_ref().map(|to| CheckedMigration::check(options, to, used));
+    match plan.transpose().map_err(|why| format!("{why}. Nothing was changed"))? {
+        Some(plan) if options.copies && !options.check => copy_to(plan).map_err(|error| {
+            format!("{error}\nThe old server has all data. Repeat the command with --replace, which begins the copy again.")
+        }),
+        Some(plan) if !options.check => move_to(&plan).map_err(|error| {
+            format!(
+                "{error}\nThe old server serves on, unless it says READONLY or NOREPLICAS. The same command goes on from here."
+            )
+        }),
+        _ => {
+            println!("\nNothing stands in the way.");
+            Ok(())
+        }
     }
-    let obstacles = findings.iter().filter(|finding| finding.blocks).count();
-    let verdict = match obstacles {
-        0 => "Nothing stands in the way.".to_owned(),
+}
+
+/// Prints the findings, and fails if one of them stops the move.
+fn judge(mut findings: Vec<MigrationFinding>, options: &MigrateOptions) -> Result<(), String> {
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.weight));
+    findings.iter().for_each(|finding| println!("{finding}"));
+    let least = if options.forced { FindingWeight::Fatal } else { FindingWeight::Risk };
+    let verdict = match findings.iter().filter(|finding| finding.weight >= least).count() {
+        0 => return Ok(()),
         1 => "One thing stands in the way.".to_owned(),
         count => format!("{count} things stand in the way."),
     };
-    let Some(to) = &options.to else {
-        println!();
-        return if obstacles == 0 {
-            println!("{verdict}");
-            Ok(())
-        } else {
-            Err(verdict)
-        };
-    };
-    if obstacles > 0 && !options.forced {
-        return Err(format!("\n{verdict} With --force the data are moved all the same."));
-    }
-    let limit: u64 = RemoteServer::new(to).setting("maxmemory")?.parse().unwrap_or(0);
-    let used = profile.info.number("used_memory").unwrap_or(0);
-    if limit != 0 && used > limit && !options.forced {
-        return Err(format!(
-            "{} may use {limit} bytes of memory (maxmemory), and the old server uses {used}: raise it, or add --force",
-            to.shown()
-        ));
-    }
-    let plan = CheckedMigration::check(options, to).map_err(|why| format!("{why}. Nothing was changed"))?;
-    move_to(&plan, to).map_err(|error| {
-        format!(
-            "{error}\nThe old server serves on, unless it says READONLY or NOREPLICAS. The same command goes on from here."
-        )
+    Err(match findings[0].weight {
+        _ if options.check => format!("\n{verdict}"),
+        FindingWeight::Fatal => format!("\n{verdict} Nothing was changed."),
+        _ => format!("\n{verdict} With --force the data are moved all the same."),
     })
 }
 
@@ -154,24 +162,27 @@ fn source_address(options: &MigrateOptions) -> Result<Source, String> {
     Ok(leading)
 }
 
-fn move_to(plan: &CheckedMigration<'_>, to: &Source) -> Result<(), String> {
+fn copy_to(plan: CheckedMigration<'_>) -> Result<(), String> {
     let options = plan.options();
-    if options.copies {
-        let cutover = options.cutover;
-        let primary = || {
-            SentinelPrimary::connect(&mut RemoteServer::new(&options.from))
-                .map(|one| one.map(|one| one.run_id))
-        };
-        let first = primary()?;
-        copy::run(plan, move || ServerMigration::await_cutover(cutover))?;
-        if primary()? != first {
-            return Err(
-                "the Sentinels have chosen another primary during the copy, which may lack its writes".into(),
-            );
+    let cutover = options.cutover;
+    let primary = || {
+        SentinelPrimary::connect(&mut RemoteServer::new(&options.from)).map(|one| one.map(|one| one.run_id))
+    };
+    let first = primary()?;
+    let confirm = || match primary()? == first {
+        true => Ok(()),
+        false => {
+            Err("the Sentinels have chosen another primary during the copy, which may lack its writes"
+                .to_owned())
         }
-        println!("{} has everything that {} told of.", to.shown(), options.from.shown());
-        return Ok(());
-    }
+    };
+    copy::run(&plan, move || ServerMigration::await_cutover(cutover), confirm)?;
+    println!("{} has everything that {} has now.", plan.servers().1.shown(), options.from.shown());
+    plan.complete()
+}
+
+fn move_to(plan: &CheckedMigration<'_>) -> Result<(), String> {
+    let (options, to) = (plan.options(), plan.servers().1);
     let mut all = ServerMigration::begin(plan)?;
     match all.stage {
         CutoverStage::TakenOver => return all.demote(&[]),

@@ -115,6 +115,11 @@ impl ClusterWriter<'_> {
         self.clients.iter_mut().try_for_each(|client| select(client, db))
     }
 
+    /// Fails if a connection has broken.
+    pub(super) fn check_connections(&mut self) -> Result<(), String> {
+        Ok(self.clients.iter_mut().try_for_each(|client| client.call(&["PING"]).map(drop))?)
+    }
+
     pub(super) fn client(&mut self, number: usize) -> &mut RemoteServer {
         &mut self.clients[number]
     }

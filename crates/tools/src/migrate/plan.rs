@@ -1,8 +1,9 @@
 //! The checks before a migration. The steps that change a server take a `CheckedMigration`, which only these checks make.
 
-use super::fence::lift_unless_failed;
+use super::fence::{LiftedFences, is_fenced};
 use super::nodes::primaries;
 use super::requirements::{CheckExemptions, TargetRequirements, ValueTransfer, check_databases};
+use super::steps::ServerMigration;
 use super::{MigrateOptions, identity, indexes, libraries};
 use crate::connection::{InfoFacts, RemoteServer};
 use crate::progress::ProgressLine;
@@ -16,13 +17,26 @@ pub(super) const BATCH: usize = 200;
 pub(super) struct CheckedMigration<'o> {
     options: &'o MigrateOptions,
     to: &'o Source,
+    /// On the way back the target has the fence of the move away from it, which would refuse the trial writes and the copy.
+    lifted: LiftedFences,
 }
 
 impl<'o> CheckedMigration<'o> {
-    /// Checks both servers. `--force` waives only the check of `maxmemory`.
-    pub(super) fn check(options: &'o MigrateOptions, to: &'o Source) -> Result<CheckedMigration<'o>, String> {
-        let plan = CheckedMigration { options, to };
+    /// Checks both servers, of which the old one has `used` bytes of memory. `--force` waives only the check of `maxmemory`.
+    pub(super) fn check(
+        options: &'o MigrateOptions,
+        to: &'o Source,
+        used: u64,
+    ) -> Result<CheckedMigration<'o>, String> {
+        let mut plan = CheckedMigration { options, to, lifted: LiftedFences::default() };
         let (mut from, mut to) = plan.servers();
+        let limit = to.info("memory")?.number("maxmemory").unwrap_or(0) * primaries(&mut to)?.len() as u64;
+        if limit != 0 && used > limit && !options.forced {
+            return Err(format!(
+                "{} may use {limit} bytes of memory (maxmemory), and the old server uses {used}: raise it, or add --force",
+                to.shown()
+            ));
+        }
         identity::refuse_same_data(&mut from, &mut to, options.copies && options.replaces)?;
         primaries(&mut from)?.iter_mut().try_for_each(RemoteServer::refuse_loading)?;
         if options.copies {
@@ -33,8 +47,10 @@ impl<'o> CheckedMigration<'o> {
                     refuse_keys(target)?;
                 }
             }
-            // On the way back the target has the fence of the move away from it, which would refuse the trial writes.
-            lift_unless_failed(&mut targets, || check_copy(&mut from, &mut to, options))?;
+            if !options.check {
+                targets.iter_mut().try_for_each(|target| plan.lifted.lift(target))?;
+            }
+            check_copy(&mut from, &mut to, options)?;
         } else if to.is_cluster()? {
             return Err(format!(
                 "{} is a node of a cluster, which cannot follow another server. With --copy its keys are written into the cluster, one \
@@ -44,8 +60,14 @@ impl<'o> CheckedMigration<'o> {
         } else {
             refuse_lost_login(&mut from, &mut to)?;
             check_databases(&to, from.info("keyspace")?.databases().map(|(db, _)| db.into()))?;
+            ServerMigration::check(&plan)?;
         }
         Ok(plan)
+    }
+
+    /// Ends a copy that has succeeded. After any other the target gets its fence back.
+    pub(super) fn complete(self) -> Result<(), String> {
+        self.lifted.keep_lifted()
     }
 
     pub(super) fn options(&self) -> &'o MigrateOptions {
@@ -139,6 +161,7 @@ fn check_copy(
         is_emptied: options.replaces,
         ignores_maxmemory: options.forced,
         skips_unknown: options.skips_unknown,
+        may_be_fenced: options.check && is_fenced(to),
     };
     requirements.check(exemptions)
 }

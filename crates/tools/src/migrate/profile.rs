@@ -46,18 +46,18 @@ pub(super) struct ServerProfile {
     pub(super) types: BTreeMap<String, (usize, String)>,
     /// The same for keys of types that are known, whose values nobody here can read.
     pub(super) unreadable: BTreeMap<String, (usize, String)>,
-    /// Users beside `default`.
+    /// Users beside `default` that the new server lacks.
     pub(super) users: Vec<String>,
+    /// True if it forbids to list them.
+    pub(super) hides_users: bool,
     /// Sentinels that watch it.
     pub(super) sentinels: u64,
-    /// True if replicas can be attached.
-    pub(super) feeds_replicas: bool,
 }
 
 /// Returns the new server's values of the settings that are compared with the old one's, without those it does not report.
 pub(super) fn settings(to: &mut RemoteServer) -> Result<BTreeMap<String, String>, String> {
     let mut all = BTreeMap::new();
-    for name in CARRIED.into_iter().chain(["ha-enabled", "ha-follow-users"]) {
+    for name in CARRIED.into_iter().chain(["ha-enabled", "ha-follow-users", "ha-one-server", "ha-route"]) {
         // `save` may be empty, and then it is told all the same.
         if let OwnedFrame::Array(pair) = to.call(&["CONFIG", "GET", name])?
             && let Some(value) = pair.get(1)
@@ -65,7 +65,16 @@ pub(super) fn settings(to: &mut RemoteServer) -> Result<BTreeMap<String, String>
             all.insert(name.to_owned(), text(value));
         }
     }
+    all.extend(to.is_cluster()?.then(|| ("cluster-enabled".into(), "yes".into())));
     Ok(all)
+}
+
+/// Removes the users that the new server has from the profile.
+pub(super) fn drop_present_users(profile: &mut ServerProfile, to: &mut RemoteServer) -> Result<(), String> {
+    if let OwnedFrame::Array(present) = to.call(&["ACL", "USERS"])? {
+        profile.users.retain(|user| present.iter().all(|own| text(own) != *user));
+    }
+    Ok(())
 }
 
 /// Returns the default values of the compared settings.
@@ -95,15 +104,15 @@ fn ask(client: &mut RemoteServer, profile: &mut ServerProfile) -> Result<(), Rem
         };
         profile.modules = modules.iter().filter_map(name).collect();
     }
-    if let OwnedFrame::Array(users) = client.call(&["ACL", "USERS"])? {
-        profile.users = users.iter().map(text).filter(|user| user != "default").collect();
+    match client.call(&["ACL", "USERS"])? {
+        OwnedFrame::Array(users) => {
+            profile.users = users.iter().map(text).filter(|user| user != "default").collect()
+        }
+        // Versions before 6 have no users.
+        _ => profile.hides_users = profile.info.major() >= 6,
     }
     profile.sentinels = super::sentinels::count(client)?;
-    // A command that was renamed or forbidden has no entry.
-    if let OwnedFrame::Array(found) = client.call(&["COMMAND", "INFO", "psync"])? {
-        profile.feeds_replicas = matches!(found.first(), Some(OwnedFrame::Array(_)));
-    }
-    // After a failover, a fenced deployment cannot commit, and holds the replies to reads.
+    // After a failover, a fenced deployment of df047ffd cannot commit, and holds the replies to reads.
     let min_replicas = profile.settings.as_ref().and_then(|settings| settings.get(MIN_REPLICAS));
     if profile.info.is("ha_enabled", "1") && min_replicas.is_some_and(|value| is_fence(value)) {
         return Ok(());

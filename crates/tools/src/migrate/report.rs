@@ -4,6 +4,7 @@ use super::MigrateOptions;
 use super::profile::{CARRIED, ServerProfile};
 use super::server::can_follow;
 use crate::connection::InfoFacts;
+use redoubt_server::commands::spec::{FindKeys, Flags, KeySpec};
 use redoubt_server::commands::specs::module::BUILT_IN;
 use redoubt_server::commands::table;
 use redoubt_server::config::Source;
@@ -15,19 +16,34 @@ use std::fmt::{Display, Formatter};
 const NO_ONES: [&str; 4] = ["acl|users", "module|list", "lua", "vectorset"];
 
 /// The version of Redis whose snapshots and commands are ours.
-const OURS: u32 = 7;
+pub(super) const OURS: u32 = 7;
+
+/// The weight of a finding, from the least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FindingWeight {
+    Note,
+    /// The move would lose something. `--force` accepts that.
+    Risk,
+    /// The move cannot succeed.
+    Fatal,
+}
 
 /// A problem or note that the operator should know of before migrating.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct MigrationFinding {
-    /// Moving is not possible, or loses something, until this is dealt with.
-    pub(super) blocks: bool,
+    pub(super) weight: FindingWeight,
     text: String,
+}
+
+impl MigrationFinding {
+    pub(super) fn new(weight: FindingWeight, text: String) -> MigrationFinding {
+        MigrationFinding { weight, text }
+    }
 }
 
 impl Display for MigrationFinding {
     fn fmt(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} {}", if self.blocks { "[stop]" } else { "[note]" }, self.text)
+        write!(f, "{} {}", if self.weight == FindingWeight::Note { "[note]" } else { "[stop]" }, self.text)
     }
 }
 
@@ -48,7 +64,7 @@ pub(super) fn summary(address: &str, profile: &ServerProfile) -> String {
     )
 }
 
-/// Returns the findings about migrating this server, blocking ones first. `own` has the settings of the new server.
+/// Returns the findings about migrating this server. `own` has the settings of the new server.
 pub(super) fn findings(
     profile: &ServerProfile,
     options: &MigrateOptions,
@@ -56,7 +72,12 @@ pub(super) fn findings(
 ) -> Vec<MigrationFinding> {
     let (from, copies) = (&options.from, options.copies);
     let mut findings = Vec::new();
-    let mut add = |blocks, text: String| findings.push(MigrationFinding { blocks, text });
+    let mut add = |blocks, text: String| {
+        findings.push(MigrationFinding::new(
+            if blocks { FindingWeight::Risk } else { FindingWeight::Note },
+            text,
+        ));
+    };
     about_following(profile, from, copies, &mut add);
     let is_foreign = |kind: &str| !ValueRef::type_names().any(|known| known == kind);
     let foreign = profile.types.iter().filter(|(kind, _)| is_foreign(kind));
@@ -82,12 +103,10 @@ pub(super) fn findings(
     if !missing.is_empty() {
         add(false, format!("Clients have used commands that Redoubt does not have: {}.", missing.join(", ")));
     }
-    let is_on = |name: &str| own.get(name).is_some_and(|value| value == "yes");
-    let copies_users =
-        !copies && profile.info.is("ha_enabled", "1") && is_on("ha-enabled") && is_on("ha-follow-users");
-    if !profile.users.is_empty() && !copies_users {
-        add(false, format!("Users are not copied: {}.", profile.users.join(", ")));
-    }
+    about_users(profile, copies, own)
+        .into_iter()
+        .chain(about_slots(profile, own))
+        .for_each(|text| add(false, text));
     match &profile.settings {
         None => add(false, "CONFIG is forbidden: settings cannot be compared.".into()),
         Some(settings) => {
@@ -104,8 +123,48 @@ pub(super) fn findings(
             }
         }
     }
-    findings.sort_by_key(|finding| !finding.blocks);
     findings
+}
+
+/// Returns a note about the users that the new server will not have.
+fn about_users(profile: &ServerProfile, copies: bool, own: &BTreeMap<String, String>) -> Option<String> {
+    let is_on = |name: &str| own.get(name).is_some_and(|value| value == "yes");
+    if !copies && profile.info.is("ha_enabled", "1") && is_on("ha-enabled") && is_on("ha-follow-users") {
+        return None;
+    }
+    if profile.hides_users {
+        return Some(
+            "Users are not copied, and ACL USERS is forbidden: make sure that the new server has them."
+                .into(),
+        );
+    }
+    (!profile.users.is_empty()).then(|| {
+        format!("Users are not copied, and the new server lacks these: {}.", profile.users.join(", "))
+    })
+}
+
+/// Returns a note about the calls that may fail if the new server is a cluster.
+fn about_slots(profile: &ServerProfile, own: &BTreeMap<String, String>) -> Option<String> {
+    let is = |name: &str, value: &str| own.get(name).is_some_and(|own| own == value);
+    let splits = is("ha-one-server", "yes") || is("ha-route", "forward");
+    let may_cross = |name: &&str| {
+        table::table().lookup_full(name.as_bytes()).is_some_and(|command| {
+            let spec = command.spec;
+            let is_single = |key: &KeySpec| matches!(key.find, FindKeys::Range { last: 0, .. });
+            let is_split = splits
+                && spec.tips.contains(&"request_policy:multi_shard")
+                && !spec.flags.has(Flags::MOVABLEKEYS);
+            *name == "exec" || ((spec.keys.len() > 1 || !spec.keys.iter().all(is_single)) && !is_split)
+        })
+    };
+    let names = Vec::from_iter(called(profile).filter(may_cross).map(shown_name));
+    (is("cluster-enabled", "yes") && !names.is_empty() && !profile.info.is("redis_mode", "cluster")).then(|| {
+        format!(
+            "Clients have used commands that get CROSSSLOT in a cluster unless all keys of a call or transaction are in one slot: {}. \
+             Give such keys one {{tag}}.",
+            names.join(", ")
+        )
+    })
 }
 
 /// Adds findings that keep the new server from replicating this one, or this one from replicating it later.
@@ -136,30 +195,31 @@ fn about_following(profile: &ServerProfile, from: &Source, copies: bool, add: &m
              writes: there is no way back with what is written later.".into(),
         );
     }
-    if !profile.feeds_replicas && !copies {
-        add(
-            true,
-            "Replicas cannot be attached: PSYNC is renamed or forbidden, as managed services have it. --copy reads the \
-             keys one by one instead.".into(),
-        );
-    }
 }
 
 fn is_of_somebody(name: &&str) -> bool {
     !NO_ONES.contains(name) && BUILT_IN.iter().all(|(built_in, _)| built_in != name)
 }
 
-/// Returns the commands that were called successfully on the old server and that Redoubt does not have.
-fn missing_commands(profile: &ServerProfile) -> Vec<String> {
-    let called = profile.info.fields().filter_map(|(name, value)| {
+/// Returns the commands that were called successfully on the old server.
+fn called(profile: &ServerProfile) -> impl Iterator<Item = &str> {
+    profile.info.fields().filter_map(|(name, value)| {
         let name = name.strip_prefix("cmdstat_")?;
         let figure = |what: &str| {
             redoubt_status::parts(value).get(what).and_then(|part| part.parse::<u64>().ok()).unwrap_or(0)
         };
         (figure("calls") > figure("failed_calls")).then_some(name)
-    });
+    })
+}
+
+fn shown_name(name: &str) -> String {
+    name.replace('|', " ").to_uppercase()
+}
+
+/// Returns those of them that Redoubt does not have.
+fn missing_commands(profile: &ServerProfile) -> Vec<String> {
     let known = |name: &&str| table::table().lookup_full(name.as_bytes()).is_none();
-    called.filter(known).filter(is_of_somebody).map(|name| name.replace('|', " ").to_uppercase()).collect()
+    called(profile).filter(known).filter(is_of_somebody).map(shown_name).collect()
 }
 
 #[cfg(test)]
@@ -197,7 +257,6 @@ mod tests {
             ),
             settings: Some(map(&[("maxmemory", "0"), ("databases", "16")])),
             types: [("string".to_owned(), (15, "a".to_owned()))].into(),
-            feeds_replicas: true,
             ..ServerProfile::default()
         }
     }
@@ -221,7 +280,6 @@ mod tests {
         assert!(found(|profile| report(profile, "role", "slave")).starts_with("[stop] This is a replica"));
         assert!(found(|profile| report(profile, "redis_mode", "cluster")).starts_with("[stop]"));
         assert!(found(|profile| profile.sentinels = 3).starts_with("[stop] Sentinels watch"));
-        assert!(found(|profile| profile.feeds_replicas = false).contains("PSYNC"));
         assert!(found(|profile| report(profile, "redis_version", "6.2.14")).contains("no way back"));
         let graph = found(|profile| drop(profile.types.insert("graphdata".into(), (2, "g:1".into()))));
         assert_eq!(
@@ -266,6 +324,19 @@ mod tests {
             found[0].to_string().starts_with("[note] 1 of the keys looked at are of type graphdata"),
             "{found:?}"
         );
+    }
+
+    #[test]
+    fn a_cluster_as_the_new_server_names_the_calls_that_need_one_slot() {
+        let mut profile = profile();
+        for name in ["rename", "exec", "brpop", "mget", "evalsha", "zadd"] {
+            report(&mut profile, &format!("cmdstat_{name}"), "calls=1");
+        }
+        for (one_server, names) in [("yes", "EVALSHA, BRPOP"), ("no", "EVALSHA, MGET, BRPOP")] {
+            let own = map(&[("cluster-enabled", "yes"), ("ha-one-server", one_server)]);
+            let found = super::findings(&profile, &options("--check --copy"), &own);
+            assert!(found[0].text.contains(&format!("slot: {names}, EXEC, RENAME.")), "{found:?}");
+        }
     }
 
     #[test]

@@ -47,6 +47,8 @@ pub(crate) struct CheckExemptions {
     pub(crate) is_emptied: bool,
     pub(crate) ignores_maxmemory: bool,
     pub(crate) skips_unknown: bool,
+    /// The target has a fence that the real run would lift.
+    pub(crate) may_be_fenced: bool,
 }
 
 /// The shards of a target, each with the needs of its keys.
@@ -134,6 +136,7 @@ impl TrialCall {
         let Frame::Error(error) = server.call(&words)? else { return Ok(()) };
         match RefusalKind::of(&error) {
             RefusalKind::OutOfMemory if exemptions.is_emptied => Ok(()),
+            RefusalKind::NoWrites if exemptions.may_be_fenced => Ok(()),
             RefusalKind::UnknownFormat if exemptions.skips_unknown => Ok(()),
             _ => Err(format!(
                 "{} would refuse '{}': {}",

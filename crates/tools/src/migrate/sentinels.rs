@@ -2,7 +2,7 @@
 //! server follows the new one.
 
 use super::fence::FormerSettings;
-use crate::connection::{RefusalKind, RemoteError, RemoteServer};
+use crate::connection::{RefusalKind, RemoteError, RemoteServer, for_sentinels};
 use crate::encryption;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::Source;
@@ -49,8 +49,13 @@ pub(super) fn hide(new: &mut RemoteServer) -> Result<FormerSettings, String> {
     Ok(former)
 }
 
-/// Undoes the `hide` of an earlier run, whose former values are not known any more.
+/// Undoes the `hide` of an earlier run, if there was one. Its former values are not known any more.
 pub(super) fn show(new: &mut RemoteServer) -> Result<(), String> {
+    for (name, hiding, _) in HIDING {
+        if ![hiding, ""].contains(&&*new.setting(name)?) {
+            return Ok(());
+        }
+    }
     for (name, hiding, usual) in HIDING {
         if new.setting(name)? == hiding {
             new.set(name, usual)?;
@@ -61,7 +66,8 @@ pub(super) fn show(new: &mut RemoteServer) -> Result<(), String> {
 }
 
 fn ask(source: &Source, host: &str, port: u16, question: &[&str]) -> io::Result<OwnedFrame> {
-    Remote::new(source, &encryption::installed())?.call_sentinel(host, port, question, TIMEOUT)
+    Remote::new(&for_sentinels(source), &encryption::installed())?
+        .call_sentinel(host, port, question, TIMEOUT)
 }
 
 /// True if a Sentinel has run a subcommand about a primary, or has forgotten that primary already.
@@ -91,6 +97,24 @@ fn watching(source: &Source, name: &str) -> Result<Vec<(String, u16)>, String> {
         all.len(),
         silent.join(", ")
     ))
+}
+
+/// Fails unless a majority of the Sentinels answers. If they are to be `dismissed`, none of those may refuse that.
+pub(super) fn check(source: &Source, dismissed: bool) -> Result<(), String> {
+    let Some(name) = &source.sentinel else { return Ok(()) };
+    let (unwatched, mut all) = (format!("redoubt-probe-{:x}", fastrand::u64(..)), watching(source, name)?);
+    all.extend(known(source, name));
+    for (host, port) in BTreeSet::from_iter(all).into_iter().filter(|_| dismissed) {
+        let why = match ask(source, &host, port, &["REMOVE", &unwatched]) {
+            Ok(OwnedFrame::Error(why)) if RefusalKind::of(&why) != RefusalKind::UnknownMaster => why,
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => error.to_string(),
+            _ => continue,
+        };
+        return Err(format!(
+            "the Sentinel {host}:{port} refuses SENTINEL REMOVE ({why}), and would undo the move. Give a login that may send it"
+        ));
+    }
+    Ok(())
 }
 
 /// Sends SENTINEL REMOVE for the address's primary to all Sentinels. Fails unless a majority has forgotten it. The

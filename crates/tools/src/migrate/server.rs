@@ -1,6 +1,6 @@
 //! The questions that a transfer puts to a server about its role and its data.
 
-use crate::connection::{InfoFacts, RETRY, RemoteError, RemoteServer};
+use crate::connection::{InfoFacts, RETRY, RemoteError, RemoteServer, for_sentinels};
 use redoubt_server::config::Source;
 use redoubt_server::remote::Frame;
 use redoubt_status::NodeStatus;
@@ -11,6 +11,9 @@ const FIRST_CHECK: Duration = Duration::from_secs(60);
 
 /// The setting by which a replica encrypts the connection to its primary.
 pub(super) const ENCRYPTS: &str = "tls-replication";
+
+/// The setting by which a replica refuses writes, by the name that all versions know.
+pub(super) const READ_ONLY: &str = "slave-read-only";
 
 /// True if a server can replicate another, by their major versions. Before 7, a server neither reads later snapshots
 /// nor knows `SET` with an absolute expiry, which it would silently reject.
@@ -109,10 +112,30 @@ impl RemoteServer {
     pub(super) fn is_set_to_follow(&mut self, other: &RemoteServer) -> Result<bool, String> {
         let (host, port) = other.host_and_port()?;
         if self.is_deployment()? {
-            return Ok(self.setting("ha-follow")? == other.address.to_string());
+            return Ok(self.setting("ha-follow")? == other.address_to_follow()?);
         }
         let info = self.info("replication")?;
         Ok(info.is("master_host", &host) && info.is("master_port", &port.to_string()))
+    }
+
+    /// Returns the `ha-follow` of a deployment that follows this server. That has one login, so it cannot ask Sentinels with another.
+    pub(super) fn address_to_follow(&self) -> Result<String, RemoteError> {
+        let has_one_login = for_sentinels(&self.address) == self.address;
+        Ok(if has_one_login {
+            self.address.to_string()
+        } else {
+            self.at(self.host_and_port()?).address.to_string()
+        })
+    }
+
+    /// Makes this server refuse writes for as long as it is a replica. Returns the former setting if it had to be changed.
+    pub(super) fn make_read_only(&mut self) -> Result<Option<String>, String> {
+        let before = self.setting(READ_ONLY)?;
+        if before != "no" {
+            return Ok(None);
+        }
+        self.set(READ_ONLY, "yes")?;
+        Ok(Some(before))
     }
 
     /// Returns a chosen node of this deployment that answers. Seen from here, as through a tunnel, the address that a node
@@ -182,6 +205,17 @@ impl RemoteServer {
     /// has no configuration file or refuses. A node of a deployment needs no rewrite, and gives true.
     pub(super) fn keep_settings(&mut self) -> Result<bool, String> {
         Ok(self.is_deployment()? || !matches!(self.call(&["CONFIG", "REWRITE"])?, Frame::Error(_)))
+    }
+
+    /// Like `keep_settings`, for an old server that refuses writes. Says so if a restart would end that.
+    pub(super) fn keep_refusing(&mut self) -> Result<(), String> {
+        if !self.keep_settings()? {
+            println!(
+                "Do not restart {}: it cannot save its settings (CONFIG REWRITE), and would take writes again.",
+                self.shown()
+            );
+        }
+        Ok(())
     }
 
     /// Returns this follower's offset in the replication stream with this id; `None` until it has that stream.

@@ -1,15 +1,15 @@
 //! Moving: the new server follows the old one, takes over when told, and the old one follows it then.
 
 use super::fence::{
-    FENCES, FormerSettings, MIN_REPLICAS, fence, fence_of, former_settings, is_fence, lift_fence,
+    FENCES, FormerSettings, MIN_REPLICAS, fence, fence_of, former_settings, is_fence, is_fenced, lift_fence,
     wait_for_running_writes,
 };
 use super::plan::CheckedMigration;
 use super::profile::ServerProfile;
 use super::sentinels::SentinelPrimary;
-use super::server::{ENCRYPTS, can_follow};
-use super::{Cutover, durability, sentinels, way_back};
-use crate::connection::{InfoFacts, RemoteServer};
+use super::server::{ENCRYPTS, READ_ONLY, can_follow};
+use super::{Cutover, durability, probes, sentinels, way_back};
+use crate::connection::{InfoFacts, RemoteServer, for_sentinels};
 use redoubt_server::config::Source;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -33,14 +33,6 @@ pub(super) fn has_moved(from: &Source, to: &Source, facts: &ServerProfile) -> Re
     let follows = is("role", "slave") && is("master_host", &host) && is("master_port", &port.to_string());
     let mut from = RemoteServer::primary_of(from);
     let follows = follows || (facts.info.has("ha_follows") && from.follows(&RemoteServer::new(to))?);
-    if follows && is_fence(&from.setting(MIN_REPLICAS)?) {
-        lift_fence(&mut from, &[])?;
-        from.keep_settings()?;
-    }
-    if follows {
-        // The last call may have been interrupted before it did. Nothing is paused there if this is refused.
-        let _ = from.call(&["CLIENT", "UNPAUSE"]);
-    }
     if follows && !is("master_link_status", "up") && RemoteServer::new(to).stored_keys()? < facts.info.keys()
     {
         return Err(format!(
@@ -52,8 +44,22 @@ pub(super) fn has_moved(from: &Source, to: &Source, facts: &ServerProfile) -> Re
     Ok(follows)
 }
 
-/// Checks the outcome of a takeover: the new server takes writes, and the old one has copied it.
-pub(super) fn finish(old: &RemoteServer, new: &RemoteServer) -> Result<(), String> {
+/// Takes the steps that an earlier run may have left after `has_moved`.
+pub(super) fn complete_move(from: &Source, to: &Source) -> Result<(), String> {
+    let mut old = RemoteServer::primary_of(from);
+    old.make_read_only()?;
+    if is_fenced(&mut old) {
+        lift_fence(&mut old, &[])?;
+    }
+    // Nothing is paused there if this is refused.
+    let _ = old.call(&["CLIENT", "UNPAUSE"]);
+    old.keep_refusing()?;
+    finish(&RemoteServer::new(from), &RemoteServer::new(to))
+}
+
+/// Checks the outcome of a takeover: only the new server takes writes, and the old one has copied it.
+fn finish(old: &RemoteServer, new: &RemoteServer) -> Result<(), String> {
+    old.data_node().require_refusal(0)?;
     new.await_writes().and_then(|()| way_back::await_open(old, new))
 }
 
@@ -94,9 +100,9 @@ pub(super) struct ServerMigration {
 }
 
 impl ServerMigration {
-    /// Starts a migration by making the new server a replica of the old one, or resumes an interrupted one at its
-    /// stage. Fails if the new server has data that would be lost, unless `--replace` allows that.
-    pub(super) fn begin(plan: &CheckedMigration<'_>) -> Result<ServerMigration, String> {
+    /// Returns the migration at the stage that it has reached, and true if the new server has yet to follow. Changes nothing, and fails
+    /// if the new server has data that would be lost, unless `--replace` allows that.
+    pub(super) fn check(plan: &CheckedMigration<'_>) -> Result<(ServerMigration, bool), String> {
         let ((from, mut to), is_forced) = (plan.servers(), plan.options().forced);
         let is_deployment = to.is_deployment()?;
         let mut all = ServerMigration {
@@ -122,7 +128,6 @@ impl ServerMigration {
         if is_fenced && !follows {
             all.refuse_unknown_source()?;
             all.refuse_restarted()?;
-            println!("{} has taken over already.", all.to.address.shown());
             if all.to.data_node().keys()? == 0 && all.from.keys()? > 0 {
                 return Err(format!(
                     "{} has lost its data since: {} still has them, and takes writes again after CONFIG SET {MIN_REPLICAS} 0",
@@ -130,8 +135,6 @@ impl ServerMigration {
                     all.from.address.shown()
                 ));
             }
-            // The takeover of the interrupted run may still be in progress. The reply comes when writes are accepted.
-            all.to.order(&["REPLICAOF", "NO", "ONE"])?;
             all.stage = CutoverStage::TakenOver;
         } else if is_fenced {
             all.stage = CutoverStage::LastStep;
@@ -145,18 +148,29 @@ impl ServerMigration {
             }
             plan.allow_full_sync()?;
         }
+        if all.to.info("ha")?.is("ha_role", "witness") {
+            return Err(format!("{} is a witness: name a node that holds data", all.to.address.shown()));
+        }
+        Ok((all, !is_fenced && !follows))
+    }
+
+    /// Starts a migration by making the new server a replica of the old one, or resumes an interrupted one at its stage.
+    pub(super) fn begin(plan: &CheckedMigration<'_>) -> Result<ServerMigration, String> {
+        let (mut all, is_new) = ServerMigration::check(plan)?;
+        if all.stage == CutoverStage::TakenOver {
+            println!("{} has taken over already.", all.to.address.shown());
+            // The takeover of the interrupted run may still be in progress. The reply comes when writes are accepted.
+            all.to.order(&["REPLICAOF", "NO", "ONE"])?;
+        }
         all.prepare_target(plan.options().skips_unknown)?;
-        if !is_fenced && !follows {
+        if is_new {
             all.follow()?;
         }
         Ok(all)
     }
 
-    /// Checks that the new server can hold the data, and tells it to leave out unknown types if that was asked for.
+    /// Warns if the new server has no persistence, and tells it to leave out unknown types if that was asked for.
     fn prepare_target(&mut self, skips_unknown: bool) -> Result<(), String> {
-        if self.to.info("ha")?.is("ha_role", "witness") {
-            return Err(format!("{} is a witness: name a node that holds data", self.to.address.shown()));
-        }
         if durability::method(&mut self.to.data_node())?.is_none() {
             println!(
                 "{} has no persistence (appendonly, save): after a restart it is empty, and so is each server that follows it.",
@@ -201,7 +215,7 @@ impl ServerMigration {
     /// Makes the new server a replica of the old one.
     fn follow(&mut self) -> Result<(), String> {
         if self.is_deployment {
-            return Ok(self.to.set("ha-follow", &self.from.address.to_string())?);
+            return Ok(self.to.set("ha-follow", &self.from.address_to_follow()?)?);
         }
         if sentinels::watch(&mut self.from)? {
             self.login.extend(sentinels::hide(&mut self.to)?);
@@ -214,6 +228,7 @@ impl ServerMigration {
             self.login.push((name, before));
             self.to.order(&["CONFIG", "SET", name, value.as_deref().unwrap_or_default()])?;
         }
+        self.login.extend(self.to.make_read_only()?.map(|before| (READ_ONLY, before)));
         if let Some(before) = self.to.encrypt_replication(self.from.address.tls)? {
             self.login.push((ENCRYPTS, before));
         }
@@ -244,16 +259,17 @@ impl ServerMigration {
         })
     }
 
-    /// Points a single new server to the primary that the Sentinels name now. They do that themselves only for replicas that
+    /// Points the new server to the primary that the Sentinels name now, unless it asks them itself. They do that only for replicas that
     /// they had found before the failover.
     fn follow_failover(&mut self) -> Result<(), String> {
-        if self.is_deployment
-            || self.from.address.sentinel.is_none()
-            || self.to.is_set_to_follow(&self.from)?
-        {
+        let asks = self.is_deployment && for_sentinels(&self.from.address) == self.from.address;
+        if asks || self.from.address.sentinel.is_none() || self.to.is_set_to_follow(&self.from)? {
             return Ok(());
         }
         SentinelPrimary::connect(&mut self.from)?;
+        if self.is_deployment {
+            return self.follow();
+        }
         let (host, port) = self.from.host_and_port()?;
         Ok(self.to.order(&["REPLICAOF", &host, &port.to_string()])?)
     }
@@ -369,6 +385,10 @@ impl ServerMigration {
         }
         // The fence has to outlast a restart of the old server, or both servers would take writes.
         self.from.keep_settings()?;
+        // They would make a single server a replica again, which loses its writes. A deployment does not obey them, and may still ask them.
+        if !self.is_deployment {
+            self.dismiss_sentinels()?;
+        }
         self.to.order(&["REPLICAOF", "NO", "ONE"])?;
         for (name, before) in std::mem::take(&mut self.login) {
             self.to.order(&["CONFIG", "SET", name, &before])?;
@@ -381,6 +401,19 @@ impl ServerMigration {
             began.elapsed().as_millis()
         );
         self.demote(&before)
+    }
+
+    /// Makes the Sentinels of the old server forget it, if its address names any. From then on it is called by its own address.
+    fn dismiss_sentinels(&mut self) -> Result<(), String> {
+        if self.from.address.sentinel.is_none() || self.from.is_deployment()? {
+            return Ok(());
+        }
+        let primary = self.from.at(self.from.host_and_port()?);
+        println!(
+            "If the command is interrupted from here on, repeat it with the address {} in --from.",
+            primary.shown()
+        );
+        sentinels::dismiss(&std::mem::replace(&mut self.from, primary).address)
     }
 
     /// Has the new server store its data. Returns the reason why the old server must not follow it, if there is one.
@@ -396,6 +429,10 @@ impl ServerMigration {
         self.refuse_restarted()?;
         Ok(if is_too_old {
             Some("is too old to follow it")
+        } else if !self.from.is_deployment()?
+            && probes::refusal(&mut self.from, &[probes::REPLICAOF])?.is_some()
+        {
+            Some("refuses REPLICAOF, so it cannot follow it")
         } else if method.is_none() && !self.is_forced && durability::method(&mut self.from)?.is_some() {
             Some("has the only copy on disk, and follows a server without persistence only with --force")
         } else {
@@ -410,18 +447,16 @@ impl ServerMigration {
             lift_fence(&mut self.to, &[])?;
             self.to.keep_settings()?;
         }
-        if !self.is_deployment && !self.has_hidden && sentinels::watch(&mut self.from)? {
+        if !self.is_deployment && !self.has_hidden {
             sentinels::show(&mut self.to)?;
         }
-        if !self.from.is_deployment()? {
-            self.from.pin()?;
-            sentinels::dismiss(&self.from.address)?;
-        }
+        self.dismiss_sentinels()?;
         if let Some(reason) = self.secure()? {
             // The fence stays.
             self.release(&format!(
                 "{reason}. It keeps the data of that moment, and refuses writes ({MIN_REPLICAS})"
             ))?;
+            self.from.require_refusal(0)?;
             return self.to.await_writes();
         }
         if self.from.is_deployment()? {
@@ -435,6 +470,7 @@ impl ServerMigration {
                 let _ = self.from.call(&["CONFIG", "SET", name, value.as_deref().unwrap_or_default()]);
             }
             self.from.encrypt_replication(self.to.address.tls)?;
+            self.from.make_read_only()?;
             self.from.order(&["REPLICAOF", &host, &port.to_string()])?;
         }
         lift_fence(&mut self.from, before)?;
@@ -450,13 +486,7 @@ impl ServerMigration {
         // Nothing is paused there if it was refused.
         let _ = self.from.call(&["CLIENT", "UNPAUSE"]);
         println!("{} {state}.", self.from.address.shown());
-        if !self.from.keep_settings()? {
-            println!(
-                "Do not restart {}: it cannot save its settings (CONFIG REWRITE), and would take writes again.",
-                self.from.address.shown()
-            );
-        }
-        Ok(())
+        self.from.keep_refusing()
     }
 
     /// Waits until the new server has all earlier writes. False on timeout.

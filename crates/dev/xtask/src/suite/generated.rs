@@ -57,6 +57,7 @@ const GENERATED: &[&str] = &[
     "tests/servers long_strings::random",
     "tests/servers matrix::",
     "tests/servers memory_kept::",
+    "tests/servers migrate_drawn::",
     "tests/servers node_passwords::released_nodes",
     "tests/servers node_rights::",
     "tests/servers notifications::",

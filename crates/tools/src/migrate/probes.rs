@@ -1,0 +1,232 @@
+//! The commands that the steps of a migration send, each with a harmless probe of its right and of its existence. `--check` and the
+//! real run both go through this list, before anything changes.
+
+use super::fence::MIN_REPLICAS;
+use super::nodes::primaries;
+use super::report::{FindingWeight, MigrationFinding};
+use super::server::can_follow;
+use super::{Cutover, MigrateOptions, durability, sentinels};
+use crate::connection::{InfoFacts, RefusalKind, RemoteError, RemoteServer};
+use redoubt_server::remote::Frame;
+
+/// A call that changes nothing, and that a server refuses for lack of the right or the command if it would refuse the real one.
+#[derive(Clone, Copy)]
+pub(super) enum CommandProbe {
+    /// The command with arguments that are wrong or only read.
+    Call(&'static [&'static str]),
+    /// The command in a transaction that is discarded.
+    Queued(&'static [&'static str]),
+    /// PSYNC, which versions before 7 run whatever its arguments are, and later ones do not queue.
+    Psync,
+}
+
+use CommandProbe::{Call, Psync, Queued};
+
+const CONFIG_GET: CommandProbe = Call(&["CONFIG", "GET", MIN_REPLICAS]);
+const CONFIG_SET: CommandProbe = Call(&["CONFIG", "SET", "redoubt-probe", "no"]);
+const REPLCONF: CommandProbe = Call(&["REPLCONF", "redoubt-probe"]);
+pub(super) const REPLICAOF: CommandProbe = Call(&["REPLICAOF", "redoubt-probe", "no-port"]);
+/// The commands of a fence.
+pub(super) const FENCE: [CommandProbe; 2] = [CONFIG_GET, CONFIG_SET];
+/// The commands with which a replica or this program follows a server.
+pub(super) const STREAM: [CommandProbe; 2] = [Psync, REPLCONF];
+
+impl CommandProbe {
+    /// Returns the name of the command and the server's refusal, if it lacks or forbids it.
+    fn refusal(self, server: &mut RemoteServer) -> Result<Option<String>, RemoteError> {
+        let (words, reply) = match self {
+            Psync if server.info("server")?.major() < 7 => {
+                return Queued(&["PSYNC", "?", "-1"]).refusal(server);
+            }
+            Psync => (&["PSYNC"][..], server.open()?.call(&["PSYNC", "?", "no-offset"])?),
+            Call(words) => (words, server.call(words)?),
+            Queued(words) => {
+                let mut own = server.open()?;
+                // Without a transaction the command would run. The transaction ends with its connection.
+                if let Frame::Error(_) = own.call(&["MULTI"])? {
+                    return Ok(None);
+                }
+                (words, own.call(words)?)
+            }
+        };
+        let Frame::Error(why) = reply else { return Ok(None) };
+        let is_refused = match RefusalKind::of(&why) {
+            // The user may be limited to the keys that exist.
+            RefusalKind::Forbidden => !why.contains(" key"),
+            kind => kind == RefusalKind::UnknownCommand,
+        };
+        let name = words[..if words[0] == "CONFIG" { 2 } else { 1 }].join(" ");
+        Ok(is_refused.then(|| format!("{name} ({})", why.split(", with args").next().unwrap_or_default())))
+    }
+}
+
+/// Returns a text about the first of these commands that the server lacks or forbids.
+pub(super) fn refusal(
+    server: &mut RemoteServer,
+    probes: &[CommandProbe],
+) -> Result<Option<String>, RemoteError> {
+    for probe in probes {
+        if let Some(what) = probe.refusal(server)? {
+            return Ok(Some(format!("{} refuses {what}", server.shown())));
+        }
+    }
+    Ok(None)
+}
+
+/// The facts that decide which steps a server takes part in.
+struct StepFacts {
+    is_old: bool,
+    copies: bool,
+    takes_over: bool,
+    is_deployment: bool,
+    /// True if the old server is recent enough to follow the new one.
+    has_way_back: bool,
+    /// For the new server: true if `--replace` is to delete keys.
+    is_emptied: bool,
+    /// For the new server: the command that stores its data.
+    stores_by: Option<&'static str>,
+}
+
+/// A step of a migration at one server.
+struct MigrationStep {
+    is_taken: fn(&StepFacts) -> bool,
+    probes: &'static [CommandProbe],
+    weight: FindingWeight,
+    /// The effect of a refusal, and the remedy.
+    effect: &'static str,
+}
+
+const UNSTORED: &str = "It must store its data before the old server gives them up.";
+const STEPS: [MigrationStep; 14] = [
+    MigrationStep {
+        is_taken: |at| at.is_old && !at.copies,
+        probes: &STREAM,
+        weight: FindingWeight::Fatal,
+        effect: "Replicas cannot be attached, as with managed services. --copy reads the keys one by one instead.",
+    },
+    MigrationStep {
+        is_taken: |at| at.is_old && !at.copies,
+        probes: &[CONFIG_GET],
+        weight: FindingWeight::Fatal,
+        effect: "Its writes cannot be stopped at the takeover. Allow the command, or use --copy and stop the clients yourself.",
+    },
+    MigrationStep {
+        is_taken: |at| at.is_old && !at.copies && at.takes_over,
+        probes: &[CONFIG_SET],
+        weight: FindingWeight::Fatal,
+        effect: "Its writes cannot be stopped at the takeover. Allow the command, or use --copy and stop the clients yourself.",
+    },
+    MigrationStep {
+        is_taken: |at| at.is_old && !at.copies && at.has_way_back && !at.is_deployment,
+        probes: &[REPLICAOF],
+        weight: FindingWeight::Note,
+        effect: "After the takeover it keeps its data as they are then, and refuses writes: there is no way back with later ones.",
+    },
+    MigrationStep {
+        is_taken: |at| at.is_old && at.takes_over && !at.is_deployment,
+        probes: &[Queued(&["CONFIG", "REWRITE"])],
+        weight: FindingWeight::Note,
+        effect: "After the takeover a restart would make it take writes again.",
+    },
+    MigrationStep {
+        is_taken: |at| at.is_old && at.copies,
+        probes: &[
+            Call(&["SCAN", "no-cursor"]),
+            Call(&["TYPE", "redoubt:probe"]),
+            Call(&["PTTL", "redoubt:probe"]),
+            Call(&["DUMP", "redoubt:probe"]),
+        ],
+        weight: FindingWeight::Fatal,
+        effect: "Its keys cannot be read.",
+    },
+    MigrationStep {
+        is_taken: |at| at.is_old && at.copies,
+        probes: &STREAM,
+        weight: FindingWeight::Note,
+        effect: "The copy follows keyspace events instead of its replication stream, so the takeover may pause writes for longer.",
+    },
+    MigrationStep {
+        is_taken: |at| at.is_old && at.copies && at.takes_over,
+        probes: &FENCE,
+        weight: FindingWeight::Note,
+        effect: "Its writes cannot be stopped from here, and it goes on taking them after the copy. Stop the clients yourself.",
+    },
+    MigrationStep {
+        is_taken: |at| !at.is_old && !at.copies,
+        probes: &[CONFIG_GET, CONFIG_SET, REPLICAOF],
+        weight: FindingWeight::Fatal,
+        effect: "It cannot be made to follow and to take over.",
+    },
+    MigrationStep {
+        is_taken: |at| at.takes_over && at.stores_by == Some("BGSAVE"),
+        probes: &[Queued(&["BGSAVE"])],
+        weight: FindingWeight::Fatal,
+        effect: UNSTORED,
+    },
+    MigrationStep {
+        is_taken: |at| at.takes_over && at.stores_by == Some("BGREWRITEAOF"),
+        probes: &[Queued(&["BGREWRITEAOF"])],
+        weight: FindingWeight::Fatal,
+        effect: UNSTORED,
+    },
+    MigrationStep {
+        is_taken: |at| !at.is_old && !at.copies && at.takes_over && at.has_way_back,
+        probes: &STREAM,
+        weight: FindingWeight::Risk,
+        effect: "The old server could not follow it after the takeover, so the way back would not be open.",
+    },
+    MigrationStep {
+        is_taken: |at| !at.is_old && at.copies,
+        probes: &[
+            Call(&["RESTORE", "redoubt:probe", "no-ttl", ""]),
+            Queued(&["DEL", "redoubt:probe"]),
+            Call(&["SCAN", "no-cursor"]),
+        ],
+        weight: FindingWeight::Fatal,
+        effect: "It cannot be given the keys.",
+    },
+    MigrationStep {
+        is_taken: |at| at.is_emptied,
+        probes: &[Queued(&["FLUSHALL"])],
+        weight: FindingWeight::Fatal,
+        effect: "--replace cannot empty it.",
+    },
+];
+
+/// Returns what the steps of this migration would meet at the old server, at its Sentinels, and at the new server if one is named.
+pub(super) fn findings(options: &MigrateOptions) -> Result<Vec<MigrationFinding>, String> {
+    let (copies, takes_over) = (options.copies, options.cutover != Cutover::Never);
+    let (mut old, mut findings) = (RemoteServer::primary_of(&options.from), Vec::new());
+    let has_way_back = takes_over && can_follow(old.major()?, super::report::OURS);
+    if (copies || takes_over) && !old.is_deployment()? {
+        let obstacle = sentinels::check(&options.from, !copies).err();
+        findings.extend(
+            obstacle.map(|why| MigrationFinding::new(FindingWeight::Fatal, format!("Sentinels: {why}."))),
+        );
+    }
+    let new = options.to.as_ref().map(|to| (RemoteServer::primary_of(to), false));
+    for (mut side, is_old) in [(old, true)].into_iter().chain(new) {
+        for mut server in if copies { primaries(&mut side)? } else { vec![side] } {
+            let facts = StepFacts {
+                is_old,
+                copies,
+                takes_over,
+                is_deployment: server.is_deployment()?,
+                has_way_back,
+                is_emptied: !is_old && copies && options.replaces && server.keys()? > 0,
+                // A refusal of CONFIG GET is a finding of its own.
+                stores_by: (!is_old && !copies)
+                    .then(|| durability::method(&mut server).ok()?)
+                    .flatten()
+                    .map(|method| method.command),
+            };
+            for step in STEPS.iter().filter(|step| (step.is_taken)(&facts)) {
+                let why = refusal(&mut server, step.probes)?;
+                findings.extend(
+                    why.map(|why| MigrationFinding::new(step.weight, format!("{why}. {}", step.effect))),
+                );
+            }
+        }
+    }
+    Ok(findings)
+}
