@@ -216,8 +216,30 @@ fn a_copy_has_the_libraries_and_indexes_of_its_end() {
     copy_during(&old, &new, change).unwrap();
     new.client().run_all(&["FCALL version 0", "FT.INFO i"]);
     let new = server_with(&[], &[]);
+    let change = ["FT.ALTER i SCHEMA ADD n NUMERIC", "FT.ALIASADD alias i", "BLESS SET k NO-EVICT"];
+    copy_during(&old, &new, || old.client().run_all(&change)).unwrap();
+    new.client().run("FT.AGGREGATE alias * SORTBY 1 @n");
+    assert_eq!(new.client().run("BLESS GET k"), old.client().run("BLESS GET k"));
+    let new = server_with(&[], &[]);
     copy_during(&old, &new, || old.client().run_all(&["FUNCTION DELETE lib", "FT.DROPINDEX i"])).unwrap();
     assert!(new.client().line("FCALL version 0").is_error() && new.client().line("FT.INFO i").is_error());
+}
+
+#[test]
+fn a_copy_has_the_rules_of_time_series_and_what_they_have_written() {
+    let rule = [
+        "TS.CREATE {t}all",
+        "TS.CREATE {t}sums",
+        "TS.CREATERULE {t}all {t}sums AGGREGATION sum 10 5",
+        "SET k v",
+    ];
+    let (old, new) = (server_with(&[], &rule), server_with(&[], &[]));
+    copy_during(&old, &new, || drop(old.client().run("TS.MADD {t}all 5 1 {t}all 6 2 {t}all 15 0"))).unwrap();
+    let [expected, found] = [old, new].map(|server| {
+        server.client().run("TS.MADD {t}all 16 7 {t}all 25 1");
+        server.client().run("TS.RANGE {t}sums - +").list()
+    });
+    assert_eq!((found.len(), found), (2, expected));
 }
 
 /// Returns an old server, and a new one that has got one key by a full sync and another from the stream.

@@ -248,3 +248,25 @@ fn the_password_may_be_an_option() {
     migrate("--cutover auto -a secret", &url(&old), &new).unwrap();
     assert_eq!(new.client().run("GET k").text(), "v");
 }
+
+#[test]
+fn a_fenced_deployment_answers_reads_of_expired_keys_also_after_a_failover() {
+    let mut all = TestDeployment::start(3, &[]);
+    all.nodes[0].client().run_all(&[
+        "SET k v",
+        "SET brief v PX 300",
+        "CONFIG SET min-replicas-to-write 2000000",
+    ]);
+    for _ in 0..2 {
+        let mut client = all.nodes[all.primary()].client();
+        until("the key has expired", || client.run("GET brief").is_nil());
+        client.run_all(&["DBSIZE", "PUBLISH news text"]);
+        assert_eq!(client.run("GET k").text(), "v");
+        let primary = all.primary();
+        all.nodes[primary].kill();
+        all.nodes[primary].start();
+        until("another node answers", || {
+            all.nodes[(primary + 1) % 3].ask("GET k").is_some_and(|value| value.text() == "v")
+        });
+    }
+}

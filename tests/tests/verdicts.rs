@@ -256,3 +256,26 @@ fn builds_are_told_apart_and_an_earlier_primary_is_checked_by_a_trial_write() {
     own.client().run("CONFIG SET maxmemory 1");
     await_status(own, 1, "refuses writes: OOM");
 }
+
+#[test]
+fn a_background_job_is_reported_for_as_long_as_it_fails() {
+    let server = single(&[("appendonly", "yes")]);
+    let (snapshots, folder, aside) =
+        (server.dir.join("snapshots"), server.dir.join("appendonlydir"), server.dir.join("aside"));
+    let is_failed =
+        |job: &str| page(&server, "/metrics").contains(&format!("redoubt_job_failed{{task=\"{job}\"}} 1"));
+    std::fs::write(&snapshots, "").unwrap();
+    server.client().run("CONFIG SET snapshot-every 1");
+    await_status(&server, 2, "snapshot-every are not kept");
+    assert!(is_failed("snapshots") && !is_failed("rewrite"));
+    std::fs::remove_file(&snapshots).unwrap();
+    assert_well(&server, &server);
+
+    server.client().run("CONFIG SET snapshot-every 0");
+    std::fs::rename(&folder, &aside).and_then(|()| std::fs::write(&folder, "")).unwrap();
+    until("a rewrite fails", || {
+        server.client().line("BGREWRITEAOF");
+        is_failed("rewrite")
+    });
+    assert!(status(&server).1.contains("cannot be rewritten"));
+}

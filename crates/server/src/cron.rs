@@ -71,6 +71,12 @@ fn complete_import(shared: &Shared, import_file: &mut ImportFileKeeper) {
     }
 }
 
+/// True while the data stay as they are, because clients are paused or nothing is committed, and while they are loaded.
+fn keeps_expired(shared: &Shared, values: &Values) -> bool {
+    let lacks_copies = shared.gate.as_ref().is_some_and(|gate| gate.refuses_writes());
+    shared.is_paused() || lacks_copies || shared.loading.is_on() || values.import_mode
+}
+
 fn run(shared: &Arc<Shared>) {
     let (mut shrunk, mut aged) = (Instant::now(), Instant::now());
     let (mut defragmenter, mut key_use) = (Defragmenter::default(), KeyUseSender::default());
@@ -123,10 +129,7 @@ fn run(shared: &Arc<Shared>) {
             }
             totals
         });
-        // While clients are paused or nothing is committed, the data stays as it is; while it is loaded it comes to be.
-        let lacks_copies = shared.gate.as_ref().is_some_and(|gate| gate.refuses_writes());
-        let idle = shared.is_paused() || lacks_copies || shared.loading.is_on() || values.import_mode;
-        if shared.active_expire.load(Relaxed) && !idle {
+        if shared.active_expire.load(Relaxed) && !keeps_expired(shared, &values) {
             let share = EXPIRE_SHARE + 0.02 * f64::from(values.active_expire_effort - 1);
             let budget = period.mul_f64(share);
             if shared.follows() {

@@ -22,7 +22,7 @@ use std::time::Duration;
 /// The set to which a client adds numbers during the takeover.
 const WRITTEN: &str = "written";
 /// Writes that send no keyspace event, or do not name all keys that they change.
-const UNNAMED: [&str; 12] = [
+const UNNAMED: [&str; 14] = [
     "XADD jobs * n 1",
     "XGROUP CREATE jobs group 0 MKSTREAM",
     "XREADGROUP GROUP group worker COUNT 1 STREAMS jobs >",
@@ -32,6 +32,8 @@ const UNNAMED: [&str; 12] = [
     "TS.ADD {t}samples * 1",
     "TS.CREATE {t}sums",
     "TS.CREATERULE {t}samples {t}sums AGGREGATION sum 1",
+    "VADD vectors VALUES 2 1 0 only",
+    "VREM vectors only",
     "SET plain ITEM",
     "SWAPDB 0 1",
     "FLUSHDB",
@@ -175,7 +177,8 @@ impl DrawnMigration {
         }
         let mut found = self.new.data();
         for data in [&mut found, &mut expected] {
-            data.remove(&(0, WRITTEN.into()));
+            // A copy begins the open bucket of a rule anew.
+            data.retain(|(_, key), _| key != WRITTEN.as_bytes() && !(self.copies && key == b"{t}sums"));
         }
         assert_eq!(state::difference(&found, &expected), None);
         let members = self.new.clients().into_iter().map(|mut client| client.call(&["SMEMBERS", WRITTEN]));

@@ -109,6 +109,7 @@ impl Side {
         println!("{:?}: {forbidden} {odd:?}", self.shards);
         for mut client in self.clients() {
             client.run(format!("ACL SETUSER mover on >secret ~* &* +@all {forbidden}").trim_end());
+            client.line("FLUSHALL");
             let config = if client.line("CONFIG GET save").is_error() { "hidden" } else { "CONFIG" };
             client.run(&format!("{config} SET repl-diskless-sync-delay 0"));
             odd.iter().for_each(|odd| {

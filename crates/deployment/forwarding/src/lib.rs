@@ -49,11 +49,10 @@ mod tracked_reads;
 mod traits;
 mod upstream;
 mod upstream_event;
-pub mod witness;
 
 pub use crate::forwarding_state::ForwardingState;
 #[allow(deprecated)]
-pub use compat::serve_channels;
+pub use compat::{serve_channels, witness};
 pub use figures::Figures;
 pub use forwarder::{ClientSide, Forwarder, Steering};
 pub use links::WorkerLinks;

@@ -37,6 +37,7 @@ const NOT_APPLIED: &str = "the change is committed, but this node has not applie
 #[derive(Clone)]
 pub struct Ha(Arc<HaShared>);
 
+/// The state behind a `Ha`, with the parts that `HaState` does not publish.
 struct HaShared {
     state: HaState,
     /// The last plan of the layout. That of a large cluster takes milliseconds, and INFO asks for it.

@@ -6,7 +6,7 @@ use redoubt_os::page::InfoPage;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Work that no client waits for, so that only a report shows its failure.
-struct BackgroundJob {
+struct ReportedJob {
     name: &'static str,
     /// True while its last run has failed.
     has_failed: fn(&Shared, &Values) -> bool,
@@ -16,38 +16,38 @@ struct BackgroundJob {
     problem: &'static str,
 }
 
-const JOBS: [BackgroundJob; 6] = [
-    BackgroundJob {
+const JOBS: [ReportedJob; 6] = [
+    ReportedJob {
         name: "save",
         has_failed: |shared, _| shared.snapshots.saves.has_failed(),
         is_critical: true,
         problem: "The disk does not take what is written: see the log.",
     },
-    BackgroundJob {
+    ReportedJob {
         name: "append",
         has_failed: |shared, _| shared.refusal.append_fails(),
         is_critical: true,
         problem: "The disk does not take what is written: see the log.",
     },
-    BackgroundJob {
+    ReportedJob {
         name: "rewrite",
         has_failed: |shared, _| shared.aof.is_on() && shared.aof.figures.state().last_rewrite_failed,
         is_critical: false,
         problem: "The append-only file cannot be rewritten and goes on growing. Remove the cause that the log names and run BGREWRITEAOF.",
     },
-    BackgroundJob {
+    ReportedJob {
         name: "snapshots",
         has_failed: |shared, values| values.snapshot.every_s != 0 && shared.snapshots.kept.has_failed(),
         is_critical: false,
         problem: "The snapshots of snapshot-every are not kept. Let the server write to the folder that the log names.",
     },
-    BackgroundJob {
+    ReportedJob {
         name: "certificate",
         has_failed: |shared, _| shared.tls.has_refused_files(),
         is_critical: false,
         problem: "The new TLS files cannot be used and a restart would fail. The log names the fault.",
     },
-    BackgroundJob {
+    ReportedJob {
         name: "users_file",
         has_failed: |shared, _| shared.has_refused_users_file.load(Relaxed),
         is_critical: false,
@@ -56,7 +56,7 @@ const JOBS: [BackgroundJob; 6] = [
 ];
 
 pub(super) fn print(shared: &Shared, values: &Values, page: &mut InfoPage) {
-    for BackgroundJob { name, has_failed, is_critical, problem } in &JOBS {
+    for ReportedJob { name, has_failed, is_critical, problem } in &JOBS {
         let name = format!("redoubt_job_{name}");
         if has_failed(shared, values) {
             page.field(

@@ -206,7 +206,12 @@ impl KeySender {
             ValueRef::Stream(stream) => ("XLEN", stream.len(), false),
             ValueRef::Extension(_) => ("EXISTS", 1, false),
         };
-        match text(&self.client.run(&[command, name])?).parse::<u64>() {
+        let reply = text(&self.client.call(&[command, name])?);
+        if RefusalKind::of(&reply) == RefusalKind::Forbidden {
+            eprintln!("The size of '{}' was not checked: {reply}", record.key.escape_ascii());
+            return Ok(());
+        }
+        match reply.parse::<u64>() {
             Ok(found) if found == size || (may_shrink && found < size) => Ok(()),
             found => Err(format!(
                 "'{}' has not arrived whole: {command} is {}, and {size} in the backup. What was sent before stays",

@@ -98,18 +98,24 @@ fn unnamed_keys(before: &ServerInfo, now: &ServerInfo, has_events: bool) -> Unna
         return UnnamedKeys::All;
     }
     let called = now.fields().map(|(name, _)| name).filter(|name| count(now, name) != count(before, name));
-    let unnamed =
-        |name: &str| match table::table().lookup_full(name.trim_start_matches("cmdstat_").as_bytes()) {
-            Some(command) if !command.spec.flags.has(Flags::WRITE) => UnnamedKeys::None,
-            _ if !has_events => UnnamedKeys::All,
-            Some(command)
-                if command.spec.keys.is_empty() && command.spec.categories.has(Categories::KEYSPACE) =>
-            {
-                UnnamedKeys::All
-            }
-            Some(command) if REPORTING.contains(&command.group) => UnnamedKeys::None,
-            _ => UnnamedKeys::OtherTypes,
-        };
+    let unnamed = |name: &str| match table::table()
+        .lookup_full(name.trim_start_matches("cmdstat_").as_bytes())
+    {
+        // Versions before 7 count all subcommands under their command.
+        Some(command)
+            if !command.subcommands.iter().chain([command]).any(|one| one.spec.flags.has(Flags::WRITE)) =>
+        {
+            UnnamedKeys::None
+        }
+        _ if !has_events => UnnamedKeys::All,
+        Some(command)
+            if command.spec.keys.is_empty() && command.spec.categories.has(Categories::KEYSPACE) =>
+        {
+            UnnamedKeys::All
+        }
+        Some(command) if REPORTING.contains(&command.group) => UnnamedKeys::None,
+        _ => UnnamedKeys::OtherTypes,
+    };
     called.map(unnamed).max().unwrap_or_default()
 }
 
@@ -190,6 +196,7 @@ mod tests {
             ("set", true, None),
             ("set", false, All),
             ("xack", true, OtherTypes),
+            ("xgroup", false, All),
             ("graph.query", true, OtherTypes),
             ("swapdb", true, All),
             ("info", true, All),

@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 const ACK_EVERY: Duration = Duration::from_secs(1);
 
 /// A replication id and an offset.
-type StreamPosition = (String, u64);
+type StreamEnd = (String, u64);
 
 /// A replica that keeps only the names of the changed keys.
 pub(super) struct StreamListener {
     source: RemoteServer,
     /// Requests for the changes up to a position. The first has none, and is answered when the stream begins.
-    requests: Sender<Option<StreamPosition>>,
+    requests: Sender<Option<StreamEnd>>,
     answers: Receiver<Result<SourceChanges, String>>,
     has_begun: bool,
 }
@@ -52,12 +52,7 @@ impl StreamListener {
         // If the thread has ended, its last answer says why.
         let _ = self.requests.send(end.map(|(id, offset)| (id.unwrap_or_default(), offset)));
         let changes = self.answers.recv().unwrap_or_else(|_| Err("it has ended".into()));
-        changes.map_err(|why| {
-            format!(
-                "the replication stream of {} broke, so changes may be missing: {why}",
-                self.source.shown()
-            )
-        })
+        changes.map_err(|why| format!("the replication stream of {} has ended: {why}", self.source.shown()))
     }
 }
 
@@ -94,7 +89,7 @@ impl StreamLink {
     }
 
     /// Reads the reply to PSYNC and skips the snapshot. Returns the position at which the stream begins.
-    fn skip_snapshot(&mut self) -> Result<StreamPosition, String> {
+    fn skip_snapshot(&mut self) -> Result<StreamEnd, String> {
         let line = loop {
             match self.input.windows(2).position(|pair| pair == b"\r\n") {
                 Some(end) => {
@@ -133,7 +128,7 @@ impl StreamLink {
     /// Records the changes, and hands them over when the stream has reached the position of a request. Ends with the requests.
     fn follow(
         mut self,
-        requests: &Receiver<Option<StreamPosition>>,
+        requests: &Receiver<Option<StreamEnd>>,
         answer: &Sender<Result<SourceChanges, String>>,
     ) -> Result<(), String> {
         let (id, mut offset) = self.skip_snapshot()?;

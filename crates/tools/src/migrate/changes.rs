@@ -1,10 +1,6 @@
 //! The changes at one source of a copy. They are known from its replication stream, or else from its keyspace events. Either only says
 //! which keys to copy again, so a change that is reported twice does no harm.
 
-use super::change_events::EventListener;
-use super::change_stream::StreamListener;
-use super::probes;
-use crate::connection::RemoteServer;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -31,28 +27,4 @@ pub(super) enum UnnamedKeys {
 pub(super) struct SourceChanges {
     pub(super) keys: BTreeSet<SourceKey>,
     pub(super) unnamed: UnnamedKeys,
-}
-
-/// A subscription to the changes of a server.
-pub(super) enum ChangeListener {
-    Stream(StreamListener),
-    Events(EventListener),
-}
-
-impl ChangeListener {
-    /// Subscribes. Changes are certain to be reported only from the first `take` on.
-    pub(super) fn start(source: &RemoteServer) -> Result<ChangeListener, String> {
-        Ok(match probes::refusal(&mut source.reopened(), &probes::STREAM)? {
-            None => ChangeListener::Stream(StreamListener::start(source)?),
-            Some(_) => ChangeListener::Events(EventListener::start(source)?),
-        })
-    }
-
-    /// Returns all changes between the previous call and this one. Fails if some may be missing.
-    pub(super) fn take(&mut self) -> Result<SourceChanges, String> {
-        match self {
-            ChangeListener::Stream(listener) => listener.take(),
-            ChangeListener::Events(listener) => listener.take(),
-        }
-    }
 }

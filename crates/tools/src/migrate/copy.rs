@@ -1,13 +1,14 @@
 //! The way for clusters, and for servers that feed no replicas: keys are read there and written here, first all of them, then those
 //! that have changed. The new server has the data of one moment only after the last round.
 
-use super::changes::{ChangeListener, SourceKey, UnnamedKeys};
+use super::changes::{SourceKey, UnnamedKeys};
+use super::definitions::CopiedDefinitions;
 use super::fence::SourceWriteStop;
-use super::indexes;
-use super::libraries::{self, NamedLibraries};
+use super::listener::ChangeListener;
 use super::nodes::{ClusterWriter, TRIES_MAX, primaries, refuse_moving_slots, select, shards};
 use super::plan::{BATCH, CheckedMigration, receive_value, request_values, scan};
 use super::requirements::{with_hint, without_evictions};
+use super::{indexes, series_rules};
 use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::persistence::rdb::{RestoreCall, RestoreExpiry};
@@ -36,6 +37,8 @@ struct Copier<'s> {
     unnamed: UnnamedKeys,
     /// Hashes of the keys that were written to the target. No other key is deleted there for being absent at the source.
     written: HashSet<u64>,
+    /// The time series among them.
+    series: BTreeSet<SourceKey>,
     /// Keys of types that the new server does not know; none where they are an error.
     left_out: Option<BTreeSet<SourceKey>>,
 }
@@ -76,6 +79,7 @@ impl Copier<'_> {
             match receive_value(&mut self.from, key)? {
                 Some((ttl, value)) => {
                     self.written.insert(self.written.hasher().hash_one((db, key)));
+                    self.series.extend(series_rules::is_series(&value).then(|| (db, key.clone())));
                     let expiry = RestoreExpiry::After(ttl);
                     RestoreCall { expiry, replace: true, ..RestoreCall::new(key, &value) }
                         .with_words(|words| to.send(words))
@@ -121,21 +125,55 @@ impl Copier<'_> {
         Ok(!keys.is_empty() || changes.unnamed != UnnamedKeys::None)
     }
 
+    /// Protects the keys of a database from eviction that are blessed at the source. A server without BLESS has none.
+    fn copy_blessings(&mut self, db: u32) -> Result<(), String> {
+        self.select(db)?;
+        let mut cursor = "0".to_owned();
+        while let OwnedFrame::Array(reply) =
+            self.from.call(&["BLESS", "SCAN", &cursor, "NO-EVICT", "COUNT", "1000"])?
+            && let [next, OwnedFrame::Array(keys)] = &reply[..]
+        {
+            for key in keys {
+                let OwnedFrame::BulkString(key) = key else { continue };
+                let to = self.to.client(self.to.connection_of(key));
+                if let OwnedFrame::Error(why) = to.call(&[b"BLESS".as_slice(), b"SET", key, b"NO-EVICT"])? {
+                    println!("WARNING: '{}' is not protected from eviction: {why}", key.escape_ascii());
+                }
+            }
+            cursor = text(next);
+            if cursor == "0" {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes the copy with what DUMP leaves out, and each RESTORE would end: blessings, and the rules of time series.
+    fn finish(&mut self) -> Result<(), String> {
+        self.from.info("keyspace")?.databases().try_for_each(|(db, _)| self.copy_blessings(db))?;
+        for (db, key) in std::mem::take(&mut self.series) {
+            self.select(db)?;
+            series_rules::copy(&mut self.from, self.to.client(self.to.connection_of(&key)), &key)?;
+        }
+        // A target that has restarted since the last write may have lost it.
+        self.to.check_connections()
+    }
+
     /// Copies all keys that may have changed without being named. `target` is the new server.
     fn copy_unnamed(&mut self, target: &RemoteServer) -> Result<(), String> {
         let unnamed = std::mem::take(&mut self.unnamed);
         if unnamed == UnnamedKeys::None {
             return Ok(());
         }
-        scan_all(&self.from.reopened(), |client, db, keys| match unnamed {
-            UnnamedKeys::All => self.copy(db, keys),
-            _ => self.copy(db, &keys_of_types(client, keys, |kind| !NAMED_TYPES.contains(&kind))?),
-        })?;
-        if unnamed != UnnamedKeys::All {
-            return Ok(());
-        }
+        let candidates = |client: &mut RemoteServer, keys: &[Vec<u8>]| match unnamed {
+            UnnamedKeys::All => Ok(keys.to_vec()),
+            _ => keys_of_types(client, keys, |kind| !NAMED_TYPES.contains(&kind)),
+        };
+        scan_all(&self.from.reopened(), |client, db, keys| self.copy(db, &candidates(client, keys)?))?;
+        // A key can also go without an event, as a vector set does with its last element.
         primaries(&mut target.reopened())?.iter().try_for_each(|target| {
-            scan_all(target, |_, db, keys| {
+            scan_all(target, |client, db, keys| {
+                let keys = candidates(client, keys)?;
                 let is_own =
                     |key: &&Vec<u8>| self.written.contains(&self.written.hasher().hash_one((db, *key)));
                 let own = Vec::from_iter(keys.iter().filter(is_own).cloned());
@@ -176,40 +214,6 @@ fn keys_of_types(
     Ok(chosen)
 }
 
-/// The function libraries and search indexes that have been copied. No event reports their changes.
-#[derive(Default)]
-struct CopiedDefinitions {
-    libraries: NamedLibraries,
-    indexes: Vec<String>,
-    /// Definitions of indexes that the target has refused.
-    refused: usize,
-}
-
-impl CopiedDefinitions {
-    /// Gives each primary of the target the libraries that have changed and the indexes that are new, and removes those that are gone.
-    fn update(&mut self, plan: &CheckedMigration<'_>) -> Result<(), String> {
-        let (mut from, mut to) = plan.servers();
-        let mut libraries = libraries::read(&mut from)?;
-        let deleted = Vec::from_iter(self.libraries.extract_if(.., |name, _| !libraries.contains_key(name)));
-        libraries.retain(|name, code| self.libraries.get(name) != Some(code));
-        let mut names = indexes::names(&mut from, plan.options().skips_unknown)?;
-        let dropped = Vec::from_iter(self.indexes.extract_if(.., |name| !names.contains(name)));
-        names.retain(|name| !self.indexes.contains(name));
-        let definitions = indexes::definitions(&mut from.open()?, &names)?;
-        indexes::name_existing(&mut to.open()?, &definitions)?;
-        for mut primary in primaries(&mut to)? {
-            // A shard may have lost them together with another, and the target may have refused an index.
-            deleted.iter().try_for_each(|(name, _)| primary.call(&["FUNCTION", "DELETE", name]).map(drop))?;
-            dropped.iter().try_for_each(|name| primary.call(&["FT.DROPINDEX", name]).map(drop))?;
-            libraries::load(&mut primary, &libraries)?;
-            self.refused += indexes::define(&mut primary.open()?, &definitions)?;
-        }
-        self.libraries.extend(libraries);
-        self.indexes.extend(names);
-        Ok(())
-    }
-}
-
 /// Copies all functions, indexes and keys to the new server, then keeps copying changed keys until `wait` has returned.
 /// `wait` returns true if the new server is to take over. `confirm` is a last check of the source.
 pub(super) fn run(
@@ -238,11 +242,12 @@ fn copy(
             db: None,
             unnamed: UnnamedKeys::None,
             written: HashSet::new(),
+            series: BTreeSet::new(),
             left_out: options.skips_unknown.then(BTreeSet::new),
         });
     }
     for copier in &mut copiers {
-        copier.unnamed = copier.changes.take()?.unnamed;
+        copier.unnamed = copier.changes.await_start(&copier.from)?;
     }
     if options.replaces {
         empty_target(plan)?;
@@ -277,8 +282,7 @@ fn copy(
         println!("WARNING: the old server still accepts writes. Later ones are not copied.");
         Ok(())
     })?;
-    // A target that has restarted since the last write may have lost it.
-    copiers.iter_mut().try_for_each(|copier| copier.to.check_connections())?;
+    copiers.iter_mut().try_for_each(Copier::finish)?;
     if refuse_moving_slots(&mut from)? != owners {
         return Err("slots have moved meanwhile, so keys may be missing".into());
     }

@@ -176,14 +176,15 @@ impl SourceWriteStop {
     pub(super) fn confirm(&mut self) -> Result<(), String> {
         self.unpause();
         for (source, slot, _) in &mut self.fenced {
+            // In this order, because a restart before the fence is saved ends it.
+            source.keep_refusing()?;
             // If it may not be unpaused, the reply comes after the pause.
             source.reopened().with_timeout(PAUSED_REPLY)?.require_refusal(*slot)?;
         }
-        for (mut source, _, before) in std::mem::take(&mut self.fenced) {
+        for (source, _, before) in self.fenced.drain(..) {
             let undo = String::from_iter(before.iter().map(|(name, value)| format!(" {name} {value}")));
             let undo = if undo.is_empty() { undo } else { format!(" CONFIG SET{undo} ends that.") };
             println!("{} refuses writes now.{undo}", source.shown());
-            source.keep_refusing()?;
         }
         Ok(())
     }
@@ -192,7 +193,7 @@ impl SourceWriteStop {
     pub(super) fn undo(&mut self) {
         // The shards of a Redoubt cluster share the setting, and only the first knows its former value.
         for (mut source, _, before) in self.fenced.drain(..).filter(|(.., before)| !before.is_empty()) {
-            if let Err(why) = lift_fence(&mut source, &before) {
+            if let Err(why) = lift_fence(&mut source, &before).and_then(|()| source.keep_settings()) {
                 println!("{} may refuse writes until {MIN_REPLICAS} is set back: {why}", source.shown());
             }
         }

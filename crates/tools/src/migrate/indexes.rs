@@ -19,6 +19,14 @@ pub(crate) fn define(client: &mut RemoteServer, calls: &[OwnedCall]) -> Result<u
     Ok(refused)
 }
 
+/// Prints a line unless it has been printed. A copy reads the definitions several times.
+fn say_once(line: String) {
+    thread_local!(static SAID: std::cell::RefCell<std::collections::BTreeSet<String>> = Default::default());
+    if SAID.with_borrow_mut(|said| said.insert(line.clone())) {
+        eprintln!("{line}");
+    }
+}
+
 /// Fails if definitions were refused, unless the operator has allowed that.
 pub(crate) fn require_all(refused: usize, skips_unknown: bool) -> Result<(), String> {
     if refused > 0 && !skips_unknown {
@@ -89,16 +97,16 @@ pub(super) fn definitions(
                     .iter()
                     .map(|alias| vec![ALIAS_ADD.into(), text(alias).into(), index.clone().into()]),
             ),
-            None => eprintln!(
+            None => say_once(format!(
                 "The old server does not show the aliases of the index '{index}'. Add them again with FT.ALIASADD."
-            ),
+            )),
         }
         for field in value(info, "attributes").map(items).unwrap_or_default().iter().map(items) {
             if value(field, "ef_construction").is_some() && value(field, "ef_runtime").is_none() {
                 let field = value(field, "attribute").map(text).unwrap_or_default();
-                eprintln!(
+                say_once(format!(
                     "The old server does not show EF_RUNTIME of '{field}' in the index '{index}'. It gets the default."
-                );
+                ));
             }
         }
     }

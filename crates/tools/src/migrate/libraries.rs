@@ -1,6 +1,6 @@
 //! The function libraries of a server.
 
-use crate::connection::{InfoFacts, RemoteServer};
+use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
 use redoubt_server::persistence::rdb::restore_functions;
 use redoubt_server::remote::{Frame, text};
 use std::collections::BTreeMap;
@@ -31,7 +31,22 @@ pub(crate) fn read(server: &mut RemoteServer) -> Result<NamedLibraries, String> 
 
 /// Fails if there are libraries to load, and the server has no functions or forbids them.
 pub(crate) fn check_support(server: &mut RemoteServer, wanted: &NamedLibraries) -> Result<(), String> {
-    if wanted.is_empty() { Ok(()) } else { Ok(server.order(&["FUNCTION", "LIST"])?) }
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    server.order(&["FUNCTION", "LIST"])?;
+    // That is no library, so nothing is loaded.
+    match server.order(&["FUNCTION", "LOAD", ""]) {
+        Err(error)
+            if matches!(
+                error.refusal(),
+                None | Some(RefusalKind::Forbidden | RefusalKind::UnknownCommand)
+            ) =>
+        {
+            Err(error.into())
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Fails if loading `wanted` would overwrite other code on the server.

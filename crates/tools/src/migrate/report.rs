@@ -1,8 +1,8 @@
 //! Turns the inspection of a server into findings about migrating it. No I/O.
 
-use super::MigrateOptions;
 use super::profile::{CARRIED, ServerProfile};
 use super::server::can_follow;
+use super::{Cutover, MigrateOptions};
 use crate::connection::InfoFacts;
 use redoubt_server::commands::spec::{FindKeys, Flags, KeySpec};
 use redoubt_server::commands::specs::module::BUILT_IN;
@@ -79,6 +79,12 @@ pub(super) fn findings(
         ));
     };
     about_following(profile, from, copies, &mut add);
+    if profile.info.major() < 7 && options.cutover != Cutover::Never {
+        let has_scripts = called(profile).any(|name| name.starts_with("eval"));
+        let text = "Before Redis 7.0 a script can write although the server refuses writes, and such writes are lost after the \
+                    takeover. Stop all clients that run scripts first.";
+        add(has_scripts, text.into());
+    }
     let is_foreign = |kind: &str| !ValueRef::type_names().any(|known| known == kind);
     let foreign = profile.types.iter().filter(|(kind, _)| is_foreign(kind));
     let foreign = foreign.map(|(kind, found)| (format!("type {kind}"), found));
@@ -280,7 +286,6 @@ mod tests {
         assert!(found(|profile| report(profile, "role", "slave")).starts_with("[stop] This is a replica"));
         assert!(found(|profile| report(profile, "redis_mode", "cluster")).starts_with("[stop]"));
         assert!(found(|profile| profile.sentinels = 3).starts_with("[stop] Sentinels watch"));
-        assert!(found(|profile| report(profile, "redis_version", "6.2.14")).contains("no way back"));
         let graph = found(|profile| drop(profile.types.insert("graphdata".into(), (2, "g:1".into()))));
         assert_eq!(
             graph,
@@ -337,6 +342,18 @@ mod tests {
             let found = super::findings(&profile, &options("--check --copy"), &own);
             assert!(found[0].text.contains(&format!("slot: {names}, EXEC, RENAME.")), "{found:?}");
         }
+    }
+
+    #[test]
+    fn an_old_version_has_no_way_back_and_lets_scripts_write() {
+        let mut profile = profile();
+        report(&mut profile, "redis_version", "6.2.14");
+        let weights =
+            |profile: &ServerProfile| Vec::from_iter(findings(profile).iter().map(|finding| finding.weight));
+        assert!(findings(&profile)[0].text.contains("no way back"));
+        assert_eq!(weights(&profile), [FindingWeight::Note; 2]);
+        report(&mut profile, "cmdstat_evalsha", "calls=3");
+        assert_eq!(weights(&profile), [FindingWeight::Note, FindingWeight::Risk]);
     }
 
     #[test]

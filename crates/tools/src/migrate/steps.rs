@@ -358,11 +358,15 @@ impl ServerMigration {
         if matches!(arrived, Ok(true)) {
             before = former_settings(&mut self.from)?;
             fence(&mut self.from, &mut self.to)?;
+            // The fence has to outlast a restart of the old server, or both servers would take writes.
+            self.from.keep_settings()?;
             // The pause may have run out if a node was away meanwhile. The fence does not.
             arrived = wait_for_running_writes(&mut self.from).and_then(|()| self.arrived());
             arrived = arrived.and_then(|arrived| {
                 watched.iter().try_for_each(SentinelPrimary::confirm)?;
-                Ok(arrived && self.from.primary_id()? == primary)
+                Ok(arrived
+                    && self.from.primary_id()? == primary
+                    && is_fence(&self.from.setting(MIN_REPLICAS)?))
             });
         }
         if is_fenced && !matches!(arrived, Ok(true)) {
@@ -375,6 +379,7 @@ impl ServerMigration {
         if !matches!(arrived, Ok(true)) {
             if !before.is_empty() {
                 lift_fence(&mut self.from, &before)?;
+                self.from.keep_settings()?;
             }
             // Nothing is paused there if it was refused.
             let _ = self.from.call(&["CLIENT", "UNPAUSE"]);
@@ -383,8 +388,6 @@ impl ServerMigration {
                 "the last writes did not arrive in time: the old server serves on, and the new one follows. Try again".into()
             );
         }
-        // The fence has to outlast a restart of the old server, or both servers would take writes.
-        self.from.keep_settings()?;
         // They would make a single server a replica again, which loses its writes. A deployment does not obey them, and may still ask them.
         if !self.is_deployment {
             self.dismiss_sentinels()?;

@@ -124,6 +124,53 @@ impl ClusterCase {
         }
     }
 
+    /// Visits all clusters of so many live nodes that may lead and whose shards have their copies, with the spares dealt out evenly.
+    /// Any of the nodes may leave.
+    pub(super) fn for_each_regular(nodes: usize, visit: &mut dyn FnMut(&ClusterCase)) {
+        for copies in (2..=3).filter(|copies| nodes >= *copies) {
+            let count = nodes / copies;
+            let sizes = Vec::from_iter((0..count).map(|shard| (nodes + shard) / count));
+            ClusterCase { copies, shards_min: 1, ..ClusterCase::default() }.fill(&sizes, visit);
+        }
+    }
+
+    fn fill(&mut self, sizes: &[usize], visit: &mut dyn FnMut(&ClusterCase)) {
+        let Some(at) =
+            (0..sizes.len()).find(|at| self.shards.get(*at).is_none_or(|nodes| nodes.len() < sizes[*at]))
+        else {
+            return [self]
+                .into_iter()
+                .filter(|case| case.has_least_zone_names())
+                .for_each(|case| visit(case));
+        };
+        self.shards.resize(at + 1, Vec::new());
+        for (zone, leaves) in (0..3).flat_map(|zone| [(zone, false), (zone, true)]) {
+            self.shards[at].push(NodeCase { zone, leaves, ..NodeCase::default() });
+            let (own, before) =
+                (&self.shards[at], at.checked_sub(1).filter(|before| sizes[*before] == sizes[at]));
+            if own[1..].is_sorted() && before.is_none_or(|before| self.shards[before][..own.len()] <= own[..])
+            {
+                self.fill(sizes, visit);
+            }
+            self.shards.truncate(at + 1);
+            self.shards[at].pop();
+        }
+    }
+
+    /// True unless other names for the zones give a cluster that comes earlier.
+    fn has_least_zone_names(&self) -> bool {
+        let renamed = |names: [u8; 3]| {
+            let mut shards = self.shards.clone();
+            shards.iter_mut().flatten().for_each(|node| node.zone = names[usize::from(node.zone)]);
+            shards.iter_mut().for_each(|nodes| nodes[1..].sort());
+            shards.sort_by(|one, other| (one.len(), one).cmp(&(other.len(), other)));
+            shards
+        };
+        [[0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]]
+            .into_iter()
+            .all(|names| self.shards <= renamed(names))
+    }
+
     /// Draws a cluster, mostly one whose shards have about the copies that they should have.
     pub(super) fn draw(nodes: usize, rng: &mut Rng) -> ClusterCase {
         let (zones, copies) = (rng.u8(1..=3), [1, 2, 2, 2, 3, 3, 4][rng.usize(..7)]);

@@ -33,6 +33,19 @@ fn every_small_cluster_reaches_its_best_layout() {
 }
 
 #[test]
+fn every_regular_cluster_reaches_its_best_layout() {
+    let most = std::env::var("REDOUBT_REGULAR_NODES").map_or(5, |nodes| nodes.parse().unwrap());
+    for nodes in 2..=most {
+        let mut count = 0u64;
+        ClusterCase::for_each_regular(nodes, &mut |case| {
+            count += 1;
+            ClusterRun::check(case, None);
+        });
+        println!("{count} regular clusters of {nodes} nodes");
+    }
+}
+
+#[test]
 fn drawn_clusters_reach_their_best_layout() {
     for seed in redoubt_effort::seeds(1000) {
         let mut rng = fastrand::Rng::with_seed(seed);
@@ -149,7 +162,7 @@ fn a_cluster_that_is_made_by_hand_keeps_its_shards_when_a_lone_primary_is_replac
     }
 }
 
-/// Prints the time of plans for 100 nodes, for docs/decisions/0061-layout-plan.md. It asserts only that they have steps.
+/// Prints the time of plans for 100 nodes, for docs/decisions/0061-layout-plan.md. None takes more than three steps for each shard.
 #[test]
 fn a_hundred_nodes_are_planned() {
     let pairs =
@@ -164,6 +177,6 @@ fn a_hundred_nodes_are_planned() {
         let began = std::time::Instant::now();
         let steps = steps_of(&shards).len();
         println!("{what}: {steps} steps in {:?}", began.elapsed());
-        assert!(steps > 0, "{what}");
+        assert!((1..=150).contains(&steps), "{what}");
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct ClusterRun<'c> {
     /// For the start and each step since the last interruption, the shard of each slot with its live nodes.
     holders: Vec<Vec<(ShardId, Vec<NodeCase>)>>,
     lacks_memory: bool,
-    /// True if a plan has said that slots are less protected on their way, for which `remove-node` needs `--force`.
+    /// True if a plan has said that slots are less protected on their way or after a drain, for which `remove-node` needs `--force`.
     was_forced: bool,
     /// The fewest copies that a plan has kept. A cluster that is made by hand may run without replicas.
     copies_min: usize,
@@ -197,7 +197,7 @@ impl ClusterRun<'_> {
             };
             assert!(!moves_pinned, "{}", self.failure("a pinned node moves"));
         }
-        self.was_forced |= plan.has_weak_phase();
+        self.was_forced |= plan.has_weak_phase() || (plan.drains() && plan.shortfall().is_some());
         self.copies_min = self.copies_min.min(plan.copies());
         if let Some((shard, node)) = plan.placements().pop() {
             return Some(self.change(shard, ShardChange::AddReplica(node)));
@@ -298,6 +298,12 @@ impl ClusterRun<'_> {
         let is_at_rest = plan.summary().is_none_or(|text| text.contains("Waiting until"));
         assert!(is_at_rest && (has_dead || plan.steps().is_empty()), "{}", self.failure("steps are left"));
         self.check_steps(&oracle);
+        self.check_protection(&oracle, staying, has_dead);
+    }
+
+    /// Checks that the end is as good as the best layout of the same nodes, or else named and as good as safe moves can make it.
+    fn check_protection(&self, oracle: &SurvivalOracle, staying: Vec<NodeCase>, has_dead: bool) {
+        let (case, plan) = (self.case, self.plan());
         let shards = BTreeSet::from_iter(self.topology.slots.iter().map(|range| range.shard));
         let shards = Vec::from_iter(shards.iter().map(|id| &self.topology.shards[id]));
         let live = Vec::from_iter(staying.into_iter().filter(|node| !node.is_dead));
