@@ -186,7 +186,9 @@ fn the_way_back_is_open_only_when_the_old_server_has_copied_the_new_one() {
 #[test]
 fn a_takeover_by_a_server_that_refuses_writes_is_no_success() {
     let (old, new) = (TestServer::ours(&[QUICK]), TestServer::ours(&[QUICK, ("min-replicas-to-write", "2")]));
-    assert_fails(migrate("--cutover auto", &url(&old), &new), "refuses writes: NOREPLICAS");
+    for options in ["--check", "--cutover auto --force"] {
+        assert_fails(migrate(options, &url(&old), &new), "refuses writes: NOREPLICAS");
+    }
     new.client().run("CONFIG SET min-replicas-to-write 0");
     migrate("--cutover auto", &url(&old), &new).unwrap();
 }
@@ -268,5 +270,45 @@ fn a_fenced_deployment_answers_reads_of_expired_keys_also_after_a_failover() {
         until("another node answers", || {
             all.nodes[(primary + 1) % 3].ask("GET k").is_some_and(|value| value.text() == "v")
         });
+    }
+}
+
+#[test]
+fn the_fence_of_a_copy_does_not_vouch_for_its_target() {
+    let (old, new) = (TestServer::ours(&[QUICK]), TestServer::ours(&[QUICK]));
+    old.client().run("MSET a 1 b 2");
+    migrate("--copy --cutover auto", &url(&old), &new).unwrap();
+    // As after a second copy that was killed.
+    new.client().run("DEL b");
+    assert_fails(migrate("--cutover auto", &url(&old), &new), "add --replace");
+    migrate("--cutover auto --replace", &url(&old), &new).unwrap();
+    assert_eq!([&old, &new].map(|server| server.client().run("DBSIZE").int()), [2, 2]);
+}
+
+#[test]
+fn a_copy_outlasts_the_idle_timeout_of_both_servers_and_notices_a_failover() {
+    for (rights, fails_over) in [("+psync", false), ("-psync", false), ("+psync", true), ("-psync", true)] {
+        let [old, replica, new] = [(); 3].map(|()| TestServer::ours(&[QUICK, ("timeout", "1")]));
+        follow(&replica, old.port);
+        old.client().run_all(&["SET k v", &format!("ACL SETUSER mover on >x ~* &* +@all {rights}")]);
+        let mut command = moving::command(&[
+            "--copy",
+            "--from",
+            &format!("redis://mover:x@{}", old.address()),
+            "--to",
+            &url(&new),
+        ]);
+        let mut copying = command.stdin(Stdio::piped()).spawn().unwrap();
+        until("the key is copied", || new.client().run("EXISTS k").int() == 1);
+        if fails_over {
+            old.client().run("FAILOVER");
+            until("the replica leads", || field(&replica, "replication", "role") == "master");
+        } else {
+            until("the idle connections are closed", || field(&new, "clients", "connected_clients") == "1");
+            old.client().run("SET k later");
+        }
+        let _ = copying.stdin.take().unwrap().write_all(b"\n");
+        assert_eq!(copying.wait().unwrap().success(), !fails_over, "{rights}");
+        assert_eq!(new.client().run("GET k").text(), if fails_over { "v" } else { "later" });
     }
 }

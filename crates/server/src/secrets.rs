@@ -82,6 +82,9 @@ impl SecretsWatcher {
                 "The password has changed in its file. The former one is accepted for up to {minutes} minutes"
             );
         }
+        let has_password =
+            |path| std::fs::read(path).is_ok_and(|bytes| !decode_text(&bytes).trim().is_empty());
+        shared.lacks_password_file.store(!self.files.password.iter().all(has_password), Relaxed);
         shared.files.end_grace_if_due();
         let config = shared.config.read().clone();
         match self.read_users(&config) {
@@ -112,7 +115,10 @@ impl SecretsWatcher {
     fn read_users(&mut self, config: &Config) -> Result<Option<ListedUsers>, String> {
         let Some(path) = &self.files.users else { return Ok(None) };
         let read = match std::fs::read(path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                self.users.take_if(|last| last.is_err());
+                return Ok(None);
+            }
             Err(error) => Err(error.to_string()),
             Ok(bytes) if matches!(&self.users, Some(Ok(last)) if *last == bytes) => return Ok(None),
             // A file that was refused may fit once the password has changed too.

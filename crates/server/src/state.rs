@@ -37,6 +37,8 @@ pub struct Shared {
     pub activities: Activities,
     /// The files with users and settings.
     pub(crate) files: ServerFiles,
+    /// True while the password file cannot be read or is empty.
+    pub(crate) lacks_password_file: std::sync::atomic::AtomicBool,
     /// True while the users file cannot be read or has a fault.
     pub(crate) has_refused_users_file: std::sync::atomic::AtomicBool,
 }
@@ -93,6 +95,7 @@ impl Shared {
             jobs,
             node,
             activities: Activities::default(),
+            lacks_password_file: false.into(),
             has_refused_users_file: false.into(),
         }
     }

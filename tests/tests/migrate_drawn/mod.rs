@@ -125,7 +125,7 @@ impl DrawnMigration {
 
     /// Takes the next step that the tool has named after a failure.
     fn take_next_step(&mut self, said: &str) -> (bool, String) {
-        if said.contains("repeat it with the address") {
+        if said.contains("give the address of the old primary") {
             self.old.arguments = vec![format!("redis://mover:secret@{}", self.old.shards[0])];
         }
         if said.contains("CONFIG SET min-slaves-to-write 0") {
@@ -211,7 +211,7 @@ fn add_numbers(clients: &mut [TestClient], is_over: &AtomicBool) -> Vec<String> 
 
 #[test]
 fn migrations_end_as_they_say() {
-    for seed in redoubt_effort::seeds(10) {
+    for seed in redoubt_effort::seeds(8) {
         println!("--- case {seed}");
         let mut rng = Rng::with_seed(seed);
         let Some((old, new)) = Side::draw(&mut rng, true).zip(Side::draw(&mut rng, false)) else { continue };

@@ -16,7 +16,7 @@ struct ReportedJob {
     problem: &'static str,
 }
 
-const JOBS: [ReportedJob; 6] = [
+const JOBS: [ReportedJob; 7] = [
     ReportedJob {
         name: "save",
         has_failed: |shared, _| shared.snapshots.saves.has_failed(),
@@ -46,6 +46,12 @@ const JOBS: [ReportedJob; 6] = [
         has_failed: |shared, _| shared.tls.has_refused_files(),
         is_critical: false,
         problem: "The new TLS files cannot be used and a restart would fail. The log names the fault.",
+    },
+    ReportedJob {
+        name: "password_file",
+        has_failed: |shared, _| shared.lacks_password_file.load(Relaxed),
+        is_critical: false,
+        problem: "The password file is empty or cannot be read and a restart would fail. Restore it.",
     },
     ReportedJob {
         name: "users_file",

@@ -26,6 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const ABSENCE: Duration = Duration::from_secs(60);
 /// Time between two tries.
 pub(crate) const RETRY: Duration = Duration::from_millis(100);
+/// Time without a call after which a server may close a connection. Its `timeout` is at least a second.
+const IDLE_MAX: Duration = Duration::from_millis(700);
 /// The field of `INFO ha` by which a node says that it shows its cluster to this connection as one server.
 const HIDES_CLUSTER: &str = "ha_hides_cluster";
 /// Makes a connection to a service port behave as on the ordinary port.
@@ -43,6 +45,7 @@ pub(crate) struct RemoteServer {
     /// True if each connection looks for the primary of the deployment at the address.
     seeks_primary: bool,
     reconnects: bool,
+    last_used: Instant,
 }
 
 impl RemoteServer {
@@ -54,6 +57,7 @@ impl RemoteServer {
             client: None,
             seeks_primary: false,
             reconnects: true,
+            last_used: Instant::now(),
         }
     }
 
@@ -113,6 +117,11 @@ impl RemoteServer {
         found.map_err(|error| RemoteError::Unreachable(self.shown(), error))
     }
 
+    /// True if the connection has been idle for so long that the server may have closed it.
+    pub(crate) fn may_be_closed(&self) -> bool {
+        self.last_used.elapsed() > IDLE_MAX
+    }
+
     /// Makes the next call connect again.
     pub(crate) fn hang_up(&mut self) {
         self.client.take_if(|_| self.reconnects);
@@ -161,7 +170,9 @@ impl RemoteServer {
 
     fn on_client<T>(&mut self, work: impl FnOnce(&mut Client) -> io::Result<T>) -> Result<T, RemoteError> {
         let client = self.client.take().map_or_else(|| self.connect(), Ok)?;
-        work(self.client.insert(client)).map_err(|error| {
+        let outcome = work(self.client.insert(client));
+        self.last_used = Instant::now();
+        outcome.map_err(|error| {
             self.hang_up();
             RemoteError::NoReply(self.shown(), error)
         })
@@ -169,6 +180,9 @@ impl RemoteServer {
 
     /// Sends a command once, and returns its reply, even an error.
     pub(crate) fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Frame, RemoteError> {
+        if self.may_be_closed() {
+            self.hang_up();
+        }
         self.on_client(|client| client.call(words))
     }
 

@@ -11,11 +11,7 @@ static SEPARATE: OnceLock<(Source, Source)> = OnceLock::new();
 
 /// Returns an address with the login that its Sentinels take.
 pub(crate) fn for_sentinels(address: &Source) -> Source {
-    let is_meant = |(server, _): &&(Source, Source)| {
-        server.sentinel == address.sentinel && server.password == address.password
-    };
-    let login = SEPARATE.get().filter(is_meant).map_or(address, |(_, sentinels)| sentinels);
-    Source { user: login.user.clone(), password: login.password.clone(), ..address.clone() }
+    SEPARATE.get().filter(|(server, _)| server == address).map_or(address, |(_, sentinels)| sentinels).clone()
 }
 
 /// Finds out which of the address's own login and `other` the Sentinels take, and gives the address the one that their server takes.

@@ -41,17 +41,20 @@ impl RemoteServer {
         Ok(())
     }
 
-    /// Fails unless the server refuses a write in `slot`, as a replica or under a fence. The write needs a key that does not exist.
+    /// Fails unless the server refuses a write in `slot`, as a replica or under a fence. The writes need a key that does not exist.
     pub(crate) fn require_refusal(&mut self, slot: u16) -> Result<(), String> {
-        match self.run(&[b"SET".as_slice(), &probe_key(b"redoubt", slot), b"", b"XX"]) {
-            Ok(_) => Err(format!("{} still takes writes", self.shown())),
-            Err(error) if error.refusal() == Some(RefusalKind::NoWrites) => Ok(()),
-            Err(RemoteError::Refused { reply, .. }) => {
-                println!("It was not checked that {} refuses all writes: {reply}", self.shown());
-                Ok(())
+        let (key, mut why) = (probe_key(b"redoubt", slot), String::new());
+        // The first passes a full memory, and the user may have the right to only one of them.
+        for words in [&[b"DEL".as_slice(), &key][..], &[b"SET", &key, b"", b"XX"]] {
+            match self.run(words) {
+                Ok(_) => return Err(format!("{} still takes writes", self.shown())),
+                Err(error) if error.refusal() == Some(RefusalKind::NoWrites) => return Ok(()),
+                Err(RemoteError::Refused { reply, .. }) => why = reply,
+                Err(error) => return Err(error.into()),
             }
-            Err(error) => Err(error.into()),
         }
+        println!("WARNING: it was not checked that {} refuses all writes: {why}", self.shown());
+        Ok(())
     }
 
     /// Waits until the primary at this address, which is no cluster, takes writes. The error has the cause and the remedy.

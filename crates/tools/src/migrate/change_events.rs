@@ -26,8 +26,8 @@ pub(super) struct EventListener {
     setting: Option<String>,
     /// INFO commandstats at the last `take`; `None` before the first.
     calls: Option<ServerInfo>,
-    /// The epoch of a deployment at the beginning.
-    epoch: Option<String>,
+    /// The `tenure` at the beginning.
+    tenure: [String; 3],
     /// Requests to the thread that listens, and its answers; `None` if the subscription was refused.
     thread: Option<(Sender<()>, Receiver<BTreeSet<SourceKey>>)>,
 }
@@ -36,10 +36,10 @@ impl EventListener {
     /// Turns on keyspace events, and starts a thread that records the changed keys.
     pub(super) fn start(source: &RemoteServer) -> Result<EventListener, String> {
         let mut source = source.reopened();
-        let epoch = source.info("ha")?.field("ha_epoch").map(String::from);
+        let tenure = tenure(&mut source)?;
         // Where CONFIG is forbidden the service has a setting of its own.
         let before = source.setting(EVENTS_SETTING).ok();
-        let mut own = EventListener { source, setting: None, calls: None, epoch, thread: None };
+        let mut own = EventListener { source, setting: None, calls: None, tenure, thread: None };
         // Others may listen to what is on already.
         if let Some(before) = before.filter(|before| !has_all_events(before))
             && own.source.order(&["CONFIG", "SET", EVENTS_SETTING, &format!("{before}{EVENTS}")]).is_ok()
@@ -65,8 +65,8 @@ impl EventListener {
     /// Returns the changes between the previous call and this one.
     pub(super) fn take(&mut self) -> Result<SourceChanges, String> {
         let (calls, shown) = (self.source.info("commandstats")?, self.source.shown());
-        if self.source.info("ha")?.field("ha_epoch") != self.epoch.as_deref() {
-            return Err(format!("{shown} has failed over meanwhile, so changes may be missing"));
+        if tenure(&mut self.source)? != self.tenure {
+            return Err(format!("{shown} has restarted or failed over meanwhile, so changes may be missing"));
         }
         // A setting that cannot be read may leave out any class.
         let has_events = self.thread.is_some()
@@ -82,6 +82,12 @@ impl EventListener {
             keys.map(|keys| keys.ok_or("the connection with the events broke, so changes may be missing"));
         Ok(SourceChanges { keys: keys.transpose()?.unwrap_or_default(), unnamed })
     }
+}
+
+/// Returns the fields of INFO that change at a restart or a failover.
+fn tenure(source: &mut RemoteServer) -> Result<[String; 3], String> {
+    let info = source.info_of(&["server", "replication", "ha"])?;
+    Ok(["run_id", "role", "ha_epoch"].map(|name| info.get(name).to_owned()))
 }
 
 fn has_all_events(setting: &str) -> bool {

@@ -132,17 +132,22 @@ impl StreamLink {
         answer: &Sender<Result<SourceChanges, String>>,
     ) -> Result<(), String> {
         let (id, mut offset) = self.skip_snapshot()?;
-        let (mut changes, mut db, mut wanted) = (SourceChanges::default(), 0, None);
+        let (mut changes, mut db, mut wanted, mut unread) = (SourceChanges::default(), 0, None::<u64>, 0);
         loop {
-            let mut taken = 0;
-            while let Some((frame, length)) =
-                decode(&self.input[taken..]).map_err(|error| error.to_string())?
+            // Each attempt at a large command begins at its start, so one is made only when there is much more of it.
+            if self.input.len() > 2 * unread
+                || wanted.is_some_and(|end| end <= offset + self.input.len() as u64)
             {
-                note(&frame, &mut db, &mut changes);
-                taken += length;
+                let mut taken = 0;
+                while let Some((frame, length)) =
+                    decode(&self.input[taken..]).map_err(|error| error.to_string())?
+                {
+                    note(&frame, &mut db, &mut changes);
+                    taken += length;
+                }
+                self.input.drain(..taken);
+                (offset, unread) = (offset + taken as u64, self.input.len());
             }
-            self.input.drain(..taken);
-            offset += taken as u64;
             match requests.try_recv() {
                 Ok(Some((other, _))) if other != id => {
                     return Err("the server has restarted or failed over".into());

@@ -3,12 +3,12 @@
 
 use super::changes::{SourceKey, UnnamedKeys};
 use super::definitions::CopiedDefinitions;
-use super::fence::SourceWriteStop;
+use super::fence::{SourceWriteStop, fence, fence_of_copy, is_fenced, run_of};
 use super::listener::ChangeListener;
-use super::nodes::{ClusterWriter, TRIES_MAX, primaries, refuse_moving_slots, select, shards};
+use super::nodes::{ClusterWriter, RemoteShard, TRIES_MAX, primaries, refuse_moving_slots, select, shards};
 use super::plan::{BATCH, CheckedMigration, receive_value, request_values, scan};
 use super::requirements::{with_hint, without_evictions};
-use super::{indexes, series_rules};
+use super::{indexes, probes, series_rules};
 use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::persistence::rdb::{RestoreCall, RestoreExpiry};
@@ -45,12 +45,13 @@ struct Copier<'s> {
 
 impl Copier<'_> {
     fn select(&mut self, db: u32) -> Result<(), String> {
-        if self.db != Some(db) {
-            select(&mut self.from, db)?;
-            self.to.select(db)?;
-            self.db = Some(db);
+        if self.from.may_be_closed() {
+            (self.from, self.db) = (self.from.open_for_reading()?, None);
         }
-        Ok(())
+        if self.db.replace(db) != Some(db) {
+            select(&mut self.from, db)?;
+        }
+        self.to.select(db)
     }
 
     /// Copies keys of one database to the target, following MOVED redirects. Keys that the source lacks are deleted there.
@@ -150,13 +151,12 @@ impl Copier<'_> {
 
     /// Completes the copy with what DUMP leaves out, and each RESTORE would end: blessings, and the rules of time series.
     fn finish(&mut self) -> Result<(), String> {
-        self.from.info("keyspace")?.databases().try_for_each(|(db, _)| self.copy_blessings(db))?;
+        self.from.reopened().info("keyspace")?.databases().try_for_each(|(db, _)| self.copy_blessings(db))?;
         for (db, key) in std::mem::take(&mut self.series) {
             self.select(db)?;
             series_rules::copy(&mut self.from, self.to.client(self.to.connection_of(&key)), &key)?;
         }
-        // A target that has restarted since the last write may have lost it.
-        self.to.check_connections()
+        Ok(())
     }
 
     /// Copies all keys that may have changed without being named. `target` is the new server.
@@ -215,14 +215,15 @@ fn keys_of_types(
 }
 
 /// Copies all functions, indexes and keys to the new server, then keeps copying changed keys until `wait` has returned.
-/// `wait` returns true if the new server is to take over. `confirm` is a last check of the source.
+/// `wait` returns true if the new server is to take over, and so does this. `confirm` is a last check of the source.
 pub(super) fn run(
     plan: &CheckedMigration<'_>,
     wait: impl FnOnce() -> bool + Send + 'static,
     confirm: impl FnOnce() -> Result<(), String>,
-) -> Result<(), String> {
+) -> Result<bool, String> {
     let mut stop = SourceWriteStop::default();
-    let outcome = copy(plan, wait, &mut stop).and_then(|()| confirm()).and_then(|()| stop.confirm());
+    let outcome = copy(plan, wait, &mut stop)
+        .and_then(|takes_over| confirm().and_then(|()| stop.confirm()).map(|()| takes_over));
     outcome.inspect_err(|_| stop.undo())
 }
 
@@ -230,11 +231,16 @@ fn copy(
     plan: &CheckedMigration<'_>,
     wait: impl FnOnce() -> bool + Send + 'static,
     stop: &mut SourceWriteStop,
-) -> Result<(), String> {
+) -> Result<bool, String> {
     let ((mut from, to), options) = (plan.servers(), plan.options());
     let (owners, mut sources) = (refuse_moving_slots(&mut from)?, shards(&mut from)?);
-    let mut copiers = Vec::new();
-    for (source, _) in &sources {
+    let (mut copiers, runs) = (Vec::new(), target_runs(&to)?);
+    for (source, _) in &mut sources {
+        // The mark of an earlier takeover would vouch for a target that this copy is about to change.
+        if is_fenced(source) {
+            fence(source, fence_of_copy(&to))?;
+            source.keep_settings()?;
+        }
         copiers.push(Copier {
             changes: ChangeListener::start(source)?,
             from: source.open_for_reading()?,
@@ -252,11 +258,11 @@ fn copy(
     if options.replaces {
         empty_target(plan)?;
     }
-    let mut definitions = CopiedDefinitions::default();
+    let (mut definitions, mut takes_over) = (CopiedDefinitions::default(), false);
     without_evictions(&to, || {
         definitions.update(plan)?;
         copy_all(&mut copiers)?;
-        let takes_over = follow(&mut copiers, wait)?;
+        takes_over = follow(&mut copiers, wait)?;
         let mut copy_changes = || {
             let has_changed = copy_named(&mut copiers)?;
             copiers.iter_mut().try_for_each(|copier| copier.copy_unnamed(&to))?;
@@ -267,22 +273,12 @@ fn copy(
             println!("The old server still accepts writes. Later ones are not copied.");
             return Ok(());
         }
-        let began = Instant::now();
-        let Some(why) = stop.run(&mut sources, &to, || copy_changes().map(drop))? else {
-            println!("The last changes were copied in {} ms without writes.", began.elapsed().as_millis());
-            return Ok(());
-        };
-        println!(
-            "Writes cannot be stopped from here: {why}. Stop the clients; the copy ends when no key changes."
-        );
-        while {
-            std::thread::sleep(ROUND);
-            copy_changes()?
-        } {}
-        println!("WARNING: the old server still accepts writes. Later ones are not copied.");
-        Ok(())
+        stop_writes(stop, &mut sources, &to, copy_changes)
     })?;
     copiers.iter_mut().try_for_each(Copier::finish)?;
+    if target_runs(&to)? != runs {
+        return Err(format!("{} has restarted meanwhile, so keys may be missing", to.shown()));
+    }
     if refuse_moving_slots(&mut from)? != owners {
         return Err("slots have moved meanwhile, so keys may be missing".into());
     }
@@ -291,7 +287,39 @@ fn copy(
     if left_out > 0 {
         println!("{left_out} keys were left out, whose types the new server does not know");
     }
-    indexes::require_all(definitions.refused, options.skips_unknown)
+    indexes::require_all(definitions.refused, options.skips_unknown).map(|()| takes_over)
+}
+
+/// Ends the writes at the sources, or else waits until the clients have stopped. `copy_changes` returns true if there were any.
+fn stop_writes(
+    stop: &mut SourceWriteStop,
+    sources: &mut [RemoteShard],
+    to: &RemoteServer,
+    mut copy_changes: impl FnMut() -> Result<bool, String>,
+) -> Result<(), String> {
+    let refusal =
+        sources.iter_mut().find_map(|(source, _)| probes::refusal(source, &probes::FENCE).transpose());
+    let (refusal, began) = (refusal.transpose()?, Instant::now());
+    let refusal =
+        if refusal.is_some() { refusal } else { stop.run(sources, to, || copy_changes().map(drop))? };
+    let Some(why) = refusal else {
+        println!("The last changes were copied in {} ms without writes.", began.elapsed().as_millis());
+        return Ok(());
+    };
+    println!(
+        "Writes cannot be stopped from here: {why}. Stop the clients; the copy ends when no key changes."
+    );
+    while {
+        std::thread::sleep(ROUND);
+        copy_changes()?
+    } {}
+    println!("WARNING: the old server still accepts writes. Later ones are not copied.");
+    Ok(())
+}
+
+/// Returns texts that change when a shard of the target may have lost writes.
+fn target_runs(to: &RemoteServer) -> Result<BTreeSet<String>, String> {
+    primaries(&mut to.reopened())?.iter_mut().map(run_of).collect()
 }
 
 fn empty_target(plan: &CheckedMigration<'_>) -> Result<(), String> {
@@ -300,14 +328,29 @@ fn empty_target(plan: &CheckedMigration<'_>) -> Result<(), String> {
     let counts = targets.iter().map(RemoteServer::stored_keys).collect::<Result<Vec<_>, _>>()?;
     for (mut target, keys) in targets.into_iter().zip(counts).filter(|(_, keys)| *keys > 0) {
         println!("{keys} keys of {} are deleted (--replace).", target.address.shown());
-        target.order(&["FLUSHALL"])?;
+        match target.order(&["FLUSHALL"]) {
+            Err(error)
+                if matches!(error.refusal(), Some(RefusalKind::Forbidden | RefusalKind::UnknownCommand)) =>
+            {
+                scan_all(&target, |client, _, keys| {
+                    keys.iter().try_for_each(|key| client.send(&[b"DEL".as_slice(), key]))?;
+                    keys.iter().try_for_each(|key| match client.receive()? {
+                        OwnedFrame::Error(why) => {
+                            Err(format!("'{}' cannot be deleted: {why}", key.escape_ascii()))
+                        }
+                        _ => Ok(()),
+                    })
+                })?
+            }
+            outcome => outcome?,
+        }
     }
     Ok(())
 }
 
 /// Copies the keys that the sources have now.
 fn copy_all(copiers: &mut [Copier<'_>]) -> Result<(), String> {
-    let total = copiers.iter_mut().map(|copier| copier.from.keys()).sum::<Result<u64, _>>()?;
+    let total = copiers.iter_mut().map(|copier| copier.from.reopened().keys()).sum::<Result<u64, _>>()?;
     let (mut copied, mut line) = (0, Instant::now());
     for copier in copiers {
         scan_all(&copier.from.reopened(), |_, db, keys| {

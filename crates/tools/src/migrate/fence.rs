@@ -1,17 +1,18 @@
 //! The fence: a setting by which the old server refuses writes, whatever becomes of this program.
 
 use super::nodes::RemoteShard;
-use super::probes;
 use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
 
 /// The settings by which a server refuses writes, by the names that all versions know.
 pub(super) const MIN_REPLICAS: &str = "min-slaves-to-write";
-const MAX_LAG: &str = "min-slaves-max-lag";
+pub(super) const MAX_LAG: &str = "min-slaves-max-lag";
 /// More replicas than anybody has are our mark that a move is in its last step. The last six digits are a hash of the new
 /// server's address. The millions are a hash of its current run, or 1 if an earlier version has set the mark.
 pub(super) const FENCES: u32 = redoubt_status::FENCE_MIN;
 /// Hashes of runs. The setting takes numbers below 2^31.
 const RUNS: u32 = 2111;
+/// The millions of the mark of a copy. It does not say that the new server has all data, so no later run may take it for a takeover.
+const COPY_RUN: u32 = 2140;
 
 /// Settings that a migration has changed, with their earlier values.
 pub(super) type FormerSettings = Vec<(&'static str, String)>;
@@ -20,14 +21,28 @@ fn hash(text: &str) -> u32 {
     text.bytes().fold(0u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(byte)))
 }
 
-/// Returns the mark for a move to this server. The mark changes when the server, or all of a deployment, restarts.
-pub(super) fn fence_of(to: &mut RemoteServer) -> Result<u32, String> {
-    let ha = to.info("ha")?;
-    let run = match ha.field("ha_cluster_id") {
+/// Returns a text that changes when a server, or all of its shard, restarts.
+pub(super) fn run_of(server: &mut RemoteServer) -> Result<String, String> {
+    let ha = server.info("ha")?;
+    Ok(match ha.field("ha_cluster_id") {
         Some(id) => format!("{id}{}", ha.get("ha_recoveries")),
-        None => to.info("server")?.get("run_id").into(),
-    };
-    Ok((2 + hash(&run) % RUNS) * FENCES + hash(&to.address.shown()) % FENCES)
+        None => server.info("server")?.get("run_id").into(),
+    })
+}
+
+/// Returns the mark for a move to this server. The mark changes with `run_of`.
+pub(super) fn fence_of(to: &mut RemoteServer) -> Result<u32, String> {
+    Ok((2 + hash(&run_of(to)?) % RUNS) * FENCES + hash(&to.address.shown()) % FENCES)
+}
+
+/// Returns the mark for a copy to this server.
+pub(super) fn fence_of_copy(to: &RemoteServer) -> u32 {
+    COPY_RUN * FENCES + hash(&to.address.shown()) % FENCES
+}
+
+/// True for the mark of a move by replication that has come to its takeover.
+pub(super) fn is_takeover(setting: &str) -> bool {
+    is_fence(setting) && setting.parse().map(|mark: u32| mark / FENCES) != Ok(COPY_RUN)
 }
 
 pub(super) fn is_fence(setting: &str) -> bool {
@@ -58,8 +73,8 @@ pub(super) fn former_settings(from: &mut RemoteServer) -> Result<FormerSettings,
 }
 
 /// Makes the old server refuse writes until `lift_fence`.
-pub(super) fn fence(from: &mut RemoteServer, to: &mut RemoteServer) -> Result<(), String> {
-    from.set(MIN_REPLICAS, &fence_of(to)?.to_string())?;
+pub(super) fn fence(from: &mut RemoteServer, mark: u32) -> Result<(), String> {
+    from.set(MIN_REPLICAS, &mark.to_string())?;
     if from.setting(MAX_LAG)? == "0" {
         from.set(MAX_LAG, "10")?;
     }
@@ -83,6 +98,10 @@ impl LiftedFences {
             return Ok(());
         }
         self.0.push((server.reopened(), server.setting(MIN_REPLICAS)?));
+        println!(
+            "The fence of {} is lifted for the copy. If this command is killed, both servers take writes.",
+            server.shown()
+        );
         lift_fence(server, &[])
     }
 
@@ -137,11 +156,6 @@ impl SourceWriteStop {
         to: &RemoteServer,
         mut copy_last: impl FnMut() -> Result<(), String>,
     ) -> Result<Option<String>, String> {
-        for (source, _) in &mut *sources {
-            if let why @ Some(_) = probes::refusal(source, &probes::FENCE)? {
-                return Ok(why);
-            }
-        }
         self.paused = sources.iter().map(|(source, _)| source.reopened()).collect();
         for source in &mut self.paused {
             // Versions before 6.2 refuse it.
@@ -155,7 +169,7 @@ impl SourceWriteStop {
                 slots.first().map_or(0, |(first, _)| *first),
                 former_settings(source)?,
             ));
-            if let Err(why) = fence(source, &mut to.reopened()) {
+            if let Err(why) = fence(source, fence_of_copy(to)) {
                 // A service may refuse just this setting.
                 self.undo();
                 return Ok(Some(why));

@@ -179,9 +179,9 @@ fn copy_to(plan: CheckedMigration<'_>) -> Result<(), String> {
                 .to_owned())
         }
     };
-    copy::run(&plan, move || ServerMigration::await_cutover(cutover), confirm)?;
+    let has_taken_over = copy::run(&plan, move || ServerMigration::await_cutover(cutover), confirm)?;
     println!("{} has everything that {} has now.", plan.servers().1.shown(), options.from.shown());
-    plan.complete()
+    if has_taken_over { plan.complete() } else { Ok(()) }
 }
 
 fn move_to(plan: &CheckedMigration<'_>) -> Result<(), String> {

@@ -109,15 +109,17 @@ impl ClusterWriter<'_> {
         self.owners.get(&slot_of(key)).copied().unwrap_or(0)
     }
 
-    /// Selects a database on all connections, also on those that are opened later.
+    /// Selects a database on all connections, also on those that are opened later. Replaces those that have been idle. No reply may be
+    /// outstanding.
     pub(super) fn select(&mut self, db: u32) -> Result<(), String> {
-        self.db = db;
-        self.clients.iter_mut().try_for_each(|client| select(client, db))
-    }
-
-    /// Fails if a connection has broken.
-    pub(super) fn check_connections(&mut self) -> Result<(), String> {
-        Ok(self.clients.iter_mut().try_for_each(|client| client.call(&["PING"]).map(drop))?)
+        let is_other = std::mem::replace(&mut self.db, db) != db;
+        for client in self.clients.iter_mut().filter(|client| is_other || client.may_be_closed()) {
+            if client.may_be_closed() {
+                *client = client.open()?;
+            }
+            select(client, db)?;
+        }
+        Ok(())
     }
 
     pub(super) fn client(&mut self, number: usize) -> &mut RemoteServer {

@@ -65,7 +65,7 @@ impl<'o> CheckedMigration<'o> {
         Ok(plan)
     }
 
-    /// Ends a copy that has succeeded. After any other the target gets its fence back.
+    /// Ends a copy whose target has taken over. After any other the target gets its fence back.
     pub(super) fn complete(self) -> Result<(), String> {
         self.lifted.keep_lifted()
     }

@@ -1,7 +1,7 @@
 //! The commands that the steps of a migration send, each with a harmless probe of its right and of its existence. `--check` and the
 //! real run both go through this list, before anything changes.
 
-use super::fence::MIN_REPLICAS;
+use super::fence::{MAX_LAG, MIN_REPLICAS, is_fence};
 use super::nodes::primaries;
 use super::report::{FindingWeight, MigrationFinding};
 use super::server::can_follow;
@@ -44,7 +44,8 @@ impl CommandProbe {
                 let mut own = server.open()?;
                 // Without a transaction the command would run. The transaction ends with its connection.
                 if let Frame::Error(_) = own.call(&["MULTI"])? {
-                    return Ok(None);
+                    let lacks = own.call(&["COMMAND", "INFO", words[0]])? == Frame::Array(vec![Frame::Null]);
+                    return Ok(lacks.then(|| format!("{} (unknown command)", words[0])));
                 }
                 (words, own.call(words)?)
             }
@@ -81,8 +82,6 @@ struct StepFacts {
     is_deployment: bool,
     /// True if the old server is recent enough to follow the new one.
     has_way_back: bool,
-    /// For the new server: true if `--replace` is to delete keys.
-    is_emptied: bool,
     /// For the new server: the command that stores its data.
     stores_by: Option<&'static str>,
 }
@@ -97,7 +96,7 @@ struct MigrationStep {
 }
 
 const UNSTORED: &str = "It must store its data before the old server gives them up.";
-const STEPS: [MigrationStep; 14] = [
+const STEPS: [MigrationStep; 13] = [
     MigrationStep {
         is_taken: |at| at.is_old && !at.copies,
         probes: &STREAM,
@@ -185,13 +184,28 @@ const STEPS: [MigrationStep; 14] = [
         weight: FindingWeight::Fatal,
         effect: "It cannot be given the keys.",
     },
-    MigrationStep {
-        is_taken: |at| at.is_emptied,
-        probes: &[Queued(&["FLUSHALL"])],
-        weight: FindingWeight::Fatal,
-        effect: "--replace cannot empty it.",
-    },
 ];
+
+/// Returns a finding if a single new server would have too few replicas to take writes. The old one counts if it `follows`.
+fn lack_of_replicas(new: &mut RemoteServer, follows: bool) -> Result<Option<MigrationFinding>, String> {
+    let replicas = new.info("replication")?.number("connected_slaves").unwrap_or(0) + u64::from(follows);
+    // The takeover lifts a fence.
+    let wanted = new
+        .setting(MIN_REPLICAS)
+        .ok()
+        .filter(|count| !is_fence(count))
+        .and_then(|count| count.parse().ok())
+        .unwrap_or(0);
+    let lacks = replicas < wanted && new.setting(MAX_LAG)? != "0";
+    let text = || {
+        format!(
+            "After the takeover {} refuses writes: NOREPLICAS. It needs {wanted} replicas, and will have {replicas}. Lower its \
+             min-replicas-to-write.",
+            new.shown()
+        )
+    };
+    Ok(lacks.then(|| MigrationFinding::new(FindingWeight::Risk, text())))
+}
 
 /// Returns what the steps of this migration would meet at the old server, at its Sentinels, and at the new server if one is named.
 pub(super) fn findings(options: &MigrateOptions) -> Result<Vec<MigrationFinding>, String> {
@@ -213,13 +227,15 @@ pub(super) fn findings(options: &MigrateOptions) -> Result<Vec<MigrationFinding>
                 takes_over,
                 is_deployment: server.is_deployment()?,
                 has_way_back,
-                is_emptied: !is_old && copies && options.replaces && server.keys()? > 0,
                 // A refusal of CONFIG GET is a finding of its own.
                 stores_by: (!is_old && !copies)
                     .then(|| durability::method(&mut server).ok()?)
                     .flatten()
                     .map(|method| method.command),
             };
+            if !is_old && !copies && takes_over && !facts.is_deployment {
+                findings.extend(lack_of_replicas(&mut server, has_way_back)?);
+            }
             for step in STEPS.iter().filter(|step| (step.is_taken)(&facts)) {
                 let why = refusal(&mut server, step.probes)?;
                 findings.extend(

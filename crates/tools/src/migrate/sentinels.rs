@@ -185,7 +185,7 @@ impl SentinelPrimary {
         if old.is_deployment()? {
             return Ok(None);
         }
-        let mut source = old.address.clone();
+        let mut source = for_sentinels(&old.address);
         source.hosts = watching(&old.address, &name)?;
         if source.hosts.is_empty() {
             return Err(format!("no Sentinel answers SENTINEL MASTER {name}"));

@@ -1,8 +1,8 @@
 //! Moving: the new server follows the old one, takes over when told, and the old one follows it then.
 
 use super::fence::{
-    FENCES, FormerSettings, MIN_REPLICAS, fence, fence_of, former_settings, is_fence, is_fenced, lift_fence,
-    wait_for_running_writes,
+    FENCES, FormerSettings, MIN_REPLICAS, fence, fence_of, former_settings, is_fence, is_fenced, is_takeover,
+    lift_fence, wait_for_running_writes,
 };
 use super::plan::CheckedMigration;
 use super::profile::ServerProfile;
@@ -115,8 +115,8 @@ impl ServerMigration {
             has_hidden: false,
         };
         let setting = all.from.setting(MIN_REPLICAS)?;
-        let is_fenced = is_fence(&setting);
-        if is_fenced
+        let is_fenced = is_takeover(&setting);
+        if is_fence(&setting)
             && setting.parse().map(|fence: u32| fence % FENCES) != Ok(fence_of(&mut all.to)? % FENCES)
         {
             return Err(format!(
@@ -357,7 +357,7 @@ impl ServerMigration {
         let mut before = FormerSettings::new();
         if matches!(arrived, Ok(true)) {
             before = former_settings(&mut self.from)?;
-            fence(&mut self.from, &mut self.to)?;
+            fence(&mut self.from, fence_of(&mut self.to)?)?;
             // The fence has to outlast a restart of the old server, or both servers would take writes.
             self.from.keep_settings()?;
             // The pause may have run out if a node was away meanwhile. The fence does not.
@@ -366,7 +366,7 @@ impl ServerMigration {
                 watched.iter().try_for_each(SentinelPrimary::confirm)?;
                 Ok(arrived
                     && self.from.primary_id()? == primary
-                    && is_fence(&self.from.setting(MIN_REPLICAS)?))
+                    && is_takeover(&self.from.setting(MIN_REPLICAS)?))
             });
         }
         if is_fenced && !matches!(arrived, Ok(true)) {
@@ -413,7 +413,7 @@ impl ServerMigration {
         }
         let primary = self.from.at(self.from.host_and_port()?);
         println!(
-            "If the command is interrupted from here on, repeat it with the address {} in --from.",
+            "The Sentinels are told to forget {}. Once they have, a repeated command needs that address in --from.",
             primary.shown()
         );
         sentinels::dismiss(&std::mem::replace(&mut self.from, primary).address)
