@@ -194,6 +194,19 @@ impl RemoteServer {
         }
     }
 
+    /// Like `call`, for something that the server may lack. A server that cannot serve the call just now has not said so: that is an error.
+    pub(crate) fn call_if_present<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Frame, RemoteError> {
+        use RefusalKind::{Busy, Impaired, Loading, NoWrites};
+        match self.call(words)? {
+            Frame::Error(reply)
+                if matches!(RefusalKind::of(&reply), Busy | Impaired | Loading | NoWrites) =>
+            {
+                Err(self.refused(words[0].as_ref(), reply))
+            }
+            reply => Ok(reply),
+        }
+    }
+
     /// Like `run`, for a command whose reply says nothing more.
     pub(crate) fn order(&mut self, words: &[&str]) -> Result<(), RemoteError> {
         self.run(words).map(drop)

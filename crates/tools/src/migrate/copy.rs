@@ -131,7 +131,7 @@ impl Copier<'_> {
         self.select(db)?;
         let mut cursor = "0".to_owned();
         while let OwnedFrame::Array(reply) =
-            self.from.call(&["BLESS", "SCAN", &cursor, "NO-EVICT", "COUNT", "1000"])?
+            self.from.call_if_present(&["BLESS", "SCAN", &cursor, "NO-EVICT", "COUNT", "1000"])?
             && let [next, OwnedFrame::Array(keys)] = &reply[..]
         {
             for key in keys {

@@ -34,8 +34,12 @@ impl CopiedDefinitions {
         let (calls, mut targets) = (Vec::from_iter(indexes.values().flatten().cloned()), primaries(&mut to)?);
         for primary in &mut targets {
             // A shard may have lost them together with another, and the target may have refused an index.
-            deleted.iter().try_for_each(|(name, _)| primary.call(&["FUNCTION", "DELETE", name]).map(drop))?;
-            dropped.iter().try_for_each(|(name, _)| primary.call(&["FT.DROPINDEX", name]).map(drop))?;
+            deleted
+                .iter()
+                .try_for_each(|(name, _)| primary.call_if_present(&["FUNCTION", "DELETE", name]).map(drop))?;
+            dropped
+                .iter()
+                .try_for_each(|(name, _)| primary.call_if_present(&["FT.DROPINDEX", name]).map(drop))?;
         }
         indexes::name_existing(&mut to, &calls)?;
         for primary in &mut targets {

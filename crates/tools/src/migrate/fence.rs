@@ -1,7 +1,7 @@
 //! The fence: a setting by which the old server refuses writes, whatever becomes of this program.
 
 use super::nodes::RemoteShard;
-use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
+use crate::connection::{InfoFacts, RefusalKind, RemoteError, RemoteServer};
 
 /// The settings by which a server refuses writes, by the names that all versions know.
 pub(super) const MIN_REPLICAS: &str = "min-slaves-to-write";
@@ -73,7 +73,7 @@ pub(super) fn former_settings(from: &mut RemoteServer) -> Result<FormerSettings,
 }
 
 /// Makes the old server refuse writes until `lift_fence`.
-pub(super) fn fence(from: &mut RemoteServer, mark: u32) -> Result<(), String> {
+pub(super) fn fence(from: &mut RemoteServer, mark: u32) -> Result<(), RemoteError> {
     from.set(MIN_REPLICAS, &mark.to_string())?;
     if from.setting(MAX_LAG)? == "0" {
         from.set(MAX_LAG, "10")?;
@@ -169,11 +169,16 @@ impl SourceWriteStop {
                 slots.first().map_or(0, |(first, _)| *first),
                 former_settings(source)?,
             ));
-            if let Err(why) = fence(source, fence_of_copy(to)) {
-                // A service may refuse just this setting.
+            let fenced = fence(source, fence_of_copy(to));
+            // A service may refuse just this setting. A server that is silent or busy has refused nothing.
+            if let Err(why) = &fenced
+                && let Some(RefusalKind::Forbidden | RefusalKind::UnknownCommand | RefusalKind::Other) =
+                    why.refusal()
+            {
                 self.undo();
-                return Ok(Some(why));
+                return Ok(Some(why.to_string()));
             }
+            fenced?;
             wait_for_running_writes(source)?;
         }
         copy_last().map(|()| None)
