@@ -108,7 +108,10 @@ fn migrate(options: &MigrateOptions) -> Result<(), String> {
     println!("{}", report::summary(&options.from.shown(), &profile));
     judge(findings, options)?;
     let used = profile.info.number("used_memory").unwrap_or(0);
-    let plan = options.to.as_ref().map(|to| CheckedMigration::check(options, to, used));
+    let plan = options.to.as_ref().map(|to| {
+        let plan = CheckedMigration::check(options, to, used)?;
+        if options.copies { Ok(plan) } else { ServerMigration::check(&plan).map(|_| plan) }
+    });
     match plan.transpose().map_err(|why| format!("{why}. Nothing was changed"))? {
         Some(plan) if options.copies && !options.check => copy_to(plan).map_err(|error| {
             format!("{error}\nThe old server has all data. Repeat the command with --replace, which begins the copy again.")

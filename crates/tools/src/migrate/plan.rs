@@ -3,7 +3,6 @@
 use super::fence::{LiftedFences, is_fenced};
 use super::nodes::primaries;
 use super::requirements::{CheckExemptions, TargetRequirements, ValueTransfer, check_databases};
-use super::steps::ServerMigration;
 use super::{MigrateOptions, identity, indexes, libraries};
 use crate::connection::{InfoFacts, RemoteServer};
 use crate::progress::ProgressLine;
@@ -60,7 +59,6 @@ impl<'o> CheckedMigration<'o> {
         } else {
             refuse_lost_login(&mut from, &mut to)?;
             check_databases(&to, from.info("keyspace")?.databases().map(|(db, _)| db.into()))?;
-            ServerMigration::check(&plan)?;
         }
         Ok(plan)
     }
