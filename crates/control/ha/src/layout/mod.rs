@@ -238,7 +238,8 @@ impl LayoutPlan {
         let (offered, due) =
             (self.start.offered(target), self.start.present(source).common(self.end.lasting(end)));
         let is_next = matches!(self.steps().first(), Some(&LayoutStep::Empty(shard)) if shard == from);
-        let may_be_weak = self.end.has_weak_targets && is_next && offered.copies >= due.copies;
+        let may_be_weak =
+            self.end.has_weak_targets && is_next && offered.copies >= due.copies.min(self.copies());
         source.primary.is_some()
             && in_sync.takes_writes
             && offered.takes_writes

@@ -52,8 +52,12 @@ impl LayoutDraft {
         };
         let attempt = |further: usize| {
             let draft = base.with_further_shards(further, limits);
+            // A shard can gain by giving a spare away. The next plan compares with that, and would end the new shard again.
+            let next = Protection { takes_writes: true, copies, ..draft.weakest() };
             let is_good = |shard: &DraftShard| match shard.primary {
-                Some(_) => draft.lasting(shard).covers(needed) && draft.lasting(shard).covers(had(shard)),
+                Some(_) => {
+                    [needed, next, had(shard)].into_iter().all(|least| draft.lasting(shard).covers(least))
+                }
                 None => shard.slots > 0,
             };
             let are_good = draft.kept().all(is_good);
@@ -194,9 +198,10 @@ impl LayoutDraft {
         }
         // A leaving primary cannot be forgotten beside a replica that stays.
         for at in 0..draft.shards.len() {
-            let DraftShard { ends, dead, primary, .. } = draft.shards[at].clone();
-            let left =
-                dead.into_iter().filter(|node| ends && primary.is_some() && self.nodes[*node].kind.stays);
+            let DraftShard { ends, live, dead, primary, .. } = draft.shards[at].clone();
+            let replicas =
+                live.into_iter().chain(dead).filter(|node| primary.is_some_and(|own| own != *node));
+            let left = replicas.filter(|node| ends && self.nodes[*node].kind.stays);
             left.for_each(|node| draft.clear_out(node, at, MoveAim::Copies));
         }
         let least = Protection { takes_writes: true, copies: draft.copies_min, ..Protection::default() };
