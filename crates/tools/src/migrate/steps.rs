@@ -116,7 +116,8 @@ impl ServerMigration {
         };
         let setting = all.from.setting(MIN_REPLICAS)?;
         let is_fenced = is_takeover(&setting);
-        if is_fence(&setting)
+        // The fence of a copy marks no move that could go on, so it binds the old server to no target.
+        if is_fenced
             && setting.parse().map(|fence: u32| fence % FENCES) != Ok(fence_of(&mut all.to)? % FENCES)
         {
             return Err(format!(
