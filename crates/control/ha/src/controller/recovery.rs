@@ -51,7 +51,7 @@ impl Controller {
     }
 
     /// True for a member of the in-sync set that has only announced its stop, and so still has every acknowledged write in memory.
-    /// It has taken the next number for that, whereas a start skips some.
+    /// Announcing a stop raises a node's incarnation by exactly one, and a restart raises it by more.
     fn has_kept_running(&self, process: Process, shard: &Shard) -> bool {
         let listed = shard.in_sync.get(&process.node).map(|&incarnation| Process { incarnation, ..process });
         listed.is_some_and(|listed| {

@@ -307,7 +307,7 @@ impl ClusterRun<'_> {
         let shards = BTreeSet::from_iter(self.topology.slots.iter().map(|range| range.shard));
         let shards = Vec::from_iter(shards.iter().map(|id| &self.topology.shards[id]));
         let live = Vec::from_iter(staying.into_iter().filter(|node| !node.is_dead));
-        // What an operator has placed stays, whatever would be better.
+        // The planner respects pins and manual layouts, so those are not compared with the best layout.
         let is_free = !case.is_manual && self.topology.pins == OperatorPins::default();
         // The check of an entry may refuse a step while a node is dead, and the plan says so.
         if !is_free
@@ -354,7 +354,7 @@ impl ClusterRun<'_> {
             least[2..].iter_mut().filter(|_| self.was_forced).for_each(|measure| *measure = 0);
             for (step, holders) in self.holders.iter().enumerate() {
                 let (shard, nodes) = &holders[slot];
-                // It is no fault if the slots are evened out later, and this one comes to a better shard than it has left.
+                // Rebalancing may later move the slot to a better protected shard. So require no more than its present shard has in the end.
                 let (mut has, least) =
                     (oracle.of(nodes), ends.get(shard).map_or(least, |end| common(least, *end)));
                 // With `auto` a third copy raises the minimum. No shard gets from two to four in another way, and syncs end in any order.
