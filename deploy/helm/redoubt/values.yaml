@@ -2,7 +2,7 @@
 # Elements of lists are appended, or merged into the one that has the same name; null removes, and all else replaces. There may be
 # templates in them, such as {{ .Release.Name }}.
 
-# standalone: one server. ha: all nodes have all data, and one of them is the primary. cluster: the nodes share the keys.
+# standalone: a single server. ha: all nodes have all data, and one of them is the primary. cluster: the nodes share the keys.
 # witness: as ha, with two servers and a small third pod that only votes.
 mode: ha
 
