@@ -204,6 +204,47 @@ fn a_majority_with_older_folders_waits_for_the_operator() {
     until("it has the entry again", || has_later_user(&deployment.nodes[restored]));
 }
 
+/// All nodes stop, and two start from older files. The third returns at once, or after either history has become the longer one.
+#[test]
+fn two_histories_never_form_one_deployment() {
+    for mut rng in redoubt_effort::seeds(2).map(fastrand::Rng::with_seed) {
+        let (mut all, copies) = (TestDeployment::start(3, &[("ha-node-timeout", "1000")]), TestDir::empty());
+        let add_users = |node: &TestNode, name: &str, count: usize| {
+            for line in (0..count).map(|number| format!("ACL SETUSER {name}{number} on")) {
+                until(&line, || node.ask(&line).is_some_and(|reply| !reply.is_error()));
+            }
+        };
+        let files = [0, 1].map(|at| (all.nodes[at].dir.join("raft.redb"), copies.0.join(at.to_string())));
+        all.wait_newest_format();
+        all.nodes.iter_mut().for_each(TestNode::kill);
+        files.iter().for_each(|(file, copy)| _ = fs::copy(file, copy).unwrap());
+        start(&mut all);
+        let (forgotten, other) = (rng.usize(2..30), rng.usize(..3) * 20);
+        println!("{forgotten} changes are forgotten, and {other} others are made");
+        add_users(&all.nodes[2], "later", forgotten);
+        all.nodes.iter_mut().for_each(TestNode::kill);
+        files.iter().for_each(|(file, copy)| _ = fs::copy(copy, file).unwrap());
+        all.nodes[..2].iter_mut().for_each(TestNode::start);
+        add_users(&all.nodes[0], "other", other);
+        all.nodes[2].start();
+        add_users(&all.nodes[0], "last", 1);
+        let users =
+            |node: &TestNode| node.ask("ACL USERS").map(|users| users.to_string()).unwrap_or_default();
+        let agree = |all: &TestDeployment| all.nodes.iter().all(|node| users(node) == users(&all.nodes[0]));
+        until("the nodes agree, or the third is kept out", || {
+            agree(&all) || all.nodes[2].field("ha", "ha_outage_cause").contains("different histories")
+        });
+        if !agree(&all) {
+            assert!(has_later_user(&all.nodes[2]) && !users(&all.nodes[2]).contains("last"));
+            all.nodes[2].kill();
+            all.nodes[2].empty();
+            all.nodes[2].start();
+            until("the new node has the majority's users", || agree(&all));
+        }
+        all.wait_ready();
+    }
+}
+
 /// A replica waits a second for its disk, and then acknowledges what it has. The rest must follow as soon as it is synced.
 #[test]
 fn a_long_sync_of_the_replicas_is_no_failure_of_the_primary() {

@@ -17,7 +17,7 @@ use super::service::{RaftService, proposed};
 use super::settings::{Settings, StartError};
 use super::standing::{self, Standing};
 use super::storage::{
-    DiskThread, IdentityStore, NodeIdentity, OUTDATED, PRIVATE_KEY, RESERVED_LIVES, StateMachine,
+    DiskThread, IdentityStore, LogHistory, NodeIdentity, OUTDATED, PRIVATE_KEY, RESERVED_LIVES, StateMachine,
     StorageParts,
 };
 use super::ticker::RaftTicker;
@@ -137,7 +137,8 @@ impl Node {
             let promise = Arc::new(VotePromise::new(timing.lease.into(), log.is_initialised()));
             let me = (Peer { node, incarnation, address, cluster }, Keyring::new(own, secret));
             let opened = WriteCount { process: incarnation, writes: meter.writes() };
-            let file = (meter, FileAge::new(opened, identity.notes.contains_key(OUTDATED)));
+            let file =
+                (meter, FileAge::new(opened, identity.notes.contains_key(OUTDATED)), LogHistory::of(&log));
             let net = RaftTransport::new(me, file, times(&timing), encryption);
             net.set_listening(&listeners, origin::former_address(&identity.notes));
             origin::check(&origin, &directory, &net, &identities).await.map_err(StartError::Storage)?;

@@ -95,6 +95,12 @@ impl FileAge {
         let highest =
             others.get(&node).map(|(known, _)| *known).filter(|known| known.writes >= its_own.writes);
         others.insert(node, (highest.unwrap_or(its_own), is_outdated));
+        drop(others);
+        self.compare(ours);
+    }
+
+    /// Compares this node's count with the one that another node remembers.
+    pub(super) fn compare(&self, ours: Option<WriteCount>) {
         let is_later =
             |ours: &WriteCount| ours.process != self.opened.process && ours.writes > self.opened.writes;
         let Some(ours) = ours.filter(is_later) else { return };

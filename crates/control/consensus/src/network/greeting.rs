@@ -1,6 +1,8 @@
 //! The facts that a node adds to its proof in the handshake. They are numbered fields, of which earlier releases read only the first two.
 
+use super::file_age::WriteCount;
 use crate::codec;
+use crate::storage::LogTail;
 use redoubt_ha::admission::DeploymentName;
 use serde::{Deserialize, Serialize, de, ser};
 use std::net::SocketAddr;
@@ -47,6 +49,10 @@ pub(super) struct Greeting {
     pub(super) shape: Vec<(String, String)>,
     pub(super) address: AddressStatus,
     pub(super) purpose: CallPurpose,
+    /// The end of the node's log; empty if it knows that its file is outdated.
+    pub(super) log: LogTail,
+    /// The highest count of writes that the node remembers of the peer.
+    pub(super) remembered: Option<WriteCount>,
 }
 
 impl Greeting {
@@ -61,7 +67,7 @@ impl Greeting {
 
 impl Serialize for Greeting {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Greeting { name, process, shape, address, purpose } = self;
+        let Greeting { name, process, shape, address, purpose, log, remembered } = self;
         let values = [
             codec::encode_field(&name.name),
             codec::encode_field(&name.identity),
@@ -69,6 +75,8 @@ impl Serialize for Greeting {
             codec::encode_field(shape),
             codec::encode_field(address),
             codec::encode_field(purpose),
+            codec::encode_field(log),
+            codec::encode_field(remembered),
         ];
         let values: Vec<_> = values.into_iter().collect::<Result<_, _>>().map_err(ser::Error::custom)?;
         Vec::from_iter((1u16..).zip(values)).serialize(serializer)
@@ -91,6 +99,8 @@ impl<'de> Deserialize<'de> for Greeting {
             shape: field(&all, 4)?,
             address: field(&all, 5)?,
             purpose: field(&all, 6)?,
+            log: field(&all, 7)?,
+            remembered: field(&all, 8)?,
         })
     }
 }
@@ -113,6 +123,8 @@ mod tests {
             shape: vec![("databases".into(), "16".into())],
             address: AddressStatus::Reached,
             purpose: CallPurpose::Link("[::1]:1".parse().unwrap()),
+            log: LogTail::default(),
+            remembered: Some(WriteCount { process: 1, writes: 2 }),
         };
         assert_eq!(read_as::<Greeting>(&greeting), greeting);
         assert_eq!(read_as::<DeploymentName>(&greeting), name);

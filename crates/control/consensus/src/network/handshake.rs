@@ -15,11 +15,13 @@
 //! one; who can change packets needs TLS to be kept out.
 
 use super::super::codec::{self, CodecError, RecordKind};
+use super::file_age::FileAge;
 use super::greeting::Greeting;
 use super::keyring::{Credential, Keyring};
 use super::secret::Secret;
 use super::wire::{self, ReadTimeouts, WireError};
 use crate::format::v1::{NONCE_MARK, NONCE_MARK_NAMES};
+use crate::storage::{LogHistory, LogTail};
 use hmac::Mac;
 use redoubt_ha::admission::NodePlaces;
 use redoubt_ha::{ControlFormat, NodeId};
@@ -100,6 +102,10 @@ pub(super) enum HandshakeRefusal {
     Name,
     #[error("two nodes run from copies of one folder, and the one that was heard first stays. See ha-fork")]
     Duplicate,
+    #[error(
+        "their Raft logs have different histories, because a majority has started from older folders. Empty the folders of one side"
+    )]
+    History,
 }
 
 fn version_advice(format: u16) -> String {
@@ -158,6 +164,8 @@ pub(super) struct Authenticator {
     pub(super) greeting: Greeting,
     pub(super) places: Arc<Mutex<NodePlaces>>,
     pub(super) processes: Arc<KnownProcesses>,
+    pub(super) file_age: Arc<FileAge>,
+    pub(super) history: LogHistory,
     /// False for a caller on another machine.
     pub(super) is_local: bool,
     /// Number of credentials that the called node has refused.
@@ -203,7 +211,18 @@ impl Authenticator {
         if self.me.cluster.zip(other.cluster).is_some_and(|(mine, theirs)| mine != theirs) {
             return Some(HandshakeRefusal::Deployment);
         }
-        self.has_rival(other, greeting.process).then_some(HandshakeRefusal::Duplicate)
+        if self.has_rival(other, greeting.process) {
+            return Some(HandshakeRefusal::Duplicate);
+        }
+        // A node that knows its file to be outdated has no vote, and needs its connections to recover.
+        self.file_age.compare(greeting.remembered);
+        let is_split = !self.file_age.is_outdated() && self.history.lock().contradicts_tail(&greeting.log);
+        is_split.then_some(HandshakeRefusal::History)
+    }
+
+    fn greeting_for(&self, other: &Introduction) -> Greeting {
+        let log = if self.file_age.is_outdated() { LogTail::default() } else { self.history.lock().tail() };
+        Greeting { log, remembered: self.file_age.count_of(other.node), ..self.greeting.clone() }
     }
 
     /// True if another process runs with the peer's id. A process that has merely moved takes its new place at once.
@@ -264,7 +283,7 @@ impl Authenticator {
         let (credential, secret) = untried.next().ok_or(HandshakeError::Unexpected)?;
         let proof = secret.mac("caller", &hello, &challenge).finalize().into_bytes();
         let step = match other.tells_name() {
-            true => HandshakeStep::NamedProof(proof.into(), self.greeting.clone()),
+            true => HandshakeStep::NamedProof(proof.into(), self.greeting_for(&other)),
             false => HandshakeStep::Proof(proof.into()),
         };
         send(stream, &step).await?;
@@ -352,7 +371,7 @@ impl Authenticator {
         }
         let proof = secret.mac("called", &hello, &challenge).finalize().into_bytes();
         let welcome = match greeting.process {
-            Some(_) => HandshakeStep::NamedWelcome(proof.into(), self.greeting.clone()),
+            Some(_) => HandshakeStep::NamedWelcome(proof.into(), self.greeting_for(other)),
             None => HandshakeStep::Welcome(proof.into()),
         };
         send(stream, &welcome).await?;

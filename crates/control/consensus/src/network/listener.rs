@@ -6,7 +6,7 @@ use super::greeting::CallPurpose;
 use super::handshake::{Authenticator, HandshakeError, HandshakeRefusal};
 use super::link::write;
 use super::trust::{GRACE, TrustedPeer};
-use super::wire::{self, Frame, ReadTimeouts, WireError};
+use super::wire::{self, Frame, RaftRequest, ReadTimeouts, WireError};
 use super::{RaftTransport, RpcHandler, Stream};
 use redoubt_locks::Mutex;
 use std::collections::BTreeMap;
@@ -174,6 +174,15 @@ impl RaftTransport {
                 return WireError::Closed;
             }
             match frame {
+                // The histories have parted since the handshake. The next one names that.
+                Ok(Frame::Request { request: RaftRequest::Append(request), .. })
+                    if self.file_age.may_follow(from.node)
+                        && self.history.lock().contradicts_leader(&request) =>
+                {
+                    self.close_links_to(from.node);
+                    self.complain(&from.address, &HandshakeRefusal::History);
+                    return WireError::Closed;
+                }
                 Ok(Frame::Request { id, request }) => {
                     let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
                         return WireError::Closed;

@@ -36,7 +36,7 @@ pub use own_address::OwnAddress;
 pub use secret::Secret;
 pub(super) use wire::{AppendAnswer, Candidacy, RaftRequest, RaftResponse};
 
-use super::storage::DiskMeter;
+use super::storage::{DiskMeter, LogHistory};
 use dial::LinkTarget;
 use greeting::{CallPurpose, Greeting};
 use handshake::{Authenticator, Introduction, KnownProcesses};
@@ -142,7 +142,8 @@ pub(super) struct RaftTransport {
     pub(super) encryption: Arc<dyn Encryption>,
     pub(super) times: NetworkTimeouts,
     pub(super) disk: Arc<DiskMeter>,
-    pub(super) file_age: FileAge,
+    pub(super) file_age: Arc<FileAge>,
+    history: LogHistory,
     pub(super) is_witness: AtomicBool,
     pub(super) format: AtomicU8,
     /// The highest commit index that a leader has told.
@@ -181,7 +182,7 @@ impl fmt::Debug for RaftTransport {
 impl RaftTransport {
     pub(super) fn new(
         (me, mut keyring): (Peer, Keyring),
-        (disk, file_age): (Arc<DiskMeter>, FileAge),
+        (disk, file_age, history): (Arc<DiskMeter>, FileAge, LogHistory),
         times: NetworkTimeouts,
         encryption: Arc<dyn Encryption>,
     ) -> Arc<RaftTransport> {
@@ -199,7 +200,8 @@ impl RaftTransport {
             encryption,
             times,
             disk,
-            file_age,
+            file_age: Arc::new(file_age),
+            history,
             is_witness: AtomicBool::new(false),
             format: AtomicU8::new(ControlFormat::V1.0),
             leader_commit: AtomicU64::new(0),
@@ -274,6 +276,8 @@ impl RaftTransport {
             places: Arc::clone(&self.places),
             processes: Arc::clone(&self.processes),
             keyring: self.keyring.borrow().clone(),
+            file_age: Arc::clone(&self.file_age),
+            history: self.history.clone(),
             is_local: true,
             refused: 0,
             timeouts,

@@ -45,7 +45,7 @@ fn net(node: u64, cluster: Option<u128>, password: &str) -> Arc<RaftTransport> {
 fn transport(me: (Peer, Keyring), times: NetworkTimeouts) -> Arc<RaftTransport> {
     RaftTransport::new(
         me,
-        (Arc::default(), FileAge::new(WriteCount::default(), false)),
+        (Arc::default(), FileAge::new(WriteCount::default(), false), LogHistory::default()),
         times,
         Arc::new(Plain),
     )

@@ -16,7 +16,7 @@ use std::time::Instant;
 
 /// The in-memory copy of the Raft log and vote, which serves all reads.
 #[derive(Debug, Default)]
-pub(super) struct LogCache {
+pub(crate) struct LogCache {
     pub(super) entries: BTreeMap<u64, RaftLogEntry>,
     pub(super) purged: Option<LogId>,
     pub(super) vote: Option<Vote>,
@@ -26,7 +26,7 @@ pub(super) struct LogCache {
 /// Storage of the Raft log and the vote. Clones share it.
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore {
-    state: Arc<Mutex<LogCache>>,
+    pub(super) state: Arc<Mutex<LogCache>>,
     /// See `votes_given`.
     votes: Arc<Mutex<(u64, Option<Instant>)>>,
     disk: DiskWriter,

@@ -6,6 +6,7 @@
 mod backup;
 mod disk;
 mod file;
+mod history;
 mod log;
 mod machine;
 mod meter;
@@ -16,6 +17,7 @@ mod tables;
 mod tests;
 
 pub(super) use disk::DiskThread;
+pub(super) use history::{LogHistory, LogTail};
 pub(super) use log::LogStore;
 pub(super) use machine::StateMachine;
 pub(super) use meter::DiskMeter;
