@@ -197,6 +197,19 @@ fn a_raft_follower_that_takes_no_connections_is_replaced_as_primary() {
     primary_takes_no_connections(false);
 }
 
+#[test]
+fn a_primary_that_can_dial_nobody_is_replaced() {
+    let Some((mut deployment, _)) = start_serving() else { return };
+    for ports in [&[PortGroup::Clients], PortGroup::BOTH] {
+        let node = deployment.restore().expect("all is well");
+        deployment.begin_outage(node, NodeOutage::Outbound(ports)).expect("cut");
+        deployment.wait_other_primary(node).expect("another leads");
+        let serve =
+            |all: &E2eDeployment| others(node).into_iter().try_for_each(|node| all.write_through(node).ok());
+        deployment.until("the other nodes take writes", PATIENCE, serve).expect("writes go on");
+    }
+}
+
 /// The old connection would be silent until TCP's next retransmission.
 #[test]
 fn a_healed_replica_has_a_new_link() {

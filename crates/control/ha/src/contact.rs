@@ -153,6 +153,14 @@ impl Contacts {
         };
     }
 
+    /// True if this node alone has not reached the client port of another for so long that the others would have noticed it too.
+    pub(crate) fn fails_to_dial(&self, (me, node): (NodeId, NodeId), timing: &Timing) -> bool {
+        let mut others = self.missed.iter().filter(|(from, _)| ![me, node].contains(from));
+        self.faulty.get(&node).is_some_and(|contact| contact.fault == Some(ContactFault::PortBlocked))
+            && self.pairs.get(&node).is_some_and(|pair| pair.outgoing >= Some(timing.handover))
+            && others.all(|(_, (missed, _))| !missed.contains(&node))
+    }
+
     /// Drops the timers of nodes that are no members any more.
     pub(crate) fn retain(&mut self, is_member: impl Fn(&NodeId) -> bool) {
         self.pairs.retain(|node, _| is_member(node));

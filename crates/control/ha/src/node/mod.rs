@@ -528,6 +528,7 @@ impl HaNode {
         self.leaderless_since = self.is_lonely().then(|| self.leaderless_since.unwrap_or(now));
         self.is_headless = self.leaderless_since.is_some_and(|since| now.since(since) > self.timing.replace);
         self.review_contacts(now);
+        self.hand_over_if_unable_to_dial(now, effects);
         self.review_slow_replicas(now);
         self.transfer_leadership_if_unfit(now, effects);
         // Of what a node announces, what may change while it runs.

@@ -209,7 +209,7 @@ impl HaNode {
     }
 
     /// Begins a handover, unless one has begun.
-    fn begin_handover(
+    pub(super) fn begin_handover(
         &mut self,
         now: Time,
         to: Option<NodeId>,

@@ -110,6 +110,9 @@ impl Simulation {
             FirewallStage::Lifted if !self.has_written_everywhere() => {
                 return Err("a healthy majority takes no writes".into());
             }
+            FirewallStage::Lifted if self.leads_without_dialling(firewall) => {
+                return Err(format!("m{} can dial nobody, and is still the primary", firewall.machine));
+            }
             FirewallStage::Lifted => self.check_service(firewall)?,
             FirewallStage::Healed => {
                 if let Some(late) =
@@ -120,6 +123,16 @@ impl Simulation {
             }
         }
         Ok(())
+    }
+
+    /// True if the machine leads although it reaches no client port. The shapes left out would lose their second last copy in vain,
+    /// or have too many nodes for each to probe all.
+    fn leads_without_dialling(&self, firewall: SimFirewall) -> bool {
+        let other = (firewall.machine + 1) % self.machines.len();
+        firewall.drops(self.now - 1, (firewall.machine, other), true)
+            && self.plan.witnesses == 0
+            && self.machines.len() <= 7
+            && self.is_primary(&self.machines[firewall.machine])
     }
 
     fn running(&self) -> impl Iterator<Item = &RunningNode> {
