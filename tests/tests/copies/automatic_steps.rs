@@ -114,6 +114,26 @@ fn before_format_3_a_move_that_would_be_undone_is_refused() {
 }
 
 #[test]
+fn before_format_3_a_replaced_member_is_forgotten_although_its_successor_moves_away() {
+    let options = [
+        ("ha-control-format", "2"),
+        ("cluster-allow-replica-migration", "no"),
+        ("ha-replica-timeout", "15000"),
+    ];
+    let mut cluster = TestDeployment::start_cluster(2, 1, &[QUICK, &options].concat());
+    let (replaced, other) = (cluster.replica_of(0), cluster.primary_of(SLOT));
+    let line = format!("CLUSTER REPLICATE {}", cluster.nodes[other].client().line("CLUSTER MYID").text());
+    let old = cluster.nodes[replaced].client().line("CLUSTER MYID").text();
+    cluster.nodes[replaced].kill();
+    cluster.nodes[replaced].empty();
+    cluster.nodes[replaced].start();
+    until("the new node moves", || cluster.nodes[replaced].ask(&line).is_some_and(|reply| !reply.is_error()));
+    until("its predecessor is forgotten", || {
+        !cluster.nodes[other].client().run("CLUSTER NODES").text().contains(&old)
+    });
+}
+
+#[test]
 fn a_replica_that_an_operator_has_moved_stays_and_answers_no_read_before_it_has_the_data() {
     let cluster = TestDeployment::start_cluster(2, 1, QUICK);
     cluster.wait_newest_format();

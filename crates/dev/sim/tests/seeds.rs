@@ -32,7 +32,7 @@ macro_rules! kinds {
 kinds! {
     one: Single, 75, [967, 12_852, 47_962, 118_932, 502_211, 645_881, 1_083_402];
     many: Sharded, 20, [1131, 2541, 3991, 10_493, 11_714];
-    moving: Moving, 20, [1342, 2036, 10_222];
+    moving: Moving, 20, [1342, 2036, 10_222, 11_399_201_520];
     readers: Readers, 25, [];
     witness: Witness, 25, [];
     repairs: Repairs, 25, [958];

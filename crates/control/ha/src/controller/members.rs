@@ -225,6 +225,10 @@ impl Controller {
         if topology.is_large() && silent_for < self.timing.reachable {
             return None;
         }
+        // These formats do not record a replacement, and the new node may have gone to another shard since.
+        let is_abandoned = topology.format < ControlFormat::V3
+            && silent_for > self.timing.replace
+            && !topology.counts_as_copy(node);
         let replaces = |&(&other, seen): &(&NodeId, &LastHeartbeat)| {
             let is_live = now.since(seen.heard) < self.timing.reachable.min(silent_for);
             let has_address =
@@ -235,6 +239,7 @@ impl Controller {
                     || topology.shard_of(other).is_some()
                     || topology.is_witness(other))
                 && (topology.replaced_by(other).any(|old| old == node)
+                    || is_abandoned
                     || !self.rules.hold(SafetyRule::NewNodesReplace))
         };
         self.seen.iter().find(replaces).map(|(other, _)| *other)
