@@ -95,3 +95,31 @@ fn a_new_deployment_switches_refuses_a_released_node_and_restarts_from_its_snaps
     assert_whole(&all);
     assert_eq!(formats(&all), ["3"; 3]);
 }
+
+#[test]
+fn an_agreed_limit_holds_only_for_the_upgrade_in_which_it_was_set() {
+    let Some(released) = needs::earlier_release().filter(|released| released.format > 1) else { return };
+    for is_set_again in [false, true] {
+        let mut all = TestDeployment::new(3, &[("ha-control-format", "1")]);
+        all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
+        all.nodes[all.wait_ready()].client().run("CONFIG SET ha-control-format 2");
+        until("the first upgrade is finished", || formats(&all) == ["2"; 3]);
+        for number in 0..3 {
+            all.nodes[number].stop();
+            all.nodes[number].unset("ha-control-format");
+            all.nodes[number].start();
+            all.wait_ready();
+            if is_set_again && number == 0 {
+                all.nodes[0].client().run("CONFIG SET ha-control-format 2");
+            }
+        }
+        if is_set_again {
+            let limit =
+                |node: usize| all.nodes[node].client().run("CONFIG GET ha-control-format").list()[1].text();
+            assert_eq!([0, 1, 2].map(limit), ["2"; 3]);
+            assert_eq!(formats(&all), ["2"; 3]);
+            all.nodes[1].client().run("CONFIG SET ha-control-format 3");
+        }
+        all.wait_newest_format();
+    }
+}

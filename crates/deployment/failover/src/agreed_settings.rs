@@ -2,6 +2,7 @@
 
 use crate::FOLLOW;
 use crate::FailoverContext;
+use crate::agreement::format_limit::{self, FORMAT_LIMIT};
 use crate::agreement::settings::{COPIED_USERS, FOLLOWED_NODES};
 use crate::standby::check_login;
 use crate::users::agree_on_password;
@@ -49,6 +50,9 @@ pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>
     }
     if let Some((_, password)) = settings.iter().find(|(name, _)| name == REQUIREPASS) {
         agree_on_password(&context.server, ha, password)?;
+    }
+    if settings.iter().any(|(name, _)| name == FORMAT_LIMIT) {
+        crate::users::commit(ha, vec![format_limit::renewal()])?;
     }
     for (name, value) in &settings {
         let (name, value) = (name.clone(), Some(value.clone()));

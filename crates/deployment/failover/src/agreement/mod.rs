@@ -5,6 +5,7 @@
 
 pub(crate) mod agreed_state;
 pub(crate) mod earlier;
+pub(crate) mod format_limit;
 pub(crate) mod leader_contact;
 pub(crate) mod lines;
 pub(crate) mod proposals;

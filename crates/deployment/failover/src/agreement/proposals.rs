@@ -2,6 +2,7 @@
 //!
 //! Each fact is stored as the name of a deleted user. So all control formats hold it, and earlier releases pass it on without acting on it.
 
+use super::format_limit::{self, FORMAT_LIMIT};
 use super::lines::{DEFAULTS, rules_of};
 use super::{FileContents, earlier, listed, records};
 use crate::FailoverContext;
@@ -67,6 +68,9 @@ fn agreement(topology: &Topology) -> Agreement {
     agreed.values.extend(
         topology.settings.iter().map(|(name, value)| (AgreedItem::Setting(name.clone()), value.clone())),
     );
+    if format_limit::has_lapsed(topology) {
+        agreed.values.remove(&AgreedItem::Setting(FORMAT_LIMIT.into()));
+    }
     agreed
 }
 
@@ -183,7 +187,7 @@ fn log(decided: &Reconciliation) {
 /// Stores the users and settings of a node that is about to leave its deployment, without those that describe that deployment.
 pub(crate) fn keep_values(context: &FailoverContext, brings_slots: bool) -> std::io::Result<()> {
     let is_state = |name: &str| {
-        [FOLLOW, MIN_REPLICAS, "ha-control-format"].contains(&name)
+        [FOLLOW, MIN_REPLICAS, FORMAT_LIMIT].contains(&name)
             || name.starts_with("cluster-")
             || SETTINGS.iter().all(|row| row.name != name || row.passing)
     };
