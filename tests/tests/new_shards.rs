@@ -87,20 +87,67 @@ fn a_move_adds_libraries_and_replaces_them_only_on_a_shard_without_slots() {
     meet(target, source);
     load(target, "everywhere", "stale");
     load(target, "own", "kept");
-    let id = target.client().line("CLUSTER MYID").text();
-    let move_slot = |slot: i64| {
-        let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}");
-        until("the move begins", || source.ask(&line) == Some(ok()));
-        until("the slot has moved", || cluster.try_primary_of(slot) == Some(1));
-    };
-    move_slot(0);
+    move_slot(&cluster, 0, 1);
     assert_eq!([call(target, "everywhere"), call(target, "own")], ["new", "kept"]);
     assert_eq!(target.client().call(&["EVALSHA", SHA, "0"]).int(), 1);
     check_state(target);
     load(target, "everywhere", "newer");
     load(source, "later", "added");
-    move_slot(1);
+    move_slot(&cluster, 1, 1);
     assert_eq!([call(target, "everywhere"), call(target, "later")], ["newer", "added"]);
+}
+
+fn move_slot(cluster: &TestDeployment, slot: i64, to: usize) {
+    let id = cluster.nodes[to].client().line("CLUSTER MYID").text();
+    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}");
+    until("the move begins", || cluster.nodes[1 - to].ask(&line) == Some(ok()));
+    until("the slot has moved", || cluster.try_primary_of(slot) == Some(to));
+}
+
+#[test]
+fn a_library_that_is_deleted_shard_by_shard_does_not_return_with_a_move() {
+    let cluster = TestDeployment::start_apart(2, OPTIONS);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    add_slots(source, "0 16383");
+    meet(target, source);
+    move_slot(&cluster, 0, 1);
+    for (slot, deletion) in (1..).zip(["FUNCTION DELETE doomed", "FUNCTION FLUSH"]) {
+        cluster.nodes.iter().for_each(|node| load(node, "doomed", deletion));
+        target.client().run(deletion);
+        move_slot(&cluster, slot, 1);
+        source.client().run(deletion);
+        assert!(target.client().run("FUNCTION LIST").list().is_empty(), "{deletion}");
+    }
+}
+
+#[test]
+fn definitions_that_were_dropped_do_not_return_with_a_shard_that_had_no_slots() {
+    let cluster = TestDeployment::start_apart(2, OPTIONS);
+    let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
+    add_slots(first, "0 16383");
+    meet(second, first);
+    move_slot(&cluster, 0, 1);
+    for by_move in [true, false] {
+        set_state(first);
+        let applied = || redoubt_tests::wait::number(first, "ha", "ha_raft_applied");
+        let before = applied();
+        move_slot(&cluster, 0, 0);
+        until("the only shard has taken over the definitions", || applied() >= before + 2);
+        first.client().run_all(&["FT.DROPINDEX books", "FT.DICTDEL names tolkien"]);
+        if by_move {
+            move_slot(&cluster, 0, 1);
+        } else {
+            first.client().run("CLUSTER DELSLOTS 0");
+            add_slots(second, "0 0");
+        }
+        // A change makes the shards agree.
+        until_shows(second, "FT.CREATE new SCHEMA title TEXT", "OK");
+        first.client().run("FT.DROPINDEX new");
+        for line in ["FT._LIST", "FT.DICTDUMP names"] {
+            let reply = first.client().line(line).to_string();
+            assert!(!reply.contains("books") && !reply.contains("tolkien"), "{by_move}: {reply}");
+        }
+    }
 }
 
 #[test]

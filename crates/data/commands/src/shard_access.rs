@@ -37,7 +37,7 @@ pub(crate) fn check_has_all_slots(ctx: &Context<'_>) -> Result<(), CommandError>
 pub(crate) struct AskedSlots(Vec<RangeInclusive<u16>>);
 
 impl AskedSlots {
-    /// Parses sorted ranges such as `0-99,200-299`, and checks that this server answers for them.
+    /// Parses sorted ranges such as `0-99,200-299`, or none, and checks that this server answers for them.
     pub(crate) fn read(ctx: &Context<'_>, text: &[u8]) -> Result<AskedSlots, CommandError> {
         let slot = |text: &str| text.parse().ok().filter(|slot| usize::from(*slot) < SLOTS);
         let range = |text: &str| {
@@ -45,7 +45,7 @@ impl AskedSlots {
                 .and_then(|(first, last)| Some(slot(first)?..=slot(last)?))
                 .filter(|range| !range.is_empty())
         };
-        let ranges: Option<Vec<_>> = String::from_utf8_lossy(text).split(',').map(range).collect();
+        let ranges: Option<Vec<_>> = String::from_utf8_lossy(text).split_terminator(',').map(range).collect();
         let slots = AskedSlots(
             ranges
                 .filter(|ranges| ranges.is_sorted_by(|a, b| a.end() < b.start()))

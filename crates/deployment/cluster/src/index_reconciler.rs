@@ -1,10 +1,15 @@
 //! Keeps the search indexes of each shard at the definitions that the nodes have agreed on.
 
 use super::agreed_indexes::agree;
-use super::shard_calls::AllShards;
+use super::shard_calls::{AllShards, primary_of};
 use crate::ClusterContext;
+use redoubt_client::PeerError;
+use redoubt_commands::CommandError;
 use redoubt_commands::families::search::agreement::change_agreed;
-use redoubt_store::search::{AgreedDefinitions, CatalogStanding, OwnedCall};
+use redoubt_ha::ShardId;
+use redoubt_store::search::codec::decode;
+use redoubt_store::search::{AgreedDefinitions, Catalog, CatalogStanding, OwnedCall};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +46,43 @@ pub fn reconcile_indexes(context: &Arc<ClusterContext>) {
             std::thread::sleep(RETRY_PAUSE);
         }
     });
+}
+
+/// Empties the catalog of a shard that is about to get its first slots. Changes have passed it by, and unless agreed definitions
+/// overrule it, the next agreement would take it in.
+///
+/// # Errors
+/// When the shard does not answer.
+pub(super) fn clear_outdated_catalog(context: &ClusterContext, shard: ShardId) -> Result<(), PeerError> {
+    let (ha, view) = (&context.ha, context.ha.view());
+    let slots = &view.topology.slots;
+    if slots.is_empty()
+        || slots.iter().any(|range| range.shard == shard)
+        || context.core.keyspace.indexes().agreed().calls.is_some()
+    {
+        return Ok(());
+    }
+    let to = primary_of(&view, shard).ok_or_else(|| io::Error::other("the shard has no primary"))?;
+    let ask = |command: &[u8], words: &[&[u8]]| {
+        let request = ha.peers.request(&[&[command, b""], words].concat());
+        let is_up = |node| !ha.view().is_down(node, redoubt_consensus::now());
+        ha.ask_each([(to.clone(), request)], is_up).next().unwrap_or(Err(PeerError::TimedOut))
+    };
+    let answer = match ask(b"FT._SHARDREAD", &[b"CATALOG"]) {
+        // The node has no search, or is of df047ffd, which answers only for slots.
+        Err(PeerError::Reply(text))
+            if text.contains("unknown command") || text == CommandError::BAD_SLOT.to_string() =>
+        {
+            return Ok(());
+        }
+        answer => answer?,
+    };
+    let (_, _, calls): (u64, CatalogStanding, Vec<OwnedCall>) =
+        decode(&answer).map_err(|error| io::Error::other(error.to_string()))?;
+    for call in Catalog::of_definitions(&calls).changes_to(&Catalog::default()) {
+        ask(b"FT._SHARDWRITE", &Vec::from_iter(call.iter().map(Vec::as_slice)))?;
+    }
+    Ok(())
 }
 
 /// True if this node is the serving primary of a shard that has slots.

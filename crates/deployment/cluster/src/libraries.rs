@@ -1,6 +1,6 @@
 //! Brings a shard's function libraries in line with those of the others: before its first slots come, and if no move has brought them.
 
-use super::index_reconciler::leads_slots;
+use super::index_reconciler::{clear_outdated_catalog, leads_slots};
 use super::offered_code::load_library;
 use super::shard_calls::primary_of;
 use crate::ClusterContext;
@@ -66,10 +66,11 @@ pub(super) fn delete_outdated(
     })
 }
 
-/// Gives this node's shard the libraries of the other shards that it lacks.
+/// Gives this node's shard the libraries of the other shards that it lacks. Without slots it also loses its outdated indexes.
 fn try_fetch(context: &Arc<ClusterContext>) -> io::Result<()> {
     let view = context.ha.view();
     let Some((own, _)) = view.topology.shard_of(view.me.node) else { return Ok(()) };
+    clear_outdated_catalog(context, own)?;
     let others = others_with_slots(&view);
     let (codes, answers) = libraries_of(&context.ha, &others)?;
     if answers == 0 && !others.is_empty() {

@@ -1,12 +1,16 @@
 //! The code of the libraries of functions. The interpreter of each thread follows what changes.
 
+use redoubt_clock::steady_ms;
 use redoubt_locks::Mutex;
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Removals that are remembered: interpreters that have missed more begin anew.
 const GONE_MAX: usize = 1000;
+/// Time in which a client may still be deleting a library on the other shards, milliseconds.
+const DELETION_MS: i64 = 600_000;
 
 /// Source code of the libraries loaded with FUNCTION LOAD.
 #[derive(Debug, Default)]
@@ -27,6 +31,8 @@ struct LibrarySources {
     gone: VecDeque<(u64, Vec<u8>)>,
     /// Removals up to this version are forgotten.
     gone_after: u64,
+    /// The hashes of the last libraries that commands have deleted, each with the time by `steady_ms`.
+    deleted: VecDeque<(u64, i64)>,
 }
 
 /// The function libraries that were removed and added since an earlier version.
@@ -48,6 +54,10 @@ pub fn library_name(library: &[u8]) -> Vec<u8> {
     let first = library.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let words = redoubt_resp::split_line(first).unwrap_or_default();
     words.iter().find_map(|word| redoubt_script::declared_name(word)).unwrap_or_default().into()
+}
+
+fn hash_of(code: &[u8]) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(code)
 }
 
 impl LibrarySources {
@@ -81,7 +91,9 @@ impl Functions {
     pub fn remove(&self, name: &[u8]) -> bool {
         let mut libraries = self.libraries.lock();
         let Some(version) = libraries.names.remove(name) else { return false };
-        libraries.codes.remove(&version);
+        let code = libraries.codes.remove(&version);
+        libraries.deleted.truncate(GONE_MAX);
+        code.inspect(|code| libraries.deleted.push_front((hash_of(code), steady_ms())));
         libraries.gone.push_back((self.next(), name.to_vec()));
         if libraries.gone.len() > GONE_MAX
             && let Some((version, _)) = libraries.gone.pop_front()
@@ -89,6 +101,20 @@ impl Functions {
             libraries.gone_after = version;
         }
         true
+    }
+
+    /// Removes all libraries, as FUNCTION FLUSH does.
+    pub(crate) fn flush(&self) {
+        let mut libraries = self.libraries.lock();
+        let flushed = libraries.codes.values().map(|code| (hash_of(code), steady_ms()));
+        let deleted = flushed.chain(libraries.deleted.iter().copied()).take(GONE_MAX).collect();
+        *libraries = LibrarySources { gone_after: self.next(), deleted, ..LibrarySources::default() };
+    }
+
+    /// True if a command has deleted a library with this code so recently that other shards may still have it.
+    pub(crate) fn was_just_deleted(&self, code: &[u8]) -> bool {
+        let (hash, since) = (hash_of(code), steady_ms() - DELETION_MS);
+        self.libraries.lock().deleted.iter().any(|(deleted, at)| *deleted == hash && *at > since)
     }
 
     /// Increments and returns the version. The caller holds the lock.

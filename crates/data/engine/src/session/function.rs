@@ -3,6 +3,7 @@
 //! The code of the libraries is kept where files and snapshots find it (`Loading`); each interpreter loads it when it has changed.
 
 use super::{Batch, OpResult, RunStatus, Session};
+use crate::client::flag;
 use crate::commit::permit::Permit;
 use crate::session::interpreter::{LibraryLoadHost, with_functions};
 use redoubt_commands::operation::FunctionOp;
@@ -102,7 +103,7 @@ impl Session {
                 if args.len() > 3 || (args.len() == 3 && !args.is(2, "SYNC") && !args.is(2, "ASYNC")) {
                     return Err(CommandError::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
                 }
-                functions.set(Vec::new());
+                functions.flush();
             }
             FunctionOp::Restore => self.restore_libraries(args, batch.ctx.call_bytes)?,
             _ => {}
@@ -121,12 +122,12 @@ impl Session {
         match op {
             FunctionOp::Load => functions.add(vec![args.get(args.len() - 1).to_vec()]),
             FunctionOp::Delete => drop(functions.remove(args.get(2))),
-            FunctionOp::Flush => functions.set(Vec::new()),
+            FunctionOp::Flush => functions.flush(),
             FunctionOp::Restore => {
                 let libraries = rdb::restore_functions(args.get(2))
                     .map_err(|error| CommandError::owned(format!("ERR {error}")))?;
                 if args.len() > 3 && args.is(3, "FLUSH") {
-                    functions.set(Vec::new());
+                    functions.flush();
                 }
                 functions.add(libraries);
             }
@@ -143,8 +144,12 @@ impl Session {
         }
         let code = args.get(args.len() - 1);
         let (name, _) = read_name(code).map_err(CommandError::owned)?;
+        // Nodes offer the libraries of other shards, and take this error for a refusal of the offer.
+        let is_unwanted = self.client.has(flag::NODE)
+            && !self.client.is_application()
+            && self.core.loading.functions().was_just_deleted(code);
         let library = with_functions(&self.core, |engine| {
-            if !replaces && engine.libraries().get(&name).is_some() {
+            if !replaces && (is_unwanted || engine.libraries().get(&name).is_some()) {
                 return Err(format!("ERR Library '{name}' already exists"));
             }
             engine.limit_memory(call_bytes);
@@ -180,7 +185,7 @@ impl Session {
         });
         checked.map_err(CommandError::owned)?;
         if flush {
-            self.core.loading.functions().set(Vec::new());
+            self.core.loading.functions().flush();
         }
         self.core.loading.functions().add(codes);
         Ok(())

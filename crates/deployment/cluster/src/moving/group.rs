@@ -6,6 +6,7 @@ use super::imports::VOID;
 use super::storing::{MigrationRoute, TargetFiles};
 use super::task::MigrationTask;
 use crate::ClusterContext;
+use crate::index_reconciler::clear_outdated_catalog;
 use crate::libraries::delete_outdated;
 use crate::offered_code::OfferedCode;
 use crate::slot_stream::SlotStream;
@@ -64,6 +65,7 @@ impl GroupMigration<'_> {
         self.check()?;
         self.proposal(&self.ha.view().topology)?;
         self.begin(link)?;
+        clear_outdated_catalog(self.context, self.route.to.0).map_err(|error| error.to_string())?;
         // In a cluster that is managed by hand, an operator may have prepared the shard.
         if !self.target_has_slots() && self.ha.view().topology.shard_count() > 0 {
             delete_outdated(self.context, self.route.to.0, link).map_err(|error| error.to_string())?;
