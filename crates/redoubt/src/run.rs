@@ -87,6 +87,8 @@ fn open(config: &Config, founders: Founders, signals: &process::Signals) -> Resu
     let (values, mut logs_at) = (config.values(), Instant::now());
     loop {
         let builder = Server::builder().config(config.clone()).founders(founders);
+        let builder =
+            builder.external_password(redoubt_tools::password::read(|name| std::env::var(name).ok())?);
         let error = match builder.secret_files(redoubt_tools::password::files()).open() {
             Err(StartError::Listen(error))
                 if values.ha.enabled && error.kind() == ErrorKind::AddrNotAvailable =>

@@ -45,10 +45,14 @@ impl SecretsWatcher {
     /// If the server would start without the users of a file. A node that has read the users file before has them from its deployment.
     pub(crate) fn read(
         files: SecretFiles,
+        external_password: Option<String>,
         config: &Config,
     ) -> Result<(SecretsWatcher, FileContents), String> {
         let (mut watcher, values) = (SecretsWatcher { files, password: None, users: None }, config.values());
         let password = watcher.files.password.is_some().then(|| watcher.read_password().unwrap_or_default());
+        // It counts as a password file that changes only between two starts. Without a file to save it in, it needs no record.
+        let password =
+            password.or(external_password.filter(|_| config.file().is_some() || config.acl_file().is_some()));
         let mut contents = FileContents::read(config, password.as_deref(), watcher.files.users.is_some())?;
         match watcher.read_users(config) {
             Err(why) if values.ha.enabled && files::has_read_users_file(&values.dir) => {

@@ -49,6 +49,7 @@ pub struct Builder {
     config: Config,
     disk: Option<Arc<dyn Folder>>,
     secrets: SecretFiles,
+    external_password: Option<String>,
     founders: ha::Founders,
 }
 
@@ -69,6 +70,13 @@ impl Builder {
     /// Follows these files with secrets: what changes in them holds without a restart.
     pub fn secret_files(mut self, files: SecretFiles) -> Builder {
         self.secrets = files;
+        self
+    }
+
+    /// Names a password of the configuration that comes from outside of its files, such as from the environment. After CONFIG REWRITE
+    /// or ACL SAVE has written it there, a start with another such password still replaces it.
+    pub fn external_password(mut self, password: Option<String>) -> Builder {
+        self.external_password = password;
         self
     }
 
@@ -100,7 +108,8 @@ impl Builder {
         // Before the other steps, because a caller may try again until the addresses are there.
         let mut listeners = listen::open(&self.config.values()).map_err(StartError::Listen)?;
         let refused = |why| StartError::Listen(std::io::Error::other(why));
-        let (secrets, contents) = SecretsWatcher::read(self.secrets, &self.config).map_err(refused)?;
+        let (secrets, contents) =
+            SecretsWatcher::read(self.secrets, self.external_password, &self.config).map_err(refused)?;
         ha::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
         settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();

@@ -28,6 +28,12 @@ fn replace_file(node: &TestNode, name: &str, text: &str) {
 
 impl LoginWorld {
     fn start(count: u8, seed: u64) -> LoginWorld {
+        let mut world = LoginWorld::prepare(count, seed);
+        world.all.nodes.iter_mut().for_each(TestNode::start);
+        world
+    }
+
+    fn prepare(count: u8, seed: u64) -> LoginWorld {
         let (has_password_file, has_acl_file) = (seed % 4 < 3, seed % 2 == 1);
         let mut all = TestDeployment::new(count, &[]);
         for node in &mut all.nodes {
@@ -51,7 +57,6 @@ impl LoginWorld {
                     &["requirepass first\n", if has_acl_file { "" } else { ADMIN }].concat(),
                 );
             }
-            node.start();
         }
         let (rng, password) = (Rng::with_seed(seed), "first".into());
         LoginWorld { all, rng, has_password_file, has_acl_file, password, app: None, withdrawn: Vec::new() }
@@ -161,6 +166,62 @@ fn random_histories_of_a_single_server() {
 #[test]
 fn random_histories_of_three_nodes() {
     redoubt_effort::seeds(4).for_each(|seed| live(3, seed));
+}
+
+/// The variable changes between starts, and saves put each of its values into the files.
+#[test]
+fn a_save_does_not_keep_the_password_of_the_environment() {
+    for (count, seed) in [(1, 0), (1, 1), (3, 0)] {
+        let mut world = LoginWorld::prepare(count, seed);
+        for password in ["first", "second", "third"] {
+            for node in &mut world.all.nodes {
+                node.kill();
+                node.environment.retain(|(name, _)| !name.starts_with("REDOUBT_PASSWORD"));
+                node.environment.push(("REDOUBT_PASSWORD", password.into()));
+                node.start();
+            }
+            world.password = password.into();
+            world.wait_ready();
+            world.check();
+            run(&world.all.nodes[0], "ACL SETUSER default -flushall");
+            world.all.nodes.iter().for_each(|node| world.save(node));
+            world.withdrawn.push(password.into());
+        }
+    }
+}
+
+#[test]
+fn a_backup_has_every_password_but_one_whose_grace_runs() {
+    for count in [1, 3] {
+        let mut world = LoginWorld::prepare(count, 0);
+        for node in &mut world.all.nodes {
+            node.environment.retain(|(name, _)| *name != "REDOUBT_PASSWORD_GRACE_MS");
+            node.start();
+        }
+        world.wait_ready();
+        world.change_password();
+        let (node, target) = (&world.all.nodes[0], TestServer::ours(&[]));
+        run(node, "ACL SETUSER default >extra");
+        expect_logins(&world.all.nodes, &["first", "extra"], &[]);
+        for line in [
+            format!("backup --from redis://admin:x@{}", node.address()),
+            format!("restore --to redis://{}", target.address()),
+        ] {
+            let mut tool = std::process::Command::new(redoubt_tests::server::our_program());
+            let output =
+                tool.args(line.split(' ')).arg("--users").arg(node.dir.join("backup.rdb")).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+        }
+        expect_logins(std::slice::from_ref(&target), &[&world.password, "extra"], &["first"]);
+        run(node, "ACL SETUSER replica on >x +replconf");
+        assert!(
+            log_in(node, "replica x")
+                .unwrap()
+                .line("REPLCONF saved-user default")
+                .text()
+                .starts_with("NOPERM")
+        );
+    }
 }
 
 /// Two administrators change one user at the same moment, again and again. Each change must hold.

@@ -27,6 +27,24 @@ const BAD_BITS: CommandError = CommandError::text(
 /// Entries that ACL LOG answers unless it is told how many.
 const ENTRIES: usize = 10;
 
+/// Runs `REPLCONF saved-user name`, which answers with the rules that ACL SAVE would write. It takes the right to ACL LIST too.
+pub(super) fn saved_user(call: &mut ServerCall<'_, '_>, name: &[u8]) -> OpResult {
+    let list = Args::new(&[b"ACL", b"LIST"]);
+    let command = redoubt_commands::table::find(&list)?;
+    let is_denied =
+        call.session.user().is_some_and(|user| user.check(command, &list, call.session.db()).is_err());
+    if is_denied
+        || call.shared.renamed.as_ref().is_some_and(|renames| renames.name_of(b"ACL") != Some(b"ACL"))
+    {
+        return Err(CommandError::text("NOPERM This option needs the right to ACL LIST"));
+    }
+    match call.shared.files.users_to_save().get(name) {
+        Some(user) => call.reply().bulk(&user.describe()),
+        None => call.reply().null(),
+    }
+    Ok(RunStatus::Done)
+}
+
 fn unfit(name: &str) -> CommandError {
     let text = "unknown subcommand or wrong number of arguments for";
     CommandError::owned(format!("ERR {text} '{name}'. Try ACL HELP."))

@@ -91,6 +91,9 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
         call.reply().ok();
         return Ok(RunStatus::Done);
     }
+    if args.len() == 3 && args.is(1, "SAVED-USER") {
+        return super::acl::saved_user(call, args.get(2));
+    }
     let command = NodeCommand::parse(args.rest(1)).map_err(|error| CommandError::owned(error.to_string()))?;
     if let Some(outcome) = command.and_then(|(command, first)| from_node(call, command, 1 + first)) {
         return outcome;
