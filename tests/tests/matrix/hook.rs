@@ -5,6 +5,7 @@ use redoubt_tests::client::REPLY_TIMEOUT;
 use redoubt_tests::needs;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::server::our_program;
+use std::io::Write;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::{Duration, Instant};
 
@@ -31,10 +32,16 @@ pub(super) fn within(limit: Duration, mut done: impl FnMut() -> bool) -> bool {
 
 /// A call that stands at a stage until this is dropped.
 pub(crate) struct Hold {
-    _connection: UnixStream,
+    connection: UnixStream,
 }
 
 impl Hold {
+    /// Has the call panic.
+    pub(crate) fn panic(&mut self) {
+        self.connection.write_all(b"!").unwrap();
+        self.connection.shutdown(std::net::Shutdown::Write).unwrap();
+    }
+
     /// Runs `cause`, and returns when the next call of this name has reached the stage on this node.
     pub(crate) fn next(node: &TestNode, stage: Stage, name: &str, cause: impl FnOnce()) -> Hold {
         let listener = UnixListener::bind(node.dir.join(format!("{stage:?}-{name}"))).unwrap();
@@ -49,6 +56,6 @@ impl Hold {
         // The server removes the socket's file before it blocks; the next hold may need the same name.
         let path = node.dir.join(format!("{stage:?}-{name}"));
         assert!(within(REPLY_TIMEOUT, || !path.exists()), "{name} has not taken its socket");
-        Hold { _connection: connection }
+        Hold { connection }
     }
 }

@@ -1,6 +1,7 @@
 //! Forwarded clients as sessions on the links between nodes: their state, and what they notice of a failure.
 
 mod blocked;
+mod fatal_calls;
 mod generated;
 mod listeners;
 mod once;

@@ -45,6 +45,7 @@ pub enum NodeCommand {
     /// `<deployment> [<node> [<kind> <name> <count>]...]`: the numbers of the sender's subscribers.
     Subscribers,
     /// `<deployment> <subcommand> <argument>...`: CLIENT LIST, KILL or UNBLOCK for the receiver's own clients.
+    /// `<deployment> FATAL <link> <number>`: a call of this forwarded session crashes or hangs the sender.
     Client,
     /// `<deployment> [<setting> <value>]...`: answered with the index up to which the Raft log is in effect on the receiver. Fails if
     /// the receiver could not take these values.

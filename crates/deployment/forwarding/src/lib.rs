@@ -12,6 +12,7 @@
 //! - `listening`: the calls, messages and changed keys of other nodes, for clients that see one server and those of a witness.
 //! - `link`, `links`: the sessions of a worker's clients in one socket. `legacy` has what nodes of bfea3006 need.
 //! - `sent_calls`, `inquiry`, `served`: the outcomes of the calls of a lost session.
+//! - `fatal_calls`: calls that crash or hang a primary.
 //! - `blocked`: the deadline of a call that moves. `outage`: the clients of a node without a primary.
 //! - `tracked_reads`, `redirects`: the keys of a caching client's pipeline, and invalidations for a client of another node.
 
@@ -19,6 +20,7 @@ mod action;
 mod all_shards;
 mod blocked;
 mod compat;
+mod fatal_calls;
 mod figures;
 mod forwarder;
 mod forwarding_state;
@@ -85,6 +87,7 @@ pub struct ForwardingContext {
     redirects: redirects::RedirectRelays,
     served: served::ServedLinks,
     listeners: listening::NodeListeners,
+    fatal: fatal_calls::FatalSessions,
 }
 
 impl ForwardingContext {
@@ -98,8 +101,18 @@ impl ForwardingContext {
         };
         follow(&core.values());
         core.on_settings(follow);
-        let (reports, outage, redirects, served, listeners) = Default::default();
-        Arc::new(ForwardingContext { core, ha, figures, reports, outage, redirects, served, listeners })
+        let (reports, outage, redirects, served, listeners, fatal) = Default::default();
+        Arc::new(ForwardingContext {
+            core,
+            ha,
+            figures,
+            reports,
+            outage,
+            redirects,
+            served,
+            listeners,
+            fatal,
+        })
     }
 }
 
@@ -120,8 +133,16 @@ pub fn linger(context: &ForwardingContext) {
     }
 }
 
-/// Wakes connections when commands on data go another way, and closes those that find none. Until the server stops.
+/// Follows the routes of calls, and reports the calls that hang, until the server stops.
 pub async fn watch(context: Arc<ForwardingContext>) {
+    tokio::select! {
+        () = follow_routes(&context) => {}
+        () = fatal_calls::watch(&context) => {}
+    }
+}
+
+/// Wakes connections when commands on data go another way, and closes those that find none.
+async fn follow_routes(context: &ForwardingContext) {
     let ha = &context.ha;
     let mut views = ha.watch();
     let routes = |view: &View| {

@@ -8,6 +8,7 @@ use redoubt_engine::client::output::Output;
 use redoubt_engine::data::memory::BookedBytes;
 use redoubt_ha::release::Released;
 use redoubt_os::socket::{Socket, poll_fill};
+use redoubt_replication::ForwardedSessionId;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IoSlice};
@@ -359,6 +360,11 @@ impl LinkSession {
 
     pub(crate) fn number(&self) -> u32 {
         self.number
+    }
+
+    /// Returns the id under which the serving node knows this session, unless that node is of an earlier version.
+    pub(crate) fn id(&self) -> Option<ForwardedSessionId> {
+        Some(ForwardedSessionId { link: self.place()?.link, number: self.number })
     }
 
     /// Returns the place that the serving node has last named. A node of an earlier version names none.

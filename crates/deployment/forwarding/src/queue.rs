@@ -13,12 +13,13 @@
 //! In a cluster, slots may have moved by the time that requests are sent again. Then only those at the front that are for
 //! one shard are sent, and the next when these are answered.
 
+mod loss;
 #[cfg(test)]
 mod tests;
 
 use redoubt_engine::admission::errors::refusal_padding;
 use redoubt_engine::client::output::{self, Output};
-use redoubt_replication::{error_text, recorded_replies};
+use redoubt_replication::error_text;
 use redoubt_resp::Reply;
 use redoubt_resp::{BrokenReply, ReplyScanner};
 use std::collections::VecDeque;
@@ -27,25 +28,14 @@ use tokio::time::Instant;
 
 /// The answer to a request whose outcome nobody knows.
 const UNKNOWN: &str = "ERR the primary was lost before it answered: the outcome of this command is unknown";
-/// The same for a command that may have been waiting.
-const UNKNOWN_BLOCKED: &str =
-    "UNBLOCKED the primary was lost while this command waited: whether it was served is unknown";
 /// The answer to a read that nobody has answered, although a later command of the same client may have run.
 const OVERTAKEN: &str =
     "ERR the primary was lost before it answered this read, and later commands may have run: send it again";
-/// The answer to a read that was sent again and again.
-const UNANSWERED: &str =
-    "ERR the primary was lost before it answered this read, several times: send it again";
-/// The answer to the requests that were under way when a script among them did not end.
-const ENDLESS: &str =
-    "ERR the primary was lost during a script that did not end: the outcome of this command is unknown";
 /// The start of the answer to an EXEC that is refused. The cause follows.
 pub(crate) const ABORTED: &str = "EXECABORT Transaction discarded because of: ";
 /// A reply that is larger goes to the client as it comes; smaller ones in one piece, bytes. A reply that went in part
 /// cannot be replaced by an error: if the primary is lost then, the client's connection ends.
 const WHOLE_BYTES_MAX: usize = 256 * 1024;
-/// Most repeats of requests without any reply. A request that ends its connection would otherwise be repeated for ever.
-const REPEATS_MAX: u32 = 3;
 /// Answered requests up to this size may stay in front of the queue, bytes.
 const ANSWERED_BYTES_KEPT: usize = 64 * 1024;
 
@@ -172,8 +162,8 @@ pub(crate) struct ForwardQueue {
     has_succeeded: bool,
     /// Number of connections lost with requests in flight since the last reply.
     losses: u32,
-    /// The primary has said that the oldest request is a script which does not end. It could hold up the next primary too.
-    has_endless_script: bool,
+    /// Set if the primary has said that a request in flight would harm the next one too: the error that all get after a loss.
+    fatal: Option<&'static str>,
     /// The time from which the timeout of the oldest request counts, if that may block.
     blocked_since: Option<Instant>,
     /// That request with the ids for which it waits, as the primary has told them.
@@ -206,7 +196,7 @@ impl Default for ForwardQueue {
             passing: false,
             has_succeeded: false,
             losses: 0,
-            has_endless_script: false,
+            fatal: None,
             blocked_since: None,
             resolved: None,
             has_written: false,
@@ -440,12 +430,6 @@ impl ForwardQueue {
         !self.has_written && !self.sent_requests().any(|entry| entry.traits.is_plain_write())
     }
 
-    /// True if the loss of the connection would answer a blocking request with an error.
-    pub(crate) fn would_fail_blocked(&self) -> bool {
-        self.sent_requests()
-            .any(|entry| entry.traits.blocks && (!entry.traits.reads || self.losses >= REPEATS_MAX))
-    }
-
     /// True if the oldest request was sent in part.
     pub(crate) fn is_within_request(&self) -> bool {
         self.is_in_flight() && self.sent_requests().next().is_none()
@@ -465,7 +449,7 @@ impl ForwardQueue {
     fn pop(&mut self) -> Option<ForwardedRequest> {
         let entry = self.entries.pop_front()?;
         self.has_written |= entry.traits.is_plain_write();
-        self.has_endless_script = false;
+        self.fatal = None;
         if entry.traits.blocks {
             (self.blocked_since, self.resolved, self.unblocks) = (None, None, None);
         }
@@ -598,7 +582,7 @@ impl ForwardQueue {
     #[cold]
     fn note_push(&mut self, frame: &[u8]) {
         if frame == b">1\r\n+endless\r\n" {
-            self.has_endless_script = true;
+            self.fatal = Some(loss::ENDLESS);
             return;
         }
         match frame
@@ -641,100 +625,6 @@ impl ForwardQueue {
         self.sent -= self.front;
         self.withheld_from.iter_mut().for_each(|from| *from -= self.front);
         self.front = 0;
-    }
-
-    /// Returns the number of writes whose outcome an inquiry could tell, if the connection were lost now.
-    pub(crate) fn in_doubt(&self) -> usize {
-        let writes = self.sent_requests().filter(|entry| !entry.traits.reads && entry.error.is_none());
-        if self.passing { 0 } else { writes.count() }
-    }
-
-    /// Answers requests with the recorded replies that an inquiry has brought. Returns the number of those that were too large to be
-    /// recorded. `None` if the other requests count as lost: the replies do not fit them, or that of a blocking call is missing.
-    pub(crate) fn recover(&mut self, recorded: &[u8], out: &mut Output) -> Option<usize> {
-        let (mut frame, mut omitted) = (Vec::new(), 0);
-        (self.scanner, self.frame, self.skipped) = (ReplyScanner::default(), 0, 0);
-        for reply in recorded_replies(recorded) {
-            match reply {
-                Some(reply) => frame.extend_from_slice(reply),
-                None if self.is_blocked() => return None,
-                None => Reply::new(&mut frame, false).error(UNKNOWN),
-            }
-            omitted += usize::from(reply.is_none());
-            let status = self.received(&mut frame, out);
-            self.take_progress();
-            (status == ReceiveStatus::Fine && frame.is_empty()).then_some(())?;
-        }
-        (self.skipped == 0).then_some(omitted)
-    }
-
-    /// True if all requests can be sent again, once an inquiry has shown that the stream has no effects of them.
-    pub(crate) fn may_repeat_unrecorded(&self) -> bool {
-        self.losses < REPEATS_MAX
-            && !self.has_endless_script
-            && !self.sent_requests().any(|entry| entry.traits.acts_outside)
-    }
-
-    /// True if no request has been repeated since the last reply, and all may be.
-    #[cfg(debug_assertions)]
-    pub(crate) fn is_first_attempt(&self) -> bool {
-        self.losses == 0 && self.may_repeat_unrecorded()
-    }
-
-    /// Marks all requests as unsent after the loss of the connection, because none of them has run.
-    pub(crate) fn repeat_all(&mut self) {
-        self.losses += u32::from(self.is_in_flight());
-        self.refused();
-    }
-
-    /// Handles the loss of the connection: answers requests whose outcome is unknown with an error, and keeps the others.
-    /// Returns how many got an error, or `None` if the client's connection must end because it has part of a reply.
-    pub(crate) fn lost(&mut self, out: &mut Output) -> Option<usize> {
-        self.phase = UpstreamPhase::Away;
-        self.setup = Vec::new();
-        self.setup_sent = 0;
-        if self.passing {
-            return None;
-        }
-        self.losses += u32::from(self.is_in_flight());
-        let repeats = self.losses <= REPEATS_MAX && !self.has_endless_script;
-        let mut unknown = 0;
-        let mut kept = Vec::new();
-        let mut at = self.front;
-        let last_write = self.last_sent_write();
-        for (number, entry) in self.entries.iter_mut().enumerate() {
-            let end = at + entry.len;
-            // A read that ran again now would show what was written after it.
-            let is_overtaken = last_write.is_some_and(|last| number < last);
-            let is_repeated = entry.traits.reads && repeats && !is_overtaken;
-            if end <= self.sent && !is_repeated && entry.error.is_none() {
-                entry.error = Some(match entry.traits {
-                    RequestTraits { blocks: false, .. } if self.has_endless_script => ENDLESS,
-                    RequestTraits { reads: true, .. } if is_overtaken => OVERTAKEN,
-                    RequestTraits { reads: true, .. } => UNANSWERED,
-                    RequestTraits { blocks: true, .. } => UNKNOWN_BLOCKED,
-                    _ => UNKNOWN,
-                });
-                entry.len = 0;
-                unknown += 1;
-            } else {
-                kept.extend_from_slice(&self.queue[at..end]);
-            }
-            at = end;
-        }
-        self.queue = kept;
-        self.rewind(0);
-        self.answer_failed(out);
-        Some(unknown)
-    }
-
-    /// Returns the queue index of the last write request that was fully sent, and so may have been executed.
-    fn last_sent_write(&self) -> Option<usize> {
-        let writes = self
-            .sent_requests()
-            .enumerate()
-            .filter(|(_, entry)| !entry.traits.reads && entry.error.is_none());
-        writes.map(|(number, _)| number).last()
     }
 
     /// Marks all queued requests as unsent after the node has refused them, so that they go to another node.

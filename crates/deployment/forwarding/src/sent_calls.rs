@@ -3,7 +3,7 @@
 use crate::link::LinkSession;
 use redoubt_ha::NodeId;
 use redoubt_node::View;
-use redoubt_replication::{ForwardedSessionId, OutcomeInquiry};
+use redoubt_replication::OutcomeInquiry;
 
 /// Bytes of replies that the primary may keep for an idle session. Smaller ones are confirmed with the next request.
 const UNCONFIRMED_BYTES_MAX: usize = 8 * 1024;
@@ -20,7 +20,7 @@ impl SentCalls {
     pub(crate) fn begin(session: &LinkSession, node: NodeId, view: &View) -> Option<SentCalls> {
         let (id, shard) = view.topology.shard_of(node).filter(|_| !view.topology.acks_local())?;
         let inquiry = OutcomeInquiry {
-            session: ForwardedSessionId { link: session.place()?.link, number: session.number() },
+            session: session.id()?,
             shard: id.0,
             epoch: shard.epoch.0,
             recoveries: shard.recoveries,

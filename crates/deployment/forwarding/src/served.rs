@@ -50,6 +50,17 @@ impl ServedLinks {
         link
     }
 
+    /// Returns the session that the client with this id serves, if any.
+    pub(crate) fn session_of(&self, client: u64) -> Option<ForwardedSessionId> {
+        let links = Vec::from_iter(self.0.lock().values().filter_map(Weak::upgrade));
+        links.iter().find_map(|link| {
+            let sessions = link.sessions.lock();
+            let (number, _) =
+                sessions.clients.iter().find(|(_, own)| own.as_ref().is_some_and(|own| own.id == client))?;
+            Some(ForwardedSessionId { link: link.id, number: *number })
+        })
+    }
+
     /// Ends a session, if it is one of this node. True once it can run no call any more.
     pub(crate) fn end(&self, session: ForwardedSessionId) -> bool {
         let Some(link) = self.0.lock().get(&session.link).and_then(Weak::upgrade) else { return true };

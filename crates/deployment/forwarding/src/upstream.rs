@@ -14,7 +14,8 @@ use crate::ForwardingContext;
 use redoubt_engine::session::Session;
 use redoubt_ha::NodeId;
 use redoubt_node::{Endpoint, Route, View};
-use redoubt_replication::OutcomeInquiry;
+use redoubt_replication::{ForwardedSessionId, OutcomeInquiry};
+use std::cell::Cell;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -38,6 +39,8 @@ struct Upstream {
     state: Option<UpstreamState>,
     /// Set if the other node records the outcomes of its calls.
     calls: Option<SentCalls>,
+    /// True if the client has closed its side behind a blocking call, which must not go to another session.
+    is_last: Cell<bool>,
 }
 
 /// An inquiry under way, which ends with the recorded replies or without an answer.
@@ -51,6 +54,8 @@ pub(super) struct Upstreams {
     upstream: Option<Upstream>,
     /// Set between the loss of a session and the answer about its requests, which count as in flight until then.
     inquiry: Option<PendingInquiry>,
+    /// The session of the last inquiry.
+    inquired: Option<ForwardedSessionId>,
     /// The answer to the inquiry, until the forwarder takes it.
     pub(super) recorded: Option<Option<Vec<u8>>>,
     /// In a cluster: the slot of the keys that requests are about. Otherwise they are for the primary of this node's shard.
@@ -91,6 +96,7 @@ impl Upstreams {
             queue: ForwardQueue::default(),
             upstream: None,
             inquiry: None,
+            inquired: None,
             recorded: None,
             slot: None,
             is_home: true,
@@ -205,8 +211,17 @@ impl Upstreams {
             return false;
         };
         self.hang_up();
+        self.inquired = Some(inquiry.session);
         self.inquiry = Some(Box::pin(ask(Arc::clone(&self.context), Rc::clone(&self.links), inquiry)));
         true
+    }
+
+    /// Keeps the requests in flight from being sent again, if their node has said that one of them has crashed or hung it.
+    pub(super) fn check_fatal(&mut self) {
+        let session = self.upstream.as_ref().map_or(self.inquired, |upstream| upstream.session.id());
+        if session.is_some_and(|session| self.context.fatal.has(session)) {
+            self.queue.note_fatal();
+        }
     }
 
     /// True if a test has asked that replies to writes are lost, wherever an inquiry has to bring the same ones.
@@ -322,7 +337,14 @@ impl Upstreams {
     pub(super) fn connect(&mut self, endpoint: Endpoint) {
         let ha = &self.context.ha;
         let (session, is_encrypted) = (self.links.open(&self.context, &endpoint), ha.peers.encrypts());
-        self.upstream = Some(Upstream { endpoint, session, is_encrypted, state: None, calls: None });
+        self.upstream = Some(Upstream {
+            endpoint,
+            session,
+            is_encrypted,
+            state: None,
+            calls: None,
+            is_last: false.into(),
+        });
     }
 
     /// Begins to use a session whose link is up.
@@ -377,11 +399,14 @@ impl Upstreams {
         self.changed |= selects;
     }
 
-    /// Ends the session after the requests that are in flight. False if there are none, or the other node cannot be told.
+    /// Makes the present session the last, and ends it behind its requests once it is open. False if there are none, or the other node
+    /// cannot be told.
     pub(super) fn half_close(&self) -> bool {
-        let sessions = self.upstream.as_ref().map(|upstream| &upstream.session);
-        let session = sessions.filter(|session| !session.is_legacy() && self.queue.is_in_flight());
-        session.inspect(|session| session.half_close()).is_some()
+        let Some(Upstream { session, state, is_last, .. }) = &self.upstream else { return false };
+        let is_sent = !session.is_legacy() && self.queue.is_in_flight();
+        is_sent.then(|| session.half_close());
+        is_last.set(is_sent || state.is_none());
+        is_last.get()
     }
 
     /// True if the other node has closed the session for a limit of clients.
@@ -389,10 +414,11 @@ impl Upstreams {
         self.upstream.as_ref().is_some_and(|upstream| upstream.session.is_over_limit())
     }
 
-    /// True if requests are in flight in a session that `half_close` has ended.
+    /// True if the unanswered requests end with their session, after `half_close`.
     pub(super) fn is_ending(&self) -> bool {
-        self.queue.is_in_flight()
-            && self.upstream.as_ref().is_some_and(|upstream| upstream.session.is_half_closed())
+        self.upstream.as_ref().is_some_and(|upstream| {
+            upstream.is_last.get() && (self.queue.is_in_flight() || upstream.state.is_none())
+        })
     }
 
     /// Closes the connection, if there is one. The queue has been told.

@@ -1,7 +1,8 @@
 //! DEBUG HOLD-CALLS, with which a test stops a call at one of its stages. Only builds with debug assertions have it.
 //!
 //! The test listens on the Unix socket `<folder>/<stage>-<name>`, such as `Locked-incr`. The next call of that name that
-//! reaches the stage connects, removes the socket's file, and blocks its thread until the test closes the connection.
+//! reaches the stage connects, removes the socket's file, and blocks its thread until the test closes the connection. If the test has
+//! written anything, the call then panics.
 
 use redoubt_engine::commit::stages::{CallStage, HOOK};
 use redoubt_locks::Mutex;
@@ -23,7 +24,7 @@ pub(super) fn begin(folder: &[u8]) {
 fn hold(stage: CallStage, name: &str) {
     if let Some(mut test) = take_socket(stage, name) {
         // An error, too, means that the test has let go.
-        let _ = test.read_to_end(&mut Vec::new());
+        assert_eq!(test.read_to_end(&mut Vec::new()).unwrap_or(0), 0, "a test has asked for this panic");
     }
 }
 

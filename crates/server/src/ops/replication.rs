@@ -160,6 +160,12 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         }),
         (NodeCommand::Redirect, [deployment, _, _, ..]) => check_deployment(call, deployment)
             .and_then(|()| super::client_tracking::run_for_node(call, first + 1)),
+        (NodeCommand::Client, [deployment, b"FATAL", link, number]) => check_deployment(call, deployment)
+            .and_then(|()| {
+                call.shared.node()?.forwarding.note_fatal(link, number).ok_or(CommandError::Syntax)?;
+                call.reply().ok();
+                Ok(RunStatus::Done)
+            }),
         (NodeCommand::ShownSlots, []) => super::all_nodes::show_slots(call, &ha.view()),
         (NodeCommand::Part, [deployment, _, _, ..]) => {
             check_deployment(call, deployment).and_then(|()| super::all_nodes::run_part(call, first + 1))

@@ -8,6 +8,7 @@ mod calls;
 mod events;
 mod pipelines;
 mod twins;
+mod visitors;
 mod workers;
 
 use calls::{Call, Rule, TAGS, WITHDRAWN};
@@ -15,9 +16,7 @@ use events::{Event, Nodes, SETTINGS, Shape};
 use fastrand::Rng;
 use pipelines::{Limits, PipelineMaker};
 use redoubt_tests::TestServer;
-use redoubt_tests::client::encode;
 use redoubt_tests::wait::until;
-use std::net::Shutdown;
 use twins::Twins;
 use workers::Worker;
 
@@ -135,28 +134,6 @@ impl History {
         self.listeners.retain_mut(stays);
     }
 
-    /// Has a client end in one of the ways that there are, behind a last pipeline.
-    fn close_client(&mut self) {
-        let mut client = self.connect(None);
-        let key = calls::counter(&mut self.maker.rng, client.tag);
-        let mut calls = vec![Call::of(&format!("INCR {key}")); self.maker.rng.usize(1..100)];
-        let way = self.maker.rng.u8(..3);
-        println!("node {}: {} times INCR {key}, and the end of kind {way}", client.node, calls.len());
-        calls.extend((way == 0).then(|| Call::of("QUIT")));
-        client.ours.send(&Vec::from_iter(calls.iter().flat_map(|call| encode(&call.words))));
-        if way < 2 {
-            client.ours.stream.shutdown(Shutdown::Write).unwrap();
-            assert!(client.compare(&calls) && client.ours.reply().is_none());
-            return;
-        }
-        drop(client);
-        let (mut single, mut ours) = (self.single.client(), self.nodes.all.nodes[0].service());
-        let last = calls.iter().map(|call| single.call(&call.words).text()).last();
-        until("the pipeline has run", || {
-            Some(ours.call(&["GET", &key])).filter(|value| !value.is_nil()).map(|value| value.text()) == last
-        });
-    }
-
     fn withdraw_rights(&mut self) {
         let rule = self.maker.pick(&WITHDRAWN);
         self.set_rights(rule);
@@ -190,6 +167,10 @@ impl History {
                 6 | 7 => self.run_new_script(),
                 8 => self.close_client(),
                 9..=12 => self.await_pushes(),
+                13 if self.nodes.shape != Shape::Cluster => self.cause_own_push(),
+                14 | 15 => self.check_and_set(),
+                16 => self.count_workers(),
+                17 if self.maker.rng.u8(..4) == 0 => self.meet_memory_limit(),
                 _ => self.exchange(None),
             }
         }
@@ -198,7 +179,8 @@ impl History {
 
     /// Causes an event while clients go on.
     fn take_event(&mut self) {
-        let slot = redoubt_store::slot_of(self.maker.pick(&TAGS).as_bytes());
+        let watched = format!("{}watched", self.maker.pick(&TAGS));
+        let slot = redoubt_store::slot_of(watched.as_bytes());
         let event = self.nodes.draw(&mut self.maker.rng, slot.into());
         println!("{event:?}");
         if !self.may_block_as_limited {
@@ -210,6 +192,7 @@ impl History {
         self.listeners.retain(stays);
         self.workers.retain(|worker| stays(&worker.twins));
         self.await_workers((0, 0));
+        let watchers = self.watch_everywhere(&watched, event);
         self.event = Some(event);
         for client in self.clients.iter_mut().chain(&mut self.listeners) {
             client.may_abort = client.watches;
@@ -220,6 +203,7 @@ impl History {
             (0..3).for_each(|_| self.exchange(None));
             self.nodes.has_happened(event)
         });
+        self.change_watched(&watched, watchers);
         self.nodes.end(event);
         self.event = None;
         self.await_pushes();

@@ -100,8 +100,13 @@ impl PipelineMaker {
 
     /// Returns calls without replies, and a last one with a reply.
     fn muted(&mut self, of: (&Twins, Limits), tag: &str) -> Vec<Call> {
-        let mut calls =
-            if self.rng.bool() { self.transaction(of, tag) } else { self.on_data(of, tag, false) };
+        let mut calls = match self.rng.u8(..8) {
+            // Both wait, and end by their timeouts.
+            0 => vec![Call::of("WAIT 9 1")],
+            1 => vec![Call::of(&format!("BLPOP {tag}own-empty 0.001"))],
+            2..=4 => self.transaction(of, tag),
+            _ => self.on_data(of, tag, false),
+        };
         let is_skipped = calls.len() == 1 && self.rng.bool();
         calls.insert(0, Call::of(if is_skipped { "CLIENT REPLY SKIP" } else { "CLIENT REPLY OFF" }));
         let last = Call::of(if is_skipped { "ECHO after" } else { "CLIENT REPLY ON" });

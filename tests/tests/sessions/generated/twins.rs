@@ -136,6 +136,15 @@ impl Twins {
         self.compare(calls)
     }
 
+    /// Sends a call that causes one push to this client, and checks that the push and the reply come in the order of the twin's.
+    pub(super) fn compare_order(&mut self, line: &str) {
+        let [ours, single] = [&mut self.ours, &mut self.single].map(|side| {
+            side.send(&encode(&Call::of(line).words));
+            [(); 2].map(|()| side.frame().as_deref().map(shown))
+        });
+        assert_eq!(ours, single, "{line}");
+    }
+
     /// Like `run`, for a client that must stay.
     pub(super) fn run_lines(&mut self, lines: &[&str]) {
         assert!(self.run(&Vec::from_iter(lines.iter().map(|line| Call::of(line)))), "closed");

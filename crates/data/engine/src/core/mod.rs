@@ -1,6 +1,7 @@
 //! State that all threads share to run requests: data, log, settings, clients and statistics.
 
 mod client_totals;
+mod fatal_calls;
 #[doc(hidden)]
 pub mod uncounted;
 pub mod vital;
@@ -141,6 +142,7 @@ pub struct Core {
     pub stop: watch::Sender<bool>,
     /// The fatal error that stops the server, if any.
     failure: OnceLock<String>,
+    on_crash: OnceLock<fatal_calls::CrashListener>,
     /// Active expiry may be switched off by DEBUG.
     pub active_expire: AtomicBool,
     barriers: Mutex<Vec<Barrier>>,
@@ -218,6 +220,7 @@ impl Core {
             started: SystemTime::now(),
             stop: watch::Sender::new(false),
             failure: OnceLock::new(),
+            on_crash: OnceLock::new(),
             active_expire: AtomicBool::new(true),
             barriers: Mutex::default(),
             hub: Hub::default(),

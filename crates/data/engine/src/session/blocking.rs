@@ -88,7 +88,9 @@ impl Session {
         out: &mut Vec<u8>,
     ) -> Result<Option<CommandError>, ()> {
         let Some(text) = call.denial(&self.core) else {
-            return call.with_args(|args| self.call(ctx, call.command, args, call.resp3, out));
+            return call.with_args(|args| {
+                self.call_for(&call.client, ctx, (call.command, args), call.resp3, (out, None))
+            });
         };
         Reply::new(out, call.resp3).error(&text);
         Ok(Some(CommandError::owned(text)))

@@ -3,6 +3,7 @@
 
 use super::{Batch, OpResult, RunStatus, Session};
 use crate::admission::errors::CANCELLED;
+use crate::client::Client;
 use crate::client::output::SharedStrings;
 use crate::commit::permit::Permit;
 use crate::commit::stages::{CallStage, reach};
@@ -135,7 +136,7 @@ impl Session {
         // Only a connection sends its output in parts, and a reply that is muted is taken out of the buffer.
         let shares = self.may_leave && !self.mutes();
         let out = (&mut batch.output.buffer, shares.then_some(&mut batch.shared_strings));
-        match self.call_sharing(&mut batch.ctx, command, args, self.resp3, out) {
+        match self.call_for(&self.client, &mut batch.ctx, (command, args), self.resp3, out) {
             Ok(None) => {}
             Ok(Some(CommandError::OverBudget)) => {
                 take_back(batch, position, (hits, misses));
@@ -240,16 +241,16 @@ impl Session {
         resp3: bool,
         out: &mut Vec<u8>,
     ) -> Result<Option<CommandError>, ()> {
-        self.call_sharing(ctx, command, args, resp3, (out, None))
+        self.call_for(&self.client, ctx, (command, args), resp3, (out, None))
     }
 
-    /// Like `call`. With `shared`, long stored strings are put there and left out of `out`.
+    /// Like `call`, for this client. With `shared`, long stored strings are put there and left out of `out`.
     #[inline]
-    fn call_sharing(
+    pub(super) fn call_for(
         &self,
+        client: &Client,
         ctx: &mut Context<'_>,
-        command: &'static Command,
-        args: &Args<'_>,
+        (command, args): (&'static Command, &Args<'_>),
         resp3: bool,
         (out, mut shared): (&mut Vec<u8>, Option<&mut SharedStrings>),
     ) -> Result<Option<CommandError>, ()> {
@@ -267,20 +268,21 @@ impl Session {
             reply.limit_to(ctx.call_bytes);
             reply.share_into(shared.as_deref_mut());
         }
+        client.note_handler(true);
         let called = catch_unwind(AssertUnwindSafe(|| match handler(ctx, args, &mut reply) {
             Ok(()) if reply.is_over_limit() => Err(CommandError::over_memory()),
-            outcome => outcome,
+            outcome => outcome.inspect(|()| reach(CallStage::Written, command.full_name)),
         }));
+        client.note_handler(false);
         ctx.txn.keep_expired = keep_expired;
         if let Ok(Ok(())) = called {
-            reach(CallStage::Written, command.full_name);
             return Ok(None);
         }
         let written = out.len() - position;
         out.truncate(position);
         shared.into_iter().for_each(Vec::clear);
         let Ok(Err(error)) = called else {
-            self.panicked(ctx.txn.touched && command.spec.is_write(), command);
+            self.panicked(client, ctx.txn.touched && command.spec.is_write(), command);
             return Err(());
         };
         if ctx.txn.counters.dirty != changes && command.spec.is_write() {
@@ -324,12 +326,11 @@ impl Session {
 
     /// Counts and logs a command's panic, and aborts the process if it may have left data half changed.
     #[cold]
-    fn panicked(&self, half_changed: bool, command: &Command) {
+    fn panicked(&self, client: &Client, half_changed: bool, command: &Command) {
         self.core.stats.panic();
-        tracing::error!(command = command.full_name, client = self.client.addr, "a command panicked");
+        tracing::error!(command = command.full_name, client = client.addr, "a command panicked");
         if half_changed {
-            tracing::error!("the data may be inconsistent: stopping at once");
-            std::process::abort();
+            self.core.crash(client);
         }
     }
 
@@ -390,7 +391,7 @@ impl Session {
             }
             Err(_) => {
                 batch.output.buffer.truncate(position);
-                self.panicked(batch.ctx.txn.touched, command);
+                self.panicked(&self.client, batch.ctx.txn.touched, command);
                 RunStatus::Close
             }
         };

@@ -129,6 +129,15 @@ impl Forwarder {
         self.upstreams.queue.is_within_reply() || self.lanes.is_within_reply
     }
 
+    /// True if pushes wait for the replies under way, so that none comes before the reply to the call that has caused it. They do not
+    /// wait for a blocked call, nor in a cluster, where one slow shard would hold up the invalidations of all.
+    #[doc(hidden)]
+    #[inline]
+    pub fn delays_pushes(&self) -> bool {
+        let queue = &self.upstreams.queue;
+        self.context.core.slots.is_none() && queue.is_in_flight() && !queue.is_blocked()
+    }
+
     /// Returns the memory of its buffers, bytes.
     #[inline]
     pub fn memory(&self) -> usize {
@@ -342,6 +351,8 @@ impl Forwarder {
         let Some(omitted) = recorded.and_then(|recorded| queue.recover(recorded, output)) else {
             return self.leave_unknown(client);
         };
+        self.upstreams.check_fatal();
+        let queue = &self.upstreams.queue;
         let (is_proven, is_answered) = (queue.may_repeat_unrecorded(), queue.is_idle());
         let resolved = if is_proven { in_doubt } else { in_doubt - queue.in_doubt() };
         self.context.figures.resolved.fetch_add(resolved.saturating_sub(omitted) as u64, Relaxed);
@@ -393,6 +404,7 @@ impl Forwarder {
         if self.upstreams.is_ending() {
             return false;
         }
+        self.upstreams.check_fatal();
         let (queue, output) = (&mut self.upstreams.queue, &mut *client.output);
         // Workers exit at an error, and recover from a closed connection, which is what a crash of Redis gives them.
         if queue.would_fail_blocked()

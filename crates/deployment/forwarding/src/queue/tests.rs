@@ -1,6 +1,7 @@
 //! The machine against a model: however bytes are cut, wherever a primary is lost, each request is answered once and in
 //! order, and none that changes something runs twice.
 
+use super::loss::*;
 use super::*;
 use proptest::prelude::*;
 use redoubt_engine::admission::errors::NOT_PRIMARY;

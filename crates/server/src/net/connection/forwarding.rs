@@ -90,7 +90,12 @@ impl ClientConnection {
     pub(super) fn steer(&mut self) {
         let is_held_up = self.is_held_up();
         let Some((forwarder, mut client)) = self.forwarding() else { return };
-        match forwarder.steer(&mut client, is_held_up) {
+        let (delayed_pushes, steering) =
+            (forwarder.delays_pushes(), forwarder.steer(&mut client, is_held_up));
+        if delayed_pushes && !forwarder.delays_pushes() {
+            self.client.mailbox.wake();
+        }
+        match steering {
             Steering::Stay => {}
             Steering::Close => self.abandon_forwarded(),
             Steering::Home(requests) => {
@@ -133,7 +138,9 @@ impl ClientConnection {
         let Some(forwarder) = &self.forwarder else { return true };
         let idle = forwarder.is_idle();
         self.requests.encode_inline(&self.limits());
-        if !forwarder.takes_more() || (!idle && self.requests.is_quoted_line()) {
+        // Otherwise a client that never pauses would get no push.
+        let has_pushes = self.client.inbox.is_filled() && forwarder.delays_pushes();
+        if has_pushes || !forwarder.takes_more() || (!idle && self.requests.is_quoted_line()) {
             return false;
         }
         let as_it_came = self.requests.copy_of_quoted();

@@ -145,8 +145,8 @@ impl ClientConnection {
 
     /// Moves the inbox to the output. False if the output limit was exceeded.
     pub(super) fn read_inbox(&mut self) -> bool {
-        let is_within_reply = self.forwarder.as_ref().is_some_and(|forwarder| forwarder.is_within_reply());
-        if !self.client.inbox.is_filled() || is_within_reply {
+        let waits = self.forwarder.as_ref().is_some_and(|it| it.is_within_reply() || it.delays_pushes());
+        if !self.client.inbox.is_filled() || waits {
             return true;
         }
         if self.closing {

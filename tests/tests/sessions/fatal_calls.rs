@@ -1,0 +1,63 @@
+//! A forwarded call that crashes or hangs its primary does not reach the next one, and the calls of other clients do.
+
+use super::*;
+use crate::matrix::cell::Stage;
+use crate::matrix::hook::{Hold, can_hold_calls};
+use redoubt_tests::client::encode_lines;
+
+/// Pipelines whose last reply is that of a call which pops from `list`, each with the name of the command that does so.
+const CALLS: [(&[&str], &str); 4] = [
+    (&["SET other 1", "LPOP list"], "lpop"),
+    (&["MULTI", "LPOP list", "EXEC"], "lpop"),
+    (&["EVAL return(redis.call('lpop',KEYS[1])) 1 list"], "lpop"),
+    (&["BLPOP list 0"], "blpop"),
+];
+
+fn check_calls(crashes: bool, count: u32) {
+    let mut all =
+        TestDeployment::start(3, &[QUICK, ("enable-debug-command", "yes"), ("ha-stall-timeout", "4000")]);
+    for (lines, name) in redoubt_effort::seeds(count).map(|seed| CALLS[seed as usize % CALLS.len()]) {
+        let old = all.wait_ready();
+        if !can_hold_calls(&all.nodes[old]) {
+            return;
+        }
+        let [mut client, mut producer, mut bystander] = [(); 3].map(|()| all.other().client());
+        producer.run("FLUSHALL");
+        send(&mut bystander, "BLPOP jobs 0");
+        // A blocked call runs on the thread of the client that wakes it.
+        let blocks = name == "blpop";
+        let mut call = || client.send_raw(&encode_lines(lines)).unwrap();
+        blocks.then(&mut call);
+        await_blocked(&all, 1 + usize::from(blocks));
+        let mut hold = Hold::next(&all.nodes[old], Stage::Written, name, || {
+            send(&mut producer, "RPUSH list a b");
+            if !blocks {
+                until("the list is there", || all.other().client().run("LLEN list").int() == 2);
+                call();
+            }
+        });
+        crashes.then(|| hold.panic());
+        match Vec::from_iter(lines.iter().map(|_| client.read_unless(Duration::from_secs(60), || false)))
+            .pop()
+            .unwrap()
+        {
+            Ok(reply) => assert!(reply.to_string().contains("crashed or hung"), "{lines:?}: {reply}"),
+            Err(error) => assert!(blocks, "{lines:?}: {error}"),
+        }
+        assert_eq!([producer.read().unwrap().int(), producer.run("LLEN list").int()], [2, 2], "{lines:?}");
+        producer.run("RPUSH jobs job");
+        assert_eq!(bystander.read().unwrap().list()[1].text(), "job");
+        all.nodes[old].kill();
+        all.nodes[old].start();
+    }
+}
+
+#[test]
+fn a_call_that_has_crashed_the_primary_is_not_repeated() {
+    check_calls(true, 4);
+}
+
+#[test]
+fn a_call_that_has_hung_the_primary_is_not_repeated() {
+    check_calls(false, 1);
+}

@@ -1,0 +1,120 @@
+//! The steps of a history in which a new client comes for one conversation that single calls would rarely add up to.
+
+use super::History;
+use super::calls::{self, Call, Rule, TAGS};
+use super::events::{Event, Shape};
+use super::twins::Twins;
+use redoubt_tests::client::encode;
+use redoubt_tests::wait::{field_in, until};
+use std::net::Shutdown;
+
+impl History {
+    /// Has a client end in one of the ways that there are, behind a last pipeline.
+    pub(super) fn close_client(&mut self) {
+        let mut client = self.connect(None);
+        let key = calls::counter(&mut self.maker.rng, client.tag);
+        let mut calls = vec![Call::of(&format!("INCR {key}")); self.maker.rng.usize(1..100)];
+        let way = self.maker.rng.u8(..3);
+        println!("node {}: {} times INCR {key}, and the end of kind {way}", client.node, calls.len());
+        if way < 2 && self.maker.rng.bool() {
+            let pop = [format!("RPUSH {key}:last job"), format!("BLPOP {key}:last 0")];
+            let at = self.maker.rng.usize(..calls.len());
+            calls.splice(at..at, pop.iter().map(|line| Call::of(line)));
+        }
+        calls.extend((way == 0).then(|| Call::of("QUIT")));
+        client.ours.send(&Vec::from_iter(calls.iter().flat_map(|call| encode(&call.words))));
+        if way < 2 {
+            client.ours.stream.shutdown(Shutdown::Write).unwrap();
+            assert!(client.compare(&calls) && client.ours.reply().is_none());
+            return;
+        }
+        drop(client);
+        let (mut single, mut ours) = (self.single.client(), self.nodes.all.nodes[0].service());
+        let last = calls.iter().map(|call| single.call(&call.words).text()).last();
+        until("the pipeline has run", || {
+            Some(ours.call(&["GET", &key])).filter(|value| !value.is_nil()).map(|value| value.text()) == last
+        });
+    }
+
+    /// Has a new client cause a message, an event or an invalidation for itself.
+    pub(super) fn cause_own_push(&mut self) {
+        const CAUSES: [(&[&str], &str); 3] = [
+            (&["SUBSCRIBE #"], "PUBLISH # text"),
+            (&["SUBSCRIBE __keyspace@0__:#"], "SET # 1"),
+            (&["CLIENT TRACKING ON", "GET #"], "INCR #"),
+        ];
+        let (mut client, name) = (self.connect(None), format!("{{a}}{}pushed", self.maker.next_serial()));
+        let (lines, cause) =
+            self.maker.pick(&CAUSES[..if self.nodes.is_witness(client.node) { 2 } else { 3 }]);
+        println!("node {}: {lines:?}, and {cause}", client.node);
+        client.run(&[Call::of("HELLO 3").by(Rule::Kind)]);
+        lines.iter().for_each(|line| client.run_lines(&[&line.replace('#', &name)]));
+        client.compare_order(&cause.replace('#', &name));
+    }
+
+    /// Has a client check and set a key, with other calls in between. Nobody else writes, so its transaction must run.
+    pub(super) fn check_and_set(&mut self) {
+        let (mut client, key) = (self.connect(None), format!("{}own1", self.maker.pick(&TAGS)));
+        let between = self.maker.pick(&["MGET {a}none {b}none {c}none", "GET {a}none", "PING"]);
+        let reads_replica = self.maker.rng.bool();
+        println!("node {}: WATCH {key}, {between}; READONLY: {reads_replica}", client.node);
+        if reads_replica {
+            client.ours.send(&encode(&["READONLY"]));
+            assert_eq!(client.ours.reply().unwrap(), b"+OK\r\n");
+        }
+        client.run_lines(&[&format!("WATCH {key}"), between, &format!("GET {key}")]);
+        client.run_lines(&["MULTI", &format!("INCR {key}"), "EXEC"]);
+    }
+
+    /// Has a transaction meet `maxmemory`. The manual leaves open which reply names that cause.
+    pub(super) fn meet_memory_limit(&mut self) {
+        let (mut client, key) = (self.connect(None), format!("{}own1", self.maker.pick(&TAGS)));
+        println!("node {}: a transaction on {key} at maxmemory", client.node);
+        client.run_lines(&["CONFIG SET maxmemory 1"]);
+        let replies = [&["MULTI"][..], &["INCR", &key], &["EXEC"]].map(|words| {
+            client.ours.send(&encode(words));
+            client.ours.reply().unwrap().escape_ascii().to_string()
+        });
+        assert!(replies.concat().contains("OOM") && replies[2].starts_with("-EXECABORT"), "{replies:?}");
+        client.run_lines(&["CONFIG SET maxmemory 0"]);
+    }
+
+    /// Checks that any node counts the workers, and nobody else, as blocked.
+    pub(super) fn count_workers(&mut self) {
+        let mut client = self.nodes.all.nodes[self.maker.rng.usize(..self.nodes.all.nodes.len())].service();
+        until("INFO counts the workers", || {
+            field_in(&client.run("INFO clients").text(), "blocked_clients")
+                == Some(&self.workers.len().to_string())
+        });
+    }
+
+    /// Returns a client on each node that stays. Each watches the key, and caches it where the manual allows that.
+    pub(super) fn watch_everywhere(&mut self, key: &str, event: Event) -> Vec<Twins> {
+        let primary = self.nodes.primary_of(redoubt_store::slot_of(key.as_bytes()).into());
+        self.connect(None).run_lines(&[&format!("INCR {key}")]);
+        let watch = |node: usize| {
+            let own = &self.nodes.all.nodes[node];
+            let is_ordinary =
+                (node == primary || self.nodes.shape != Shape::Cluster) && self.maker.rng.bool();
+            let address = if is_ordinary { own.address() } else { own.service_address() };
+            let mut client = Twins::new((node, address), self.single.address());
+            client.run(&[Call::of("HELLO 3").by(Rule::Kind)]);
+            if !event.is_crash() && !self.nodes.is_witness(node) {
+                client.run_lines(&["CLIENT TRACKING ON"]);
+            }
+            client.run_lines(&[&format!("WATCH {key}"), &format!("GET {key}")]);
+            client
+        };
+        (0..self.nodes.all.nodes.len()).filter(|node| Some(*node) != event.victim()).map(watch).collect()
+    }
+
+    /// Changes the key of these clients. Each must drop it from its cache, and its transaction must fail.
+    pub(super) fn change_watched(&mut self, key: &str, watchers: Vec<Twins>) {
+        self.connect(None).run_lines(&[&format!("INCR {key}")]);
+        for mut client in watchers {
+            println!("node {}: {key} has changed under its WATCH", client.node);
+            assert!(client.await_pushes());
+            client.run_lines(&["MULTI", "ECHO changed", "EXEC"]);
+        }
+    }
+}
