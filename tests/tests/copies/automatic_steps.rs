@@ -114,6 +114,29 @@ fn before_format_3_a_move_that_would_be_undone_is_refused() {
 }
 
 #[test]
+fn keys_stay_off_a_shard_without_persistence_while_their_only_stored_copy_is_away() {
+    let mut cluster =
+        TestDeployment::start_cluster(2, 1, &[QUICK, &[("cluster-allow-replica-migration", "no")]].concat());
+    cluster.wait_newest_format();
+    let (source, stored, target) =
+        (cluster.primary_of(SLOT), cluster.replica_of(SLOT), cluster.primary_of(0));
+    write(&cluster.nodes[source], 0..10);
+    let await_copies = |cluster: &TestDeployment, count| {
+        until("the set has changed", || cluster.nodes[source].field("ha", "ha_in_sync") == count)
+    };
+    cluster.nodes[stored].kill();
+    await_copies(&cluster, "1");
+    cluster.nodes[stored].set("appendonly", "yes");
+    cluster.nodes[stored].start();
+    await_copies(&cluster, "2");
+    cluster.nodes[stored].kill();
+    await_copies(&cluster, "1");
+    assert_eq!(migrate(&cluster, (SLOT, SLOT), target).as_deref(), Some("failed"));
+    let tasks = cluster.nodes[source].client().line("CLUSTER GETSLOTMIGRATIONS").to_string();
+    assert!(tasks.contains("has no persistence"), "{tasks}");
+}
+
+#[test]
 fn before_format_3_a_replaced_member_is_forgotten_although_its_successor_moves_away() {
     let options = [
         ("ha-control-format", "2"),

@@ -108,14 +108,15 @@ impl<'m> TargetFiles<'m> {
         self.source_stores(topology) && (has_new_holder || has_changes)
     }
 
-    /// True if a node of the source's in-sync set has persistence, or is not known yet to have none.
+    /// True if a node that counts as a copy of the source has persistence, or is not known yet to have none. One that is away still
+    /// has its files.
     fn source_stores(&self, topology: &Topology) -> bool {
         let (me, source) = (self.context.ha.view().me.node, &topology.shards[&self.route.from.0]);
         let stores = |node: &NodeId| match *node == me {
             true => self.context.replicated.is_persistent(),
             false => topology.format >= redoubt_ha::ControlFormat::V3 && !topology.caches.contains(node),
         };
-        source.in_sync.keys().any(stores)
+        source.replicas.difference(&topology.uncounted).chain(source.in_sync.keys()).any(stores)
     }
 
     /// True if storing once more would mean a snapshot, and the last one took longer than `limit`.
