@@ -207,6 +207,21 @@ fn copy_during(old: &TestNode, new: &TestNode, change: impl FnOnce()) -> Result<
 }
 
 #[test]
+fn a_copy_takes_no_forbidden_call_for_an_empty_answer() {
+    let old = server_with(
+        &[],
+        &["SET k v", "TS.CREATE series", "FT.CREATE i SCHEMA t TEXT", "ACL SETUSER default -ts.info -bless"],
+    );
+    let output = migrate("--copy", &url(&old), &url(&server_with(&[], &[]))).unwrap();
+    assert!(
+        output.contains("blessings are not copied") && output.contains("rules of 'series' are not copied"),
+        "{output}"
+    );
+    let new = server_with(&[], &["ACL SETUSER default -ft.dropindex"]);
+    assert_fails(copy_during(&old, &new, || old.client().run_all(&["FT.DROPINDEX i"])), "NOPERM");
+}
+
+#[test]
 fn a_copy_has_the_libraries_and_indexes_of_its_end() {
     let (old, new) = (server_with(&[], &["SET k v"]), server_with(&[], &[]));
     let change = || {

@@ -194,17 +194,32 @@ impl RemoteServer {
         }
     }
 
-    /// Like `call`, for something that the server may lack. A server that cannot serve the call just now has not said so: that is an error.
+    /// Like `call`, for something that the server may lack. A server that cannot or may not serve the call has not said so: that is an error.
     pub(crate) fn call_if_present<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Frame, RemoteError> {
-        use RefusalKind::{Busy, Impaired, Loading, NoWrites};
+        use RefusalKind::{Busy, Forbidden, Impaired, Loading, NoWrites};
         match self.call(words)? {
             Frame::Error(reply)
-                if matches!(RefusalKind::of(&reply), Busy | Impaired | Loading | NoWrites) =>
+                if matches!(RefusalKind::of(&reply), Busy | Forbidden | Impaired | Loading | NoWrites) =>
             {
                 Err(self.refused(words[0].as_ref(), reply))
             }
             reply => Ok(reply),
         }
+    }
+
+    /// Like `call_if_present`, for a read without which a copy is still of use. If it is forbidden, says that `what` is missing.
+    pub(crate) fn read_if_allowed<W: AsRef<[u8]>>(
+        &mut self,
+        words: &[W],
+        what: &str,
+    ) -> Result<Frame, RemoteError> {
+        self.call_if_present(words).or_else(|error| {
+            if error.refusal() != Some(RefusalKind::Forbidden) {
+                return Err(error);
+            }
+            println!("Any {what} are not copied: {error}");
+            Ok(Frame::Null)
+        })
     }
 
     /// Like `run`, for a command whose reply says nothing more.

@@ -130,8 +130,9 @@ impl Copier<'_> {
     fn copy_blessings(&mut self, db: u32) -> Result<(), String> {
         self.select(db)?;
         let mut cursor = "0".to_owned();
-        while let OwnedFrame::Array(reply) =
-            self.from.call_if_present(&["BLESS", "SCAN", &cursor, "NO-EVICT", "COUNT", "1000"])?
+        while let OwnedFrame::Array(reply) = self
+            .from
+            .read_if_allowed(&["BLESS", "SCAN", &cursor, "NO-EVICT", "COUNT", "1000"], "blessings")?
             && let [next, OwnedFrame::Array(keys)] = &reply[..]
         {
             for key in keys {

@@ -112,6 +112,7 @@ pub(super) fn findings(
     about_users(profile, copies, own)
         .into_iter()
         .chain(about_slots(profile, own))
+        .chain(about_replays(profile).filter(|_| !copies))
         .for_each(|text| add(false, text));
     match &profile.settings {
         None => add(false, "CONFIG is forbidden: settings cannot be compared.".into()),
@@ -130,6 +131,16 @@ pub(super) fn findings(
         }
     }
     findings
+}
+
+/// Returns a note about the commands in use whose replay can give other data than Redis has.
+fn about_replays(profile: &ServerProfile) -> Option<String> {
+    let differs =
+        |name: &&str| ["json.del", "sort", "xnack"].iter().any(|own| own.eq_ignore_ascii_case(name));
+    let names = Vec::from_iter(called(profile).filter(differs).map(shown_name)).join(", ");
+    (!names.is_empty() && !profile.info.has("redoubt_version")).then(|| {
+        format!("Some forms of {names} give other data in a replica that is Redoubt: see Known faults in the manual. --copy avoids that.")
+    })
 }
 
 /// Returns a note about the users that the new server will not have.
@@ -299,6 +310,10 @@ mod tests {
         assert!(found(|profile| profile.settings = None).contains("CONFIG"));
         let used = found(|profile| report(profile, "cmdstat_ft.profile", "calls=3,failed_calls=1"));
         assert!(used.ends_with("FT.PROFILE."), "{used}");
+        assert!(
+            found(|profile| report(profile, "cmdstat_sort", "calls=3"))
+                .starts_with("[note] Some forms of SORT")
+        );
         let policy = found(|profile| {
             profile.settings = Some([("maxmemory-policy".to_owned(), "allkeys-lfu".to_owned())].into());
         });

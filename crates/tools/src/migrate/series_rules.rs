@@ -13,7 +13,11 @@ pub(super) fn is_series(payload: &[u8]) -> bool {
 /// Gives the target the rules that a series has at the source. Names those that it refuses, as a cluster does for two slots.
 pub(super) fn copy(from: &mut RemoteServer, to: &mut RemoteServer, key: &[u8]) -> Result<(), String> {
     // The key may be gone, or have another type by now.
-    let Frame::Array(fields) = from.call_if_present(&[b"TS.INFO", key])? else { return Ok(()) };
+    let Frame::Array(fields) =
+        from.read_if_allowed(&[b"TS.INFO", key], &format!("rules of '{}'", key.escape_ascii()))?
+    else {
+        return Ok(());
+    };
     let rules = fields.chunks_exact(2).find(|pair| text(&pair[0]) == "rules").map(|pair| &pair[1]);
     let Some(Frame::Array(rules)) = rules else { return Ok(()) };
     for rule in rules {
