@@ -171,6 +171,7 @@ impl History {
                 14 | 15 => self.check_and_set(),
                 16 => self.count_workers(),
                 17 if self.maker.rng.u8(..4) == 0 => self.meet_memory_limit(),
+                18 if self.maker.rng.u8(..4) == 0 => self.send_large_transaction(),
                 _ => self.exchange(None),
             }
         }
@@ -198,12 +199,18 @@ impl History {
             client.may_abort = client.watches;
             client.may_be_closed |= event.is_crash() && (client.is_subscribed || client.tracks);
         }
-        self.exchange(Some(event));
+        let mut readers = Vec::new();
+        match self.maker.rng.u8(..3) {
+            0 if event.is_crash() => readers = self.begin_under_reads(&watched, event),
+            0 => self.begin_under_repeats(event),
+            _ => self.exchange(Some(event)),
+        }
         until("the event has happened", || {
             (0..3).for_each(|_| self.exchange(None));
             self.nodes.has_happened(event)
         });
         self.change_watched(&watched, watchers);
+        self.clients.append(&mut readers);
         self.nodes.end(event);
         self.event = None;
         self.await_pushes();

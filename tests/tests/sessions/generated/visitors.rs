@@ -4,8 +4,9 @@ use super::History;
 use super::calls::{self, Call, Rule, TAGS};
 use super::events::{Event, Shape};
 use super::twins::Twins;
+use redoubt_tests::TestClient;
 use redoubt_tests::client::encode;
-use redoubt_tests::wait::{field_in, until};
+use redoubt_tests::wait::{field_in, number, until};
 use std::net::Shutdown;
 
 impl History {
@@ -21,6 +22,10 @@ impl History {
             let at = self.maker.rng.usize(..calls.len());
             calls.splice(at..at, pop.iter().map(|line| Call::of(line)));
         }
+        // The node answers these itself, so that replies leave while later calls are not forwarded yet.
+        for _ in 0..self.maker.rng.u8(..4) {
+            calls.insert(self.maker.rng.usize(..calls.len()), Call::of("CLIENT GETNAME"));
+        }
         calls.extend((way == 0).then(|| Call::of("QUIT")));
         client.ours.send(&Vec::from_iter(calls.iter().flat_map(|call| encode(&call.words))));
         if way < 2 {
@@ -30,7 +35,7 @@ impl History {
         }
         drop(client);
         let (mut single, mut ours) = (self.single.client(), self.nodes.all.nodes[0].service());
-        let last = calls.iter().map(|call| single.call(&call.words).text()).last();
+        let last = calls.iter().map(|call| single.call(&call.words)).last().map(|count| count.text());
         until("the pipeline has run", || {
             Some(ours.call(&["GET", &key])).filter(|value| !value.is_nil()).map(|value| value.text()) == last
         });
@@ -62,8 +67,75 @@ impl History {
             client.ours.send(&encode(&["READONLY"]));
             assert_eq!(client.ours.reply().unwrap(), b"+OK\r\n");
         }
+        let lags =
+            reads_replica && self.nodes.shape == Shape::Three && client.node != self.nodes.primary_of(0);
+        let script = lags.then(|| self.hold_up_replica(client.node));
+        self.connect(None).run_lines(&[&format!("INCR {key}")]);
         client.run_lines(&[&format!("WATCH {key}"), between, &format!("GET {key}")]);
+        if let Some(mut script) = script {
+            // The node may have ended it by itself.
+            self.nodes.all.nodes[client.node].ask("SCRIPT KILL");
+            assert!(script.read().unwrap().is_error());
+        }
         client.run_lines(&["MULTI", &format!("INCR {key}"), "EXEC"]);
+    }
+
+    /// Keeps a replica from applying writes, by a script of the client that it returns.
+    fn hold_up_replica(&mut self, node: usize) -> TestClient {
+        let (own, mut script) = (&self.nodes.all.nodes[node], self.nodes.all.nodes[node].client());
+        script.run("READONLY");
+        let long_calls = || number(own, "stats", "redoubt_long_calls");
+        let before = long_calls();
+        script.send(&["EVAL_RO", "while true do end", "1", "held"]).unwrap();
+        until("the script runs", || long_calls() > before);
+        self.connect(None).run_lines(&["INCR held"]);
+        script
+    }
+
+    /// Has a client send a transaction that is larger than a link takes at once.
+    pub(super) fn send_large_transaction(&mut self) {
+        let (mut client, mut set) =
+            (self.connect(None), Call::of(&format!("SET {}big", self.maker.pick(&TAGS))));
+        set.words.push(vec![b'v'; self.maker.rng.usize(400_000..700_000)]);
+        println!("node {}: a transaction with 4 times {}", client.node, set.shown());
+        assert!(client.run(&[vec![Call::of("MULTI")], vec![set; 4], vec![Call::of("EXEC")]].concat()));
+    }
+
+    /// Causes a planned event while a client repeats one call without a pause, to meet its short phases.
+    pub(super) fn begin_under_repeats(&mut self, event: Event) {
+        let mut client = self.connect_to_service();
+        let call = match event {
+            Event::Move { .. } => Call::of("KEYS *watched").by(Rule::Unordered),
+            _ => Call::of(&format!(
+                "PUBLISH news again@{}",
+                if self.nodes.shape == Shape::Cluster { client.node } else { 0 }
+            ))
+            .by(Rule::Kind),
+        };
+        println!("node {}: {} again and again", client.node, call.shown());
+        self.nodes.begin(event);
+        (0..100).for_each(|_| assert!(client.run(std::slice::from_ref(&call))));
+    }
+
+    /// Causes a crash, and has a client of each other node begin a read of the key that it asks to cache. Returns those that stay.
+    pub(super) fn begin_under_reads(&mut self, key: &str, event: Event) -> Vec<Twins> {
+        let caches = |node: &usize| Some(*node) != event.victim() && !self.nodes.is_witness(*node);
+        let nodes = Vec::from_iter((0..self.nodes.all.nodes.len()).filter(caches));
+        let mut readers = Vec::from_iter(nodes.into_iter().map(|node| self.connect(Some(node))));
+        for reader in &mut readers {
+            reader.run(&[
+                Call::of("HELLO 3").by(Rule::Kind),
+                Call::of("CLIENT TRACKING ON OPTIN"),
+                Call::of("CLIENT CACHING YES"),
+            ]);
+            reader.may_be_closed = true;
+        }
+        self.nodes.begin(event);
+        let read = [Call::of(&format!("GET {key}"))];
+        readers.iter_mut().for_each(|reader| reader.ours.send(&encode(&read[0].words)));
+        self.unblock_in_event();
+        readers.retain_mut(|reader| reader.compare(&read));
+        readers
     }
 
     /// Has a transaction meet `maxmemory`. The manual leaves open which reply names that cause.

@@ -104,6 +104,19 @@ impl History {
         self.await_workers((0, 0));
     }
 
+    /// Unblocks a worker whose primary may just have been lost. One whose call is between two primaries does not count as blocked.
+    pub(super) fn unblock_in_event(&mut self) {
+        let Some(mut worker) = self.workers.pop() else { return };
+        let [ours, single] = worker.ids.each_ref().map(|id| format!("CLIENT UNBLOCK {id}"));
+        println!("{ours} for {} at node {}", worker.lines[0], worker.twins.node);
+        if self.nodes.all.nodes[worker.twins.node].client().run(&ours).int() == 0 {
+            return self.workers.push(worker);
+        }
+        self.single.client().run(&single);
+        (usize::from(worker.is_muted)..2)
+            .for_each(|_| assert_eq!(worker.twins.ours.reply(), worker.twins.single.reply()));
+    }
+
     /// Holds a key with a script that does not end. Meanwhile a job and a worker arrive and the worker leaves, and all other calls
     /// are answered, INFO too.
     pub(super) fn hold_key(&mut self) {

@@ -166,8 +166,7 @@ impl Core {
         let acl = Acl::new(&values.requirepass);
         let mut rng = fastrand::Rng::new();
         let run_id = (0..40).map(|_| char::from(b"0123456789abcdef"[rng.usize(0..16)])).collect();
-        let databases = values.databases;
-        let slots = values.ha.cluster.enabled.then(OwnedSlots::default);
+        let (databases, slots) = (values.databases, values.ha.cluster.enabled.then(OwnedSlots::default));
         let bin = LazyFreeQueue::new(garbage);
         let keyspace = Keyspace::new(databases, PARTITIONS, rng.u64(..)).tracking_writes(values.ha.enabled);
         if gate.is_some() {
