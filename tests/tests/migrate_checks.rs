@@ -212,13 +212,13 @@ fn a_copy_takes_no_forbidden_call_for_an_empty_answer() {
         &[],
         &["SET k v", "TS.CREATE series", "FT.CREATE i SCHEMA t TEXT", "ACL SETUSER default -ts.info -bless"],
     );
+    let new = server_with(&[], &["ACL SETUSER default -ft.dropindex"]);
+    assert_fails(copy_during(&old, &new, || old.client().run_all(&["FT.DROPINDEX i"])), "NOPERM");
     let output = migrate("--copy", &url(&old), &url(&server_with(&[], &[]))).unwrap();
     assert!(
         output.contains("blessings are not copied") && output.contains("rules of 'series' are not copied"),
         "{output}"
     );
-    let new = server_with(&[], &["ACL SETUSER default -ft.dropindex"]);
-    assert_fails(copy_during(&old, &new, || old.client().run_all(&["FT.DROPINDEX i"])), "NOPERM");
 }
 
 #[test]
