@@ -349,6 +349,8 @@ impl ServerMigration {
         // A pause and an offset count only at the primary, which may have changed since the copy began.
         let watched = SentinelPrimary::connect(&mut self.from)?;
         self.catch_up()?;
+        // After a snapshot, Redis can hold its stream back for a second. Clients need not wait for that.
+        self.arrived()?;
         let primary = self.from.require_primary()?;
         let began = Instant::now();
         let is_fenced = self.stage == CutoverStage::LastStep;
