@@ -153,12 +153,13 @@ impl Contacts {
         };
     }
 
-    /// True if this node alone has not reached the client port of another for so long that the others would have noticed it too.
+    /// True if this node has not reached the client port of another for so long that the others would have noticed it too, and most
+    /// of them have not.
     pub(crate) fn fails_to_dial(&self, (me, node): (NodeId, NodeId), timing: &Timing) -> bool {
-        let mut others = self.missed.iter().filter(|(from, _)| ![me, node].contains(from));
+        let others = || self.missed.iter().filter(|(from, _)| ![me, node].contains(from));
         self.faulty.get(&node).is_some_and(|contact| contact.fault == Some(ContactFault::PortBlocked))
             && self.pairs.get(&node).is_some_and(|pair| pair.outgoing >= Some(timing.handover))
-            && others.all(|(_, (missed, _))| !missed.contains(&node))
+            && 2 * others().filter(|(_, (missed, _))| missed.contains(&node)).count() < others().count()
     }
 
     /// Drops the timers of nodes that are no members any more.
@@ -267,6 +268,23 @@ mod tests {
             }
             pair.sides.iter_mut().for_each(|side| side.report.blocked.clear());
             assert_eq!(pair.run(50, [true; 2], LivenessSource::Heartbeats), [Contact::default(); 2]);
+        }
+    }
+
+    #[test]
+    fn a_port_that_most_others_reach_is_this_nodes_fault() {
+        for (missing, is_own) in [(0, true), (1, true), (2, false)] {
+            let (mut contacts, now, timing) = (Contacts::default(), Time::default(), Timing::default());
+            let (me, node) = (NodeId(0), NodeId(5));
+            contacts.report.blocked.insert(node);
+            for from in 1..5 {
+                let report = if from <= missing { contacts.report.clone() } else { ContactReport::default() };
+                contacts.take_report(now, (NodeId(from), me), &report);
+            }
+            let evidence = ContactEvidence { node, heard: None, source: LivenessSource::Heartbeats };
+            contacts.review(now, &timing, [evidence].into_iter());
+            contacts.pairs.entry(node).or_default().outgoing = Some(timing.handover);
+            assert_eq!(contacts.fails_to_dial((me, node), &timing), is_own);
         }
     }
 
