@@ -8,6 +8,8 @@ use std::time::Duration;
 
 /// A lookup that takes longer is a cause by itself.
 const SLOW_LOOKUP: Duration = Duration::from_secs(1);
+/// The words with which the handshake refuses a node of another history.
+const OTHER_HISTORY: &str = "Raft logs have different histories";
 
 /// This node's measurements and observations while it has no primary.
 #[derive(Debug, Clone, Default)]
@@ -40,6 +42,8 @@ pub(crate) struct OutageFacts {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum OutageCause {
     OutdatedFolders(Vec<String>),
+    /// The address of a node that this one cannot join.
+    OtherHistory(String),
     FullDisk,
     BlockedPrimary(String),
     SlowLookup(String, Duration),
@@ -88,8 +92,12 @@ impl OutageFacts {
         // A lease has to outlast three round trips and two heartbeats.
         let far = self.round_trip.filter(|(_, trip)| *trip * 4 > self.node_timeout);
         let lookup = self.lookup.filter(|(_, took)| !self.hears_enough && *took > SLOW_LOOKUP);
+        let split =
+            self.failures.iter().find(|(_, why)| why.contains(OTHER_HISTORY)).map(|(at, _)| at.clone());
         match (far, lookup) {
             _ if !self.outdated.is_empty() => OutageCause::OutdatedFolders(self.outdated),
+            // Such a node is missed too, but it runs, and may have the only copy.
+            _ if let Some(node) = split => OutageCause::OtherHistory(node),
             _ if self.hears_enough && !self.awaited.is_empty() => OutageCause::Awaited(self.awaited),
             _ if self.lacks_space => OutageCause::FullDisk,
             (Some((node, trip)), _) => OutageCause::Far(node, trip),
@@ -114,6 +122,11 @@ impl fmt::Display for OutageCause {
                 "there is no majority without the nodes that run from an older copy of their folder ({}). Start any node that is \
                  missing, or send CLUSTER FAILOVER TAKEOVER to the one with the newest data",
                 nodes.join(", ")
+            ),
+            OutageCause::OtherHistory(node) => write!(
+                f,
+                "no connection to {node}: the {OTHER_HISTORY}, because a majority has started from older folders. Choose the side \
+                 that stays, and empty the folders of the other"
             ),
             OutageCause::FullDisk => f.write_str("the disk of this node is full. Make room in 'dir'"),
             OutageCause::BlockedPrimary(node) => {
@@ -179,6 +192,18 @@ mod tests {
         assert!(!look(0, true) && !look(60_000, true), "this node has hung");
         assert!(!look(60_100, false));
         assert_eq!((602..).find(|tenth| look(tenth * 100, true)), Some(613));
+    }
+
+    #[test]
+    fn a_node_of_another_history_is_not_taken_for_a_lost_one() {
+        let failures = [("b:2".into(), format!("their {OTHER_HISTORY}"))].into();
+        let facts = OutageFacts {
+            hears_enough: true,
+            awaited: vec!["b:1".into()],
+            failures,
+            ..OutageFacts::default()
+        };
+        assert_eq!(facts.cause(), OutageCause::OtherHistory("b:2".into()));
     }
 
     #[test]
