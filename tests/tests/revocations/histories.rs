@@ -199,8 +199,12 @@ fn a_backup_has_every_password_but_one_whose_grace_runs() {
             node.start();
         }
         world.wait_ready();
-        world.change_password();
-        let (node, target) = (&world.all.nodes[0], TestServer::ours(&[]));
+        // The file changes on one node, and not yet on the primary, which the backup asks.
+        let is_replica = |node: &&TestNode| run(node, "INFO replication").contains("role:slave");
+        let node = world.all.nodes.iter().find(is_replica).unwrap_or(&world.all.nodes[0]);
+        replace_file(node, "password", "second");
+        expect_logins(&world.all.nodes, &["second"], &[]);
+        let target = TestServer::ours(&[]);
         run(node, "ACL SETUSER default >extra");
         expect_logins(&world.all.nodes, &["first", "extra"], &[]);
         for line in [
@@ -212,7 +216,7 @@ fn a_backup_has_every_password_but_one_whose_grace_runs() {
                 tool.args(line.split(' ')).arg("--users").arg(node.dir.join("backup.rdb")).output().unwrap();
             assert!(output.status.success(), "{output:?}");
         }
-        expect_logins(std::slice::from_ref(&target), &[&world.password, "extra"], &["first"]);
+        expect_logins(std::slice::from_ref(&target), &["second", "extra"], &["first"]);
         run(node, "ACL SETUSER replica on >x +replconf");
         assert!(
             log_in(node, "replica x")

@@ -27,7 +27,7 @@ const BAD_BITS: CommandError = CommandError::text(
 /// Entries that ACL LOG answers unless it is told how many.
 const ENTRIES: usize = 10;
 
-/// Runs `REPLCONF saved-user name`, which answers with the rules that ACL SAVE would write. It takes the right to ACL LIST too.
+/// Runs `REPLCONF saved-user name`, which answers with its rules without a password whose grace runs. It takes the right to ACL LIST too.
 pub(super) fn saved_user(call: &mut ServerCall<'_, '_>, name: &[u8]) -> OpResult {
     let list = Args::new(&[b"ACL", b"LIST"]);
     let command = redoubt_commands::table::find(&list)?;
@@ -38,7 +38,7 @@ pub(super) fn saved_user(call: &mut ServerCall<'_, '_>, name: &[u8]) -> OpResult
     {
         return Err(CommandError::text("NOPERM This option needs the right to ACL LIST"));
     }
-    match call.shared.files.users_to_save().get(name) {
+    match call.shared.files.lasting_users(None).get(name) {
         Some(user) => call.reply().bulk(&user.describe()),
         None => call.reply().null(),
     }

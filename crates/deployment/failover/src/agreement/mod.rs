@@ -181,16 +181,22 @@ impl ServerFiles {
         }
     }
 
-    /// Returns the users that a command is to save: those that hold, without a password whose grace runs.
+    /// Returns the users that a command is to save: those that hold, without a password whose grace runs. This node's `requirepass`
+    /// stays, because its files would otherwise contradict each other.
     pub fn users_to_save(&self) -> Users {
+        self.lasting_users(Some(&self.server.values().requirepass))
+    }
+
+    /// Returns the users that hold, without the passwords whose grace runs, other than `kept`.
+    pub fn lasting_users(&self, kept: Option<&str>) -> Users {
         let mut users = Users::clone(&self.server.acl.users());
         let agreed = self.decide(&self.contents.lock()).next;
         let passwords = users.default_user().passwords();
         if passwords.iter().any(|password| !agreed.has_grace(password)) {
-            let requirepass = passwords::digest(&self.server.values().requirepass);
+            let kept = kept.map(passwords::digest);
             passwords
                 .iter()
-                .filter(|former| agreed.has_grace(former) && **former != requirepass)
+                .filter(|former| agreed.has_grace(former) && Some(*former) != kept.as_ref())
                 .for_each(|former| users.change_default(&format!("!{former}")));
         }
         users
