@@ -61,3 +61,20 @@ fn a_call_that_has_crashed_the_primary_is_not_repeated() {
 fn a_call_that_has_hung_the_primary_is_not_repeated() {
     check_calls(false, 1);
 }
+
+#[test]
+fn a_call_behind_one_that_has_hung_for_a_while_is_repeated() {
+    let mut all =
+        TestDeployment::start(3, &[QUICK, ("enable-debug-command", "yes"), ("ha-stall-timeout", "16000")]);
+    let (old, mut client) = (all.wait_ready(), all.other().client());
+    if !can_hold_calls(&all.nodes[old]) {
+        return;
+    }
+    let hold = Hold::next(&all.nodes[old], Stage::Written, "set", || send(&mut client, "SET n 0"));
+    until("the call is named", || all.nodes[old].log().contains("A forwarded call crashes or hangs"));
+    drop(hold);
+    assert_eq!(client.read().unwrap(), ok());
+    let _hold = Hold::next(&all.nodes[old], Stage::Locked, "incr", || send(&mut client, "INCR n"));
+    all.nodes[old].kill();
+    assert_eq!(client.read().unwrap().int(), 1);
+}

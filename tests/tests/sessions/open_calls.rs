@@ -24,12 +24,28 @@ fn the_pipeline_of_a_caching_or_muted_client_is_sent_before_its_first_reply() {
 }
 
 #[test]
+fn a_client_whose_pushes_wait_is_read_no_faster_than_it_is_forwarded() {
+    const CALLS: usize = 20_000;
+    let all = TestDeployment::start(3, &[("client-query-buffer-limit", "4mb")]);
+    let mut client = all.other().client();
+    client.run_all(&["HELLO 3", "CLIENT TRACKING ON BCAST"]);
+    let (mut stream, call) = (client.stream().try_clone().unwrap(), format!("SET k {}", "x".repeat(1000)));
+    std::thread::spawn(move || stream.write_all(&encode_lines(&[&call]).repeat(CALLS)));
+    (0..CALLS).for_each(|_| while client.read().unwrap() != ok() {});
+}
+
+#[test]
 fn a_script_that_does_not_end_is_not_sent_to_the_next_primary() {
     let mut all = TestDeployment::start(3, &[QUICK, ("ha-script-timeout", "1000")]);
-    for (script, is_killed) in [("redis.call('incr', KEYS[1])", false), ("", true)] {
+    // The second has few slices, each of which is long.
+    for (script, is_killed) in [
+        ("redis.call('incr', KEYS[1]) while true do end", false),
+        ("redis.call('incr', KEYS[1]) local s = ('x'):rep(1e6) while true do redis.sha1hex(s) end", false),
+        ("while true do end", true),
+    ] {
         let (old, mut client) = (all.wait_ready(), all.other().client());
         client.run("SET n 0");
-        client.send(&["EVAL", &format!("{script} while true do end"), "1", "n"]).unwrap();
+        client.send(&["EVAL", script, "1", "n"]).unwrap();
         if is_killed {
             // A script that only reads causes no failover by itself.
             assert!(!client.has_data(Duration::from_secs(6)).unwrap());

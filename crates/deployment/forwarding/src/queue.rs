@@ -432,7 +432,17 @@ impl ForwardQueue {
 
     /// True if the oldest request was sent in part.
     pub(crate) fn is_within_request(&self) -> bool {
-        self.is_in_flight() && self.sent_requests().next().is_none()
+        self.is_in_flight() && !self.awaits_reply()
+    }
+
+    /// True if a request was sent to its end.
+    pub(crate) fn awaits_reply(&self) -> bool {
+        self.sent_requests().next().is_some()
+    }
+
+    /// True if a request that may block was sent to its end.
+    pub(crate) fn has_sent_blocking(&self) -> bool {
+        self.sent_requests().any(|entry| entry.traits.blocks)
     }
 
     /// Returns the requests that were sent to their end.

@@ -56,6 +56,8 @@ pub(super) struct Upstreams {
     inquiry: Option<PendingInquiry>,
     /// The session of the last inquiry.
     inquired: Option<ForwardedSessionId>,
+    /// The number of notices of fatal calls that had come before the requests in flight were sent.
+    earlier_notices: u64,
     /// The answer to the inquiry, until the forwarder takes it.
     pub(super) recorded: Option<Option<Vec<u8>>>,
     /// In a cluster: the slot of the keys that requests are about. Otherwise they are for the primary of this node's shard.
@@ -97,6 +99,7 @@ impl Upstreams {
             upstream: None,
             inquiry: None,
             inquired: None,
+            earlier_notices: 0,
             recorded: None,
             slot: None,
             is_home: true,
@@ -139,6 +142,12 @@ impl Upstreams {
                 && self.queue.is_ready()
                 && !self.queue.withholds()
                 && !self.views.has_changed().unwrap_or(false))
+    }
+
+    /// True if requests are in flight to the present primary.
+    #[inline]
+    pub(super) fn awaits_primary(&self) -> bool {
+        self.is_led && self.queue.is_in_flight()
     }
 
     /// True if the pending requests are for this node's shard.
@@ -219,7 +228,7 @@ impl Upstreams {
     /// Keeps the requests in flight from being sent again, if their node has said that one of them has crashed or hung it.
     pub(super) fn check_fatal(&mut self) {
         let session = self.upstream.as_ref().map_or(self.inquired, |upstream| upstream.session.id());
-        if session.is_some_and(|session| self.context.fatal.has(session)) {
+        if session.is_some_and(|session| self.context.fatal.has_since(session, self.earlier_notices)) {
             self.queue.note_fatal();
         }
     }
@@ -399,14 +408,23 @@ impl Upstreams {
         self.changed |= selects;
     }
 
-    /// Makes the present session the last, and ends it behind its requests once it is open. False if there are none, or the other node
+    /// Ends the present session behind a blocking call, once that has been sent. False if nothing is on its way, or the other node
     /// cannot be told.
     pub(super) fn half_close(&self) -> bool {
         let Some(Upstream { session, state, is_last, .. }) = &self.upstream else { return false };
-        let is_sent = !session.is_legacy() && self.queue.is_in_flight();
-        is_sent.then(|| session.half_close());
-        is_last.set(is_sent || state.is_none());
-        is_last.get()
+        let is_sending = !session.is_legacy() && self.queue.is_in_flight();
+        if is_sending && self.queue.has_sent_blocking() {
+            session.half_close();
+        }
+        is_last.set(session.is_half_closed() || state.is_none());
+        is_sending || is_last.get()
+    }
+
+    /// True if a session that `half_close` has ended has answered all its requests. None had to wait, so the rest gets another.
+    #[inline]
+    pub(super) fn is_spent(&self) -> bool {
+        self.upstream.as_ref().is_some_and(|upstream| upstream.session.is_half_closed())
+            && !self.queue.awaits_reply()
     }
 
     /// True if the other node has closed the session for a limit of clients.
@@ -519,6 +537,9 @@ impl Upstreams {
             else {
                 break;
             };
+            if !self.queue.is_in_flight() {
+                self.earlier_notices = self.context.fatal.count();
+            }
             if let Some(calls) = &mut upstream.calls {
                 calls.note_sending(&upstream.session, !self.queue.is_in_flight());
             }

@@ -172,6 +172,7 @@ impl History {
                 16 => self.count_workers(),
                 17 if self.maker.rng.u8(..4) == 0 => self.meet_memory_limit(),
                 18 if self.maker.rng.u8(..4) == 0 => self.send_large_transaction(),
+                19 if self.nodes.shape != Shape::Cluster => self.cause_redirected_push(),
                 _ => self.exchange(None),
             }
         }

@@ -136,6 +136,14 @@ impl Twins {
         self.compare(calls)
     }
 
+    /// Returns its CLIENT ID, and that of its twin.
+    pub(super) fn ids(&mut self) -> [String; 2] {
+        [&mut self.ours, &mut self.single].map(|side| {
+            side.send(&encode(&["CLIENT", "ID"]));
+            String::from_utf8_lossy(&side.reply().unwrap()[1..]).trim().to_owned()
+        })
+    }
+
     /// Sends a call that causes one push to this client, and checks that the push and the reply come in the order of the twin's.
     pub(super) fn compare_order(&mut self, line: &str) {
         let [ours, single] = [&mut self.ours, &mut self.single].map(|side| {

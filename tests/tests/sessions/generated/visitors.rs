@@ -17,10 +17,13 @@ impl History {
         let mut calls = vec![Call::of(&format!("INCR {key}")); self.maker.rng.usize(1..100)];
         let way = self.maker.rng.u8(..3);
         println!("node {}: {} times INCR {key}, and the end of kind {way}", client.node, calls.len());
-        if way < 2 && self.maker.rng.bool() {
+        for _ in 0..if way < 2 { self.maker.rng.u8(..4) } else { 0 } {
+            // None of these has to wait.
             let pop = [format!("RPUSH {key}:last job"), format!("BLPOP {key}:last 0")];
+            let mut more = Vec::from(pop.map(|line| Call::of(&line)));
+            more.extend(self.maker.rng.bool().then(|| calls::sized(&mut self.maker.rng, client.tag, false)));
             let at = self.maker.rng.usize(..calls.len());
-            calls.splice(at..at, pop.iter().map(|line| Call::of(line)));
+            calls.splice(at..at, more);
         }
         // The node answers these itself, so that replies leave while later calls are not forwarded yet.
         for _ in 0..self.maker.rng.u8(..4) {
@@ -55,6 +58,24 @@ impl History {
         client.run(&[Call::of("HELLO 3").by(Rule::Kind)]);
         lines.iter().for_each(|line| client.run_lines(&[&line.replace('#', &name)]));
         client.compare_order(&cause.replace('#', &name));
+    }
+
+    /// Has a client change a key whose invalidation another client has redirected to it.
+    pub(super) fn cause_redirected_push(&mut self) {
+        let (mut target, key) =
+            (self.connect_to_service(), format!("{{a}}{}pushed", self.maker.next_serial()));
+        if self.nodes.is_witness(target.node) {
+            return;
+        }
+        let mut reader = self.connect(Some(target.node));
+        println!("node {}: the invalidation of {key} goes to its writer", target.node);
+        target.run(&[Call::of("HELLO 3").by(Rule::Kind)]);
+        for (side, id) in [&mut reader.ours, &mut reader.single].into_iter().zip(target.ids()) {
+            side.send(&encode(&["CLIENT", "TRACKING", "ON", "REDIRECT", &id]));
+            assert_eq!(side.reply().unwrap(), b"+OK\r\n");
+        }
+        reader.run_lines(&[&format!("GET {key}")]);
+        target.compare_order(&format!("INCR {key}"));
     }
 
     /// Has a client check and set a key, with other calls in between. Nobody else writes, so its transaction must run.

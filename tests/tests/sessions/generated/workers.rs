@@ -43,10 +43,7 @@ impl History {
             )
             .join(" ")
         };
-        let ids = [&mut twins.ours, &mut twins.single].map(|side| {
-            side.send(&encode(&["CLIENT", "ID"]));
-            String::from_utf8_lossy(&side.reply().unwrap()[1..]).trim().to_owned()
-        });
+        let ids = twins.ids();
         Worker { twins, ids, lines: kind.map(line), is_muted: self.maker.rng.u8(..6) == 0 }
     }
 

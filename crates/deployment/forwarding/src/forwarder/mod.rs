@@ -130,12 +130,13 @@ impl Forwarder {
     }
 
     /// True if pushes wait for the replies under way, so that none comes before the reply to the call that has caused it. They do not
-    /// wait for a blocked call, nor in a cluster, where one slow shard would hold up the invalidations of all.
+    /// wait for a blocked call or a former primary, nor in a cluster, where one slow shard would hold up the invalidations of all.
     #[doc(hidden)]
     #[inline]
     pub fn delays_pushes(&self) -> bool {
-        let queue = &self.upstreams.queue;
-        self.context.core.slots.is_none() && queue.is_in_flight() && !queue.is_blocked()
+        self.context.core.slots.is_none()
+            && self.upstreams.awaits_primary()
+            && !self.upstreams.queue.is_blocked()
     }
 
     /// Returns the memory of its buffers, bytes.
@@ -339,6 +340,10 @@ impl Forwarder {
                 return self.handle(UpstreamEvent::Refused, client);
             }
             ReceiveStatus::Broken => return self.leave(client),
+        }
+        if self.upstreams.is_spent() {
+            self.upstreams.queue.refused();
+            self.hang_up(client);
         }
         true
     }

@@ -23,7 +23,7 @@ pub(super) const REPEATS_MAX: u32 = 3;
 impl ForwardQueue {
     /// Notes that a request in flight has crashed or hung the primary.
     pub(crate) fn note_fatal(&mut self) {
-        if self.sent_requests().next().is_some() {
+        if self.awaits_reply() {
             self.fatal.get_or_insert(FATAL);
         }
     }

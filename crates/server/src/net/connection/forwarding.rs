@@ -116,7 +116,7 @@ impl ClientConnection {
         }
         // Before the reply is written: who has it may be unblocked no more.
         self.show_blocked();
-        !self.session.subscriber().listens() || self.read_inbox()
+        self.read_inbox()
     }
 
     /// Routes the new requests and writes them; what does not fit stays for `poll_event`.
@@ -138,9 +138,7 @@ impl ClientConnection {
         let Some(forwarder) = &self.forwarder else { return true };
         let idle = forwarder.is_idle();
         self.requests.encode_inline(&self.limits());
-        // Otherwise a client that never pauses would get no push.
-        let has_pushes = self.client.inbox.is_filled() && forwarder.delays_pushes();
-        if has_pushes || !forwarder.takes_more() || (!idle && self.requests.is_quoted_line()) {
+        if self.is_backlogged() || !forwarder.takes_more() || (!idle && self.requests.is_quoted_line()) {
             return false;
         }
         let as_it_came = self.requests.copy_of_quoted();

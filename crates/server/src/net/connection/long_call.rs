@@ -4,6 +4,7 @@
 use super::{AHEAD_BYTES_MAX, ClientConnection, ClientInput, beginning};
 use crate::host::ClientState;
 use redoubt_engine::client::output::Output;
+use redoubt_engine::core::Core;
 use redoubt_engine::pool::PoolJob;
 use redoubt_engine::session::local::WorkerLocal;
 use redoubt_engine::session::{Flow, Session};
@@ -22,8 +23,8 @@ const LAST_READ: Duration = Duration::from_secs(1);
 /// Shortest time between two tries of a waiter whose partitions something other than a long call holds.
 const RETRY: Duration = Duration::from_millis(1);
 
-/// Most time that one slice counts for the run time of a script. The process may have been suspended during it.
-const SLICE_MAX: Duration = Duration::from_millis(100);
+/// The run time of a script is slept in so many steps, so that a suspension of the process counts as only one.
+const STEPS: u32 = 8;
 
 /// The parts of a connection that are in the pool, and the outcome of the request there.
 struct LentSession {
@@ -46,18 +47,14 @@ impl Drop for LentSession {
     }
 }
 
-/// Returns the job that runs the request until it needs the pool no more, and then sends everything back. `endless` gets word of a
-/// script that has run for so long that a primary may be replaced because of it.
+/// Returns the job that runs the request until it needs the pool no more, and then sends everything back. `begun` gets word when it
+/// is a script that has had its first slice.
 fn job(
     lent: Box<LentSession>,
     back: oneshot::Sender<Box<LentSession>>,
-    endless: oneshot::Sender<()>,
+    begun: oneshot::Sender<()>,
 ) -> PoolJob {
-    let core = lent.session.core();
-    let ha = &core.values().ha;
-    let forced = Duration::from(ha.timing.handover.part(1, 2));
-    let (mut left, mut endless) =
-        (ha.script_timeout.map_or(forced, |limit| limit.min(forced)) * 3 / 4, Some(endless));
+    let (core, mut begun) = (lent.session.core(), Some(begun));
     let mut local = WorkerLocal::new(core.stats.background(), core);
     let mut parts = Some((lent, back));
     Box::new(move || {
@@ -67,6 +64,8 @@ fn job(
         if back.is_closed() && !session.has_begun() && session.abandon_long_call() {
             return false;
         }
+        // Only a script runs in slices.
+        begun.take_if(|_| session.has_begun()).into_iter().for_each(|begun| _ = begun.send(()));
         let (words, began) = (words.iter().map(|word| word.of(input)).collect::<Vec<_>>(), Instant::now());
         *outcome = session.run(&mut local, &words, &[(0, words.len())], output, state);
         if session.long_call().is_none() {
@@ -74,13 +73,23 @@ fn job(
             parts.take().into_iter().for_each(|(lent, back)| drop(back.send(lent)));
         } else if !session.has_begun() {
             std::thread::sleep(RETRY.saturating_sub(began.elapsed()));
-        } else {
-            // Only a script runs in slices.
-            left = left.saturating_sub(began.elapsed().min(SLICE_MAX));
-            endless.take_if(|_| left.is_zero()).into_iter().for_each(|endless| _ = endless.send(()));
         }
         parts.is_some()
     })
+}
+
+/// Returns true once a script has run for so long that a primary may be replaced because of it, and false for another call.
+async fn is_endless(begun: oneshot::Receiver<()>, core: Arc<Core>) -> bool {
+    if begun.await.is_err() {
+        return false;
+    }
+    let values = core.values();
+    let forced = Duration::from(values.ha.timing.handover.part(1, 2));
+    let time = values.ha.script_timeout.map_or(forced, |limit| limit.min(forced)) * 3 / 4;
+    for _ in 0..STEPS {
+        tokio::time::sleep(time / STEPS).await;
+    }
+    true
 }
 
 impl ClientConnection {
@@ -108,9 +117,9 @@ impl ClientConnection {
             is_returned: false,
         });
         self.exchange(&mut lent);
-        let ((back, returned), (endless, is_endless)) = (oneshot::channel(), oneshot::channel());
-        shared.pool.submit(id, job(lent, back, endless));
-        let Some(mut lent) = self.await_session((returned, is_endless), &cancelled, is_last).await else {
+        let ((back, returned), (begun, has_begun)) = (oneshot::channel(), oneshot::channel());
+        shared.pool.submit(id, job(lent, back, begun));
+        let Some(mut lent) = self.await_session((returned, has_begun), &cancelled, is_last).await else {
             cancelled.store(true, Relaxed);
             return false;
         };
@@ -139,7 +148,7 @@ impl ClientConnection {
     /// `is_last`: no request stands behind the call in the input.
     async fn await_session(
         &mut self,
-        (mut returned, is_endless): (oneshot::Receiver<Box<LentSession>>, oneshot::Receiver<()>),
+        (mut returned, has_begun): (oneshot::Receiver<Box<LentSession>>, oneshot::Receiver<()>),
         cancelled: &AtomicBool,
         is_last: bool,
     ) -> Option<Box<LentSession>> {
@@ -150,6 +159,7 @@ impl ClientConnection {
             cancelled.store(true, Relaxed);
             std::future::pending::<()>().await;
         });
+        let is_endless = pin!(is_endless(has_begun, Arc::clone(self.session.core())));
         let mut is_endless =
             Some(is_endless).filter(|_| self.socket.session().is_some_and(|session| !session.is_legacy()));
         poll_fn(|cx| {
@@ -160,9 +170,9 @@ impl ClientConnection {
             if self.client.mailbox.has_kill() {
                 return Poll::Ready(None);
             }
-            if let Some(Poll::Ready(word)) = is_endless.as_mut().map(|word| Pin::new(word).poll(cx))
+            if let Some(Poll::Ready(word)) = is_endless.as_mut().map(|word| word.as_mut().poll(cx))
                 && is_endless.take().is_some()
-                && word.is_ok()
+                && word
             {
                 // The forwarding node must not send this script to the next primary.
                 let mut push = Reply::new(&mut self.replies.output.buffer, true);

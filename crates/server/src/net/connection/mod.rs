@@ -269,9 +269,11 @@ impl ClientConnection {
         has_left && self.forwarder.as_ref().is_some_and(|forwarder| !forwarder.is_idle())
     }
 
-    /// True if so many bytes are unanswered that forwarding pauses.
+    /// True if forwarding pauses, because many bytes are unanswered or pushes wait for those replies.
     fn is_backlogged(&self) -> bool {
-        self.forwarder.as_deref().is_some_and(Forwarder::is_backlogged)
+        self.forwarder.as_deref().is_some_and(|forwarder| {
+            forwarder.is_backlogged() || (self.client.inbox.is_filled() && forwarder.delays_pushes())
+        })
     }
 
     /// True if requests are paused until the client reads some replies. Requests sent before it closed its side always
