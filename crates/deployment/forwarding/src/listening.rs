@@ -396,23 +396,30 @@ async fn receive(
 ) -> io::Result<()> {
     socket.limit_silence(context.ha.view().timing.replace.into())?;
     let (mut scanner, mut delivery, mut permit) = (ReplyScanner::default(), Delivery::default(), None);
+    let mut awaited_turn = None;
     while !context.ha.peers.is_outdated(&socket) {
         let mut taken = 0;
         while let Some(end) = scanner.next(&input).map_err(|_| io::Error::from(io::ErrorKind::InvalidData))? {
             let frame = &input[std::mem::replace(&mut taken, end)..end];
             if kind != NodeNews::Messages || !frame.starts_with(b"*1\r\n") {
+                if let Some(turn) = awaited_turn.take() {
+                    delivery.wake_all();
+                    permit = tokio::time::timeout(max_wait(&context.ha.view()), turn).await.ok();
+                    if permit.is_none() {
+                        // The former primary has not said that its messages have ended.
+                        close_clients(&context.core, kind);
+                    }
+                }
                 deliver(&context.core, kind, frame, &mut delivery);
             } else if frame.ends_with(b"leads\r\n") {
                 enter(SourceStage::Listening);
-                delivery.wake_all();
-                permit = tokio::time::timeout(max_wait(&context.ha.view()), turn.acquire()).await.ok();
-                if permit.is_none() {
-                    // The former primary has not said that its messages have ended.
-                    close_clients(&context.core, kind);
-                }
+                // It joins the queue now, but only a message waits: a replaced primary that wakes up says this too, and takes it back.
+                let mut next = Box::pin(turn.acquire());
+                permit = tokio::time::timeout(Duration::ZERO, &mut next).await.ok();
+                awaited_turn = permit.is_none().then_some(next);
             } else {
                 enter(SourceStage::Standby);
-                drop(permit.take());
+                drop((permit.take(), awaited_turn.take()));
             }
         }
         delivery.wake_all();
