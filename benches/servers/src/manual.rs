@@ -50,7 +50,7 @@ const fn table(
     }
 }
 
-/// Together they take less than 8 minutes on two cores.
+/// Together they take about 9 minutes on two cores.
 const TABLES: [PageTable; 13] = [
     PageTable {
         rows: &["set", "get", "incr", "lpush", "hset", "zadd", "lrange_100", "script_limit"],

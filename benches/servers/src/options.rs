@@ -134,7 +134,7 @@ pub(super) enum BenchPart {
     Search,
     /// Time series, beside Redis with its modules
     TimeSeries,
-    /// The tables of docs/performance.md but that of --deployment, in less than 8 minutes
+    /// The tables of docs/performance.md that name no other options, in about 9 minutes
     Manual,
 }
 
