@@ -326,7 +326,10 @@ fn protect(deployment: &TestDeployment, script: &str) {
 fn lose_majority(deployment: &mut TestDeployment) {
     let (last, others) = deployment.nodes.split_last_mut().expect("it has nodes");
     others.iter_mut().for_each(TestNode::kill);
-    until("the majority is lost", || last.field("ha", "ha_majority") == "0");
+    let mut client = last.client();
+    // Without a password this fails, and is not needed.
+    client.line("AUTH secret");
+    until("the majority is lost", || client.run("INFO ha").text().contains("ha_majority:0"));
 }
 
 /// Without the key that showed that it works.
