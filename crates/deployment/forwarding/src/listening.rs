@@ -413,7 +413,8 @@ async fn receive(
                 deliver(&context.core, kind, frame, &mut delivery);
             } else if frame.ends_with(b"leads\r\n") {
                 enter(SourceStage::Listening);
-                // It joins the queue now, but only a message waits: a replaced primary that wakes up says this too, and takes it back.
+                // Queue for the shard's semaphore now, to keep the order of primaries, but block only at the first message. A replaced
+                // primary that wakes up also sends `leads`, and then `follows` without any message.
                 let mut next = Box::pin(turn.acquire());
                 permit = tokio::time::timeout(Duration::ZERO, &mut next).await.ok();
                 awaited_turn = permit.is_none().then_some(next);
