@@ -153,8 +153,8 @@ impl Contacts {
         };
     }
 
-    /// True if this node has not reached the client port of another for so long that the others would have noticed it too, and most
-    /// of them have not.
+    /// True if this node has not reached the client port of another for so long that the others would have noticed it too, while
+    /// most of them report no fault of that port.
     pub(crate) fn fails_to_dial(&self, (me, node): (NodeId, NodeId), timing: &Timing) -> bool {
         let others = || self.missed.iter().filter(|(from, _)| ![me, node].contains(from));
         self.faulty.get(&node).is_some_and(|contact| contact.fault == Some(ContactFault::PortBlocked))

@@ -23,7 +23,7 @@ const LAST_READ: Duration = Duration::from_secs(1);
 /// Shortest time between two tries of a waiter whose partitions something other than a long call holds.
 const RETRY: Duration = Duration::from_millis(1);
 
-/// The run time of a script is slept in so many steps, so that a suspension of the process counts as only one.
+/// Number of sleeps into which `is_endless` divides its time limit, so that a suspension of the process counts as only one.
 const STEPS: u32 = 8;
 
 /// The parts of a connection that are in the pool, and the outcome of the request there.
@@ -47,8 +47,8 @@ impl Drop for LentSession {
     }
 }
 
-/// Returns the job that runs the request until it needs the pool no more, and then sends everything back. `begun` gets word when it
-/// is a script that has had its first slice.
+/// Returns the job that runs the request until it needs the pool no more, and then sends everything back. It signals `begun` if the
+/// request is a script that has had its first slice.
 fn job(
     lent: Box<LentSession>,
     back: oneshot::Sender<Box<LentSession>>,
