@@ -4,6 +4,7 @@ use super::{ADMIN, UserSource, expect_logins, field, log_in, run};
 use fastrand::Rng;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
+use redoubt_tests::reply::ok;
 use redoubt_tests::wait::until;
 use redoubt_tests::{TestClient, TestServer};
 use std::sync::Barrier;
@@ -77,6 +78,16 @@ impl LoginWorld {
         }
     }
 
+    /// Saves and loads without a pause until the server has the new password, so that the last command overlaps the change.
+    fn save_until_changed(&self, server: &TestNode) {
+        let choices = if self.has_acl_file { &["ACL SAVE", "ACL LOAD"][..] } else { &["CONFIG REWRITE"][..] };
+        let line = choices[self.withdrawn.len() % choices.len()];
+        let (mut admin, mut user) = (log_in(server, "admin x").unwrap(), server.client());
+        until("the new password works", || {
+            (0..100).any(|_| admin.line(line) == ok() && user.call(&["AUTH", &self.password]) == ok())
+        });
+    }
+
     /// Changes the password, on nodes that run or not, and returns when those that run accept the new one.
     fn change_password(&mut self) {
         let new = format!("password{}", self.withdrawn.len());
@@ -90,6 +101,13 @@ impl LoginWorld {
                 [single] => self.save(single),
                 _ => nodes.iter().for_each(|node| drop(run(node, "CONFIG REWRITE"))),
             }
+        }
+        let races = self.rng.u8(..3) > 0;
+        if let [single] = nodes.as_slice()
+            && races
+            && single.is_up()
+        {
+            self.save_until_changed(single);
         }
         for node in nodes.iter().filter(|node| node.is_up()) {
             expect_logins(std::slice::from_ref(node), &[&self.password], &[]);
@@ -126,7 +144,7 @@ impl LoginWorld {
     }
 }
 
-/// Each round changes something and restarts. Saves come before the change, or during the grace of a password.
+/// Each round changes something and restarts. Saves come before the change, at the same time, or during the grace of a password.
 fn live(count: u8, seed: u64) {
     let mut world = LoginWorld::start(count, seed);
     world.wait_ready();

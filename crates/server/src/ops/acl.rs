@@ -38,7 +38,7 @@ pub(super) fn saved_user(call: &mut ServerCall<'_, '_>, name: &[u8]) -> OpResult
     {
         return Err(CommandError::text("NOPERM This option needs the right to ACL LIST"));
     }
-    match call.shared.files.lasting_users(None).get(name) {
+    match call.shared.files.lasting_users().get(name) {
         Some(user) => call.reply().bulk(&user.describe()),
         None => call.reply().null(),
     }
@@ -269,7 +269,7 @@ fn remove_users(call: &mut ServerCall<'_, '_>) -> OpResult {
 }
 
 /// Applies the changes that `plan` makes of the latest users, through Raft in a deployment. Replies with their number if it `counts`, or
-/// else OK. `loaded` has the users of the `aclfile`, if the changes come from there.
+/// else OK. `loaded` has the users of a node's `aclfile`, if the changes come from there.
 fn change(
     call: &mut ServerCall<'_, '_>,
     plan: impl Fn(&Users) -> Result<Vec<UserChange>, CommandError> + Send + 'static,
@@ -281,11 +281,7 @@ fn change(
         let count = shared.change_users(Some(call.session.client().id), |users| {
             plan(users).map(|changes| changes.into_iter().map(|change| change.apply(users)).count())
         })?;
-        loaded.inspect(|listed| shared.files.note_loaded(listed));
-        answer(call, counts.then_some(count));
-        let is_there = shared.acl.users().get(&call.session.client().user.lock()).is_some();
-        let goes_on = is_there && call.session.may_go_on_listening();
-        return Ok(if goes_on { RunStatus::Done } else { RunStatus::Close });
+        return Ok(answer_alone(call, counts.then_some(count)));
     };
     let changes = plan(&shared.acl.users())?;
     if !call.batch.ctx.may_block {
@@ -312,6 +308,13 @@ fn answer(call: &mut ServerCall<'_, '_>, count: Option<usize>) {
     }
 }
 
+/// Answers a change of users on a single server, and closes the client if it has lost its user or one of its channels.
+fn answer_alone(call: &mut ServerCall<'_, '_>, count: Option<usize>) -> RunStatus {
+    answer(call, count);
+    let is_there = call.shared.acl.users().get(&call.session.client().user.lock()).is_some();
+    if is_there && call.session.may_go_on_listening() { RunStatus::Done } else { RunStatus::Close }
+}
+
 fn load(call: &mut ServerCall<'_, '_>) -> OpResult {
     let config = call.shared.config.read().clone();
     if config.acl_file().is_none() {
@@ -319,17 +322,20 @@ fn load(call: &mut ServerCall<'_, '_>) -> OpResult {
     }
     let listed = ListedUsers::read(&config)
         .map_err(|why| CommandError::owned(format!("ERR {why}. The users are unchanged.")))?;
+    if call.shared.ha.is_none() {
+        call.shared.files.load_alone(&listed, call.session.client().id);
+        return Ok(answer_alone(call, None));
+    }
     let plan = call.shared.files.plan_load(&listed);
     change(call, move |users| Ok(plan(users)), false, Some(listed))
 }
 
 fn save(call: &mut ServerCall<'_, '_>) -> OpResult {
     let path = call.shared.config.read().acl_file().ok_or(NO_FILE)?;
-    let users = call.shared.files.users_to_save();
-    redoubt_config::replace_file(&path, &users.write()).map_err(|error| {
+    let write = |users: &Users| redoubt_config::replace_file(&path, &users.write());
+    call.shared.files.save_acl_file(write).map_err(|error| {
         CommandError::owned(format!("ERR the users could not be written to {}: {error}", path.display()))
     })?;
-    call.shared.files.note_acl_file(&Vec::from_iter(users.iter().map(|user| User::clone(user))));
     call.forwarding.removed_users = None;
     Ok(super::config::answer_save(call))
 }

@@ -25,11 +25,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ConfigOp) -> OpResult {
             if let Some(outcome) = call.job_answered() {
                 return outcome;
             }
-            let users = shared.files.users_to_save();
-            shared.config.write().set_users(&users);
-            let config = shared.config.read().clone().without_replaced_password();
-            rewrite(&config)?;
-            shared.files.note_rewritten(&config);
+            shared.files.rewrite_config(rewrite)?;
             return Ok(answer_save(call));
         }
     }

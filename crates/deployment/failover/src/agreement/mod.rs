@@ -137,13 +137,17 @@ impl ServerFiles {
 
     /// Puts into effect what has changed, or is due by now. A node also begins to commit it.
     pub fn reconcile(&self) {
-        match &self.node {
-            Some(node) => {
-                agreed_state::apply(node);
-                agreed_state::reconcile_if_due(node);
-            }
-            None => single::reconcile(&self.server, &mut self.contents.lock()),
-        }
+        self.change(|_| {});
+    }
+
+    /// Changes the contents and puts them into effect. A single server does both under one lock, so that no save comes between.
+    fn change(&self, change: impl FnOnce(&mut FileContents)) {
+        let mut contents = self.contents.lock();
+        change(&mut contents);
+        let Some(node) = &self.node else { return single::reconcile(&self.server, &mut contents) };
+        drop(contents);
+        agreed_state::apply(node);
+        agreed_state::reconcile_if_due(node);
     }
 
     /// Ends a grace that is over on a single server. A node does that with its other periodic checks.
@@ -157,21 +161,16 @@ impl ServerFiles {
 
     /// Takes a new password of the password file, beside which the former one is valid until that Unix time in milliseconds.
     pub fn set_password(&self, password: &str, grace_until_ms: i64) {
-        let mut contents = self.contents.lock();
-        contents.lines.grace_until_ms = Some(grace_until_ms);
-        contents
-            .lines
-            .password_file
-            .get_or_insert_default()
-            .replace([(AgreedItem::requirepass(), FileLine::new(password))].into());
-        drop(contents);
-        self.reconcile();
+        self.change(|contents| {
+            contents.lines.grace_until_ms = Some(grace_until_ms);
+            let file = contents.lines.password_file.get_or_insert_default();
+            file.replace([(AgreedItem::requirepass(), FileLine::new(password))].into());
+        });
     }
 
     /// Takes the present users of the users file.
     pub fn set_users_file(&self, listed: ListedUsers) {
-        self.contents.lock().set_users_file(&self.server.values().dir, listed);
-        self.reconcile();
+        self.change(|contents| contents.set_users_file(&self.server.values().dir, listed));
     }
 
     fn decide(&self, contents: &FileContents) -> Reconciliation {
@@ -181,16 +180,20 @@ impl ServerFiles {
         }
     }
 
-    /// Returns the users that a command is to save: those that hold, without a password whose grace runs. This node's `requirepass`
-    /// stays, because its files would otherwise contradict each other.
-    pub fn users_to_save(&self) -> Users {
-        self.lasting_users(Some(&self.server.values().requirepass))
+    /// Returns the users that hold, without the passwords whose grace runs.
+    pub fn lasting_users(&self) -> Users {
+        self.users_without_graces(&self.contents.lock(), None)
     }
 
-    /// Returns the users that hold, without the passwords whose grace runs, other than `kept`.
-    pub fn lasting_users(&self, kept: Option<&str>) -> Users {
+    /// Returns the users that a command is to save. This node's `requirepass` stays, because its files would otherwise contradict
+    /// each other.
+    fn users_to_save(&self, contents: &FileContents) -> Users {
+        self.users_without_graces(contents, Some(&self.server.values().requirepass))
+    }
+
+    fn users_without_graces(&self, contents: &FileContents, kept: Option<&str>) -> Users {
         let mut users = Users::clone(&self.server.acl.users());
-        let agreed = self.decide(&self.contents.lock()).next;
+        let agreed = self.decide(contents).next;
         let passwords = users.default_user().passwords();
         if passwords.iter().any(|password| !agreed.has_grace(password)) {
             let kept = kept.map(passwords::digest);
@@ -202,13 +205,38 @@ impl ServerFiles {
         users
     }
 
-    /// Records that ACL SAVE has written these users.
-    pub fn note_acl_file(&self, users: &[User]) {
-        self.note_saved(None, Some(ListedUsers::as_shown(users)));
+    /// Runs ACL SAVE, whose file `write` replaces. The contents stay locked from reading the users to recording them: saved lines count
+    /// as the latest, so they would undo an edit that came between.
+    ///
+    /// # Errors
+    /// That of `write`.
+    pub fn save_acl_file<E>(&self, write: impl FnOnce(&Users) -> Result<(), E>) -> Result<(), E> {
+        let mut contents = self.contents.lock();
+        let users = self.users_to_save(&contents);
+        write(&users)?;
+        self.note_acl_file(&mut contents, &Vec::from_iter(users.iter().map(|user| User::clone(user))));
+        Ok(())
     }
 
-    /// Records that CONFIG REWRITE has written this configuration.
-    pub fn note_rewritten(&self, config: &Config) {
+    /// Like `save_acl_file`, for CONFIG REWRITE.
+    ///
+    /// # Errors
+    /// That of `write`.
+    pub fn rewrite_config<E>(&self, write: impl FnOnce(&Config) -> Result<(), E>) -> Result<(), E> {
+        let mut contents = self.contents.lock();
+        let users = self.users_to_save(&contents);
+        self.server.config.write().set_users(&users);
+        let config = self.server.config.read().clone().without_replaced_password();
+        write(&config)?;
+        self.note_rewritten(&mut contents, &config);
+        Ok(())
+    }
+
+    pub(crate) fn note_acl_file(&self, contents: &mut FileContents, users: &[User]) {
+        self.note_saved(contents, None, Some(ListedUsers::as_shown(users)));
+    }
+
+    pub(crate) fn note_rewritten(&self, contents: &mut FileContents, config: &Config) {
         // Lines that still held have stayed as they were written.
         let mut written = Config::new();
         config.file().inspect(|path| drop(written.reader().in_parts().file(path)));
@@ -217,15 +245,15 @@ impl ServerFiles {
             if config.all_channels_by_default() { "allchannels" } else { "resetchannels" },
         );
         self.note_saved(
+            contents,
             Some(config),
             config.acl_file().is_none().then(|| ListedUsers::read(&written).ok()).flatten(),
         );
     }
 
-    fn note_saved(&self, config: Option<&Config>, listed: Option<ListedUsers>) {
-        let mut contents = self.contents.lock();
+    fn note_saved(&self, contents: &mut FileContents, config: Option<&Config>, listed: Option<ListedUsers>) {
         let (agreed, mut lines) =
-            (self.decide(&contents).next, config.map(lines::of_settings).unwrap_or_default());
+            (self.decide(contents).next, config.map(lines::of_settings).unwrap_or_default());
         lines.extend(listed.iter().flat_map(|listed| listed.lines.clone()));
         let is_written = |item: &AgreedItem| if item.is_user() { listed.is_some() } else { config.is_some() };
         let is_overridden =
@@ -237,7 +265,7 @@ impl ServerFiles {
                 records::store(&self.server.values().dir, &contents.lines);
                 node.files.set_due();
             }
-            None => single::reconcile(&self.server, &mut contents),
+            None => single::reconcile(&self.server, contents),
         }
     }
 
@@ -251,6 +279,14 @@ impl ServerFiles {
     pub fn plan_load(&self, listed: &ListedUsers) -> impl Fn(&Users) -> Vec<UserChange> + Send + use<> {
         let mut contents = self.contents.lock().clone();
         contents.set_acl_file(listed);
+        self.plan_for(contents, listed)
+    }
+
+    fn plan_for(
+        &self,
+        contents: FileContents,
+        listed: &ListedUsers,
+    ) -> impl Fn(&Users) -> Vec<UserChange> + Send + use<> {
         let mut wanted = BTreeMap::from_iter(
             self.decide(&contents).by_files.into_iter().filter(|(item, _)| listed.lines.contains_key(item)),
         );
@@ -270,8 +306,19 @@ impl ServerFiles {
 
     /// Records that ACL LOAD has put the `aclfile` with these users into effect.
     pub fn note_loaded(&self, listed: &ListedUsers) {
-        self.contents.lock().set_acl_file(listed);
-        self.reconcile();
+        self.change(|contents| contents.set_acl_file(listed));
+    }
+
+    /// Runs all of ACL LOAD on a single server, for the client with this id. No edit comes between the plan and its changes.
+    pub fn load_alone(&self, listed: &ListedUsers, client: u64) {
+        assert!(self.node.is_none(), "the users of a node change through Raft");
+        self.change(|contents| {
+            contents.set_acl_file(listed);
+            let plan = self.plan_for(contents.clone(), listed);
+            self.server.change_users(Some(client), |users| {
+                plan(users).into_iter().for_each(|change| change.apply(users));
+            });
+        });
     }
 }
 

@@ -58,7 +58,7 @@ impl FollowedFiles {
 }
 
 /// Records that a command has saved all users, so that the lines of deleted ones in the users file are outdated.
-#[deprecated(note = "use `ServerFiles::note_acl_file`")]
+#[deprecated(note = "use `ServerFiles::save_acl_file`")]
 pub fn note_users_saved(core: &Core) {
     let (dir, running) = (&core.values().dir, core.acl.users());
     if let Some(listed) = records::read(&dir.join(USERS_READ)) {
@@ -84,15 +84,15 @@ fn with_files(context: &FailoverContext, act: impl FnOnce(ServerFiles)) {
 }
 
 /// Records that CONFIG REWRITE has written this configuration.
-#[deprecated(note = "use `ServerFiles::note_rewritten`")]
+#[deprecated(note = "use `ServerFiles::rewrite_config`")]
 pub fn note_rewritten(context: &FailoverContext, config: &Config) {
-    with_files(context, |files| files.note_rewritten(config));
+    with_files(context, |files| files.note_rewritten(&mut context.files.contents.lock(), config));
 }
 
 /// Records that a command has written these users to their file, or has loaded them from it.
-#[deprecated(note = "use `ServerFiles::note_acl_file`")]
+#[deprecated(note = "use `ServerFiles::save_acl_file`")]
 pub fn note_acl_file(context: &FailoverContext, users: &[User]) {
-    with_files(context, |files| files.note_acl_file(users));
+    with_files(context, |files| files.note_acl_file(&mut context.files.contents.lock(), users));
 }
 
 /// Commits a new password for those of these settings that the deployment has agreed on. `rotate` gives it to the default user.
