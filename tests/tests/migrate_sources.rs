@@ -68,6 +68,14 @@ fn the_sentinels_of_the_source_promote_no_follower_of_ours() {
     until("the Sentinel has moved the single server", || {
         single.field("replication", "master_port") == replica.port.to_string()
     });
+    // At the end of a failover the Sentinel forgets the priorities, and asks each server again.
+    until("the Sentinel lists only the dead primary as a replica", || {
+        let has_switched = info_field(&mut sentinel.client(), "sentinel", "master0")
+            .contains(&format!(":{},slaves=3", replica.port));
+        has_switched && sentinel.replicas() == 1
+    });
+    let refusal = sentinel.client().line("SENTINEL FAILOVER mymaster");
+    assert!(refusal.is_error() && sentinel.primary() == replica.port, "{refusal}\n{}", sentinel.log());
     migrate("--cutover auto", &from, &single).unwrap();
     assert_eq!(setting(&single, "replica-priority"), "100");
 }

@@ -29,8 +29,13 @@ pub(crate) fn shows_sole_primary(shared: &Shared, client: &Client) -> bool {
 /// instead of choosing another. They also remember it after it has stopped following, so they are known by the name that they give
 /// their connections too.
 pub(crate) fn is_hidden_from_sentinels(shared: &Shared, client: &Client) -> bool {
-    shared.ha.is_some()
-        && (shared.replication.shown_outside().is_some() || client.name.lock().starts_with(b"sentinel-"))
+    shared.ha.is_some() && (shared.replication.shown_outside().is_some() || is_from_sentinel(client))
+}
+
+/// True if a client has the name that Redis's Sentinel gives its connection for commands.
+pub(crate) fn is_from_sentinel(client: &Client) -> bool {
+    let name = client.name.lock();
+    name.starts_with(b"sentinel-") && name.ends_with(b"-cmd")
 }
 
 fn in_deployment(view: &View, is_live: bool, linked: bool) -> ReportedRole {

@@ -237,6 +237,14 @@ pub(super) fn replication(context: &InfoContext<'_>, page: &mut InfoPage) {
     }
     let role = crate::role::reported_role(context.shared);
     if crate::role::is_hidden_from_sentinels(context.shared, context.client) {
+        // A Sentinel reads these fields only after `role:slave`, and takes the last role for the true one. Without them it would
+        // promote the primary of a trial that was given up, and the old servers would copy its outdated data.
+        if role == redoubt_replicator::ReportedRole::Primary && crate::role::is_from_sentinel(context.client)
+        {
+            page.field("role", "slave");
+            page.field("slave_priority", 0);
+            page.field("replica_announced", 0);
+        }
         let mut values = context.values.clone();
         (values.replication.replica_priority, values.replication.replica_announced) = (0, false);
         return redoubt_replicator::print(context.shared, &values, &role, page);
