@@ -184,3 +184,31 @@ fn a_shard_that_restarts_without_its_data_has_the_state() {
     cluster.nodes[2].start();
     check_state(&cluster.nodes[2]);
 }
+
+#[test]
+fn a_deleted_library_does_not_return_with_a_shard_that_had_no_slots() {
+    let cluster = TestDeployment::start_cluster(3, 0, &[("cluster-auto-rebalance", "no")]);
+    let (full, emptied) = (&cluster.nodes[cluster.primary_of(0)], &cluster.nodes[cluster.primary_of(16383)]);
+    let give = |(low, high): (i64, i64), from: &TestNode, to: &TestNode, shards: usize| {
+        let id = to.client().line("CLUSTER MYID").text();
+        let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {low} {high} NODE {id}");
+        until("the move begins", || from.ask(&line) == Some(ok()));
+        until("the slots have moved", || cluster.slot_counts().len() == shards);
+    };
+    for (slots, by_move) in [(cluster.range_of(16383), true), ((0, 0), false)] {
+        for name in ["doomed", "kept"] {
+            cluster.nodes.iter().for_each(|node| load(node, name, "old"));
+        }
+        give(slots, emptied, full, 2);
+        let others = cluster.nodes.iter().filter(|node| node.address() != emptied.address());
+        others.for_each(|node| drop(node.client().run("FUNCTION DELETE doomed")));
+        if by_move {
+            give((0, 0), full, emptied, 3);
+        } else {
+            until("the slot is free", || full.ask("CLUSTER DELSLOTS 0") == Some(ok()));
+            add_slots(emptied, "0 0");
+        }
+        let left = emptied.client().run("FUNCTION LIST").to_string();
+        assert!(left.contains("kept") && !left.contains("doomed"), "{by_move}: {left}");
+    }
+}

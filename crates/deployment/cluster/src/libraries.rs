@@ -35,7 +35,18 @@ fn others_with_slots(view: &View) -> BTreeSet<ShardId> {
     view.topology.slots.iter().map(|range| range.shard).filter(|shard| Some(*shard) != own).collect()
 }
 
-/// Deletes those libraries of a shard without slots that no shard with slots has: FUNCTION DELETE and FLUSH have passed it by.
+/// True if FUNCTION DELETE and FLUSH have passed a shard by, because it has no slots. In a cluster that is managed by hand, an operator
+/// may have prepared such a shard.
+fn may_be_outdated(view: &View, shard: ShardId) -> bool {
+    view.topology.shard_count() > 0 && view.topology.slots.iter().all(|range| range.shard != shard)
+}
+
+fn delete(link: &mut SlotStream, name: &[u8]) -> io::Result<()> {
+    // Another shard may have deleted the library already.
+    link.call_despite("not found", &[b"FUNCTION", b"DELETE", name])
+}
+
+/// Deletes those libraries of a move's target that are outdated: no shard with slots has them.
 ///
 /// # Errors
 /// When a shard does not say which it has.
@@ -44,7 +55,9 @@ pub(super) fn delete_outdated(
     target: ShardId,
     link: &mut SlotStream,
 ) -> io::Result<()> {
-    if context.core.renamed.as_ref().is_some_and(|renames| renames.name_of(b"FUNCTION").is_none()) {
+    if !may_be_outdated(&context.ha.view(), target)
+        || context.core.renamed.as_ref().is_some_and(|renames| renames.name_of(b"FUNCTION").is_none())
+    {
         return Ok(());
     }
     let names_of = |shards: &BTreeSet<ShardId>| match libraries_of(&context.ha, shards)? {
@@ -60,13 +73,11 @@ pub(super) fn delete_outdated(
         return Ok(());
     }
     let others = names_of(&others_with_slots(&context.ha.view()))?;
-    outdated.iter().filter(|name| !others.contains(name)).try_for_each(|name| {
-        // Another source shard may have deleted the library already.
-        link.call_despite("not found", &[b"FUNCTION", b"DELETE", name])
-    })
+    outdated.iter().filter(|name| !others.contains(name)).try_for_each(|name| delete(link, name))
 }
 
-/// Gives this node's shard the libraries of the other shards that it lacks. Without slots it also loses its outdated indexes.
+/// Gives this node's shard the libraries of the other shards that it lacks. Without slots it also loses its outdated ones, and its
+/// outdated indexes.
 fn try_fetch(context: &Arc<ClusterContext>) -> io::Result<()> {
     let view = context.ha.view();
     let Some((own, _)) = view.topology.shard_of(view.me.node) else { return Ok(()) };
@@ -76,11 +87,18 @@ fn try_fetch(context: &Arc<ClusterContext>) -> io::Result<()> {
     if answers == 0 && !others.is_empty() {
         return Err(io::Error::other("no other shard answers FUNCTION DUMP"));
     }
-    if codes.is_empty() {
+    let mut outdated = Vec::new();
+    if answers > 0 && answers == others.len() && may_be_outdated(&view, own) {
+        let names = BTreeSet::from_iter(codes.iter().map(|code| library_name(code)));
+        let present = context.core.loading.functions().all();
+        outdated.extend(present.iter().map(|code| library_name(code)).filter(|name| !names.contains(name)));
+    }
+    if codes.is_empty() && outdated.is_empty() {
         return Ok(());
     }
     let primary = primary_of(&view, own).ok_or_else(|| io::Error::other("this shard has no primary"))?;
     let mut link = SlotStream::connect(&context.ha.peers, &primary)?;
+    outdated.iter().try_for_each(|name| delete(&mut link, name))?;
     codes.iter().try_for_each(|code| load_library(&mut link, code, false))
 }
 

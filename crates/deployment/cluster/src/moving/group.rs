@@ -66,10 +66,7 @@ impl GroupMigration<'_> {
         self.proposal(&self.ha.view().topology)?;
         self.begin(link)?;
         clear_outdated_catalog(self.context, self.route.to.0).map_err(|error| error.to_string())?;
-        // In a cluster that is managed by hand, an operator may have prepared the shard.
-        if !self.target_has_slots() && self.ha.view().topology.shard_count() > 0 {
-            delete_outdated(self.context, self.route.to.0, link).map_err(|error| error.to_string())?;
-        }
+        delete_outdated(self.context, self.route.to.0, link).map_err(|error| error.to_string())?;
         let mut files = TargetFiles::new(self.context, self.route, link.writes());
         let mut copy = SlotCopy::new(self.context, self.task, self.slots)?;
         self.add_indexes(link);
