@@ -119,7 +119,8 @@ pub(super) fn findings(
         Some(settings) => {
             for name in CARRIED {
                 let Some((own, theirs)) = own.get(name).zip(settings.get(name)) else { continue };
-                if own != theirs {
+                // Advice to match the old server must not cost the new one its append-only file.
+                if own != theirs && (name, theirs.as_str()) != ("appendonly", "no") {
                     add(
                         false,
                         format!(
@@ -324,6 +325,12 @@ mod tests {
         let saves =
             found(|profile| profile.settings = Some([("appendonly".to_owned(), "yes".to_owned())].into()));
         assert!(saves.contains("appendonly"), "{saves}");
+    }
+
+    #[test]
+    fn no_note_advises_to_switch_the_append_only_file_off() {
+        let profile = ServerProfile { settings: Some(map(&[("appendonly", "no")])), ..profile() };
+        assert_eq!(super::findings(&profile, &options("--check"), &map(&[("appendonly", "yes")])), []);
     }
 
     #[test]
