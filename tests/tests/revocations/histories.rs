@@ -209,6 +209,29 @@ fn a_save_does_not_keep_the_password_of_the_environment() {
 }
 
 #[test]
+fn a_save_on_a_node_whose_password_file_is_late_keeps_no_former_password() {
+    let mut world = LoginWorld::prepare(3, 1);
+    for node in &mut world.all.nodes {
+        // The grace must still be running at the save.
+        node.environment.push(("REDOUBT_PASSWORD_GRACE_MS", "8000".into()));
+        node.start();
+    }
+    world.wait_ready();
+    let nodes = &world.all.nodes;
+    until("the nodes use format 3", || field(&nodes[0], "ha_control_format").as_deref() == Some("3"));
+    replace_file(&nodes[0], "password", "second");
+    expect_logins(nodes, &["second"], &[]);
+    nodes.iter().for_each(|node| drop(run(node, "ACL SAVE")));
+    replace_file(&nodes[1], "password", "second");
+    expect_logins(nodes, &["second"], &["first"]);
+    // The file of the last node is still late.
+    for node in nodes {
+        run(node, "ACL LOAD");
+        expect_logins(nodes, &["second"], &["first"]);
+    }
+}
+
+#[test]
 fn a_backup_has_every_password_but_one_whose_grace_runs() {
     for count in [1, 3] {
         let mut world = LoginWorld::prepare(count, 0);

@@ -191,6 +191,29 @@ impl Reconciler<'_> {
         self.next.values.insert(AgreedItem::default_user(), passwords::replaced(&rules, &valid));
     }
 
+    /// Returns the rules of a saved default user with the password file's latest password in place of the replaced ones, or `None` for
+    /// other rules. A node saves a replaced password while its own file still has that.
+    fn with_latest_password(&self, rules: &str) -> Option<String> {
+        let (user, setting) = (AgreedItem::default_user(), AgreedItem::requirepass());
+        let line = self.at.files.configuration.lines.get(&user).filter(|line| line.value == rules)?;
+        self.next.version(&user, LineSource::Saved, |id| line.has_id(id))?;
+        self.followed_password(&setting)?;
+        let latest =
+            self.next.known(&setting, LineSource::PasswordFile).max().filter(|line| line.version > 0)?;
+        // A command may have given a former password back.
+        let valid = passwords::of(self.next.values.get(&user)?);
+        let is_replaced = |password: &String| {
+            ![&*latest.id, passwords::NONE].contains(&&**password)
+                && self.was_in_password_file(password)
+                && (!valid.contains(password) || self.next.has_grace(password))
+        };
+        let (replaced, mut kept): (Vec<_>, Vec<_>) = passwords::of(rules).into_iter().partition(is_replaced);
+        if !replaced.is_empty() && !kept.contains(&latest.id) {
+            kept.push(latest.id.clone());
+        }
+        Some(passwords::replaced(rules, &kept))
+    }
+
     /// Returns the users and passwords that the node's lines give, applied in the order of their versions. Among those of version 0
     /// the line of a user counts more than a password, as in Redis, and the configuration more than the users file.
     pub(crate) fn by_files(&self) -> BTreeMap<AgreedItem, String> {
@@ -233,7 +256,7 @@ impl Reconciler<'_> {
                     values.insert(item, value.into());
                 }
             } else if item.is_default_user() {
-                value.clone_into(&mut default);
+                default = self.with_latest_password(value).unwrap_or_else(|| value.into());
             } else if item.is_user() || item.is_setting(MASTERAUTH) || item.is_setting(REQUIREPASS) {
                 let former = values.insert(item.clone(), value.into()).unwrap_or_default();
                 if item.is_setting(REQUIREPASS) && self.follows_requirepass(&default, &[digest(&former)]) {
