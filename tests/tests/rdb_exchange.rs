@@ -2,6 +2,8 @@
 
 use redoubt_persistence::rdb::{KeyInfo, Options, Reader, Record, VERSION_MAX, VERSION_VALKEY, Writer};
 use redoubt_store::EncodingLimits;
+use redoubt_tests::replication::{follow, settle};
+use redoubt_tests::wait::field;
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::fs;
 
@@ -225,6 +227,25 @@ fn payloads_to_and_fro() {
         assert_eq!(after, before);
     }
     assert_eq!(their_client.call(&["DEBUG", "DIGEST"]), digest);
+}
+
+/// Redis skips a replicated RESTORE that it cannot read, and goes on with the same offset.
+#[test]
+fn restored_values_of_any_version_reach_a_replica_of_redis_7() {
+    let options = [("enable-debug-command", "yes"), ("save", ""), ("repl-diskless-sync-delay", "0")];
+    let Some(old) = TestServer::start(ServerKind::Redis7, &options) else { return };
+    let [primary, own] = [(); 2].map(|()| TestServer::ours(&options));
+    [&old, &own].into_iter().for_each(|replica| follow(replica, primary.port));
+    for kind in [ServerKind::Ours, ServerKind::Redis8, ServerKind::Redis88, ServerKind::Valkey9] {
+        let Some(source) = TestServer::start(kind, &options) else { continue };
+        fill(&mut source.client(), ServerKind::Redis7);
+        primary.client().run("FLUSHALL");
+        hand_over(&mut source.client(), &mut primary.client());
+        [&old, &own].into_iter().for_each(|replica| settle(&primary, replica));
+        assert_eq!(field(&old, "stats", "unexpected_error_replies"), "0", "{}", kind.name());
+        assert_eq!(old.client().run("DBSIZE"), primary.client().run("DBSIZE"));
+        assert_eq!(view(&mut own.client()), view(&mut primary.client()), "{}", kind.name());
+    }
 }
 
 /// DUMP answers in the version that `rdb-version` says, so that old servers take it.

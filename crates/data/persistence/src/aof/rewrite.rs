@@ -4,7 +4,6 @@ use crate::part_cursor::{BYTES, ELEMENTS, PartPlace, StreamCursor};
 use crate::rdb::{RestoreCall, dump, dump_without_entries, score_text};
 use redoubt_store::datatype::aof::{CommandWriter, ELEMENTS_MAX, ElementBatch, TEXT_AT_ONCE, head};
 use redoubt_store::packed::PackedValue;
-use redoubt_store::types::stream::ACTIVE_RECORD;
 use redoubt_store::{Hash, List, Set, SortedSet, Stream, StreamId, ValueRef};
 
 /// Appends a SELECT command for `db` to `out`.
@@ -212,13 +211,8 @@ fn write_groups_and_producers(out: &mut Vec<u8>, key: &[u8], stream: &Stream) {
         return;
     }
     // The version that Redis 7.0 reads has no time of a consumer's last success.
-    for group in stream.groups() {
-        for consumer in group.consumers().filter(|consumer| consumer.active_ms != Some(consumer.seen_ms)) {
-            let length = format!("{}:", group.name().len());
-            let record = [ACTIVE_RECORD, length.as_bytes(), group.name(), consumer.name()].concat();
-            let at = StreamId::new(consumer.active_ms.unwrap_or(0) as u64, 0);
-            CommandWriter::new(out, 4).word(b"XACK").word(key).word(&record).id(at);
-        }
+    for (record, at) in stream.active_records() {
+        CommandWriter::new(out, 4).word(b"XACK").word(key).word(&record).id(at);
     }
 }
 

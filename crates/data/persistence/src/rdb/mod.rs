@@ -24,7 +24,7 @@ mod write_value;
 pub(crate) use output::score_text;
 pub use parts::{Block, Part, RawKey, RawValue};
 pub(crate) use payload::dump_without_entries;
-pub use payload::{dump, dump_as, dump_functions, restore, restore_functions};
+pub use payload::{dump, dump_as, dump_functions, in_oldest_version, restore, restore_functions};
 pub use read_file::{KeyRecord, Reader, Record};
 pub use restore_call::{RestoreCall, RestoreExpiry};
 pub use write_file::{KeyInfo, Options, Trailer, Writer, write_select};

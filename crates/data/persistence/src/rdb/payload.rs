@@ -60,6 +60,26 @@ fn written(value: ValueRef<'_>, version: u32) -> Result<Vec<u8>, Error> {
     Ok(framed(output.into_inner()?, version))
 }
 
+/// Returns the payload from which `value` was restored in the version that Redis 7.0 reads. `None` if it has that version already, or
+/// only a later one can hold the value. That version lacks what `Stream::active_records` has.
+pub fn in_oldest_version(payload: &[u8], value: ValueRef<'_>) -> Option<Vec<u8>> {
+    let (body, version) = payload.split_last_chunk::<CHECKSUM_LEN>()?.0.split_last_chunk::<VERSION_LEN>()?;
+    if u32::from(u16::from_le_bytes(*version)) <= VERSION_MIN_WRITTEN {
+        return None;
+    }
+    // All later versions and both dialects write these types in the same way.
+    if *body.first()? <= kind::STREAM_2 {
+        return Some(framed(body.to_vec(), VERSION_MIN_WRITTEN));
+    }
+    let fits = match value {
+        ValueRef::Set(set) => set.next_expiry().is_none(),
+        ValueRef::Hash(hash) => hash.next_expiry().is_none(),
+        ValueRef::Stream(stream) => stream.producers().is_none(),
+        _ => false,
+    };
+    fits.then(|| written(value, VERSION_MIN_WRITTEN).ok())?
+}
+
 /// Serializes the groups and producers of a stream as a stream without entries, in the oldest version that has them.
 pub(crate) fn dump_without_entries(stream: &Stream) -> Result<Vec<u8>, Error> {
     let version = if stream.producers().is_some() { VERSION_PRODUCERS } else { VERSION_MIN_WRITTEN };

@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_persistence::{ErrorKind, rdb};
 use redoubt_resp::Reply;
-use redoubt_store::{Class, Key};
+use redoubt_store::{Class, Key, ValueRef};
 
 /// DUMP key: its value as RESTORE takes it, null without key. <https://redis.io/docs/latest/commands/dump/>
 pub fn dump(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
@@ -95,10 +95,10 @@ pub fn restore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     } else {
         let (before, is_blessed) = (ctx.txn.type_told(&key), ctx.txn.is_blessed(&key));
         ctx.txn.unlink_key(&key);
+        log(ctx, args, value.as_ref(), expire_ms, &options);
         ctx.txn.insert(&key, value, expire_ms);
         ctx.txn.bless(&key, is_blessed);
         ctx.txn.set_access(&key, options.idle_seconds, options.frequency);
-        log(ctx, args, expire_ms, &options);
         ctx.txn.changed(&key, Class::Generic, "restore");
         ctx.txn.overwritten(&key, before);
     }
@@ -114,12 +114,26 @@ fn forget(ctx: &mut Context<'_>, key: &Key<'_>) {
     }
 }
 
-/// Logs the RESTORE call with REPLACE and an absolute expiry time.
-fn log(ctx: &mut Context<'_>, args: &Args<'_>, expire_ms: Option<i64>, options: &RestoreArgs) {
+/// Logs the RESTORE call with REPLACE and an absolute expiry time. Its payload gets the version of a full sync, because Redis 7.0
+/// skips a later one, as a replica and in an append-only file.
+fn log(
+    ctx: &mut Context<'_>,
+    args: &Args<'_>,
+    value: ValueRef<'_>,
+    expire_ms: Option<i64>,
+    options: &RestoreArgs,
+) {
+    let (key, payload) = (args.get(1), args.get(3));
+    let older = if ctx.applies() { None } else { rdb::in_oldest_version(payload, value) };
     let call = rdb::RestoreCall {
         idle_s: options.idle_seconds,
         frequency: options.frequency,
-        ..rdb::RestoreCall::replacing(args.get(1), args.get(3), expire_ms)
+        ..rdb::RestoreCall::replacing(key, older.as_deref().unwrap_or(payload), expire_ms)
     };
     call.with_words(|words| ctx.txn.effect(words));
+    if let (ValueRef::Stream(stream), Some(_)) = (value, older) {
+        for (record, at) in stream.active_records() {
+            ctx.txn.effect(&[b"XACK", key, &record, format!("{}-{}", at.ms, at.seq).as_bytes()]);
+        }
+    }
 }

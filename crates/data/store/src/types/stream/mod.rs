@@ -69,6 +69,20 @@ impl Stream {
         Stream::default()
     }
 
+    /// Returns the group names and ids of the XACK calls that set the times of the consumers' last successes. RDB version 10 lacks
+    /// these times, and its reader takes those of the last attempts.
+    pub fn active_records(&self) -> impl Iterator<Item = (Vec<u8>, StreamId)> {
+        self.groups().flat_map(|group| {
+            group.consumers().filter(|consumer| consumer.active_ms != Some(consumer.seen_ms)).map(
+                |consumer| {
+                    let length = format!("{}:", group.name().len());
+                    let record = [ACTIVE_RECORD, length.as_bytes(), group.name(), consumer.name()].concat();
+                    (record, StreamId::new(consumer.active_ms.unwrap_or(0) as u64, 0))
+                },
+            )
+        })
+    }
+
     /// Number of entries.
     pub fn len(&self) -> u64 {
         self.inner.len
