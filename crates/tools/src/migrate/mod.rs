@@ -21,6 +21,7 @@ pub(crate) mod requirements;
 mod sentinels;
 mod series_rules;
 mod server;
+mod skipped_writes;
 mod steps;
 mod way_back;
 

@@ -8,7 +8,7 @@ use super::plan::CheckedMigration;
 use super::profile::ServerProfile;
 use super::sentinels::SentinelPrimary;
 use super::server::{ENCRYPTS, READ_ONLY, can_follow};
-use super::{Cutover, durability, probes, sentinels, way_back};
+use super::{Cutover, durability, probes, sentinels, skipped_writes, way_back};
 use crate::connection::{InfoFacts, RemoteServer, for_sentinels};
 use redoubt_server::config::Source;
 use std::io::{self, IsTerminal, Write};
@@ -148,6 +148,9 @@ impl ServerMigration {
                 ));
             }
             plan.allow_full_sync()?;
+        }
+        if follows && !is_forced {
+            skipped_writes::refuse_counted(&all.from, &mut all.to)?;
         }
         if all.to.info("ha")?.is("ha_role", "witness") {
             return Err(format!("{} is a witness: name a node that holds data", all.to.address.shown()));
@@ -367,6 +370,10 @@ impl ServerMigration {
             arrived = wait_for_running_writes(&mut self.from).and_then(|()| self.arrived());
             arrived = arrived.and_then(|arrived| {
                 watched.iter().try_for_each(SentinelPrimary::confirm)?;
+                match arrived.then(|| skipped_writes::refuse_any(&mut self.from, &mut self.to)) {
+                    Some(Err(why)) if self.is_forced => println!("{why}."),
+                    outcome => outcome.unwrap_or(Ok(()))?,
+                }
                 Ok(arrived
                     && self.from.primary_id()? == primary
                     && is_takeover(&self.from.setting(MIN_REPLICAS)?))
