@@ -1,7 +1,7 @@
 //! Subscribers and caches get everything, through any node, or lose their connection.
 
 use super::*;
-use redoubt_tests::client::ReadResult;
+use redoubt_tests::client::{ReadResult, encode_lines};
 use std::time::Duration;
 
 fn subscriber(node: &TestNode, channel: &str) -> (i64, TestClient) {
@@ -151,4 +151,27 @@ fn caches_are_invalidated_when_a_slot_leaves_their_node() {
     for cache in &mut caches {
         assert!(cache.read().unwrap().to_string().contains("invalidate"));
     }
+}
+
+#[test]
+fn a_close_for_a_gap_cuts_no_pipeline_that_waits_for_the_next_primary() {
+    // The failover takes longer than the close may.
+    let mut all = TestDeployment::new(3, &[("ha-drain-timeout", "500")]);
+    all.nodes[2].set("ha-witness", "yes");
+    all.nodes.iter_mut().for_each(TestNode::start);
+    until("both copies are in sync", || {
+        all.nodes
+            .iter()
+            .all(|node| node.field("ha", "ha_ready") == "1" && node.field("ha", "ha_in_sync") == "2")
+    });
+    let (primary, mut client) = (all.primary(), all.nodes[2].client());
+    client.hello3();
+    client.send(&["SUBSCRIBE", "news"]).unwrap();
+    assert!(matches!(client.read().unwrap(), TestReply::Push(_)));
+    all.nodes[primary].signal("STOP");
+    client.send_raw(&encode_lines(&["INCR n", "CLIENT SETNAME behind", "INCR n"])).unwrap();
+    all.nodes[primary].kill();
+    let replies =
+        std::iter::from_fn(|| client.read().ok()).filter(|reply| !matches!(reply, TestReply::Push(_)));
+    assert_eq!(Vec::from_iter(replies), [TestReply::Int(1), ok(), TestReply::Int(2)]);
 }

@@ -5,6 +5,7 @@ use crate::net::drain_plan::{DrainInputs, DrainStep, IDLE, RequestProgress, SILE
 use redoubt_clock::unix_ms;
 use redoubt_engine::client::{DrainLimits, flag};
 use std::future::poll_fn;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
@@ -74,6 +75,8 @@ impl ClientConnection {
     /// Serves requests until the moment to close has come. False if the connection has ended before.
     async fn await_closing(&mut self, traffic: &mut LastChange) -> bool {
         let (mut held_since, mut unblocked_at, mut invalidated_at) = (None, None, None);
+        // The longest time for which a forwarded call waits for a primary.
+        let mut spare = 2 * Duration::from(self.state.shared.values().ha.timing.handover);
         while !self.closing {
             let DrainLimits { deadline, give_up } = self.time_limits();
             // Clients repeat a request whose connection closes, but not one that gets an error.
@@ -114,7 +117,11 @@ impl ClientConnection {
                 _ => {}
             }
             self.replies.is_held_back = step != DrainStep::Send;
+            let waits_since = Instant::now();
             let event = timeout(TICK, poll_fn(|cx| self.poll_event(cx))).await;
+            if waits_since < deadline && traffic.at.elapsed() >= SILENCE {
+                spare -= self.postpone_for_primary(waits_since.elapsed().min(spare));
+            }
             // Any new reply may be the last.
             self.replies.is_held_back = true;
             match event {
@@ -132,6 +139,19 @@ impl ClientConnection {
             self.revoke_timeout_reply();
         }
         true
+    }
+
+    /// Moves the limits on by `time` if a forwarded call waits, and returns by how much. A gap in messages often comes with a failover,
+    /// which would otherwise use up the time of the requests behind that call. Only a stop has to end on time.
+    fn postpone_for_primary(&mut self, time: Duration) -> Duration {
+        let waits =
+            self.forwarder.as_ref().is_some_and(|forwarder| !forwarder.is_idle() && !forwarder.is_blocked());
+        let is_stopping = self.state.shared.snapshots.ending.is_final.load(Relaxed);
+        let Some(limits) = self.drain_limits.as_deref_mut().filter(|_| waits && !is_stopping) else {
+            return Duration::ZERO;
+        };
+        (limits.deadline, limits.give_up) = (limits.deadline + time, limits.give_up + time);
+        time
     }
 
     fn request_progress(&mut self) -> RequestProgress {
