@@ -5,6 +5,7 @@ use super::options::references_and_ids;
 use super::{HandlerResult, id};
 use crate::args::Args;
 use crate::context::Context;
+use crate::error::CommandError;
 use redoubt_resp::Reply;
 use redoubt_store::types::stream::References;
 use redoubt_store::{Class, Key, Stream, StreamId};
@@ -27,7 +28,7 @@ pub(crate) fn xdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
         return Ok(());
     };
     // All ids are checked before any is deleted.
-    let ids = args.rest(2).iter().map(|word| id::parse(word, 0)).collect::<Result<Vec<_>, _>>()?;
+    let ids = parse_ids(args.rest(2))?;
     let deleted = ids.into_iter().filter(|id| stream.delete(*id)).count();
     reply.int(deleted as i64);
     tell(ctx, &key, deleted);
@@ -110,17 +111,22 @@ impl StreamDeletions {
     }
 }
 
+fn parse_ids(words: &[&[u8]]) -> Result<Vec<StreamId>, CommandError> {
+    words.iter().map(|word| id::parse(word, 0)).collect()
+}
+
 /// XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]
 pub(crate) fn xdelex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let (references, ids) = references_and_ids(args.cursor(2))?;
     let key = ctx.key(args.get(1));
+    let stream = ctx.stream_mut(&key)?;
+    let (references, ids) = references_and_ids(args.cursor(2))?;
     reply.array(ids.len());
-    let Some(stream) = ctx.stream_mut(&key)? else {
+    let Some(stream) = stream else {
         ids.iter().for_each(|_| reply.int(DeleteOutcome::Missing as i64));
         return Ok(());
     };
     let mut done = StreamDeletions::default();
-    for id in ids {
+    for id in parse_ids(ids)? {
         reply.int(done.delete(stream, id, references) as i64);
     }
     tell(ctx, &key, done.deleted.len());
@@ -130,10 +136,10 @@ pub(crate) fn xdelex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
 
 /// XACKDEL key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]
 pub(crate) fn xackdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let (references, ids) = references_and_ids(args.cursor(3))?;
     let key = ctx.key(args.get(1));
-    reply.array(ids.len());
     let stream = ctx.stream_mut(&key)?;
+    let (references, ids) = references_and_ids(args.cursor(3))?;
+    reply.array(ids.len());
     let group_index = |stream: &Stream| stream.groups().position(|group| group.name() == args.get(2));
     let Some((stream, group_index)) =
         stream.and_then(|stream| group_index(stream).map(|group_index| (stream, group_index)))
@@ -142,7 +148,7 @@ pub(crate) fn xackdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
         return Ok(());
     };
     let (mut done, mut acknowledged) = (StreamDeletions::default(), 0);
-    for id in ids {
+    for id in parse_ids(ids)? {
         let was_pending = stream.group_mut(args.get(2)).is_some_and(|group| group.acknowledge(id));
         if !was_pending {
             if references == References::Delete && !stream.contains(id) {

@@ -4,7 +4,6 @@ use super::id;
 use crate::args::Cursor;
 use crate::context::Context;
 use crate::error::CommandError;
-use redoubt_store::StreamId;
 use redoubt_store::types::stream::{References, Trim, TrimTo};
 
 /// Most entries an approximate trim removes where LIMIT does not say, whatever the size of blocks.
@@ -114,7 +113,10 @@ fn take_references(words: &mut Cursor<'_>) -> Option<References> {
 }
 
 /// Reads `[KEEPREF | DELREF | ACKED] IDS numids id [id ...]`, in any order. Of several lists the last counts, as in Redis.
-pub(super) fn references_and_ids(mut words: Cursor<'_>) -> Result<(References, Vec<StreamId>), CommandError> {
+/// The ids stay words, because Redis parses them only if the stream exists.
+pub(super) fn references_and_ids<'a>(
+    mut words: Cursor<'a>,
+) -> Result<(References, &'a [&'a [u8]]), CommandError> {
     let (mut references, mut ids) = (None, None);
     while !words.is_done() {
         if let Some(found) = take_references(&mut words) {
@@ -125,8 +127,7 @@ pub(super) fn references_and_ids(mut words: Cursor<'_>) -> Result<(References, V
             let count =
                 words.int().ok().and_then(|count| usize::try_from(count).ok()).filter(|count| *count > 0);
             let count = count.ok_or(CommandError::NO_IDS)?;
-            let listed = words.take(count).map_err(|_| CommandError::OTHER_IDS)?;
-            ids = Some(listed.iter().map(|word| id::parse(word, 0)).collect::<Result<Vec<_>, _>>()?);
+            ids = Some(words.take(count).map_err(|_| CommandError::OTHER_IDS)?);
         } else {
             return Err(CommandError::Syntax);
         }
