@@ -75,7 +75,7 @@ def or_exit(call):
         try:
             return call(*args, **options)
         except Exception as error:
-            print(f"Unrecoverable error while acknowledging: {error!r} {error}", flush=True)
+            print(f"Unrecoverable error while acknowledging: {type(error).__name__} {error}", flush=True)
             os._exit(1)
 
     return run

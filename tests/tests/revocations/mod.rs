@@ -394,9 +394,10 @@ fn an_upgrade_undoes_no_command_also_at_its_second_attempt() {
         until("the node is in sync", || field(node, "ha_in_sync").as_deref() == Some("3"));
         run(node, "ACL SETUSER mark");
     };
-    // At its first start the released program commits its file's default user, also over a command that has come meanwhile.
+    // At its first start df047ffd commits its file's default user, also over a command that has come meanwhile. Earlier releases record
+    // nothing then.
     until("each node has recorded its file", || {
-        all.nodes.iter().all(|node| node.dir.join("users-read").exists())
+        released.format < 3 || all.nodes.iter().all(|node| node.dir.join("users-read").exists())
     });
     run(&all.nodes[1], "ACL SETUSER default on resetpass >present ~* &* +@all");
     for attempt in 0..2 {
