@@ -10,6 +10,7 @@ use redoubt_tests::client::encode_lines;
 use redoubt_tests::{TestClient, TestReply};
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
@@ -235,21 +236,45 @@ impl Survivor {
     }
 }
 
+/// Returns the number of rewinds that the node with this log has begun. It logs each before it closes any client.
+fn rewinds_in(log: &Path) -> Result<usize> {
+    Ok(std::fs::read_to_string(log)?.matches("* Rewind from ").count())
+}
+
 /// Runs one client until `stops`, and counts its rounds.
 fn run_client(
-    address: SocketAddr,
+    (address, log): (SocketAddr, &Path),
     (kind, tag): (SurvivorCalls, &str),
     seed: u64,
     (rounds, stops): (&AtomicU64, &AtomicBool),
 ) -> Result<()> {
-    let (client, worker) = (TestClient::connect(address)?, TestClient::connect(address)?);
-    let mut survivor =
-        Survivor { client, worker, name: format!("{seed:x}"), count: 0, rng: Rng::with_seed(seed) };
+    let connect = |rewinds: usize| -> Result<Survivor> {
+        let (client, worker) = (TestClient::connect(address)?, TestClient::connect(address)?);
+        Ok(Survivor {
+            client,
+            worker,
+            name: format!("{seed:x}-{rewinds}"),
+            count: 0,
+            rng: Rng::with_seed(seed),
+        })
+    };
+    let mut rewinds = rewinds_in(log)?;
+    let mut survivor = connect(rewinds)?;
     while !stops.load(SeqCst) {
-        survivor
-            .round(kind, tag)
-            .inspect_err(|_| stops.store(true, SeqCst))
-            .with_context(|| format!("{kind:?} at {address}"))?;
+        match survivor.round(kind, tag) {
+            // A replica that was ahead of the new primary has had a gap in its invalidations.
+            Err(error)
+                if matches!(kind, SurvivorCalls::Cache)
+                    && format!("{error:#}").contains("closed the connection")
+                    && rewinds_in(log).is_ok_and(|now| now > rewinds) =>
+            {
+                rewinds += 1;
+                survivor = connect(rewinds)?;
+            }
+            outcome => outcome
+                .inspect_err(|_| stops.store(true, SeqCst))
+                .with_context(|| format!("{kind:?} at {address}"))?,
+        }
         rounds.fetch_add(1, SeqCst);
     }
     Ok(())
@@ -377,7 +402,7 @@ impl SurvivorsRound {
         {
             for (node, tag) in others.iter().cycle().zip(TAGS) {
                 clients.push((
-                    self.all.nodes[*node].address(),
+                    (self.all.nodes[*node].address(), self.all.nodes[*node].log_file.clone()),
                     (kind, tag),
                     self.rng.u64(..),
                     AtomicU64::new(0),
@@ -387,8 +412,8 @@ impl SurvivorsRound {
         let stops = AtomicBool::new(false);
         std::thread::scope(|scope| {
             let stops = &stops;
-            let threads = Vec::from_iter(clients.iter().map(|(address, calls, seed, rounds)| {
-                scope.spawn(move || run_client(*address, *calls, *seed, (rounds, stops)))
+            let threads = Vec::from_iter(clients.iter().map(|((address, log), calls, seed, rounds)| {
+                scope.spawn(move || run_client((*address, log), *calls, *seed, (rounds, stops)))
             }));
             let progress = |all: &mut E2eDeployment| {
                 let wanted = Vec::from_iter(clients.iter().map(|client| client.3.load(SeqCst) + ROUNDS));
@@ -417,7 +442,7 @@ impl SurvivorsRound {
 /// Runs a round. Says what was done.
 ///
 /// # Errors
-/// When a client gets an error or a wrong reply, or its connection closes.
+/// When a client gets an error or a wrong reply, or its connection closes other than for a rewind.
 pub fn run(plan: &SurvivorsPlan) -> Result<String> {
     let is_cluster = plan.shape == SurvivorShape::Cluster;
     let mut options =
