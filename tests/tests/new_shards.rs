@@ -212,3 +212,35 @@ fn a_deleted_library_does_not_return_with_a_shard_that_had_no_slots() {
         assert!(left.contains("kept") && !left.contains("doomed"), "{by_move}: {left}");
     }
 }
+
+#[test]
+fn a_library_that_is_deleted_shard_by_shard_does_not_return_after_a_failover_or_a_restart() {
+    let mut cluster = TestDeployment::start_cluster(3, 1, &[("appendonly", "yes")]);
+    let (primary, replica) = (cluster.primary_of(0), cluster.replica_of(0));
+    cluster.leaders().iter().for_each(|node| load(&cluster.nodes[*node], "doomed", "old"));
+    cluster.nodes[primary].client().run("FUNCTION DELETE doomed");
+    // A node that has run the deletion, or finds it in its file, refuses the library for a while.
+    for node in [primary, replica] {
+        until("it rewrites", || {
+            cluster.nodes[node].ask("BGREWRITEAOF").is_some_and(|reply| !reply.is_error())
+        });
+        redoubt_tests::wait::until_rewritten(&cluster.nodes[node]);
+    }
+    cluster.nodes[replica].stop();
+    cluster.nodes[replica].start();
+    cluster.wait_cluster();
+    let stays_deleted = |node: &TestNode| {
+        // A fetch would begin with the node's next tick.
+        let uptime = || redoubt_tests::wait::number(node, "server", "uptime_in_seconds");
+        let began = uptime();
+        until("the node has led for a while", || uptime() >= began + 2);
+        assert!(node.client().run("FUNCTION LIST").list().is_empty());
+    };
+    until("the handover begins", || cluster.nodes[replica].ask("CLUSTER FAILOVER") == Some(ok()));
+    until("the replica leads", || cluster.try_primary_of(0) == Some(replica));
+    stays_deleted(&cluster.nodes[replica]);
+    [primary, replica].iter().for_each(|node| cluster.nodes[*node].kill());
+    [primary, replica].iter().for_each(|node| cluster.nodes[*node].start());
+    cluster.wait_cluster();
+    stays_deleted(&cluster.nodes[cluster.primary_of(0)]);
+}

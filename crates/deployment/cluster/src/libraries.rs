@@ -6,7 +6,7 @@ use super::shard_calls::primary_of;
 use crate::ClusterContext;
 use crate::slot_stream::SlotStream;
 use redoubt_engine::scripting::functions::library_name;
-use redoubt_ha::{Epoch, ShardId};
+use redoubt_ha::ShardId;
 use redoubt_node::{Ha, View};
 use redoubt_persistence::rdb;
 use std::collections::BTreeSet;
@@ -138,12 +138,12 @@ impl LibraryFetcher {
             return;
         }
         self.has_served = true;
-        let ha = &context.ha;
-        // Not in a new cluster: a client that loads a library shard by shard would be told that it exists already.
-        let view = ha.view();
-        let may_have_lost_data =
-            view.topology.shard_of(view.me.node).is_some_and(|(_, shard)| shard.epoch > Epoch(1));
-        if may_have_lost_data && context.core.loading.functions().figures().0 == 0 {
+        // Only a recovery loses data. Without a loss, a fetch would undo the work of a client that loads or deletes shard by shard.
+        let (view, loading) = (context.ha.view(), &context.core.loading);
+        let has_recovered =
+            view.topology.shard_of(view.me.node).is_some_and(|(_, shard)| shard.recoveries > 0);
+        let has_current_files = context.core.values().appendonly && loading.progress().total > 0;
+        if has_recovered && !has_current_files && loading.functions().figures().0 == 0 {
             fetch_libraries_later(context);
         }
     }
