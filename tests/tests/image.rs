@@ -53,6 +53,9 @@ fn probes_need_no_shell() {
         assert!(!run(&program, &[question, "-p", &port], "wrong").status.success());
         assert!(!run(&program, &[question, "-p", "1"], "").status.success());
     }
+    // The image's health check has no password if that is only in the settings.
+    assert!(run(&program, &["ping", "-p", &port], "").status.success());
+    assert!(!run(&program, &["health", "-p", &port], "").status.success());
     let lonely = TestServer::ours(&[("replicaof", "127.0.0.1 1")]);
     let port = lonely.port.to_string();
     assert!(run(&program, &["ping", "-p", &port], "").status.success());

@@ -14,7 +14,8 @@ pub(crate) fn ping(node: &NodeOptions) -> Result<String, ToolError> {
         Ok(reply) if text(&reply) == "PONG" => Ok(text(&reply)),
         Ok(reply) => Err(ToolError::Unhealthy(text(&reply))),
         Err(RemoteError::Refused { reply, .. }) => match RefusalKind::of(&reply) {
-            RefusalKind::Loading | RefusalKind::Impaired => Ok(reply),
+            // A wrong password has failed earlier. Without one, the demand for it is the server's answer.
+            RefusalKind::Loading | RefusalKind::Impaired | RefusalKind::Login => Ok(reply),
             _ => Err(ToolError::Unhealthy(reply)),
         },
         Err(error) => Err(error.into()),
