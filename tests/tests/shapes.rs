@@ -63,6 +63,20 @@ fn a_member_that_returns_with_other_databases_stays_out_until_that_is_undone() {
 }
 
 #[test]
+fn nodes_keep_and_name_the_databases_beyond_a_lowered_setting() {
+    let mut all = TestDeployment::start(3, &[("appendonly", "yes")]);
+    all.nodes[all.primary()].client().run_all(&["SELECT 9", "SET k v"]);
+    all.nodes.iter_mut().for_each(TestNode::stop);
+    for node in &mut all.nodes {
+        node.set("databases", "4");
+        node.start();
+    }
+    let primary = &all.nodes[all.wait_ready()];
+    assert!(primary.field("keyspace", "db9").starts_with("keys=1,"));
+    assert!(primary.log().contains("use 10 databases, and 'databases' is 4"), "{}", primary.log_tail(30));
+}
+
+#[test]
 fn a_node_without_cluster_mode_stays_out_of_a_released_cluster() {
     let Some(released) = needs::earlier_release() else { return };
     let mut cluster = TestDeployment::new_cluster((2, 0), 1, &[]);

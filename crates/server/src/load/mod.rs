@@ -54,6 +54,12 @@ pub(crate) fn at_start(shared: &Arc<Replicated>, is_member: bool) -> Result<(), 
         }
         Err(error) => return Err(error),
     }
+    let (loaded, set) = (shared.keyspace.databases(), values.databases);
+    if loaded > set {
+        tracing::warn!(
+            "The files of this node use {loaded} databases, and 'databases' is {set}. It keeps all of them, so that no key is lost"
+        );
+    }
     shared.loading.end();
     redoubt_engine::data::memory::flush_thread_cache();
     shared.memory.recalibrate();
