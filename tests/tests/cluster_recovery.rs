@@ -182,6 +182,7 @@ fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
     assert_eq!(three.nodes[last].client().line(take_over), ok());
     assert_eq!(three.nodes[last].client().line("GET a").text(), "1");
     assert_eq!(three.nodes[last].client().line("SET a 2"), ok());
+    assert!(!three.nodes[last].log().contains("announces no address"));
     // The machines come back without their disks.
     for node in lost {
         std::fs::remove_file(three.nodes[node].dir.join("raft.redb")).unwrap();

@@ -4,6 +4,7 @@
 use crate::FailoverContext;
 use crate::copies::commit::SharedCommit;
 use crate::network::peers::HaRaftGroup;
+use redoubt_config::host_and_port;
 use redoubt_engine::core::Core;
 use redoubt_engine::core::vital::VitalThread;
 use redoubt_ha::node::{DataOrder, DataReport};
@@ -25,8 +26,8 @@ pub(crate) struct OrderTask {
     pub(crate) order: DataOrder,
     /// The deployment.
     pub(crate) deployment: u128,
-    /// Address of the primary to follow.
-    pub(crate) address: Option<(String, u16)>,
+    /// The announced address of the primary to follow, if that is still a member.
+    pub(crate) address: Option<String>,
 }
 
 /// Reports from replication streams and data threads that the driver has yet to read.
@@ -217,7 +218,9 @@ fn carry_out(context: &Arc<FailoverContext>, task: OrderTask) {
         }
         DataOrder::Follow { me, shard, epoch, primary } => {
             context.ha.peers.logins().follow(primary.node);
-            let Some((host, port)) = address else {
+            // The shard gets another primary, as after a takeover.
+            let Some(address) = address else { return };
+            let Some((host, port)) = host_and_port(&address) else {
                 return tracing::error!(
                     "The primary announces no address for replication: see its replica-announce-ip"
                 );

@@ -746,7 +746,7 @@ impl HaDriver {
             DataOrder::Follow { primary, .. } => self.node.topology().members.get(&primary.node),
             _ => None,
         };
-        let address = address.and_then(|member| host_and_port(&member.announcement.clients));
+        let address = address.map(|member| member.announcement.clients.clone());
         let deployment = self.group.cluster().unwrap_or_default();
         self.orders.give(OrderTask { number, order, deployment, address });
     }
