@@ -196,11 +196,13 @@ fn of_standby(status: &ServerInfo) -> Option<String> {
         .map(|name| status.get(name))
         .into_iter()
         .find(|why| !why.is_empty());
+    // The lag counts from the node's start until it has reached an offset of the source.
+    let or_more = if status.get("ha_follow_lag_known") == "0" { " or more" } else { "" };
     if let Some(why) = error {
-        return Some(format!("This standby may lack the last {lag} s of {source}: {why}."));
+        return Some(format!("This standby may lack the last {lag} s{or_more} of {source}: {why}."));
     }
     if lag >= STANDBY_LAG_MAX {
-        return Some(format!("This standby is {lag} s behind {source}."));
+        return Some(format!("This standby is {lag} s{or_more} behind {source}."));
     }
     (status.get("ha_follow_default_user_differs") == "1").then(|| format!("The default user has other passwords or rules than at {source}, so its clients may be refused after a switch."))
 }
@@ -297,7 +299,8 @@ fn no_majority(members: &[NodeStatus]) -> String {
     match down.len() {
         0 => "No majority: this node waits for the others. Writes are refused.".into(),
         count => format!(
-            "No majority: {count} of {} nodes cannot be reached from here ({}). Writes are refused until they are back.",
+            "No majority: {count} of {} nodes cannot be reached from here ({}). Writes are refused until they are back. \
+             If they are lost, see Recovery in the manual.",
             members.len(),
             addresses(&down)
         ),
@@ -421,6 +424,16 @@ mod tests {
         let late = ("b", "0", false, false, false);
         assert_eq!(worst(&status("1", &[a, late])).1, "b does not have all data yet.");
         assert_eq!(worst(&ServerInfo::default()), (HealthLevel::Good, "All is well.".into()));
+    }
+
+    #[test]
+    fn the_lag_of_a_standby_is_a_lower_bound_until_it_has_caught_up_once() {
+        let said = |known| {
+            let fields = format!("ha_follows:east:1\nha_follow_lag_seconds:12\nha_follow_lag_known:{known}");
+            of_standby(&ServerInfo::parse(&fields)).unwrap()
+        };
+        assert_eq!(said(1), "This standby is 12 s behind east:1.");
+        assert_eq!(said(0), "This standby is 12 s or more behind east:1.");
     }
 
     #[test]
