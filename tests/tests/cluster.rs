@@ -333,6 +333,17 @@ fn hosts(client: &mut TestClient, names: &[(String, String)], ip: &str, port: &s
 }
 
 #[test]
+fn clients_get_a_changed_announced_port_without_a_restart() {
+    let cluster = TestDeployment::start_cluster(3, 0, &[]);
+    let (node, other) = (&cluster.nodes[0], &cluster.nodes[1]);
+    // It belongs to this test, in case a node dials it.
+    let port = other.sentinel_address().port();
+    node.client().run(&format!("CONFIG SET cluster-announce-port {port}"));
+    let announced = format!("{}:{port}@", node.ip);
+    until("the others name it", || other.client().run("CLUSTER NODES").text().contains(&announced));
+}
+
+#[test]
 fn it_tells_host_names_as_a_redis_cluster_does() {
     let Some(reference) = ReferenceCluster::start(3) else { return };
     let cluster = TestDeployment::start_cluster(3, 0, &[]);
