@@ -123,6 +123,9 @@ fn log(
     expire_ms: Option<i64>,
     options: &RestoreArgs,
 ) {
+    if !ctx.txn.effects.is_enabled() {
+        return;
+    }
     let (key, payload) = (args.get(1), args.get(3));
     let older = if ctx.applies() { None } else { rdb::in_oldest_version(payload, value) };
     let call = rdb::RestoreCall {
