@@ -195,10 +195,12 @@ impl DeploymentSetup {
                 .and_then(|limit| limit.parse().ok())
                 .map_or(Ok(()), |limit| refuse_evictions(target, limit))?;
             let pairs = settings.iter().flat_map(|(name, value)| [&**name, &**value]);
-            if !settings.is_empty() {
+            if settings.is_empty() {
+                eprintln!("0 settings restored");
+            } else {
                 server.order(&Vec::from_iter(["CONFIG", "SET"].into_iter().chain(pairs)))?;
+                eprintln!("{} settings restored: {}", settings.len(), names(settings.keys()));
             }
-            eprintln!("{} settings restored: {}", settings.len(), names(settings.keys()));
         }
         let Some(users) = &self.users else { return Ok(()) };
         // The own user comes last, because its new rules may forbid further changes.

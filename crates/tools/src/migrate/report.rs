@@ -51,7 +51,7 @@ impl Display for MigrationFinding {
 pub(super) fn summary(address: &str, profile: &ServerProfile) -> String {
     let field = |name: &str| profile.info.field(name).unwrap_or("?");
     let name = profile.info.field("server_name").unwrap_or("redis");
-    let version = profile.info.field("valkey_version").unwrap_or(field("redis_version"));
+    let version = profile.info.field(&format!("{name}_version")).unwrap_or(field("redis_version"));
     let keys = profile.info.keys();
     let count = profile.info.databases().count();
     format!(
@@ -284,6 +284,16 @@ mod tests {
         assert_eq!(findings(&profile()), []);
         let summary = summary("old:6379", &profile());
         assert!(summary.starts_with("old:6379: redis 7.2.4, master\n15 keys in 2 databases, "), "{summary}");
+    }
+
+    #[test]
+    fn a_server_is_named_with_its_own_version() {
+        for name in ["valkey", "redoubt"] {
+            let mut profile = profile();
+            report(&mut profile, "server_name", name);
+            report(&mut profile, &format!("{name}_version"), "9.1.0");
+            assert!(summary("old:1", &profile).starts_with(&format!("old:1: {name} 9.1.0, ")));
+        }
     }
 
     #[test]
