@@ -81,7 +81,7 @@ pub(crate) fn run(mut jobs: Vec<TestJob>, policy: NeedsPolicy, until: Option<Ins
     let threads = number("RUST_TEST_THREADS").map(|count| count as usize);
     let time = TIME_LIMIT.saturating_mul(number("REDOUBT_EFFORT").unwrap_or(1));
     let has_rest = jobs.iter().any(|job| job.tier == TestTier::Rest);
-    let (servers, further) = threads.map_or((2 * cores, cores), |count| (count, 0));
+    let (servers, further) = threads.map_or((2 * cores, 2 * cores), |count| (count, 0));
     let mut limits = RunLimits { servers, further, computing: cores, lowers_priority: has_rest, time, until };
     let output = target_dir().join(format!("tmp/output-{}", std::process::id()));
     let (mut report, mut tried) = (TestReport::default(), BTreeSet::new());
