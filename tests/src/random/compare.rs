@@ -98,12 +98,29 @@ pub fn difference(
     // Redis counts no change when XDELEX only removes the references to an entry that is gone.
     let is_uncounted = |call: &CallWords| call[0] == b"XDELEX" && call.iter().any(|word| word == b"DELREF");
     let counts_less = right_dirty < left_dirty && calls.iter().any(is_uncounted);
-    if left_dirty != right_dirty && !counts_calls && !forwards && !counts_less {
+    let may_count = left_dirty..=left_dirty + stores_over_expired_keys(calls);
+    if !may_count.contains(&right_dirty) && !counts_calls && !forwards && !counts_less {
         let differs = format!("# ours counts {left_dirty} changes, the reference {right_dirty}\n");
         return Ok(Some(text + &differs));
     }
     let (left, right) = (state::read(ours)?, state::read(reference)?);
     Ok(state::difference(&left, &right).map(|difference| format!("{text}# final state: {difference}\n")))
+}
+
+/// Counts the calls that store a result and name a key which an earlier SET has made with a past expiry. If the result is empty, Redis
+/// counts the removal of that key as a change, unless its expiry cycle has come first.
+fn stores_over_expired_keys(calls: &[CallWords]) -> i64 {
+    let (mut expired, mut count) = (Vec::new(), 0);
+    for call in calls {
+        let is_past = |pair: &[Vec<u8>]| matches!(&pair[0][..], b"EXAT" | b"PXAT") && pair[1] == b"1";
+        let stores = |word: &Vec<u8>| word == b"BITOP" || word.ends_with(b"STORE") || word == b"STOREDIST";
+        if call[0] == b"SET" && call.windows(2).any(is_past) {
+            expired.push(&call[1]);
+        } else if call.iter().any(stores) && call.iter().any(|word| expired.contains(&word)) {
+            count += 1;
+        }
+    }
+    count
 }
 
 /// Empties all databases and sends all calls at once; one reply for each, and the number of changes the server counted.

@@ -105,7 +105,7 @@ const SOAK_ONLY: &[&str] = &[
 ];
 
 /// Tests that have failed with another seed than the suite's, each with that seed. The suite runs them too.
-const FAILED_SEEDS: &[(&str, u32)] = &[];
+const FAILED_SEEDS: &[(&str, u32)] = &[("tests/servers differential::mixed", 821_218_501)];
 
 /// True if the soak runs the test of this full name.
 pub(super) fn is_listed(name: &str) -> bool {
