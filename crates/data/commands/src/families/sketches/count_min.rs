@@ -12,6 +12,7 @@ use redoubt_store::sketches::count_min::MergeError;
 const NO_KEY: CommandError = CommandError::text("CMS: key does not exist");
 const TOO_LARGE: CommandError = CommandError::text("CMS: Insufficient memory to create the key");
 const WRONG_SIZE: CommandError = CommandError::text("CMS: width/depth is not equal");
+const MERGE_OVERFLOW: CommandError = CommandError::text("CMS: MERGE overflow");
 
 fn create(
     ctx: &mut Context<'_>,
@@ -101,6 +102,14 @@ pub fn info(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
     Ok(())
 }
 
+/// True if the weighted sum of the sketches' counts is not negative, and each step to it fits into a signed 64-bit integer.
+fn total_fits(parts: &[(&CountMin, i64)]) -> bool {
+    let add = |total: i64, (sketch, weight): &(&CountMin, i64)| {
+        total.checked_add(i64::try_from(i128::from(sketch.count()) * i128::from(*weight)).ok()?)
+    };
+    parts.iter().try_fold(0, add).is_some_and(|total| total >= 0)
+}
+
 /// CMS.MERGE destination numkeys source [source ...] [WEIGHTS weight [weight ...]].
 /// <https://redis.io/docs/latest/commands/cms.merge/>
 pub fn merge(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
@@ -138,9 +147,13 @@ pub fn merge(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
         let sketch = view::<CountMin>(ctx, source)?.ok_or(NO_KEY)?;
         parts.push((sketch, weights.get(at).copied().unwrap_or(1)));
     }
+    // Files and primaries of earlier versions have merges whose total wraps.
+    if !ctx.applies() && !total_fits(&parts) {
+        return Err(MERGE_OVERFLOW);
+    }
     let sum = CountMin::sum(&parts).map_err(|error| match error {
         MergeError::Shape => WRONG_SIZE,
-        MergeError::Overflow => CommandError::text("CMS: MERGE overflow"),
+        MergeError::Overflow => MERGE_OVERFLOW,
     })?;
     *change(ctx, &key)?.ok_or(NO_KEY)? = sum;
     ctx.txn.modified(&key);
