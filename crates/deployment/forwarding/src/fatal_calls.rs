@@ -63,11 +63,11 @@ impl ForwardingContext {
 /// Names a client's session to all nodes, if it is a forwarded one. Blocks until the others have answered or count as silent.
 fn report(context: &ForwardingContext, client: u64) {
     let Some(session) = context.served.session_of(client) else { return };
-    tracing::warn!("A forwarded call crashes or hangs this node, and will not be sent to the next primary");
     // A lane of this node's own client is a session too.
     context.fatal.add(session, &context.ha.view());
     let (link, number) = (session.link.to_string(), session.number.to_string());
     context.ha.ask_others(NodeCommand::Client, &[b"FATAL", link.as_bytes(), number.as_bytes()]);
+    tracing::warn!("A forwarded call crashes or hangs this node, and will not be sent to the next primary");
 }
 
 /// Reports the calls that crash or hang this node. Never returns.
