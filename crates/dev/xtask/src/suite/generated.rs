@@ -105,7 +105,11 @@ const SOAK_ONLY: &[&str] = &[
 ];
 
 /// Tests that have failed with another seed than the suite's, each with that seed. The suite runs them too.
-const FAILED_SEEDS: &[(&str, u32)] = &[("tests/servers differential::mixed", 821_218_501)];
+const FAILED_SEEDS: &[(&str, u32)] = &[
+    ("tests/servers differential::mixed", 821_218_501),
+    ("tests/servers differential::references", 196_789_776),
+    ("tests/servers differential::stream", 196_789_781),
+];
 
 /// True if the soak runs the test of this full name.
 pub(super) fn is_listed(name: &str) -> bool {

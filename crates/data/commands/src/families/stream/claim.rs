@@ -184,7 +184,7 @@ pub(crate) fn xclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     let is_release = options.time_ms.is_some_and(|time| Group::means_released(args.get(3), time));
     let consumer = if is_release { None } else { consumer(ctx, args, &key)? };
     let open = reply.open();
-    let mut claimed = 0;
+    let (mut claimed, counted) = (0, ctx.txn.counters.dirty);
     for id in ids {
         let stream = stream_of(ctx, &key)?;
         let outcome = claim(stream, args.get(2), id, consumer, &options, (idle_min_ms, now_ms));
@@ -196,7 +196,8 @@ pub(crate) fn xclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     }
     reply.close_array(open, claimed);
     if moved {
-        ctx.txn.counters.dirty += 1;
+        // As in Redis, the new position is a change of its own only if there is no other.
+        ctx.txn.counters.dirty += u64::from(ctx.txn.counters.dirty == counted);
         log_position(ctx, &key, args.get(2));
     }
     Ok(())

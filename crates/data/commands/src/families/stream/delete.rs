@@ -151,9 +151,6 @@ pub(crate) fn xackdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
     for id in parse_ids(ids)? {
         let was_pending = stream.group_mut(args.get(2)).is_some_and(|group| group.acknowledge(id));
         if !was_pending {
-            if references == References::Delete && !stream.contains(id) {
-                done.forget(stream, id);
-            }
             reply.int(DeleteOutcome::Missing as i64);
             continue;
         }
