@@ -336,7 +336,7 @@ fn hosts(client: &mut TestClient, names: &[(String, String)], ip: &str, port: &s
 fn clients_get_a_changed_announced_port_without_a_restart() {
     let cluster = TestDeployment::start_cluster(3, 0, &[]);
     let (node, other) = (&cluster.nodes[0], &cluster.nodes[1]);
-    // It belongs to this test, in case a node dials it.
+    // Other nodes may connect to the announced port, so it is one that this test has reserved: a Sentinel port.
     let port = other.sentinel_address().port();
     node.client().run(&format!("CONFIG SET cluster-announce-port {port}"));
     let announced = format!("{}:{port}@", node.ip);

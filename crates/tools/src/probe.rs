@@ -14,7 +14,7 @@ pub(crate) fn ping(node: &NodeOptions) -> Result<String, ToolError> {
         Ok(reply) if text(&reply) == "PONG" => Ok(text(&reply)),
         Ok(reply) => Err(ToolError::Unhealthy(text(&reply))),
         Err(RemoteError::Refused { reply, .. }) => match RefusalKind::of(&reply) {
-            // A wrong password has failed earlier. Without one, the demand for it is the server's answer.
+            // NOAUTH shows that the server is alive. A wrong password has already failed in `connect`.
             RefusalKind::Loading | RefusalKind::Impaired | RefusalKind::Login => Ok(reply),
             _ => Err(ToolError::Unhealthy(reply)),
         },

@@ -138,7 +138,7 @@ impl LibraryFetcher {
             return;
         }
         self.has_served = true;
-        // Only a recovery loses data. Without a loss, a fetch would undo the work of a client that loads or deletes shard by shard.
+        // Fetches only after a recovery without an append-only file. Otherwise it would undo a FUNCTION DELETE that goes shard by shard.
         let (view, loading) = (context.ha.view(), &context.core.loading);
         let has_recovered =
             view.topology.shard_of(view.me.node).is_some_and(|(_, shard)| shard.recoveries > 0);

@@ -218,7 +218,7 @@ fn carry_out(context: &Arc<FailoverContext>, task: OrderTask) {
         }
         DataOrder::Follow { me, shard, epoch, primary } => {
             context.ha.peers.logins().follow(primary.node);
-            // The shard gets another primary, as after a takeover.
+            // A primary that is no member any more, as after a takeover, has no address and will be replaced.
             let Some(address) = address else { return };
             let Some((host, port)) = host_and_port(&address) else {
                 return tracing::error!(
