@@ -85,22 +85,40 @@ pub struct EarlierRelease {
     pub program: PathBuf,
     /// The latest control format that it reads.
     pub format: u8,
+    /// Its row in `RELEASES`.
+    row: usize,
 }
 
-/// The variables that name the releases from which a rolling upgrade works, each with its control format. The latest comes first.
-const RELEASES: [(&str, u8); 3] =
-    [("REDOUBT_RELEASED", 3), ("REDOUBT_RELEASED_FORMAT_2", 2), ("REDOUBT_RELEASED_FORMAT_1", 1)];
+impl EarlierRelease {
+    /// True if this is the release of that commit, or an earlier one.
+    pub fn is_up_to(&self, commit: &str) -> bool {
+        self.row >= row_of_release(commit)
+    }
+}
+
+/// The releases from which a rolling upgrade works: the commit, the variable that names its server, and its control format. The latest
+/// comes first.
+const RELEASES: [(&str, &str, u8); 4] = [
+    ("f2bb01f8", "REDOUBT_RELEASED", 3),
+    ("df047ffd", "REDOUBT_RELEASED_FORMAT_3", 3),
+    ("bfea3006", "REDOUBT_RELEASED_FORMAT_2", 2),
+    ("ac13d391", "REDOUBT_RELEASED_FORMAT_1", 1),
+];
+
+fn row_of_release(commit: &str) -> usize {
+    RELEASES.iter().position(|(own, ..)| *own == commit).expect("a test names the commit of a release")
+}
 
 /// Requires a release from which a rolling upgrade works. The suite takes the latest, and the soak each in turn.
 pub fn earlier_release() -> Option<EarlierRelease> {
-    release_up_to_format(u8::MAX)
+    release_up_to(RELEASES[0].0)
 }
 
-/// As `earlier_release`, among those that read no later control format than this one.
-pub fn release_up_to_format(newest: u8) -> Option<EarlierRelease> {
-    let releases = RELEASES.into_iter().filter(|(_, format)| *format <= newest);
-    let (name, format) = redoubt_effort::sample_of(releases, 1)[0];
-    Some(EarlierRelease { program: variable(name)?, format })
+/// As `earlier_release`, among the release of this commit and the earlier ones.
+pub fn release_up_to(commit: &str) -> Option<EarlierRelease> {
+    let row = redoubt_effort::sample_of(row_of_release(commit)..RELEASES.len(), 1)[0];
+    let (_, name, format) = RELEASES[row];
+    Some(EarlierRelease { program: variable(name)?, format, row })
 }
 
 /// Requires a file of a reference server, by its path in `REDOUBT_PEERS` or `target/peers`.

@@ -86,7 +86,11 @@ fn a_node_without_cluster_mode_stays_out_of_a_released_cluster() {
     });
     cluster.nodes[2].set_all(&[("cluster-enabled", "no"), ("ha-enabled", "yes")]);
     cluster.nodes[2].start();
-    until("it names the setting", || cluster.nodes[2].log().contains("'cluster-enabled' is no here"));
+    // Later releases tell their settings when they connect, so the connection itself is refused.
+    let value = if released.is_up_to("df047ffd") { "no here" } else { "yes there and no here" };
+    until("it names the setting", || {
+        cluster.nodes[2].log().contains(&format!("'cluster-enabled' is {value}"))
+    });
     assert_eq!(cluster.nodes[2].field("ha", "ha_role"), "nobody");
 }
 

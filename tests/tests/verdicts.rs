@@ -243,7 +243,7 @@ fn a_restart_from_complete_files_is_no_loss_and_a_failover_with_local_acks_may_b
 
 #[test]
 fn builds_are_told_apart_and_an_earlier_primary_is_checked_by_a_trial_write() {
-    let Some(released) = needs::release_up_to_format(2) else { return };
+    let Some(released) = needs::release_up_to("bfea3006") else { return };
     let mut all = TestDeployment::new(3, &[HTTP]);
     all.nodes[0].set("replica-priority", "0");
     all.nodes[0].start();

@@ -333,7 +333,7 @@ fn the_outcome_stays_unknown_after_a_recovery() {
 
 #[test]
 fn the_outcome_stays_unknown_beside_a_released_primary_or_successor() {
-    let Some(released) = needs::release_up_to_format(2) else { return };
+    let Some(released) = needs::release_up_to("bfea3006") else { return };
     let mut all = TestDeployment::new(3, &[QUICK]);
     all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
     let [old, own, new] = roles(&all);

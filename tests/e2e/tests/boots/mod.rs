@@ -142,9 +142,9 @@ fn nodes_announce_only_addresses_that_the_others_reach() {
 
 #[test]
 fn a_loopback_address_that_a_released_node_has_stored_is_mended_by_its_upgrade() {
-    let (Some(released), Some(mut site)) = (needs::earlier_release(), Site::new(Wiring::Plain, false)) else {
-        return;
-    };
+    // Later releases store no such address.
+    let Some(released) = needs::release_up_to("df047ffd") else { return };
+    let Some(mut site) = Site::new(Wiring::Plain, false) else { return };
     for machine in 0..MACHINES {
         site.get_address(machine);
         site.set_names(machine, true);

@@ -138,7 +138,7 @@ pub(super) const KUBERNETES: &[Need] = &[
 ];
 
 /// The released version. It must form one deployment with this one, and its Rust API must stay.
-pub(super) const RELEASED_COMMIT: &str = "df047ffd";
+pub(super) const RELEASED_COMMIT: &str = "f2bb01f8";
 
 /// Its sources and its server.
 pub(super) const RELEASED: Need = Need {
@@ -161,6 +161,11 @@ pub(super) const SOAK_NEEDS: &[Need] = &[
         provides: &["REDOUBT_RETRIEVAL_PYTHON"],
     },
     // Earlier versions from which a rolling upgrade works, down to the oldest.
+    Need {
+        folder: "tools/released-format-3",
+        source: NeedSource::Commit("df047ffd"),
+        provides: &["REDOUBT_RELEASED_FORMAT_3"],
+    },
     Need {
         folder: "tools/released-format-2",
         source: NeedSource::Commit("bfea3006"),

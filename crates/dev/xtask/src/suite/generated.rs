@@ -13,7 +13,6 @@ const GENERATED: &[&str] = &[
     "agreement/model longer_histories",
     "agreement/model only_commands",
     "e2e/deployments applications::",
-    "e2e/deployments boots::a_loopback_address",
     "e2e/deployments boots::nodes_announce",
     "e2e/deployments copies::",
     "e2e/deployments machines::faults_meet_machines_of_random_slowness",
@@ -83,7 +82,8 @@ const GENERATED: &[&str] = &[
 
 /// Parts of the names of the tests that run only in the soak, or when they are named.
 const SOAK_ONLY: &[&str] = &[
-    // These need a release before control format 3, and so a build of their own.
+    // These need a release before the latest, and so a build of their own.
+    "e2e/deployments boots::a_loopback_address",
     "tests/servers control_format::a_new_deployment_switches",
     "tests/servers sessions::once::the_outcome_stays_unknown_beside",
     "tests/servers verdicts::builds_are_told_apart",
