@@ -207,12 +207,10 @@ impl Aof {
         let running = self.running.lock();
         let Some(ActiveAof { appender: Some(appender), awaits_base: false, .. }) = &*running else { return };
         shared.log.switch(&appender.hold, self.policy().holds(shared));
-        let (queue, writer) = (Arc::clone(&appender.queue), Arc::clone(&appender.writer));
+        let writer = Arc::clone(&appender.writer);
         drop(running);
         if on && self.policy() != Policy::Always {
             writer.lock().write_queued();
-            // Its thread has to sync that, or to try again.
-            queue.nudge();
         }
     }
 
@@ -253,12 +251,16 @@ impl Aof {
             return;
         }
         let waiting = self.gathered_bytes();
-        if waiting > WAITING_BYTES_MAX {
+        if waiting > WAITING_BYTES_MAX
+            && let Some(ActiveAof { appender: Some(appender), .. }) = &*self.running.lock()
+        {
             let reason = format!("{waiting} bytes wait for the disk");
             if !shared.refusal.append_fails() {
                 tracing::error!("Writes are refused: {reason}");
             }
             shared.refusal.set_append(Some(&reason));
+            // The writer may have finished since the bytes were counted, and no write would wake it now.
+            appender.queue.nudge();
         }
     }
 

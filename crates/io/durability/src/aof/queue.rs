@@ -126,7 +126,9 @@ struct AofQueueState {
     /// Length of the longest piece that has come since the writer last had nothing to do, bytes.
     longest: usize,
     closed: bool,
-    nudged: bool,
+    /// The writer's thread owes a round. Only that thread clears this, and not a worker that takes the commands: the thread must still
+    /// sync what the worker has written, or retry what it could not write.
+    needs_round: bool,
     /// Replies wait for what is there.
     hurried: bool,
     /// Second of the last annotation.
@@ -183,8 +185,7 @@ impl Consumer for AofQueue {
         }
         (inner.current.end, inner.end) = (piece.end.offset, piece.end);
         self.note_memory(&inner);
-        // Costs nothing unless the writer waits.
-        self.filled.notify_one();
+        self.request_round(&mut inner);
     }
 
     fn begin(&self, frames: &[u8]) {
@@ -197,7 +198,7 @@ impl Consumer for AofQueue {
         let mut inner = self.inner.lock();
         (inner.current.run, inner.current.end, inner.current.passed) = (run, offset, true);
         inner.data_end = offset;
-        self.filled.notify_one();
+        self.request_round(&mut inner);
     }
 
     fn takes_asides(&self) -> bool {
@@ -215,7 +216,7 @@ impl Consumer for AofQueue {
         inner.annotate_place(known.unwrap_or(StreamPosition { offset, ..StreamPosition::default() }));
         inner.current.end = offset;
         self.note_memory(&inner);
-        self.filled.notify_one();
+        self.request_round(&mut inner);
     }
 
     fn restarted(&self, run: u64) {
@@ -339,6 +340,13 @@ impl AofQueue {
         }
     }
 
+    /// Costs nothing unless the writer's thread sleeps.
+    #[inline]
+    fn request_round(&self, inner: &mut AofQueueState) {
+        inner.needs_round = true;
+        self.filled.notify_one();
+    }
+
     #[inline]
     fn note_memory(&self, inner: &AofQueueState) {
         let sealed: usize = inner.sealed.iter().map(|batch| batch.bytes.capacity()).sum();
@@ -372,7 +380,7 @@ impl AofQueue {
         batch.then = Some(ticket);
         inner.sealed.push_back(batch);
         (inner.annotated, inner.expected) = (0, None);
-        self.filled.notify_one();
+        self.request_round(&mut inner);
     }
 
     /// Closes the queue: nothing will be appended any more.
@@ -397,10 +405,9 @@ impl AofQueue {
         inner.hurried = false;
     }
 
-    /// Wakes the writer after a change of the `appendfsync` policy.
+    /// Makes the writer's thread take a round although nothing was appended, as after a change of the `appendfsync` policy.
     pub(super) fn nudge(&self) {
-        self.inner.lock().nudged = true;
-        self.filled.notify_one();
+        self.request_round(&mut self.inner.lock());
     }
 
     /// True if the queue is closed.
@@ -408,17 +415,17 @@ impl AofQueue {
         self.inner.lock().closed
     }
 
-    /// Waits until there is something to write, or it is closed or nudged, or `until` has come.
+    /// Waits until the queue has been appended to or nudged since the last wait, or it is closed, or `until` has come.
     pub(super) fn wait(&self, until: Option<Instant>) {
         let mut inner = self.inner.lock();
-        while inner.current.is_empty() && inner.sealed.is_empty() && !inner.closed && !inner.nudged {
+        while !inner.needs_round && !inner.closed {
             match until {
                 None => self.filled.wait(&mut inner),
                 Some(until) if self.filled.wait_until(&mut inner, until).timed_out() => break,
                 Some(_) => {}
             }
         }
-        inner.nudged = false;
+        inner.needs_round = false;
     }
 
     /// Waits until `until`, or until it is closed.

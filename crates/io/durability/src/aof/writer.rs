@@ -69,7 +69,7 @@ pub(super) struct AofWriter {
     torn: bool,
     /// Error of the last attempt, kept so that it is logged only once.
     failing: Option<String>,
-    /// A sync beside the writer failed, and none has succeeded since.
+    /// The error that `doubt_file` has recorded, until a sync beside the writer succeeds.
     sync_failed: Option<String>,
     spare: Vec<u8>,
     /// The checksum of what this writer has added to the file, and of the pending batch.
@@ -139,7 +139,9 @@ impl AofWriter {
 
     /// Makes the file safe, if the disk does not refuse. The queue is closed and empty then.
     fn end(&mut self) {
-        let ended = self.drain().and_then(|()| self.file.sync());
+        let drained = self.drain();
+        self.collect_sync(true);
+        let ended = drained.and_then(|()| self.file.sync());
         if let Err(error) = ended {
             let figures = &self.shared.aof.figures;
             figures.doubted.store(figures.files.load(Relaxed), Relaxed);
@@ -193,7 +195,9 @@ impl AofWriter {
     fn drain(&mut self) -> io::Result<()> {
         self.timed(Self::write_pending)?;
         while self.timed(Self::write_next)? {}
-        if self.syncs_beside() {
+        // With any policy, because it may have changed since the sync began.
+        self.collect_sync(false);
+        if self.running.is_none() && self.syncs_beside() {
             self.sync_beside()?;
         }
         Ok(())
@@ -206,11 +210,7 @@ impl AofWriter {
         let Some(batch) = self.queue.take(&mut self.spare) else { return Ok(false) };
         let is_newest = batch.then.is_none();
         self.begin(batch)?;
-        if is_newest && self.queue.len() > 0 {
-            self.queue.nudge();
-            return Ok(false);
-        }
-        Ok(true)
+        Ok(!is_newest || self.queue.len() == 0)
     }
 
     fn begin(&mut self, mut batch: AofBatch) -> io::Result<()> {
@@ -244,7 +244,7 @@ impl AofWriter {
         let is_left = always && self.size > self.synced && self.pending.is_none();
         if is_left && !self.shared.aof.spares_sync(&self.shared) {
             // `always` begins with what other policies left.
-            self.sync()?;
+            self.sync(self.size)?;
             self.hold.release_of(self.end.0, self.end.1);
             self.note_synced(self.end);
         }
@@ -289,7 +289,7 @@ impl AofWriter {
         if always && self.size > self.synced && !self.shared.aof.spares_sync(&self.shared) {
             let before = self.size - batch.size() as u64;
             let started = Instant::now();
-            let synced = self.sync();
+            let synced = self.sync(before);
             self.shared.note_latency("aof-fsync-always", started);
             if let Err(error) = synced {
                 // Nobody knows what became of the bytes: they are written again.
@@ -340,12 +340,27 @@ impl AofWriter {
         Ok(())
     }
 
-    fn sync(&mut self) -> io::Result<()> {
-        self.file.sync()?;
+    /// Syncs the file on this thread. After a failure the caller writes the bytes from `rewritten_from` on again.
+    fn sync(&mut self, rewritten_from: u64) -> io::Result<()> {
+        // The system reports a failure only once, so this sync says nothing about the bytes of a running one.
+        self.collect_sync(true);
+        if let Err(error) = self.file.sync() {
+            if self.synced < rewritten_from {
+                self.doubt_file(&error);
+            }
+            return Err(error);
+        }
         self.directory.lock().settle()?;
         self.synced = self.size;
         self.last_sync = Instant::now();
         Ok(())
+    }
+
+    /// Records a failed sync of bytes that are not written again. Nothing counts as synced until a rewrite has replaced the file.
+    fn doubt_file(&mut self, error: &io::Error) {
+        let figures = &self.shared.aof.figures;
+        figures.doubted.store(figures.files.load(Relaxed), Relaxed);
+        self.sync_failed = Some(os_reason(error));
     }
 
     /// Writes and syncs everything that is queued, whatever the policy. Returns false if the file may lack any of it.
@@ -373,12 +388,8 @@ impl AofWriter {
         self.policy() == Policy::Everysec || self.sync_failed.is_some()
     }
 
-    /// Collects the result of the background sync and starts the next one when it is due.
+    /// Starts the next background sync when it is due.
     fn sync_beside(&mut self) -> io::Result<()> {
-        self.collect_sync(false);
-        if self.running.is_some() {
-            return Ok(());
-        }
         if !self.has_unsynced() && *self.shared.aof.figures.synced.lock() < self.end {
             // What the last file had was synced when this one began; and not all of the log is in a file.
             self.note_synced(self.end);
@@ -399,10 +410,7 @@ impl AofWriter {
                     self.shared.aof.schedule_rewrite();
                 }
             }
-            Some(Err(error)) => {
-                figures.doubted.store(figures.files.load(Relaxed), Relaxed);
-                self.sync_failed = Some(os_reason(&error));
-            }
+            Some(Err(error)) => self.doubt_file(&error),
             None => {
                 if running.started.elapsed() > 2 * SYNC_EVERY && self.last_sync.elapsed() > SYNC_EVERY {
                     figures.delayed_syncs.fetch_add(1, Relaxed);
@@ -412,7 +420,7 @@ impl AofWriter {
             }
         }
         self.running = None;
-        figures.syncing.store(false, Relaxed);
+        self.shared.aof.figures.syncing.store(false, Relaxed);
     }
 
     fn start_sync(&mut self) -> io::Result<()> {
@@ -431,7 +439,7 @@ impl AofWriter {
     fn rotate(&mut self, ticket: &RotationTicket) {
         let rotated = ticket.settle(|| {
             // The file before must not lack its end when this one is there.
-            self.sync()?;
+            self.sync(self.size)?;
             self.directory.lock().begin_incremental()
         });
         let Some(file) = rotated else { return };
@@ -442,8 +450,6 @@ impl AofWriter {
         (self.file, self.checksum) = (file, None);
         self.size = 0;
         self.synced = 0;
-        self.running = None;
-        figures.syncing.store(false, Relaxed);
     }
 
     /// Starts or stops refusing writes according to the outcome of a disk write, and logs each change once.
@@ -485,3 +491,6 @@ fn turn(writer: &Mutex<AofWriter>, queue: &AofQueue) -> bool {
     let is_written = writer.lock().write_queued();
     closed && (!is_written || queue.len() == 0)
 }
+
+#[cfg(test)]
+mod tests;
