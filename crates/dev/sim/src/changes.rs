@@ -88,9 +88,9 @@ impl Simulation {
     }
 
     /// Lets a machine have its shard's latest writes alone. Then it crashes, and an operator forgets it before it returns.
-    pub(crate) fn give_up_last_copy(&mut self, machine: usize) {
+    pub(crate) fn give_up_last_copy(&mut self, machine: usize) -> bool {
         let shard = self.machines[machine].id().and_then(|node| self.oracle.topology.shard_of(node));
-        let Some(replicas) = shard.map(|(_, shard)| shard.replicas.clone()) else { return };
+        let Some(replicas) = shard.map(|(_, shard)| shard.replicas.clone()) else { return false };
         for other in (0..self.machines.len()).filter(|other| *other != machine) {
             if self.machines[other].id().is_some_and(|node| replicas.contains(&node)) {
                 self.crash(other, false, 2_500_000);
@@ -102,15 +102,17 @@ impl Simulation {
             SimEvent::Inflict(SimFault::Crash { machine, length: 3_000_000 }),
         );
         self.schedule(self.now + 3_500_000, SimEvent::Inflict(forget));
+        true
     }
 
     /// Names a machine's node in `cluster-drain`, unless another is there.
-    pub(crate) fn drain(&mut self, machine: usize) {
+    pub(crate) fn drain(&mut self, machine: usize) -> bool {
         let Some(node) = self.machines[machine].id().filter(|_| self.oracle.drained.is_none()) else {
-            return;
+            return false;
         };
         self.oracle.drained = Some(node);
         self.go_on_draining();
+        true
     }
 
     /// Forgets the drained node once it is not needed, as `remove-node` does.
@@ -127,7 +129,7 @@ impl Simulation {
         let (leaves, is_free) = (plan.leaves(node), plan.needed() == 0);
         match machine {
             _ if !leaves => self.set(DRAIN, Some(&format!("{:016x}", node.0))),
-            Some(machine) if is_free => self.forget(machine),
+            Some(machine) if is_free => _ = self.forget(machine),
             _ => {}
         }
         self.schedule(self.now + LOOK, SimEvent::Draining);

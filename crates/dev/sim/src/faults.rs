@@ -3,6 +3,7 @@
 use crate::files::Fsync;
 use crate::network::NetworkQuality;
 use fastrand::Rng;
+use redoubt_effort::EventKinds;
 use redoubt_ha::topology::{ACKS, MIN_REPLICAS};
 
 /// A length that does not end within a run.
@@ -14,65 +15,100 @@ pub(crate) const LEADER: usize = usize::MAX;
 /// The same: whichever serves as primary then.
 pub(crate) const PRIMARY: usize = usize::MAX - 1;
 
-/// A fault that the simulator injects. Times are durations in microseconds.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum SimFault {
-    /// A machine reaches nobody.
-    Isolate { machine: usize, length: u64 },
-    /// A link is cut in one direction.
-    OneWay { from: usize, to: usize, length: u64 },
-    /// A link is cut.
-    Cut { one: usize, other: usize, length: u64 },
-    /// A machine's replication streams are cut one after the other; other messages still arrive.
-    Starve { machine: usize, pace: u64, length: u64 },
-    /// A stream of data is cut in one direction: of the data, or of what acknowledges it.
-    Stream { from: usize, to: usize, length: u64 },
-    /// A machine loses one link after the other: others notice at different times.
-    Creep { machine: usize, pace: u64, length: u64 },
-    /// Two machines do not reach each other for a while; then a third is made Raft leader, or one of them is and the third
-    /// restarts at once.
-    Estrange { one: usize, other: usize, third: usize, by_third: bool, after: u64, length: u64 },
-    /// All cuts end.
-    Heal,
-    /// SIGKILL; the machine starts again later.
-    Crash { machine: usize, length: u64 },
-    /// All machines lose power, and come back one by one.
-    PowerCut,
-    /// SIGKILL, and the disk is gone.
-    Wipe { machine: usize, length: u64 },
-    /// SIGKILL, and the data files cannot be loaded any more.
-    Damage { machine: usize, length: u64 },
-    /// SIGSTOP, then SIGCONT.
-    Pause { machine: usize, length: u64 },
-    /// The data threads make no progress: a slow script, or hung for good.
-    Hang { machine: usize, length: u64 },
-    /// The network gets better or worse.
-    Weather(NetworkQuality),
-    /// Not a fault at all.
-    Operator(OperatorAction),
+redoubt_effort::event_kinds! {
+    /// A fault that the simulator injects. Times are durations in microseconds.
+    #[derive(Debug, Clone, Copy)]
+    pub(crate) enum SimFault {
+        /// A machine reaches nobody.
+        Isolate { machine: usize, length: u64 },
+        /// A link is cut in one direction.
+        OneWay { from: usize, to: usize, length: u64 },
+        /// A link is cut.
+        Cut { one: usize, other: usize, length: u64 },
+        /// A machine's replication streams are cut one after the other; other messages still arrive.
+        Starve { machine: usize, pace: u64, length: u64 },
+        /// A stream of data is cut in one direction: of the data, or of what acknowledges it.
+        Stream { from: usize, to: usize, length: u64 },
+        /// A machine loses one link after the other: others notice at different times.
+        Creep { machine: usize, pace: u64, length: u64 },
+        /// Two machines do not reach each other for a while; then a third is made Raft leader, or one of them is and the third
+        /// restarts at once.
+        Estrange { one: usize, other: usize, third: usize, by_third: bool, after: u64, length: u64 },
+        /// All cuts end.
+        Heal,
+        /// SIGKILL; the machine starts again later.
+        Crash { machine: usize, length: u64 },
+        /// All machines lose power, and come back one by one.
+        PowerCut,
+        /// SIGKILL, and the disk is gone.
+        Wipe { machine: usize, length: u64 },
+        /// SIGKILL, and the data files cannot be loaded any more.
+        Damage { machine: usize, length: u64 },
+        /// SIGSTOP, then SIGCONT.
+        Pause { machine: usize, length: u64 },
+        /// The data threads make no progress: a slow script, or hung for good.
+        Hang { machine: usize, length: u64 },
+        /// The network gets better or worse.
+        Weather(NetworkQuality),
+        /// Not a fault at all.
+        Operator(OperatorAction),
+    }
 }
 
-/// An operator's action, including a graceful stop of a node.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum OperatorAction {
-    /// The Raft leader hands over.
-    Transfer { to: usize },
-    /// An operator asks the primary to hand over.
-    HandOver { leaving: bool },
-    /// SIGTERM: the process leaves as it should, and is away for a while; or it stays after all.
-    Leave { machine: usize, length: u64, stays: bool },
-    /// All machines leave and come back, one after the other.
-    Roll { pace: u64, length: u64 },
-    /// CLUSTER FORGET. The machine is set up anew later.
-    Forget { machine: usize },
-    /// CONFIG SET of a setting of the deployment; no value: its default.
-    Set { name: &'static str, value: Option<&'static str> },
-    /// CLUSTER REPLICATE.
-    Resettle { machine: usize, shard: u64 },
-    /// CLUSTER FORGET for a node that is down, and alone has the latest writes.
-    GiveUp { machine: usize },
-    /// `cluster-drain`, and CLUSTER FORGET once the node is not needed. The machine is set up anew later.
-    Drain { machine: usize },
+redoubt_effort::event_kinds! {
+    /// An operator's action, including a graceful stop of a node.
+    #[derive(Debug, Clone, Copy)]
+    pub(crate) enum OperatorAction {
+        /// The Raft leader hands over.
+        Transfer { to: usize },
+        /// An operator asks the primary to hand over.
+        HandOver { leaving: bool },
+        /// SIGTERM: the process leaves as it should, and is away for a while; or it stays after all.
+        Leave { machine: usize, length: u64, stays: bool },
+        /// All machines leave and come back, one after the other.
+        Roll { pace: u64, length: u64 },
+        /// CLUSTER FORGET. The machine is set up anew later.
+        Forget { machine: usize },
+        /// CONFIG SET of a setting of the deployment; no value: its default.
+        Set { name: &'static str, value: Option<&'static str> },
+        /// CLUSTER REPLICATE.
+        Resettle { machine: usize, shard: u64 },
+        /// CLUSTER FORGET for a node that is down, and alone has the latest writes.
+        GiveUp { machine: usize },
+        /// `cluster-drain`, and CLUSTER FORGET once the node is not needed. The machine is set up anew later.
+        Drain { machine: usize },
+    }
+}
+
+redoubt_effort::event_kinds! {
+    /// A fault that the plan or the script of a history causes, and `SimPlan::fault` does not draw.
+    #[derive(Debug, Clone, Copy)]
+    pub(crate) enum PlannedFault {
+        /// A crash during a full sync, a load or a recovery.
+        DuringRepair,
+        /// A power cut after which a minority stays off.
+        Outage,
+        /// A firewall drops the connections that a machine accepts.
+        Inbound,
+        /// A firewall drops the connections that a machine dials.
+        Outbound,
+        /// A firewall drops both, on one port.
+        ClosedPort,
+        /// A firewall drops everything.
+        SilentDeath,
+        LostZone,
+        ClockAhead,
+        ClockBehind,
+        CopiedFolders,
+        SecondDeployment,
+    }
+}
+
+impl SimFault {
+    /// Returns the name of this fault's kind, or of the operator's action.
+    pub(crate) fn kind_name(self) -> &'static str {
+        if let SimFault::Operator(action) = self { action.name() } else { self.name() }
+    }
 }
 
 /// Parameters of one simulation run: the deployment's size and the mix of faults.

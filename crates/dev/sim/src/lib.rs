@@ -31,31 +31,33 @@ pub use world::zones::{measure_size, run_zones};
 pub use redoubt_ha::{SafetyRule, SafetyRules};
 pub use world::{LIVENESS_BOUND, SimOutcome};
 
-/// The kind of deployment to simulate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SimKind {
-    /// One shard.
-    Single,
-    /// Several shards, each with keys of its own.
-    Sharded,
-    /// Several shards, and keys that move between them all the time.
-    Moving,
-    /// One shard, of whose nodes some may not lead (`replica-priority 0`).
-    Readers,
-    /// One shard, whose Raft leader is cut off again and again.
-    Elections,
-    /// Two servers and a witness.
-    Witness,
-    /// Any shape and persistence, with long crashes, and further ones during full syncs, loads and recoveries.
-    Repairs,
-    /// Any shape and persistence: all machines lose power, and a minority stays off.
-    Outage,
-    /// Three zones that are lost in turn, a wrong clock, copied folders and a second deployment.
-    Zones,
-    /// Any shape that grows, shrinks and replaces nodes by itself, with slow full syncs, damaged files and addresses that are dealt anew.
-    Changes,
-    /// Any shape, of which one machine loses the connections that it dials, those that it accepts, or all.
-    Firewalls,
+redoubt_effort::event_kinds! {
+    /// The kind of deployment to simulate.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub enum SimKind {
+        /// One shard.
+        Single,
+        /// Several shards, each with keys of its own.
+        Sharded,
+        /// Several shards, and keys that move between them all the time.
+        Moving,
+        /// One shard, of whose nodes some may not lead (`replica-priority 0`).
+        Readers,
+        /// One shard, whose Raft leader is cut off again and again.
+        Elections,
+        /// Two servers and a witness.
+        Witness,
+        /// Any shape and persistence, with long crashes, and further ones during full syncs, loads and recoveries.
+        Repairs,
+        /// Any shape and persistence: all machines lose power, and a minority stays off.
+        Outage,
+        /// Three zones that are lost in turn, a wrong clock, copied folders and a second deployment.
+        Zones,
+        /// Any shape that grows, shrinks and replaces nodes by itself, with slow full syncs, damaged files and addresses that are dealt anew.
+        Changes,
+        /// Any shape, of which one machine loses the connections that it dials, those that it accepts, or all.
+        Firewalls,
+    }
 }
 
 /// Runs one seed.

@@ -19,10 +19,11 @@ const TRANSFER: u64 = 20_000;
 const AGAIN: u64 = 250_000;
 
 impl Simulation {
-    pub(crate) fn operate(&mut self, order: OperatorAction) {
+    /// Carries out an action. Returns false if the operator may not take it now. So do the functions of the single actions.
+    pub(crate) fn operate(&mut self, order: OperatorAction) -> bool {
         match order {
             OperatorAction::Transfer { to } => {
-                let Some(to) = self.machines[to].id() else { return };
+                let Some(to) = self.machines[to].id() else { return false };
                 for machine in 0..self.machines.len() {
                     self.step(machine, |machine, now, rng, step| machine.transfer(now, to, rng, step));
                 }
@@ -33,7 +34,7 @@ impl Simulation {
                     self.step(index, |machine, now, rng, step| machine.hand_over(now, leaving, rng, step));
                 }
             }
-            OperatorAction::Leave { machine, length, stays } => self.leave(machine, length, stays),
+            OperatorAction::Leave { machine, length, stays } => return self.leave(machine, length, stays),
             OperatorAction::Roll { pace, length } => {
                 for machine in 0..self.machines.len() {
                     let at = self.now + pace * machine as u64;
@@ -41,12 +42,13 @@ impl Simulation {
                     self.schedule(at, SimEvent::Inflict(SimFault::Operator(leave)));
                 }
             }
-            OperatorAction::Forget { machine } => self.forget(machine),
+            OperatorAction::Forget { machine } => return self.forget(machine),
             OperatorAction::Set { name, value } => self.set(name, value),
-            OperatorAction::Resettle { machine, shard } => self.resettle(machine, ShardId(shard)),
-            OperatorAction::GiveUp { machine } => self.give_up_last_copy(machine),
-            OperatorAction::Drain { machine } => self.drain(machine),
+            OperatorAction::Resettle { machine, shard } => return self.resettle(machine, ShardId(shard)),
+            OperatorAction::GiveUp { machine } => return self.give_up_last_copy(machine),
+            OperatorAction::Drain { machine } => return self.drain(machine),
         }
+        true
     }
 
     /// True if the operator may stop a node. One of two may not stop while the other is down: nobody could take its
@@ -57,11 +59,11 @@ impl Simulation {
 
     /// Starts a graceful stop of a machine, as on SIGTERM, if it may stop. The steps that follow are those of the real
     /// server.
-    pub(crate) fn leave(&mut self, index: usize, length: u64, stays: bool) {
+    pub(crate) fn leave(&mut self, index: usize, length: u64, stays: bool) -> bool {
         let machine = &self.machines[index];
         let is_busy = machine.leaving.is_some() || machine.paused_until > self.now;
         if machine.running.is_none() || is_busy || !self.may_leave() {
-            return;
+            return false;
         }
         let machine = &mut self.machines[index];
         let deadline = self.now + self.setup.timing.handover.0;
@@ -69,6 +71,7 @@ impl Simulation {
         let life = machine.life;
         self.step(index, |machine, now, rng, step| machine.leave(now, rng, step));
         self.schedule(self.now + LOOK, SimEvent::Leaving { machine: index, life });
+        true
     }
 
     /// Continues a graceful stop: waits until no node depends on the process, transfers Raft leadership, and stops.
@@ -108,28 +111,30 @@ impl Simulation {
     }
 
     /// Sends CLUSTER FORGET for this machine's node to all nodes, if it is safe to lose. The controller carries it out.
-    pub(crate) fn forget(&mut self, machine: usize) {
-        let Some(node) = self.machines[machine].id() else { return };
+    pub(crate) fn forget(&mut self, machine: usize) -> bool {
+        let Some(node) = self.machines[machine].id() else { return false };
         let is_busy = self.machines.iter().any(|other| self.is_forgotten(other));
         if is_busy || self.machines.len() < 3 || !self.may_wipe(machine) {
-            return;
+            return false;
         }
         self.oracle.asked_to_forget.insert(node);
         self.ask(&ControllerRequest::Forget(node));
+        true
     }
 
     /// Proposes to move this machine's node to another shard, as CLUSTER REPLICATE does.
-    fn resettle(&mut self, machine: usize, shard: ShardId) {
-        let Some(process) = self.machines[machine].process() else { return };
+    fn resettle(&mut self, machine: usize, shard: ShardId) -> bool {
+        let Some(process) = self.machines[machine].process() else { return false };
         // Without the replacement of a lost disk, its shard could be left with no node at all.
         let is_lost = |node| !self.machines.iter().any(|machine| machine.id() == Some(node));
         let own = self.oracle.topology.shard_of(process.node);
         if own.is_some_and(|(_, own)| own.replicas.iter().copied().any(is_lost)) {
-            return;
+            return false;
         }
         let entry = TopologyEntry::Resettle { process, shard };
         let leader = self.raft_leader();
         self.step(leader, |machine, now, rng, step| machine.propose(now, entry, rng, step));
+        true
     }
 
     pub(crate) fn set(&mut self, name: &str, value: Option<&str>) {

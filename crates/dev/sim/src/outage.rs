@@ -1,8 +1,9 @@
 //! Second faults during a repair, and power cuts after which a minority of the machines stays off.
 
-use crate::faults::SimFault;
+use crate::faults::{PlannedFault, SimFault};
 use crate::files::Fsync;
 use crate::world::{OUTAGE, SimEvent, Simulation};
+use redoubt_effort::EventKinds;
 use redoubt_ha::NodeId;
 use redoubt_ha::topology::Shard;
 
@@ -20,6 +21,9 @@ impl Simulation {
             if self.rng.u8(0..6) == 0 { SimFault::PowerCut } else { SimFault::Crash { machine, length } };
         let at = self.now + self.rng.u64(0..300_000);
         self.schedule(at, SimEvent::Inflict(fault));
+        if at < self.plan.calm_at {
+            self.faults.insert(PlannedFault::DuringRepair.name());
+        }
     }
 
     /// Cuts the power of a healthy deployment, and leaves any minority of the voters off.
@@ -29,6 +33,7 @@ impl Simulation {
         let off = self.rng.usize(1..=(order.len().min(5) - 1) / 2);
         let (off, on) = order.split_at(off);
         self.note(|| format!("the power is cut, and {off:?} stay off"));
+        self.faults.insert(PlannedFault::Outage.name());
         let topology = &self.oracle.topology;
         let returning =
             |node: &NodeId| on.iter().map(|index| &self.machines[*index]).find(|one| one.id() == Some(*node));

@@ -2,6 +2,7 @@
 
 mod event;
 mod firewall;
+mod kinds;
 pub(crate) mod zones;
 
 use event::Scheduled;
@@ -10,7 +11,7 @@ pub(crate) use event::SimEvent;
 use crate::SimKind;
 use crate::client::{PATIENCE, SimClient};
 use crate::data::{KEYS, SHARDS, SimReply, SimRequest};
-use crate::faults::{ChangePlan, FOR_GOOD, LEADER, OperatorAction, PRIMARY, SimFault, SimPlan};
+use crate::faults::{FOR_GOOD, LEADER, OperatorAction, PRIMARY, SimFault, SimPlan};
 use crate::linear;
 use crate::machine::SimMachine;
 use crate::network::{NetworkQuality, SimNetwork};
@@ -20,7 +21,7 @@ use crate::raft::SimMembership;
 use fastrand::Rng;
 use redoubt_ha::{NodeId, SafetyRules, ShardId, TimeSpan, Timing};
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeSet, BinaryHeap};
 use std::rc::Rc;
 
 /// Time allowed after the last fault to reach one primary, equal copies, all nodes in sync and acknowledged writes. 16
@@ -50,6 +51,8 @@ pub struct SimOutcome {
     pub lossy: bool,
     /// Microseconds from the end of the faults until all was well.
     pub healed_after: u64,
+    /// The kinds of faults that have happened, named as in [`SimKind::fault_names`].
+    pub faults: BTreeSet<&'static str>,
 }
 
 /// The whole simulated world of one seed: virtual time, event queue, machines, network, clients and the oracle that
@@ -68,6 +71,8 @@ pub(crate) struct Simulation {
     clients: Vec<SimClient>,
     values: u32,
     pub(crate) oracle: Oracle,
+    /// The names of the kinds of faults that have happened.
+    pub(crate) faults: BTreeSet<&'static str>,
     trace: Vec<String>,
     violation: Option<String>,
 }
@@ -75,19 +80,7 @@ pub(crate) struct Simulation {
 impl Simulation {
     pub(crate) fn new(seed: u64, rules: SafetyRules, tracing: bool, kind: SimKind) -> Simulation {
         let mut rng = Rng::with_seed(seed);
-        let mut plan = match kind {
-            SimKind::Single => SimPlan::new(&mut rng),
-            SimKind::Sharded => SimPlan::sharded(&mut rng),
-            SimKind::Moving => SimPlan::moving(&mut rng),
-            SimKind::Elections => SimPlan::elections(&mut rng),
-            SimKind::Witness => SimPlan::with_witness(&mut rng),
-            SimKind::Repairs => SimPlan::repairs(&mut rng),
-            SimKind::Outage => SimPlan::outage(OUTAGE, &mut rng),
-            SimKind::Readers => SimPlan::with_readers(&mut rng),
-            SimKind::Zones => zones::plan([6, 9, 12, 18][rng.usize(..4)], &mut rng),
-            SimKind::Firewalls => firewall::plan(&mut rng),
-            SimKind::Changes => ChangePlan::draw(&mut rng),
-        };
+        let mut plan = kind.plan(&mut rng);
         plan.is_upgraded |= seed % 2 == 1;
         Simulation::of_plan(plan, rng, rules, tracing)
     }
@@ -135,6 +128,7 @@ impl Simulation {
             clients,
             values: 0,
             oracle: Oracle::default(),
+            faults: BTreeSet::new(),
             trace: Vec::new(),
             violation: None,
         };
@@ -227,6 +221,7 @@ impl Simulation {
             failovers: self.oracle.failovers,
             lossy: self.oracle.is_lossy(),
             healed_after: healed.unwrap_or(0),
+            faults: self.faults,
         }
     }
 
@@ -493,7 +488,30 @@ impl Simulation {
         self.schedule(self.now + start_after, SimEvent::Start { machine });
     }
 
+    /// False if a fault would cut a machine off from itself, or crash one that does not run.
+    fn has_target(&self, fault: SimFault) -> bool {
+        match fault {
+            SimFault::OneWay { from: one, to: other, .. }
+            | SimFault::Stream { from: one, to: other, .. }
+            | SimFault::Cut { one, other, .. }
+            | SimFault::Estrange { one, other, .. } => self.named(one) != self.named(other),
+            SimFault::Isolate { .. } | SimFault::Starve { .. } | SimFault::Creep { .. } => {
+                self.machines.len() > 1
+            }
+            SimFault::Crash { machine, .. } => self.machines[machine].running.is_some(),
+            _ => true,
+        }
+    }
+
     fn inject(&mut self, fault: SimFault) {
+        let has_target = self.has_target(fault);
+        if self.try_inject(fault) && has_target {
+            self.faults.insert(fault.kind_name());
+        }
+    }
+
+    /// Returns false if the fault is left out, because the rules do not cover it now or its machine does not run.
+    fn try_inject(&mut self, fault: SimFault) -> bool {
         let now = self.now;
         match fault {
             SimFault::Isolate { machine, length } => {
@@ -542,24 +560,25 @@ impl Simulation {
             SimFault::Crash { machine, length } => self.crash(machine, false, length),
             SimFault::PowerCut => self.cut_all_power(),
             SimFault::Wipe { machine, length } => {
-                if self.may_wipe(machine) && self.keeps_quorum_once_forgotten(machine) {
-                    self.crash(machine, true, length);
+                if !self.may_wipe(machine) || !self.keeps_quorum_once_forgotten(machine) {
+                    return false;
                 }
+                self.crash(machine, true, length);
             }
             SimFault::Damage { machine, length } => {
                 self.crash(machine, false, length);
                 self.machines[machine].damage();
             }
+            SimFault::Pause { machine, .. } if self.machines[machine].running.is_none() => return false,
             SimFault::Pause { machine, length } => {
-                if self.machines[machine].running.is_some() {
-                    self.machines[machine].paused_until = now + length;
-                    self.schedule(now + length, SimEvent::Resume { machine });
-                }
+                self.machines[machine].paused_until = now + length;
+                self.schedule(now + length, SimEvent::Resume { machine });
             }
-            SimFault::Hang { machine, length } => self.hang(machine, length),
+            SimFault::Hang { machine, length } => return self.hang(machine, length),
             SimFault::Weather(quality) => self.network.quality = quality,
-            SimFault::Operator(order) => self.operate(order),
+            SimFault::Operator(order) => return self.operate(order),
         }
+        true
     }
 
     fn cut_all_power(&mut self) {
@@ -570,15 +589,17 @@ impl Simulation {
         }
     }
 
-    fn hang(&mut self, index: usize, length: u64) {
+    fn hang(&mut self, index: usize, length: u64) -> bool {
         // For good only one: the others must be enough for a primary and its minimum.
         let hangs_for_good =
             |machine: &SimMachine| machine.hung.is_some_and(|(from, until)| until - from >= FOR_GOOD);
         let copies = self.setup.servers() as u64 / self.setup.shards;
         let too_many = length >= FOR_GOOD && (self.machines.iter().any(hangs_for_good) || copies < 3);
-        if self.machines[index].running.is_some() && !too_many {
+        let may_hang = self.machines[index].running.is_some() && !too_many;
+        if may_hang {
             self.machines[index].hung = Some((self.now, self.now + length));
         }
+        may_hang
     }
 
     /// Returns the index of the machine that a fault targets, resolving the placeholders `LEADER` and `PRIMARY`.

@@ -1,14 +1,24 @@
 //! Histories in which everything holds, and, with each rule broken, one in which something does not.
 
-use redoubt_sim::{SafetyRule, SafetyRules, SimKind, run};
+use redoubt_effort::EventDeck;
+use redoubt_sim::{SafetyRule, SafetyRules, SimKind, SimOutcome, run};
 use std::ops::Range;
 
-fn assert_hold(kind: SimKind, name: &str, seeds: impl IntoIterator<Item = u64>) {
-    for seed in seeds {
-        if let Some(violation) = run(kind, seed, SafetyRules::default(), false).violation {
-            panic!("seed {seed}: {violation}\n`cargo xtask sim --shards {name} --seed {seed}` shows how");
-        }
+/// The most seeds that a sample may add until each kind of fault has happened.
+const SPARE_SEEDS_MAX: u32 = 2000;
+
+fn assert_holds(kind: SimKind, name: &str, seed: u64) -> SimOutcome {
+    let outcome = run(kind, seed, SafetyRules::default(), false);
+    if let Some(violation) = &outcome.violation {
+        panic!("seed {seed}: {violation}\n`cargo xtask sim --shards {name} --seed {seed}` shows how");
     }
+    outcome
+}
+
+fn check_sample(kind: SimKind, name: &str, sample: u32) {
+    EventDeck::new(&kind.fault_names()).run_sample(sample, SPARE_SEEDS_MAX, |seed, deck| {
+        assert_holds(kind, name, seed).faults.iter().for_each(|fault| deck.record(fault));
+    });
 }
 
 /// Each kind of deployment, with its value of `--shards`, the size of its sample, and the seeds beyond that which have failed once.
@@ -18,13 +28,15 @@ macro_rules! kinds {
             use super::*;
             $(#[test]
             fn $name() {
-                assert_hold(SimKind::$kind, stringify!($name), redoubt_effort::seeds($sample));
+                check_sample(SimKind::$kind, stringify!($name), $sample);
             })*
         }
 
         #[test]
         fn seeds_that_failed_once_hold() {
-            $(assert_hold(SimKind::$kind, stringify!($name), $failed);)*
+            $(for seed in $failed {
+                assert_holds(SimKind::$kind, stringify!($name), seed);
+            })*
         }
     };
 }
@@ -38,7 +50,7 @@ kinds! {
     repairs: Repairs, 25, [958];
     outage: Outage, 20, [];
     elections: Elections, 20, [];
-    zones: Zones, 2, [];
+    zones: Zones, 3, [];
     changes: Changes, 12, [21];
     firewalls: Firewalls, 16, [];
 }

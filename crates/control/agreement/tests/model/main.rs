@@ -5,6 +5,7 @@ mod returns;
 mod world;
 
 use redoubt_agreement::AgreementRule;
+use redoubt_effort::{EventDeck, EventKinds};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 use world::{FileSetup, HistoryStep, ModelWorld, SETUPS};
 
@@ -61,19 +62,21 @@ fn only_commands_and_edits_change_the_logins() {
 
 #[test]
 fn longer_histories_by_chance() {
-    for seed in redoubt_effort::seeds(90) {
+    EventDeck::new(HistoryStep::NAMES).run_sample(90, 90, |seed, deck| {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (setup, mut steps) = (SETUPS[seed as usize % 3], Vec::new());
         let mut world = ModelWorld::new(setup, None);
         for _ in 0..12 {
-            steps.push(rng.choice(world.next_steps()).expect("a command can always come"));
-            world.take(steps[steps.len() - 1]);
+            let step = deck.draw(&mut rng, &world.next_steps());
+            steps.push(step);
+            world.take(step);
+            deck.record(step.name());
             assert!(
                 world.is_closed() && world.admits_the_valid() && world.keeps_masterauth(),
                 "{setup:?}: {steps:?}"
             );
         }
-    }
+    });
 }
 
 #[test]

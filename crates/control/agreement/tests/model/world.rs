@@ -26,30 +26,32 @@ pub(crate) enum FileSetup {
 
 pub(crate) const SETUPS: [FileSetup; 3] = [FileSetup::Own, FileSetup::Shared, FileSetup::Followed];
 
-/// One step of a history. Each brings a new password where it needs one. A node restarts to read a file that it does not follow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum HistoryStep {
-    EditPassword(usize),
-    /// The password file changes while the node is stopped.
-    EditPasswordStopped(usize),
-    DropPasswordLine(usize),
-    EditApp(usize),
-    RemoveApp(usize),
-    /// The node gets the edits that the others have got before.
-    CatchUp(usize),
-    ConfigSetRequirepass,
-    ConfigSetMasterauth,
-    AddDefaultPassword,
-    SetApp,
-    DeleteApp,
-    /// CONFIG REWRITE and ACL SAVE.
-    Save(usize),
-    Restart(usize),
-    /// A node with an empty folder and the same files takes the place of this one.
-    Replace(usize),
-    /// The same, with an `aclfile` that lets everybody in as `default` and as `guest`.
-    ReplaceByOpen(usize),
-    GracePasses,
+redoubt_effort::event_kinds! {
+    /// One step of a history. Each brings a new password where it needs one. A node restarts to read a file that it does not follow.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+    pub(crate) enum HistoryStep {
+        EditPassword(usize),
+        /// The password file changes while the node is stopped.
+        EditPasswordStopped(usize),
+        DropPasswordLine(usize),
+        EditApp(usize),
+        RemoveApp(usize),
+        /// The node gets the edits that the others have got before.
+        CatchUp(usize),
+        ConfigSetRequirepass,
+        ConfigSetMasterauth,
+        AddDefaultPassword,
+        SetApp,
+        DeleteApp,
+        /// CONFIG REWRITE and ACL SAVE.
+        Save(usize),
+        Restart(usize),
+        /// A node with an empty folder and the same files takes the place of this one.
+        Replace(usize),
+        /// The same, with an `aclfile` that lets everybody in as `default` and as `guest`.
+        ReplaceByOpen(usize),
+        GracePasses,
+    }
 }
 
 /// The files of one node.

@@ -3,10 +3,11 @@
 
 use super::{SimEvent, Simulation};
 use crate::data::DataMessage;
-use crate::faults::{FirewallStage, LEADER, PRIMARY, SimFirewall, SimPlan};
+use crate::faults::{FirewallStage, LEADER, PRIMARY, PlannedFault, SimFirewall, SimPlan};
 use crate::process::{RunningNode, SimMessage};
 use crate::raft::Body;
 use fastrand::Rng;
+use redoubt_effort::EventKinds;
 use redoubt_ha::NodeId;
 use redoubt_ha::contact::Severed;
 
@@ -46,6 +47,15 @@ impl SimFirewall {
         use FirewallStage::{Begins, Healed, Lifted, Settled};
         [(0, Begins), (SETTLED, Settled), (LIFTED, Lifted), (HEALED, Healed)]
             .map(|(at, stage)| (self.since + at, SimEvent::Firewall(stage)))
+    }
+
+    fn kind(self) -> PlannedFault {
+        match (self.directions, self.ports) {
+            ([true, true], [true, true]) => PlannedFault::SilentDeath,
+            ([true, true], _) => PlannedFault::ClosedPort,
+            ([true, false], _) => PlannedFault::Inbound,
+            ([false, _], _) => PlannedFault::Outbound,
+        }
     }
 
     fn drops(self, now: u64, (dialler, listener): (usize, usize), is_client_port: bool) -> bool {
@@ -101,6 +111,7 @@ impl Simulation {
         self.note(|| format!("{stage:?}: {firewall:?}"));
         match stage {
             FirewallStage::Begins => {
+                self.faults.insert(firewall.kind().name());
                 self.plan.firewall = Some(SimFirewall { machine: self.named(firewall.machine), ..firewall })
             }
             FirewallStage::Settled => {

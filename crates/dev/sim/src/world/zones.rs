@@ -2,10 +2,11 @@
 
 use super::{SimEvent, SimOutcome, Simulation};
 use crate::SimKind;
-use crate::faults::SimPlan;
+use crate::faults::{PlannedFault, SimPlan};
 use crate::files::Fsync;
 use crate::process::SimMessage;
 use fastrand::Rng;
+use redoubt_effort::EventKinds;
 use redoubt_ha::admission::{DeploymentName, NodePlaces};
 use redoubt_ha::{NodeId, SafetyRules, Time};
 use std::collections::BTreeSet;
@@ -179,13 +180,19 @@ pub fn run_zones(seed: u64, rules: SafetyRules, tracing: bool, checks_admission:
         let mut second = Simulation::new(seed, rules, false, SimKind::Zones);
         second.owners.resize(1000, 0);
         world.endure(second, "second", checks_admission);
+        world.faults.extend([PlannedFault::CopiedFolders.name(), PlannedFault::SecondDeployment.name()]);
     }
     world.lose(None, SECOND);
-    world.deal_zones([0, 3_600_000, -10_000][seed as usize % 3]);
+    let clocks =
+        [(0, None), (3_600_000, Some(PlannedFault::ClockAhead)), (-10_000, Some(PlannedFault::ClockBehind))];
+    let (clock_offset, wrong_clock) = clocks[seed as usize % 3];
+    world.deal_zones(clock_offset);
+    world.faults.extend(wrong_clock.map(|fault| fault.name()));
     for zone in 0..3 {
         world.expect("spread", 60, Simulation::has_best_spread);
         let time = world.rng.u64(5 * SECOND..10 * SECOND);
         world.lose(Some(zone), time);
+        world.faults.insert(PlannedFault::LostZone.name());
         world.expect("serving without a zone", 4, Simulation::all_serve);
     }
     world.expect("spread", 60, Simulation::has_best_spread);

@@ -5,6 +5,7 @@
 use super::calls::{CHANGING_READS, DATABASES, READS, WriteSource, model_reads};
 use super::model::{DataModel, differences};
 use super::node::{GeneratedNode, MemberInfo, NodeEnding, REPLY_LIMIT};
+use redoubt_effort::{EventDeck, EventKinds};
 use redoubt_persistence::disk::faults::Disk;
 use redoubt_tests::client::ReadResult;
 use redoubt_tests::wait::field_in;
@@ -50,6 +51,8 @@ pub(super) struct SentWrite(usize, TestClient, usize);
 /// The members, and all that is known about their data.
 pub(super) struct GeneratedHistory {
     pub(super) rng: fastrand::Rng,
+    /// The kinds of steps and faults that this history has yet to contain.
+    pub(super) deck: EventDeck,
     pub(super) persistence: PersistenceChoice,
     pub(super) nodes: [GeneratedNode; 3],
     pub(super) model: DataModel,
@@ -81,6 +84,7 @@ impl GeneratedHistory {
         let nodes = ports.map(|port| GeneratedNode::new(port, Disk::new(rng.u64(..)), &settings));
         println!("  the log names the nodes {:?}", nodes.each_ref().map(|node| node.proxy.address));
         GeneratedHistory {
+            deck: super::steps::deck_for(persistence),
             persistence,
             nodes,
             model: DataModel::new(),
@@ -179,6 +183,7 @@ impl GeneratedHistory {
 
     pub(super) fn end(&mut self, at: usize, ending: NodeEnding) {
         println!("  node {at} ends: {ending:?}");
+        self.deck.record(ending.name());
         self.nodes[at].info().inspect(|info| self.check_counters(at, info));
         let node = &mut self.nodes[at];
         let last = if ending == NodeEnding::Stop {

@@ -14,10 +14,8 @@ mod traps;
 use history::{GeneratedHistory, PersistenceChoice};
 use redoubt_server::config::Config;
 
-/// Number of steps in one history.
-const STEPS: u32 = 6;
-/// The suite runs only the first steps of its histories, which keeps it cheap.
-const SUITE_STEPS: u32 = 4;
+/// The number of steps that the soak adds to a history once it has had each kind.
+const SOAK_STEPS: u32 = 3;
 
 fn run(persistence: PersistenceChoice) {
     redoubt_effort::seeds(1).for_each(|case| run_history(persistence, case + 1));
@@ -31,8 +29,7 @@ fn run_history(persistence: PersistenceChoice, seed: u64) {
     let configured = if seed.is_multiple_of(3) { PersistenceChoice::Off } else { persistence };
     let mut history = GeneratedHistory::new(persistence, configured, rng);
     history.begin(configured);
-    let steps = if seed == 1 { SUITE_STEPS } else { STEPS };
-    (0..steps).for_each(|_| history.step());
+    history.take_steps(if seed == 1 { 0 } else { SOAK_STEPS });
 }
 
 #[test]

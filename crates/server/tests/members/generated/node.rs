@@ -41,25 +41,29 @@ const SETTINGS: &[(&str, &str)] = &[
     ("shutdown-timeout", "1"),
 ];
 
-/// The ways in which a process ends.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum NodeEnding {
-    Stop,
-    Kill,
-    PowerCut,
+redoubt_effort::event_kinds! {
+    /// The ways in which a process ends.
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    pub(super) enum NodeEnding {
+        Stop,
+        Kill,
+        PowerCut,
+    }
 }
 
-/// The kinds of damage to the files of a node that does not run.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum FileHarm {
-    /// A bit of the snapshot or base file changes, so the node cannot load it.
-    FlipBase,
-    /// A bit of the last incremental file changes.
-    FlipIncrement,
-    /// The last incremental file loses its end.
-    Shorten,
-    DeleteData,
-    DeleteRecoveryState,
+redoubt_effort::event_kinds! {
+    /// The kinds of damage to the files of a node that does not run.
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    pub(super) enum FileHarm {
+        /// A bit of the snapshot or base file changes, so the node cannot load it.
+        FlipBase,
+        /// A bit of the last incremental file changes.
+        FlipIncrement,
+        /// The last incremental file loses its end.
+        Shorten,
+        DeleteData,
+        DeleteRecoveryState,
+    }
 }
 
 /// The text of INFO.
@@ -206,8 +210,8 @@ impl GeneratedNode {
         self.ask(&["INFO persistence replication ha"]).map(|replies| MemberInfo(replies[0].text()))
     }
 
-    /// Damages the files, as far as there are any.
-    pub(super) fn harm(&mut self, harm: FileHarm, rng: &mut fastrand::Rng) {
+    /// Damages the files. Returns false if they have no bytes that this harm changes.
+    pub(super) fn harm(&mut self, harm: FileHarm, rng: &mut fastrand::Rng) -> bool {
         let root = self.disk.root();
         let log = Directory::open(self.disk.root(), "appendonly.aof", "appendonlydir").ok();
         let names =
@@ -216,6 +220,7 @@ impl GeneratedNode {
         // The next power cut is not to take the evidence of the damage away.
         edit(&*root, RECOVERY_FILE, |_| ());
         self.is_harmed = true;
+        let mut has_found_bytes = true;
         match (harm, names.last()) {
             (FileHarm::FlipBase, _) => {
                 edit(&*folder, names.first().map_or("dump.rdb", String::as_str), |bytes| {
@@ -227,14 +232,15 @@ impl GeneratedNode {
                 // The end that a crash has torn off from its checksum loads unchecked.
                 let find = |mark: &[u8]| bytes.windows(mark.len()).rposition(|window| window == mark);
                 let checked = find(b"#redoubt-checksums:1\r\n").zip(find(b"#crc:"));
-                if let Some(at) = checked.and_then(|(from, to)| rng.choice(from + 22..to)) {
-                    bytes[at] ^= 1 << rng.u8(..8);
+                match checked.and_then(|(from, to)| rng.choice(from + 22..to)) {
+                    Some(at) => bytes[at] ^= 1 << rng.u8(..8),
+                    None => has_found_bytes = false,
                 }
             }),
             (FileHarm::Shorten, Some(last)) => {
                 edit(&*folder, last, |bytes| bytes.truncate(rng.usize(..=bytes.len())))
             }
-            (FileHarm::FlipIncrement | FileHarm::Shorten, None) => {}
+            (FileHarm::FlipIncrement | FileHarm::Shorten, None) => has_found_bytes = false,
             (FileHarm::DeleteData, _) => {
                 self.may_be_empty = true;
                 for folder in [root, folder] {
@@ -248,6 +254,7 @@ impl GeneratedNode {
             }
             (FileHarm::DeleteRecoveryState, _) => drop(root.remove(RECOVERY_FILE)),
         }
+        has_found_bytes
     }
 }
 

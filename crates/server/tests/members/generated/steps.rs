@@ -6,19 +6,50 @@ use super::held_read::{HeldRead, wait_briefly};
 use super::history::{GeneratedHistory, PersistenceChoice};
 use super::node::{FileHarm, NodeEnding};
 use super::traps::{DiskStep, TrapPlace};
+use redoubt_effort::{EventDeck, EventKinds};
 use redoubt_tests::{TestClient, TestReply};
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-const ENDINGS: [NodeEnding; 3] = [NodeEnding::Stop, NodeEnding::Kill, NodeEnding::PowerCut];
+redoubt_effort::event_kinds! {
+    /// The kinds of steps of a history.
+    #[derive(Clone, Copy)]
+    enum MemberStep {
+        Store,
+        BackgroundSave,
+        Restart,
+        Handover,
+        UnreplicatedTail,
+        DoubleRestart,
+        Outage,
+    }
+}
+
+redoubt_effort::event_kinds! {
+    /// A run of a node that comes before the start after which it returns.
+    #[derive(Clone, Copy)]
+    enum FalseStart {
+        Skipped,
+        LosesPower,
+        RunsWithoutPrimary,
+    }
+}
+
+redoubt_effort::event_kinds! {
+    /// The fate of a step of the disk that a trap holds.
+    #[derive(Clone, Copy)]
+    enum TrapOutcome {
+        GoesOn,
+        /// The step goes on, and the node loads other data while a read is held.
+        OvertakesRead,
+        Fails,
+        Crashes,
+    }
+}
+
+/// The most steps that a history may take until its deck is empty.
+const DEALT_STEPS_MAX: u32 = 60;
 const CRASHES: [NodeEnding; 2] = [NodeEnding::Kill, NodeEnding::PowerCut];
-const HARMS: [FileHarm; 5] = [
-    FileHarm::FlipBase,
-    FileHarm::FlipIncrement,
-    FileHarm::Shorten,
-    FileHarm::DeleteData,
-    FileHarm::DeleteRecoveryState,
-];
 /// The first step of a full sync or a rewind on the disk.
 const SYNC_BEGINS: TrapPlace = TrapPlace::File("temp-sync");
 const CRASH_POINTS: [&str; 5] = [
@@ -30,6 +61,18 @@ const CRASH_POINTS: [&str; 5] = [
 ];
 /// The time that other threads get to overtake a held read.
 const HEAD_START: Duration = Duration::from_millis(300);
+
+/// Returns the kinds that a history must contain. Each has all steps and endings. The rarer faults take several restarts, so only one
+/// history has to have them, and the others draw them by chance.
+pub(super) fn deck_for(persistence: PersistenceChoice) -> EventDeck {
+    let rare_faults = match persistence {
+        PersistenceChoice::Always => FileHarm::NAMES,
+        PersistenceChoice::Everysec => TrapOutcome::NAMES,
+        PersistenceChoice::Snapshots => FalseStart::NAMES,
+        PersistenceChoice::NoSync | PersistenceChoice::Off => &[],
+    };
+    EventDeck::new(&[MemberStep::NAMES, NodeEnding::NAMES, rare_faults].concat())
+}
 
 impl GeneratedHistory {
     /// Forms the deployment, and puts the anchors into every base file or snapshot.
@@ -51,18 +94,40 @@ impl GeneratedHistory {
         self.settle();
     }
 
-    pub(super) fn step(&mut self) {
+    /// Takes steps until each kind of the deck has happened, and then `free_steps` more.
+    pub(super) fn take_steps(&mut self, free_steps: u32) {
+        while self.deck.needs_more(DEALT_STEPS_MAX) {
+            let step = self.deal(&MemberStep::ALL);
+            // Once all steps have happened, only faults are missing, and a restart can have any of those.
+            self.take(if self.deck.lacks(&step) { step } else { MemberStep::Restart });
+        }
+        for _ in 0..free_steps {
+            let step = self.pick(&[MemberStep::Restart, MemberStep::UnreplicatedTail, MemberStep::Outage]);
+            self.take(step);
+        }
+    }
+
+    fn take(&mut self, step: MemberStep) {
         let at = self.rng.usize(..3);
-        match self.rng.u8(..16) {
-            0 => self.store(at),
-            1 => self.save_in_background(at),
-            2..=4 => self.restart(at),
-            5 | 6 => self.hand_over(),
-            7..=9 => self.leave_tail(),
-            10 | 11 => self.restart_twice(at),
-            _ => self.outage(),
+        let mut has_happened = true;
+        match step {
+            MemberStep::Store => self.store(at),
+            MemberStep::BackgroundSave => self.save_in_background(at),
+            MemberStep::Restart => self.restart(at),
+            MemberStep::Handover => has_happened = self.hand_over(),
+            MemberStep::UnreplicatedTail => self.leave_tail(),
+            MemberStep::DoubleRestart => self.restart_twice(at),
+            MemberStep::Outage => self.outage(),
+        }
+        if has_happened {
+            self.deck.record(step.name());
         }
         self.settle();
+    }
+
+    /// Like `pick`, but prefers the kinds that the history lacks.
+    fn deal<E: EventKinds + Copy>(&mut self, choices: &[E]) -> E {
+        self.deck.draw(&mut self.rng, choices)
     }
 
     fn one_in(&mut self, count: u8) -> bool {
@@ -111,21 +176,23 @@ impl GeneratedHistory {
     fn restart(&mut self, at: usize) {
         println!("node {at} restarts");
         self.traffic();
-        let ending = self.pick(&ENDINGS);
+        let ending = self.deal(&NodeEnding::ALL);
         self.end(at, ending);
-        if self.one_in(3) {
-            let harm = self.pick(&HARMS);
+        let harm = self.deal(&FileHarm::ALL);
+        if self.deck.lacks(&harm) || self.one_in(3) {
             self.harm(at, harm);
         }
         if !self.one_in(4) {
             self.traffic();
         }
-        let is_late = self.rng.bool();
+        let needs_full_sync = self.deck.lacks(&TrapOutcome::OvertakesRead);
+        let is_late = needs_full_sync || self.rng.bool();
         if is_late {
             self.overflow_backlog();
         }
         self.start_with_trouble(at);
-        let place = if is_late && !self.one_in(3) { SYNC_BEGINS } else { self.any_place() };
+        let place =
+            if needs_full_sync || (is_late && !self.one_in(3)) { SYNC_BEGINS } else { self.any_place() };
         self.interrupt(at, place, |history| history.connect(true));
     }
 
@@ -139,8 +206,10 @@ impl GeneratedHistory {
 
     /// Starts a node apart from its primary, perhaps after another such start.
     fn start_with_trouble(&mut self, at: usize) {
-        match self.rng.u8(..6) {
-            0 => {
+        use FalseStart::{LosesPower, RunsWithoutPrimary, Skipped};
+        let false_start = self.deal(&[LosesPower, RunsWithoutPrimary, Skipped, Skipped, Skipped, Skipped]);
+        match false_start {
+            LosesPower => {
                 let node = &mut self.nodes[at];
                 let step = self.rng.u64(1..12);
                 println!("  node {at} loses power in step {step} of its start");
@@ -149,9 +218,10 @@ impl GeneratedHistory {
                 let _ = self.nodes[at].start();
                 self.nodes[at].crash(NodeEnding::PowerCut);
             }
-            1 => self.run_apart(at),
-            _ => {}
+            RunsWithoutPrimary => self.run_apart(at),
+            Skipped => {}
         }
+        self.deck.record(false_start.name());
         self.start_apart(at);
         self.read_anchor(at);
     }
@@ -165,7 +235,7 @@ impl GeneratedHistory {
         self.read(at);
         self.nodes[at].ask(&[line]);
         wait_briefly(HEAD_START * 3, || self.nodes[at].info().is_some_and(|info| info.is_idle()));
-        let (ending, had) = (self.pick(&ENDINGS), self.nodes[at].had.take());
+        let (ending, had) = (self.deal(&NodeEnding::ALL), self.nodes[at].had.take());
         self.end(at, ending);
         // The node got no stream in this run, so the highest position that it may load is the one from before.
         self.nodes[at].had = had;
@@ -174,20 +244,23 @@ impl GeneratedHistory {
     fn restart_twice(&mut self, at: usize) {
         println!("node {at} restarts twice");
         self.traffic();
-        let ending = self.pick(&ENDINGS);
+        let ending = self.deal(&NodeEnding::ALL);
         self.end(at, ending);
         self.run_apart(at);
         self.start(at);
     }
 
-    fn hand_over(&mut self) {
+    /// Returns false if the primary has refused to hand over.
+    fn hand_over(&mut self) -> bool {
         self.traffic();
         self.await_primary();
         let (old, new) = (self.writer, (self.writer + self.rng.usize(1..3)) % 3);
         println!("node {old} hands over to node {new}");
         let line = format!("FAILOVER TO 127.0.0.1 {}", self.nodes[new].proxy.address.port());
-        let hand_over = |history: &mut Self| {
-            if history.nodes[old].does(&line) {
+        let mut is_accepted = false;
+        let mut hand_over = |history: &mut Self| {
+            is_accepted = history.nodes[old].does(&line);
+            if is_accepted {
                 let has_left =
                     || history.nodes[old].info().is_some_and(|info| info.has("ha_role", "replica"));
                 wait_briefly(HEAD_START * 3, has_left);
@@ -195,13 +268,15 @@ impl GeneratedHistory {
         };
         if self.rng.bool() {
             let (at, place) = (self.pick(&[old, new, new]), TrapPlace::Change(self.rng.u32(..4)));
-            return self.interrupt(at, place, hand_over);
+            self.interrupt(at, place, hand_over);
+            return is_accepted;
         }
         // The promotion stops where it needs the partitions.
         let read = HeldRead::begin(&self.nodes[new], "Locked", &mut self.model.client);
         hand_over(self);
         wait_briefly(HEAD_START, || false);
         self.check_read(new, read.is_some_and(HeldRead::finish));
+        is_accepted
     }
 
     /// Replaces a primary that has a write which no replica has. It needs a rewind or a full sync.
@@ -216,7 +291,7 @@ impl GeneratedHistory {
         let before = offset(self);
         let sent = self.send(old, &format!("INCR counter; {tail}"));
         wait_briefly(HEAD_START, || offset(self) != before);
-        let ending = self.rng.bool().then(|| self.pick(&ENDINGS));
+        let ending = self.rng.bool().then(|| self.deal(&NodeEnding::ALL));
         let place = match self.rng.u8(..4) {
             _ if is_irreversible && self.rng.bool() => SYNC_BEGINS,
             0 => self.any_place(),
@@ -247,9 +322,9 @@ impl GeneratedHistory {
     fn outage(&mut self) {
         println!("all nodes end");
         self.last_writes();
-        let (mut order, mut endings) = ([0, 1, 2], [self.pick(&ENDINGS); 3]);
+        let (mut order, mut endings) = ([0, 1, 2], [self.deal(&NodeEnding::ALL); 3]);
         self.rng.shuffle(&mut order);
-        endings[self.writer] = self.pick(&ENDINGS);
+        endings[self.writer] = self.deal(&NodeEnding::ALL);
         for (turn, at) in order.into_iter().enumerate() {
             if turn == 1 && self.one_in(3) {
                 self.last_writes();
@@ -303,7 +378,9 @@ impl GeneratedHistory {
         println!("  the files of node {at} are damaged: {harm:?}");
         self.has_damage = true;
         self.model.note_harmed(at);
-        self.nodes[at].harm(harm, &mut self.rng);
+        if self.nodes[at].harm(harm, &mut self.rng) {
+            self.deck.record(harm.name());
+        }
     }
 
     fn any_place(&mut self) -> TrapPlace {
@@ -329,31 +406,51 @@ impl GeneratedHistory {
         let calls = self.writes.draw();
         let primary = self.primary().filter(|_| self.model.is_certain() && self.rng.bool());
         let sent = primary.and_then(|(primary, _)| self.send(primary, &calls));
-        match (self.rng.u8(..6), step) {
-            (0..3, DiskStep::Change(_)) if name.starts_with("temp-sync") => self.overtake_read(at),
-            (0, _) => {}
-            (1 | 3, DiskStep::Change(operation)) => {
-                println!("  the step fails");
-                self.nodes[at].has_failed = true;
-                self.nodes[at].disk.fail(operation, ErrorKind::StorageFull, 1);
-            }
-            _ => {
-                let ending = self.pick(&CRASHES);
-                self.end(at, ending);
-                self.start(at);
-            }
-        }
+        self.end_trap(at, step, &name);
         self.nodes[at].traps.go_on_until(None);
         self.collect(sent);
     }
 
-    /// Admits a read, and holds it while the node goes on to load other data.
-    fn overtake_read(&mut self, at: usize) {
+    /// Draws the fate of a held step on the file of this name.
+    fn end_trap(&mut self, at: usize, step: DiskStep, name: &str) {
+        use TrapOutcome::{Crashes, Fails, GoesOn, OvertakesRead};
+        let outcome = self.deal(match step {
+            DiskStep::Change(_) if name.starts_with("temp-sync") => {
+                &[OvertakesRead, OvertakesRead, OvertakesRead, Fails, Crashes, Crashes]
+            }
+            DiskStep::Change(_) => &[GoesOn, Fails, Fails, Crashes, Crashes, Crashes],
+            DiskStep::Look | DiskStep::Read => &[GoesOn, Crashes, Crashes, Crashes, Crashes, Crashes],
+        });
+        match outcome {
+            GoesOn => {}
+            OvertakesRead => {
+                if !self.overtake_read(at) {
+                    return;
+                }
+            }
+            Fails => {
+                let DiskStep::Change(operation) = step else { unreachable!("only a change can fail") };
+                println!("  the step fails");
+                self.nodes[at].has_failed = true;
+                self.nodes[at].disk.fail(operation, ErrorKind::StorageFull, 1);
+            }
+            Crashes => {
+                let ending = self.deal(&CRASHES);
+                self.end(at, ending);
+                self.start(at);
+            }
+        }
+        self.deck.record(outcome.name());
+    }
+
+    /// Admits a read, and holds it while the node goes on to load other data. Returns false if the node has admitted none.
+    fn overtake_read(&mut self, at: usize) -> bool {
         let node = &self.nodes[at];
-        let Some(read) = HeldRead::begin(node, "Admitted", &mut self.model.client) else { return };
+        let Some(read) = HeldRead::begin(node, "Admitted", &mut self.model.client) else { return false };
         println!("  a read is held");
         node.traps.go_on_until(Some(TrapPlace::Read));
         wait_briefly(HEAD_START, || node.traps.held().is_some());
         self.check_read(at, read.finish());
+        true
     }
 }
