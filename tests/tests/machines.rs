@@ -207,7 +207,8 @@ fn a_majority_with_older_folders_waits_for_the_operator() {
 /// All nodes stop, and two start from older files. The third returns at once, or after either history has become the longer one.
 #[test]
 fn two_histories_never_form_one_deployment() {
-    for mut rng in redoubt_effort::seeds(2).map(fastrand::Rng::with_seed) {
+    for seed in redoubt_effort::seeds(3) {
+        let mut rng = fastrand::Rng::with_seed(seed);
         let (mut all, copies) = (TestDeployment::start(3, &[("ha-node-timeout", "1000")]), TestDir::empty());
         let add_users = |node: &TestNode, name: &str, count: usize| {
             for line in (0..count).map(|number| format!("ACL SETUSER {name}{number} on")) {
@@ -219,7 +220,8 @@ fn two_histories_never_form_one_deployment() {
         all.nodes.iter_mut().for_each(TestNode::kill);
         files.iter().for_each(|(file, copy)| _ = fs::copy(file, copy).unwrap());
         start(&mut all);
-        let (forgotten, other) = (rng.usize(2..30), rng.usize(..3) * 20);
+        let forgotten = rng.usize(2..30);
+        let other = [0, rng.usize(1..forgotten), forgotten + rng.usize(..20)][seed as usize % 3];
         println!("{forgotten} changes are forgotten, and {other} others are made");
         add_users(&all.nodes[2], "later", forgotten);
         all.nodes.iter_mut().for_each(TestNode::kill);

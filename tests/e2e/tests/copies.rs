@@ -3,13 +3,23 @@
 use redoubt_e2e::torture::{CopiesPlan, Persistence, Repair, Shape, run_copies};
 use std::time::Duration;
 
+/// Returns the shapes in whose tests a repair is interrupted.
+fn shapes_for(repair: Repair) -> &'static [Shape] {
+    match repair {
+        Repair::Rewrite | Repair::Recovery => &[Shape::Three],
+        Repair::EndOfFullSync => &[Shape::Three, Shape::Witness],
+        Repair::FullSync | Repair::Absence => &[Shape::Witness],
+        Repair::Load | Repair::Outage => &[Shape::Cluster],
+    }
+}
+
 #[track_caller]
-fn interrupt(shape: Shape, persistence: Persistence, repairs: &[Repair]) {
+fn interrupt(shape: Shape, persistence: Persistence) {
     let plan = CopiesPlan {
         program: None,
         shape,
         persistence,
-        repairs: repairs.to_vec(),
+        repairs: Repair::ALL.into_iter().filter(|repair| shapes_for(*repair).contains(&shape)).collect(),
         delay: Duration::from_secs(2),
         seed: redoubt_effort::varied(7),
     };
@@ -18,23 +28,15 @@ fn interrupt(shape: Shape, persistence: Persistence, repairs: &[Repair]) {
 
 #[test]
 fn three_nodes_with_default_settings_keep_their_best_copy() {
-    interrupt(
-        Shape::Three,
-        Persistence::Default,
-        &[Repair::EndOfFullSync, Repair::Rewrite, Repair::Recovery],
-    );
+    interrupt(Shape::Three, Persistence::Default);
 }
 
 #[test]
 fn two_servers_with_snapshots_keep_their_best_copy() {
-    interrupt(
-        Shape::Witness,
-        Persistence::Snapshots,
-        &[Repair::Absence, Repair::FullSync, Repair::EndOfFullSync],
-    );
+    interrupt(Shape::Witness, Persistence::Snapshots);
 }
 
 #[test]
 fn a_cluster_that_syncs_each_write_loses_none() {
-    interrupt(Shape::Cluster, Persistence::Append("always"), &[Repair::Outage, Repair::Load]);
+    interrupt(Shape::Cluster, Persistence::Append("always"));
 }

@@ -36,14 +36,24 @@ fn the_slowest_machines_form_a_deployment_and_fail_over() {
     });
 }
 
-fn strike(deployment: &mut E2eDeployment, load: &ClientLoad, node: usize, fault: u8) {
+redoubt_effort::event_kinds! {
+    /// A way to lose one node.
+    #[derive(Clone, Copy, Debug)]
+    enum NodeLoss {
+        Kill,
+        Stop,
+        Isolation,
+    }
+}
+
+fn strike(deployment: &mut E2eDeployment, load: &ClientLoad, node: usize, fault: NodeLoss) {
     match fault {
-        0 => deployment.nodes[node].kill(),
-        1 => {
+        NodeLoss::Kill => deployment.nodes[node].kill(),
+        NodeLoss::Stop => {
             deployment.nodes[node].signal("TERM");
             assert_eq!(deployment.nodes[node].wait_exit(PATIENCE).unwrap(), Some(0));
         }
-        _ => deployment.network.isolate(&[NetworkSite::Node(node)]).unwrap(),
+        NodeLoss::Isolation => deployment.network.isolate(&[NetworkSite::Node(node)]).unwrap(),
     }
     others_go_on(deployment, load, node);
     deployment.network.heal().unwrap();
@@ -58,9 +68,9 @@ fn faults_meet_machines_of_random_slowness() {
         &E2eOptions::default().slow(Slowness::default()),
         &LoadOptions::default(),
         |deployment, load| {
-            for fault in 0..3 {
+            for fault in NodeLoss::ALL {
                 let (primary, slowness) = (primary_that_leads(deployment), Slowness::choose(&mut rng));
-                println!("fault {fault} with {slowness:?}");
+                println!("{fault:?} with {slowness:?}");
                 deployment.slow_down(slowness);
                 strike(deployment, load, primary, fault);
                 deployment.slow_down(Slowness::default());
@@ -73,8 +83,9 @@ fn faults_meet_machines_of_random_slowness() {
 fn with_a_witness_any_node_may_die() {
     let options = E2eOptions { has_witness: true, ..E2eOptions::default() }.cuttable();
     under_load(&options.with("ha-node-timeout", "1000"), &LoadOptions::default(), |deployment, load| {
-        let cells = (0..3).flat_map(|node| [(node, 0), (node, 1), (node, 2)]);
-        for (node, fault) in redoubt_effort::sample_of(cells, 3) {
+        let cells = (0..3).flat_map(|node| NodeLoss::ALL.map(|fault| (node, fault)));
+        let kinds = |(node, fault): &(usize, NodeLoss)| vec![node.to_string(), format!("{fault:?}")];
+        for (node, fault) in redoubt_effort::covering_sample_of(cells, 1, kinds) {
             strike(deployment, load, node, fault);
         }
     });

@@ -15,15 +15,15 @@ fn survive(shape: SurvivorShape, failures: u32) {
 
 #[test]
 fn clients_of_replicas_get_each_true_reply() {
-    survive(SurvivorShape::Replicas, 4);
+    survive(SurvivorShape::Replicas, PrimaryFailure::ALL.len() as u32);
 }
 
 #[test]
 fn clients_of_a_witness_get_each_true_reply() {
-    survive(SurvivorShape::Witness, 2);
+    survive(SurvivorShape::Witness, 1);
 }
 
 #[test]
 fn clients_of_other_shards_get_each_true_reply() {
-    survive(SurvivorShape::Cluster, 2);
+    survive(SurvivorShape::Cluster, 1);
 }

@@ -10,6 +10,8 @@ const MB: i64 = 1 << 20;
 const LIMIT: i64 = 48 * MB;
 /// The keys of a history fill a single server up to this.
 const FILLED: i64 = LIMIT * 85 / 100;
+/// A node that has had both roles under load keeps about this much in buffers, however many further events follow.
+const KEPT_BUFFERS: i64 = MB;
 /// Lengths of values: around those at which a string is stored or logged in another way, and the sizes of the allocator.
 const LENGTHS: [usize; 12] =
     [9, 300, 8000, 16_384, 16_385, 32_768, 40_000, 65_500, 200_000, 1 << 19, 1 << 20, 1_300_000];
@@ -24,19 +26,22 @@ const POLICIES: [&str; 8] = [
     "volatile-ttl",
 ];
 
-type Event = fn(&mut History);
-
-const EVENTS: [(&str, Event); 9] = [
-    ("a crash while clients of the replicas wait", History::crash),
-    ("a replica that is away", History::restart),
-    ("clients that do not read", History::silent_clients),
-    ("a rewrite that hangs", History::hanging_rewrite),
-    ("planned failovers", History::handovers),
-    ("a rewind", History::rewind),
-    ("a full sync", History::full_sync),
-    ("a client that reads slowly", History::slow_client),
-    ("a backlog that grows and shrinks", History::resized_backlog),
-];
+redoubt_effort::event_kinds! {
+    /// Something after which each node must count its memory as before.
+    #[derive(Clone, Copy, Debug)]
+    enum MemoryEvent {
+        /// The primary crashes while clients of the replicas wait.
+        Crash,
+        ReplicaIsAway,
+        SilentClients,
+        HangingRewrite,
+        Handovers,
+        Rewind,
+        FullSync,
+        SlowClient,
+        ResizedBacklog,
+    }
+}
 
 /// Three nodes, and the keys that they are to have.
 struct History {
@@ -135,21 +140,21 @@ impl History {
     /// Checks that no key is gone, and that each node comes to count what the single server does.
     fn assert_as_single(&mut self) {
         self.order = start_all(&mut self.all);
-        let names = (0..self.lengths.len()).map(|key| key.to_string());
-        let exists = Vec::from_iter(["EXISTS".to_owned()].into_iter().chain(names));
+        // The buffers of one call with all keys would count, and take half a megabyte.
+        let names = Vec::from_iter((0..self.lengths.len()).map(|key| key.to_string()));
+        let calls = Vec::from_iter(names.chunks(200).map(|names| [&["EXISTS".to_owned()], names].concat()));
         let mut last = None;
         until(&format!("each node counts {} bytes", self.expected), || {
-            assert_eq!(
-                self.node(0).client().call(&exists).int(),
-                self.lengths.len() as i64,
-                "keys were evicted"
-            );
             let counts = [0, 1, 2].map(|rank| counted(self.node(rank)));
             if last.replace(counts.map(|bytes| bytes / MB)) != last {
                 println!("{counts:?} for {}", self.expected);
             }
-            counts.iter().all(|bytes| (bytes - self.expected).abs() < self.expected / 20)
+            let margin = self.expected / 20;
+            counts.iter().all(|bytes| (-margin..margin + KEPT_BUFFERS).contains(&(bytes - self.expected)))
         });
+        let mut client = self.node(0).client();
+        let found: i64 = calls.iter().map(|call| client.call(call).int()).sum();
+        assert_eq!(found, names.len() as i64, "keys were evicted");
     }
 
     /// Writes more than fits, checks that the limit has acted where it should, and returns to the keys of the history.
@@ -160,6 +165,21 @@ impl History {
         until("the primary is at its limit", || (counted(self.node(0)) - LIMIT).abs() < LIMIT / 20);
         client.run("FLUSHALL SYNC");
         self.overwrite();
+    }
+
+    fn cause(&mut self, event: MemoryEvent) {
+        println!("{event:?}");
+        match event {
+            MemoryEvent::Crash => self.crash(),
+            MemoryEvent::ReplicaIsAway => self.restart(),
+            MemoryEvent::SilentClients => self.silent_clients(),
+            MemoryEvent::HangingRewrite => self.hanging_rewrite(),
+            MemoryEvent::Handovers => self.handovers(),
+            MemoryEvent::Rewind => self.rewind(),
+            MemoryEvent::FullSync => self.full_sync(),
+            MemoryEvent::SlowClient => self.slow_client(),
+            MemoryEvent::ResizedBacklog => self.resized_backlog(),
+        }
     }
 
     fn crash(&mut self) {
@@ -284,13 +304,12 @@ impl History {
 #[test]
 fn every_node_counts_what_a_single_server_counts() {
     let mut rng = fastrand::Rng::with_seed(redoubt_effort::seed());
-    let mut events = redoubt_effort::sample_of(EVENTS, 3);
+    let mut events = MemoryEvent::ALL;
     rng.shuffle(&mut events);
     let mut history = History::begin(rng);
     history.assert_as_single();
-    for (name, event) in events {
-        println!("{name}");
-        event(&mut history);
+    for event in events {
+        history.cause(event);
         history.assert_as_single();
         history.overwrite();
         history.assert_as_single();

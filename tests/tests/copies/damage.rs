@@ -62,14 +62,18 @@ fn fill(deployment: &TestDeployment, copies: &[usize]) {
     }
 }
 
-fn run_cell(number: usize) {
+/// Returns the file, the harm, the stop, the shape and the role of a cell.
+fn choices_of(number: usize) -> [&'static str; 5] {
     let mut rest = number;
-    let [file, how, stop, shape, role] =
-        [&FILES[..], &HARMS, &STOPS, &SHAPES, &["primary", "replica"]].map(|choices| {
-            let choice = choices[rest % choices.len()];
-            rest /= choices.len();
-            choice
-        });
+    [&FILES[..], &HARMS, &STOPS, &SHAPES, &["primary", "replica"]].map(|choices| {
+        let choice = choices[rest % choices.len()];
+        rest /= choices.len();
+        choice
+    })
+}
+
+fn run_cell(number: usize) {
+    let [file, how, stop, shape, role] = choices_of(number);
     println!("cell {number}: {file} {how}, {stop}, {shape}, {role}");
     let settings = match file {
         "dump.rdb" => SNAPSHOTS,
@@ -115,7 +119,8 @@ fn run_cell(number: usize) {
 
 #[test]
 fn a_sample_of_the_matrix_is_repaired() {
-    let mut cells = redoubt_effort::sample_of(0..CELLS, 4);
+    let mut cells =
+        redoubt_effort::covering_sample_of(0..CELLS, 2, |cell| choices_of(*cell).map(String::from).into());
     cells.retain(|cell| std::panic::catch_unwind(|| run_cell(*cell)).is_err());
     assert_eq!(cells, [0_usize; 0], "these cells have failed");
 }

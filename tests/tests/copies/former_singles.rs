@@ -49,7 +49,10 @@ fn a_primary_and_its_replicas_become_a_deployment_in_place() {
     let cells = cells.flat_map(|cell| {
         [ServerKind::Ours, ServerKind::Redis7, ServerKind::Valkey9].map(|kind| (kind, cell.clone()))
     });
-    for (kind, (files, (last_write, values))) in redoubt_effort::sample_of(cells, 3) {
+    let sample = redoubt_effort::covering_sample_of(cells, 1, |(kind, (files, (last_write, _)))| {
+        vec![format!("{kind:?}"), format!("{files:?}"), last_write.to_string()]
+    });
+    for (kind, (files, (last_write, values))) in sample {
         println!("{kind:?} with {files:?}, and then {last_write}");
         let mut deployment = TestDeployment::new(3, &[log]);
         let Some(()) = fill_in_place(&deployment.nodes, kind, &files, last_write) else { return };

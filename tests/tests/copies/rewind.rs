@@ -134,10 +134,7 @@ fn random_tails_are_undone() {
 
 #[test]
 fn a_crash_at_any_step_leaves_the_old_copy_or_the_new_one() {
-    check_random_tails(
-        EVERYSEC,
-        &redoubt_effort::sample_of(["received", "applying", "applied", "listed", "installed"], 2),
-    );
+    check_random_tails(EVERYSEC, &["received", "applying", "applied", "listed", "installed"]);
 }
 
 #[test]

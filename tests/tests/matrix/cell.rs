@@ -4,36 +4,41 @@ use super::event::Event;
 use super::site::Topology;
 use std::fmt;
 
-/// A kind of call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// LMOVE.
-    Short,
-    /// A ZUNIONSTORE that announces its work.
-    Long,
-    /// A script that computes between its two writes.
-    Eval,
-    /// A script that computes after its two writes, and touches no data after that.
-    EvalWritesFirst,
-    /// The same as a function.
-    Fcall,
-    Exec,
-    /// A transaction whose second write is in a slow script.
-    ExecWithScript,
-    Search,
-    /// A BLMOVE that a push serves.
-    Woken,
-    Expiry,
-    Eviction,
+redoubt_effort::event_kinds! {
+    /// A kind of call.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(super) enum Kind {
+        /// LMOVE.
+        Short,
+        /// A script that computes between its two writes. It may have to wait for any long call, so it begins before those that share
+        /// its round, and stands before them here.
+        Eval,
+        /// A ZUNIONSTORE that announces its work.
+        Long,
+        /// A script that computes after its two writes, and touches no data after that.
+        EvalWritesFirst,
+        /// The same as a function.
+        Fcall,
+        Exec,
+        /// A transaction whose second write is in a slow script.
+        ExecWithScript,
+        Search,
+        /// A BLMOVE that a push serves.
+        Woken,
+        Expiry,
+        Eviction,
+    }
 }
 
-/// A stage at which the server can hold a call. The names are those of the engine's `CallStage`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
-    Admitted,
-    Locked,
-    Written,
-    Committed,
+redoubt_effort::event_kinds! {
+    /// A stage at which the server can hold a call. The names are those of the engine's `CallStage`.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(crate) enum Stage {
+        Admitted,
+        Locked,
+        Written,
+        Committed,
+    }
 }
 
 /// The node to which the client is connected.
@@ -104,22 +109,18 @@ impl fmt::Display for Cell {
     }
 }
 
-/// Returns a sample of the cells of an event, or all that `REDOUBT_CELLS` names, in groups that are held at the same time.
+/// Returns a sample of the cells of an event, or all that `REDOUBT_CELLS` names, in groups that are held at the same time. A sample
+/// has each kind of call, each stage and each route.
 ///
 /// An event that waits for one call would hide that it does not wait for another. So cells share an event only where it
 /// takes seconds, because a node has to join its deployment again.
 pub(super) fn rounds(event: Event, topology: Topology) -> Vec<Vec<Cell>> {
-    use Kind::*;
-    // A script may have to wait for any long call, so it begins before those that share its round.
-    let kinds =
-        [Short, Eval, Long, EvalWritesFirst, Fcall, Exec, ExecWithScript, Search, Woken, Expiry, Eviction];
-    let stages = [Stage::Admitted, Stage::Locked, Stage::Written, Stage::Committed];
     let wanted = std::env::var("REDOUBT_CELLS").unwrap_or_default();
     let shares = topology == Topology::Deployment && (event.ends_lease() || event == Event::Sigterm);
     let mut rounds = Vec::new();
     for route in [Route::Direct, Route::Replica] {
-        for stage in stages {
-            let cells = kinds.into_iter().map(|kind| Cell { kind, stage, route });
+        for stage in Stage::ALL {
+            let cells = Kind::ALL.into_iter().map(|kind| Cell { kind, stage, route });
             let cells =
                 cells.filter(|cell| cell.exists(event, topology) && cell.to_string().contains(&wanted));
             let (alone, together): (Vec<Cell>, Vec<Cell>) =
@@ -128,5 +129,11 @@ pub(super) fn rounds(event: Event, topology: Topology) -> Vec<Vec<Cell>> {
             rounds.extend(Some(together).filter(|cells| !cells.is_empty()));
         }
     }
-    if wanted.is_empty() { redoubt_effort::sample_of(rounds, if shares { 4 } else { 12 }) } else { rounds }
+    if !wanted.is_empty() {
+        return rounds;
+    }
+    redoubt_effort::covering_sample_of(rounds, if shares { 2 } else { 4 }, |cells| {
+        let names = Vec::from_iter(cells.iter().map(Cell::to_string));
+        names.iter().flat_map(|name| name.split('/')).map(String::from).collect()
+    })
 }

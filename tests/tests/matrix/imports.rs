@@ -3,6 +3,7 @@
 use super::cell::Stage;
 use super::hook::{Hold, can_hold_calls};
 use crate::new_shards::load;
+use redoubt_effort::{EventDeck, EventKinds};
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
@@ -79,49 +80,62 @@ fn keys_at(node: &TestNode) -> i64 {
     node.client().run(&format!("CLUSTER COUNTKEYSINSLOT {SLOT}")).int()
 }
 
-/// Something that happens at the target of a move.
-#[derive(Clone, Copy, Debug)]
-enum TargetEvent {
-    /// A request for an import arrives from the source's primary of this epoch.
-    LateRequest(u64),
-    /// The connections of those requests deliver an outdated value.
-    LateWrite,
-    /// Those connections close.
-    LateClose,
-    /// A client runs this command, which the target may refuse.
-    Command(&'static str),
+redoubt_effort::event_kinds! {
+    /// Something that happens at the target of a move.
+    #[derive(Clone, Copy, Debug)]
+    enum TargetEvent {
+        /// A request for an import arrives from an earlier primary of the source.
+        OutdatedRequest,
+        /// Such a request arrives from its present primary.
+        LateRequest,
+        /// The connections of those requests deliver an outdated value.
+        LateWrite,
+        /// Those connections close.
+        LateClose,
+        KillClients,
+        PauseWrites,
+        Reload,
+        Save,
+    }
 }
 
-const TARGET_EVENTS: [TargetEvent; 8] = [
-    TargetEvent::LateRequest(0),
-    TargetEvent::LateRequest(1),
-    TargetEvent::LateWrite,
-    TargetEvent::LateClose,
-    TargetEvent::Command("CLIENT KILL TYPE normal"),
-    TargetEvent::Command("CLIENT PAUSE 200 WRITE"),
-    TargetEvent::Command("DEBUG RELOAD"),
-    TargetEvent::Command("BGSAVE"),
-];
+impl MoveSite {
+    /// Causes an event. `late` has the connections of the requests that the target has accepted. Returns false if the event has found
+    /// no such connection, or the target has refused its command.
+    fn disturb(&self, event: TargetEvent, late: &mut Vec<TestClient>) -> bool {
+        let runs = |line| !self.target().client().line(line).is_error();
+        match event {
+            TargetEvent::OutdatedRequest => late.extend(self.begin_import(0)),
+            TargetEvent::LateRequest => late.extend(self.begin_import(1)),
+            TargetEvent::LateWrite | TargetEvent::LateClose if late.is_empty() => return false,
+            TargetEvent::LateWrite => {
+                late.retain_mut(|filler| filler.try_call(&["SET", "{b}1", "outdated"]).is_ok());
+            }
+            TargetEvent::LateClose => late.clear(),
+            TargetEvent::KillClients => return runs("CLIENT KILL TYPE normal"),
+            TargetEvent::PauseWrites => return runs("CLIENT PAUSE 200 WRITE"),
+            TargetEvent::Reload => return runs("DEBUG RELOAD"),
+            TargetEvent::Save => return runs("BGSAVE"),
+        }
+        true
+    }
+}
 
 #[test]
 fn random_events_at_the_target_before_during_and_after_a_move_change_no_key() {
-    for seed in redoubt_effort::seeds(4) {
-        let Some(site) = MoveSite::start(0, &[]) else { return };
+    EventDeck::new(TargetEvent::NAMES).run_sample(Stage::ALL.len() as u32, 20, |seed, deck| {
+        let Some(site) = MoveSite::start(0, &[]) else { return deck.skip() };
         let (mut rng, mut late) = (fastrand::Rng::with_seed(seed), Vec::new());
         let mut disturb = |when: &str| {
-            for event in (0..5).map(|_| TARGET_EVENTS[rng.usize(..TARGET_EVENTS.len())]) {
+            // Some events need an earlier one, so the draw is free.
+            for event in (0..5).filter_map(|_| rng.choice(TargetEvent::ALL)) {
                 println!("seed {seed}, {when}: {event:?}");
-                match event {
-                    TargetEvent::LateRequest(epoch) => late.extend(site.begin_import(epoch)),
-                    TargetEvent::LateWrite => {
-                        late.retain_mut(|filler| filler.try_call(&["SET", "{b}1", "outdated"]).is_ok());
-                    }
-                    TargetEvent::LateClose => late.clear(),
-                    TargetEvent::Command(line) => drop(site.target().client().line(line)),
+                if site.disturb(event, &mut late) {
+                    deck.record(event.name());
                 }
             }
         };
-        let stage = [Stage::Admitted, Stage::Locked, Stage::Written, Stage::Committed][seed as usize % 4];
+        let stage = Stage::ALL[seed as usize % Stage::ALL.len()];
         disturb("before");
         let hold = site.hold(site.source(), stage, "handover");
         disturb(&format!("{stage:?}"));
@@ -140,7 +154,7 @@ fn random_events_at_the_target_before_during_and_after_a_move_change_no_key() {
         for (number, value) in (1..=KEYS).zip(values.list()) {
             assert_eq!(value, TestReply::Bulk(number.to_string().into()), "seed {seed}");
         }
-    }
+    });
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod sides;
 
 use crate::backup_checks::{tool, url};
 use fastrand::Rng;
+use redoubt_effort::{EventDeck, EventKinds};
 use redoubt_tests::data::TestDir;
 use redoubt_tests::moving;
 use redoubt_tests::process::{StopGuard, printed};
@@ -39,11 +40,15 @@ const UNNAMED: [&str; 14] = [
     "FLUSHDB",
 ];
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Victim {
-    Tool,
-    Old,
-    New,
+redoubt_effort::event_kinds! {
+    /// The process that is killed during the takeover.
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Victim {
+        Nobody,
+        Tool,
+        Old,
+        New,
+    }
 }
 
 struct DrawnMigration {
@@ -90,8 +95,9 @@ impl DrawnMigration {
     /// what it has printed, the data before the takeover, and the numbers that were acknowledged during it.
     fn migrate(
         &mut self,
-        victim: Option<Victim>,
+        victim: Victim,
         is_quiet: bool,
+        deck: &mut EventDeck,
     ) -> ((bool, String), KeyspaceDump, Vec<String>) {
         let mut command = moving::command(&self.arguments(&[]));
         let mut child =
@@ -104,15 +110,20 @@ impl DrawnMigration {
             let stop = StopGuard(&is_over);
             let writer = scope.spawn(|| add_numbers(&mut clients, &is_over));
             let _ = child.stdin.take().unwrap().write_all(b"\n");
-            if let Some(victim) = victim {
+            if victim != Victim::Nobody {
                 // The kill comes after a drawn number of lines, and a drawn time.
                 (0..self.rng.usize(..3)).for_each(|_| drop(output.read_line(&mut said)));
                 std::thread::sleep(Duration::from_micros(self.rng.u64(..2 << self.rng.clone().u32(8..18))));
-                match victim {
-                    Victim::Tool => drop(child.kill()),
-                    Victim::Old => self.old.crash(),
-                    Victim::New => self.new.crash(),
-                }
+            }
+            // A kill after the end of the tool interrupts nothing.
+            if child.try_wait().unwrap().is_none() {
+                deck.record(victim.name());
+            }
+            match victim {
+                Victim::Nobody => {}
+                Victim::Tool => drop(child.kill()),
+                Victim::Old => self.old.crash(),
+                Victim::New => self.new.crash(),
             }
             output.read_to_string(&mut said).unwrap();
             let end = child.wait_with_output().unwrap();
@@ -135,7 +146,7 @@ impl DrawnMigration {
         self.run(&["--cutover", "auto", "--replace"][..2 + usize::from(replaces)])
     }
 
-    fn check(mut self) {
+    fn check(mut self, deck: &mut EventDeck) {
         self.write();
         let (passes, predicted) = self.run(&["--check"]);
         if !passes {
@@ -149,17 +160,11 @@ impl DrawnMigration {
         // The check says if the writes of the old side cannot be stopped, or not for good.
         let (is_open, is_brief) =
             (predicted.contains("Stop the clients yourself"), predicted.contains("a restart would make it"));
-        let victims = [
-            None,
-            None,
-            Some(Victim::Tool),
-            Some(Victim::Tool),
-            Some(Victim::New),
-            (!is_brief).then_some(Victim::Old),
-        ];
-        let victim = victims[self.rng.usize(..victims.len())];
-        let ((mut succeeded, mut said), mut expected, numbers) = self.migrate(victim, is_open);
-        assert!(succeeded || victim.is_some(), "the check has not predicted this");
+        use Victim::{New, Nobody, Old, Tool};
+        let victims = [Nobody, Nobody, Tool, Tool, New, if is_brief { Nobody } else { Old }];
+        let victim = deck.draw(&mut self.rng, &victims);
+        let ((mut succeeded, mut said), mut expected, numbers) = self.migrate(victim, is_open, deck);
+        assert!(succeeded || victim != Nobody, "the check has not predicted this");
         assert!(
             self.copies || !(self.old.takes_writes() && self.new.takes_writes()),
             "both sides take writes"
@@ -211,13 +216,13 @@ fn add_numbers(clients: &mut [TestClient], is_over: &AtomicBool) -> Vec<String> 
 
 #[test]
 fn migrations_end_as_they_say() {
-    for seed in redoubt_effort::seeds(8) {
+    EventDeck::new(Victim::NAMES).run_sample(6, 60, |seed, deck| {
         println!("--- case {seed}");
         let mut rng = Rng::with_seed(seed);
-        let Some((old, new)) = Side::draw(&mut rng, true).zip(Side::draw(&mut rng, false)) else { continue };
+        let Some((old, new)) = Side::draw(&mut rng, true).zip(Side::draw(&mut rng, false)) else { return };
         let copies = rng.bool() || ((old.is_cluster() || new.is_cluster()) && rng.u8(..8) > 0);
-        DrawnMigration { rng, old, new, copies }.check();
-    }
+        DrawnMigration { rng, old, new, copies }.check(deck);
+    });
 }
 
 #[test]

@@ -2,12 +2,23 @@
 
 use super::{ADMIN, UserSource, expect_logins, field, log_in, run};
 use fastrand::Rng;
+use redoubt_effort::{EventDeck, EventKinds};
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::until;
 use redoubt_tests::{TestClient, TestServer};
 use std::sync::Barrier;
+
+redoubt_effort::event_kinds! {
+    /// The file that changes while nodes are stopped.
+    #[derive(Clone, Copy)]
+    enum EditWhileStopped {
+        Nothing,
+        PasswordFile,
+        UsersFile,
+    }
+}
 
 /// The nodes of a deployment, or a single server, and the logins that they should have.
 struct LoginWorld {
@@ -124,15 +135,20 @@ impl LoginWorld {
     }
 
     /// Restarts one node or all, and may change a file meanwhile.
-    fn restart(&mut self) {
+    fn restart(&mut self, deck: &mut EventDeck) {
+        use EditWhileStopped::{Nothing, PasswordFile, UsersFile};
         let (one, stops_all) = (self.rng.usize(..self.all.nodes.len()), self.rng.bool());
         let stopped = self.all.nodes.iter_mut().enumerate().filter(|(at, _)| stops_all || *at == one);
         stopped.for_each(|(_, node)| node.kill());
-        match self.rng.u8(..4) {
-            0 if self.has_password_file => self.change_password(),
-            1 => self.edit_users_file(),
-            _ => {}
+        let choices =
+            [Nothing, Nothing, UsersFile, if self.has_password_file { PasswordFile } else { Nothing }];
+        let edit = deck.draw(&mut self.rng, &choices);
+        match edit {
+            PasswordFile => self.change_password(),
+            UsersFile => self.edit_users_file(),
+            Nothing => {}
         }
+        deck.record(edit.name());
         self.all.nodes.iter_mut().filter(|node| !node.is_up()).for_each(TestNode::start);
         self.wait_ready();
     }
@@ -145,7 +161,7 @@ impl LoginWorld {
 }
 
 /// Each round changes something and restarts. Saves come before the change, at the same time, or during the grace of a password.
-fn live(count: u8, seed: u64) {
+fn live(count: u8, seed: u64, deck: &mut EventDeck) {
     let mut world = LoginWorld::start(count, seed);
     world.wait_ready();
     for round in 0..3 {
@@ -167,7 +183,7 @@ fn live(count: u8, seed: u64) {
         world.change_password();
         world.withdrawn.extend(extra);
         world.all.nodes.iter().filter(|_| saves[1]).for_each(|node| world.save(node));
-        world.restart();
+        world.restart(deck);
         world.check();
         if world.has_acl_file && world.has_password_file {
             run(&world.all.nodes[0], "ACL LOAD");
@@ -178,12 +194,12 @@ fn live(count: u8, seed: u64) {
 
 #[test]
 fn random_histories_of_a_single_server() {
-    redoubt_effort::seeds(4).for_each(|seed| live(1, seed));
+    EventDeck::new(EditWhileStopped::NAMES).run_sample(4, 0, |seed, deck| live(1, seed, deck));
 }
 
 #[test]
 fn random_histories_of_three_nodes() {
-    redoubt_effort::seeds(4).for_each(|seed| live(3, seed));
+    EventDeck::new(EditWhileStopped::NAMES).run_sample(4, 0, |seed, deck| live(3, seed, deck));
 }
 
 /// The variable changes between starts, and saves put each of its values into the files.

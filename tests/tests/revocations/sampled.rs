@@ -6,6 +6,7 @@ mod world;
 
 use super::{ADMIN, expect_logins, field, run};
 use redoubt_agreement::passwords::digest;
+use redoubt_effort::{EventDeck, EventKinds};
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::until;
@@ -158,31 +159,37 @@ impl SampledWorld {
         }
     }
 
-    fn live(mut self, steps: impl IntoIterator<Item = Option<HistoryStep>>, rng: &mut fastrand::Rng) {
-        for step in steps {
-            let step = step.unwrap_or_else(|| rng.choice(self.model.next_steps()).unwrap());
-            println!("{:?}: {step:?}", self.setup);
-            self.take(step);
-            self.model.take(HistoryStep::GracePasses);
-            let logins = self.model.logins();
-            let (valid, others): (Vec<_>, Vec<_>) =
-                logins.iter().map(String::as_str).partition(|login| self.model.nodes[0].admits(login));
-            expect_logins(&self.all.nodes, &valid, &others);
-            for password in self.model.separate_masterauth.iter() {
-                assert!(
-                    self.all.nodes.iter().all(|node| run(node, "CONFIG GET masterauth").contains(password))
-                );
-            }
+    /// Takes a step, lets the graces pass, and compares the nodes with the model.
+    fn take_and_check(&mut self, step: HistoryStep) {
+        println!("{:?}: {step:?}", self.setup);
+        self.take(step);
+        self.model.take(HistoryStep::GracePasses);
+        let logins = self.model.logins();
+        let (valid, others): (Vec<_>, Vec<_>) =
+            logins.iter().map(String::as_str).partition(|login| self.model.nodes[0].admits(login));
+        expect_logins(&self.all.nodes, &valid, &others);
+        for password in self.model.separate_masterauth.iter() {
+            assert!(self.all.nodes.iter().all(|node| run(node, "CONFIG GET masterauth").contains(password)));
         }
+    }
+}
+
+/// Runs the history of a seed. The third node may run another program.
+fn run_history(seed: u64, third: Option<&Path>, deck: &mut EventDeck) {
+    let mut world = SampledWorld::start(SETUPS[seed as usize % 3], third);
+    let mut rng = fastrand::Rng::with_seed(seed);
+    for _ in 0..6 {
+        let step = deck.draw(&mut rng, &world.model.next_steps());
+        world.take_and_check(step);
+        deck.record(step.name());
     }
 }
 
 #[test]
 fn random_histories_end_as_in_the_model() {
-    for seed in redoubt_effort::seeds(3) {
-        SampledWorld::start(SETUPS[seed as usize % 3], None)
-            .live([None; 6], &mut fastrand::Rng::with_seed(seed));
-    }
+    // The graces pass after each step.
+    let deck = EventDeck::new(HistoryStep::NAMES).except("HistoryStep::GracePasses");
+    deck.run_sample(3, 20, |seed, deck| run_history(seed, None, deck));
 }
 
 #[test]
@@ -193,12 +200,11 @@ fn random_histories_beside_a_released_node() {
         return;
     };
     for seed in redoubt_effort::seeds(1).map(|seed| seed + 2) {
-        SampledWorld::start(SETUPS[seed as usize % 3], Some(&released.program))
-            .live([None; 6], &mut fastrand::Rng::with_seed(seed));
+        run_history(seed, Some(&released.program), &mut EventDeck::new(&[]));
     }
 }
 
-/// Histories in which the released server opens a node, or loses a change.
+/// Histories in which df047ffd opens a node, or loses a change.
 #[test]
 fn histories_that_have_failed() {
     use HistoryStep::*;
@@ -211,6 +217,7 @@ fn histories_that_have_failed() {
         ),
     ];
     for (setup, steps) in histories {
-        SampledWorld::start(setup, None).live(steps.iter().copied().map(Some), &mut fastrand::Rng::new());
+        let mut world = SampledWorld::start(setup, None);
+        steps.iter().for_each(|step| world.take_and_check(*step));
     }
 }

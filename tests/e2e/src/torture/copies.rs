@@ -38,23 +38,25 @@ pub enum Persistence {
     Append(&'static str),
 }
 
-/// The work that the second fault interrupts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repair {
-    /// A replica copies all data.
-    FullSync,
-    /// A replica has just entered the in-sync set after that.
-    EndOfFullSync,
-    /// A restarted node loads its files.
-    Load,
-    /// The nodes write a base file or a snapshot.
-    Rewrite,
-    /// All nodes have restarted, and choose a primary.
-    Recovery,
-    /// A replica has been stopped.
-    Absence,
-    /// None: all nodes lose power at once, and a minority stays off.
-    Outage,
+redoubt_effort::event_kinds! {
+    /// The work that the second fault interrupts.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum Repair {
+        /// A replica copies all data.
+        FullSync,
+        /// A replica has just entered the in-sync set after that.
+        EndOfFullSync,
+        /// A restarted node loads its files.
+        Load,
+        /// The nodes write a base file or a snapshot.
+        Rewrite,
+        /// All nodes have restarted, and choose a primary.
+        Recovery,
+        /// A replica has been stopped.
+        Absence,
+        /// None: all nodes lose power at once, and a minority stays off.
+        Outage,
+    }
 }
 
 /// Configuration of a round.
@@ -77,15 +79,13 @@ pub struct CopiesPlan {
 impl CopiesPlan {
     pub(super) fn random(settings: &TortureOptions, seed: u64) -> CopiesPlan {
         use Persistence::{Append, Default, Off, Snapshots};
-        use Repair::{Absence, EndOfFullSync, FullSync, Load, Outage, Recovery, Rewrite};
         let mut rng = Rng::with_seed(seed);
-        let repairs = [FullSync, EndOfFullSync, Load, Rewrite, Recovery, Absence, Outage];
         CopiesPlan {
             program: settings.program.clone(),
             shape: [Shape::Three, Shape::Witness, Shape::Cluster][rng.usize(..3)],
             persistence: [Default, Off, Snapshots, Append("no"), Append("everysec"), Append("always")]
                 [rng.usize(..6)],
-            repairs: (0..settings.faults).map(|_| repairs[rng.usize(..repairs.len())]).collect(),
+            repairs: (0..settings.faults).map(|_| Repair::ALL[rng.usize(..Repair::ALL.len())]).collect(),
             // Longer than every timeout of the control plane.
             delay: Duration::from_secs(13),
             seed,

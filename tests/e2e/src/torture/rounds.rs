@@ -5,7 +5,7 @@ use super::{TortureOptions, operator};
 use crate::applications::{AppClient, AppContext, AppKind, Application, RoundPhase};
 use crate::clock;
 use crate::deployment::{E2eDeployment, E2eOptions};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use fastrand::Rng;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -16,6 +16,9 @@ use std::time::{Duration, Instant};
 const FINISH: Duration = Duration::from_secs(90);
 /// Between two looks at whether they have.
 const LOOK: Duration = Duration::from_millis(100);
+
+/// The most attempts to cause one trouble.
+const ATTEMPTS_MAX: u32 = 20;
 
 /// The setting with which all nodes of a cluster take all commands.
 const FORWARDS: (&str, &str) = ("ha-route", "forward");
@@ -57,7 +60,7 @@ impl RoundPlan {
 /// Runs a round. Says what was done.
 ///
 /// # Errors
-/// When an application finds something wrong, or servers do not recover.
+/// When an application finds something wrong, servers do not recover, or a trouble cannot be caused.
 pub fn run(plan: &RoundPlan) -> Result<String> {
     let is_cluster = plan.options.shards > 0;
     let names: Vec<&str> = plan.applications.iter().map(|kind| kind.name).collect();
@@ -124,12 +127,18 @@ fn work(
         rng: Rng::with_seed(plan.seed),
         is_cluster: plan.options.shards > 0,
     };
-    for trouble in &plan.troubles {
-        scene.pause(100, 1000);
-        println!("  {trouble:?}");
-        scene.suffer(*trouble)?;
-        if !world.wrong().is_empty() {
-            return Ok(());
+    for trouble in plan.troubles.iter().filter(|trouble| trouble.is_possible(plan.options.shards > 0)) {
+        for attempt in 1.. {
+            scene.pause(100, 1000);
+            println!("  {trouble:?}");
+            let has_happened = scene.suffer(*trouble)?;
+            if !world.wrong().is_empty() {
+                return Ok(());
+            }
+            if has_happened {
+                break;
+            }
+            ensure!(attempt < ATTEMPTS_MAX, "{trouble:?} never happened");
         }
     }
     scene.recover()?;

@@ -8,50 +8,36 @@ use std::fs;
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-/// A kind of fault that applications must survive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
-    /// More memory is used than allowed, again and again.
-    MemoryFills,
-    /// Snapshots fail on all nodes, again and again.
-    SavesFail,
-    /// A replica is killed, and starts again.
-    ReplicaDies,
-    /// A primary is killed, and starts again.
-    PrimaryDies,
-    /// A primary hands over, as for an upgrade.
-    HandOver,
-    /// The applications' slots move to other shards, again and again.
-    SlotsMove,
-    /// A shard without keys of its own is flushed while slots move to it, again and again.
-    TargetIsFlushed,
-    /// Clients get another password, and later the former one ends.
-    PasswordChanges,
-    /// Snapshots, rewrites and changed settings.
-    SettingsChange,
-    /// Writes have to wait for a moment.
-    WritesPause,
-    /// All clients are disconnected.
-    ClientsDisconnect,
-    /// Writes are refused for so long that `status` has to say so.
-    WritesStop,
+redoubt_effort::event_kinds! {
+    /// A kind of fault that applications must survive.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum Trouble {
+        /// The applications' slots move to other shards, again and again.
+        SlotsMove,
+        /// A shard without keys of its own is flushed while slots move to it, again and again.
+        TargetIsFlushed,
+        /// More memory is used than allowed, again and again.
+        MemoryFills,
+        /// Snapshots fail on all nodes, again and again.
+        SavesFail,
+        /// A replica is killed, and starts again.
+        ReplicaDies,
+        /// A primary is killed, and starts again.
+        PrimaryDies,
+        /// A primary hands over, as for an upgrade.
+        HandOver,
+        /// Clients get another password, and later the former one ends.
+        PasswordChanges,
+        /// Snapshots, rewrites and changed settings.
+        SettingsChange,
+        /// Writes have to wait for a moment.
+        WritesPause,
+        /// All clients are disconnected.
+        ClientsDisconnect,
+        /// Writes are refused for so long that `status` has to say so.
+        WritesStop,
+    }
 }
-
-/// All kinds; the first two only in clusters.
-const ALL: [Trouble; 12] = [
-    Trouble::SlotsMove,
-    Trouble::TargetIsFlushed,
-    Trouble::MemoryFills,
-    Trouble::SavesFail,
-    Trouble::ReplicaDies,
-    Trouble::PrimaryDies,
-    Trouble::HandOver,
-    Trouble::PasswordChanges,
-    Trouble::SettingsChange,
-    Trouble::WritesPause,
-    Trouble::ClientsDisconnect,
-    Trouble::WritesStop,
-];
 
 /// Commands of operators; `|` stands for a blank in a word.
 const WORK: [&str; 9] = [
@@ -76,13 +62,18 @@ impl Trouble {
     /// # Errors
     /// When there is none.
     pub fn parse(name: &str) -> Result<Trouble> {
-        let found = ALL.into_iter().find(|trouble| format!("{trouble:?}") == name);
-        found.with_context(|| format!("there is no {name:?}, but {ALL:?}"))
+        let found = Trouble::ALL.into_iter().find(|trouble| format!("{trouble:?}") == name);
+        found.with_context(|| format!("there is no {name:?}, but {:?}", Trouble::ALL))
+    }
+
+    /// True if these servers can have this kind.
+    pub(super) fn is_possible(self, is_cluster: bool) -> bool {
+        is_cluster || !matches!(self, Trouble::SlotsMove | Trouble::TargetIsFlushed)
     }
 
     /// Any kind that these servers can have. In a cluster every third time slots move.
     pub(super) fn choose(rng: &mut Rng, is_cluster: bool) -> Trouble {
-        let kinds = &ALL[2 * usize::from(!is_cluster)..];
+        let kinds = Vec::from_iter(Trouble::ALL.into_iter().filter(|kind| kind.is_possible(is_cluster)));
         if is_cluster && rng.u8(0..3) == 0 { Trouble::SlotsMove } else { kinds[rng.usize(0..kinds.len())] }
     }
 }
@@ -119,42 +110,42 @@ fn tell(deployment: &mut E2eDeployment, words: &[&str]) -> Result<()> {
 }
 
 impl FaultInjector<'_> {
-    /// Injects a fault and waits until it is over.
+    /// Injects a fault and waits until it is over. Returns false if it has not happened, because the servers have refused it or no
+    /// node could be spared.
     ///
     /// # Errors
     /// When servers do not recover from it.
-    pub(super) fn suffer(&mut self, trouble: Trouble) -> Result<()> {
+    pub(super) fn suffer(&mut self, trouble: Trouble) -> Result<bool> {
         match trouble {
             Trouble::MemoryFills => self.flap(20, |scene, is_bad| {
                 tell(scene.deployment, &["CONFIG", "SET", "maxmemory", if is_bad { "1mb" } else { "0" }])
-            }),
-            Trouble::SavesFail => self.flap(20, FaultInjector::obstruct).and_then(|()| self.save()),
-            Trouble::ReplicaDies => self.kill(false),
-            Trouble::PrimaryDies => self.kill(true),
-            Trouble::HandOver => self.hand_over(),
-            Trouble::SlotsMove => self.move_slots(),
-            Trouble::TargetIsFlushed => self.flush_target(),
-            Trouble::PasswordChanges => self.change_password(),
+            })?,
+            Trouble::SavesFail => self.flap(20, FaultInjector::obstruct).and_then(|()| self.save())?,
+            Trouble::ReplicaDies => return self.kill(false),
+            Trouble::PrimaryDies => return self.kill(true),
+            Trouble::HandOver => return self.hand_over(),
+            Trouble::SlotsMove => return Ok(self.move_slots()),
+            Trouble::TargetIsFlushed => return Ok(self.flush_target()),
+            Trouble::PasswordChanges => self.change_password()?,
             Trouble::SettingsChange => {
                 let words: Vec<String> = WORK[self.rng.usize(0..WORK.len())]
                     .split(' ')
                     .map(|word| word.replace('|', " "))
                     .collect();
                 let node = self.rng.usize(0..self.deployment.nodes.len());
-                // It may be refused: one save is enough.
-                self.deployment.ask(node, &words.iter().map(String::as_str).collect::<Vec<_>>());
-                Ok(())
+                return Ok(self.accepts(node, &words.iter().map(String::as_str).collect::<Vec<_>>()));
             }
-            Trouble::WritesPause => self.everywhere(&["CLIENT", "PAUSE", "300", "WRITE"]),
-            Trouble::ClientsDisconnect => self.everywhere(&["CLIENT", "KILL", "USER", USER]),
+            Trouble::WritesPause => return Ok(self.everywhere(&["CLIENT", "PAUSE", "300", "WRITE"])),
+            Trouble::ClientsDisconnect => return Ok(self.everywhere(&["CLIENT", "KILL", "USER", USER])),
             Trouble::WritesStop => {
                 let ways = [("maxmemory", "1", "0"), ("min-replicas-to-write", "2345678", "auto")];
                 let (name, bad, good) = ways[self.rng.usize(0..ways.len())];
                 tell(self.deployment, &["CONFIG", "SET", name, bad])?;
                 self.pause(5500, 6500);
-                tell(self.deployment, &["CONFIG", "SET", name, good])
+                tell(self.deployment, &["CONFIG", "SET", name, good])?;
             }
         }
+        Ok(true)
     }
 
     /// Waits until all nodes are back.
@@ -202,7 +193,8 @@ impl FaultInjector<'_> {
                 )?;
             }
         }
-        self.everywhere(&["BGSAVE"])
+        self.everywhere(&["BGSAVE"]);
+        Ok(())
     }
 
     /// Has all nodes save until they have: before that they refuse writes.
@@ -219,11 +211,13 @@ impl FaultInjector<'_> {
         })
     }
 
-    fn everywhere(&mut self, words: &[&str]) -> Result<()> {
-        for node in 0..self.deployment.nodes.len() {
-            self.deployment.ask(node, words);
-        }
-        Ok(())
+    fn accepts(&self, node: usize, words: &[&str]) -> bool {
+        self.deployment.ask(node, words).is_some_and(|reply| !reply.is_error())
+    }
+
+    /// Sends a command to each node. Returns true if one has accepted it.
+    fn everywhere(&self, words: &[&str]) -> bool {
+        (0..self.deployment.nodes.len()).filter(|node| self.accepts(*node, words)).count() > 0
     }
 
     /// A node whose shard has another that is in sync.
@@ -241,47 +235,51 @@ impl FaultInjector<'_> {
         others.get(self.rng.usize(0..others.len().max(1))).copied()
     }
 
-    fn kill(&mut self, is_primary: bool) -> Result<()> {
+    fn kill(&mut self, is_primary: bool) -> Result<bool> {
         // With one copy fewer nothing may be lost, if all have everything.
         self.recover()?;
-        if let Some(node) = self.victim(is_primary) {
-            self.deployment.nodes[node].kill();
-            self.pause(100, 3000);
-        }
-        self.recover()
+        let Some(node) = self.victim(is_primary) else { return Ok(false) };
+        self.deployment.nodes[node].kill();
+        self.pause(100, 3000);
+        self.recover()?;
+        Ok(true)
     }
 
-    fn hand_over(&mut self) -> Result<()> {
-        let count = self.deployment.nodes.len();
+    fn hand_over(&mut self) -> Result<bool> {
+        let mut nodes = Vec::from_iter(0..self.deployment.nodes.len());
+        self.rng.shuffle(&mut nodes);
         let words: &[&str] = if self.is_cluster { &["CLUSTER", "FAILOVER"] } else { &["FAILOVER"] };
-        // Refused by who has nobody to hand over to, or is to hand over itself.
-        self.deployment.ask(self.rng.usize(0..count), words);
+        // Only a replica accepts the first command, and only a primary the second.
+        let is_accepted = nodes.into_iter().any(|node| self.accepts(node, words));
         self.pause(100, 1000);
-        self.recover()
+        self.recover()?;
+        Ok(is_accepted)
     }
 
-    /// Moves slots that applications use back and forth.
-    fn move_slots(&mut self) -> Result<()> {
+    /// Moves slots that applications use back and forth. Returns true if a move has succeeded.
+    fn move_slots(&mut self) -> bool {
+        let mut has_moved = false;
         let end = Instant::now() + Duration::from_millis(self.rng.u64(1000..4000));
         while Instant::now() < end {
             let tag = TAGS[self.rng.usize(0..TAGS.len())];
             let Some(slot) = self.deployment.ask(0, &["CLUSTER", "KEYSLOT", tag]) else { continue };
             let primaries = self.deployment.primaries();
             if let Some((to, _)) = primaries.get(self.rng.usize(0..primaries.len().max(1))) {
-                self.deployment.move_slot(slot.int(), *to);
+                has_moved |= self.deployment.move_slot(slot.int(), *to).as_deref() == Some("success");
             }
         }
-        Ok(())
+        has_moved
     }
 
-    /// Moves all keys away from a shard, and flushes it while one of the applications' slots comes back.
-    fn flush_target(&mut self) -> Result<()> {
+    /// Moves all keys away from a shard, and flushes it while one of the applications' slots comes back. Returns true if a flush
+    /// has run.
+    fn flush_target(&mut self) -> bool {
         // DBSIZE leaves out keys that are being imported, so no application may lose anything by this.
         const FLUSH: &str = "if redis.call('DBSIZE') == 0 then return redis.call('FLUSHALL') end";
         let mut primaries: Vec<usize> =
             self.deployment.primaries().into_iter().map(|(node, _)| node).collect();
         self.rng.shuffle(&mut primaries);
-        let [target, other, ..] = primaries[..] else { return Ok(()) };
+        let [target, other, ..] = primaries[..] else { return false };
         let (end, mut flushes) = (Instant::now() + Duration::from_secs(4), 0);
         while Instant::now() < end {
             let ask = |words: &[&str]| self.deployment.ask(target, words).filter(|reply| !reply.is_error());
@@ -297,7 +295,7 @@ impl FaultInjector<'_> {
                 (0..5).filter_map(|_| ask(&["EVAL", FLUSH, "0"])).filter(|reply| !reply.is_nil()).count();
         }
         println!("    {flushes} flushes");
-        Ok(())
+        flushes > 0
     }
 
     fn change_password(&mut self) -> Result<()> {

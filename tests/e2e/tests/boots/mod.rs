@@ -3,6 +3,7 @@
 mod site;
 
 use redoubt_e2e::facts::InfoHa;
+use redoubt_effort::EventKinds;
 use redoubt_tests::needs;
 use redoubt_tests::server::our_program;
 use redoubt_tests::wait::until;
@@ -18,15 +19,17 @@ enum BootStep {
     Names,
 }
 
-/// The event that follows the first start.
-#[derive(Clone, Copy, Debug)]
-enum LaterEvent {
-    /// These machines boot again.
-    Boot(&'static [usize]),
-    /// They boot again, with other addresses.
-    BootElsewhere(&'static [usize]),
-    /// They get other addresses while their nodes run.
-    Move(&'static [usize]),
+redoubt_effort::event_kinds! {
+    /// The event that follows the first start.
+    #[derive(Clone, Copy, Debug)]
+    enum LaterEvent {
+        /// These machines boot again.
+        Boot(&'static [usize]),
+        /// They boot again, with other addresses.
+        BootElsewhere(&'static [usize]),
+        /// They get other addresses while their nodes run.
+        Move(&'static [usize]),
+    }
 }
 
 /// Takes these steps on these machines in a random order, with pauses in which the nodes meet what is there so far.
@@ -104,7 +107,8 @@ fn nodes_announce_only_addresses_that_the_others_reach() {
     let events = [Boot(ALL), Move(&[0]), BootElsewhere(ALL), Boot(&[1]), Move(ALL), BootElsewhere(&[2])];
     let cells = wirings.into_iter().flat_map(|wiring| events.map(|event| (wiring, event)));
     let mut rng = fastrand::Rng::with_seed(redoubt_effort::seed());
-    for (wiring, event) in redoubt_effort::sample_of(cells, 2) {
+    let sample = redoubt_effort::covering_sample_of(cells, 1, |(_, event)| vec![event.name().into()]);
+    for (wiring, event) in sample {
         let is_debian = rng.u8(..4) != 0;
         println!("{wiring:?}, then {event:?}; own names at 127.0.1.1: {is_debian}");
         let Some(mut site) = Site::new(wiring, is_debian) else { return };

@@ -1,5 +1,6 @@
 //! The shapes of deployments, and what happens to their nodes.
 
+use redoubt_effort::EventDeck;
 use redoubt_tests::deployment::{ONE_SERVER, TestDeployment};
 use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::{number, until, until_some};
@@ -19,14 +20,16 @@ pub(super) enum Shape {
     Cluster,
 }
 
-/// Something that happens to a node, or to a slot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Event {
-    Kill(usize),
-    Freeze(usize),
-    Stop(usize),
-    Handover { from: usize, to: usize },
-    Move { slot: i64, from: usize, to: usize },
+redoubt_effort::event_kinds! {
+    /// Something that happens to a node, or to a slot.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(super) enum Event {
+        Kill(usize),
+        Freeze(usize),
+        Stop(usize),
+        Handover { from: usize, to: usize },
+        Move { slot: i64, from: usize, to: usize },
+    }
 }
 
 impl Event {
@@ -104,24 +107,26 @@ impl Nodes {
     }
 
     /// Returns an event that concerns the shard of this slot.
-    pub(super) fn draw(&self, rng: &mut fastrand::Rng, slot: i64) -> Event {
+    pub(super) fn draw(&self, deck: &EventDeck, rng: &mut fastrand::Rng, slot: i64) -> Event {
         let (from, count) = (self.primary_of(slot), self.all.nodes.len());
         let other = match self.shape {
             Shape::Three => (from + rng.usize(1..3)) % 3,
             Shape::Witness => 1 - from,
             Shape::Cluster => self.all.replica_of(slot),
         };
-        let node = if rng.u8(..3) == 0 { rng.usize(..count) } else { from };
-        match rng.u8(..12) {
-            0 | 1 => Event::Kill(node),
-            2 => Event::Freeze(node),
-            3..=5 => Event::Stop(node),
-            6..=8 if self.shape == Shape::Cluster => {
-                let others = Vec::from_iter(self.primaries().into_iter().filter(|to| *to != from));
-                Event::Move { slot, from, to: others[rng.usize(..others.len())] }
-            }
-            _ => Event::Handover { from, to: other },
-        }
+        // The first failure of each kind strikes the primary.
+        let bystander = (rng.u8(..3) == 0).then(|| rng.usize(..count));
+        let [kill, freeze, stop] = [Event::Kill, Event::Freeze, Event::Stop].map(|failure| match bystander {
+            Some(node) if !deck.lacks(&failure(node)) => failure(node),
+            _ => failure(from),
+        });
+        let handover = Event::Handover { from, to: other };
+        let other_shard = rng.choice(Vec::from_iter(self.primaries().into_iter().filter(|to| *to != from)));
+        let planned = match other_shard {
+            Some(to) if self.shape == Shape::Cluster => Event::Move { slot, from, to },
+            _ => handover,
+        };
+        deck.draw(rng, &[&[kill, kill, freeze][..], &[stop; 3], &[handover; 3], &[planned; 3]].concat())
     }
 
     /// Causes an event, and does not wait for its effect.

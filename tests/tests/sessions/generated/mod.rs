@@ -15,6 +15,7 @@ use calls::{Call, Rule, TAGS, WITHDRAWN};
 use events::{Event, Nodes, SETTINGS, Shape};
 use fastrand::Rng;
 use pipelines::{Limits, PipelineMaker};
+use redoubt_effort::{EventDeck, EventKinds};
 use redoubt_tests::TestServer;
 use redoubt_tests::wait::until;
 use twins::Twins;
@@ -22,12 +23,48 @@ use workers::Worker;
 
 const CLIENTS: usize = 6;
 const WORKERS_MAX: usize = 5;
+/// The most rounds that a history may add to its sample until each kind has happened.
+const EXTRA_ROUNDS_MAX: u32 = 20;
+
+redoubt_effort::event_kinds! {
+    /// A step of clients while nothing happens to the nodes.
+    #[derive(Clone, Copy)]
+    enum QuietStep {
+        Exchange,
+        AddWorker,
+        StopWorker,
+        FeedWorker,
+        FeedWorkerThatHasLeft,
+        WithdrawRights,
+        NewScript,
+        CloseClient,
+        AwaitPushes,
+        OwnPush,
+        RedirectedPush,
+        CheckAndSet,
+        CountWorkers,
+        MemoryLimit,
+        LargeTransaction,
+    }
+}
+
+redoubt_effort::event_kinds! {
+    /// The calls that are under way when an event begins.
+    #[derive(Clone, Copy)]
+    enum CallsAtEvent {
+        Pipeline,
+        CachedReads,
+        Repeats,
+    }
+}
 
 /// A deployment and a single server with the same history.
 struct History {
     nodes: Nodes,
     single: TestServer,
     maker: PipelineMaker,
+    /// The kinds of steps and events that have yet to happen.
+    deck: EventDeck,
     clients: Vec<Twins>,
     /// Clients that only subscribe to messages and keyspace events.
     listeners: Vec<Twins>,
@@ -153,37 +190,56 @@ impl History {
         self.maker.hashes.push(self.single.client().call(&["SCRIPT", "LOAD", &text]).text());
     }
 
-    /// Takes steps while nothing happens to the nodes.
-    fn take_quiet_steps(&mut self, count: usize) {
-        for _ in 0..count {
-            let worker = self.maker.rng.choice(0..self.workers.len());
-            match self.maker.rng.u8(..40) {
-                0 | 1 if self.workers.len() < WORKERS_MAX => self.add_worker(),
-                2 if let Some(at) = worker => match self.maker.rng.u8(..4) {
-                    0 => self.stop_worker(at),
-                    way => self.feed_worker(at, way == 1),
-                },
-                3..=5 => self.withdraw_rights(),
-                6 | 7 => self.run_new_script(),
-                8 => self.close_client(),
-                9..=12 => self.await_pushes(),
-                13 if self.nodes.shape != Shape::Cluster => self.cause_own_push(),
-                14 | 15 => self.check_and_set(),
-                16 => self.count_workers(),
-                17 if self.maker.rng.u8(..4) == 0 => self.meet_memory_limit(),
-                18 if self.maker.rng.u8(..4) == 0 => self.send_large_transaction(),
-                19 if self.nodes.shape != Shape::Cluster => self.cause_redirected_push(),
-                _ => self.exchange(None),
-            }
+    /// Returns the number of times that a step is among the choices: 0 if it is not possible now.
+    fn weight(&self, step: QuietStep) -> usize {
+        use QuietStep::*;
+        match step {
+            AddWorker if self.workers.len() == WORKERS_MAX => 0,
+            StopWorker | FeedWorker | FeedWorkerThatHasLeft if self.workers.is_empty() => 0,
+            OwnPush | RedirectedPush if self.nodes.shape == Shape::Cluster => 0,
+            StopWorker | FeedWorkerThatHasLeft | MemoryLimit | LargeTransaction => 1,
+            FeedWorker => 2,
+            CloseClient | OwnPush | RedirectedPush | CountWorkers => 4,
+            AddWorker | NewScript | CheckAndSet => 8,
+            WithdrawRights => 12,
+            AwaitPushes => 16,
+            Exchange => 86,
         }
-        self.await_pushes();
+    }
+
+    fn take_quiet_step(&mut self) {
+        use QuietStep::*;
+        let choices = QuietStep::ALL.map(|step| vec![step; self.weight(step)]).concat();
+        let step = self.deck.draw(&mut self.maker.rng, &choices);
+        let worker = self.maker.rng.usize(..self.workers.len().max(1));
+        let mut has_happened = true;
+        match step {
+            Exchange => self.exchange(None),
+            AddWorker => self.add_worker(),
+            StopWorker => self.stop_worker(worker),
+            FeedWorker => self.feed_worker(worker, false),
+            FeedWorkerThatHasLeft => self.feed_worker(worker, true),
+            WithdrawRights => self.withdraw_rights(),
+            NewScript => self.run_new_script(),
+            CloseClient => self.close_client(),
+            AwaitPushes => self.await_pushes(),
+            OwnPush => self.cause_own_push(),
+            RedirectedPush => has_happened = self.cause_redirected_push(),
+            CheckAndSet => self.check_and_set(),
+            CountWorkers => self.count_workers(),
+            MemoryLimit => self.meet_memory_limit(),
+            LargeTransaction => self.send_large_transaction(),
+        }
+        if has_happened {
+            self.deck.record(step.name());
+        }
     }
 
     /// Causes an event while clients go on.
     fn take_event(&mut self) {
         let watched = format!("{}watched", self.maker.pick(&TAGS));
         let slot = redoubt_store::slot_of(watched.as_bytes());
-        let event = self.nodes.draw(&mut self.maker.rng, slot.into());
+        let event = self.nodes.draw(&self.deck, &mut self.maker.rng, slot.into());
         println!("{event:?}");
         if !self.may_block_as_limited {
             // A blocked call that moves is refused at once, and its twin only when a job comes.
@@ -201,15 +257,20 @@ impl History {
             client.may_be_closed |= event.is_crash() && (client.is_subscribed || client.tracks);
         }
         let mut readers = Vec::new();
-        match self.maker.rng.u8(..3) {
-            0 if event.is_crash() => readers = self.begin_under_reads(&watched, event),
-            0 => self.begin_under_repeats(event),
-            _ => self.exchange(Some(event)),
+        use CallsAtEvent::{CachedReads, Pipeline, Repeats};
+        let special = if event.is_crash() { CachedReads } else { Repeats };
+        let calls = self.deck.draw(&mut self.maker.rng, &[special, Pipeline, Pipeline]);
+        match calls {
+            CachedReads => readers = self.begin_under_reads(&watched, event),
+            Repeats => self.begin_under_repeats(event),
+            Pipeline => self.exchange(Some(event)),
         }
         until("the event has happened", || {
             (0..3).for_each(|_| self.exchange(None));
             self.nodes.has_happened(event)
         });
+        self.deck.record(event.name());
+        self.deck.record(calls.name());
         self.change_watched(&watched, watchers);
         self.clients.append(&mut readers);
         self.nodes.end(event);
@@ -237,7 +298,12 @@ impl History {
 }
 
 fn run_history(shape: Shape, rounds: u32) {
+    let deck = EventDeck::new(&[QuietStep::NAMES, Event::NAMES, CallsAtEvent::NAMES].concat());
     let mut history = History {
+        deck: match shape {
+            Shape::Cluster => deck.except("QuietStep::OwnPush").except("QuietStep::RedirectedPush"),
+            Shape::Three | Shape::Witness => deck.except("Event::Move"),
+        },
         nodes: Nodes::start(shape),
         single: TestServer::ours(&SETTINGS),
         maker: PipelineMaker::new(Rng::with_seed(redoubt_effort::varied(shape as u64))),
@@ -249,9 +315,13 @@ fn run_history(shape: Shape, rounds: u32) {
     };
     history.withdraw_rights();
     history.fill();
-    for round in 0..redoubt_effort::cases(rounds) {
+    for round in 0.. {
+        if round >= redoubt_effort::cases(rounds) && !history.deck.needs_more(EXTRA_ROUNDS_MAX) {
+            break;
+        }
         let count = history.maker.rng.usize(20..120);
-        history.take_quiet_steps(count);
+        (0..count).for_each(|_| history.take_quiet_step());
+        history.await_pushes();
         if round % 8 == 1 {
             history.hold_key();
         }
@@ -263,15 +333,15 @@ fn run_history(shape: Shape, rounds: u32) {
 
 #[test]
 fn three_nodes_answer_as_one_server() {
-    run_history(Shape::Three, 10);
+    run_history(Shape::Three, 6);
 }
 
 #[test]
 fn two_nodes_and_a_witness_answer_as_one_server() {
-    run_history(Shape::Witness, 3);
+    run_history(Shape::Witness, 4);
 }
 
 #[test]
 fn a_cluster_answers_as_one_server() {
-    run_history(Shape::Cluster, 8);
+    run_history(Shape::Cluster, 5);
 }

@@ -60,12 +60,13 @@ impl History {
         client.compare_order(&cause.replace('#', &name));
     }
 
-    /// Has a client change a key whose invalidation another client has redirected to it.
-    pub(super) fn cause_redirected_push(&mut self) {
+    /// Has a client change a key whose invalidation another client has redirected to it. Returns false if the client is on the
+    /// witness, which tracks no keys.
+    pub(super) fn cause_redirected_push(&mut self) -> bool {
         let (mut target, key) =
             (self.connect_to_service(), format!("{{a}}{}pushed", self.maker.next_serial()));
         if self.nodes.is_witness(target.node) {
-            return;
+            return false;
         }
         let mut reader = self.connect(Some(target.node));
         println!("node {}: the invalidation of {key} goes to its writer", target.node);
@@ -76,6 +77,7 @@ impl History {
         }
         reader.run_lines(&[&format!("GET {key}")]);
         target.compare_order(&format!("INCR {key}"));
+        true
     }
 
     /// Has a client check and set a key, with other calls in between. Nobody else writes, so its transaction must run.
