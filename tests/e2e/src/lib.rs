@@ -21,6 +21,7 @@ pub mod network;
 pub mod outage;
 pub mod outcome;
 pub mod probe;
+pub mod rehearsal;
 mod returns;
 pub mod scenario;
 mod slow;

@@ -11,6 +11,7 @@ mod machines;
 mod members;
 mod migration;
 mod operations;
+mod rehearsal;
 mod survivors;
 mod verdicts;
 mod workers;

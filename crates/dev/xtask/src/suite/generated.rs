@@ -17,6 +17,7 @@ const GENERATED: &[&str] = &[
     "e2e/deployments copies::",
     "e2e/deployments machines::faults_meet_machines_of_random_slowness",
     "e2e/deployments machines::with_a_witness",
+    "e2e/deployments rehearsal::production",
     "e2e/deployments survivors::",
     "e2e/deployments workers::",
     "ha/unit layout::tests::drawn",

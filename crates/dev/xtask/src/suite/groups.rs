@@ -16,11 +16,13 @@ pub(crate) enum TestGroup {
 /// Folders of the packages whose tests start servers.
 const WITH_SERVERS: [&str; 6] = ["consensus", "e2e", "programs", "redoubt", "server", "tests"];
 
-const ALONE: [&str; 4] = [
+const ALONE: [&str; 5] = [
     // The eight programs of Kubernetes give up on each other when they get no processor.
     "kubernetes/short a_release_without_persistence_keeps_its_data_through_a_rollout_and_a_scale_down",
     // Three nodes copy and save 200 MB. Without the processors for it, the primary reaches no replica in time and is replaced.
     "e2e/deployments data::a_large_value_is_no_failure",
+    // Its clients must keep half of their rate at the default timeouts.
+    "e2e/deployments rehearsal::production_passes_the_same_checks_in_every_event",
     // A failover that a busy machine causes in the middle of a job ends the workers of Celery and RQ.
     "e2e/deployments workers::workers_survive_the_loss_of_a_replica_or_witness",
     "e2e/deployments workers::workers_survive_the_loss_of_the_primary",

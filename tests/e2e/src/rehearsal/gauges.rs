@@ -1,0 +1,115 @@
+//! A thread that samples the memory, the disk and the log of each node.
+
+use super::observations::{NODES, NodeUsage, now};
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+
+/// The time between two samples. The kernel keeps the peak of memory, so only the last moments of a process can be missed.
+const INTERVAL: Duration = Duration::from_millis(25);
+
+/// The time before a scene from which `earlier_log` has the lines.
+const EARLIER: Duration = Duration::from_secs(15);
+
+/// The gauges of one node.
+#[derive(Debug)]
+pub struct Gauge {
+    process: Option<u32>,
+    disk: PathBuf,
+    /// The free space of the empty disk.
+    disk_bytes: u64,
+    log: BufReader<File>,
+    unfinished_line: Vec<u8>,
+    usage: NodeUsage,
+}
+
+impl Gauge {
+    /// Prepares to watch an empty disk and a log, which it creates.
+    ///
+    /// # Errors
+    /// When the log cannot be created.
+    pub fn new(disk: &Path, log: &Path) -> std::io::Result<Gauge> {
+        let log = BufReader::new(File::create_new(log)?);
+        let (disk_bytes, disk) = (free_bytes(disk), disk.to_owned());
+        Ok(Gauge {
+            process: None,
+            disk,
+            disk_bytes,
+            log,
+            unfinished_line: Vec::new(),
+            usage: NodeUsage::default(),
+        })
+    }
+
+    fn sample(&mut self) {
+        let usage = &mut self.usage;
+        usage.peak_bytes = usage.peak_bytes.max(self.process.and_then(peak_bytes).unwrap_or(0));
+        usage.disk_bytes = self.disk_bytes;
+        usage.disk_peak_bytes =
+            usage.disk_peak_bytes.max(self.disk_bytes.saturating_sub(free_bytes(&self.disk)));
+        let line = &mut self.unfinished_line;
+        while self.log.read_until(b'\n', line).is_ok() && line.ends_with(b"\n") {
+            usage.log.push((now(), String::from_utf8_lossy(line).trim_end().to_owned()));
+            line.clear();
+        }
+    }
+}
+
+/// The gauges of all nodes. Their thread ends when they are dropped.
+#[derive(Debug)]
+pub struct Gauges(Arc<Mutex<Vec<Gauge>>>);
+
+impl Gauges {
+    /// Begins to sample.
+    pub fn start(gauges: Vec<Gauge>) -> Gauges {
+        let gauges = Gauges(Arc::new(Mutex::new(gauges)));
+        let shared = Arc::downgrade(&gauges.0);
+        std::thread::spawn(move || {
+            while Weak::upgrade(&shared).map(|all| drop(Gauges(all).sample())).is_some() {
+                std::thread::sleep(INTERVAL);
+            }
+        });
+        gauges
+    }
+
+    /// Takes a last sample of a node's process, and watches this one from now on.
+    pub fn watch(&self, node: usize, process: Option<u32>) {
+        self.sample()[node].process = process;
+    }
+
+    /// Returns the usage since the last call.
+    pub fn take(&self) -> [NodeUsage; NODES] {
+        let mut gauges = self.sample();
+        for process in gauges.iter().filter_map(|gauge| gauge.process) {
+            // Resets VmHWM. A process that has ended has none.
+            let _ = fs::write(format!("/proc/{process}/clear_refs"), "5");
+        }
+        std::array::from_fn(|node| {
+            let usage = &mut gauges[node].usage;
+            let lines = usage.earlier_log.iter().chain(&usage.log);
+            let earlier_log = lines.filter(|(time, _)| *time + EARLIER > now()).cloned().collect();
+            std::mem::replace(usage, NodeUsage { earlier_log, ..NodeUsage::default() })
+        })
+    }
+
+    fn sample(&self) -> MutexGuard<'_, Vec<Gauge>> {
+        let mut gauges = self.0.lock().expect("sampling does not panic");
+        gauges.iter_mut().for_each(Gauge::sample);
+        gauges
+    }
+}
+
+/// Returns the free space of the file system that has this path, or 0 if that is gone.
+pub fn free_bytes(path: &Path) -> u64 {
+    rustix::fs::statvfs(path).map_or(0, |disk| disk.f_bavail * disk.f_frsize)
+}
+
+/// Returns the peak of a process's resident memory without the pages of files, which the kernel can drop.
+fn peak_bytes(process: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+    let kilobytes =
+        |name| redoubt_tests::wait::field_in(&status, name)?.strip_suffix(" kB")?.parse::<u64>().ok();
+    Some(kilobytes("VmHWM")?.saturating_sub(kilobytes("RssFile")?) << 10)
+}

@@ -1,0 +1,104 @@
+//! The checks that fail today, each with the condition under which it does. Any other finding fails the rehearsal.
+//!
+//! Delete a row when its fault is mended. `REDOUBT_REHEARSAL_STRICT=1` ignores the table. The check of the data never has a row.
+
+use super::checks::{Check, Finding};
+use super::observations::{NodeUsage, Observations};
+
+/// A fault of the server that the rehearsal finds.
+pub struct KnownFailure {
+    /// The check that fails.
+    pub check: Check,
+    /// True if this fault explains a finding of that check.
+    pub condition: fn(&Observations, &Finding) -> bool,
+    /// The fault.
+    pub reason: &'static str,
+}
+
+const KNOWN_FAILURES: &[KnownFailure] = &[
+    KnownFailure {
+        check: Check::Memory,
+        condition: |seen, finding| has_large_value(seen) && has_logged(node_of(seen, finding), SNAPSHOT),
+        reason: "a write during a snapshot copies the whole value",
+    },
+    KnownFailure {
+        check: Check::Memory,
+        condition: |seen, finding| has_large_value(seen) && has_logged(node_of(seen, finding), LOAD),
+        reason: "a load and the check of a full sync build a whole value beside the data",
+    },
+    KnownFailure {
+        check: Check::Memory,
+        condition: |seen, finding| is_nearly_full(seen) && has_logged(node_of(seen, finding), SNAPSHOT),
+        reason: "snapshots, the backlog and the queue of the append-only file share no budget",
+    },
+    KnownFailure {
+        check: Check::Service,
+        condition: |seen, finding| is_slowness(finding) && has_event(seen, STUCK_REPLICA),
+        reason: "the primary paces all writes by a replica that makes no progress",
+    },
+    KnownFailure {
+        check: Check::Service,
+        condition: |seen, finding| {
+            is_slowness(finding)
+                && has_large_value(seen)
+                && seen.nodes.iter().any(|node| has_logged(node, SNAPSHOT))
+        },
+        reason: "clients wait while a write during a snapshot copies the whole value",
+    },
+    KnownFailure {
+        check: Check::Verdict,
+        condition: |seen, _| has_event(seen, &["full-disk", "hung-disk"]),
+        reason: "status counts a node whose disk is full or hangs as a survivor",
+    },
+];
+
+/// Words in the log of a node that writes a snapshot, to a file or to a replica.
+const SNAPSHOT: &[&str] =
+    &["file rewriting started", "saving started", "Saving the final", "Full resync requested"];
+/// Words in the log of a node that reads one.
+const LOAD: &[&str] = &["Loading RDB", "Full resync from"];
+
+/// The events after which a replica stays connected, but acknowledges nothing.
+const STUCK_REPLICA: &[&str] = &["full-disk", "hung-disk", "long-read", "renamed-command"];
+
+fn node_of<'s>(seen: &'s Observations, finding: &Finding) -> &'s NodeUsage {
+    &seen.nodes[finding.node.expect("the finding is about a node")]
+}
+
+/// True if a node has logged some of these words, in the scene or shortly before.
+fn has_logged(node: &NodeUsage, words: &[&str]) -> bool {
+    node.earlier_log.iter().chain(&node.log).any(|(_, line)| words.iter().any(|words| line.contains(words)))
+}
+
+fn is_slowness(finding: &Finding) -> bool {
+    finding.text.ends_with("of its rate")
+}
+
+/// True if a copy of the largest value takes half of the memory that the data leave, or more.
+fn has_large_value(seen: &Observations) -> bool {
+    2 * seen.largest_value_bytes + seen.data_bytes > seen.machine_bytes
+}
+
+/// True if the data take more than half of the machine.
+fn is_nearly_full(seen: &Observations) -> bool {
+    2 * seen.data_bytes > seen.machine_bytes
+}
+
+fn has_event(seen: &Observations, names: &[&str]) -> bool {
+    seen.events.iter().any(|name| names.contains(name))
+}
+
+/// Returns the known failure that explains a finding.
+pub fn explain(seen: &Observations, finding: &Finding) -> Option<&'static KnownFailure> {
+    KNOWN_FAILURES.iter().find(|known| known.check == finding.check && (known.condition)(seen, finding))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_loss_of_data_is_excused() {
+        assert!(KNOWN_FAILURES.iter().all(|known| known.check != Check::Data));
+    }
+}
