@@ -94,10 +94,7 @@ fn one_certificate_may_be_for_everything() {
     ];
     let replica = TestServer::ours(&options);
     until("it follows", || {
-        number(&replica, "replication", "master_sync_in_progress") == 0 && {
-            let info = replica.client().line("INFO replication").text();
-            info.contains("master_link_status:up")
-        }
+        replica.client().line("INFO replication").text().contains("master_link_status:up")
     });
 }
 

@@ -165,8 +165,10 @@ impl DrawnMigration {
         let victim = deck.draw(&mut self.rng, &victims);
         let ((mut succeeded, mut said), mut expected, numbers) = self.migrate(victim, is_open, deck);
         assert!(succeeded || victim != Nobody, "the check has not predicted this");
+        // A single server that restarts before the takeover has forgotten its REPLICAOF, and is a primary as before the migration.
+        let is_undone = victim == New && !succeeded && said.contains("The old server serves on");
         assert!(
-            self.copies || !(self.old.takes_writes() && self.new.takes_writes()),
+            self.copies || is_undone || !(self.old.takes_writes() && self.new.takes_writes()),
             "both sides take writes"
         );
         for _ in 0..3 {
