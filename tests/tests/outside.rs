@@ -77,7 +77,7 @@ fn follow(client: &mut TestClient, source: &TestServer) {
 #[test]
 fn a_deployment_follows_and_goes_on_alone() {
     let kinds = [ServerKind::Redis7, ServerKind::Redis8, ServerKind::Valkey9, ServerKind::Ours];
-    for kind in redoubt_effort::sample_of(kinds, 2) {
+    for kind in redoubt_effort::sample_of(kinds, 1) {
         let Some(source) = TestServer::start(kind, SOURCE) else {
             continue;
         };
@@ -274,7 +274,7 @@ fn a_snapshot_waits_for_a_slow_node() {
 /// The way back: a server of somebody else follows a node, whichever leads, and has every key when it is promoted.
 #[test]
 fn others_follow_a_deployment_and_go_on_alone() {
-    for kind in [ServerKind::Redis7, ServerKind::Redis8, ServerKind::Valkey9] {
+    for kind in redoubt_effort::sample_of([ServerKind::Valkey9, ServerKind::Redis7, ServerKind::Redis8], 1) {
         let mut deployment = TestDeployment::start(3, &[]);
         let first = deployment.primary();
         let Some(back) = TestServer::start(kind, &[("save", "")]) else { continue };

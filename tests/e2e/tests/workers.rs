@@ -139,25 +139,19 @@ fn survive(
 
 const OUTAGES: [NodeOutage; 3] = [SilentDeath, Partition, Kill];
 
-/// Returns the outage that strikes another node than the primary in this run, and true if that node is a witness.
-fn outage_of_another_node() -> (NodeOutage, bool) {
-    let cells = [false, true].map(|is_witness| OUTAGES.map(|outage| (outage, is_witness))).concat();
-    cells[(redoubt_effort::seed() - 1) as usize % cells.len()]
-}
-
-/// This test and the next have each outage once between them.
 #[test]
 fn workers_survive_the_loss_of_the_primary() {
-    let outages = OUTAGES.into_iter().filter(|outage| *outage != outage_of_another_node().0);
-    survive(false, outages.collect(), |_, primary| primary);
+    survive(false, OUTAGES.into(), |_, primary| primary);
 }
 
 #[test]
 fn workers_survive_the_loss_of_a_replica_or_witness() {
+    let cells = [false, true].map(|has_witness| OUTAGES.map(|outage| (has_witness, outage)));
     let busiest_replica = |all: &E2eDeployment, primary| {
         let clients = |node: &usize| number(&all.nodes[*node], "clients", "connected_clients");
         (0..3).filter(|node| *node != primary).max_by_key(clients).unwrap()
     };
-    let (outage, is_witness) = outage_of_another_node();
-    survive(is_witness, vec![outage], if is_witness { |_, _| 2 } else { busiest_replica });
+    for (has_witness, outage) in redoubt_effort::sample_of(cells.concat(), 1) {
+        survive(has_witness, vec![outage], if has_witness { |_, _| 2 } else { busiest_replica });
+    }
 }

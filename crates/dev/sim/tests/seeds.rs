@@ -103,7 +103,7 @@ missed! {
     rule_8_bootstrap_once: BootstrapOnce in Single 0..10;
     rule_9_hold_on_handover: HoldOnHandover in Single 0..500;
     rule_10_hung_data_plane: Stall in Single 96..1_000;
-    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in Moving 1_948..2_500;
+    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in Moving 2_379..3_000;
     slots_that_change_hands_are_held: MoveHolds in Moving 0..20;
     what_may_still_count_is_kept: OpenMoves in Moving 0..100;
     only_a_new_node_replaces_a_member: NewNodesReplace in Changes 0..100;
