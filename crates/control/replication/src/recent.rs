@@ -7,19 +7,32 @@ use std::collections::VecDeque;
 pub const NOT_DATA: [&[u8]; 2] =
     [b"*1\r\n$4\r\nPING\r\n", b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n"];
 const KEPT_BYTES: usize = 16 << 20;
+/// Length from which the buffer takes its final size at once. Each doubling would leave pages behind that stay resident for seconds.
+const DOUBLED_BYTES: usize = 256 << 10;
 
 /// The last bytes of the stream that the loaded files have, and their replication ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecentStream {
     bytes: VecDeque<u8>,
     history: Option<ReplIdHistory>,
+    /// The most bytes to keep, if the machine has no room for `KEPT_BYTES`.
+    limit: Option<usize>,
 }
 
 impl RecentStream {
+    /// Keeps no more than `limit` bytes.
+    pub(crate) fn keep_at_most(&mut self, limit: usize) {
+        self.limit = Some(limit.min(KEPT_BYTES));
+    }
+
     /// Adds commands of the file.
     pub fn append(&mut self, commands: &[u8]) {
-        let commands = &commands[commands.len().saturating_sub(KEPT_BYTES)..];
-        self.bytes.drain(..(self.bytes.len() + commands.len()).saturating_sub(KEPT_BYTES));
+        let limit = self.limit.unwrap_or(KEPT_BYTES);
+        let commands = &commands[commands.len().saturating_sub(limit)..];
+        self.bytes.drain(..(self.bytes.len() + commands.len()).saturating_sub(limit));
+        if self.bytes.len() + commands.len() > DOUBLED_BYTES {
+            self.bytes.reserve_exact(limit - self.bytes.len());
+        }
         self.bytes.extend(commands);
     }
 
@@ -32,7 +45,7 @@ impl RecentStream {
     /// last command before the place ended; 0 if the file does not say.
     pub fn enter(&mut self, reached: Option<(ReplId, u64)>, follows: u64, (id, offset): (ReplId, u64)) {
         let Some((former, end)) = reached.filter(|(_, end)| (1..=offset.min(*end)).contains(&follows)) else {
-            return *self = RecentStream::default();
+            return *self = RecentStream { limit: self.limit, ..RecentStream::default() };
         };
         let history = self.history.get_or_insert(ReplIdHistory::new(former));
         if id != former {
@@ -89,6 +102,19 @@ mod tests {
                 crate::stream_commands(&commands).all(|(_, effect)| effect == crate::StreamEffect::Transient)
             );
         }
+    }
+
+    #[test]
+    fn the_buffer_never_outgrows_its_limit() {
+        let (mut recent, limit, id) = (RecentStream::default(), 3_000_000, ReplId::from_digits(|| 1));
+        recent.keep_at_most(limit);
+        recent.enter(None, 0, (id, 0));
+        let stream: Vec<u8> = (0..10_000_000u32).map(|at| (at % 251) as u8).collect();
+        for commands in stream.chunks(70_001) {
+            recent.append(commands);
+            assert!(recent.bytes.capacity() <= limit);
+        }
+        assert!(recent.of(id).0.concat() == stream[stream.len() - limit..]);
     }
 
     #[test]

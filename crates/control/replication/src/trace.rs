@@ -135,6 +135,12 @@ impl PositionTrace {
         &self.trail
     }
 
+    /// Keeps no more than so many of the last bytes of the stream.
+    #[doc(hidden)]
+    pub fn keep_at_most(&mut self, bytes: usize) {
+        self.recent.keep_at_most(bytes);
+    }
+
     /// Returns the last bytes of that stream.
     pub fn recent(&self) -> &RecentStream {
         &self.recent

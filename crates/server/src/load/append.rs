@@ -40,7 +40,7 @@ pub(super) fn load(shared: &Arc<Replicated>, directory: &mut Directory) -> Resul
         files.push((entry, size));
     }
     shared.loading.begin(files.iter().map(|(_, size)| size).sum());
-    let (mut before, last, mut traced) = (0, files.len() - 1, Origin::default());
+    let (mut before, last, mut traced) = (0, files.len() - 1, Origin::for_start(shared));
     for (number, (entry, size)) in files.iter().enumerate() {
         AofFileLoader { shared, directory, entry, size: *size, before, last: number == last }
             .load(&mut traced)?;

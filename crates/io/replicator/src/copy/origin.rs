@@ -37,6 +37,14 @@ pub struct Origin {
 }
 
 impl Origin {
+    /// Returns the origin of no data, for a start. It keeps as much of the stream as the backlog of a running server has room for.
+    #[doc(hidden)]
+    pub fn for_start(shared: &Replicated) -> Origin {
+        let mut origin = Origin::default();
+        origin.trace.keep_at_most(shared.memory.buffer_max(u32::MAX.into()) as usize);
+        origin
+    }
+
     /// Takes note of a field of a snapshot, if it is one of these.
     pub fn note(&mut self, name: &[u8], value: &[u8]) {
         self.trace.note_field(name, value);
