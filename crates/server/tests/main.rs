@@ -8,6 +8,7 @@ mod common;
 mod control_thread;
 mod embedding;
 mod features;
+mod large_values;
 mod load;
 mod log;
 mod members;

@@ -14,6 +14,8 @@ pub struct Reply<'a> {
     /// Length of the output from which on byte strings are refused.
     end: usize,
     is_over_limit: bool,
+    /// True if nobody reads the reply, so that byte strings are not even written.
+    is_unread: bool,
     /// Strings that are left out of `out`, each with the position at which it belongs.
     shared: Option<&'a mut Vec<(usize, Bytes)>>,
 }
@@ -28,7 +30,7 @@ pub struct DeferredHeader {
 impl<'a> Reply<'a> {
     /// A writer that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>, resp3: bool) -> Reply<'a> {
-        Reply { out, resp3, end: usize::MAX, is_over_limit: false, shared: None }
+        Reply { out, resp3, end: usize::MAX, is_over_limit: false, is_unread: false, shared: None }
     }
 
     /// Has `bulk_shared` add its strings to `shared` instead of copying them. The caller inserts each at its position of the output.
@@ -43,6 +45,13 @@ impl<'a> Reply<'a> {
     #[inline]
     pub fn limit_to(&mut self, bytes: usize) {
         self.end = self.out.len().saturating_add(bytes);
+    }
+
+    /// Writes no byte strings from here on, for a reply that nobody reads. That does not count as exceeding a limit.
+    #[doc(hidden)]
+    #[inline]
+    pub fn leave_strings_out(&mut self) {
+        (self.end, self.is_unread) = (0, true);
     }
 
     /// True if a byte string was refused. The output is then no valid reply, and has to be discarded.
@@ -104,9 +113,12 @@ impl<'a> Reply<'a> {
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
         if self.out.len() >= self.end {
-            // The headers between refused strings must not add up either.
-            self.is_over_limit = true;
-            return self.out.truncate(self.end);
+            if !self.is_unread {
+                // The headers between refused strings must not add up either.
+                self.is_over_limit = true;
+                self.out.truncate(self.end);
+            }
+            return;
         }
         // Without link-time optimization `reserve` is a call, also when there is room.
         if self.out.capacity() - self.out.len() < bytes.len() + 24 {

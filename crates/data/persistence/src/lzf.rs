@@ -6,8 +6,11 @@
 
 const LITERALS_MAX: usize = 32;
 const COPY_MAX: usize = 264;
-const DISTANCE_MAX: usize = 1 << 13;
+pub(crate) const DISTANCE_MAX: usize = 1 << 13;
 const HASH_BITS: u32 = 14;
+
+/// The error for data that stand for no text of the announced length.
+pub(crate) const DAMAGED: &str = "a compressed string that cannot be restored";
 
 /// An LZF compressor for one string after the other. Its table is kept: clearing it would cost more than compressing a
 /// short one.
@@ -101,36 +104,37 @@ fn push_copy(distance: usize, len: usize, out: &mut Vec<u8>) {
 }
 
 /// The text of `len` bytes that `data` stands for. Memory is taken as the text grows, not because `len` says so.
-pub(crate) fn decompress(mut data: &[u8], len: usize) -> Option<Vec<u8>> {
+pub(crate) fn decompress(data: &[u8], len: usize) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(len.min(data.len().saturating_mul(4).max(4096)));
-    while let Some((&control, rest)) = data.split_first() {
-        data = rest;
-        if usize::from(control) < LITERALS_MAX {
-            let (run, rest) = data.split_at_checked(usize::from(control) + 1)?;
-            out.extend_from_slice(run);
-            data = rest;
+    (decompress_into(data, &mut out, len)? == data.len() && out.len() == len).then_some(out)
+}
+
+/// Appends the text of the complete instructions of `data` to `out`, which ends with the text before them. Returns the bytes of those
+/// instructions, or `None` if they are wrong or make `out` longer than `len_max`.
+pub(crate) fn decompress_into(data: &[u8], out: &mut Vec<u8>, len_max: usize) -> Option<usize> {
+    let mut rest = data;
+    while let Some((&control, behind)) = rest.split_first() {
+        let is_literal = usize::from(control) < LITERALS_MAX;
+        let len = if is_literal { usize::from(control) + 1 } else { 1 + usize::from(control >> 5 == 7) };
+        let Some((operands, behind)) = behind.split_at_checked(len) else { break };
+        rest = behind;
+        if is_literal {
+            out.extend_from_slice(operands);
         } else {
-            let mut copied = usize::from(control >> 5) + 2;
-            if control >> 5 == 7 {
-                let (&more, rest) = data.split_first()?;
-                copied += usize::from(more);
-                data = rest;
-            }
-            let (&low, rest) = data.split_first()?;
-            data = rest;
+            let (more, low) = (if len == 2 { operands[0] } else { 0 }, operands[len - 1]);
             let distance = (usize::from(control & 0x1F) << 8 | usize::from(low)) + 1;
             let from = out.len().checked_sub(distance)?;
             // The copy may overlap what it makes.
-            let end = out.len() + copied;
+            let end = out.len() + usize::from(control >> 5) + 2 + usize::from(more);
             while out.len() < end {
                 out.extend_from_within(from..out.len().min(from + end - out.len()));
             }
         }
-        if out.len() > len {
+        if out.len() > len_max {
             return None;
         }
     }
-    (out.len() == len).then_some(out)
+    Some(data.len() - rest.len())
 }
 
 #[cfg(test)]

@@ -62,6 +62,7 @@ impl Txn<'_> {
         let Some(database) = self.database_of(db) else { return 0 };
         self.touched = true;
         self.note_all_written();
+        self.hand_large_keys_to_cut(db);
         let (removed, mut tables) = (self.len(db), Vec::new());
         self.held().iter().for_each(|partition| database.take(partition, &mut tables));
         if removed > 0

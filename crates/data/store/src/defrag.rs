@@ -18,36 +18,28 @@ pub struct DefragPass {
     hint: FragmentHint,
     walk: KeyWalk,
     large: Vec<LargeValue>,
-    has_skipped: bool,
 }
 
 impl DefragPass {
     /// Begins a pass that moves the allocations for which `hint` is true.
     pub fn new(hint: FragmentHint) -> DefragPass {
-        DefragPass { hint, walk: KeyWalk::default(), large: Vec::new(), has_skipped: false }
-    }
-
-    /// True if a snapshot has kept the pass from a large value.
-    pub fn has_skipped(&self) -> bool {
-        self.has_skipped
+        DefragPass { hint, walk: KeyWalk::default(), large: Vec::new() }
     }
 
     /// Takes the next step with a transaction that holds nothing. Returns its counts, or `None` at the end of the pass.
     pub fn step(&mut self, txn: &mut Txn<'_>) -> Option<DefragCounts> {
         let mut mover = Mover::new(self.hint);
         if let Some(value) = self.large.pop() {
-            self.large.extend(step_in_value(txn, value, &mut mover, &mut self.has_skipped));
+            self.large.extend(step_in_value(txn, value, &mut mover));
             return Some(mover.counts());
         }
         let goes_on = txn.walk_on(&mut self.walk, |txn, table, cursor| {
             let next = table.defragment(cursor, &mut mover, &mut |entry, mover| {
-                let (hits, mut entry) = (mover.counts().hits, entry);
-                if !leave_to_snapshot(txn, entry, &mut self.has_skipped) {
-                    // SAFETY: the partition is held, nothing refers to the entry, and the table takes the result in its place.
-                    entry = unsafe { entry.defragment(mover) };
-                    let rest = move_parts(entry, 0, mover);
-                    self.large.extend(rest.map(|cursor| (txn.db(), entry.key().into(), cursor)));
-                }
+                let hits = mover.counts().hits;
+                // SAFETY: the partition is held, nothing refers to the entry, and the table takes the result in its place.
+                let entry = unsafe { entry.defragment(mover) };
+                let rest = move_parts(entry, 0, mover);
+                self.large.extend(rest.map(|cursor| (txn.db(), entry.key().into(), cursor)));
                 mover.count_key(mover.counts().hits > hits);
                 entry
             });
@@ -57,30 +49,14 @@ impl DefragPass {
     }
 }
 
-/// Returns true and sets `has_skipped` if a snapshot saves the value in parts, or is going to. The snapshot knows such a value by its
-/// address.
-fn leave_to_snapshot(txn: &Txn<'_>, entry: KeyEntry, has_skipped: &mut bool) -> bool {
-    let is_being_saved =
-        txn.is_pending(entry) && txn.space.cuts.running().is_some_and(|running| running.is_big(entry));
-    *has_skipped |= is_being_saved;
-    is_being_saved
-}
-
-/// Moves the next parts of a large value. Returns it unless that is finished, the key is gone, or a snapshot needs it.
-fn step_in_value(
-    txn: &mut Txn<'_>,
-    (db, name, cursor): LargeValue,
-    mover: &mut Mover,
-    has_skipped: &mut bool,
-) -> Option<LargeValue> {
+/// Moves the next parts of a large value. Returns it unless that is finished, or the key is gone.
+fn step_in_value(txn: &mut Txn<'_>, (db, name, cursor): LargeValue, mover: &mut Mover) -> Option<LargeValue> {
     let key = txn.key(&name);
     if !txn.acquire_one_in_time(txn.space.partition_of(key.slot)) {
         return Some((db, name, cursor));
     }
     let entry = txn.database_of(db).and_then(|database| database.find(&key)).map(|location| location.entry());
-    let rest = entry
-        .filter(|entry| !leave_to_snapshot(txn, *entry, has_skipped))
-        .and_then(|entry| move_parts(entry, cursor, mover));
+    let rest = entry.and_then(|entry| move_parts(entry, cursor, mover));
     txn.release();
     rest.map(|cursor| (db, name, cursor))
 }

@@ -333,6 +333,12 @@ impl KeyEntry {
         }
     }
 
+    /// True if the value is stored inside the entry, so that it is short.
+    #[inline]
+    pub(crate) fn is_flat(self) -> bool {
+        self.meta() & ALIGNED == 0
+    }
+
     /// Returns the layout (offsets and lengths of key and value) of this entry, which must be a flat one.
     #[inline]
     fn parts(self) -> FlatLayout {
@@ -610,6 +616,25 @@ impl KeyEntry {
         }
     }
 
+    /// Returns a new entry with the same key that has taken the value over. This one is left with an empty value. It must not be flat.
+    ///
+    /// # Safety
+    /// No reference into the entry lives.
+    pub(crate) unsafe fn move_value_out(self) -> KeyEntry {
+        // SAFETY: the kind says what was written; exclusive by the caller.
+        let payload = unsafe {
+            match self.kind() {
+                EntryKind::Raw => InitialPayload::Raw(std::mem::take(self.payload().cast().as_mut())),
+                EntryKind::Shared => InitialPayload::Shared(std::mem::take(self.payload().cast().as_mut())),
+                _ => {
+                    let collection = self.collection_mut().expect("the entry is not flat");
+                    InitialPayload::Collection(std::mem::replace(collection, Collection::List(List::new())))
+                }
+            }
+        };
+        KeyEntry::new(self.key(), payload, self.expire_ms(), self.stamp())
+    }
+
     /// Drops the value and frees the allocation.
     ///
     /// # Safety
@@ -664,3 +689,5 @@ const _: () =
 
 // Each key with a collection pays for the largest type. A data type that is larger belongs in a `Box`.
 const _: () = assert!(size_of::<Collection>() <= 48);
+// The core types have room for the cursor of a snapshot without making entries larger.
+const _: () = assert!(size_of::<Collection>() == size_of::<Extension>());

@@ -106,6 +106,23 @@ impl Txn<'_> {
         }
     }
 
+    /// Changes the hash or set of an entry, and tells a running snapshot. Returns the result of `change`, true if the value is empty
+    /// afterwards, and the names for its type.
+    fn change_parts<R>(
+        &self,
+        entry: KeyEntry,
+        change: impl FnOnce(&mut ExpiringValue<'_>) -> R,
+    ) -> Option<(R, bool, FieldExpiryNames)> {
+        self.parts_of(entry)?;
+        let loan = self.lend_cursor(entry);
+        let changed =
+            self.parts_of(entry).map(|mut parts| (change(&mut parts), parts.is_empty(), parts.names()));
+        if let Some(loan) = loan {
+            self.end_loan(*loan, entry, || entry);
+        }
+        changed
+    }
+
     /// Removes a key from the index of expiring fields and members, because its entry leaves its table.
     #[inline]
     pub(crate) fn forget_fields(&mut self, key: &Key<'_>, entry: KeyEntry) {
@@ -158,12 +175,14 @@ impl Txn<'_> {
             return;
         }
         let Some(entry) = self.find_entry(key) else { return };
-        self.preserve(entry);
-        let Some(ExpiringValue::Hash(hash)) = self.parts_of(entry) else { return };
         let now_ms = self.judged_ms();
-        let gone: Vec<&[u8]> =
-            fields.iter().copied().filter(|field| hash.remove_due(field, now_ms)).collect();
-        let (empty, names) = (hash.is_empty(), ExpiringValue::Hash(hash).names());
+        let removed = self.change_parts(entry, |parts| match parts {
+            ExpiringValue::Hash(hash) => {
+                Vec::from_iter(fields.iter().copied().filter(|field| hash.remove_due(field, now_ms)))
+            }
+            ExpiringValue::Set(_) => Vec::new(),
+        });
+        let Some((gone, empty, names)) = removed else { return };
         self.expired_fields(key, &gone, empty, &names);
     }
 
@@ -179,11 +198,11 @@ impl Txn<'_> {
     }
 
     fn expire_due_parts(&mut self, key: &Key<'_>, entry: KeyEntry, count: usize) -> usize {
-        self.preserve(entry);
-        let Some(mut parts) = self.parts_of(entry) else { return 0 };
         let now_ms = self.judged_ms();
-        let gone: Vec<Vec<u8>> = std::iter::from_fn(|| parts.pop_due(now_ms)).take(count).collect();
-        let (empty, names) = (parts.is_empty(), parts.names());
+        let pop = |parts: &mut ExpiringValue<'_>| {
+            Vec::from_iter(std::iter::from_fn(|| parts.pop_due(now_ms)).take(count))
+        };
+        let Some((gone, empty, names)) = self.change_parts(entry, pop) else { return 0 };
         let gone: Vec<&[u8]> = gone.iter().map(Vec::as_slice).collect();
         self.expired_fields(key, &gone, empty, &names);
         gone.len()

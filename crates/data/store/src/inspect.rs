@@ -5,8 +5,8 @@ use crate::buffer::Buffer;
 use crate::entry::{Collection, EntryKind, KeyEntry, Str};
 use crate::extension::ExtensionRef;
 use crate::value::{Value, ValueRef};
-use redoubt_datatype::BYTES_EACH;
 use redoubt_datatype::alloc_size::{SAMPLES, alloc_size};
+use redoubt_datatype::{BYTES_EACH, PART_BYTES, PART_ELEMENTS};
 use std::cell::OnceCell;
 
 /// Temporary storage for the view of an inline collection while it is read.
@@ -33,14 +33,14 @@ impl Collection {
         }
     }
 
-    /// Returns the bytes on the heap, estimated from `samples` parts of a large list, set or sorted set.
+    /// Returns the bytes on the heap, estimated from `samples` parts of a large list, set, sorted set or stream.
     pub(crate) fn memory(&self, samples: usize) -> usize {
         match self {
             Collection::List(list) => list.mem_estimate(samples),
             Collection::Hash(hash) => hash.mem_usage(),
             Collection::Set(set) => set.mem_estimate(samples),
             Collection::SortedSet(zset) => zset.mem_estimate(samples),
-            Collection::Stream(stream) => stream.mem_usage(),
+            Collection::Stream(stream) => stream.mem_estimate(samples),
             Collection::Extension(value) => value.memory(),
         }
     }
@@ -55,14 +55,24 @@ impl Collection {
 }
 
 impl KeyEntry {
-    /// True if the value takes long to drop, copy or write.
-    pub(crate) fn is_heavy(self) -> bool {
-        match self.kind() {
-            EntryKind::Raw | EntryKind::Shared => true,
-            // SAFETY: read under the partition's lock, no mutable reference lives.
-            EntryKind::Collection => unsafe { self.collection() }.is_some_and(Collection::is_heavy),
-            _ => false,
-        }
+    /// True if the value has more elements or bytes than one part of a value. A few long elements count as much as many short ones.
+    pub(crate) fn exceeds_a_part(self) -> bool {
+        // SAFETY: read under the partition's lock, no mutable reference lives.
+        let bytes = match unsafe { self.collection() } {
+            None => self.as_str().map_or(0, |text| text.len()),
+            Some(collection) if collection.elements() > PART_ELEMENTS => return true,
+            Some(Collection::Hash(hash)) if !hash.is_compact() => {
+                hash.timed_fields().map(|(field, value, _)| field.len() + value.len()).sum()
+            }
+            Some(collection) => collection.memory(usize::MAX),
+        };
+        bytes > PART_BYTES as usize
+    }
+
+    /// Returns the bytes that a cut books for a value that it owns. Lists and streams have few blocks, and all are counted.
+    pub(crate) fn memory_for_cut(self) -> usize {
+        let has_blocks = matches!(self.view(&ViewCell::new()), ValueRef::List(_) | ValueRef::Stream(_));
+        self.memory_estimate(if has_blocks { usize::MAX } else { PART_ELEMENTS })
     }
 
     /// Returns the number of elements of a collection. A string with a buffer of its own counts as one per `BYTES_EACH`

@@ -3,9 +3,10 @@
 use crate::entry::{Collection, EMBED_BYTES_MAX, InitialPayload, KeyEntry, Str};
 use crate::extension::{Extension, ExtensionRef};
 use crate::table::EntryLocation;
+use crate::types::text_cursor::TextCursor;
 use crate::types::{hash::Hash, list::List, set::Set, sorted_set::SortedSet, stream::Stream};
 use redoubt_datatype::alloc_size::alloc_size;
-use std::marker::PhantomData;
+use std::ops::Range;
 
 /// An owned value of any Redis type that is not stored in the keyspace.
 #[derive(Clone, Debug)]
@@ -189,18 +190,32 @@ impl From<Collection> for Value {
     }
 }
 
+/// All bytes of a string of any length.
+const WHOLE: Range<usize> = 0..usize::MAX;
+
 /// A stored string, borrowed for modification in place.
 pub struct StrMut<'a> {
     location: EntryLocation,
-    /// Borrows the transaction: while it lives, nothing else can move or free the entry.
-    borrow: PhantomData<&'a mut ()>,
+    /// The cursor of a snapshot that follows the changes. Its lifetime borrows the transaction: while this lives, nothing else can move
+    /// or free the entry.
+    cursor: Option<&'a mut TextCursor>,
 }
 
 #[allow(unsafe_code)]
-impl StrMut<'_> {
+impl<'a> StrMut<'a> {
     /// Wraps the entry at `location` for modification. The caller has checked that it is a string.
-    pub(crate) fn new(location: EntryLocation) -> Self {
-        StrMut { location, borrow: PhantomData }
+    pub(crate) fn new(location: EntryLocation, cursor: Option<&'a mut TextCursor>) -> Self {
+        StrMut { location, cursor }
+    }
+
+    /// Tells the cursor of a snapshot, if there is one, that these bytes are about to change.
+    #[inline]
+    fn before_change(&mut self, range: Range<usize>) {
+        if let Some(cursor) = &mut self.cursor
+            && let Some(Str::Bytes(text)) = self.location.entry().as_str()
+        {
+            cursor.before_change(text, range);
+        }
     }
 
     /// Returns the current string.
@@ -211,6 +226,7 @@ impl StrMut<'_> {
     /// Sets the string to the integer `value`.
     #[inline]
     pub fn set_int(&mut self, value: i64) {
+        self.before_change(WHOLE);
         if !self.location.entry().overwrite(&InitialPayload::Int(value)) {
             self.replace(InitialPayload::Int(value));
         }
@@ -218,6 +234,7 @@ impl StrMut<'_> {
 
     /// Sets the string to `bytes`, stored as an integer if they are one.
     pub fn set_bytes(&mut self, bytes: &[u8]) {
+        self.before_change(WHOLE);
         match crate::number::parse_i64(bytes) {
             Some(value) => self.set_int(value),
             None if bytes.len() > EMBED_BYTES_MAX => {
@@ -230,7 +247,12 @@ impl StrMut<'_> {
 
     /// Converts the string to a growable buffer if needed, and returns that buffer. OBJECT ENCODING says raw from then on.
     pub fn make_raw(&mut self) -> &mut Vec<u8> {
-        // SAFETY: `borrow` makes this the only reference into the entry.
+        self.before_change(WHOLE);
+        self.raw()
+    }
+
+    fn raw(&mut self) -> &mut Vec<u8> {
+        // SAFETY: the borrow of the transaction makes this the only reference into the entry.
         if unsafe { self.location.entry().raw_mut() }.is_none() {
             let text = match self.location.entry().shared() {
                 Some(bytes) => {
@@ -249,8 +271,23 @@ impl StrMut<'_> {
     /// Converts the string to a raw buffer with room for `len` bytes. As in Redis, a growing string gets as much spare
     /// room again, but at most a megabyte, so that a large one does not take twice its size.
     pub fn make_raw_for(&mut self, len: usize) -> &mut Vec<u8> {
+        self.make_raw_within(len, [WHOLE])
+    }
+
+    /// Like `make_raw_for`, for a caller that changes only these ranges of bytes, and may append. A running snapshot then copies
+    /// only their pages.
+    #[doc(hidden)]
+    #[inline]
+    pub fn make_raw_within(
+        &mut self,
+        len: usize,
+        changed: impl IntoIterator<Item = Range<usize>>,
+    ) -> &mut Vec<u8> {
         const SPARE_BYTES_MAX: usize = 1 << 20;
-        let text = self.make_raw();
+        if self.cursor.is_some() {
+            changed.into_iter().for_each(|range| self.before_change(range));
+        }
+        let text = self.raw();
         if text.capacity() < len {
             text.reserve_exact(alloc_size(len + len.min(SPARE_BYTES_MAX)) - text.len());
         }

@@ -156,8 +156,7 @@ pub(super) fn persistence(context: &InfoContext<'_>, page: &mut InfoPage) {
     }
 }
 
-/// Prints the INFO fields about snapshots. Nothing is copied on write here: the `cow` fields report the bytes that were
-/// saved for the snapshot and are not yet written to the file.
+/// Prints the INFO fields about snapshots. The `cow` fields report the bytes that a snapshot keeps in memory.
 fn snapshots(context: &InfoContext<'_>, page: &mut InfoPage) {
     let snapshots = &context.shared.snapshots;
     let running = snapshots.running();

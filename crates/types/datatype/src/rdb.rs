@@ -100,6 +100,36 @@ pub trait RdbRead {
         expect_mark(self, &[mark::STRING])?;
         self.string()
     }
+
+    /// Reads a module's string field without having all of it in memory. `read` gets its length, and a function that appends the next
+    /// piece to a buffer and returns false at the end.
+    fn text_in_pieces<T>(
+        &mut self,
+        read: impl FnOnce(usize, &mut dyn FnMut(&mut Vec<u8>) -> bool) -> T,
+    ) -> RdbResult<T> {
+        self.text().map(|text| read(text.len(), &mut one_piece(text)))
+    }
+
+    /// Call this before each element of a type that has a type byte of its own. It returns true if the caller only checks the data, and
+    /// the value so far is large: the type then forgets the elements that it has read.
+    fn begins_part(&mut self) -> bool {
+        false
+    }
+}
+
+/// Returns a function that hands out a text as its only piece, for the reader of `RdbRead::text_in_pieces`.
+#[doc(hidden)]
+pub fn one_piece(text: Vec<u8>) -> impl FnMut(&mut Vec<u8>) -> bool {
+    let mut text = Some(text);
+    move |out| {
+        let Some(mut text) = text.take() else { return false };
+        if out.is_empty() {
+            *out = text
+        } else {
+            out.append(&mut text)
+        }
+        true
+    }
 }
 
 fn expect_mark(input: &mut (impl RdbRead + ?Sized), marks: &[u64]) -> RdbResult<()> {

@@ -1,13 +1,22 @@
 //! Writing a long string a part at a time.
 
 use crate::rdb::{RdbResult, RdbWrite};
+use std::borrow::Cow;
+use std::ops::Range;
 
-/// Longest compressed form of a string that is kept while the string is compressed a piece at a time. A longer one is
-/// written as it is.
-pub const KEPT_COMPRESSED_MAX: usize = 64 << 20;
+/// Longest compressed form that is kept in any case while a string is compressed a piece at a time.
+pub const KEPT_COMPRESSED_MAX: usize = 4 << 20;
 /// Bytes of a long string that are compressed in a part, and that are copied in one.
 const COMPRESSED_AT_ONCE: usize = 64 * 1024;
 const COPIED_AT_ONCE: usize = 256 * 1024;
+
+/// True if the compressed pieces so far, which stand for `done` bytes of a value of `len` bytes, are worth keeping. They wait in memory
+/// until the last one is made, since their length comes first in the file. So beyond `KEPT_COMPRESSED_MAX`, only a value that shrinks
+/// to a 32nd is compressed, such as a sparse bitmap.
+#[doc(hidden)]
+pub fn is_worth_keeping(pieces: &[u8], done: usize, len: usize) -> bool {
+    pieces.len() <= KEPT_COMPRESSED_MAX.max(len / 32) && pieces.len() < done - done / 32
+}
 
 /// Progress of writing a long string in parts. The default is the start.
 #[derive(Debug, Default)]
@@ -44,20 +53,30 @@ impl Default for TextStage {
 /// Compresses or writes the next piece of a long string, and returns true if there is more. Nothing compressed is
 /// written before the whole string is compressed, since that may not be worth it.
 pub fn text_part(out: &mut impl RdbWrite, text: &[u8], progress: &mut TextProgress) -> RdbResult<bool> {
+    text_part_from(out, text.len(), progress, |range, _| Cow::Borrowed(&text[range]))
+}
+
+/// Like `text_part`, for a string of `len` bytes whose pieces `read` returns. Its second argument is true if no byte before the end of
+/// the piece is read again.
+#[doc(hidden)]
+pub fn text_part_from<'t>(
+    out: &mut impl RdbWrite,
+    len: usize,
+    progress: &mut TextProgress,
+    read: impl FnOnce(Range<usize>, bool) -> Cow<'t, [u8]>,
+) -> RdbResult<bool> {
     let from = progress.at;
     match &mut progress.stage {
         TextStage::Compress(done) => {
-            let piece = &text[from..text.len().min(from + COMPRESSED_AT_ONCE)];
-            let upto = from + piece.len();
-            let worth = out.compress_piece(piece, done)
-                && done.len() <= KEPT_COMPRESSED_MAX
-                && done.len() < upto - upto / 32;
+            let upto = len.min(from + COMPRESSED_AT_ONCE);
+            let worth =
+                out.compress_piece(&read(from..upto, false), done) && is_worth_keeping(done, upto, len);
             progress.at = upto;
             if !worth {
-                out.length(text.len() as u64);
+                out.length(len as u64);
                 (progress.stage, progress.at) = (TextStage::Plain, 0);
-            } else if upto == text.len() {
-                out.compressed_head(done.len(), text.len());
+            } else if upto == len {
+                out.compressed_head(done.len(), len);
                 let done = std::mem::take(done);
                 progress.stage = TextStage::Compressed(done, 0);
             }
@@ -70,10 +89,10 @@ pub fn text_part(out: &mut impl RdbWrite, text: &[u8], progress: &mut TextProgre
             Ok(upto < done.len())
         }
         TextStage::Plain => {
-            let upto = text.len().min(from + COPIED_AT_ONCE);
-            out.raw(&text[from..upto])?;
+            let upto = len.min(from + COPIED_AT_ONCE);
+            out.raw(&read(from..upto, true))?;
             progress.at = upto;
-            Ok(upto < text.len())
+            Ok(upto < len)
         }
     }
 }

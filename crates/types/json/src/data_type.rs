@@ -1,12 +1,14 @@
 //! JSON documents as a data type. Files have them as the values of a module.
 
 use crate::legacy_rdb::read_tree;
-use crate::{Document, Format, Node, ParseError, Printer, as_utf8};
+use crate::parse::read_windows;
+use crate::windows::TextWindows;
+use crate::{Document, Format, Node, Printer};
 use redoubt_datatype::alloc_size::alloc_size;
 use redoubt_datatype::aof::{CommandWriter, TEXT_AT_ONCE, head};
 use redoubt_datatype::mover::Mover;
-use redoubt_datatype::rdb::{Field, RdbRead, RdbResult, RdbWrite, TypeFormat, located, mark};
-use redoubt_datatype::text_part::KEPT_COMPRESSED_MAX;
+use redoubt_datatype::rdb::{Field, RdbRead, RdbResult, RdbWrite, TypeFormat, located, mark, one_piece};
+use redoubt_datatype::text_part::is_worth_keeping;
 use redoubt_datatype::{BYTES_EACH, DataType};
 
 /// The version that is written, which every server reads: text.
@@ -67,27 +69,27 @@ impl DataType for Document {
 
     fn read(input: &mut impl RdbRead, _format: &TypeFormat, version: u64) -> RdbResult<Document> {
         let offset = input.position();
-        let mut text = Vec::new();
-        match version {
-            0 => read_tree(input, &mut text, 0)?,
-            _ => text = input.text()?,
-        }
+        let mut is_repaired = false;
+        let mut parse = |len: usize, next_piece: &mut dyn FnMut(&mut Vec<u8>) -> bool| {
+            let mut windows = TextWindows::new(len, next_piece);
+            read_windows(&mut windows).inspect(|_| is_repaired = windows.is_repaired)
+        };
+        let document = match version {
+            0 => {
+                let mut text = Vec::new();
+                read_tree(input, &mut text, 0)?;
+                parse(text.len(), &mut one_piece(text))
+            }
+            1..=TEXT_VERSION => input.text_in_pieces(parse)?,
+            _ => Document::from_cbor(&input.text()?),
+        };
         if version == 2 && input.number()? > 0 {
             // The name of a search index, and of the document in it.
             input.text().and_then(|_| input.text())?;
         }
-        let document = match version {
-            ..=TEXT_VERSION => match Document::parse(&text) {
-                Err(ParseError::NotUtf8) => {
-                    input.note_repair(
-                        "its JSON document had bytes that are not UTF-8, which were read as Latin-1",
-                    );
-                    Document::parse(&as_utf8(&text)).ok()
-                }
-                parsed => parsed.ok(),
-            },
-            _ => Document::from_cbor(&text),
-        };
+        if is_repaired {
+            input.note_repair("its JSON document had bytes that are not UTF-8, which were read as Latin-1");
+        }
         located(offset, document.ok_or("a JSON document that cannot be read"))
     }
 
@@ -120,9 +122,8 @@ fn write_long_part(
             *len += piece.len() as u64;
             // As for long strings: nothing is kept that is not worth it.
             if let Some(kept) = pieces {
-                let worth = out.compress_piece(&piece, kept)
-                    && kept.len() <= KEPT_COMPRESSED_MAX
-                    && (kept.len() as u64) < *len - *len / 32;
+                let worth =
+                    out.compress_piece(&piece, kept) && is_worth_keeping(kept, *len as usize, *len as usize);
                 *pieces = std::mem::take(pieces).filter(|_| worth);
             }
             if !more {

@@ -21,6 +21,7 @@ pub mod path;
 mod print;
 mod rewrite;
 mod utf8;
+mod windows;
 
 pub use budget::{JsonBudget, PathFailure};
 pub use change::{Change, TooLarge};

@@ -80,9 +80,35 @@ pub(crate) fn parse_first(text: &[u8]) -> Option<(Document, usize)> {
     Some((Document { bytes: parser.packer.out }, parser.at))
 }
 
+/// Parses the JSON value at the beginning of a text that comes in windows. Returns `None` if it is invalid.
+pub(crate) fn read_windows(text: impl JsonText) -> Option<Document> {
+    let mut parser = JsonParser::new(text, None);
+    parser.value().ok().filter(|()| parser.packer.out.len() <= BYTES_MAX)?;
+    Some(Document { bytes: parser.packer.out })
+}
+
+/// The text that a parser reads: all of it, or one window after the other. It is valid UTF-8.
+pub(crate) trait JsonText {
+    /// Returns the text, or its present window. That ends between two tokens.
+    fn bytes(&self) -> &[u8];
+
+    /// Goes on to the next window, and makes room for it in `packed`. Returns false at the end of the text.
+    #[inline]
+    fn next_window(&mut self, _packed: &mut Vec<u8>) -> bool {
+        false
+    }
+}
+
+impl JsonText for &[u8] {
+    #[inline]
+    fn bytes(&self) -> &[u8] {
+        self
+    }
+}
+
 /// Parser that converts JSON text to the packed form: the text, the position in it, and the output so far.
-struct JsonParser<'t> {
-    text: &'t [u8],
+struct JsonParser<S> {
+    text: S,
     at: usize,
     /// Arrays and objects that are open.
     nesting: usize,
@@ -91,25 +117,28 @@ struct JsonParser<'t> {
     unescaped: Vec<u8>,
 }
 
-impl<'t> JsonParser<'t> {
-    fn new(text: &'t [u8], float: Option<Float>) -> JsonParser<'t> {
+impl<S: JsonText> JsonParser<S> {
+    fn new(text: S, float: Option<Float>) -> JsonParser<S> {
         // Most documents take fewer bytes than their text.
-        let packer = Packer::new(text.len().min(BYTES_MAX), float);
+        let packer = Packer::new(text.bytes().len().min(BYTES_MAX), float);
         JsonParser { text, at: 0, nesting: 0, packer, unescaped: Vec::new() }
     }
 
     #[inline]
     fn peek(&self) -> Option<u8> {
-        self.text.get(self.at).copied()
+        self.text.bytes().get(self.at).copied()
     }
 
     /// Skips white space, and returns the next byte without consuming it.
     #[inline]
     fn token(&mut self) -> Option<u8> {
-        while let Some(b' ' | b'\n' | b'\t' | b'\r') = self.peek() {
-            self.at += 1;
+        loop {
+            match self.peek() {
+                Some(b' ' | b'\n' | b'\t' | b'\r') => self.at += 1,
+                None if self.text.next_window(&mut self.packer.out) => self.at = 0,
+                other => return other,
+            }
         }
-        self.peek()
     }
 
     /// Returns a syntax error located at the next byte.
@@ -122,7 +151,7 @@ impl<'t> JsonParser<'t> {
             None => self.fail(END_IN_VALUE),
             Some(b'"') => {
                 let (from, to, escaped) = self.string()?;
-                let text = if escaped { &self.unescaped } else { &self.text[from..to] };
+                let text = if escaped { &self.unescaped } else { &self.text.bytes()[from..to] };
                 self.packer.string(text);
                 Ok(())
             }
@@ -205,7 +234,7 @@ impl<'t> JsonParser<'t> {
                 Some(_) => return self.fail("key must be a string"),
             }
             let (from, to, escaped) = self.string()?;
-            let name = if escaped { &self.unescaped } else { &self.text[from..to] };
+            let name = if escaped { &self.unescaped } else { &self.text.bytes()[from..to] };
             self.packer.name(&mut open, name);
             match self.token() {
                 None => return self.fail("EOF while parsing an object"),
@@ -227,17 +256,17 @@ impl<'t> JsonParser<'t> {
         let mut copied = from;
         let mut escaped = false;
         loop {
-            let rest = &self.text[self.at..];
+            let rest = &self.text.bytes()[self.at..];
             let Some(len) = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..0x20)) else {
-                self.at = self.text.len();
+                self.at = self.text.bytes().len();
                 return self.fail(END_IN_STRING);
             };
             self.at += len;
-            match self.text[self.at] {
+            match self.text.bytes()[self.at] {
                 b'"' => {
                     let to = self.at;
                     if escaped {
-                        self.unescaped.extend_from_slice(&self.text[copied..to]);
+                        self.unescaped.extend_from_slice(&self.text.bytes()[copied..to]);
                     }
                     self.at += 1;
                     return Ok((from, to, escaped));
@@ -247,7 +276,7 @@ impl<'t> JsonParser<'t> {
                         self.unescaped.clear();
                     }
                     escaped = true;
-                    self.unescaped.extend_from_slice(&self.text[copied..self.at]);
+                    self.unescaped.extend_from_slice(&self.text.bytes()[copied..self.at]);
                     self.at += 1;
                     self.escape()?;
                     copied = self.at;
@@ -311,8 +340,8 @@ impl<'t> JsonParser<'t> {
     }
 
     fn digits(&mut self) -> JsonResult<u32> {
-        let Some(digits) = self.text.get(self.at..self.at + 4) else {
-            self.at = self.text.len();
+        let Some(digits) = self.text.bytes().get(self.at..self.at + 4) else {
+            self.at = self.text.bytes().len();
             return self.fail(END_IN_STRING);
         };
         self.at += 4;
@@ -359,7 +388,7 @@ impl<'t> JsonParser<'t> {
             return Ok(());
         }
         self.fraction()?;
-        let text = std::str::from_utf8(&self.text[from..self.at]).expect("they are digits and signs");
+        let text = std::str::from_utf8(&self.text.bytes()[from..self.at]).expect("they are digits and signs");
         match text.parse::<f64>() {
             Ok(value) if value.is_finite() => {
                 self.packer.number(Number::Float(value));

@@ -22,9 +22,9 @@ pub struct Buffers {
     pub replicas: AtomicUsize,
     /// Bytes queued for the append-only file.
     pub append_only: AtomicUsize,
-    /// Bytes that a snapshot has saved and not yet written.
+    /// Bytes that a snapshot keeps: those that it has encoded and not yet written, and the former state of what commands have changed.
     pub snapshot: AtomicUsize,
-    /// Bytes of the values that snapshots, rewinds and slot moves keep until they have sent them, of the recorded replies of
+    /// Bytes of the values that full syncs, rewinds and slot moves keep until they have sent them, of the recorded replies of
     /// forwarded calls, and of links between nodes. Each adds its own.
     #[doc(hidden)]
     pub copies: AtomicUsize,
@@ -98,6 +98,20 @@ const DATA_MIN: u64 = 4 << 20;
 /// Size that a buffer may reach however little memory `maxmemory` leaves, bytes.
 const BUFFER_MIN: u64 = 4 << 20;
 
+/// Time after a write has last waited for a snapshot during which it counts as waiting, microseconds.
+const AWAITED_MICROS: u64 = 200_000;
+
+/// Returns the bytes in use up to which work in progress may grow: half of the memory that `maxmemory` leaves in the machine, and at
+/// least seven eighths of the machine. The rest is for what `used_memory` does not show, such as the allocator's waste. For example,
+/// a machine of 256 MB with `maxmemory 75%` has a ceiling of 224 MB.
+fn ceiling(limit: u64, available: u64) -> u64 {
+    if available == 0 {
+        return u64::MAX;
+    }
+    let left = if (1..available).contains(&limit) { available - limit } else { available };
+    available - left.min(available / 4) / 2
+}
+
 /// The default budget of a call in an empty server follows `maxmemory` within these bounds, bytes.
 const CALL_BYTES: (u64, u64) = (128 << 20, 512 << 20);
 /// The default budget of a call however little memory is free, and before it is measured, bytes.
@@ -148,6 +162,8 @@ pub struct Memory {
     exceeded: AtomicU64,
     /// True if the last eviction found no key that may go.
     exhausted: AtomicBool,
+    /// Time at which a write has last waited for a snapshot, by `micros`; 0 = never.
+    snapshot_awaited: AtomicU64,
 }
 
 thread_local! {
@@ -371,6 +387,33 @@ impl Memory {
             headroom if headroom == 0 || limit == 0 => usual,
             headroom => usual.min((headroom / 4).max(BUFFER_MIN)),
         }
+    }
+
+    /// Returns the bytes that work in progress may still take, or `None` if it has too many. All of it shares the room between the data
+    /// and the `ceiling`.
+    #[doc(hidden)]
+    pub fn room(&self) -> Option<u64> {
+        let ceiling = ceiling(self.limit.load(Relaxed), self.available.load(Relaxed));
+        // With another allocator, only the buffers are known.
+        ceiling.checked_sub(self.used().max(self.buffers.bytes() as u64))
+    }
+
+    /// Like `room`, for a snapshot. That may always keep a little, so that it can go on.
+    pub(crate) fn snapshot_room(&self) -> Option<usize> {
+        let least = BUFFER_MIN.checked_sub(self.buffers.snapshot.load(Relaxed) as u64);
+        self.room().max(least).map(|bytes| bytes.min(isize::MAX as u64) as usize)
+    }
+
+    /// Notes that a write waits for the running snapshot.
+    pub(crate) fn note_snapshot_awaited(&self) {
+        self.snapshot_awaited.store(micros(), Relaxed);
+    }
+
+    /// True if writes wait for the running snapshot.
+    #[doc(hidden)]
+    pub fn is_snapshot_awaited(&self) -> bool {
+        let at = self.snapshot_awaited.load(Relaxed);
+        at != 0 && micros().saturating_sub(at) < AWAITED_MICROS
     }
 
     /// Returns the default of `ha-backlog-max`. Replaying more than half of the data's size is little quicker than a full sync.
@@ -597,6 +640,29 @@ mod tests {
         {
             memory.set_limit(limit);
             assert_eq!(memory.buffer_max(usual), most, "{limit}");
+        }
+    }
+
+    #[test]
+    fn a_snapshot_has_the_room_that_data_and_other_work_leave() {
+        for (limit, used, kept, room) in [
+            (192, 100, 0, Some(124)),
+            (192, 200, 8, Some(24)),
+            (192, 225, 8, None),
+            (192, 240, 1, Some(3)),
+            (0, 220, 8, Some(4)),
+            (240, 240, 8, Some(8)),
+        ] {
+            let memory = Memory::default();
+            memory.available.store(256 << 20, Relaxed);
+            memory.limit.store(limit << 20, Relaxed);
+            memory.used.store(used << 20, Relaxed);
+            Buffers::note(&memory.buffers.snapshot, kept << 20);
+            assert_eq!(
+                memory.snapshot_room().map(|bytes| bytes >> 20),
+                room,
+                "{used} of {limit}, with {kept} kept"
+            );
         }
     }
 

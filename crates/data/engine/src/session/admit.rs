@@ -56,6 +56,11 @@ impl Session {
         batch: &mut Batch<'_>,
     ) -> Result<Permit, RunStatus> {
         match self.judge(command, plan, batch) {
+            Ok(Ok(_))
+                if self.core.keyspace.has_cut() && self.waits_for_snapshot(command, &plan.args, batch) =>
+            {
+                Err(RunStatus::NotYet)
+            }
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(Admission::Queue)) => Err(self.queue(command, &plan.args, batch)),
             Ok(Err(Admission::Forward)) => Err(RunStatus::Forward),

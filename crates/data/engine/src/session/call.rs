@@ -263,6 +263,9 @@ impl Session {
         if command.spec.is_write() {
             // Replicas expire nothing by themselves, so a write has to remove what it treats as missing, also in `import-mode`.
             ctx.txn.keep_expired = false;
+            if self.stream.is_some() && !ctx.in_script {
+                reply.leave_strings_out();
+            }
         } else {
             // The reply of a write may have the only copy of what it has removed.
             reply.limit_to(ctx.call_bytes);

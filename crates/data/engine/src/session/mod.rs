@@ -28,6 +28,7 @@ mod rights;
 mod run;
 mod script;
 mod searching;
+mod snapshot_room;
 mod stream;
 mod subscriber;
 mod tracking;

@@ -21,6 +21,8 @@ pub use manifest::{Entry, FileKind, Manifest, ManifestError};
 pub use mark::Mark;
 pub use other_names::find_others;
 pub use reader::{Chunk, CommandReader, Place};
+#[doc(hidden)]
+pub use rewrite::write_key_part_from;
 pub use rewrite::{write_blessing, write_key, write_key_part, write_select};
 
 use redoubt_replication::StreamPosition;

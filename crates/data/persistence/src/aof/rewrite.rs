@@ -1,10 +1,11 @@
 //! Keys as the commands that make them: the base of an append-only file that is no snapshot.
 
-use crate::part_cursor::{BYTES, ELEMENTS, PartPlace, StreamCursor};
-use crate::rdb::{RestoreCall, dump, dump_without_entries, score_text};
-use redoubt_store::datatype::aof::{CommandWriter, ELEMENTS_MAX, ElementBatch, TEXT_AT_ONCE, head};
+use crate::part_cursor::PartPlace;
+use crate::rdb::{RestoreCall, dump, dump_without_entries, outline, score_text};
+use redoubt_store::datatype::aof::{CommandWriter, ElementBatch, TEXT_AT_ONCE, head};
 use redoubt_store::packed::PackedValue;
-use redoubt_store::{Hash, List, Set, SortedSet, Stream, StreamId, ValueRef};
+use redoubt_store::types::stream::StreamItem;
+use redoubt_store::{Stream, StreamId, ValueCursor, ValueItem, ValueRef};
 
 /// Appends a SELECT command for `db` to `out`.
 pub fn write_select(out: &mut Vec<u8>, db: usize) {
@@ -27,17 +28,41 @@ pub fn write_key_part(
     expire_ms: Option<i64>,
     progress: &mut PartPlace,
 ) -> bool {
-    let end = out.len() + BYTES as usize;
+    progress.with_cursor(value, |cursor, progress| {
+        write_key_part_from(out, key, (value, cursor), expire_ms, progress)
+    })
+}
+
+/// Like `write_key_part`, for a value that may change between two parts, and is read through the cursor that follows it.
+#[doc(hidden)]
+pub fn write_key_part_from(
+    out: &mut Vec<u8>,
+    key: &[u8],
+    (value, cursor): (ValueRef<'_>, &mut ValueCursor),
+    expire_ms: Option<i64>,
+    progress: &mut PartPlace,
+) -> bool {
+    let is_first = !std::mem::replace(&mut progress.begun, true);
     let more = match value {
         ValueRef::Str(text) => {
-            let mut buffer = itoa::Buffer::new();
-            write_text(out, key, text.as_bytes(&mut buffer), progress)
+            if is_first {
+                CommandWriter::new(out, 3).word(b"SET").word(key);
+                head(out, b'$', cursor.count());
+            }
+            write_text(out, (text.as_bytes(&mut itoa::Buffer::new()), cursor), progress)
         }
-        ValueRef::List(list) => write_list(out, key, list, progress, end),
-        ValueRef::Set(set) => write_set(out, key, set, progress, end),
-        ValueRef::SortedSet(zset) => write_zset(out, key, zset, progress, end),
-        ValueRef::Hash(hash) => write_hash(out, key, hash, progress, end),
-        ValueRef::Stream(stream) => write_stream(out, key, stream, progress, end),
+        ValueRef::List(_) => write_elements(out, key, ElementBatch::new(b"RPUSH", key, 1), (value, cursor)),
+        ValueRef::Set(_) => write_elements(out, key, ElementBatch::new(b"SADD", key, 1), (value, cursor)),
+        ValueRef::SortedSet(_) => {
+            write_elements(out, key, ElementBatch::new(b"ZADD", key, 2), (value, cursor))
+        }
+        ValueRef::Hash(_) => write_elements(out, key, ElementBatch::new(b"HSET", key, 2), (value, cursor)),
+        ValueRef::Stream(stream) => {
+            if is_first {
+                write_groups_and_producers(out, key, stream, cursor);
+            }
+            cursor.read(value, |item| write_stream_item(out, key, item))
+        }
         ValueRef::Extension(extension) => {
             extension.rewrite_part(key, out, &mut progress.extension).unwrap_or_else(|| {
                 write_restore(out, key, &dump(value).expect("writing to memory does not fail"));
@@ -81,129 +106,70 @@ fn write_restore(out: &mut Vec<u8>, key: &[u8], payload: &[u8]) {
     });
 }
 
-/// Writes the next part of a string's single command. Returns true if more follows.
-fn write_text(out: &mut Vec<u8>, key: &[u8], text: &[u8], progress: &mut PartPlace) -> bool {
-    let from = progress.at as usize;
-    if !std::mem::replace(&mut progress.begun, true) {
-        CommandWriter::new(out, 3).word(b"SET").word(key);
-        head(out, b'$', text.len());
-    }
-    let upto = text.len().min(from + TEXT_AT_ONCE);
-    out.extend_from_slice(&text[from..upto]);
-    progress.at = upto as u64;
-    if upto == text.len() {
+/// Writes the next bytes of a string's single command. Returns true if more follow.
+fn write_text(
+    out: &mut Vec<u8>,
+    (text, cursor): (&[u8], &mut ValueCursor),
+    progress: &mut PartPlace,
+) -> bool {
+    let (from, len) = (progress.at, cursor.count());
+    progress.at = len.min(from + TEXT_AT_ONCE);
+    out.extend_from_slice(&cursor.read_text(text, from..progress.at, true));
+    if progress.at == len {
         out.extend_from_slice(b"\r\n");
     }
-    upto < text.len()
+    progress.at < len
 }
 
-fn write_list(out: &mut Vec<u8>, key: &[u8], list: &List, progress: &mut PartPlace, end: usize) -> bool {
-    let mut batch = ElementBatch::new(b"RPUSH", key, 1);
-    let mut nodes = list.nodes().skip(progress.at as usize);
-    for node in nodes.by_ref() {
-        node.iter().for_each(|value| {
-            batch.add(out, |call| {
-                call.value(value);
-            })
-        });
-        progress.at += 1;
-        if out.len() >= end {
-            break;
-        }
-    }
-    batch.end(out);
-    nodes.next().is_some()
-}
-
-fn write_zset(out: &mut Vec<u8>, key: &[u8], zset: &SortedSet, progress: &mut PartPlace, end: usize) -> bool {
-    let mut batch = ElementBatch::new(b"ZADD", key, 2);
-    let from = progress.at as usize;
-    for (member, score) in zset.range(from..zset.len().min(from + ELEMENTS), false) {
-        batch.add(out, |call| {
-            call.word(score_text(score).as_bytes()).value(member);
-        });
-        progress.at += 1;
-        if out.len() >= end {
-            break;
-        }
-    }
-    batch.end(out);
-    (progress.at as usize) < zset.len()
-}
-
-fn write_set(out: &mut Vec<u8>, key: &[u8], set: &Set, progress: &mut PartPlace, end: usize) -> bool {
-    let mut batch = ElementBatch::new(b"SADD", key, 1);
-    // Members must be there before they can expire.
-    let (mut expiries, mut cursor) = (Vec::new(), progress.at);
-    let (timed, mut buffer) = (set.next_expiry().is_some(), itoa::Buffer::new());
-    loop {
-        cursor = set.scan(cursor, ELEMENTS_MAX, |member| {
-            batch.add(out, |call| {
-                call.value(member);
-            });
-            if timed && let Some(at) = set.expiry_of(member.as_bytes(&mut buffer)).flatten() {
-                let mut call = CommandWriter::new(&mut expiries, 6);
-                call.word(b"SPEXPIREAT").word(key).number(at).word(b"MEMBERS").number(1).value(member);
-            }
-        });
-        if cursor == 0 || out.len() >= end {
-            break;
-        }
-    }
-    batch.end(out);
-    out.append(&mut expiries);
-    progress.go(cursor)
-}
-
-fn write_hash(out: &mut Vec<u8>, key: &[u8], hash: &Hash, progress: &mut PartPlace, end: usize) -> bool {
-    let mut batch = ElementBatch::new(b"HSET", key, 2);
-    // Fields must be there before they can expire.
-    let (mut expiries, mut cursor) = (Vec::new(), progress.at);
-    loop {
-        cursor = hash.scan_timed(cursor, |field, value, expiry| {
-            batch.add(out, |call| {
-                call.value(field).value(value);
-            });
-            if let Some(at) = expiry {
-                let mut call = CommandWriter::new(&mut expiries, 6);
-                call.word(b"HPEXPIREAT").word(key).number(at).word(b"FIELDS").number(1).value(field);
-            }
-        });
-        if cursor == 0 || out.len() >= end {
-            break;
-        }
-    }
-    batch.end(out);
-    out.append(&mut expiries);
-    progress.go(cursor)
-}
-
-fn write_stream(
+/// Writes the next elements of a list, set, sorted set or hash with the command of `batch`. Returns true if more follow.
+fn write_elements(
     out: &mut Vec<u8>,
     key: &[u8],
-    stream: &Stream,
-    progress: &mut PartPlace,
-    end: usize,
+    mut batch: ElementBatch<'_>,
+    (value, cursor): (ValueRef<'_>, &mut ValueCursor),
 ) -> bool {
-    if !std::mem::replace(&mut progress.begun, true) {
-        write_groups_and_producers(out, key, stream);
-    }
-    while let StreamCursor::Entries(from) = progress.stream {
-        if out.len() >= end {
-            return true;
+    // Members and fields must be there before they can expire.
+    let mut expiries = Vec::new();
+    let mut expire = |[command, what]: [&[u8]; 2], name: PackedValue<'_>, at: Option<i64>| {
+        if let Some(at) = at {
+            CommandWriter::new(&mut expiries, 6)
+                .word(command)
+                .word(key)
+                .number(at)
+                .word(what)
+                .number(1)
+                .value(name);
         }
-        progress.stream = write_entries(out, key, stream, from);
-    }
-    write_summary(out, key, stream);
-    false
+    };
+    let has_more = cursor.read(value, |item| match item {
+        ValueItem::Node(node) => {
+            node.iter().for_each(|element| batch.add(out, |call| _ = call.value(element)))
+        }
+        ValueItem::Member(member, at) => {
+            batch.add(out, |call| _ = call.value(member));
+            expire([b"SPEXPIREAT", b"MEMBERS"], member, at);
+        }
+        ValueItem::Field((field, value, at)) => {
+            batch.add(out, |call| _ = call.value(field).value(value));
+            expire([b"HPEXPIREAT", b"FIELDS"], field, at);
+        }
+        ValueItem::Scored(member, score) => {
+            batch.add(out, |call| _ = call.word(score_text(score).as_bytes()).value(member));
+        }
+        _ => unreachable!("these types have no other items"),
+    });
+    batch.end(out);
+    out.append(&mut expiries);
+    has_more
 }
 
 /// Writes them as a dump, because no command can make a pending entry or an idempotence record of a removed entry.
-fn write_groups_and_producers(out: &mut Vec<u8>, key: &[u8], stream: &Stream) {
-    if stream.groups().len() == 0 && stream.producers().is_none() {
+fn write_groups_and_producers(out: &mut Vec<u8>, key: &[u8], stream: &Stream, cursor: &mut ValueCursor) {
+    if outline(cursor).groups().len() == 0 && outline(cursor).producers().is_none() {
         return;
     }
-    let payload = dump_without_entries(stream).expect("memory takes every group");
+    let payload = dump_without_entries(stream, cursor).expect("memory takes every group");
+    let stream = outline(cursor);
     write_restore(out, key, &payload);
     if let Some(known) = stream.producers() {
         // A server that cannot read the dump goes on after the error, but stops at a command that it does not know.
@@ -216,20 +182,23 @@ fn write_groups_and_producers(out: &mut Vec<u8>, key: &[u8], stream: &Stream) {
     }
 }
 
-fn write_entries(out: &mut Vec<u8>, key: &[u8], stream: &Stream, from: StreamId) -> StreamCursor {
-    let mut entries = stream.range(from, StreamId::MAX);
-    for entry in entries.by_ref().take(ELEMENTS_MAX) {
-        let mut call = CommandWriter::new(out, 3 + 2 * entry.fields.len());
-        call.word(b"XADD").word(key).id(entry.id);
-        entry.fields.for_each(|(name, value)| {
-            call.value(name).value(value);
-        });
+fn write_stream_item(out: &mut Vec<u8>, key: &[u8], item: ValueItem<'_>) {
+    match item {
+        ValueItem::Stream(StreamItem::Block(entries)) => {
+            for entry in entries {
+                let mut call = CommandWriter::new(out, 3 + 2 * entry.fields.len());
+                call.word(b"XADD").word(key).id(entry.id);
+                entry.fields.clone().for_each(|(name, value)| _ = call.value(name).value(value));
+            }
+        }
+        ValueItem::Stream(StreamItem::Summary(stream, len, _)) => write_summary(out, key, stream, len),
+        _ => unreachable!("the groups were read first"),
     }
-    entries.next().map_or(StreamCursor::Summary, |entry| StreamCursor::Entries(entry.id))
 }
 
-fn write_summary(out: &mut Vec<u8>, key: &[u8], stream: &Stream) {
-    if stream.is_empty() {
+/// Writes the counters of a stream that has `len` entries.
+fn write_summary(out: &mut Vec<u8>, key: &[u8], stream: &Stream, len: u64) {
+    if len == 0 {
         // An entry that is trimmed at once leaves an empty stream.
         let mut call = CommandWriter::new(out, 7);
         call.word(b"XADD").word(key).word(b"MAXLEN").number(0).id(StreamId::new(0, 1)).word(b"x").word(b"y");

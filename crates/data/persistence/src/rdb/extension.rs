@@ -1,10 +1,10 @@
 //! The frame around values of the types beyond Redis's core: a type byte of their own, or a module's id and an end mark.
 
-use super::input::{RdbInput, RdbResult};
+use super::input::{RdbInput, RdbResult, RdbString, StringStart};
 use super::kind;
 use super::output::RdbOutput;
-use crate::ErrorKind;
-use redoubt_store::datatype::rdb::{RdbRead, RdbTag, RdbWrite, TypeFormat, mark};
+use crate::{Error, ErrorKind};
+use redoubt_store::datatype::rdb::{RdbRead, RdbTag, RdbWrite, TypeFormat, mark, one_piece};
 use redoubt_store::{Extension, ExtensionRef};
 use std::io::{Read, Write};
 
@@ -54,11 +54,12 @@ pub(super) fn write_framed<W: Write>(
     Ok(more)
 }
 
-/// Reads a value whose type byte is not that of a core type. Fails for an unknown type or version.
-pub(super) fn read_extension<R: Read>(input: &mut RdbInput<R>, kind: u8) -> RdbResult<Extension> {
+/// Reads a value whose type byte is not that of a core type. Fails for an unknown type or version. Returns `None` for a module's
+/// value that exceeds the limit of a check, which then only follows its fields to the end.
+pub(super) fn read_extension<R: Read>(input: &mut RdbInput<R>, kind: u8) -> RdbResult<Option<Extension>> {
     if kind != kind::MODULE && kind != kind::MODULE_OLD {
         return match format_with_byte(kind) {
-            Some(format) => Extension::read(input, format, 0),
+            Some(format) => Extension::read(input, format, 0).map(Some),
             None => input.fail(ErrorKind::UnknownType(kind)),
         };
     }
@@ -70,10 +71,49 @@ pub(super) fn read_extension<R: Read>(input: &mut RdbInput<R>, kind: u8) -> RdbR
     if !matches!(format.tag, RdbTag::Module(versions) if versions.contains(&version)) {
         return input.fail(ErrorKind::ModuleVersion { name, version });
     }
-    let value = Extension::read(input, format, version)?;
+    let value = match Extension::read(input, format, version) {
+        Err(Error { kind: ErrorKind::Corrupt(TOO_LARGE), .. }) => return skip_fields(input).map(|()| None),
+        value => value?,
+    };
     match input.length()? {
-        mark::END => Ok(value),
+        mark::END => Ok(Some(value)),
         _ => input.corrupt("a module's value that does not end"),
+    }
+}
+
+/// The error with which a check ends the reading of a module's value between two of its fields.
+const TOO_LARGE: &str = "a value that is too large to be built for a check";
+
+/// Reads the remaining fields of a module's value and its end mark, and keeps none of them.
+fn skip_fields<R: Read>(input: &mut RdbInput<R>) -> RdbResult<()> {
+    loop {
+        match input.length()? {
+            mark::END => return Ok(()),
+            mark::SIGNED | mark::UNSIGNED => drop(input.length()?),
+            mark::DOUBLE => drop(input.array::<8>()?),
+            mark::STRING => {
+                drop(input.string_unless_dropped()?.map(|start| input.rest_of(start)).transpose()?)
+            }
+            _ => return input.corrupt("a module field of an unexpected type"),
+        }
+    }
+}
+
+impl<R: Read> RdbInput<R> {
+    /// Reads the mark before a field of a module's value, which must be one of these.
+    fn begin_field(&mut self, marks: &[u64]) -> RdbResult<()> {
+        if self.begins_part() {
+            return self.corrupt(TOO_LARGE);
+        }
+        match marks.contains(&self.length()?) {
+            true => Ok(()),
+            false => self.corrupt("a module field of an unexpected type"),
+        }
+    }
+
+    fn begin_text_field(&mut self) -> RdbResult<StringStart> {
+        self.begin_field(&[mark::STRING])?;
+        self.string_unless_dropped()?.map_or_else(|| self.corrupt(TOO_LARGE), Ok)
     }
 }
 
@@ -96,6 +136,39 @@ impl<R: Read> RdbRead for RdbInput<R> {
 
     fn note_repair(&mut self, defect: &'static str) {
         self.repaired = Some(defect);
+    }
+
+    fn number(&mut self) -> RdbResult<u64> {
+        self.begin_field(&[mark::UNSIGNED, mark::SIGNED])?;
+        RdbInput::length(self)
+    }
+
+    fn text(&mut self) -> RdbResult<Vec<u8>> {
+        let start = self.begin_text_field()?;
+        self.rest_of(start).map(RdbString::into_bytes)
+    }
+
+    fn text_in_pieces<T>(
+        &mut self,
+        read: impl FnOnce(usize, &mut dyn FnMut(&mut Vec<u8>) -> bool) -> T,
+    ) -> RdbResult<T> {
+        let mut long = match self.begin_text_field()? {
+            StringStart::Long(long) => long,
+            StringStart::Whole(text) => {
+                let text = text.into_bytes();
+                return Ok(read(text.len(), &mut one_piece(text)));
+            }
+        };
+        let mut failed = None;
+        let result = read(long.len as usize, &mut |out| {
+            failed.is_none()
+                && long.next_piece(self, out).map_err(|error| failed = Some(error)).unwrap_or(false)
+        });
+        failed.map_or_else(|| long.skip(self), Err).map(|()| result)
+    }
+
+    fn begins_part(&mut self) -> bool {
+        RdbInput::begins_part(self)
     }
 }
 

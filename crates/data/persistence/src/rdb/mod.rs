@@ -28,6 +28,7 @@ pub use payload::{dump, dump_as, dump_functions, in_oldest_version, restore, res
 pub use read_file::{KeyRecord, Reader, Record};
 pub use restore_call::{RestoreCall, RestoreExpiry};
 pub use write_file::{KeyInfo, Options, Trailer, Writer, write_select};
+pub(crate) use write_stream::outline;
 
 /// The oldest version that can be written.
 pub const VERSION_MIN_WRITTEN: u32 = 10;

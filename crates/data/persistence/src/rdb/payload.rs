@@ -1,16 +1,17 @@
 //! Single values as DUMP hands them out: type, value, version, checksum.
 
+use super::input::LONG_FROM;
 use super::input::RdbInput;
 use super::output::RdbOutput;
 use super::read_value::ValueReader;
 use super::templates::named_hash;
 use super::value_aux::ValueAuxField;
-use super::write_stream::write_without_entries;
+use super::write_stream::{outline, write_without_entries};
 use super::write_value::{kind_of, write_value};
 use super::{RdbDialect, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_PRODUCERS, kind, mark};
 use crate::{Error, ErrorKind};
 use crc_fast::{CrcAlgorithm, checksum};
-use redoubt_store::{EncodingLimits, Stream, Value, ValueRef};
+use redoubt_store::{EncodingLimits, Stream, Value, ValueCursor, ValueRef};
 
 const VERSION_LEN: usize = 2;
 const CHECKSUM_LEN: usize = 8;
@@ -81,12 +82,12 @@ pub fn in_oldest_version(payload: &[u8], value: ValueRef<'_>) -> Option<Vec<u8>>
 }
 
 /// Serializes the groups and producers of a stream as a stream without entries, in the oldest version that has them.
-pub(crate) fn dump_without_entries(stream: &Stream) -> Result<Vec<u8>, Error> {
-    let version = if stream.producers().is_some() { VERSION_PRODUCERS } else { VERSION_MIN_WRITTEN };
+pub(crate) fn dump_without_entries(stream: &Stream, cursor: &mut ValueCursor) -> Result<Vec<u8>, Error> {
+    let version = if outline(cursor).producers().is_some() { VERSION_PRODUCERS } else { VERSION_MIN_WRITTEN };
     let (mut output, kind) =
         (RdbOutput::new(Vec::new(), false, true), kind_of(ValueRef::Stream(stream), version));
     output.byte(kind);
-    write_without_entries(&mut output, kind, stream)?;
+    write_without_entries(&mut output, kind, (stream, cursor))?;
     Ok(framed(output.into_inner()?, version))
 }
 
@@ -133,7 +134,19 @@ pub fn restore_functions(payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
 /// `Frame`, `Version` or `Checksum` where the frame is not right, others where the value is not.
 pub fn restore(payload: &[u8], limits: &EncodingLimits) -> Result<Value, Error> {
     let (value, dialect) = unframed(payload)?;
-    let mut input = RdbInput::within(value, 0);
+    // A short payload is quickest to read from a copy, and a long one must not be in memory twice.
+    match value.len() as u64 {
+        ..LONG_FROM => restore_from(RdbInput::within(value, 0), (value, dialect), limits),
+        _ => restore_from(RdbInput::new(value), (value, dialect), limits),
+    }
+}
+
+/// Reads the value of a payload from `input`, which has the bytes `value`.
+fn restore_from<R: std::io::Read>(
+    mut input: RdbInput<R>,
+    (value, dialect): (&[u8], RdbDialect),
+    limits: &EncodingLimits,
+) -> Result<Value, Error> {
     let (mut byte, mut beside) = (input.byte()?, None);
     if byte == mark::AUX {
         match ValueAuxField::read(input.string()?, input.string()?) {

@@ -1,7 +1,7 @@
 //! Reading a whole file, record by record.
 
 use super::indexes::{ModuleItem, REDIS_SEARCH, VALKEY_SEARCH, as_field};
-use super::input::{RdbInput, RdbResult};
+use super::input::{CheckLimit, RdbInput, RdbResult};
 use super::read_value::ValueReader;
 use super::templates::Templates;
 use super::value_aux::ValueAuxField;
@@ -135,6 +135,14 @@ impl<R: Read> Reader<R> {
         self.verify = verify;
     }
 
+    /// Makes the reader check the file in bounded memory. A value of up to about `bytes_max` bytes is built whole. A larger collection is
+    /// built in parts of that size, so a member that stands in two parts goes unnoticed. Of a larger string or value of a module, only
+    /// the structure is checked. The values of the records are of no use then.
+    #[doc(hidden)]
+    pub fn check_in_parts(&mut self, bytes_max: u64) {
+        self.input.check = Some(CheckLimit { bytes_max, start: 0, is_partial: false });
+    }
+
     /// The version of the format.
     pub fn version(&self) -> u32 {
         self.version
@@ -229,7 +237,7 @@ impl<R: Read> Reader<R> {
         if key.len() as u64 > KEY_MAX {
             return self.input.fail(ErrorKind::TooLong(key.len() as u64));
         }
-        self.input.repaired = None;
+        self.input.begin_value();
         let mut reader = ValueReader { input: &mut self.input, limits: &self.limits };
         let value = match kind {
             kind::HASH_TEMPLATE | kind::HASH_TEMPLATE_LISTPACK => self.templates.hash(&mut reader, kind),
@@ -242,7 +250,7 @@ impl<R: Read> Reader<R> {
                 Ok(ParsedKey::Nothing)
             }
             Ok(mut value) => {
-                if let Some(beside) = beside {
+                if let Some(beside) = beside.filter(|_| !self.input.is_partial()) {
                     beside.apply(&mut value, &self.limits, self.input.position())?;
                 }
                 Ok(ParsedKey::Value(key, value))

@@ -5,9 +5,8 @@ use super::input::RdbResult;
 use super::kind;
 use super::read_value::{ValueReader, located};
 use redoubt_store::packed::PackedValue;
-use redoubt_store::types::stream::{Pending, Producers};
+use redoubt_store::types::stream::{ConsumerId, Group, Pending, Producers};
 use redoubt_store::{EncodingLimits, Stream, StreamId};
-use std::collections::HashMap;
 use std::io::Read;
 
 const DELETED: i64 = 1;
@@ -24,6 +23,10 @@ impl<R: Read> ValueReader<'_, R> {
     pub(super) fn stream(&mut self, kind: u8) -> RdbResult<Stream> {
         let mut stream = Stream::new();
         for _ in 0..self.input.length()? {
+            if self.input.begins_part() {
+                let last_id = std::mem::take(&mut stream).last_id();
+                stream.set_last_id(last_id);
+            }
             let (offset, base) = self.blob()?;
             let base = located(offset, <[u8; 16]>::try_from(base).map_err(|_| "a stream id of odd length"))?;
             let bits = u128::from_be_bytes(base);
@@ -36,7 +39,7 @@ impl<R: Read> ValueReader<'_, R> {
         }
         let offset = self.input.position();
         let (len, last_id) = (self.input.length()?, self.input.id()?);
-        if len != stream.len() {
+        if len != stream.len() && !self.input.is_partial() {
             self.input.repaired = Some(MISCOUNTED);
         }
         if last_id < stream.last_id() {
@@ -92,70 +95,94 @@ impl<R: Read> ValueReader<'_, R> {
         if !stream.create_group(&name, last_id, read) {
             return located(offset, Err("the same group twice"));
         }
-        let mut pending = HashMap::new();
+        let group = stream.group_mut(&name).expect("it has just been created");
+        let mut pending = self.pending_entries()?;
         for _ in 0..self.input.length()? {
+            self.consumer(group, kind, &mut pending)?;
+        }
+        let mut released = Vec::new();
+        // The entries that no consumer has any more, in the order in which they were released.
+        for _ in 0..if kind == kind::STREAM_5 { self.input.length()? } else { 0 } {
+            released.extend(self.claim(
+                &mut pending,
+                PendingOwner::Nobody,
+                "an entry was released that is not pending",
+            )?);
+        }
+        for (id, entry, owner) in pending.unwrap_or_default() {
+            match owner {
+                PendingOwner::Consumer(consumer) => group.assign(id, consumer, entry),
+                PendingOwner::Nobody => {}
+                PendingOwner::Unknown => return self.input.corrupt("a pending entry that no consumer has"),
+            }
+        }
+        released.into_iter().for_each(|(id, entry)| group.release(id, entry.deliveries));
+        Ok(())
+    }
+
+    /// Reads the pending entries of a group, and sorts them by id.
+    fn pending_entries(&mut self) -> RdbResult<PendingEntries> {
+        let mut all = Some(Vec::new());
+        for _ in 0..self.input.length()? {
+            all.take_if(|_| self.input.begins_part());
             let id = self.input.fixed_id()?;
             let mut entry = Pending::new(self.input.millis()?);
             entry.deliveries = self.input.length()?;
-            if pending.insert(id, entry).is_some() {
-                return self.input.corrupt("the same pending entry twice");
-            }
+            all.iter_mut().for_each(|all| all.push((id, entry, PendingOwner::Unknown)));
         }
-        for _ in 0..self.input.length()? {
-            self.consumer(stream, &name, kind, &mut pending)?;
+        let Some(mut all) = all else { return Ok(None) };
+        all.sort_unstable_by_key(|(id, ..)| *id);
+        match all.windows(2).any(|pair| pair[0].0 == pair[1].0) {
+            true => self.input.corrupt("the same pending entry twice"),
+            false => Ok(Some(all)),
         }
-        if kind == kind::STREAM_5 {
-            self.released(stream, &name, &mut pending)?;
-        }
-        if !pending.is_empty() {
-            return self.input.corrupt("a pending entry that no consumer has");
-        }
-        Ok(())
     }
 
-    /// Reads which pending entries no consumer has any more, in the order in which they were released.
-    fn released(
+    /// Reads an id, and gives the pending entry with it its owner. Fails with `error` if there is none, or it has an owner.
+    fn claim(
         &mut self,
-        stream: &mut Stream,
-        group: &[u8],
-        pending: &mut HashMap<StreamId, Pending>,
-    ) -> RdbResult<()> {
-        for _ in 0..self.input.length()? {
-            let entry = self.input.fixed_id()?;
-            match (pending.remove(&entry), stream.group_mut(group)) {
-                (Some(known), Some(group)) => group.release(entry, known.deliveries),
-                _ => return self.input.corrupt("an entry was released that is not pending"),
+        pending: &mut PendingEntries,
+        owner: PendingOwner,
+        error: &'static str,
+    ) -> RdbResult<Option<(StreamId, Pending)>> {
+        let id = self.input.fixed_id()?;
+        let Some(all) = pending else { return Ok(None) };
+        match all.binary_search_by_key(&id, |(id, ..)| *id).map(|at| &mut all[at]) {
+            Ok((_, entry, unknown @ PendingOwner::Unknown)) => {
+                *unknown = owner;
+                Ok(Some((id, *entry)))
             }
+            _ => self.input.corrupt(error),
         }
-        Ok(())
     }
 
-    fn consumer(
-        &mut self,
-        stream: &mut Stream,
-        group: &[u8],
-        kind: u8,
-        pending: &mut HashMap<StreamId, Pending>,
-    ) -> RdbResult<()> {
+    fn consumer(&mut self, group: &mut Group, kind: u8, pending: &mut PendingEntries) -> RdbResult<()> {
         let (offset, name) = self.blob()?;
         let seen = self.input.millis()?;
         let active = if kind >= kind::STREAM_3 { self.input.millis()? } else { seen };
-        let group = located(offset, stream.group_mut(group).ok_or("a consumer without group"))?;
         let (id, new) = group.create_consumer(&name, seen);
         if !new {
             return located(offset, Err("the same consumer twice"));
         }
         group.consumer_mut(id).active_ms = Some(active).filter(|at| *at != -1);
         for _ in 0..self.input.length()? {
-            let entry = self.input.fixed_id()?;
-            match pending.remove(&entry) {
-                Some(known) => group.assign(entry, id, known),
-                None => return self.input.corrupt("a consumer owns an entry that is not pending"),
-            }
+            self.claim(pending, PendingOwner::Consumer(id), "a consumer owns an entry that is not pending")?;
         }
         Ok(())
     }
 }
+
+/// The owner of a pending entry. A file names it after all pending entries of the group.
+#[derive(Clone, Copy)]
+enum PendingOwner {
+    Unknown,
+    Consumer(ConsumerId),
+    /// The entry was released.
+    Nobody,
+}
+
+/// The pending entries of a group that is being read, sorted by id; `None` if a check has dropped them.
+type PendingEntries = Option<Vec<(StreamId, Pending, PendingOwner)>>;
 
 /// Reads the integers and strings of one listpack of a stream in an RDB file.
 struct BlockElements<'a, 'b> {

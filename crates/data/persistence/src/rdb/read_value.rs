@@ -19,6 +19,9 @@ pub(super) struct ValueReader<'a, R> {
 
 pub(super) use redoubt_store::datatype::rdb::located;
 
+/// The stand-in for a value that a check has read and not built.
+const DROPPED: Value = Value::Int(0);
+
 const DUPLICATE: &str = "the same member twice";
 
 fn check(new: bool) -> std::result::Result<(), &'static str> {
@@ -49,13 +52,22 @@ impl<R: Read> ValueReader<'_, R> {
             kind::STREAM_1 | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
                 Value::Stream(self.stream(kind)?)
             }
-            _ => Value::Extension(read_extension(self.input, kind)?),
+            _ => read_extension(self.input, kind)?.map_or(DROPPED, Value::Extension),
         };
         if value.as_ref().is_exhausted() { self.input.fail(ErrorKind::Empty) } else { Ok(value) }
     }
 
+    /// Call this before each element. Empties the collection if the caller only checks the data, and it has grown to the limit for that.
+    #[inline]
+    fn bound<C: Default>(&mut self, collection: &mut C) {
+        if self.input.begins_part() {
+            *collection = C::default();
+        }
+    }
+
     fn string(&mut self) -> RdbResult<Value> {
-        Ok(match self.input.text()? {
+        let Some(start) = self.input.string_unless_dropped()? else { return Ok(DROPPED) };
+        Ok(match self.input.rest_of(start)? {
             RdbString::Int(value) => Value::Int(value),
             RdbString::Bytes(bytes) => as_number(&bytes).map_or(Value::Bytes(bytes), Value::Int),
         })
@@ -71,6 +83,7 @@ impl<R: Read> ValueReader<'_, R> {
         let mut list = List::new();
         let count = if kind == kind::LIST_ZIPLIST { 1 } else { self.input.length()? };
         for _ in 0..count {
+            self.bound(&mut list);
             let plain = match kind {
                 kind::LIST => true,
                 kind::LIST_OF_LISTPACKS => match self.input.length()? {
@@ -107,6 +120,7 @@ impl<R: Read> ValueReader<'_, R> {
             }
             let mut scratch = Vec::new();
             for _ in 0..count {
+                self.bound(&mut set);
                 let offset = self.input.position();
                 let member = self.input.string_in(&mut scratch)?;
                 located(offset, check(set.insert(member, limits)))?;
@@ -138,6 +152,7 @@ impl<R: Read> ValueReader<'_, R> {
         zset.prepare(usize::try_from(count).unwrap_or(usize::MAX), 0, self.limits);
         let (mut member, mut scratch) = (Vec::new(), Vec::new());
         for _ in 0..count {
+            self.bound(&mut zset);
             let offset = self.input.position();
             member.clear();
             member.extend_from_slice(self.input.string_in(&mut scratch)?);
@@ -191,6 +206,7 @@ impl<R: Read> ValueReader<'_, R> {
         self.reserve(&mut hash, count);
         let (mut field, mut first, mut second) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..count {
+            self.bound(&mut hash);
             let offset = self.input.position();
             field.clear();
             field.extend_from_slice(self.input.string_in(&mut first)?);
@@ -233,6 +249,7 @@ impl<R: Read> ValueReader<'_, R> {
         let count = self.input.length()?;
         self.reserve(&mut hash, count);
         for _ in 0..count {
+            self.bound(&mut hash);
             // One more than the distance to the least expiry; 0 is none.
             let expiry = match self.input.length()? {
                 0 => Some(0),
@@ -255,6 +272,7 @@ impl<R: Read> ValueReader<'_, R> {
         let count = self.input.length()?;
         self.reserve(&mut hash, count);
         for _ in 0..count {
+            self.bound(&mut hash);
             let (offset, field) = self.blob()?;
             let (value, expiry) = (self.input.string()?, self.input.millis()?);
             let expiry = if expiry == -1 { Ok(0) } else { u64::try_from(expiry) };

@@ -2,20 +2,12 @@
 
 use super::extension::write_framed;
 use super::kind;
-use super::output::RdbOutput;
 use super::write_file::{KeyInfo, Writer};
-use super::write_stream::write_stream_part;
-use super::write_value::{kind_of, write_node, write_value};
+use super::write_value::{kind_of, table_hash_kind, write_items, write_value};
 use crate::Error;
-use crate::part_cursor::{BYTES, ELEMENTS, PartPlace};
-use redoubt_store::datatype::text_part::text_part;
-use redoubt_store::{Hash, List, SortedSet, Str, ValueRef};
-
-/// Members of a set between two looks at how much was written.
-const MEMBERS: usize = 16;
-
-/// An RDB writer into memory, for one part of a big value.
-type PartOutput = RdbOutput<Vec<u8>>;
+use crate::part_cursor::PartPlace;
+use redoubt_store::datatype::text_part::text_part_from;
+use redoubt_store::{Str, ValueCursor, ValueRef};
 
 impl Writer<Vec<u8>> {
     /// Writes the part of a key that begins at `place`, and moves that on. Returns whether there is more. The value must
@@ -31,144 +23,77 @@ impl Writer<Vec<u8>> {
         info: KeyInfo,
         progress: &mut PartPlace,
     ) -> Result<bool, Error> {
-        let kind = kind_of(value, self.version());
-        let first = !std::mem::replace(&mut progress.begun, true);
-        if first {
-            self.beside(value)?;
+        progress
+            .with_cursor(value, |cursor, progress| self.key_part_from(key, (value, cursor), info, progress))
+    }
+
+    /// Like `key_part`, for a value that may change between two parts, and is read through the cursor that follows it.
+    ///
+    /// # Errors
+    /// As `key`.
+    #[doc(hidden)]
+    pub fn key_part_from(
+        &mut self,
+        key: &[u8],
+        (value, cursor): (ValueRef<'_>, &mut ValueCursor),
+        info: KeyInfo,
+        progress: &mut PartPlace,
+    ) -> Result<bool, Error> {
+        let kind = kind_at_start(value, cursor, self.version());
+        let is_first = !std::mem::replace(&mut progress.begun, true);
+        if is_first {
+            match cursor.stream_outline() {
+                Some(outline) => self.beside(ValueRef::Stream(outline))?,
+                None if cursor.follows_changes() => {}
+                None => self.beside(value)?,
+            }
             self.head(key, kind, info)?;
         }
         let out = self.output();
-        match (kind, value) {
-            (kind::STRING, ValueRef::Str(Str::Bytes(text))) => text_part(out, text, &mut progress.text),
-            (kind::LIST_OF_LISTPACKS, ValueRef::List(list)) => list_part(out, list, first, progress),
-            (kind::SET, ValueRef::Set(set)) => {
-                if first {
-                    out.length(set.len() as u64);
-                }
-                scanned(out, progress, |out, cursor, failed| {
-                    set.scan(cursor, MEMBERS, |member| note(failed, out.value(member)))
+        match value {
+            ValueRef::Str(text) if cursor.follows_changes() => {
+                // If the string is a number by now, the cursor has kept all of it.
+                let text = if let Str::Bytes(text) = text { text } else { &[] };
+                let len = cursor.count();
+                text_part_from(out, len, &mut progress.text, |range, is_last| {
+                    cursor.read_text(text, range, is_last)
                 })
             }
-            (kind::HASH, ValueRef::Hash(hash)) => {
-                if first {
-                    out.length(hash.len() as u64);
-                }
-                scanned(out, progress, |out, cursor, failed| {
-                    hash.scan(cursor, i64::MIN, |field, value| {
-                        note(failed, out.value(field).and_then(|()| out.value(value)));
-                    })
-                })
+            ValueRef::Extension(value) => {
+                write_framed(out, value, is_first, |out| value.write_part(out, &mut progress.extension))
             }
-            (kind::HASH_TIMED, ValueRef::Hash(hash)) => timed_part(out, hash, first, progress),
-            (kind::VALKEY_HASH_TIMED, ValueRef::Hash(hash)) => {
-                if first {
-                    out.length(hash.len() as u64);
-                }
-                scanned(out, progress, |out, cursor, failed| {
-                    hash.scan_timed(cursor, |field, value, expiry| {
-                        note(failed, out.value(field).and_then(|()| out.value(value)));
-                        out.millis(expiry.unwrap_or(-1));
-                    })
-                })
-            }
-            (kind::ZSET, ValueRef::SortedSet(zset)) => sorted_set_part(out, zset, first, progress),
-            (_, ValueRef::Extension(value)) => {
-                write_framed(out, value, first, |out| value.write_part(out, &mut progress.extension))
-            }
-            (_, ValueRef::Stream(stream)) => write_stream_part(out, kind, stream, progress),
+            _ if has_items(kind) => write_items(out, kind, (value, cursor), is_first),
             // Flat encodings, which settings keep small.
             _ => write_value(out, kind, value).map(|()| false),
         }
     }
 }
 
-fn sorted_set_part(
-    out: &mut PartOutput,
-    zset: &SortedSet,
-    first: bool,
-    progress: &mut PartPlace,
-) -> Result<bool, Error> {
-    if first {
-        out.length(zset.len() as u64);
-    }
-    // From the highest down, as a whole one is written.
-    let left = zset.len().saturating_sub(progress.at as usize);
-    let limit = out.position() + BYTES;
-    for (member, score) in zset.range(left.saturating_sub(ELEMENTS)..left, true) {
-        out.value(member)?;
-        out.raw(&score.to_le_bytes())?;
-        progress.at += 1;
-        if out.position() >= limit {
-            break;
-        }
-    }
-    Ok((progress.at as usize) < zset.len())
-}
-
-fn note(failed: &mut Option<Error>, result: Result<(), Error>) {
-    if let Err(error) = result {
-        failed.get_or_insert(error);
+/// Returns the type that a value is written as, for the state that it had when the cursor began.
+fn kind_at_start(value: ValueRef<'_>, cursor: &ValueCursor, version: u32) -> u8 {
+    match value {
+        ValueRef::Hash(_) if cursor.follows_changes() => table_hash_kind(cursor.soonest_expiry(), version),
+        ValueRef::Set(_) if cursor.follows_changes() => kind::SET,
+        ValueRef::SortedSet(_) if cursor.follows_changes() => kind::ZSET,
+        _ => kind_of(value, version),
     }
 }
 
-/// Calls `scan` with successive cursors until one part's worth is written. Saves the cursor in `progress` and returns
-/// true if there is more.
-fn scanned(
-    out: &mut PartOutput,
-    progress: &mut PartPlace,
-    mut scan: impl FnMut(&mut PartOutput, u64, &mut Option<Error>) -> u64,
-) -> Result<bool, Error> {
-    let (mut failed, end) = (None, out.position() + BYTES);
-    let (mut cursor, mut steps) = (progress.at, 0);
-    loop {
-        cursor = scan(out, cursor, &mut failed);
-        steps += 1;
-        if cursor == 0 || steps == ELEMENTS || out.position() >= end {
-            break;
-        }
-    }
-    match failed {
-        Some(error) => Err(error),
-        None => Ok(progress.go(cursor)),
-    }
-}
-
-fn list_part(
-    out: &mut PartOutput,
-    list: &List,
-    first: bool,
-    progress: &mut PartPlace,
-) -> Result<bool, Error> {
-    let nodes = list.nodes().count() as u64;
-    if first {
-        out.length(nodes);
-    }
-    let end = out.position() + BYTES;
-    for node in list.nodes().skip(progress.at as usize) {
-        write_node(out, node)?;
-        progress.at += 1;
-        if out.position() >= end {
-            break;
-        }
-    }
-    Ok(progress.at < nodes)
-}
-
-fn timed_part(
-    out: &mut PartOutput,
-    hash: &Hash,
-    first: bool,
-    progress: &mut PartPlace,
-) -> Result<bool, Error> {
-    let least = hash.next_expiry().unwrap_or(0);
-    if first {
-        out.millis(least);
-        out.length(hash.len() as u64);
-    }
-    scanned(out, progress, |out, cursor, failed| {
-        hash.scan_timed(cursor, |field, value, expiry| {
-            out.length(expiry.map_or(0, |at| at.abs_diff(least) + 1));
-            note(failed, out.value(field).and_then(|()| out.value(value)));
-        })
-    })
+/// True for the types that are written item by item.
+fn has_items(kind: u8) -> bool {
+    use kind::{
+        HASH, HASH_TIMED, LIST_OF_LISTPACKS, SET, STREAM_2, STREAM_3, STREAM_4, VALKEY_HASH_TIMED, ZSET,
+    };
+    matches!(
+        kind,
+        LIST_OF_LISTPACKS
+            | SET
+            | ZSET
+            | HASH
+            | HASH_TIMED
+            | VALKEY_HASH_TIMED
+            | STREAM_2
+            | STREAM_3
+            | STREAM_4
+    )
 }

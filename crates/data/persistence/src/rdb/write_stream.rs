@@ -3,109 +3,86 @@
 use super::kind;
 use super::output::RdbOutput;
 use crate::Error;
-use crate::part_cursor::{BYTES, ELEMENTS, PartPlace, StreamCursor};
 use redoubt_store::packed::{Packed, PackedValue};
-use redoubt_store::types::stream::{Entry, Group, Producers};
-use redoubt_store::{Stream, StreamId};
+use redoubt_store::types::stream::{Entry, Producers, StreamItem};
+use redoubt_store::{Stream, StreamId, ValueCursor};
 use std::io::Write;
 
 const SAME_FIELDS: i64 = 2;
 
-pub(super) fn write_stream<W: Write>(out: &mut RdbOutput<W>, kind: u8, stream: &Stream) -> Result<(), Error> {
-    write_from(out, kind, stream, StreamCursor::default())
-}
-
-/// Writes a stream as if it had never had an entry, with its groups and its producers.
+/// Writes a stream as if it had never had an entry, with the groups and producers that it had when the cursor began.
 pub(super) fn write_without_entries<W: Write>(
     out: &mut RdbOutput<W>,
     kind: u8,
-    stream: &Stream,
+    (stream, cursor): (&Stream, &mut ValueCursor),
 ) -> Result<(), Error> {
     // Blocks and entries; then the last, the first and the greatest deleted id.
     (0..2).for_each(|_| out.length(0));
     (0..3).for_each(|_| out.id(StreamId::MIN));
     out.length(0);
-    out.length(stream.groups().len() as u64);
-    write_from(out, kind, stream, StreamCursor::Group(0))
+    out.length(outline(cursor).groups().len() as u64);
+    let mut failed = None;
+    cursor.read_groups(stream, |item| {
+        failed = failed.take().or_else(|| write_stream_item(out, kind, item).err())
+    });
+    failed.map_or_else(|| write_end(out, kind, outline(cursor)), Err)
 }
 
-fn write_from<W: Write>(
-    out: &mut RdbOutput<W>,
-    kind: u8,
-    stream: &Stream,
-    from: StreamCursor,
-) -> Result<(), Error> {
-    let mut progress = PartPlace { begun: true, stream: from, ..PartPlace::default() };
-    while write_stream_part(out, kind, stream, &mut progress)? {}
+/// Returns the stream of a cursor as it was, without entries.
+pub(crate) fn outline(cursor: &ValueCursor) -> &Stream {
+    cursor.stream_outline().expect("the cursor is that of a stream")
+}
+
+/// Writes what follows the groups of a stream.
+pub(super) fn write_end<W: Write>(out: &mut RdbOutput<W>, kind: u8, stream: &Stream) -> Result<(), Error> {
     match stream.producers() {
         Some(known) if kind == kind::STREAM_4 => write_producers(out, known),
         _ => Ok(()),
     }
 }
 
-/// Writes some of a stream. Whether there is more.
-pub(super) fn write_stream_part<W: Write>(
+/// Writes one step of a stream.
+pub(super) fn write_stream_item<W: Write>(
     out: &mut RdbOutput<W>,
     kind: u8,
-    stream: &Stream,
-    progress: &mut PartPlace,
-) -> Result<bool, Error> {
-    if let StreamCursor::Entries(StreamId::MIN) = progress.stream {
-        out.length(stream.blocks() as u64);
-    }
-    let end = out.position() + BYTES;
-    while out.position() < end {
-        progress.stream = match progress.stream {
-            StreamCursor::Entries(from) => write_entries(out, stream, from)?,
-            StreamCursor::Summary => {
-                out.length(stream.len());
-                out.id(stream.last_id());
-                out.id(stream.first_id());
-                out.id(stream.max_deleted_id());
-                out.length(stream.entries_added());
-                out.length(stream.groups().len() as u64);
-                StreamCursor::Group(0)
+    item: StreamItem<'_>,
+) -> Result<(), Error> {
+    match item {
+        StreamItem::Block(entries) => {
+            let first = entries.first().expect("no block is empty");
+            out.string(&(u128::from(first.id.ms) << 64 | u128::from(first.id.seq)).to_be_bytes())?;
+            out.listpack(&block(first, entries))?;
+        }
+        StreamItem::Summary(stream, len, first_id) => {
+            out.length(len);
+            [stream.last_id(), first_id, stream.max_deleted_id()].into_iter().for_each(|id| out.id(id));
+            out.length(stream.entries_added());
+            out.length(stream.groups().len() as u64);
+        }
+        StreamItem::Group(group, pending) => {
+            out.string(group.name())?;
+            out.id(group.last_id());
+            out.length(group.entries_read().unwrap_or(u64::MAX));
+            out.length(pending as u64);
+        }
+        StreamItem::Pending(id, pending) => {
+            out.fixed_id(id);
+            out.millis(pending.delivered_ms);
+            out.length(pending.deliveries);
+        }
+        StreamItem::Consumers(count) => out.length(count as u64),
+        StreamItem::Consumer(consumer, pending) => {
+            out.string(consumer.name())?;
+            out.millis(consumer.seen_ms);
+            if kind >= kind::STREAM_3 {
+                out.millis(consumer.active_ms.unwrap_or(-1));
             }
-            StreamCursor::Group(at) => match stream.group_at(at) {
-                Some(group) => {
-                    out.string(group.name())?;
-                    out.id(group.last_id());
-                    out.length(group.entries_read().unwrap_or(u64::MAX));
-                    out.length(group.pending_len() as u64);
-                    StreamCursor::Pending(at, StreamId::MIN)
-                }
-                None => StreamCursor::End,
-            },
-            StreamCursor::Pending(at, from) => write_pending(out, nth(stream, at), at, from)?,
-            StreamCursor::Consumer(at, number) => match nth(stream, at).consumer_at(number) {
-                Some(consumer) => {
-                    out.string(consumer.name())?;
-                    out.millis(consumer.seen_ms);
-                    if kind >= kind::STREAM_3 {
-                        out.millis(consumer.active_ms.unwrap_or(-1));
-                    }
-                    out.length(consumer.pending_len() as u64);
-                    StreamCursor::Owned(at, number, StreamId::MIN)
-                }
-                None => StreamCursor::Group(at + 1),
-            },
-            StreamCursor::Owned(at, number, from) => {
-                let group = nth(stream, at);
-                let consumer = group.consumer_at(number).expect("it was there");
-                let mut ids = consumer.pending_from(from);
-                for id in ids.by_ref().take(ELEMENTS) {
-                    out.fixed_id(id);
-                    out.raw(&[])?;
-                }
-                match ids.next() {
-                    Some(next) => StreamCursor::Owned(at, number, next),
-                    None => StreamCursor::Consumer(at, number + 1),
-                }
-            }
-            StreamCursor::End => return Ok(false),
-        };
+            out.length(pending as u64);
+        }
+        StreamItem::Owned(id) => out.fixed_id(id),
+        _ => unreachable!("every item of a stream has a place in the format"),
     }
-    Ok(true)
+    out.raw(&[])
 }
 
 /// Writes the remembered messages of idempotent producers, as `ValueReader::producers` reads them.
@@ -124,52 +101,6 @@ pub(super) fn write_producers<W: Write>(out: &mut RdbOutput<W>, known: &Producer
     out.length(known.added);
     out.length(known.repeated);
     out.raw(&[])
-}
-
-fn nth(stream: &Stream, at: usize) -> &Group {
-    stream.group_at(at).expect("the stream does not change meanwhile")
-}
-
-/// Writes the first stream block that begins at or after `from`. Returns the cursor at which to continue.
-fn write_entries<W: Write>(
-    out: &mut RdbOutput<W>,
-    stream: &Stream,
-    from: StreamId,
-) -> Result<StreamCursor, Error> {
-    let Some(start) = stream.block_start_from(from) else { return Ok(StreamCursor::Summary) };
-    let next = start.next().and_then(|after| stream.block_start_from(after));
-    let end = next.and_then(|next| next.previous()).unwrap_or(StreamId::MAX);
-    let entries: Vec<Entry<'_>> = stream.range(start, end).collect();
-    if let Some(first) = entries.first() {
-        let mut key = [0; 16];
-        key[..8].copy_from_slice(&first.id.ms.to_be_bytes());
-        key[8..].copy_from_slice(&first.id.seq.to_be_bytes());
-        out.string(&key)?;
-        out.listpack(&block(first, &entries))?;
-    }
-    Ok(next.map_or(StreamCursor::Summary, StreamCursor::Entries))
-}
-
-/// Writes a batch of a group's pending entries, starting at `from`, and after the last one the number of consumers.
-/// Returns the cursor at which to continue.
-fn write_pending<W: Write>(
-    out: &mut RdbOutput<W>,
-    group: &Group,
-    at: usize,
-    from: StreamId,
-) -> Result<StreamCursor, Error> {
-    let mut pending = group.pending_from(from);
-    for (id, pending) in pending.by_ref().take(ELEMENTS) {
-        out.fixed_id(id);
-        out.millis(pending.delivered_ms);
-        out.length(pending.deliveries);
-        out.raw(&[])?;
-    }
-    if let Some((next, _)) = pending.next() {
-        return Ok(StreamCursor::Pending(at, next));
-    }
-    out.length(group.consumers().len() as u64);
-    Ok(StreamCursor::Consumer(at, 0))
 }
 
 fn push_number(packed: &mut Packed, value: i64) {

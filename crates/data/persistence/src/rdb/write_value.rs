@@ -1,11 +1,12 @@
-//! Writing values of every type but streams, in the encodings that Redis chooses.
+//! Writing values of every type, in the encodings that Redis chooses.
 
 use super::extension::{type_byte, write_framed};
 use super::output::{RdbOutput, score_text};
+use super::write_stream::{write_end, write_stream_item};
 use super::{DISPUTED_BYTES, NODE_PACKED, NODE_PLAIN, PLAIN_FROM, VERSION_PRODUCERS, VERSION_VALKEY, kind};
 use crate::Error;
 use redoubt_store::packed::Packed;
-use redoubt_store::{Hash, List, Set, SortedSet, Str, ValueRef};
+use redoubt_store::{Hash, List, Set, SortedSet, Str, Stream, TimedField, ValueCursor, ValueItem, ValueRef};
 use std::io::Write;
 
 /// Integers up to here are exact as doubles.
@@ -27,21 +28,25 @@ pub(super) fn kind_of(value: ValueRef<'_>, version: u32) -> u8 {
         },
         ValueRef::SortedSet(zset) if zset.encoding() == "listpack" => kind::ZSET_LISTPACK,
         ValueRef::SortedSet(_) => kind::ZSET,
-        ValueRef::Hash(hash) if version == VERSION_VALKEY && hash.next_expiry().is_some() => {
-            kind::VALKEY_HASH_TIMED
-        }
+        ValueRef::Hash(hash) if !hash.is_compact() => table_hash_kind(hash.next_expiry(), version),
         ValueRef::Hash(hash) => match hash.encoding() {
-            _ if version == VERSION_VALKEY && hash.is_compact() => kind::HASH_LISTPACK,
-            _ if version == VERSION_VALKEY => kind::HASH,
-            "listpackex" if version >= TIMED_FROM => kind::HASH_TIMED_LISTPACK,
-            _ if hash.is_compact() => kind::HASH_LISTPACK,
-            _ if hash.next_expiry().is_some() && version >= TIMED_FROM => kind::HASH_TIMED,
-            _ => kind::HASH,
+            _ if version == VERSION_VALKEY && hash.next_expiry().is_some() => kind::VALKEY_HASH_TIMED,
+            "listpackex" if version >= TIMED_FROM && version != VERSION_VALKEY => kind::HASH_TIMED_LISTPACK,
+            _ => kind::HASH_LISTPACK,
         },
         ValueRef::Extension(value) => type_byte(value),
         ValueRef::Stream(_) if version == VERSION_PRODUCERS => kind::STREAM_4,
         ValueRef::Stream(_) if version >= NEW_STREAM_FROM => kind::STREAM_3,
         ValueRef::Stream(_) => kind::STREAM_2,
+    }
+}
+
+/// Returns the type that a hash table is written as, whose soonest expiry of a field is this.
+pub(super) fn table_hash_kind(soonest_expiry: Option<i64>, version: u32) -> u8 {
+    match soonest_expiry {
+        Some(_) if version == VERSION_VALKEY => kind::VALKEY_HASH_TIMED,
+        Some(_) if version >= TIMED_FROM => kind::HASH_TIMED,
+        _ => kind::HASH,
     }
 }
 
@@ -61,8 +66,42 @@ pub(super) fn write_value<W: Write>(
         ValueRef::Extension(value) => {
             write_framed(out, value, true, |out| value.write(out).map(|()| false)).map(drop)
         }
-        ValueRef::Stream(stream) => super::write_stream::write_stream(out, kind, stream),
+        ValueRef::Stream(stream) => write_stream(out, kind, stream),
     }
+}
+
+/// Writes the next items of a collection, and their number before the first. Returns true if more follow.
+pub(super) fn write_items<W: Write>(
+    out: &mut RdbOutput<W>,
+    kind: u8,
+    (value, cursor): (ValueRef<'_>, &mut ValueCursor),
+    is_first: bool,
+) -> Result<bool, Error> {
+    let soonest = cursor.soonest_expiry().unwrap_or(0);
+    if is_first {
+        if kind == kind::HASH_TIMED {
+            out.millis(soonest);
+        }
+        out.length(cursor.count() as u64);
+    }
+    let mut write = |item: ValueItem<'_>| match item {
+        ValueItem::Node(node) => write_node(out, node),
+        ValueItem::Member(member, _) => out.value(member),
+        ValueItem::Field(field) => write_field(out, kind, field, soonest),
+        ValueItem::Scored(member, score) => out.value(member).and_then(|()| out.raw(&score.to_le_bytes())),
+        ValueItem::Stream(item) => write_stream_item(out, kind, item),
+        _ => unreachable!("every item of a value has a place in the format"),
+    };
+    let mut failed = None;
+    let has_more = cursor.read(value, |item| failed = failed.take().or_else(|| write(item).err()));
+    failed.map_or(Ok(has_more), Err)
+}
+
+fn write_stream<W: Write>(out: &mut RdbOutput<W>, kind: u8, stream: &Stream) -> Result<(), Error> {
+    let value = ValueRef::Stream(stream);
+    let (mut cursor, mut is_first) = (ValueCursor::new(value), true);
+    while write_items(out, kind, (value, &mut cursor), std::mem::take(&mut is_first))? {}
+    write_end(out, kind, stream)
 }
 
 fn write_list<W: Write>(out: &mut RdbOutput<W>, list: &List) -> Result<(), Error> {
@@ -70,7 +109,7 @@ fn write_list<W: Write>(out: &mut RdbOutput<W>, list: &List) -> Result<(), Error
     list.nodes().try_for_each(|node| write_node(out, node))
 }
 
-pub(super) fn write_node<W: Write>(out: &mut RdbOutput<W>, node: &Packed) -> Result<(), Error> {
+fn write_node<W: Write>(out: &mut RdbOutput<W>, node: &Packed) -> Result<(), Error> {
     match node.get(0) {
         Some(value)
             if node.len() == 1
@@ -146,19 +185,27 @@ fn write_hash<W: Write>(out: &mut RdbOutput<W>, kind: u8, hash: &Hash) -> Result
                 out.millis(least);
             }
             out.length(hash.len() as u64);
-            for (field, value, expiry) in hash.timed_fields() {
-                if kind == kind::HASH_TIMED {
-                    out.length(expiry.map_or(0, |at| at.abs_diff(least) + 1));
-                }
-                out.value(field)?;
-                out.value(value)?;
-                if kind == kind::VALKEY_HASH_TIMED {
-                    out.millis(expiry.unwrap_or(-1));
-                }
-            }
-            Ok(())
+            hash.timed_fields().try_for_each(|field| write_field(out, kind, field, least))
         }
     }
+}
+
+/// Writes one field of a hash that is no listpack. `soonest` is the soonest expiry of the hash.
+fn write_field<W: Write>(
+    out: &mut RdbOutput<W>,
+    kind: u8,
+    (field, value, expiry): TimedField<'_>,
+    soonest: i64,
+) -> Result<(), Error> {
+    if kind == kind::HASH_TIMED {
+        out.length(expiry.map_or(0, |at| at.abs_diff(soonest) + 1));
+    }
+    out.value(field)?;
+    out.value(value)?;
+    if kind == kind::VALKEY_HASH_TIMED {
+        out.millis(expiry.unwrap_or(-1));
+    }
+    Ok(())
 }
 
 /// Encodes a hash as listpack entries: each field and value, followed by its expiry (0 for none) if `expiries` is set.

@@ -6,39 +6,41 @@
 //! new phase, when the walk comes by or when somebody is about to change it or to take it away, whichever is first.
 //! So there is no position to compare with, no list of keys, and nothing is saved twice or too late.
 //!
-//! Strings are copied by the walk, and saved when the lock is let go: making bytes of them, which may be to compress them,
+//! Short strings are copied by the walk, and saved when the lock is let go: making bytes of them, which may be to compress them,
 //! takes longer than copying.
 //!
-//! A very big value is saved in parts by the walk, the lock being let go between two. Nothing of it changes meanwhile:
-//! whoever wants to change it leaves a copy of it to the cut, which is quicker than saving it. The copy is built as the
-//! value is, so that the walk goes on in it where it was.
+//! A value of more than one part (64 kB or 1,024 elements) is *large*. Only the walk saves it, a part at a time, and unlocks the
+//! partition between two. A command that touches it first gives it a record (`keyspace/large_keys.rs`), and then:
 //!
-//! A big value that goes away while it is pending becomes an orphan: it belongs to the cut then, and the walk saves
-//! and drops it when nobody waits. The same holds for the tables of a flushed database.
-#![allow(unsafe_code)]
+//! | The command | The cut |
+//! |---|---|
+//! | changes a string or a collection of Redis's core | keeps the former state of the changed elements in its cursor (`value_cursor`) |
+//! | changes another value | goes on in a copy. Admission lets the command wait instead if there is no room for one |
+//! | changes the expiry, the name or the database | has the former ones in the record |
+//! | removes or replaces the value | takes the value over, and frees it when it is saved |
+//!
+//! The tables of a flushed database belong to the cut in the same way.
 
+mod changes;
 mod copied;
 mod walk;
 
 pub use walk::{CutBudget, CutWalk};
 
-use crate::entry::{KeyEntry, PHASE};
 use crate::key::SLOTS;
-use crate::keyspace::{CutSink, DATABASES_MAX, OwnedEntry, RemovedData, RunningCut};
-use crate::table::DetachedTable;
+use crate::keyspace::{CutSink, DATABASES_MAX, RunningCut};
 use crate::txn::Txn;
 use redoubt_locks::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
-// SAFETY note for the rest of the file: as in `txn`.
 impl<'k> Txn<'k> {
     /// Begins a point-in-time snapshot (a cut): `sink` will get every key as it is now. Returns the walk that drives
     /// it, or `None` if a cut is already running. All partitions must be held. Keys are saved while the walk's `step`
     /// is called, and when they are about to change.
     pub fn begin_cut(&mut self, sink: Arc<dyn CutSink>) -> Option<CutWalk<'k>> {
         let (running, cuts) = (self.register_cut(sink)?, &self.space.cuts);
-        cuts.phase.store(cuts.phase() ^ PHASE, Relaxed);
+        cuts.phase.store(cuts.pending_phase(), Relaxed);
         let keys = (0..self.space.databases()).map(|db| self.len(db) as u64).sum();
         Some(CutWalk::new(self.space, running, keys, None))
     }
@@ -56,8 +58,10 @@ impl<'k> Txn<'k> {
         let (mut slots, mut keys) = (vec![false; SLOTS], 0);
         for key in names.map(|name| space.key(name)) {
             for location in used.iter().filter_map(|db| space.database(*db)?.find(&key)) {
-                location.entry().set_phase(space.cuts.phase() ^ PHASE);
-                (slots[usize::from(key.slot)], keys) = (true, keys + 1);
+                // A name may come twice.
+                keys += u64::from(!self.is_pending(location.entry()));
+                location.entry().set_phase(space.cuts.pending_phase());
+                slots[usize::from(key.slot)] = true;
             }
         }
         Some(CutWalk::new(space, running, keys, Some(slots)))
@@ -73,78 +77,14 @@ impl<'k> Txn<'k> {
             sink,
             // Further ones may come, and be exchanged with these.
             origins: (0..DATABASES_MAX as u32).map(AtomicU32::new).collect(),
+            large: Mutex::default(),
             orphans: Mutex::default(),
             flushed: Mutex::default(),
-            part: Mutex::default(),
             cancelled: AtomicBool::new(false),
             saved: AtomicU64::new(0),
         });
+        self.space.cuts.is_running.store(true, Relaxed);
         Some(Arc::clone(slot.insert(running)))
-    }
-
-    /// True if the running snapshot has yet to save this entry.
-    #[inline]
-    pub(crate) fn is_pending(&self, entry: KeyEntry) -> bool {
-        entry.phase() != self.space.cuts.phase()
-    }
-
-    /// Saves an entry of the current database to the running snapshot, if that still needs it. Call it before the entry
-    /// changes.
-    #[inline]
-    pub(crate) fn preserve(&self, entry: KeyEntry) {
-        if self.is_pending(entry) {
-            self.space.cuts.save(self.db, entry);
-        }
-    }
-
-    /// Like `preserve`, but skips heavy values. For callers that change only light ones.
-    #[inline]
-    pub(crate) fn preserve_light(&self, entry: KeyEntry) {
-        if self.is_pending(entry) && !entry.is_heavy() {
-            self.space.cuts.save(self.db, entry);
-        }
-    }
-
-    /// Sees to it that a pending entry is saved although it has left its table. True if the cut keeps it for that,
-    /// and will free it.
-    ///
-    /// # Safety
-    /// The entry is in no table and nothing refers to it.
-    #[cold]
-    pub(crate) unsafe fn hand_to_cut(&self, entry: KeyEntry) -> bool {
-        let heavy = entry.is_heavy();
-        if heavy {
-            let running = self.space.cuts.running().expect("entries are pending only while a cut runs");
-            running.adopt(self.db, RemovedData::Entry(OwnedEntry(entry)));
-        } else {
-            self.preserve(entry);
-        }
-        heavy
-    }
-
-    /// Hands the tables of a flushed database to the running snapshot and returns `None`. Returns the tables if no
-    /// snapshot runs, or if an earlier flush has given it all pending keys of this database.
-    pub(crate) fn hand_tables_to_cut(
-        &self,
-        db: usize,
-        tables: Vec<DetachedTable>,
-    ) -> Option<Vec<DetachedTable>> {
-        match self.space.cuts.running().filter(|running| running.flushed.lock().insert(running.origin(db))) {
-            Some(running) => running.adopt(db, RemovedData::Tables(tables)),
-            None => return Some(tables),
-        }
-        None
-    }
-
-    /// Tells the running snapshot, if there is one, that databases `a` and `b` are about to be swapped (SWAPDB), so
-    /// that it saves their keys under their original database numbers. The caller must hold all partitions.
-    pub(crate) fn swap_in_cut(&self, a: usize, b: usize) {
-        if let Some(running) = self.space.cuts.running() {
-            let (first, second) = (&running.origins[a], &running.origins[b]);
-            let before = first.load(Relaxed);
-            first.store(second.load(Relaxed), Relaxed);
-            second.store(before, Relaxed);
-        }
     }
 }
 

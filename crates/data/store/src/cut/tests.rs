@@ -123,6 +123,7 @@ enum CutOp {
     ExpireFields(u8),
     Remove(u8, bool),
     Rename(u8, u8),
+    Move(u8, u8, u8),
     Copy(u8, u8),
     Read(u8),
     Evict(u8),
@@ -131,6 +132,7 @@ enum CutOp {
     Select(u8),
     Wait(u8),
     ExpireDue,
+    Defragment,
     Steps(u8),
 }
 
@@ -152,6 +154,8 @@ fn op() -> impl Strategy<Value = CutOp> {
         2 => (0..3u8).prop_map(CutOp::Select),
         1 => (0..20u8).prop_map(CutOp::Wait),
         1 => Just(CutOp::ExpireDue),
+        1 => Just(CutOp::Defragment),
+        2 => (key(), 0..3u8, key()).prop_map(|(a, db, b)| CutOp::Move(a, db, b)),
         6 => (1..30u8).prop_map(CutOp::Steps),
     ]
 }
@@ -323,6 +327,13 @@ fn run(txn: &mut Txn<'_>, op: &CutOp) {
                 txn.insert(&txn.key(&name(to)), value, expire_ms);
             }
         }
+        CutOp::Move(from, db, to) => {
+            let (from, to, before) = (name(from), name(to), txn.set_db(usize::from(db)));
+            txn.remove(&txn.key(&to));
+            txn.set_db(before);
+            txn.move_value(&txn.key(&from), usize::from(db), &txn.key(&to));
+        }
+        CutOp::Defragment => defragment(txn),
         CutOp::Copy(from, to) => {
             if let Some((value, expire_ms)) = txn.copy_of(&txn.key(&name(from))) {
                 txn.insert(&txn.key(&name(to)), value, expire_ms);
@@ -343,6 +354,14 @@ fn run(txn: &mut Txn<'_>, op: &CutOp) {
         CutOp::Steps(_) => unreachable!("the test walks itself"),
     }
     txn.garbage.clear();
+}
+
+fn defragment(txn: &mut Txn<'_>) {
+    txn.release();
+    let (mut pass, db) = (DefragPass::new(|_| true), txn.db());
+    while pass.step(txn).is_some() {}
+    txn.set_db(db);
+    hold(txn);
 }
 
 fn hold(txn: &mut Txn<'_>) {
@@ -369,7 +388,7 @@ proptest! {
         before in proptest::collection::vec(op(), 0..60),
         during in proptest::collection::vec(op(), 0..80),
         lazily in any::<bool>(),
-        cancelled in any::<bool>(),
+        cancelled in proptest::option::of(proptest::collection::vec(op(), 0..30)),
     ) {
         let space = Keyspace::new(DATABASES, 4, 1);
         // Dropped after the transaction: an unfinished walk goes on to its end, and needs the partitions.
@@ -378,12 +397,18 @@ proptest! {
         txn.lazy = lazy(lazily);
         hold(&mut txn);
         before.iter().filter(|op| !matches!(op, CutOp::Steps(_))).for_each(|op| run(&mut txn, op));
-        if cancelled {
+        if let Some(before_cancel) = &cancelled {
             // What a cut that nobody wanted any more has left behind must not show.
             let mut unwanted = txn.begin_cut(Arc::new(RecordingSink::default())).unwrap();
-            walk(&mut txn, &mut unwanted, 2);
-            run(&mut txn, &CutOp::Flush);
-            run(&mut txn, &CutOp::Insert(1, 2, 100, false));
+            for (at, op) in before_cancel.iter().enumerate() {
+                if at == before_cancel.len() * 2 / 3 {
+                    unwanted.canceller()();
+                }
+                match op {
+                    CutOp::Steps(steps) => drop(walk(&mut txn, &mut unwanted, *steps)),
+                    op => run(&mut txn, op),
+                }
+            }
             txn.release();
             drop(unwanted);
             hold(&mut txn);
@@ -436,30 +461,5 @@ fn writers_on_other_threads_do_not_spoil_a_cut() {
             while cut.step(CutBudget { keys: 10, bytes: 1000 }) {}
         });
         assert_eq!(*sink.0.lock(), expected);
-    }
-}
-
-#[test]
-fn defragmentation_reports_a_large_value_that_it_left_to_a_cut() {
-    // The cut begins before the pass, while the pass is inside a sorted set, or never.
-    for cut_before_step in [Some(0), Some(1), Some(3), None] {
-        let space = Keyspace::new(1, 1, 1);
-        let mut txn = Txn::new(&space, 0, fastrand::Rng::with_seed(1));
-        hold(&mut txn);
-        run(&mut txn, &CutOp::Insert(1, 3, 5000, false));
-        txn.release();
-        let (mut pass, mut cut) = (DefragPass::new(|_| true), None);
-        for step in 0.. {
-            if cut_before_step == Some(step) {
-                hold(&mut txn);
-                cut = txn.begin_cut(Arc::new(RecordingSink::default()));
-                txn.release();
-            }
-            if pass.step(&mut txn).is_none() {
-                break;
-            }
-        }
-        assert_eq!(cut.is_some(), cut_before_step.is_some());
-        assert_eq!(pass.has_skipped(), cut.is_some(), "{cut_before_step:?}");
     }
 }

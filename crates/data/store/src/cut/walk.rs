@@ -1,9 +1,14 @@
-//! The scan that saves the keys of a snapshot that no command has touched.
+//! The scan that saves the large keys of a snapshot, and the small ones that no command has touched.
+#![allow(unsafe_code)]
 
+use super::changes::adopt_flushed;
 use super::copied::CopiedStrings;
+use crate::entry::KeyEntry;
+use crate::inspect::ViewCell;
 use crate::key::SLOTS;
-use crate::keyspace::{CutKey, Keyspace, OwnedEntry, RemovedData, RunningCut, UnsavedRemoval};
+use crate::keyspace::{CutKey, KeyPlace, Keyspace, LargeKey, LargeKeyHandle, RunningCut, ValueSource};
 use crate::txn::Txn;
+use redoubt_datatype::PART_BYTES;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -22,10 +27,6 @@ impl CutBudget {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    fn spend(&mut self) {
-        self.bytes = 0;
-    }
-
     fn is_spent(self) -> bool {
         self.keys == 0 || self.bytes == 0
     }
@@ -42,10 +43,6 @@ pub struct CutWalk<'k> {
     cursor: u64,
     /// For each slot, true if it has pending keys; `None` if any may.
     slots: Option<Vec<bool>>,
-    /// Keys of the slots passed that are saved in parts, with their database.
-    big: Vec<(usize, Box<[u8]>)>,
-    /// The orphan that was begun, with the table and bucket that come next.
-    orphan: Option<(UnsavedRemoval, usize, u64)>,
     /// Strings taken from the slots passed, empty between two steps.
     copied: CopiedStrings,
     keys: u64,
@@ -60,20 +57,8 @@ impl<'k> CutWalk<'k> {
         slots: Option<Vec<bool>>,
     ) -> CutWalk<'k> {
         let txn = Txn::new(space, 0, fastrand::Rng::with_seed(0));
-        let (big, copied) = (Vec::new(), CopiedStrings::default());
-        CutWalk {
-            txn,
-            running,
-            db: 0,
-            slot: 0,
-            cursor: 0,
-            slots,
-            big,
-            orphan: None,
-            copied,
-            keys,
-            ended: false,
-        }
+        let copied = CopiedStrings::default();
+        CutWalk { txn, running, db: 0, slot: 0, cursor: 0, slots, copied, keys, ended: false }
     }
 
     /// Returns the number of keys that existed when the snapshot began.
@@ -88,7 +73,14 @@ impl<'k> CutWalk<'k> {
 
     /// Cancels the snapshot. The remaining steps must still run, but save nothing and are quicker.
     pub fn cancel(&mut self) {
-        self.running.cancelled.store(true, Relaxed);
+        self.running.cancel();
+    }
+
+    /// Returns a function with which another thread can cancel the snapshot and free what it keeps, while this one is blocked.
+    #[doc(hidden)]
+    pub fn canceller(&self) -> Arc<dyn Fn() + Send + Sync> {
+        let running = Arc::clone(&self.running);
+        Arc::new(move || running.cancel())
     }
 
     /// Saves the next keys, holding one partition at most, and none on return. False once every key is saved: the cut
@@ -97,101 +89,101 @@ impl<'k> CutWalk<'k> {
         if self.ended {
             return false;
         }
-        while !budget.is_spent() && self.step_orphan(&mut budget) {}
-        if !self.big.is_empty() {
-            self.step_big();
+        // Large keys go first. Their cursors grow with each change, and all that is saved between two parts has to wait in memory.
+        while !budget.is_spent() && (self.step_large(&mut budget) || self.step_orphan(&mut budget)) {}
+        if budget.is_spent() {
             return true;
         }
         if self.db < self.txn.space.databases() {
-            if !budget.is_spent() {
-                self.step_slots(&mut budget);
-            }
+            self.step_slots(&mut budget);
             return true;
         }
-        // Only pending entries become orphans, and none is left: once there is no orphan, there will be none.
-        if self.orphan.is_some() || !self.running.orphans.lock().is_empty() {
-            return true;
-        }
-        *self.txn.space.cuts.running.write() = None;
+        // Only pending entries get records or become orphans, and the scan has left none without a record.
+        let cuts = &self.txn.space.cuts;
+        *cuts.running.write() = None;
+        cuts.is_running.store(false, Relaxed);
         self.ended = true;
         false
     }
 
-    /// Saves some of the data that has left the keyspace. Returns false if none remains.
+    /// Saves some keys of a flushed database. Returns false if none remains.
     fn step_orphan(&mut self, budget: &mut CutBudget) -> bool {
-        let next = self.orphan.take().or_else(|| Some((self.running.take_orphan()?, 0, 0)));
-        let Some((orphan, table, bucket)) = next else { return false };
-        let bytes = orphan.bytes;
-        self.save_orphan(orphan, (table, bucket), budget);
-        if self.orphan.is_none() {
-            self.running.sink.note_freed(bytes);
+        let Some(mut orphan) = self.running.orphans.lock().pop() else { return false };
+        let (mut table, mut bucket) = orphan.next;
+        let (running, phase, mut has_large) = (&*self.running, self.txn.space.cuts.phase(), false);
+        while table < orphan.tables.len() && !running.is_cancelled() {
+            if budget.is_spent() || has_large {
+                orphan.next = (table, bucket);
+                running.orphans.lock().push(orphan);
+                return true;
+            }
+            let more = orphan.tables[table].visit_bucket(bucket, &mut |entry| {
+                let is_pending = entry.phase() != phase;
+                // SAFETY: the tables belong to this walk.
+                let is_large = is_pending && unsafe { adopt_flushed(running, orphan.db, entry) };
+                budget.take(if is_pending && !is_large {
+                    running.save_whole(orphan.db, entry, phase)
+                } else {
+                    0
+                });
+                has_large |= is_large;
+            });
+            (table, bucket) = if more { (table, bucket + 1) } else { (table + 1, 0) };
         }
+        running.free_tables(orphan);
         true
     }
 
-    /// Saves an orphan from this table and bucket on, and frees it unless a part is left.
-    fn save_orphan(
-        &mut self,
-        orphan: UnsavedRemoval,
-        (mut table, mut bucket): (usize, u64),
-        budget: &mut CutBudget,
-    ) {
-        let phase = self.txn.space.cuts.phase();
-        if self.running.cancelled.load(Relaxed) {
-            return;
-        }
-        let save = |entry: crate::entry::KeyEntry, budget: &mut CutBudget| {
-            let pending = entry.phase() != phase;
-            budget.take(if pending { self.running.save(orphan.db, entry, phase) } else { 0 });
+    /// Saves the next part of a large key. Returns false if no such key waits.
+    fn step_large(&mut self, budget: &mut CutBudget) -> bool {
+        let Some(handle) = self.running.next_large_key() else { return false };
+        budget.take(PART_BYTES as usize);
+        let place = match &handle.lock().source {
+            ValueSource::Keyspace(place) => Some(place.clone()),
+            ValueSource::Owned(..) | ValueSource::Gone => None,
         };
-        match &orphan.what {
-            // Nobody waits for it, but it is not gathered in one piece all the same.
-            RemovedData::Entry(OwnedEntry(entry))
-                if self.running.is_big(*entry) && !self.running.is_busy_with_another(*entry) =>
-            {
-                if self.running.save_part(orphan.db, *entry, phase) {
-                    self.orphan = Some((orphan, table, bucket));
-                    budget.spend();
-                }
-            }
-            RemovedData::Entry(owned) => save(owned.0, budget),
-            RemovedData::Tables(tables) => {
-                while table < tables.len() {
-                    if budget.is_spent() {
-                        self.orphan = Some((orphan, table, bucket));
-                        return;
-                    }
-                    let more = tables[table].visit_bucket(bucket, &mut |entry| save(entry, budget));
-                    (table, bucket) = if more { (table, bucket + 1) } else { (table + 1, 0) };
-                }
-            }
+        if let Some(place) = &place {
+            let space = self.txn.space;
+            self.txn.acquire_one(space.partition_of(space.key(&place.name).slot));
         }
+        if !self.save_part(&handle, place.as_ref()) {
+            self.running.finish(&handle);
+        }
+        self.txn.release();
+        true
     }
 
-    /// Saves the next part of a big key. Big keys are saved one at a time.
-    fn step_big(&mut self) {
-        let Some((db, name)) = self.big.last() else { return };
-        let space = self.txn.space;
-        let key = space.key(name);
-        self.txn.acquire_one(space.partition_of(key.slot));
-        let phase = space.cuts.phase();
-        let database = space.database(self.running.now(*db));
-        let location = database.and_then(|database| database.find(&key));
-        let entry = location.map(|location| location.entry()).filter(|entry| entry.phase() != phase);
-        let running = &self.running;
-        // Whoever changed or removed it has saved it, or has left it to the orphans, which are saved first.
-        let more = entry
-            .is_some_and(|entry| running.is_busy_with_another(entry) || running.save_part(*db, entry, phase));
-        self.txn.release();
-        if !more {
-            self.big.pop();
+    /// Saves the next part of a large key, and returns true if more follow. The partition of `locked` is held.
+    fn save_part(&self, handle: &LargeKeyHandle, locked: Option<&KeyPlace>) -> bool {
+        let (running, space, mut key) = (&self.running, self.txn.space, handle.lock());
+        let entry = match &key.source {
+            ValueSource::Gone => return false,
+            ValueSource::Owned(owned, _) => owned.entry(),
+            // A command has moved the value before the partition was locked.
+            ValueSource::Keyspace(place) if Some(place) != locked => return true,
+            ValueSource::Keyspace(place) => {
+                let database = space.database(running.now(place.db));
+                let found = database.and_then(|database| database.find(&space.key(&place.name)));
+                match found {
+                    Some(location) => location.entry(),
+                    // Commands do not tell a cancelled cut of removals.
+                    None if running.is_cancelled() => return false,
+                    None => unreachable!("a record follows its value"),
+                }
+            }
+        };
+        let has_more = !running.is_cancelled() && save_next_part(running, &mut key, entry);
+        if !has_more {
+            entry.set_phase(space.cuts.phase());
+            running.saved.fetch_add(u64::from(!running.is_cancelled()), Relaxed);
         }
+        has_more
     }
 
     /// Saves the strings that were copied, under no lock: they are not pending any more.
     fn save_copied(&mut self) {
         let (running, db) = (&self.running, self.db);
-        if !running.cancelled.load(Relaxed) {
+        if !running.is_cancelled() {
             self.copied.each(|key| {
                 running.sink.save(&CutKey { db, ..key });
             });
@@ -218,8 +210,8 @@ impl<'k> CutWalk<'k> {
             (self.slot, self.cursor) = (end, 0);
         }
         let phase = space.cuts.phase();
-        let parts_from = self.running.sink.parts_from();
-        while self.slot < end && !budget.is_spent() {
+        let mut has_large = false;
+        while self.slot < end && !budget.is_spent() && !has_large {
             if self.slots.as_ref().is_some_and(|slots| !slots[self.slot]) {
                 self.slot += 1;
                 continue;
@@ -229,19 +221,16 @@ impl<'k> CutWalk<'k> {
             }
             self.cursor = database.table(self.slot as u16).scan(self.cursor, &mut |entry| {
                 let pending = entry.phase() != phase;
-                if pending && entry.elements() >= parts_from {
-                    self.big.push((self.db, entry.key().into()));
+                if pending && self.running.large_key(self.db, entry).is_some() {
+                    has_large = true;
                 } else if pending && let Some(bytes) = self.copied.take(entry) {
                     entry.set_phase(phase);
                     budget.take(bytes);
                 } else {
-                    budget.take(if pending { self.running.save(self.db, entry, phase) } else { 0 });
+                    budget.take(if pending { self.running.save_whole(self.db, entry, phase) } else { 0 });
                 }
             });
             self.slot += usize::from(self.cursor == 0);
-            if !self.big.is_empty() {
-                break;
-            }
         }
         self.txn.release();
         self.save_copied();
@@ -249,6 +238,24 @@ impl<'k> CutWalk<'k> {
             (self.db, self.slot) = (self.db + 1, 0);
         }
     }
+}
+
+/// Hands the sink the next part of a large key, whose value is that of `entry`. Returns true if more follow.
+fn save_next_part(running: &RunningCut, key: &mut LargeKey, entry: KeyEntry) -> bool {
+    let holder = ViewCell::new();
+    let LargeKey { saved_as, expire_ms, access, is_blessed, cursor, is_begun, .. } = key;
+    let saved = CutKey {
+        db: saved_as.db,
+        key: &saved_as.name,
+        value: entry.view(&holder),
+        expire_ms: *expire_ms,
+        access: *access,
+        is_blessed: *is_blessed,
+    };
+    let cursor = cursor.as_mut().expect("no transaction has the cursor while the walk has the value");
+    let has_more = running.sink.save_from(&saved, cursor, !std::mem::replace(is_begun, true));
+    running.book(key);
+    has_more
 }
 
 impl Drop for CutWalk<'_> {

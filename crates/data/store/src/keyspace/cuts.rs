@@ -1,70 +1,22 @@
-//! State of a running cut (point-in-time snapshot): the phase of entries, data removed before it was saved, and the
-//! sink for keys.
-#![allow(unsafe_code)]
+//! State of a running cut (point-in-time snapshot): the phase of entries, its large keys, and the flushed tables that it has yet to save.
 
-use crate::entry::KeyEntry;
+use super::cut_sink::{CutKey, CutSink};
+use super::large_keys::{KeyPlace, LargeKey, LargeKeyHandle, LargeKeys, ValueSource};
+use super::owned_entry::OwnedEntry;
+use crate::entry::{KeyEntry, PHASE};
 use crate::inspect::ViewCell;
 use crate::table::DetachedTable;
-use crate::value::ValueRef;
+use crate::types::text_cursor::TextCursor;
+use crate::value_cursor::ValueCursor;
 use redoubt_locks::{Mutex, RwLock};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
-/// Elements from which the size of a kept value is estimated.
-const ESTIMATE_SAMPLES: usize = 64;
 /// Buckets from which the size of a flushed database is estimated. A flush holds all partitions, so it must not visit every key.
 const ESTIMATE_BUCKETS: u64 = 4096;
 /// Largest size that is extrapolated from a sampled key to the skipped ones, so that one huge value does not inflate the estimate.
 const TYPICAL_BYTES_MAX: usize = 1 << 20;
-
-/// A key with its value and metadata as they were when the snapshot began, as passed to a `CutSink`.
-#[derive(Clone, Copy, Debug)]
-pub struct CutKey<'a> {
-    /// Its database.
-    pub db: usize,
-    /// Its name.
-    pub key: &'a [u8],
-    /// Its value.
-    pub value: ValueRef<'a>,
-    /// Expiry time, Unix milliseconds.
-    pub expire_ms: Option<i64>,
-    /// The LRU or LFU value, for `AccessClock::idle_seconds` or `frequency`. May include accesses since the snapshot
-    /// began.
-    pub access: u32,
-    /// True if it is never evicted.
-    pub is_blessed: bool,
-}
-
-/// Receives the keys that a snapshot saves.
-pub trait CutSink: Send + Sync {
-    /// Saves one key and returns the number of bytes produced. Each key comes once, in any order. Called on the
-    /// scanning thread and on writing threads, mostly under the partition's lock, so it must be quick and never block.
-    fn save(&self, key: &CutKey<'_>) -> usize;
-
-    /// Returns the number of elements at or above which a collection is saved in parts with `save_part`. The default,
-    /// `usize::MAX`, means that no collection is saved in parts.
-    fn parts_from(&self) -> usize {
-        usize::MAX
-    }
-
-    /// Takes the first or the next part of a key that is saved in parts. Returns whether there is more. The key stays as
-    /// it is from the first part to the last, though it may be another copy of it. Others may be saved between two parts,
-    /// but not in parts.
-    fn save_part(&self, key: &CutKey<'_>, first: bool) -> bool {
-        debug_assert!(first, "no part was left");
-        self.save(key);
-        false
-    }
-
-    /// Notes the estimated bytes of a value that only the snapshot still needs.
-    #[doc(hidden)]
-    fn note_kept(&self, _bytes: usize) {}
-
-    /// Notes that the scanning thread has freed such a value.
-    #[doc(hidden)]
-    fn note_freed(&self, _bytes: usize) {}
-}
 
 /// The snapshot state of a keyspace: the running snapshot, of which there is at most one, and the phase bit that tells
 /// saved entries from pending ones.
@@ -73,56 +25,42 @@ pub(crate) struct CutState {
     /// The phase of entries that are not pending; changes only while all partitions are held.
     pub(crate) phase: AtomicU32,
     pub(crate) running: RwLock<Option<Arc<RunningCut>>>,
+    /// True while `running` has a cut, for a check without a lock.
+    pub(crate) is_running: AtomicBool,
 }
 
-/// The shared state of a point-in-time snapshot in progress: its sink, its progress, and the removed data that it has
-/// yet to save.
+/// The shared state of a point-in-time snapshot in progress: its sink, its progress, and the data that it has yet to save outside of
+/// its scan.
 pub(crate) struct RunningCut {
     pub(crate) sink: Arc<dyn CutSink>,
     /// The number that each database had when the snapshot began; SWAPDB exchanges them.
     pub(crate) origins: Box<[AtomicU32]>,
-    pub(crate) orphans: Mutex<Vec<UnsavedRemoval>>,
+    pub(crate) large: Mutex<LargeKeys>,
+    pub(crate) orphans: Mutex<Vec<UnsavedTables>>,
     /// The databases that were flushed since the snapshot began, by the numbers that they had then.
     pub(crate) flushed: Mutex<BTreeSet<usize>>,
-    /// The key of which the beginning is saved, and not yet the end.
-    pub(crate) part: Mutex<Option<PartlySavedEntry>>,
     /// Nobody wants the rest: entries only take on the new phase.
     pub(crate) cancelled: AtomicBool,
     pub(crate) saved: AtomicU64,
 }
 
-/// A pointer to the big entry that a snapshot has saved only in part. The entry is in a table or among the unsaved removals.
-pub(crate) struct PartlySavedEntry(KeyEntry);
-
-// SAFETY: an entry is looked at under its partition's lock, or when nothing else refers to it.
-unsafe impl Send for PartlySavedEntry {}
-
-/// Data that left the keyspace before the snapshot saved it.
-pub(crate) struct UnsavedRemoval {
+/// The tables of a database that was flushed before the snapshot had saved it.
+pub(crate) struct UnsavedTables {
     /// Its database at the cut.
     pub(crate) db: usize,
-    pub(crate) what: RemovedData,
+    pub(crate) tables: Vec<DetachedTable>,
+    /// The table and the bucket that are saved next.
+    pub(crate) next: (usize, u64),
     /// The estimate that the sink was told.
-    pub(crate) bytes: usize,
+    bytes: usize,
 }
 
-/// The contents of an `UnsavedRemoval`: one entry, or the tables of a flushed database.
-pub(crate) enum RemovedData {
-    Entry(OwnedEntry),
-    Tables(Vec<DetachedTable>),
-}
-
-/// Owns an entry that is in no table, and frees it on drop.
-pub(crate) struct OwnedEntry(pub(crate) KeyEntry);
-
-// SAFETY: nothing else refers to the entry, and values are Send.
-unsafe impl Send for OwnedEntry {}
-
-impl Drop for OwnedEntry {
-    fn drop(&mut self) {
-        // SAFETY: the entry is in no table, and whoever looked at it borrowed this.
-        unsafe { self.0.free() };
-    }
+/// The cursor of a large key while a transaction changes the value. A collection has the cursor in itself.
+pub(crate) struct CursorLoan {
+    pub(crate) running: Arc<RunningCut>,
+    pub(crate) key: LargeKeyHandle,
+    /// The cursor of a string.
+    pub(crate) text: Option<Box<TextCursor>>,
 }
 
 impl CutState {
@@ -132,27 +70,14 @@ impl CutState {
         self.phase.load(Relaxed)
     }
 
+    /// Returns the other phase, which pending entries have.
+    pub(crate) fn pending_phase(&self) -> u32 {
+        self.phase() ^ PHASE
+    }
+
     pub(crate) fn running(&self) -> Option<Arc<RunningCut>> {
         self.running.read().clone()
     }
-
-    /// Saves a pending entry of database `db` (by its current number) and marks it as saved.
-    #[cold]
-    pub(crate) fn save(&self, db: usize, entry: KeyEntry) {
-        let running = self.running.read();
-        let running = running.as_ref().expect("entries are pending only while a cut runs");
-        let db = running.origin(db);
-        if running.is_big(entry) {
-            running.keep_copy(db, entry, self.phase());
-        } else {
-            running.save(db, entry, self.phase());
-        }
-    }
-}
-
-fn cut_key(db: usize, entry: KeyEntry, holder: &ViewCell) -> CutKey<'_> {
-    let (value, expire_ms, access) = (entry.view(holder), entry.expire_ms(), entry.clock());
-    CutKey { db, key: entry.key(), value, expire_ms, access, is_blessed: entry.is_blessed() }
 }
 
 /// Estimates the bytes of all entries of these tables from evenly spaced buckets.
@@ -187,87 +112,169 @@ impl RunningCut {
         now.expect("exchanging keeps every database")
     }
 
-    /// Saves a pending entry and gives it the new phase; returns the bytes that made.
-    pub(crate) fn save(&self, db: usize, entry: KeyEntry, phase: u32) -> usize {
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.cancelled.load(Relaxed)
+    }
+
+    /// True if the value of the entry is saved in parts.
+    pub(crate) fn is_large(&self, entry: KeyEntry) -> bool {
+        match self.sink.reads_cursors() {
+            true => entry.exceeds_a_part(),
+            false => !entry.is_flat() && entry.elements() >= self.sink.parts_from(),
+        }
+    }
+
+    /// Saves a pending entry in one piece and gives it the new phase. Returns the bytes that this has made.
+    pub(crate) fn save_whole(&self, db: usize, entry: KeyEntry, phase: u32) -> usize {
         let mut bytes = 0;
-        let begun = self.is_big(entry) && self.take_part(entry);
-        if !self.cancelled.load(Relaxed) {
+        if !self.is_cancelled() {
             let holder = ViewCell::new();
-            let key = cut_key(db, entry, &holder);
-            if begun {
-                while self.sink.save_part(&key, false) {}
-            } else {
-                bytes = self.sink.save(&key);
-            }
+            let (value, expire_ms, access) = (entry.view(&holder), entry.expire_ms(), entry.clock());
+            let is_blessed = entry.is_blessed();
+            bytes = self.sink.save(&CutKey { db, key: entry.key(), value, expire_ms, access, is_blessed });
             self.saved.fetch_add(1, Relaxed);
         }
         entry.set_phase(phase);
         bytes
     }
 
-    /// True if the entry is saved in parts.
-    pub(crate) fn is_big(&self, entry: KeyEntry) -> bool {
-        entry.elements() >= self.sink.parts_from()
-    }
-
-    /// Returns true if this entry is partly saved. The caller must then save the rest.
-    pub(crate) fn take_part(&self, entry: KeyEntry) -> bool {
-        self.part.lock().take_if(|part| part.0 == entry).is_some()
-    }
-
-    /// True if an entry other than this one is partly saved.
-    pub(crate) fn is_busy_with_another(&self, entry: KeyEntry) -> bool {
-        // Of a cancelled cut nobody takes the rest.
-        !self.cancelled.load(Relaxed) && self.part.lock().as_ref().is_some_and(|part| part.0 != entry)
-    }
-
-    /// Saves the first or the next part of a big entry that is pending. False once all of it is saved.
-    pub(crate) fn save_part(&self, db: usize, entry: KeyEntry, phase: u32) -> bool {
-        let first = !self.take_part(entry);
-        if !self.cancelled.load(Relaxed) {
-            if self.sink.save_part(&cut_key(db, entry, &ViewCell::new()), first) {
-                *self.part.lock() = Some(PartlySavedEntry(entry));
-                return true;
-            }
-            self.saved.fetch_add(1, Relaxed);
+    /// Returns the record of a pending entry of the keyspace, and makes one if the entry is large. Returns `None` if the entry is to be
+    /// saved in one piece. `db` is its database at the cut.
+    pub(crate) fn large_key(&self, db: usize, entry: KeyEntry) -> Option<LargeKeyHandle> {
+        if entry.is_flat() || self.is_cancelled() {
+            return None;
         }
-        entry.set_phase(phase);
-        false
+        let found = self.large.lock().find(db, entry.key());
+        found.or_else(|| {
+            self.is_large(entry).then(|| {
+                let key = self.new_large_key(db, entry);
+                let (place, key) = (key.saved_as.clone(), Arc::new(Mutex::new(key)));
+                let mut large = self.large.lock();
+                large.set_place(place, &key);
+                large.enqueue(&key);
+                key
+            })
+        })
     }
 
-    /// Queues a copy of an entry that is about to change for the walk to save later, and marks the entry itself as saved.
-    pub(crate) fn keep_copy(&self, db: usize, entry: KeyEntry, phase: u32) {
-        if !self.cancelled.load(Relaxed) {
-            let copy = OwnedEntry(entry.copy());
-            if let Some(part) = self.part.lock().as_mut().filter(|part| part.0 == entry) {
-                part.0 = copy.0;
-            }
-            self.keep(db, RemovedData::Entry(copy));
-        }
-        entry.set_phase(phase);
-    }
-
-    /// Removes and returns data that has left the keyspace but is not saved yet (an orphan), preferring a partly saved one.
-    pub(crate) fn take_orphan(&self) -> Option<UnsavedRemoval> {
-        let part = self.part.lock();
-        let begun = |orphan: &UnsavedRemoval| matches!((&orphan.what, &*part), (RemovedData::Entry(owned), Some(part)) if owned.0 == part.0);
-        let mut orphans = self.orphans.lock();
-        match orphans.iter().position(begun) {
-            Some(at) => Some(orphans.swap_remove(at)),
-            None => orphans.pop(),
-        }
-    }
-
-    pub(crate) fn adopt(&self, db: usize, what: RemovedData) {
-        self.keep(self.origin(db), what);
-    }
-
-    fn keep(&self, db: usize, what: RemovedData) {
-        let bytes = match &what {
-            RemovedData::Entry(owned) => owned.0.memory_estimate(ESTIMATE_SAMPLES),
-            RemovedData::Tables(tables) => estimate_entries(tables),
+    fn new_large_key(&self, db: usize, entry: KeyEntry) -> LargeKey {
+        let place = KeyPlace { db, name: entry.key().into() };
+        let mut cursor = ValueCursor::new(entry.view(&ViewCell::new()));
+        cursor.follows_changes &= self.sink.reads_cursors();
+        let mut key = LargeKey {
+            saved_as: place.clone(),
+            expire_ms: entry.expire_ms(),
+            access: entry.clock(),
+            is_blessed: entry.is_blessed(),
+            source: ValueSource::Keyspace(place),
+            copy_bytes: if cursor.follows_changes { 0 } else { entry.memory_for_cut() },
+            cursor: Some(cursor),
+            is_begun: false,
+            booked: 0,
         };
+        self.book(&mut key);
+        key
+    }
+
+    /// Like `large_key`, for an entry of flushed tables. Its value moves to the record. Returns false if the entry is not large.
+    pub(crate) fn adopt_flushed(
+        &self,
+        db: usize,
+        entry: KeyEntry,
+        take: impl FnOnce() -> OwnedEntry,
+    ) -> bool {
+        let is_large = !self.is_cancelled() && self.is_large(entry);
+        if is_large {
+            let mut key = self.new_large_key(db, entry);
+            // The estimate of the tables has its bytes.
+            key.source = ValueSource::Owned(take(), 0);
+            self.large.lock().enqueue(&Arc::new(Mutex::new(key)));
+        }
+        is_large
+    }
+
+    /// Gives the record of a large key another source, unless it is finished. Frees the cursor if that is `Gone`.
+    pub(crate) fn change_source(&self, handle: &LargeKeyHandle, source: ValueSource) {
+        let place = if let ValueSource::Keyspace(place) = &source { Some(place.clone()) } else { None };
+        let mut key = handle.lock();
+        if matches!(key.source, ValueSource::Gone) {
+            return;
+        }
+        let before = std::mem::replace(&mut key.source, source);
+        if matches!(key.source, ValueSource::Gone) {
+            key.cursor = None;
+        }
+        let before = if let ValueSource::Keyspace(place) = before { Some(place) } else { None };
+        self.book(&mut key);
+        drop(key);
+        let mut large = self.large.lock();
+        before.into_iter().for_each(|place| large.clear_place(place.db, &place.name));
+        place.into_iter().for_each(|place| large.set_place(place, handle));
+    }
+
+    /// Has the cursor of a large key go on in a value that only the cut has.
+    pub(crate) fn own(&self, handle: &LargeKeyHandle, owned: OwnedEntry) {
+        let bytes = owned.entry().memory_for_cut();
+        self.change_source(handle, ValueSource::Owned(owned, bytes));
+    }
+
+    /// Puts a cursor back into its record after a change, unless the cut has been cancelled meanwhile.
+    pub(crate) fn return_cursor(&self, handle: &LargeKeyHandle, cursor: ValueCursor) {
+        let mut key = handle.lock();
+        if !self.is_cancelled() {
+            key.cursor = Some(cursor);
+            self.book(&mut key);
+        }
+    }
+
+    /// Returns the large key that the walk has begun, or else the one that it is to begin.
+    pub(crate) fn next_large_key(&self) -> Option<LargeKeyHandle> {
+        self.large.lock().current()
+    }
+
+    /// Frees what the result of `next_large_key` keeps, because the key is saved or not wanted.
+    pub(crate) fn finish(&self, handle: &LargeKeyHandle) {
+        self.change_source(handle, ValueSource::Gone);
+        self.large.lock().end(handle);
+    }
+
+    /// Tells the sink by how much the memory of a record has changed.
+    pub(crate) fn book(&self, key: &mut LargeKey) {
+        let now = key.memory();
+        match std::mem::replace(&mut key.booked, now) {
+            before if before < now => self.sink.note_kept(now - before),
+            before if before > now => self.sink.note_freed(before - now),
+            _ => {}
+        }
+    }
+
+    /// Takes the tables of a flushed database, which is `db` at the cut.
+    pub(crate) fn adopt_tables(&self, db: usize, tables: Vec<DetachedTable>) {
+        let bytes = estimate_entries(&tables);
         self.sink.note_kept(bytes);
-        self.orphans.lock().push(UnsavedRemoval { db, what, bytes });
+        self.orphans.lock().push(UnsavedTables { db, tables, next: (0, 0), bytes });
+    }
+
+    /// Frees flushed tables that have been saved, or are not wanted.
+    pub(crate) fn free_tables(&self, orphan: UnsavedTables) {
+        drop(orphan.tables);
+        self.sink.note_freed(orphan.bytes);
+    }
+
+    /// Cancels the cut, and frees what it keeps. Any thread may call this. The records stay, because their entries are still pending
+    /// behind the scan: the walk must come to each and give it the new phase, or the next cut would leave it out.
+    pub(crate) fn cancel(&self) {
+        self.cancelled.store(true, Relaxed);
+        let keys = self.large.lock().all();
+        for handle in keys {
+            let mut key = handle.lock();
+            key.cursor = None;
+            if let ValueSource::Owned(..) = key.source {
+                key.source = ValueSource::Gone;
+            }
+            self.book(&mut key);
+        }
+        let orphans = std::mem::take(&mut *self.orphans.lock());
+        orphans.into_iter().for_each(|orphan| self.free_tables(orphan));
     }
 }

@@ -1,18 +1,23 @@
 //! The keyspace: per database one table per hash slot, guarded by partitions, each a lock over a range of slots.
 #![allow(unsafe_code)]
 
+mod cut_sink;
 mod cuts;
 mod database;
 mod due;
 mod expiry_ranges;
 mod indexes;
+mod large_keys;
+mod owned_entry;
 
-pub use cuts::{CutKey, CutSink};
-pub(crate) use cuts::{CutState, OwnedEntry, RemovedData, RunningCut, UnsavedRemoval};
+pub use cut_sink::{CutKey, CutSink};
+pub(crate) use cuts::{CursorLoan, CutState, RunningCut};
 pub(crate) use database::{Database, DatabasePart};
 pub(crate) use due::{DueKeys, FieldExpiryIndex};
 pub(crate) use expiry_ranges::ExpiryRanges;
 pub use indexes::Indexes;
+pub(crate) use large_keys::{KeyPlace, LargeKey, LargeKeyHandle, ValueSource};
+pub(crate) use owned_entry::OwnedEntry;
 
 use crate::events::Class;
 use crate::key::{Key, KeyHasher, SLOTS};
@@ -297,6 +302,13 @@ impl Keyspace {
     /// Number of databases.
     pub fn databases(&self) -> usize {
         self.count.load(Relaxed)
+    }
+
+    /// True while a snapshot runs.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_cut(&self) -> bool {
+        self.cuts.is_running.load(Relaxed)
     }
 
     /// Notes that a database has keys in a held partition.

@@ -3,12 +3,12 @@
 
 use super::{ChangedPart, Expiry, GivenExpiry, Txn};
 use crate::effects::words_of;
-use crate::entry::{EMBED_BYTES_MAX, InitialPayload, KeyEntry};
+use crate::entry::{Collection, EMBED_BYTES_MAX, InitialPayload, KeyEntry};
 use crate::events::Class;
 use crate::garbage::{Garbage, RemovedValue};
 use crate::inline::OpenedCollection;
 use crate::key::Key;
-use crate::keyspace::DatabasePart;
+use crate::keyspace::{CursorLoan, DatabasePart};
 use crate::number;
 use crate::table::EntryLocation;
 use crate::value::{StrMut, Value, ValueMut, ValueRef};
@@ -59,7 +59,9 @@ impl<'k> Txn<'k> {
     fn open(&mut self, key: &Key<'_>, location: EntryLocation) -> ValueMut<'_> {
         self.touch_for_change(key);
         let entry = location.entry();
-        self.preserve(entry);
+        if let Some(loan) = self.lend_cursor(entry) {
+            return self.open_with_cursor(location, loan);
+        }
         if let Some(small) = entry.as_small() {
             let taken = small.take_out(self.spare.take());
             let opened = self.opened.get_mut().insert(OpenedCollection { location, taken: Some(taken) });
@@ -68,11 +70,24 @@ impl<'k> Txn<'k> {
         }
         // SAFETY: see the note above `impl`: the result borrows the transaction exclusively.
         let Some(collection) = (unsafe { entry.collection_mut() }) else {
-            return ValueMut::Str(StrMut::new(location));
+            return ValueMut::Str(StrMut::new(location, None));
         };
         self.opened.set(Some(OpenedCollection { location, taken: None }));
         self.is_open.set(true);
         collection.into()
+    }
+
+    /// Opens a large value whose changes a snapshot follows.
+    #[cold]
+    fn open_with_cursor(&mut self, location: EntryLocation, loan: Box<CursorLoan>) -> ValueMut<'_> {
+        self.opened.set(Some(OpenedCollection { location, taken: None }));
+        self.is_open.set(true);
+        let loan = self.loan.get_mut().insert(loan);
+        // SAFETY: see the note above `impl`: the result borrows the transaction exclusively.
+        match unsafe { location.entry().collection_mut() } {
+            Some(collection) => collection.into(),
+            None => ValueMut::Str(StrMut::new(location, loan.text.as_deref_mut())),
+        }
     }
 
     /// Sets a string, replacing a value of any type. Stored as an integer when the text is one.
@@ -188,8 +203,8 @@ impl<'k> Txn<'k> {
             return self.link(key, KeyEntry::new(key.bytes, payload, expire_ms, stamp));
         };
         let entry = location.entry();
-        // A heavy value is not overwritten in place but replaced, and the cut takes it as it is.
-        self.preserve_light(entry);
+        // A large value is not overwritten in place but replaced, and the cut takes it as it is.
+        self.preserve(entry);
         let before = entry.expire_ms();
         let after = match expiry {
             Expiry::Clear => None,
@@ -251,16 +266,39 @@ impl<'k> Txn<'k> {
         self.view(key).is_some_and(ValueRef::is_exhausted) && self.remove(key)
     }
 
-    /// Takes the value and its expiry out of the keyspace (RENAME, MOVE).
+    /// Takes the value and its expiry out of the keyspace. A running snapshot may need a copy of it.
     pub fn take(&mut self, key: &Key<'_>) -> Option<(Value, Option<i64>)> {
         let location = self.find(key)?;
+        self.preserve_by_copy(location.entry());
+        Some(self.take_at(key, location))
+    }
+
+    fn take_at(&mut self, key: &Key<'_>, location: EntryLocation) -> (Value, Option<i64>) {
         let expire_ms = location.entry().expire_ms();
-        self.preserve(location.entry());
         let entry = self.unlink(key, location);
         let mut scratch = Vec::new();
         // SAFETY: see the note above `impl`; the entry is out of its table.
-        let value = Value::from_payload(unsafe { entry.into_payload(&mut scratch) });
-        Some((value, expire_ms))
+        (Value::from_payload(unsafe { entry.into_payload(&mut scratch) }), expire_ms)
+    }
+
+    /// Moves a value and its expiry to the key `to` of database `db`, which must not exist (RENAME, MOVE). Selects that database.
+    /// Returns false if there is no such value.
+    #[doc(hidden)]
+    pub fn move_value(&mut self, from: &Key<'_>, db: usize, to: &Key<'_>) -> bool {
+        let Some(location) = self.find(from) else { return false };
+        // SAFETY: see the note above `impl`; no change of the value is under way.
+        if let Some(Collection::Extension(_)) = unsafe { location.entry().collection() } {
+            // Such a value may have its key in it.
+            self.preserve_by_copy(location.entry());
+        }
+        let touched = self.preserve(location.entry());
+        let (value, expire_ms) = self.take_at(from, location);
+        self.set_db(db);
+        self.insert(to, value, expire_ms);
+        if let Some(touched) = touched {
+            self.follow_move(&touched, self.find_raw(to).expect("it has just been inserted").entry());
+        }
+        true
     }
 
     /// A copy of the value, and its expiry (COPY).
@@ -277,7 +315,7 @@ impl<'k> Txn<'k> {
         let before = entry.expire_ms();
         match expire_ms {
             None if before.is_none() => return true,
-            _ => self.preserve(entry),
+            _ => drop(self.preserve(entry)),
         }
         match expire_ms {
             Some(at) if entry.overwrite_expire(at) => {}

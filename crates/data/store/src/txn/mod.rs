@@ -19,7 +19,7 @@ use crate::events::Event;
 use crate::garbage::{Garbage, Lazy};
 use crate::inline::OpenedCollection;
 use crate::key::Key;
-use crate::keyspace::{Database, DatabasePart, Keyspace, PARTITION_ORDER, PartitionSet};
+use crate::keyspace::{CursorLoan, Database, DatabasePart, Keyspace, PARTITION_ORDER, PartitionSet};
 use crate::recorder::Recorder;
 use crate::table::EntryLocation;
 use crate::value::ValueRef;
@@ -116,6 +116,8 @@ pub struct Txn<'k> {
     /// The collection that is being changed, until something else is looked at (`put_back`).
     opened: Cell<Option<OpenedCollection>>,
     is_open: Cell<bool>,
+    /// The cursor of a snapshot that follows the changes of that value.
+    loan: Cell<Option<Box<CursorLoan>>>,
     /// A buffer for the next one.
     spare: Cell<Vec<u8>>,
     /// Randomness for LFU counters and sampling.
@@ -173,6 +175,7 @@ impl<'k> Txn<'k> {
             first_write: None,
             opened: Cell::new(None),
             is_open: Cell::new(false),
+            loan: Cell::new(None),
             spare: Cell::default(),
             clock: AccessClock::new(now_ms),
             rng,
@@ -533,6 +536,20 @@ impl<'k> Txn<'k> {
     fn put_back_opened(&self) {
         self.is_open.set(false);
         let Some(opened) = self.opened.take() else { return };
+        match self.loan.take() {
+            None => self.close(opened),
+            Some(loan) => {
+                let location = opened.location;
+                self.end_loan(*loan, location.entry(), || {
+                    self.close(opened);
+                    location.entry()
+                });
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn close(&self, opened: OpenedCollection) {
         let location = opened.location;
         if let Some(new) = opened.close(&self.spare) {
             let old = location.replace(new);

@@ -2,6 +2,8 @@
 
 pub mod array;
 pub mod bitmap;
+mod changed_names;
+pub(crate) mod cursor_slot;
 mod deadlines;
 pub mod hash;
 pub mod hyperloglog;
@@ -12,3 +14,4 @@ mod numbered;
 pub mod set;
 pub mod sorted_set;
 pub mod stream;
+pub(crate) mod text_cursor;

@@ -28,6 +28,7 @@ const GENERATED: &[&str] = &[
     "server/inside aof::writing::failed_syncs_lose_nothing",
     "server/inside aof::writing::with_",
     "server/guards ",
+    "server/inside large_values::a_snapshot_has",
     "server/inside load::damaged_files_are_refused",
     "server/inside members::generated::",
     "server/inside saving::a_crash_in_any_step",

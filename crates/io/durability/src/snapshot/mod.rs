@@ -8,6 +8,8 @@ mod saves;
 pub(crate) mod shard_queue;
 mod shutdown_state;
 mod sink;
+mod staging;
+mod stall;
 
 #[allow(deprecated)]
 pub use crate::compat::Running;
@@ -113,7 +115,7 @@ pub struct RunningSnapshot {
     pub started: Instant,
     /// Keys that are saved, and keys there were.
     pub keys: (u64, u64),
-    /// Bytes saved and not written yet, now and at most.
+    /// Bytes that the snapshot keeps in memory, now and at most.
     pub staged: (u64, u64),
 }
 
@@ -145,6 +147,7 @@ pub struct Snapshots {
     keys_total: AtomicU64,
     staged: AtomicU64,
     staged_peak: AtomicU64,
+    stall: stall::StallWatch,
     /// State of saves to the file `dbfilename`.
     pub saves: Saves,
     /// State of the periodic snapshots kept beside that file.
@@ -245,7 +248,7 @@ impl Snapshots {
         self.changed.wait_while(&mut state, |state| state.ended < ticket.0);
     }
 
-    /// Most bytes that were saved and not written yet, in the last snapshot.
+    /// Most bytes that the last snapshot has kept in memory.
     pub fn staged_peak(&self) -> u64 {
         self.staged_peak.load(Relaxed)
     }

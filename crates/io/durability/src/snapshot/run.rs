@@ -1,12 +1,11 @@
 //! The thread of one snapshot: makes the cut, walks it, writes.
 
 use super::sink::{AccessMetadata, Sink};
-use super::{Aux, Format, SnapshotError, SnapshotJob, Target};
+use super::{Aux, Format, Purpose, SnapshotError, SnapshotJob, Target};
 use crate::Storage;
 use redoubt_clock::unix_ms;
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::core::Core;
-use redoubt_engine::data::memory::Buffers;
 use redoubt_engine::version::REDIS_VERSION;
 use redoubt_persistence::rdb;
 use redoubt_store::search::codec::{DEFINITIONS_FIELD, IMAGE_FIELD, encode};
@@ -30,12 +29,6 @@ const DELAYED_KEYS: usize = 8;
 const DELAY_SLICE: Duration = Duration::from_millis(10);
 /// Bytes of one step.
 const STEP_BYTES: usize = 256 * 1024;
-/// Bytes that are gathered before they are written.
-const WRITE_BYTES: usize = 128 * 1024;
-/// Least bytes that may wait; with more data, half of them.
-const STAGED_BYTES: usize = 1 << 30;
-/// A buffer that grew beyond this is not kept.
-const KEPT_BYTES: usize = 4 * 1024 * 1024;
 
 /// Numbers of keys and of expiring keys in one database of a snapshot.
 struct DbKeyCounts {
@@ -57,7 +50,7 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     // Half-loaded data of a full sync must not replace any file either.
     let is_torn = shared.situation.any(Situation::TORN | Situation::LOADING);
     let format = settled(format, &mut txn);
-    let sink = Arc::new(Sink::new(format, facts, staged_max(shared), Arc::clone(&shared.memory.buffers)));
+    let sink = Arc::new(Sink::new(format, facts, Arc::clone(&shared.memory.buffers)));
     let aux = shared.log.while_frozen(|| {
         let offset = shared.log.end();
         targets.iter_mut().for_each(|target| target.cut(offset));
@@ -75,24 +68,20 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     txn.release();
     shared.note_latency("snapshot-cut", held);
     shared.snapshots.note_cut(walk.keys());
-    let mut writing = SnapshotWriter {
-        shared,
-        sink: &sink,
-        targets,
-        indexes,
-        trailer: None,
-        spare: Vec::new(),
-        delayed: 0,
-    };
+    let purpose = targets.first().map_or(Purpose::Copy, |target| target.purpose());
+    shared.snapshots.stall.begin(purpose, Arc::clone(&sink), walk.canceller());
+    let mut writing = SnapshotWriter { shared, sink: &sink, targets, indexes, trailer: None, delayed: 0 };
     let outcome = match is_torn {
         true => Err(SnapshotError::Cancelled),
         false => writing.file(walk, format, &aux, &sizes),
     };
-    writing.end(outcome);
+    // Writes must not wait for this memory while a target syncs its file.
+    sink.give_up();
     sink.settle_freed(&shared.memory);
+    shared.snapshots.stall.end();
+    writing.end(outcome);
     drop(sink);
     shared.memory.report_if_limited();
-    Buffers::note(&shared.memory.buffers.snapshot, 0);
 }
 
 /// Returns the format to write, with its RDB version chosen to suit the data: only the newest version can hold expiries
@@ -118,10 +107,14 @@ pub(crate) fn any_field_expires(txn: &mut Txn<'_>) -> bool {
     })
 }
 
-/// Returns the limit on snapshot bytes that wait to be written: half the memory in use, at least `STAGED_BYTES`. Clients go
-/// on writing during a snapshot and what they change is saved first, which piles up if the disk or the replica stalls.
-fn staged_max(shared: &Storage) -> usize {
-    (shared.memory.used() as usize / 2).max(STAGED_BYTES)
+/// Fails unless a walk that has ended has saved each key once. A file without some of them would replace one that has them.
+fn check_count(walk: &CutWalk<'_>) -> Result<(), SnapshotError> {
+    match (walk.saved(), walk.keys()) {
+        (saved, keys) if saved == keys => Ok(()),
+        (saved, keys) => {
+            Err(SnapshotError::Format(format!("{saved} keys were saved, but there were {keys}")))
+        }
+    }
 }
 
 fn sizes(txn: &Txn<'_>) -> Vec<DbKeyCounts> {
@@ -152,8 +145,6 @@ struct SnapshotWriter<'s> {
     /// The search indexes at the cut, and the calls that define them; `None` if the target wants only some keys.
     indexes: Option<(Vec<OwnedCall>, Vec<Arc<SearchIndex>>)>,
     trailer: Option<rdb::Trailer>,
-    /// Exchanged for the sink's buffer.
-    spare: Vec<u8>,
     /// Keys that `rdb-key-save-delay` has slowed down.
     delayed: u64,
 }
@@ -181,9 +172,6 @@ impl SnapshotWriter<'_> {
         }
         self.write_indexes(format)?;
         self.walk(walk)?;
-        if let Some(reason) = self.sink.failure() {
-            return Err(SnapshotError::Format(reason));
-        }
         if let Some(trailer) = self.trailer.take() {
             self.write(&trailer.end())?;
         } else {
@@ -261,24 +249,22 @@ impl SnapshotWriter<'_> {
             let started = Instant::now();
             let more = walk.step(CutBudget { keys, bytes: STEP_BYTES });
             self.sink.settle_freed(&self.shared.memory);
+            self.shared.snapshots.stall.note_progress();
             keys = match started.elapsed() {
                 took if took > STEP => keys / 2,
                 took if took < STEP / 2 => keys * 2,
                 _ => keys,
             }
             .clamp(*STEP_KEYS_RANGE.start(), *STEP_KEYS_RANGE.end());
-            let (staged, ready) = self.sink.len();
-            self.shared.snapshots.note_progress(walk.saved(), staged);
+            self.shared.snapshots.note_progress(walk.saved(), self.sink.memory());
             if told.elapsed() >= TELL_EVERY {
                 told = Instant::now();
                 tracing::info!("Snapshot: {} of {} keys are saved", walk.saved(), walk.keys());
             }
-            let written = if ready >= WRITE_BYTES || !more { self.drain() } else { Ok(()) };
+            // A cut that was cancelled ends as a whole one does, so the sink is asked afterwards.
+            let written = self.drain(!more).and_then(|()| self.sink.check());
             if !more {
-                return written;
-            }
-            if self.sink.is_full() {
-                return Err(SnapshotError::Format(self.sink.failure().unwrap_or_default()));
+                return written.and_then(|()| check_count(&walk));
             }
             if self.shared.snapshots.is_cancelled() || written.is_err() {
                 if *self.shared.stop.borrow() {
@@ -287,8 +273,8 @@ impl SnapshotWriter<'_> {
                 }
                 return written.and(Err(SnapshotError::Cancelled));
             }
-            // At the end of the server nobody else has anything to do.
-            if !self.shared.snapshots.is_ending() {
+            // At the end of the server, and while writes wait for this snapshot, nobody else has anything to do.
+            if !self.shared.snapshots.is_ending() && !self.shared.memory.is_snapshot_awaited() {
                 std::thread::sleep(REST);
             }
         }
@@ -314,19 +300,14 @@ impl SnapshotWriter<'_> {
         }
     }
 
-    /// Writes all that is gathered.
-    fn drain(&mut self) -> Result<(), SnapshotError> {
-        let mut bytes = std::mem::take(&mut self.spare);
-        self.sink.swap(&mut bytes);
-        let written = self.write(&bytes);
-        bytes.clear();
-        if bytes.capacity() <= KEPT_BYTES {
-            self.spare = bytes;
-        } else {
-            drop(bytes);
-            self.shared.memory.report_if_limited();
+    /// Writes the chunks that are full, or all of them. Those that commands fill meanwhile wait for the next time.
+    fn drain(&mut self, all: bool) -> Result<(), SnapshotError> {
+        let sink = self.sink;
+        for _ in 0..sink.ready_chunks(all) {
+            sink.take_chunk(|chunk| self.write(chunk)).unwrap_or(Ok(()))?;
+            sink.settle_freed(&self.shared.memory);
         }
-        written
+        Ok(())
     }
 
     /// Hands bytes to every target; those that fail are told and dropped. An error when none is left.
@@ -341,6 +322,7 @@ impl SnapshotWriter<'_> {
                 Err(error) => self.targets.swap_remove(at).end(Err(error.into())),
             }
         }
+        self.shared.snapshots.stall.note_progress();
         if self.targets.is_empty() { Err(SnapshotError::Cancelled) } else { Ok(()) }
     }
 

@@ -160,8 +160,10 @@ impl Saves {
         shared.refusal.set_snapshot(failure.failed && failure.stops_writes);
     }
 
-    /// Starts a background save if a `save` rule is due, a save was scheduled, or the last one has failed.
+    /// Starts a background save if a `save` rule is due, a save was scheduled, or the last one has failed. Gives up a snapshot of any
+    /// purpose that has stalled while writes wait for it.
     pub fn look(&self, shared: &Arc<Storage>, values: &Values) {
+        shared.snapshots.look_for_stall(shared);
         // What is half loaded must not take the place of the file it comes from.
         let unready = !shared.lineage.is_whole(shared) || shared.snapshots.is_ending();
         if unready || shared.snapshots.running().is_some() {

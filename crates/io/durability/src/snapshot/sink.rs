@@ -1,17 +1,16 @@
-//! Buffer of serialized keys, until the snapshot's thread takes them.
+//! Encodes the keys that a cut saves, keeps the bytes until the snapshot's thread takes them, and books the memory of the snapshot.
 
-use super::Format;
+use super::staging::Staging;
+use super::{Format, SnapshotError};
 use redoubt_engine::data::memory::{Buffers, Memory};
 use redoubt_locks::Mutex;
 use redoubt_persistence::{Error, PartPlace, aof, rdb};
-use redoubt_store::{AccessClock, CutKey, CutSink};
+use redoubt_store::{AccessClock, CutKey, CutSink, ValueCursor};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// Elements from which on a value is saved in parts; a string from 256 KB on.
-const PARTS_FROM: usize = 2048;
 /// Most bytes of a key or a part after which its encoder is used again.
-const KEPT_ENCODER_BYTES: usize = 128 * 1024;
+const KEPT_ENCODER_BYTES: usize = 512 * 1024;
 
 /// Selects the eviction metadata that a snapshot writes with each key (none, idle time or frequency), with the clock to
 /// compute it.
@@ -25,26 +24,11 @@ pub(super) enum AccessMetadata {
     Frequency(AccessClock),
 }
 
-/// Encoded keys of a snapshot that wait to be written.
+/// The progress of the large key that a snapshot is saving in parts, and a buffer for its next part.
 #[derive(Default)]
-struct StagingBuffer {
-    /// Database of the last key.
-    db: Option<usize>,
-    bytes: Vec<u8>,
-    /// Memory of what is being written, bytes.
-    taken: usize,
-    /// Memory of the parts of a big key, bytes.
-    parts: usize,
-}
-
-/// The encoded bytes and the cursor of the big key that a snapshot is saving in parts. The parts must follow each
-/// other, so other saved keys wait meanwhile.
-#[derive(Default)]
-struct ChunkedKey {
-    open: bool,
-    bytes: Vec<u8>,
-    /// Position at which the next part of the key begins.
-    cursor: PartPlace,
+struct OpenKey {
+    place: PartPlace,
+    part: Vec<u8>,
 }
 
 /// Encodes the keys of a snapshot as RDB or as commands. Encoders are reused because they own tables for compression.
@@ -59,97 +43,122 @@ pub(super) struct Sink {
     facts: AccessMetadata,
     /// As many as threads save at the same time.
     encoders: Mutex<Vec<KeyEncoder>>,
-    /// Locked before the stage where both are.
-    parts: Mutex<ChunkedKey>,
-    stage: Mutex<StagingBuffer>,
+    /// Locked before `staging` where both are.
+    open: Mutex<OpenKey>,
+    /// `None` once the snapshot has failed or is given up.
+    staging: Mutex<Option<Staging>>,
+    /// The reason why the snapshot has failed.
     failure: Mutex<Option<String>>,
-    /// Bytes that may wait.
-    limit: usize,
-    /// More than that did: nobody takes them, and the snapshot is given up.
-    full: AtomicBool,
-    /// Counters to which the sink reports its memory use.
+    /// The counters in which the sink books the memory of the snapshot.
     buffers: Arc<Buffers>,
-    /// Bytes of kept values that were freed since `settle_freed`.
+    /// Bytes that are booked there, and those of them that were freed since `settle_freed`.
+    booked: AtomicUsize,
     freed: AtomicUsize,
 }
 
 impl Sink {
-    pub(super) fn new(format: Format, facts: AccessMetadata, limit: usize, buffers: Arc<Buffers>) -> Sink {
+    pub(super) fn new(format: Format, facts: AccessMetadata, buffers: Arc<Buffers>) -> Sink {
         Sink {
-            buffers,
-            freed: AtomicUsize::new(0),
-            limit,
-            full: AtomicBool::new(false),
             format,
             facts,
             encoders: Mutex::default(),
-            parts: Mutex::default(),
-            stage: Mutex::default(),
+            open: Mutex::default(),
+            staging: Mutex::new(Some(Staging::default())),
             failure: Mutex::default(),
+            buffers,
+            booked: AtomicUsize::new(0),
+            freed: AtomicUsize::new(0),
         }
     }
 
-    /// Returns the number of buffered bytes, and the number of those that may be written now.
-    pub(super) fn len(&self) -> (usize, usize) {
-        let parts = self.parts.lock();
-        let stage = self.stage.lock().bytes.len();
-        (parts.bytes.len() + stage, parts.bytes.len() + if parts.open { 0 } else { stage })
+    /// Returns the bytes that the snapshot keeps.
+    pub(super) fn memory(&self) -> usize {
+        self.booked.load(Relaxed)
     }
 
-    /// Moves the bytes that may be written now into `spare`, which must be empty, and keeps its allocation for further ones.
-    pub(super) fn swap(&self, spare: &mut Vec<u8>) {
-        let mut parts = self.parts.lock();
-        let mut stage = self.stage.lock();
-        if !parts.open && parts.bytes.is_empty() {
-            std::mem::swap(&mut stage.bytes, spare);
-        } else {
-            std::mem::swap(&mut parts.bytes, spare);
-            if !parts.open {
-                spare.append(&mut stage.bytes);
-            }
+    /// Returns the number of chunks that are ready to be written. With `all`, that includes a last one that still has room.
+    pub(super) fn ready_chunks(&self, all: bool) -> usize {
+        self.staging.lock().as_ref().map_or(0, |staging| staging.ready_chunks(all))
+    }
+
+    /// Calls `write` with the next chunk, and frees that.
+    pub(super) fn take_chunk<R>(&self, write: impl FnOnce(&[u8]) -> R) -> Option<R> {
+        let chunk = self.staging.lock().as_mut()?.pop()?;
+        let written = write(&chunk);
+        self.note_freed(chunk.capacity());
+        Some(written)
+    }
+
+    /// Takes what was freed out of the memory in use, and only then out of what `maxmemory` does not count.
+    pub(super) fn settle_freed(&self, memory: &Memory) {
+        let freed = self.freed.swap(0, Relaxed);
+        memory.report_if_limited();
+        self.booked.fetch_sub(freed, Relaxed);
+        self.buffers.snapshot.fetch_sub(freed, Relaxed);
+    }
+
+    /// Ends the snapshot, and frees the bytes that wait.
+    pub(super) fn give_up(&self) {
+        let staging = self.staging.lock().take();
+        self.note_freed(staging.map_or(0, |staging| staging.memory()));
+    }
+
+    fn fail(&self, reason: String) {
+        self.failure.lock().get_or_insert(reason);
+        self.give_up();
+    }
+
+    fn refuse(&self, key: &CutKey<'_>, error: &Error) {
+        self.fail(format!("the key {} does not fit the format: {error}", key.key.escape_ascii()));
+    }
+
+    /// Fails if a key could not be saved, or the snapshot was given up.
+    pub(super) fn check(&self) -> Result<(), SnapshotError> {
+        match self.staging.lock().is_some() {
+            true => Ok(()),
+            false => Err(self.failure.lock().clone().map_or(SnapshotError::Cancelled, SnapshotError::Format)),
         }
-        (stage.taken, stage.parts) = (spare.capacity(), parts.bytes.capacity());
-        self.note_memory(&stage);
+    }
+
+    fn write_select(&self, out: &mut Vec<u8>, db: usize) {
+        match self.format {
+            Format::Commands => aof::write_select(out, db),
+            _ => rdb::write_select(out, db as u64),
+        }
     }
 
     /// Appends the first or the next part of a key. Returns whether there is more.
-    fn append_part(&self, key: &CutKey<'_>, first: bool) -> Result<bool, Error> {
+    fn append_part(&self, key: &CutKey<'_>, cursor: &mut ValueCursor, first: bool) -> Result<bool, Error> {
         let mut encoder = self.encoder()?;
-        let mut parts = self.parts.lock();
-        let ChunkedKey { bytes, cursor, open } = &mut *parts;
+        let OpenKey { place, part } = &mut *self.open.lock();
         if first {
-            // What is saved by now stands before, and what comes from now on stands after, perhaps in another database.
-            let mut stage = self.stage.lock();
-            bytes.append(&mut stage.bytes);
-            stage.db = None;
-            *cursor = PartPlace::default();
-            match encoder {
-                KeyEncoder::Rdb(_) => rdb::write_select(bytes, key.db as u64),
-                KeyEncoder::Commands => aof::write_select(bytes, key.db),
-            }
+            self.write_select(part, key.db);
         }
-        let before = bytes.len();
-        let written = match &mut encoder {
+        let has_more = match &mut encoder {
             KeyEncoder::Rdb(writer) => {
-                let written = writer.key_part(key.key, key.value, self.info(key), cursor);
-                writer.take_into(bytes);
-                written
+                let has_more = writer.key_part_from(key.key, (key.value, cursor), self.info(key), place)?;
+                writer.take_into(part);
+                has_more
             }
             KeyEncoder::Commands => {
-                let more = aof::write_key_part(bytes, key.key, key.value, key.expire_ms, cursor);
-                if key.is_blessed && !more {
-                    aof::write_blessing(bytes, key.key);
+                let has_more =
+                    aof::write_key_part_from(part, key.key, (key.value, cursor), key.expire_ms, place);
+                if key.is_blessed && !has_more {
+                    aof::write_blessing(part, key.key);
                 }
-                Ok(more)
+                has_more
             }
         };
-        *open = matches!(written, Ok(true));
-        self.keep_encoder(encoder, bytes.len() - before);
-        self.bound(bytes);
-        let mut stage = self.stage.lock();
-        stage.parts = bytes.capacity();
-        self.note_memory(&stage);
-        written
+        if let Some(staging) = &mut *self.staging.lock() {
+            self.note_kept(staging.append_part(part, !has_more));
+        }
+        self.keep_encoder(encoder, part.len());
+        part.clear();
+        part.shrink_to(KEPT_ENCODER_BYTES);
+        if !has_more {
+            *place = PartPlace::default();
+        }
+        Ok(has_more)
     }
 
     /// Keeps an encoder for the next key, unless its buffers have grown with these bytes. They are in no account.
@@ -157,42 +166,6 @@ impl Sink {
         if bytes <= KEPT_ENCODER_BYTES {
             self.encoders.lock().push(encoder);
         }
-    }
-
-    /// Notes the memory of what waits.
-    fn note_memory(&self, stage: &StagingBuffer) {
-        Buffers::note(&self.buffers.snapshot, stage.bytes.capacity() + stage.taken + stage.parts);
-    }
-
-    /// Takes what the snapshot's thread has freed out of the memory in use, and only then out of what `maxmemory` does not count.
-    pub(super) fn settle_freed(&self, memory: &Memory) {
-        memory.report_if_limited();
-        self.buffers.copies.fetch_sub(self.freed.swap(0, Relaxed), Relaxed);
-    }
-
-    /// True if the buffer exceeded its limit, which aborts the snapshot.
-    pub(super) fn is_full(&self) -> bool {
-        self.full.load(Relaxed)
-    }
-
-    /// Frees `bytes` and marks the snapshot as failed if they exceed the limit.
-    fn bound(&self, bytes: &mut Vec<u8>) {
-        if bytes.len() > self.limit {
-            let text = format!("{} bytes wait to be written, and nobody takes them", bytes.len());
-            self.failure.lock().get_or_insert(text);
-            self.full.store(true, Relaxed);
-            *bytes = Vec::new();
-        }
-    }
-
-    fn fail(&self, key: &CutKey<'_>, error: &Error) {
-        let text = format!("the key {} does not fit the format: {error}", key.key.escape_ascii());
-        self.failure.lock().get_or_insert(text);
-    }
-
-    /// Returns the error of a key that could not be saved, if any.
-    pub(super) fn failure(&self) -> Option<String> {
-        self.failure.lock().clone()
     }
 
     fn encoder(&self) -> Result<KeyEncoder, Error> {
@@ -217,113 +190,68 @@ impl Sink {
         info
     }
 
-    /// Appends a key. The bytes of the value are made before the stage is locked.
-    fn append(&self, encoder: &mut KeyEncoder, key: &CutKey<'_>) -> Result<usize, Error> {
-        match encoder {
-            KeyEncoder::Rdb(writer) => {
-                let written = writer.key(key.key, key.value, self.info(key));
-                if let Err(error) = written {
-                    writer.discard();
-                    return Err(error);
-                }
-                let mut stage = self.stage.lock();
-                let before = stage.bytes.len();
-                if stage.db.replace(key.db) != Some(key.db) {
-                    rdb::write_select(&mut stage.bytes, key.db as u64);
-                }
-                writer.take_into(&mut stage.bytes);
-                let added = stage.bytes.len() - before;
-                self.bound(&mut stage.bytes);
-                self.note_memory(&stage);
-                Ok(added)
-            }
+    /// Appends a key, and returns its bytes. They are made before `staging` is locked.
+    fn append(&self, key: &CutKey<'_>) -> Result<usize, Error> {
+        let (mut encoder, mut commands) = (self.encoder()?, Vec::new());
+        match &mut encoder {
+            KeyEncoder::Rdb(writer) => writer.key(key.key, key.value, self.info(key))?,
             KeyEncoder::Commands => {
-                let mut bytes = Vec::new();
-                aof::write_key(&mut bytes, key.key, key.value, key.expire_ms);
+                aof::write_key(&mut commands, key.key, key.value, key.expire_ms);
                 if key.is_blessed {
-                    aof::write_blessing(&mut bytes, key.key);
+                    aof::write_blessing(&mut commands, key.key);
                 }
-                let mut stage = self.stage.lock();
-                if stage.db.replace(key.db) != Some(key.db) {
-                    aof::write_select(&mut stage.bytes, key.db);
-                }
-                stage.bytes.extend_from_slice(&bytes);
-                self.bound(&mut stage.bytes);
-                self.note_memory(&stage);
-                Ok(bytes.len())
             }
         }
+        let mut locked = self.staging.lock();
+        let Some(staging) = &mut *locked else { return Ok(0) };
+        let selects = staging.db.replace(key.db) != Some(key.db);
+        let (bytes, grown) = staging.append_key(|chunk| {
+            if selects {
+                self.write_select(chunk, key.db);
+            }
+            match &mut encoder {
+                KeyEncoder::Rdb(writer) => writer.take_into(chunk),
+                KeyEncoder::Commands => chunk.append(&mut commands),
+            }
+        });
+        self.note_kept(grown);
+        drop(locked);
+        self.keep_encoder(encoder, bytes);
+        Ok(bytes)
     }
 }
 
 impl CutSink for Sink {
     fn save(&self, key: &CutKey<'_>) -> usize {
-        if self.is_full() {
-            return 0;
-        }
-        let saved = || {
-            let mut encoder = self.encoder()?;
-            let appended = self.append(&mut encoder, key);
-            self.keep_encoder(encoder, *appended.as_ref().unwrap_or(&0));
-            appended
-        };
-        match saved() {
-            Ok(bytes) => bytes,
-            Err(error) => {
-                self.fail(key, &error);
-                0
-            }
-        }
+        self.append(key).inspect_err(|error| self.refuse(key, error)).unwrap_or(0)
+    }
+
+    fn reads_cursors(&self) -> bool {
+        true
+    }
+
+    fn save_from(&self, key: &CutKey<'_>, cursor: &mut ValueCursor, first: bool) -> bool {
+        self.append_part(key, cursor, first).inspect_err(|error| self.refuse(key, error)).unwrap_or(false)
+    }
+
+    fn note_lost(&self, key: &[u8]) {
+        self.fail(format!("the value of the key {} was replaced in place", key.escape_ascii()));
     }
 
     fn note_kept(&self, bytes: usize) {
-        self.buffers.copies.fetch_add(bytes, Relaxed);
+        if bytes > 0 {
+            self.booked.fetch_add(bytes, Relaxed);
+            self.buffers.snapshot.fetch_add(bytes, Relaxed);
+        }
     }
 
     fn note_freed(&self, bytes: usize) {
         self.freed.fetch_add(bytes, Relaxed);
     }
-
-    fn parts_from(&self) -> usize {
-        PARTS_FROM
-    }
-
-    fn save_part(&self, key: &CutKey<'_>, first: bool) -> bool {
-        if self.is_full() {
-            return false;
-        }
-        self.append_part(key, first).unwrap_or_else(|error| {
-            self.fail(key, &error);
-            false
-        })
-    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use redoubt_store::{Keyspace, Txn};
-    use std::sync::Arc;
-
-    /// Writers go on while nobody takes what they had to save.
-    #[test]
-    fn what_waits_is_bounded() {
-        const LIMIT: usize = 10_000;
-        let keyspace = Keyspace::new(1, 1, 7);
-        let mut txn = Txn::new(&keyspace, 0, fastrand::Rng::new());
-        txn.acquire(keyspace.all_partitions());
-        for number in 0..1000 {
-            let name = format!("k{number}").into_bytes();
-            let key = txn.key(&name);
-            txn.insert(&key, redoubt_store::Value::Raw(vec![b'v'; 100]), None);
-        }
-        let sink = Arc::new(Sink::new(Format::Commands, AccessMetadata::None, LIMIT, Arc::default()));
-        let mut walk = txn.begin_cut(Arc::clone(&sink) as Arc<dyn CutSink>).unwrap();
-        txn.release();
-        while walk.step(redoubt_store::CutBudget { keys: 10, bytes: usize::MAX }) {
-            assert!(sink.len().0 <= LIMIT + 200, "{:?}", sink.len());
-        }
-        assert!(sink.is_full() && sink.failure().unwrap().contains("nobody takes them"));
-        assert_eq!(sink.len().0, 0);
+impl Drop for Sink {
+    fn drop(&mut self) {
+        self.buffers.snapshot.fetch_sub(self.memory(), Relaxed);
     }
 }

@@ -16,7 +16,7 @@ const NAME_BYTES_MAX: usize = 256 << 10;
 
 /// The place within a large value.
 #[derive(Default)]
-struct ValueCursor {
+struct ComparedValue {
     /// An index, the cursor of a scan, or the id of a stream's entry.
     at: (u64, u64),
     /// 0 for the entries of a stream, and then one more than the position of a group.
@@ -34,7 +34,7 @@ pub struct SampleWalk {
     cursor: u64,
     /// Keys that the scan has found. `within` belongs to the last one.
     found: Vec<(usize, Vec<u8>)>,
-    within: Option<ValueCursor>,
+    within: Option<ComparedValue>,
     keys: u64,
     skipped: u64,
 }
@@ -114,7 +114,7 @@ impl SampleWalk {
         }
         let count = (SAMPLE_WORK / (work / units)).max(1);
         let mut cursor =
-            within.unwrap_or(ValueCursor { parts_left: 4 * units / count + 4, ..ValueCursor::default() });
+            within.unwrap_or(ComparedValue { parts_left: 4 * units / count + 4, ..ComparedValue::default() });
         let (part, has_more) = cursor.advance(value, count);
         cursor.parts_left -= 1;
         self.within = Some(cursor).filter(|cursor| has_more && cursor.parts_left > 0);
@@ -122,7 +122,7 @@ impl SampleWalk {
     }
 }
 
-impl ValueCursor {
+impl ComparedValue {
     /// Returns the next `count` elements, and true if more follow.
     fn advance(&mut self, value: ValueRef<'_>, count: usize) -> (ValuePart, bool) {
         let from = self.at;

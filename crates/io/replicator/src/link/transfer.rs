@@ -16,6 +16,9 @@ use std::time::{Duration, Instant};
 /// Time between two keepalives. A primary stops holding writes back for a replica that shows no progress for a second.
 const KEEPALIVE_PERIOD: Duration = Duration::from_millis(200);
 
+/// Size up to which the check of a snapshot builds a value whole, however little memory is free.
+const CHECKED_BYTES_MIN: u64 = 512 << 10;
+
 /// The place where a snapshot waits until it is complete.
 pub(crate) enum Spool {
     Disk(ReceivedSnapshot),
@@ -51,7 +54,7 @@ impl Spool {
         }
     }
 
-    /// Receives the whole snapshot, and decodes it to prove that it can be loaded. `on_key` gets each key.
+    /// Receives the whole snapshot, and decodes it to prove that it can be loaded. `on_key` gets each key, but not all of a large value.
     pub(crate) fn fill(
         &mut self,
         shared: &Replicated,
@@ -100,7 +103,10 @@ fn check(
 ) -> Result<(), SessionError> {
     let (meter, mut total, mut done) = (&shared.replication.replica.catch_up, 0u64, 0);
     meter.begin(CatchUpPhase::Copying, 0..0);
-    for record in records(shared, source)? {
+    let mut reader = records(shared, source)?;
+    // The old data are still in memory. Building a value can take a multiple of its size.
+    reader.check_in_parts((shared.memory.room().unwrap_or(0) / 8).max(CHECKED_BYTES_MIN));
+    for record in reader {
         match record? {
             Record::Key(record) => {
                 database_of(shared, &record)?;

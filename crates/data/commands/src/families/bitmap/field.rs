@@ -29,11 +29,13 @@ enum BitfieldAction {
 /// BITFIELD key [GET type offset | [OVERFLOW WRAP|SAT|FAIL] SET type offset value | INCRBY ...] ...
 pub fn bitfield(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let operations = parse(ctx, args)?;
-    let end =
-        operations.iter().filter(|op| !matches!(op.action, BitfieldAction::Get)).map(BitfieldOp::end).max();
-    let Some(end) = end else { return read(ctx, args, &operations, reply) };
+    let writes = operations.iter().filter(|op| !matches!(op.action, BitfieldAction::Get));
+    let changed = writes.map(|op| op.offset / 8..op.end().div_ceil(8));
+    let Some(len) = changed.clone().map(|bytes| bytes.end).max() else {
+        return read(ctx, args, &operations, reply);
+    };
     let key = ctx.key(args.get(1));
-    let (changes, grown) = change(ctx, &key, end.div_ceil(8), |bytes, grown| {
+    let (changes, grown) = change(ctx, &key, (len, changed), |bytes, grown| {
         reply.array(operations.len());
         let mut changes = 0;
         for operation in &operations {

@@ -26,11 +26,11 @@ fn offset(ctx: &Context<'_>, text: &[u8], unit: i64) -> Result<usize, CommandErr
 }
 
 /// Changes the string at a key, made if missing and grown with zeros to at least `len` bytes; `change` is told
-/// whether either happened.
+/// whether either happened. It changes only the bytes in the ranges of `changed`.
 fn change<T>(
     ctx: &mut Context<'_>,
     key: &Key<'_>,
-    len: usize,
+    (len, changed): (usize, impl IntoIterator<Item = std::ops::Range<usize>>),
     change: impl FnOnce(&mut [u8], bool) -> T,
 ) -> Result<T, CommandError> {
     let missing = ctx.string_mut(key)?.is_none();
@@ -38,7 +38,7 @@ fn change<T>(
         ctx.txn.insert(key, Value::Raw(vec![0; len]), None);
     }
     let mut string = ctx.string_mut(key)?.expect("found or made above");
-    let bytes = string.make_raw_for(len);
+    let bytes = string.make_raw_within(len, changed);
     let short = bytes.len() < len;
     if short {
         bytes.resize(len, 0);
@@ -55,7 +55,8 @@ pub fn setbit(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         _ => return Err(CommandError::BadBit),
     };
     let key = ctx.key(args.get(1));
-    let (before, grown) = change(ctx, &key, offset / 8 + 1, |bytes, grown| {
+    let byte = offset / 8;
+    let (before, grown) = change(ctx, &key, (byte + 1, Some(byte..byte + 1)), |bytes, grown| {
         let before = bitmap::get_bit(bytes, offset);
         bitmap::set_bit(bytes, offset, on);
         (before, grown)

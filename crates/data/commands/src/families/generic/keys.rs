@@ -6,7 +6,7 @@ use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
-use redoubt_store::{Access, Class, Key, Value};
+use redoubt_store::{Access, Class, Key};
 
 const SAME_OBJECT: CommandError = CommandError::text("ERR source and destination objects are the same");
 
@@ -102,25 +102,18 @@ pub fn renamenx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
 
 fn move_value(ctx: &mut Context<'_>, from: &Key<'_>, to: &Key<'_>) {
     let access = ctx.txn.access_of(from).expect("the caller saw the key");
-    let (value, expire_ms) = ctx.txn.take(from).expect("the caller saw the key");
     // The key that had the name is gone, the one that comes is new: so the events tell it.
     let before = ctx.txn.type_told(to);
     ctx.txn.unlink_key(to);
-    insert_accessed(ctx, to, value, expire_ms, access);
+    move_accessed(ctx, from, (ctx.txn.db(), to), access);
     ctx.txn.changed(from, Class::Generic, "rename_from");
     ctx.txn.changed_too(to, Class::Generic, "rename_to");
     ctx.txn.overwritten(to, before);
 }
 
-/// Inserts a value, with the idle time, access frequency and eviction protection that it had under another key.
-fn insert_accessed(
-    ctx: &mut Context<'_>,
-    key: &Key<'_>,
-    value: Value,
-    expire_ms: Option<i64>,
-    access: Access,
-) {
-    ctx.txn.insert(key, value, expire_ms);
+/// Moves a value to a free key with its idle time, access frequency and eviction protection. Selects the database of that key.
+fn move_accessed(ctx: &mut Context<'_>, from: &Key<'_>, (db, key): (usize, &Key<'_>), access: Access) {
+    assert!(ctx.txn.move_value(from, db, key), "the caller saw the key");
     ctx.txn.set_access(key, Some(u64::from(access.idle_seconds)), u8::try_from(access.frequency).ok());
     ctx.txn.bless(key, access.is_blessed);
 }
@@ -191,9 +184,7 @@ pub fn move_key(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
         return Ok(());
     }
     let access = ctx.txn.access_of(&key).expect("found above");
-    let (value, expire_ms) = ctx.txn.take(&key).expect("found above");
-    ctx.txn.set_db(target);
-    insert_accessed(ctx, &key, value, expire_ms, access);
+    move_accessed(ctx, &key, (target, &key), access);
     ctx.txn.set_db(source_db);
     ctx.txn.changed(&key, Class::Generic, "move_from");
     ctx.txn.set_db(target);

@@ -36,7 +36,7 @@ pub fn append(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         Some(kept) => {
             check_length(ctx, kept, added.len())?;
             let mut string = ctx.string_mut(&key)?.expect("found above");
-            string.make_raw_for(kept + added.len()).extend_from_slice(added);
+            string.make_raw_within(kept + added.len(), []).extend_from_slice(added);
             kept + added.len()
         }
     };
@@ -85,7 +85,7 @@ pub fn setrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
     }
     let mut string = ctx.string_mut(&key)?.expect("found or made above");
     let end = offset + patch.len();
-    let bytes = string.make_raw_for(end);
+    let bytes = string.make_raw_within(end, Some(offset..end));
     if bytes.len() < end {
         bytes.resize(end, 0);
     }

@@ -101,5 +101,5 @@ fn run_pass(core: &Core, mut effort: u64) -> Option<u64> {
     }
     let mut figures = core.defrag.0.lock();
     (figures.effort, figures.since, figures.total) = (0, None, figures.total + began.elapsed());
-    (is_over && !pass.has_skipped()).then_some(moved)
+    is_over.then_some(moved)
 }

@@ -59,6 +59,9 @@ impl DataType for Array {
             _ => Some(input.length()?),
         };
         for _ in 0..count {
+            if input.begins_part() {
+                array = Array::new();
+            }
             let offset = input.position();
             let index = input.length()?;
             let value = match input.length()? {

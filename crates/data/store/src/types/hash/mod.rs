@@ -5,9 +5,13 @@
 //!
 //! A field that is due stays until somebody takes it out; reads are told the time and pass it over.
 
+mod cursor;
 mod pair;
 mod timed;
 
+pub(crate) use cursor::HashCursor;
+
+use super::cursor_slot::CursorSlot;
 use crate::encoding::EncodingLimits;
 use crate::member_table::MemberTable;
 use crate::packed::{ForwardPacked, PackedValue};
@@ -19,6 +23,7 @@ use timed::{ExpiryAction, KeepTtl, NEVER, TimedHash, TimedHashRepr, TimedTable, 
 #[derive(Clone, Debug)]
 pub struct Hash {
     repr: HashRepr,
+    pub(crate) cursor: CursorSlot<HashCursor>,
 }
 
 /// The contents of a `Hash` in one of its encodings: a listpack, a hash table, or a form with field expiries.
@@ -32,12 +37,23 @@ enum HashRepr {
     Timed(Box<TimedHash>),
 }
 
+impl HashRepr {
+    /// Returns the pair of a field, unless the hash is packed.
+    fn pair(&self, field: &[u8]) -> Option<&FieldPair> {
+        match self {
+            HashRepr::Table(table) => table.get(field),
+            HashRepr::Timed(timed) => timed.pair(field),
+            HashRepr::Packed(_) => None,
+        }
+    }
+}
+
 /// A borrowed hash field with its value and its expiry time, if any, in Unix ms.
 pub type TimedField<'a> = (PackedValue<'a>, PackedValue<'a>, Option<i64>);
 
 impl Default for Hash {
     fn default() -> Hash {
-        Hash { repr: HashRepr::Packed(ForwardPacked::new()) }
+        Hash::from_packed(ForwardPacked::new())
     }
 }
 
@@ -50,7 +66,7 @@ impl Hash {
     /// A hash of these pairs: field, value, field, value... No field may be there twice, and the caller has looked at the
     /// limits.
     pub fn from_packed(pairs: ForwardPacked) -> Hash {
-        Hash { repr: HashRepr::Packed(pairs) }
+        Hash { repr: HashRepr::Packed(pairs), cursor: CursorSlot::default() }
     }
 
     /// Number of fields, including expired ones that are not removed yet.
@@ -151,11 +167,7 @@ impl Hash {
 
     /// Returns the value of `field` without a copy, if it is long and has an allocation of its own.
     pub(crate) fn share(&self, field: &[u8]) -> Option<bytes::Bytes> {
-        match &self.repr {
-            HashRepr::Table(table) => table.get(field)?.share(),
-            HashRepr::Timed(timed) => timed.pair(field)?.share(),
-            HashRepr::Packed(_) => None,
-        }
+        self.repr.pair(field)?.share()
     }
 
     /// True if `field` exists and has not expired by `now_ms`.
@@ -192,8 +204,17 @@ impl Hash {
         self.set(field, value, KeepTtl::Yes, limits)
     }
 
+    /// Tells the cursor of a snapshot, if there is one, that this field is about to change.
+    #[inline]
+    fn before_change(&mut self, field: &[u8]) {
+        if let Some(cursor) = self.cursor.get() {
+            cursor.before_change(&self.repr, field);
+        }
+    }
+
     #[inline]
     fn set(&mut self, field: &[u8], value: &[u8], keep: KeepTtl, limits: &EncodingLimits) -> bool {
+        self.before_change(field);
         let longest = field.len().max(value.len());
         if longest > limits.hash_listpack_value && matches!(self.repr, HashRepr::Packed(_)) {
             self.convert(1);
@@ -232,6 +253,7 @@ impl Hash {
 
     /// Removes `field`. Returns whether it was there.
     pub fn remove(&mut self, field: &[u8]) -> bool {
+        self.before_change(field);
         match &mut self.repr {
             HashRepr::Packed(pairs) => {
                 let at = pairs.find(field, 1);
@@ -367,6 +389,7 @@ impl Hash {
 
     /// Gives a field an expiry or takes it off. False if the field is not there.
     pub fn set_expiry(&mut self, field: &[u8], at: Option<i64>) -> bool {
+        self.before_change(field);
         if at.is_some() {
             self.make_timed();
         }
@@ -388,6 +411,7 @@ impl Hash {
         remove: bool,
         allows: impl FnOnce(Option<i64>) -> bool,
     ) -> Option<bool> {
+        self.before_change(field);
         self.make_timed();
         let HashRepr::Timed(timed) = &mut self.repr else { return None };
         let fate = timed.change(field, |before| match allows((before != NEVER).then_some(before)) {
@@ -425,7 +449,11 @@ impl Hash {
     /// Removes the field with the earliest expiry time and returns its name, if it has expired by `now_ms`.
     pub fn pop_due(&mut self, now_ms: i64) -> Option<Vec<u8>> {
         match &mut self.repr {
-            HashRepr::Timed(timed) => timed.pop_due(now_ms),
+            HashRepr::Timed(timed) => timed.pop_due(now_ms, |pair| {
+                if let Some(cursor) = self.cursor.get() {
+                    cursor.take_removed(pair);
+                }
+            }),
             _ => None,
         }
     }

@@ -78,6 +78,11 @@ impl FieldPair {
         Some(bytes::Bytes::from_owner(self.0.share()?).slice(self.bounds().1..))
     }
 
+    /// Returns a pair that keeps this state. A long one shares its memory until this one changes.
+    pub(super) fn share_or_copy(&self) -> FieldPair {
+        FieldPair(self.0.share().unwrap_or_else(|| self.0.clone()))
+    }
+
     /// Changes the value; the ticket stays.
     pub(super) fn set_value(&mut self, value: &[u8]) {
         let (_, end) = self.bounds();

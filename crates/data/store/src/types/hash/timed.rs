@@ -269,11 +269,10 @@ impl TimedTable {
         removed.is_some()
     }
 
-    fn pop_due(&mut self, now_ms: i64) -> Option<Vec<u8>> {
+    fn pop_due(&mut self, now_ms: i64) -> Option<FieldPair> {
         let entry = self.due.first_entry().filter(|entry| entry.key().at <= now_ms)?;
         let (ticket, hash) = entry.remove_entry();
-        let pair = self.pairs.remove_where(hash, |pair| pair.ticket() == Some(ticket));
-        pair.map(|pair| pair.key().to_vec())
+        self.pairs.remove_where(hash, |pair| pair.ticket() == Some(ticket))
     }
 
     fn mem_usage(&self) -> usize {
@@ -407,15 +406,20 @@ impl TimedHash {
         }
     }
 
-    /// Takes out a field that is due by `now_ms`, the soonest first.
-    pub(super) fn pop_due(&mut self, now_ms: i64) -> Option<Vec<u8>> {
+    /// Takes out a field that is due by `now_ms`, the soonest first, and returns its name. `dispose` gets the pair of a table.
+    pub(super) fn pop_due(&mut self, now_ms: i64, dispose: impl FnOnce(FieldPair)) -> Option<Vec<u8>> {
         match &mut self.fields {
             TimedHashRepr::Packed(triples) => {
                 let field = triples.first().filter(|(_, _, at)| *at <= now_ms)?.0.to_vec();
                 triples.0.remove_at(triples.0.first(), 3);
                 Some(field)
             }
-            TimedHashRepr::Table(table) => table.pop_due(now_ms),
+            TimedHashRepr::Table(table) => {
+                let pair = table.pop_due(now_ms)?;
+                let field = pair.key().to_vec();
+                dispose(pair);
+                Some(field)
+            }
         }
     }
 

@@ -3,12 +3,15 @@
 //! Every range (by rank, score or member) is a range of ranks; reads, counts and removals work on those.
 
 mod bounds;
+mod cursor;
 mod from_score;
 mod tree;
 
 pub use bounds::{LexBound, LexRange, ScoreRange};
+pub(crate) use cursor::SortedSetCursor;
 pub use from_score::{ByScore, FromScore, MemberRef};
 
+use super::cursor_slot::CursorSlot;
 use super::numbered::NumberedMembers;
 use crate::EncodingLimits;
 use crate::member_table::Member;
@@ -23,6 +26,7 @@ use tree::{MemberNames, ScoreTree, TreeIter, compare};
 #[derive(Clone)]
 pub struct SortedSet {
     repr: SortedSetRepr,
+    pub(crate) cursor: CursorSlot<SortedSetCursor>,
 }
 
 /// The members and scores of a `SortedSet` in one of its encodings: a listpack, or a B+tree with a member table.
@@ -70,7 +74,7 @@ impl MemberNames for NumberedMembers<Scored> {
 
 impl Default for SortedSet {
     fn default() -> SortedSet {
-        SortedSet { repr: SortedSetRepr::Packed(Packed::new()) }
+        SortedSet::from_packed(Packed::new())
     }
 }
 
@@ -119,12 +123,12 @@ impl SortedSet {
             packed.push_back(member.as_bytes(&mut buffer));
             write_score(score, |text| packed.push_back(text));
         }
-        SortedSet { repr: SortedSetRepr::Packed(packed) }
+        SortedSet::from_packed(packed)
     }
 
     /// A sorted set that `as_packed` gave.
     pub(crate) fn from_packed(packed: Packed) -> SortedSet {
-        SortedSet { repr: SortedSetRepr::Packed(packed) }
+        SortedSet { repr: SortedSetRepr::Packed(packed), cursor: CursorSlot::default() }
     }
 
     /// Returns the packed form, if the sorted set has it.
@@ -217,7 +221,13 @@ impl SortedSet {
                 insert_packed(packed, member, score);
                 before
             }
-            SortedSetRepr::Tree(big) => big.insert(member, score),
+            SortedSetRepr::Tree(big) => {
+                let before = big.insert(member, score);
+                if let Some(cursor) = self.cursor.get().filter(|_| before != Some(score)) {
+                    cursor.note_scored(member, before, score);
+                }
+                before
+            }
         }
     }
 
@@ -241,7 +251,7 @@ impl SortedSet {
             }
             SortedSetRepr::Tree(big) => {
                 let id = big.members.find(member)?;
-                Some(big.remove(id).score)
+                Some(big.remove(id, &mut self.cursor))
             }
         }
     }
@@ -330,7 +340,7 @@ impl SortedSet {
             SortedSetRepr::Tree(big) => {
                 for _ in 0..count {
                     let (_, id) = big.tree.walk(ranks.start, false).next().expect("a rank below the length");
-                    big.remove(id);
+                    big.remove(id, &mut self.cursor);
                 }
             }
         }
@@ -354,8 +364,8 @@ impl SortedSet {
             if let Some((_, third)) = walk.next() {
                 prefetch::<NOW>(std::ptr::from_ref(big.members.get(third)).cast());
             }
-            let removed = big.remove(id);
-            return Some((removed.name.to_vec(), removed.score));
+            let name = big.members.name(id).to_vec();
+            return Some((name, big.remove(id, &mut self.cursor)));
         }
         let (member, score) = self.range(rank..rank + 1, false).next()?;
         let member = member.to_vec();
@@ -444,12 +454,17 @@ impl LargeSortedSet {
         Some(before)
     }
 
-    fn remove(&mut self, id: u32) -> Scored {
+    /// Removes a member, hands it to the cursor of a snapshot if there is one, and returns its score.
+    fn remove(&mut self, id: u32, cursor: &mut CursorSlot<SortedSetCursor>) -> f64 {
         self.tree.remove(&self.members, self.members.get(id).score, id);
         let removed = self.members.vacate(id);
         let tree = &mut self.tree;
         self.members.condense(|members, old, new| tree.rename(members, members.get(old).score, old, new));
-        removed
+        let score = removed.score;
+        if let Some(cursor) = cursor.get() {
+            cursor.take_removed(removed);
+        }
+        score
     }
 }
 

@@ -5,6 +5,7 @@
 //! trimming, which removes whole blocks, removes as much as there.
 
 mod block;
+mod cursor;
 mod group;
 mod id;
 mod id_map;
@@ -15,12 +16,16 @@ mod tests;
 mod trim;
 
 pub use block::Fields;
+pub(crate) use cursor::StreamCursor;
+#[doc(hidden)]
+pub use cursor::StreamItem;
 pub use group::{Consumer, ConsumerId, Group, Pending};
 pub use id::StreamId;
 pub use producers::Producers;
 pub use range::{Entry, Range, RevRange};
 pub use trim::{Gone, References, Trim, TrimTo};
 
+use super::cursor_slot::CursorSlot;
 use crate::encoding::EncodingLimits;
 use block::StreamBlock;
 use redoubt_datatype::alloc_size::alloc_size;
@@ -43,6 +48,7 @@ pub const ACTIVE_RECORD: &[u8] = b"redoubt-active:";
 #[derive(Clone, Debug, Default)]
 pub struct Stream {
     inner: Box<StreamInner>,
+    pub(crate) cursor: CursorSlot<StreamCursor>,
 }
 
 /// The boxed contents of a `Stream`: its blocks of entries, id counters, consumer groups and idempotent producers.
@@ -141,11 +147,16 @@ impl Stream {
 
     /// Bytes on the heap; a long stream's are estimated from its oldest blocks.
     pub fn mem_usage(&self) -> usize {
+        self.mem_estimate(SAMPLED_BLOCKS)
+    }
+
+    /// As `mem_usage`, from at least this many blocks.
+    pub(crate) fn mem_estimate(&self, samples: usize) -> usize {
         // A node of the index holds 11 keys and boxes, and is two thirds full.
         const INDEXED: usize = (size_of::<StreamId>() + size_of::<Box<StreamBlock>>() + 2) * 3 / 2;
         let inner = &*self.inner;
         let of_block = |block: &StreamBlock| alloc_size(size_of::<StreamBlock>()) + block.mem_usage();
-        let sampled = inner.older.len().min(SAMPLED_BLOCKS);
+        let sampled = inner.older.len().min(samples.max(SAMPLED_BLOCKS));
         let sample: usize = inner.older.values().take(sampled).map(|block| INDEXED + of_block(block)).sum();
         let older = (sample as u128 * inner.older.len() as u128 / sampled.max(1) as u128) as usize;
         let tail = inner.tail.as_deref().map_or(0, of_block);
@@ -179,6 +190,11 @@ impl Stream {
             let mut full = inner.tail.take().expect("looked at just now");
             full.seal();
             inner.older.insert(full.base(), full);
+        }
+        match (self.cursor.get(), &inner.tail) {
+            (Some(cursor), Some(tail)) => cursor.before_change(tail),
+            (Some(cursor), None) => cursor.note_inserted(id),
+            (None, _) => {}
         }
         inner.tail.get_or_insert_with(|| Box::new(StreamBlock::new(id, pairs))).push(id, pairs);
         inner.len += 1;
@@ -244,12 +260,17 @@ impl Stream {
         }
     }
 
+    /// As `block_of`, for a change.
     fn block_of_mut(&mut self, id: StreamId) -> Option<&mut StreamBlock> {
         let inner = &mut *self.inner;
-        match &mut inner.tail {
-            Some(tail) if tail.base() <= id => Some(tail),
-            _ => inner.older.range_mut(..=id).next_back().map(|(_, block)| &mut **block),
+        let block = match &mut inner.tail {
+            Some(tail) if tail.base() <= id => tail,
+            _ => inner.older.range_mut(..=id).next_back()?.1,
+        };
+        if let Some(cursor) = self.cursor.get() {
+            cursor.before_change(block);
         }
+        Some(block)
     }
 
     fn block_after(&self, base: StreamId) -> Option<&StreamBlock> {
@@ -265,11 +286,21 @@ impl Stream {
     /// Removes a block from the index. The newest one that is left takes new entries again.
     fn drop_block(&mut self, base: StreamId) {
         let inner = &mut *self.inner;
-        if inner.tail.as_ref().is_some_and(|tail| tail.base() == base) {
-            inner.tail = inner.older.pop_last().map(|(_, block)| block);
+        let removed = if inner.tail.as_ref().is_some_and(|tail| tail.base() == base) {
+            std::mem::replace(&mut inner.tail, inner.older.pop_last().map(|(_, block)| block))
         } else {
-            inner.older.remove(&base);
+            inner.older.remove(&base)
+        };
+        if let Some((cursor, block)) = self.cursor.get().zip(removed) {
+            cursor.take_removed(block);
         }
+    }
+
+    /// Returns the cursor of a snapshot, with those that it has lent to groups.
+    pub(crate) fn take_cursor(&mut self) -> Option<Box<StreamCursor>> {
+        let mut cursor = self.cursor.take()?;
+        cursor.take_back(&mut self.inner);
+        Some(cursor)
     }
 
     // --- groups --------------------------------------------------------------------------------------------------
@@ -295,7 +326,16 @@ impl Stream {
 
     /// The group of this name, for change.
     pub fn group_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
-        self.find_group(name).ok().map(|at| &mut *self.inner.groups[at])
+        self.find_group(name).ok().map(|at| self.group_at_mut(at))
+    }
+
+    /// Returns the group at this position of `groups`, for change.
+    fn group_at_mut(&mut self, at: usize) -> &mut Group {
+        let group = &mut *self.inner.groups[at];
+        if let Some(cursor) = self.cursor.get() {
+            cursor.lend_to(group);
+        }
+        group
     }
 
     /// Adds a group that has delivered everything up to `last_id`. `entries_read` is how many entries that are, where
@@ -315,11 +355,15 @@ impl Stream {
 
     /// Removes a group. True if there was one.
     pub fn remove_group(&mut self, name: &[u8]) -> bool {
-        let position = self.find_group(name);
-        if let Ok(at) = position {
-            self.inner.groups.remove(at);
+        let Ok(at) = self.find_group(name) else { return false };
+        match self.cursor.get() {
+            Some(cursor) => {
+                cursor.take_back(&mut self.inner);
+                cursor.take_removed_group(self.inner.groups.remove(at));
+            }
+            None => drop(self.inner.groups.remove(at)),
         }
-        position.is_ok()
+        true
     }
 
     /// Delivers up to `count` (0 = all) entries above what the group has delivered to `consumer`: moves the group on
@@ -337,6 +381,9 @@ impl Stream {
         // The groups are taken out while the entries are read.
         let mut groups = std::mem::take(&mut self.inner.groups);
         let group = &mut groups[at];
+        if let Some(cursor) = self.cursor.get() {
+            cursor.lend_to(group);
+        }
         let mut delivered = 0;
         let first = self.first_id();
         if let Some(from) = group.last_id().next() {

@@ -17,6 +17,13 @@ impl<'a> Entry<'a> {
         let (id, fields) = block.entry(position);
         Entry { id, fields }
     }
+
+    /// Returns the entries of a block, oldest first.
+    pub(super) fn all_of(block: &'a StreamBlock) -> impl Iterator<Item = Entry<'a>> {
+        let is_entry = |position: &usize| *position < block.end_place();
+        let next = move |position: &usize| Some(block.next_live(*position)).filter(is_entry);
+        std::iter::successors(Some(block.first_place()).filter(is_entry), next).map(|at| Entry::at(block, at))
+    }
 }
 
 /// Iterator over the stream entries between two IDs, oldest first.

@@ -109,6 +109,9 @@ impl Stream {
         let inner = &mut *self.inner;
         let oldest = inner.older.first_entry().map(|entry| entry.into_mut());
         let Some(block) = oldest.or(inner.tail.as_mut()) else { return 0 };
+        if let Some(cursor) = self.cursor.get() {
+            cursor.before_change(block);
+        }
         let deleted = match to {
             TrimTo::MaxLen(max) => block.delete_first(len - max, |_| true),
             TrimTo::MinId(id) => block.delete_first(u64::MAX, |other| other < id),
@@ -156,7 +159,6 @@ impl Stream {
     /// Removes an id from the pending entries of all groups, whether its entry exists or not. Returns the positions in
     /// `groups` of those that had it.
     pub fn forget(&mut self, id: StreamId) -> Vec<usize> {
-        let groups = self.inner.groups.iter_mut().enumerate();
-        groups.filter_map(|(position, group)| group.acknowledge(id).then_some(position)).collect()
+        (0..self.inner.groups.len()).filter(|at| self.group_at_mut(*at).acknowledge(id)).collect()
     }
 }

@@ -5,6 +5,11 @@
 //!
 //! A member that is due stays until somebody takes it out: a transaction does so before it hands out the set.
 
+mod cursor;
+
+pub(crate) use cursor::SetCursor;
+
+use super::cursor_slot::CursorSlot;
 use super::deadlines::MemberExpiries;
 use super::intset::IntSet;
 use super::numbered::NumberedMembers;
@@ -25,7 +30,8 @@ pub struct Set {
 enum SetRepr {
     Ints(IntSet),
     Packed(ForwardPacked),
-    Table(Box<NumberedMembers<ThinBytes>>),
+    /// With the place for the cursor of a snapshot, which would make `Set` larger if it stood there.
+    Table(Box<NumberedMembers<ThinBytes>>, CursorSlot<SetCursor>),
     /// Members may expire. Once a set is one of these it stays one.
     Timed(Box<TimedSet>),
 }
@@ -39,7 +45,7 @@ struct TimedSet {
 
 impl Default for Set {
     fn default() -> Set {
-        Set { repr: SetRepr::Ints(IntSet::new()) }
+        Set::from_ints(IntSet::new())
     }
 }
 
@@ -90,13 +96,35 @@ impl Set {
         }
     }
 
+    /// True if the members are in a hash table.
+    pub(crate) fn is_table(&self) -> bool {
+        match &self.repr {
+            SetRepr::Timed(timed) => timed.members.is_table(),
+            other => matches!(other, SetRepr::Table(..)),
+        }
+    }
+
+    /// Returns the place for the cursor of a snapshot, if the members are in a hash table.
+    pub(crate) fn cursor_slot(&mut self) -> Option<&mut CursorSlot<SetCursor>> {
+        match &mut self.repr {
+            SetRepr::Table(_, cursor) => Some(cursor),
+            SetRepr::Timed(timed) => timed.members.cursor_slot(),
+            SetRepr::Ints(_) | SetRepr::Packed(_) => None,
+        }
+    }
+
+    /// True if a cursor relies on the table, so that the encoding must stay.
+    fn has_cursor(&mut self) -> bool {
+        self.cursor_slot().is_some_and(|slot| slot.get().is_some())
+    }
+
     /// Number of members.
     #[inline]
     pub fn len(&self) -> usize {
         match &self.repr {
             SetRepr::Ints(ints) => ints.len(),
             SetRepr::Packed(packed) => packed.len(),
-            SetRepr::Table(table) => table.len(),
+            SetRepr::Table(table, _) => table.len(),
             SetRepr::Timed(timed) => timed.members.len(),
         }
     }
@@ -111,14 +139,14 @@ impl Set {
         match &self.repr {
             SetRepr::Ints(_) => "intset",
             SetRepr::Packed(_) => "listpack",
-            SetRepr::Table(_) => "hashtable",
+            SetRepr::Table(..) => "hashtable",
             SetRepr::Timed(timed) => timed.members.encoding(),
         }
     }
 
     /// Chooses the encoding of a set that is empty but about to get `expected` members, the first being `first`.
     pub fn prepare(&mut self, first: &[u8], expected: usize, limits: &EncodingLimits) {
-        if !self.is_empty() {
+        if !self.is_empty() || self.has_cursor() {
             return;
         }
         self.repr = if parse_i64(first).is_some() && expected <= limits.set_intset_entries {
@@ -126,14 +154,14 @@ impl Set {
         } else if expected <= limits.set_listpack_entries {
             SetRepr::Packed(ForwardPacked::new())
         } else {
-            SetRepr::Table(Box::new(NumberedMembers::new()))
+            SetRepr::Table(Box::new(NumberedMembers::new()), CursorSlot::default())
         };
     }
 
     /// Asks the processor for the memory that finding these members takes.
     pub fn look_ahead(&self, members: &[&[u8]]) {
         match &self.repr {
-            SetRepr::Table(table) => table.look_ahead(members),
+            SetRepr::Table(table, _) => table.look_ahead(members),
             SetRepr::Timed(timed) => timed.members.look_ahead(members),
             SetRepr::Ints(_) | SetRepr::Packed(_) => {}
         }
@@ -145,7 +173,7 @@ impl Set {
         match &self.repr {
             SetRepr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.contains(value)),
             SetRepr::Packed(packed) => packed.find(member, 0).is_some(),
-            SetRepr::Table(table) => table.find(member).is_some(),
+            SetRepr::Table(table, _) => table.find(member).is_some(),
             SetRepr::Timed(timed) => timed.members.contains(member),
         }
     }
@@ -177,7 +205,7 @@ impl Set {
                 self.become_table();
                 self.insert(member, limits)
             }
-            SetRepr::Table(table) => table.find_or_push(member, || ThinBytes::new(member)).1,
+            SetRepr::Table(table, _) => table.find_or_push(member, || ThinBytes::new(member)).1,
             SetRepr::Timed(timed) => timed.members.insert(member, limits),
         }
     }
@@ -204,7 +232,7 @@ impl Set {
         for member in self.iter() {
             table.push(ThinBytes::new(member.as_bytes(&mut buffer)));
         }
-        self.repr = SetRepr::Table(table);
+        self.repr = SetRepr::Table(table, CursorSlot::default());
     }
 
     /// Takes a member out; false if it was not there.
@@ -218,10 +246,10 @@ impl Set {
                 }
                 found.is_some()
             }
-            SetRepr::Table(table) => {
+            SetRepr::Table(table, cursor) => {
                 let found = table.find(member);
                 if let Some(id) = found {
-                    table.swap_remove(id);
+                    remove_at(table, id, cursor);
                 }
                 found.is_some()
             }
@@ -234,11 +262,11 @@ impl Set {
 
     /// Takes out the member at a position below the length.
     pub fn take(&mut self, at: usize) -> Option<Vec<u8>> {
-        if let SetRepr::Table(table) = &mut self.repr {
-            return (at < table.len()).then(|| table.swap_remove(at as u32).to_vec());
-        }
         let member = self.nth(at)?.to_vec();
-        self.remove(&member);
+        match &mut self.repr {
+            SetRepr::Table(table, cursor) => remove_at(table, at as u32, cursor),
+            _ => drop(self.remove(&member)),
+        }
         Some(member)
     }
 
@@ -246,7 +274,7 @@ impl Set {
     pub fn look_ahead_at(&self, next: [usize; 3]) {
         if let SetRepr::Timed(timed) = &self.repr {
             timed.members.look_ahead_at(next);
-        } else if let SetRepr::Table(table) = &self.repr
+        } else if let SetRepr::Table(table, _) = &self.repr
             && next.iter().all(|at| *at < table.len())
         {
             table.look_ahead_swaps(next.map(|at| at as u32));
@@ -259,8 +287,8 @@ impl Set {
         match &self.repr {
             SetRepr::Ints(ints) => ints.get(at).map(PackedValue::Int),
             SetRepr::Packed(packed) => isize::try_from(at).ok().and_then(|at| packed.get(at)),
-            SetRepr::Table(table) if at < table.len() => Some(PackedValue::Bytes(table.get(at as u32))),
-            SetRepr::Table(_) => None,
+            SetRepr::Table(table, _) if at < table.len() => Some(PackedValue::Bytes(table.get(at as u32))),
+            SetRepr::Table(..) => None,
             SetRepr::Timed(timed) => timed.members.nth(at),
         }
     }
@@ -271,7 +299,7 @@ impl Set {
             kind: match &self.repr {
                 SetRepr::Ints(ints) => SetIterRepr::Ints(ints, 0),
                 SetRepr::Packed(packed) => SetIterRepr::Packed(packed.iter()),
-                SetRepr::Table(table) => SetIterRepr::Table(table, 0),
+                SetRepr::Table(table, _) => SetIterRepr::Table(table, 0),
                 SetRepr::Timed(timed) => return timed.members.iter(),
             },
         }
@@ -281,7 +309,7 @@ impl Set {
     /// are visited whole, tables `count` members at a time; every member that is there all along is visited.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(PackedValue<'_>)) -> u64 {
         match &self.repr {
-            SetRepr::Table(table) => table.scan(cursor, count, |member| visit(PackedValue::Bytes(member))),
+            SetRepr::Table(table, _) => table.scan(cursor, count, |member| visit(PackedValue::Bytes(member))),
             SetRepr::Timed(timed) => timed.members.scan(cursor, count, visit),
             _ => {
                 self.iter().for_each(visit);
@@ -292,7 +320,9 @@ impl Set {
 
     /// Makes a set of nothing but integers an intset, if it is not too large for one, as results of SINTERSTORE and its kin are.
     pub fn compact_ints(&mut self, limits: &EncodingLimits) {
-        if matches!(self.repr, SetRepr::Ints(_) | SetRepr::Timed(_)) || self.len() > limits.set_intset_entries
+        if matches!(self.repr, SetRepr::Ints(_) | SetRepr::Timed(_))
+            || self.len() > limits.set_intset_entries
+            || self.has_cursor()
         {
             return;
         }
@@ -315,7 +345,7 @@ impl Set {
         match &self.repr {
             SetRepr::Ints(ints) => ints.mem_usage(),
             SetRepr::Packed(packed) => packed.mem_usage(),
-            SetRepr::Table(table) => size_of::<NumberedMembers<ThinBytes>>() + table.mem_usage(samples),
+            SetRepr::Table(table, _) => size_of::<NumberedMembers<ThinBytes>>() + table.mem_usage(samples),
             SetRepr::Timed(timed) => {
                 size_of::<TimedSet>() + timed.members.mem_estimate(samples) + timed.deadlines.mem_usage()
             }
@@ -333,7 +363,12 @@ impl Set {
 
     /// Expiry of a member, Unix ms: `None` without member, `Some(None)` without expiry.
     pub fn expiry_of(&self, member: &[u8]) -> Option<Option<i64>> {
-        self.contains(member).then(|| self.deadlines().and_then(|deadlines| deadlines.get(member)))
+        self.contains(member).then(|| self.member_expiry(member))
+    }
+
+    /// Returns the expiry of a member that is in the set.
+    pub(crate) fn member_expiry(&self, member: &[u8]) -> Option<i64> {
+        self.deadlines()?.get(member)
     }
 
     /// Gives a member an expiry or takes it off. False if the member is not there.
@@ -387,7 +422,7 @@ impl Set {
         match &mut self.repr {
             SetRepr::Ints(ints) => ints.defragment(mover),
             SetRepr::Packed(packed) => packed.defragment(mover),
-            SetRepr::Table(table) => {
+            SetRepr::Table(table, _) => {
                 mover.boxed(table);
                 return table.defragment(part, mover, ThinBytes::defragment);
             }
@@ -397,6 +432,15 @@ impl Set {
             }
         }
         false
+    }
+}
+
+/// Removes the member with this id from a table, and hands it to the cursor of a snapshot if there is one.
+#[inline]
+fn remove_at(table: &mut NumberedMembers<ThinBytes>, id: u32, cursor: &mut CursorSlot<SetCursor>) {
+    let member = table.swap_remove(id);
+    if let Some(cursor) = cursor.get() {
+        cursor.take_removed(member, id as usize, table.len());
     }
 }
 
@@ -441,5 +485,4 @@ impl<'s> Iterator for Iter<'s> {
 }
 
 #[cfg(test)]
-#[path = "set_tests.rs"]
 mod tests;

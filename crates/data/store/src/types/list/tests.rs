@@ -2,6 +2,7 @@
 
 use super::*;
 use proptest::prelude::*;
+use std::collections::VecDeque;
 
 fn limits(size: i32) -> EncodingLimits {
     EncodingLimits { list_listpack_size: size, ..EncodingLimits::default() }

@@ -3,11 +3,18 @@
 //! Node limits and the moments of conversion between "listpack" and "quicklist" follow `list-max-listpack-size`
 //! (<https://redis.io/docs/latest/operate/oss_and_stack/management/optimization/memory-optimization/>).
 
+mod cursor;
+mod nodes;
+
+pub(crate) use cursor::ListCursor;
+
+use super::cursor_slot::CursorSlot;
 use crate::encoding::EncodingLimits;
 use crate::packed::{self, Needle, Packed, PackedValue};
+use nodes::{Nodes, remove_from_node};
 use redoubt_datatype::alloc_size::sampled_sum;
 use redoubt_datatype::mover::Mover;
-use std::collections::{VecDeque, vec_deque};
+use std::collections::vec_deque;
 
 /// Header and end mark of a listpack, which the limits count.
 const FRAME: usize = 7;
@@ -20,6 +27,7 @@ const NODE_BYTES_SAFE: usize = 8192;
 #[derive(Clone, Debug)]
 pub struct List {
     repr: ListRepr,
+    pub(crate) cursor: CursorSlot<ListCursor>,
 }
 
 /// The elements of a `List` in one of its encodings: a single listpack, or a deque of them.
@@ -29,13 +37,6 @@ enum ListRepr {
     One(Packed),
     /// Encoding "quicklist".
     Many(Box<Nodes>),
-}
-
-/// The contents of a large list (a quicklist): its listpack nodes in order, none empty, and the total number of elements.
-#[derive(Clone, Debug)]
-struct Nodes {
-    nodes: VecDeque<Packed>,
-    len: usize,
 }
 
 /// Size limits of a list node.
@@ -80,7 +81,7 @@ impl NodeLimit {
 
 impl Default for List {
     fn default() -> List {
-        List { repr: ListRepr::One(Packed::new()) }
+        List::from_packed(Packed::new())
     }
 }
 
@@ -92,7 +93,7 @@ impl List {
 
     /// A list of these elements, whose limits the caller has looked at.
     pub(crate) fn from_packed(packed: Packed) -> List {
-        List { repr: ListRepr::One(packed) }
+        List { repr: ListRepr::One(packed), cursor: CursorSlot::default() }
     }
 
     /// Returns the packed form, if the list has it.
@@ -160,7 +161,7 @@ impl List {
             ListRepr::One(node) => texts.iter().for_each(|text| node.push_back(text)),
             ListRepr::Many(nodes) => {
                 let limit = NodeLimit::new(limits);
-                texts.iter().for_each(|text| nodes.push_back(text, limit));
+                texts.iter().for_each(|text| nodes.push_back(text, limit, &mut self.cursor));
             }
         }
     }
@@ -175,16 +176,10 @@ impl List {
             if limit.can_merge(one, &node) {
                 return if one.is_empty() { *one = node } else { one.append(&node) };
             }
-            let one = std::mem::take(one);
-            let (len, nodes) =
-                (one.len(), if one.is_empty() { VecDeque::new() } else { VecDeque::from([one]) });
-            self.repr = ListRepr::Many(Box::new(Nodes { nodes, len }));
+            self.repr = ListRepr::Many(Nodes::of(std::mem::take(one)));
         }
-        let ListRepr::Many(nodes) = &mut self.repr else { return };
-        nodes.len += node.len();
-        match nodes.nodes.back_mut() {
-            Some(last) if limit.can_merge(last, &node) => last.append(&node),
-            _ => nodes.nodes.push_back(node),
+        if let ListRepr::Many(nodes) = &mut self.repr {
+            nodes.append_node(node, limit, &mut self.cursor);
         }
     }
 
@@ -202,7 +197,7 @@ impl List {
             ListRepr::One(node) => texts.iter().for_each(|text| node.push_front(text)),
             ListRepr::Many(nodes) => {
                 let limit = NodeLimit::new(limits);
-                texts.iter().for_each(|text| nodes.push_front(text, limit));
+                texts.iter().for_each(|text| nodes.push_front(text, limit, &mut self.cursor));
             }
         }
     }
@@ -227,10 +222,7 @@ impl List {
         let limit = NodeLimit::new(limits);
         let added: usize = texts.iter().map(|text| text.len()).sum();
         if node.byte_len() + FRAME + added > limit.bytes || node.len() + texts.len() > limit.count {
-            let node = std::mem::take(node);
-            let len = node.len();
-            let nodes = if len == 0 { VecDeque::new() } else { VecDeque::from([node]) };
-            self.repr = ListRepr::Many(Box::new(Nodes { nodes, len }));
+            self.repr = ListRepr::Many(Nodes::of(std::mem::take(node)));
         }
     }
 
@@ -242,7 +234,8 @@ impl List {
             return;
         }
         if nodes.nodes.front().is_some_and(|node| NodeLimit::new(limits).fits_one(node)) {
-            self.repr = ListRepr::One(nodes.nodes.pop_front().unwrap_or_default());
+            // A cursor does not hear of the changes of a listpack, so it takes its copy now.
+            self.repr = ListRepr::One(std::mem::take(nodes.node_mut(0, &mut self.cursor)));
         }
     }
 
@@ -297,7 +290,7 @@ impl List {
             ListRepr::One(node) => {
                 node.replace(index as isize, text);
             }
-            ListRepr::Many(nodes) => nodes.set(index, text, NodeLimit::new(limits)),
+            ListRepr::Many(nodes) => nodes.set(index, text, NodeLimit::new(limits), &mut self.cursor),
         }
         self.convert_back(limits);
         true
@@ -308,7 +301,7 @@ impl List {
         self.convert_for(&[text], limits);
         match &mut self.repr {
             ListRepr::One(node) => node.insert(index, text),
-            ListRepr::Many(nodes) => nodes.insert(index, text, NodeLimit::new(limits)),
+            ListRepr::Many(nodes) => nodes.insert(index, text, NodeLimit::new(limits), &mut self.cursor),
         }
     }
 
@@ -336,7 +329,7 @@ impl List {
     fn remove_part(&mut self, index: usize, count: usize) {
         match &mut self.repr {
             ListRepr::One(node) => node.remove(index, count),
-            ListRepr::Many(nodes) => nodes.remove(index, count),
+            ListRepr::Many(nodes) => nodes.remove(index, count, &mut self.cursor),
         }
     }
 
@@ -373,9 +366,9 @@ impl List {
         };
         let needle = Needle::new(text);
         match &mut self.repr {
-            ListRepr::One(node) => remove_from_node(node, &needle, most, count < 0),
+            ListRepr::One(node) => remove_from_node(node, &needle, (most, count < 0), |_| ()),
             ListRepr::Many(nodes) => {
-                let removed = nodes.remove_equal(&needle, most, count < 0);
+                let removed = nodes.remove_equal(&needle, (most, count < 0), &mut self.cursor);
                 self.convert_back(limits);
                 removed
             }
@@ -421,197 +414,6 @@ impl List {
             }
         }
     }
-}
-
-/// Removes up to `most` entries that match, the last ones if `from_back`. Returns how many.
-fn remove_from_node(node: &mut Packed, needle: &Needle<'_>, most: usize, from_back: bool) -> usize {
-    let matching = node.iter().filter(|value| needle.matches(*value)).count();
-    let removed = matching.min(most);
-    if removed == 0 {
-        return 0;
-    }
-    let spared = if from_back { matching - removed } else { 0 };
-    let mut met = 0;
-    node.retain(|value| {
-        if !needle.matches(value) {
-            return true;
-        }
-        met += 1;
-        met <= spared || met > spared + removed
-    });
-    removed
-}
-
-impl Nodes {
-    #[inline]
-    fn push_back(&mut self, text: &[u8], limit: NodeLimit) {
-        self.len += 1;
-        if let Some(node) = self.nodes.back_mut()
-            && limit.has_room(node, text)
-        {
-            return node.push_back(text);
-        }
-        self.nodes.push_back(node_of(text));
-    }
-
-    #[inline]
-    fn push_front(&mut self, text: &[u8], limit: NodeLimit) {
-        self.len += 1;
-        if let Some(node) = self.nodes.front_mut()
-            && limit.has_room(node, text)
-        {
-            return node.push_front(text);
-        }
-        self.nodes.push_front(node_of(text));
-    }
-
-    /// Returns the index of the node that holds element `index`, and the offset in it. For the length itself, returns
-    /// (number of nodes, 0).
-    fn locate(&self, index: usize) -> (usize, usize) {
-        if index <= self.len / 2 {
-            let mut before = 0;
-            for (at, node) in self.nodes.iter().enumerate() {
-                if index < before + node.len() {
-                    return (at, index - before);
-                }
-                before += node.len();
-            }
-        } else {
-            let mut from = self.len;
-            for (at, node) in self.nodes.iter().enumerate().rev() {
-                from -= node.len();
-                if index < self.len && index >= from {
-                    return (at, index - from);
-                }
-            }
-        }
-        (self.nodes.len(), 0)
-    }
-
-    fn insert(&mut self, index: usize, text: &[u8], limit: NodeLimit) {
-        if index >= self.len {
-            return self.push_back(text, limit);
-        }
-        if index == 0 {
-            return self.push_front(text, limit);
-        }
-        let (at, offset) = self.locate(index);
-        self.len += 1;
-        if limit.has_room(&self.nodes[at], text) {
-            return self.nodes[at].insert(offset, text);
-        }
-        if offset > 0 {
-            let tail = self.nodes[at].split_off(offset);
-            self.nodes.insert(at + 1, tail);
-            // The new element goes between the halves; they may now fit their neighbours.
-            self.insert_between(at + 1, text, limit);
-        } else {
-            self.insert_between(at, text, limit);
-        }
-    }
-
-    /// Puts `text` between nodes `at - 1` and `at`, into either if it has room, and joins what has become small.
-    fn insert_between(&mut self, at: usize, text: &[u8], limit: NodeLimit) {
-        if limit.has_room(&self.nodes[at - 1], text) {
-            self.nodes[at - 1].push_back(text);
-        } else if limit.has_room(&self.nodes[at], text) {
-            self.nodes[at].push_front(text);
-        } else {
-            self.nodes.insert(at, node_of(text));
-        }
-        for left in [at + 1, at, at - 1, at.saturating_sub(2)] {
-            if left + 1 < self.nodes.len() && limit.can_merge(&self.nodes[left], &self.nodes[left + 1]) {
-                let right = self.nodes.remove(left + 1).unwrap_or_default();
-                self.nodes[left].append(&right);
-            }
-        }
-    }
-
-    fn set(&mut self, index: usize, text: &[u8], limit: NodeLimit) {
-        let (at, offset) = self.locate(index);
-        let node = &mut self.nodes[at];
-        if text.len() <= limit.bytes || node.len() == 1 {
-            node.replace(offset as isize, text);
-        } else {
-            // Too large to share a node.
-            self.remove(index, 1);
-            self.insert(index, text, limit);
-        }
-    }
-
-    #[inline]
-    fn remove(&mut self, index: usize, count: usize) {
-        let mut left = count.min(self.len.saturating_sub(index));
-        if left == 0 {
-            return;
-        }
-        let (mut at, mut offset) = self.locate(index);
-        self.len -= left;
-        while left > 0 {
-            let node = &mut self.nodes[at];
-            let here = left.min(node.len() - offset);
-            left -= here;
-            if here == node.len() {
-                let whole = self.whole_nodes(at, left);
-                left -= self.nodes.range(at + 1..whole).map(Packed::len).sum::<usize>();
-                self.nodes.drain(at..whole);
-            } else {
-                node.remove(offset, here);
-                at += 1;
-            }
-            offset = 0;
-        }
-    }
-
-    /// Returns the index of the first node after `at` that is not completely covered by the next `left` elements.
-    fn whole_nodes(&self, at: usize, mut left: usize) -> usize {
-        let mut end = at + 1;
-        while let Some(node) = self.nodes.get(end)
-            && node.len() <= left
-        {
-            left -= node.len();
-            end += 1;
-        }
-        end
-    }
-
-    fn remove_equal(&mut self, needle: &Needle<'_>, most: usize, from_back: bool) -> usize {
-        let mut removed = 0;
-        let mut clean = |node: &mut Packed| {
-            if removed < most {
-                removed += remove_from_node(node, needle, most - removed, from_back);
-            }
-        };
-        if from_back {
-            self.nodes.iter_mut().rev().for_each(&mut clean);
-        } else {
-            self.nodes.iter_mut().for_each(&mut clean);
-        }
-        self.len -= removed;
-        if removed > 0 {
-            self.nodes.retain(|node| !node.is_empty());
-        }
-        removed
-    }
-
-    fn range(&self, start: usize, count: usize) -> Iter<'_> {
-        let (first, from) = self.locate(start);
-        let (last, to) = self.locate(start + count - 1);
-        if first == last {
-            return Iter { front: self.nodes[first].range(from, count), ..Iter::empty() };
-        }
-        Iter {
-            front: self.nodes[first].range(from, usize::MAX),
-            middle: self.nodes.range(first + 1..last),
-            back: self.nodes[last].range(0, to + 1),
-        }
-    }
-}
-
-fn node_of(text: &[u8]) -> Packed {
-    let mut node = Packed::new();
-    node.push_back(text);
-    node
 }
 
 /// Iterator over the elements of a list, from both ends.
@@ -665,5 +467,4 @@ impl<'a> DoubleEndedIterator for Iter<'a> {
 }
 
 #[cfg(test)]
-#[path = "list_tests.rs"]
 mod tests;

@@ -1,7 +1,12 @@
 //! Consumer groups and their pending entries: delivered but not yet acknowledged.
 
+mod cursor;
+
+pub(super) use cursor::{GroupCursor, GroupItem};
+
 use super::id::StreamId;
 use super::id_map::IdMap;
+use crate::types::cursor_slot::CursorSlot;
 use redoubt_datatype::alloc_size::alloc_size;
 use std::collections::BTreeSet;
 
@@ -14,7 +19,7 @@ const NOBODY: &[u8] = b"";
 
 /// Identifies a consumer within its group, until the consumer is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConsumerId(u32);
+pub struct ConsumerId(pub(super) u32);
 
 /// The record of a stream entry that was delivered and not acknowledged: its consumer, last delivery time and delivery
 /// count.
@@ -92,11 +97,22 @@ pub struct Group {
     consumers: Vec<Option<Consumer>>,
     /// Places of the gaps in `consumers`.
     gaps: Vec<usize>,
+    pub(super) cursor: CursorSlot<GroupCursor>,
 }
 
 impl Group {
     pub(super) fn new(name: &[u8], last_id: StreamId, entries_read: Option<u64>) -> Group {
         Group { name: name.into(), last_id, entries_read, ..Group::default() }
+    }
+
+    /// Returns a copy with the consumers, but without pending entries.
+    pub(super) fn without_pending(&self) -> Group {
+        let outline = |one: &Consumer| Consumer { name: one.name.clone(), pending: IdMap::default(), ..*one };
+        Group {
+            order: self.order.clone(),
+            consumers: self.consumers.iter().map(|one| one.as_ref().map(outline)).collect(),
+            ..Group::new(&self.name, self.last_id, self.entries_read)
+        }
     }
 
     /// Returns the group's name.
@@ -179,6 +195,16 @@ impl Group {
         self.order.get(position).map(|index| self.slot(*index))
     }
 
+    /// Returns the id of the consumer at this position of `consumers`.
+    pub(super) fn consumer_id_at(&self, position: usize) -> ConsumerId {
+        ConsumerId(self.order[position])
+    }
+
+    /// Returns the consumer that has this id now, if any has.
+    pub(super) fn consumer_if_any(&self, id: ConsumerId) -> Option<&Consumer> {
+        self.consumers.get(id.0 as usize)?.as_ref()
+    }
+
     /// Finds or creates the consumer of this name. Returns its id, and true if it was created.
     pub fn create_consumer(&mut self, name: &[u8], now_ms: i64) -> (ConsumerId, bool) {
         let at = match self.find(name) {
@@ -204,6 +230,7 @@ impl Group {
         let consumer = self.consumers[index as usize].take().expect("an index in use");
         consumer.pending.iter().for_each(|(id, ())| {
             let pending = self.pending.remove(id);
+            self.note_change(id, pending);
             if let Some((index, pending)) = self.by_delivery.as_mut().zip(pending) {
                 index.remove(&(pending.delivered_ms, id));
             }
@@ -233,10 +260,19 @@ impl Group {
         self.pending.get(id)
     }
 
+    /// Tells the cursor of a snapshot, if there is one, the former state of a pending entry that changes.
+    #[inline]
+    fn note_change(&mut self, id: StreamId, before: Option<Pending>) {
+        if let Some(cursor) = self.cursor.get() {
+            cursor.note_change(id, before);
+        }
+    }
+
     /// Marks an entry as pending for a consumer, taking it from its previous owner.
     pub fn assign(&mut self, id: StreamId, consumer: ConsumerId, pending: Pending) {
         let new = Pending { consumer: consumer.0, ..pending };
         let old = self.pending.insert(id, new);
+        self.note_change(id, old);
         if let Some(index) = &mut self.by_delivery {
             if let Some(old) = &old {
                 index.remove(&(old.delivered_ms, id));
@@ -258,14 +294,17 @@ impl Group {
                 index.remove(&(pending.delivered_ms, id));
                 index.insert((now_ms, id));
             }
+            let before = *pending;
             pending.delivered_ms = now_ms;
             pending.deliveries = pending.once_more();
+            self.note_change(id, Some(before));
         }
     }
 
     /// Takes an entry off the pending ones. True if it was one.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(id) else { return false };
+        self.note_change(id, Some(pending));
         if let Some(index) = &mut self.by_delivery {
             index.remove(&(pending.delivered_ms, id));
         }

@@ -1,5 +1,9 @@
 //! Reading what all types are made of: numbers, lengths, strings, doubles.
 
+mod long_string;
+
+pub(super) use long_string::{LONG_FROM, LongString};
+
 use crate::lzf;
 use crate::{Error, ErrorKind};
 use crc_fast::{CrcAlgorithm, Digest};
@@ -7,10 +11,12 @@ use redoubt_store::number::{parse_f64, parse_i64};
 use redoubt_store::types::stream::StreamId;
 use std::io::{self, Read};
 
-/// Bytes read at a time, and the most that a string grows by before its bytes are there.
+/// Bytes read at a time.
 const CHUNK: usize = 64 * 1024;
 /// Most bytes of keys that are handed out together.
 const BLOCK: usize = 1024 * 1024;
+/// Bytes of memory that an element of a collection takes beside its text, about.
+const ELEMENT_BYTES: u64 = 64;
 /// The longest string, compressed or not: beyond it are only mistakes.
 const STRING_MAX: u64 = u32::MAX as u64;
 
@@ -26,6 +32,22 @@ enum Length {
 pub(super) enum RdbString {
     Int(i64),
     Bytes(Vec<u8>),
+}
+
+/// The start of a string: a short one whole, or a long one whose bytes are yet to be read.
+pub(super) enum StringStart {
+    Whole(RdbString),
+    Long(LongString),
+}
+
+/// The limit for the values that a check of a file builds, and how far the present one has come.
+#[derive(Clone, Copy)]
+pub(super) struct CheckLimit {
+    pub(super) bytes_max: u64,
+    /// The result of `decoded` at the start of the value or its present part.
+    pub(super) start: u64,
+    /// True once something of the value has been dropped.
+    pub(super) is_partial: bool,
 }
 
 impl RdbString {
@@ -50,6 +72,10 @@ pub(super) struct RdbInput<R> {
     digest: Digest,
     /// The last defect of a value that was repaired while it was read.
     pub(super) repaired: Option<&'static str>,
+    /// Bytes that decoding has added to those of the input.
+    expanded: u64,
+    /// `Some` if the caller only checks the data.
+    pub(super) check: Option<CheckLimit>,
 }
 
 impl RdbInput<io::Empty> {
@@ -71,7 +97,17 @@ fn read_some(inner: &mut impl Read, buf: &mut [u8]) -> io::Result<usize> {
 impl<R: Read> RdbInput<R> {
     pub(super) fn new(inner: R) -> RdbInput<R> {
         let digest = Digest::new(CrcAlgorithm::Crc64Redis);
-        RdbInput { inner, buf: Vec::new(), at: 0, hashed: 0, before: 0, digest, repaired: None }
+        RdbInput {
+            inner,
+            buf: Vec::new(),
+            at: 0,
+            hashed: 0,
+            before: 0,
+            digest,
+            repaired: None,
+            expanded: 0,
+            check: None,
+        }
     }
 
     /// Returns the whole buffer, including consumed bytes.
@@ -189,8 +225,17 @@ impl<R: Read> RdbInput<R> {
         if len > STRING_MAX {
             return self.fail(ErrorKind::TooLong(len));
         }
+        if len >= LONG_FROM {
+            return LongString::plain(len).read(self);
+        }
+        let mut out = Vec::with_capacity(len as usize);
+        self.append_bytes(len, &mut out)?;
+        Ok(out)
+    }
+
+    /// Appends the next `len` bytes to `out`.
+    pub(super) fn append_bytes(&mut self, len: u64, out: &mut Vec<u8>) -> RdbResult<()> {
         let mut left = len as usize;
-        let mut out = Vec::with_capacity(left.min(CHUNK));
         while left > 0 {
             let part = self.available()?;
             let part = &part[..part.len().min(left)];
@@ -198,7 +243,47 @@ impl<R: Read> RdbInput<R> {
             left -= part.len();
             self.at += part.len();
         }
-        Ok(out)
+        Ok(())
+    }
+
+    /// Returns an estimate of the memory that all values so far take.
+    fn decoded(&self) -> u64 {
+        self.position() + self.expanded
+    }
+
+    /// Notes the start of a value.
+    pub(super) fn begin_value(&mut self) {
+        self.repaired = None;
+        self.check = self.check.map(|check| CheckLimit { start: self.decoded(), is_partial: false, ..check });
+    }
+
+    /// Counts an element that is about to be read. Returns true if the caller only checks the data, and must now drop what it has built of
+    /// the value, because that has reached its limit.
+    #[inline]
+    pub(super) fn begins_part(&mut self) -> bool {
+        let Some(check) = self.check else { return false };
+        self.expanded += ELEMENT_BYTES;
+        let is_full = self.decoded() - check.start > check.bytes_max;
+        if is_full {
+            self.check = Some(CheckLimit { start: self.decoded(), is_partial: true, ..check });
+        }
+        is_full
+    }
+
+    /// True if a check has dropped something of the present value.
+    pub(super) fn is_partial(&self) -> bool {
+        self.check.is_some_and(|check| check.is_partial)
+    }
+
+    /// Reads the start of a string. A check reads one that exceeds its limit to the end, and gets `None`.
+    pub(super) fn string_unless_dropped(&mut self) -> RdbResult<Option<StringStart>> {
+        match (self.string_start()?, &mut self.check) {
+            (StringStart::Long(long), Some(check)) if long.len > check.bytes_max => {
+                check.is_partial = true;
+                long.skip(self).map(|()| None)
+            }
+            (start, _) => Ok(Some(start)),
+        }
     }
 
     /// Reads `len` bytes. Borrows them from the buffer if they are all there, and otherwise copies them into `scratch`.
@@ -252,25 +337,44 @@ impl<R: Read> RdbInput<R> {
     }
 
     pub(super) fn text(&mut self) -> RdbResult<RdbString> {
-        Ok(match self.raw_length()? {
+        self.string_start().and_then(|start| self.rest_of(start))
+    }
+
+    /// Reads the rest of a string that has begun.
+    pub(super) fn rest_of(&mut self, start: StringStart) -> RdbResult<RdbString> {
+        match start {
+            StringStart::Whole(string) => Ok(string),
+            StringStart::Long(long) => long.read(self).map(RdbString::Bytes),
+        }
+    }
+
+    fn string_start(&mut self) -> RdbResult<StringStart> {
+        Ok(StringStart::Whole(match self.raw_length()? {
+            Length::Plain(len @ LONG_FROM..=STRING_MAX) => {
+                return Ok(StringStart::Long(LongString::plain(len)));
+            }
             Length::Plain(len) => RdbString::Bytes(self.bytes(len)?),
             Length::Special(0) => RdbString::Int(i8::from_le_bytes(self.array()?).into()),
             Length::Special(1) => RdbString::Int(i16::from_le_bytes(self.array()?).into()),
             Length::Special(2) => RdbString::Int(i32::from_le_bytes(self.array()?).into()),
-            Length::Special(3) => RdbString::Bytes(self.compressed()?),
+            Length::Special(3) => return self.compressed(),
             Length::Special(_) => return self.corrupt("a string of unknown form"),
-        })
+        }))
     }
 
-    fn compressed(&mut self) -> RdbResult<Vec<u8>> {
+    fn compressed(&mut self) -> RdbResult<StringStart> {
         let offset = self.position();
         let (packed, len) = (self.length()?, self.length()?);
-        if len > STRING_MAX {
-            return self.fail(ErrorKind::TooLong(len));
+        if len.max(packed) > STRING_MAX {
+            return self.fail(ErrorKind::TooLong(len.max(packed)));
         }
-        let packed = self.bytes(packed)?;
-        let kind = ErrorKind::Corrupt("a compressed string that cannot be restored");
-        lzf::decompress(&packed, len as usize).ok_or(Error { offset, kind })
+        self.expanded += len.saturating_sub(packed);
+        if len >= LONG_FROM {
+            return Ok(StringStart::Long(LongString::compressed(len, packed, offset)));
+        }
+        let text = lzf::decompress(&self.bytes(packed)?, len as usize);
+        let text = text.ok_or(Error { offset, kind: ErrorKind::Corrupt(lzf::DAMAGED) })?;
+        Ok(StringStart::Whole(RdbString::Bytes(text)))
     }
 
     /// Reads an RDB string and returns its decoded bytes.
