@@ -159,6 +159,15 @@ impl Folder for DiskFolder {
         Ok((metadata.ino(), created.map_or(0, |since| since.as_nanos() as u64), metadata.blocks() * 512))
     }
 
+    fn free_bytes(&self) -> Result<u64> {
+        let space = rustix::fs::statvfs(self.place())?;
+        // Some file systems in user space report no size at all.
+        if space.f_blocks == 0 {
+            return Err(std::io::ErrorKind::Unsupported.into());
+        }
+        Ok(space.f_bavail.saturating_mul(space.f_frsize))
+    }
+
     fn read(&self, name: &str) -> Result<Box<dyn Source>> {
         Ok(Box::new(fs::File::open(self.file(name))?))
     }

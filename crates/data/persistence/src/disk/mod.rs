@@ -82,6 +82,12 @@ pub trait Folder: Send + Sync {
         Err(ErrorKind::Unsupported.into())
     }
 
+    /// Returns the bytes that this process may still write to the folder's file system.
+    #[doc(hidden)]
+    fn free_bytes(&self) -> Result<u64> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
     /// Opens a file for reading.
     fn read(&self, name: &str) -> Result<Box<dyn Source>>;
 

@@ -9,6 +9,7 @@
 //! next base file, while the next incremental file begins at the cut's offset (`rewrite`).
 
 mod base;
+mod disk_room;
 mod figures;
 mod outcome;
 mod queue;
@@ -33,7 +34,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use writer::AofWriter;
@@ -120,6 +121,10 @@ pub struct Aof {
     resume_at_ms: AtomicI64,
     /// Time of the next check that the files still exist, by `steady_ms`.
     look_at_ms: AtomicI64,
+    /// The free bytes of the disk at the last of those looks, and the size of the files then; `None` if that is not known.
+    free_space: Mutex<Option<(u64, u64)>>,
+    /// The fewest free bytes since a rewrite has failed.
+    free_at_failure: AtomicU64,
     resuming: Mutex<()>,
     /// True on a primary of a deployment without replicas in sync.
     is_only_copy: AtomicBool,
@@ -251,7 +256,13 @@ impl Aof {
             return;
         }
         let waiting = self.gathered_bytes();
-        if waiting > WAITING_BYTES_MAX
+        // The queue shares the room for work in progress, and may take its part of it in any case.
+        let most = if shared.memory.room().is_some() {
+            WAITING_BYTES_MAX
+        } else {
+            shared.memory.buffer_max(WAITING_BYTES_MAX)
+        };
+        if waiting > most
             && let Some(ActiveAof { appender: Some(appender), .. }) = &*self.running.lock()
         {
             let reason = format!("{waiting} bytes wait for the disk");

@@ -1,6 +1,7 @@
 //! Beginning and ending rewrites: on BGREWRITEAOF, when the files have grown, when the log is switched on.
 
 use super::base::{AofBaseFile, IncrementalPlan};
+use super::disk_room::DiskUse;
 use super::outcome::{FAILURES_LIMIT, abandon, failed};
 use super::queue::AofQueue;
 use super::ticket::RotationTicket;
@@ -144,9 +145,13 @@ fn prepare(
 pub fn look(shared: &Arc<Storage>) {
     let aof = &shared.aof;
     resume_if_due(shared);
-    rewrite_if_removed(shared);
-    let limited =
-        aof.figures.failures.load(Relaxed) >= FAILURES_LIMIT && steady_ms() < aof.not_before_ms.load(Relaxed);
+    look_at_disk(shared);
+    let disk = disk_use(shared);
+    // The files go on growing while a rewrite waits, and would take the space that has been freed for it.
+    let has_gained_room = disk.is_some_and(|disk| disk.has_gained_room(aof.free_at_failure.load(Relaxed)));
+    let limited = aof.figures.failures.load(Relaxed) >= FAILURES_LIMIT
+        && steady_ms() < aof.not_before_ms.load(Relaxed)
+        && !has_gained_room;
     if limited || shared.is_loading() || shared.snapshots.running().is_some() {
         return;
     }
@@ -157,7 +162,15 @@ pub fn look(shared: &Arc<Storage>) {
     }
     let values = shared.values();
     let size = aof.figures.size();
-    if values.auto_aof_rewrite_percentage == 0 || size <= values.auto_aof_rewrite_min_size || !aof.is_on() {
+    if values.auto_aof_rewrite_percentage == 0 || !aof.is_on() {
+        return;
+    }
+    if let Some(DiskUse { free, .. }) = disk.filter(DiskUse::is_tight) {
+        tracing::info!("Starting automatic rewriting of AOF, because its disk has only {free} bytes free");
+        let _ = begin(shared);
+        return;
+    }
+    if size <= values.auto_aof_rewrite_min_size {
         return;
     }
     let base = aof.figures.base_bytes.load(Relaxed).max(1);
@@ -174,9 +187,21 @@ pub fn look(shared: &Arc<Storage>) {
     }
 }
 
-/// Rewrites the append-only file if somebody has removed it: what is appended to a file without a name is lost with the
-/// process.
-fn rewrite_if_removed(shared: &Storage) {
+/// Returns the use of the disk, from the last look at it and what has been appended since.
+fn disk_use(shared: &Storage) -> Option<DiskUse> {
+    let ((free, size_then), figures) = ((*shared.aof.free_space.lock())?, &shared.aof.figures);
+    let (size, memory) = (figures.size(), &shared.memory);
+    Some(DiskUse {
+        size,
+        rewritten_size: figures.base_bytes.load(Relaxed),
+        data: memory.used().saturating_sub(memory.not_counted()),
+        free: free.saturating_add(size_then).saturating_sub(size),
+    })
+}
+
+/// Notes the free space of the disk, once a second. Rewrites the append-only file if somebody has removed it: what is appended to a file
+/// without a name is lost with the process.
+fn look_at_disk(shared: &Storage) {
     let (aof, now) = (&shared.aof, steady_ms());
     if now < aof.look_at_ms.load(Relaxed)
         || aof.is_rewrite_scheduled()
@@ -187,7 +212,13 @@ fn rewrite_if_removed(shared: &Storage) {
     aof.look_at_ms.store(now + LOOK_MS, Relaxed);
     // While the disk is slow, its writer has it.
     let directory = aof.running.lock().as_ref().map(|running| Arc::clone(&running.directory));
-    if directory.is_some_and(|directory| directory.try_lock().is_some_and(|directory| directory.is_gone())) {
+    let Some(directory) = directory.as_ref().and_then(|directory| directory.try_lock()) else { return };
+    let free = directory.folder().and_then(|folder| folder.free_bytes()).ok();
+    *aof.free_space.lock() = free.map(|free| (free, aof.figures.size()));
+    aof.free_at_failure.fetch_min(free.unwrap_or(u64::MAX), Relaxed);
+    let is_gone = directory.is_gone();
+    drop(directory);
+    if is_gone {
         tracing::error!("The files of the append-only file are gone: all data are written again");
         aof.schedule_rewrite_at_once();
     }
