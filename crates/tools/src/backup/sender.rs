@@ -19,8 +19,6 @@ const AHEAD_BYTES: usize = 8 << 20;
 const SEND_BYTES: usize = 64 << 10;
 /// Bytes of a value that is sent in one call. A longer one would hold up other clients, and replicas.
 const VALUE_BYTES: usize = 4 << 20;
-/// The same for a stream that goes to Redoubt. In parts, its consumers lose the time of their last success.
-const STREAM_BYTES: usize = 256 << 20;
 
 /// The start of the name under which a large value is put together.
 const PART_PREFIX: &str = "restore";
@@ -339,7 +337,6 @@ fn payload(record: &KeyRecord, is_redoubt: bool) -> Result<(Vec<u8>, bool), Stri
     let value = value.map_err(|error| error.to_string())?;
     let whole_bytes = match record.value.as_ref() {
         ValueRef::Extension(value) if !value.rewrites_in_steps() => usize::MAX,
-        ValueRef::Stream(_) if is_redoubt => STREAM_BYTES,
         _ => VALUE_BYTES,
     };
     let is_whole = value.len() <= whole_bytes;
