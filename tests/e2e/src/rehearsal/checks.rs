@@ -96,7 +96,8 @@ fn service(seen: &Observations) -> Vec<Finding> {
         };
         let error = client.errors.iter().find(|(time, _)| is_served(time));
         let error = error.map(|(_, text)| format!("a client of node {node} got an error: {text}"));
-        let slow = worst_percent(seen, client).filter(|percent| *percent < 50);
+        let slow =
+            worst_percent(seen, client).filter(|percent| *percent < 50 && seen.timeline.released.is_empty());
         let slow = slow.map(|percent| format!("a client of node {node} fell to {percent}% of its rate"));
         let texts = error.into_iter().chain(slow);
         findings.extend(texts.map(|text| Finding { check: Check::Service, node: Some(node), text }));
@@ -105,20 +106,25 @@ fn service(seen: &Observations) -> Vec<Finding> {
 }
 
 /// Returns a client's lowest rate while it had to be served, in percent of its usual one.
+///
+/// All machines share the processors of one computer, also with other programs. So the time in which a node has waited for a
+/// processor does not count, up to three quarters of a window.
 pub fn worst_percent(seen: &Observations, client: &ClientRecord) -> Option<u32> {
+    let percent = |(window, replies): (Range<Duration>, usize)| {
+        let waited = seen.nodes.iter().map(|node| node.processor_wait(&window)).max().unwrap_or_default();
+        let time = WINDOW.saturating_sub(waited).max(WINDOW / 4);
+        (replies as f64 * 100.0 / (f64::from(client.usual_rate) * time.as_secs_f64())).min(100.0) as u32
+    };
     let spans = seen.timeline.served_spans(client.node);
-    let fewest = spans.iter().filter_map(|span| fewest_in_a_window(&client.acknowledged, span)).min()?;
-    Some((fewest as f64 * 100.0 / (f64::from(client.usual_rate) * WINDOW.as_secs_f64())) as u32)
+    spans.iter().flat_map(|span| windows(&client.acknowledged, span)).map(percent).min()
 }
 
-/// Returns the least number of these sorted times in any window of a span, if the span is as long as a window.
-fn fewest_in_a_window(times: &[Duration], span: &Range<Duration>) -> Option<usize> {
+/// Returns the windows of a span that begin with it or at one of these sorted times, each with the number of times in it.
+fn windows(times: &[Duration], span: &Range<Duration>) -> Vec<(Range<Duration>, usize)> {
     let until = |end: Duration| times.partition_point(|time| *time <= end);
     let starts = times.iter().filter(|time| span.contains(time)).chain([&span.start]);
-    starts
-        .filter(|start| **start + WINDOW <= span.end)
-        .map(|start| until(*start + WINDOW) - until(*start))
-        .min()
+    let windows = starts.map(|start| *start..*start + WINDOW).filter(|window| window.end <= span.end);
+    windows.map(|window| (window.clone(), until(window.end) - until(window.start))).collect()
 }
 
 fn data(seen: &Observations) -> Vec<Finding> {
@@ -137,7 +143,10 @@ fn verdict(seen: &Observations) -> Vec<Finding> {
         "status said that the loss of any node is survived, but without node {} no write was acknowledged for {WINDOW:?}",
         trial.killed
     );
-    of_deployment(Check::Verdict, (fewest_in_a_window(&times, &trial.span) == Some(0)).then_some(text))
+    of_deployment(
+        Check::Verdict,
+        windows(&times, &trial.span).iter().any(|(_, replies)| *replies == 0).then_some(text),
+    )
 }
 
 fn healing(seen: &Observations) -> Vec<Finding> {
@@ -238,6 +247,16 @@ mod tests {
             fail(seen);
             seen.timeline.pauses.push(at(3_000)..at(4_500));
         });
+    }
+
+    #[test]
+    fn a_busy_computer_excuses_a_low_rate_but_no_standstill() {
+        for (end, expected) in [(4_500, &[][..]), (5_100, &[Check::Service])] {
+            assert_finds(expected, |seen| {
+                stall(&mut seen.clients[2], 3_000..end);
+                seen.nodes[0].processor_waits = Vec::from_iter((0..50).map(|look| (at(200 * look), at(180))));
+            });
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
-//! A thread that samples the memory, the disk and the log of each node.
+//! A thread that samples the memory, the disk, the log and the waits for a processor of each node.
 
 use super::observations::{NODES, NodeUsage, now};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -10,6 +11,8 @@ use std::time::Duration;
 /// The time between two samples. The kernel keeps the peak of memory, so only the last moments of a process can be missed.
 const INTERVAL: Duration = Duration::from_millis(25);
 
+/// The time between two looks at all threads of a node.
+const THREADS_INTERVAL: Duration = Duration::from_millis(200);
 /// The time before a scene from which `earlier_log` has the lines.
 const EARLIER: Duration = Duration::from_secs(15);
 
@@ -22,6 +25,8 @@ pub struct Gauge {
     disk_bytes: u64,
     log: BufReader<File>,
     unfinished_line: Vec<u8>,
+    /// The time of the last look at the threads, and the time for which each had then waited for a processor in all.
+    thread_waits: (Duration, BTreeMap<PathBuf, Duration>),
     usage: NodeUsage,
 }
 
@@ -39,6 +44,7 @@ impl Gauge {
             disk_bytes,
             log,
             unfinished_line: Vec::new(),
+            thread_waits: Default::default(),
             usage: NodeUsage::default(),
         })
     }
@@ -53,6 +59,16 @@ impl Gauge {
         while self.log.read_until(b'\n', line).is_ok() && line.ends_with(b"\n") {
             usage.log.push((now(), String::from_utf8_lossy(line).trim_end().to_owned()));
             line.clear();
+        }
+        if now() > self.thread_waits.0 + THREADS_INTERVAL {
+            let present = (now(), self.process.map(thread_waits).unwrap_or_default());
+            let (_, before) = std::mem::replace(&mut self.thread_waits, present);
+            let since = |(thread, wait): (&PathBuf, &Duration)| {
+                wait.saturating_sub(before.get(thread).copied().unwrap_or_default())
+            };
+            usage
+                .processor_waits
+                .extend(self.thread_waits.1.iter().map(since).max().map(|wait| (now(), wait)));
         }
     }
 }
@@ -77,6 +93,12 @@ impl Gauges {
     /// Takes a last sample of a node's process, and watches this one from now on.
     pub fn watch(&self, node: usize, process: Option<u32>) {
         self.sample()[node].process = process;
+    }
+
+    /// Takes no samples during this work.
+    pub fn suspended<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _gauges = self.sample();
+        work()
     }
 
     /// Returns the usage since the last call.
@@ -104,6 +126,17 @@ impl Gauges {
 /// Returns the free space of the file system that has this path, or 0 if that is gone.
 pub fn free_bytes(path: &Path) -> u64 {
     rustix::fs::statvfs(path).map_or(0, |disk| disk.f_bavail * disk.f_frsize)
+}
+
+/// Returns the time for which each thread of a process has been ready to run, and has had no processor.
+fn thread_waits(process: u32) -> BTreeMap<PathBuf, Duration> {
+    let wait = |thread: PathBuf| {
+        let nanoseconds =
+            fs::read_to_string(thread.join("schedstat")).ok()?.split(' ').nth(1)?.parse().ok()?;
+        Some((thread, Duration::from_nanos(nanoseconds)))
+    };
+    let threads = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
+    threads.filter_map(|thread| wait(thread.path())).collect()
 }
 
 /// Returns the peak of a process's resident memory without the pages of files, which the kernel can drop.

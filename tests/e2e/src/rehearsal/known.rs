@@ -38,23 +38,33 @@ const KNOWN_FAILURES: &[KnownFailure] = &[
     },
     KnownFailure {
         check: Check::Service,
-        condition: |seen, finding| {
-            is_slowness(finding)
-                && has_large_value(seen)
-                && seen.nodes.iter().any(|node| has_logged(node, SNAPSHOT))
-        },
+        condition: |seen, finding| is_slowness(finding) && has_large_value(seen) && has_snapshot(seen),
         reason: "clients wait while a write during a snapshot copies the whole value",
     },
     KnownFailure {
+        check: Check::Service,
+        condition: |seen, finding| {
+            finding.text.contains("OOM command not allowed") && has_large_value(seen) && has_snapshot(seen)
+        },
+        reason: "the copies that a snapshot makes of a large value count for maxmemory",
+    },
+    KnownFailure {
+        check: Check::Service,
+        condition: |seen, finding| {
+            finding.text.contains("NOREPLICAS") && has_large_value(seen) && has_snapshot(seen)
+        },
+        reason: "a replica confirms no writes while it copies a large value for its snapshot",
+    },
+    KnownFailure {
         check: Check::Verdict,
-        condition: |seen, _| has_event(seen, &["full-disk", "hung-disk"]),
-        reason: "status counts a node whose disk is full or hangs as a survivor",
+        condition: |seen, _| has_event(seen, &["full-disk", "hung-disk", "long-read"]),
+        reason: "status counts a node that cannot store or apply writes as a survivor",
     },
 ];
 
 /// Words in the log of a node that writes a snapshot, to a file or to a replica.
 const SNAPSHOT: &[&str] =
-    &["file rewriting started", "saving started", "Saving the final", "Full resync requested"];
+    &["file rewriting started", "rewrite finished", "saving started", "DB saved", "Full resync requested"];
 /// Words in the log of a node that reads one.
 const LOAD: &[&str] = &["Loading RDB", "Full resync from"];
 
@@ -70,13 +80,17 @@ fn has_logged(node: &NodeUsage, words: &[&str]) -> bool {
     node.earlier_log.iter().chain(&node.log).any(|(_, line)| words.iter().any(|words| line.contains(words)))
 }
 
-fn is_slowness(finding: &Finding) -> bool {
-    finding.text.ends_with("of its rate")
+fn has_snapshot(seen: &Observations) -> bool {
+    seen.nodes.iter().any(|node| has_logged(node, SNAPSHOT))
 }
 
-/// True if a copy of the largest value takes half of the memory that the data leave, or more.
+fn is_slowness(finding: &Finding) -> bool {
+    finding.text.ends_with("of its rate") || finding.text.contains("no reply within")
+}
+
+/// True if four copies of the largest value take half of the memory that the data leave, or more. A snapshot can make as many.
 fn has_large_value(seen: &Observations) -> bool {
-    2 * seen.largest_value_bytes + seen.data_bytes > seen.machine_bytes
+    8 * seen.largest_value_bytes + seen.data_bytes > seen.machine_bytes
 }
 
 /// True if the data take more than half of the machine.

@@ -30,6 +30,7 @@ use observations::{NodeUsage, Observations, now};
 use plan::{Act, Scene};
 use redoubt_tests::needs;
 use stage::Stage;
+use std::path::PathBuf;
 
 /// Plays the acts of this seed, and prints a line for each scene and for each finding. Skips if this computer lacks the means.
 ///
@@ -38,7 +39,12 @@ use stage::Stage;
 pub fn run() -> Result<()> {
     let is_strict = std::env::var_os("REDOUBT_REHEARSAL_STRICT").is_some();
     let (mut failures, mut played, mut has_rewritten) = (Vec::new(), Vec::new(), false);
-    for act in plan::acts()? {
+    let acts = plan::acts()?;
+    // Before anything is played: the runner starts the test again once it has built the released program.
+    if acts.iter().any(Act::begins_with_upgrade) && released_program().is_none() {
+        return Ok(());
+    }
+    for act in acts {
         let review = |scene: &Scene, seen: &Observations| {
             played.extend(seen.events.clone());
             has_rewritten |= seen.nodes.iter().any(|node| node.has_logged("Starting automatic rewriting"));
@@ -74,7 +80,7 @@ pub fn run() -> Result<()> {
 /// # Errors
 /// When the deployment cannot be set up, or a scene cannot be played.
 pub fn perform(act: &Act, mut review: impl FnMut(&Scene, &Observations) -> bool) -> Result<bool> {
-    let released = act.begins_with_upgrade().then(|| needs::variable("REDOUBT_RELEASED"));
+    let released = act.begins_with_upgrade().then(released_program);
     if released == Some(None) {
         return Ok(false);
     }
@@ -110,6 +116,10 @@ pub fn perform(act: &Act, mut review: impl FnMut(&Scene, &Observations) -> bool)
     }
     stage.machines.keeps_logs = !has_passed || std::env::var_os("REDOUBT_E2E_KEEP").is_some();
     Ok(true)
+}
+
+fn released_program() -> Option<PathBuf> {
+    needs::variable("REDOUBT_RELEASED")
 }
 
 /// Returns the figures of a scene, with those of each node where they differ.

@@ -51,7 +51,8 @@ pub struct Timeline {
     pub outages: Vec<(usize, Range<Duration>)>,
     /// The nodes whose disks the test has filled.
     pub filled_disks: Vec<usize>,
-    /// The nodes that have run the released program. The checks do not judge its memory and its log.
+    /// The nodes that have run the released program. The checks judge neither its memory and its log, nor the rates of clients,
+    /// because the tests build it without optimization.
     pub released: Vec<usize>,
 }
 
@@ -96,6 +97,8 @@ pub struct NodeUsage {
     pub disk_bytes: u64,
     /// The most that was in use on that disk.
     pub disk_peak_bytes: u64,
+    /// The longest time for which one of its threads has waited for a processor, between one sample and the next.
+    pub processor_waits: Vec<(Duration, Duration)>,
     /// The lines of its log, each with the time at which it was seen.
     pub log: Vec<(Duration, String)>,
     /// The lines of the last seconds before the scene. Work that has begun then may still hold memory.
@@ -103,6 +106,11 @@ pub struct NodeUsage {
 }
 
 impl NodeUsage {
+    /// Returns the part of a span that the node has spent waiting for a processor.
+    pub fn processor_wait(&self, span: &Range<Duration>) -> Duration {
+        self.processor_waits.iter().filter(|(time, _)| span.contains(time)).map(|(_, wait)| *wait).sum()
+    }
+
     /// True if a line of the log has these words.
     pub fn has_logged(&self, words: &str) -> bool {
         self.log.iter().any(|(_, line)| line.contains(words))

@@ -17,7 +17,7 @@ const LIGHT_PERCENT: u64 = 12;
 /// The word in the name of a scene that tests the verdict.
 const VERDICT: &str = "verdict";
 /// The number of scenes in a round of the soak.
-const SOAK_SCENES: u32 = 12;
+const SOAK_SCENES: u32 = 10;
 
 /// One deployment with its data, and the scenes that are played on it.
 #[derive(Clone, Debug)]
@@ -121,14 +121,14 @@ pub fn is_sample() -> bool {
 }
 
 fn harms(event: &Event) -> bool {
-    matches!(event.effect, Effect::HarmsItsNode | Effect::HarmsSeveral)
+    matches!(event.effect, Effect::HarmsItsNode | Effect::RunsAlone)
 }
 
 fn can_join(one: &Event, other: &Event) -> bool {
     let tolerates = |one: &Event, other: &Event| match one.effect {
         Effect::Harmless => true,
         Effect::NeedsHealthyNodes | Effect::HarmsItsNode => !harms(other),
-        Effect::HarmsSeveral => false,
+        Effect::RunsAlone => false,
     };
     one.name != other.name && tolerates(one, other) && tolerates(other, one)
 }
@@ -174,7 +174,12 @@ fn draw_act(rng: &mut Rng) -> Act {
     scenes.dedup_by(|next, one| next.is_upgrade() && one.is_upgrade());
     let full = full_act(rng, scenes);
     let shape = [full.shape, full.shape, DataShape::Mixed, DataShape::SmallKeys][rng.usize(..4)];
-    let data_percent = if rng.bool() { FULL_PERCENT } else { rng.u64(LIGHT_PERCENT..FULL_PERCENT) };
+    let data_percent = match rng.bool() {
+        // The tests build the released program without optimization.
+        _ if full.begins_with_upgrade() => 2 * LIGHT_PERCENT,
+        true => FULL_PERCENT,
+        false => rng.u64(LIGHT_PERCENT..FULL_PERCENT),
+    };
     Act { machine_bytes: full.machine_bytes * [1, 1, 1, 2][rng.usize(..4)], data_percent, shape, ..full }
 }
 

@@ -1,17 +1,22 @@
 //! The failures of nodes, links and disks.
 
-use super::super::machines::log_in;
-use super::super::observations::{NODES, now};
-use super::super::stage::{PATIENCE, Stage};
 use super::{Effect, Event, MEASURED, Role};
 use crate::disk::SmallDisk;
 use crate::network::{NetworkSite, PortGroup};
+use crate::rehearsal::checks::WINDOW;
+use crate::rehearsal::machines::log_in;
+use crate::rehearsal::observations::{NODES, now};
+use crate::rehearsal::stage::{PATIENCE, Stage};
 use anyhow::Result;
 use redoubt_tests::server::our_program;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// The time in which the load writes more than a node keeps in memory for its disk, or for a node that is away.
 const OUTLASTING_BUFFERS: Duration = Duration::from_secs(10);
+/// The length of a cut that may let heartbeats pass. The nodes then wait for `ha-replica-timeout` before they act, so clients are
+/// allowed `MEASURED` instead of the time of a failover.
+const PARTIAL_CUT: RangeInclusive<Duration> = MEASURED.saturating_add(WINDOW)..=*Event::FAILURE.lasts.end();
 /// The default of `ha-script-timeout`.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -22,7 +27,8 @@ pub(super) const EVENTS: &[Event] = &[
         cause: |stage, node| {
             stage.machines.network.isolate(&[NetworkSite::Node(node)])?;
             kill(stage, node)?;
-            stage.machines.disks[node].cut_power()
+            // A look at its free space would keep the disk from being unmounted.
+            stage.machines.gauges.suspended(|| stage.machines.disks[node].cut_power())
         },
         end: |stage, node| heal(stage, node).and_then(|()| start(stage, node)),
         ..Event::FAILURE
@@ -56,8 +62,10 @@ pub(super) const EVENTS: &[Event] = &[
     Event {
         name: "endless-script",
         roles: &[Role::Primary],
+        effect: Effect::RunsAlone,
         lasts: Duration::from_secs(1)..=SCRIPT_TIMEOUT.saturating_add(Duration::from_secs(10)),
         cause: |stage, node| {
+            stage.harm(node);
             stage.pause(SCRIPT_TIMEOUT + MEASURED);
             run_endless(stage, node, "EVAL", "redis.call('SET', KEYS[1], 1)")
         },
@@ -79,7 +87,7 @@ pub(super) const EVENTS: &[Event] = &[
     Event {
         name: "broken-full-sync",
         roles: &[Role::Replica],
-        effect: Effect::HarmsSeveral,
+        effect: Effect::RunsAlone,
         is_heavy: true,
         lasts: OUTLASTING_BUFFERS..=OUTLASTING_BUFFERS,
         cause: |stage, node| {
@@ -103,11 +111,10 @@ pub(super) const EVENTS: &[Event] = &[
                 [Cut::Accepted(clients), Cut::Accepted(nodes), Cut::Accepted(both), Cut::Dialled(both)];
             let cut =
                 stage.rng.choice([&ports[..], &[Cut::Sent, Cut::Received]].concat()).expect("there are cuts");
-            // The nodes first wait for `ha-replica-timeout`, if their heartbeats still arrive.
             stage.pause(MEASURED);
             cut_each(stage, node, &[cut])
         },
-        lasts: MEASURED.saturating_add(super::WINDOW)..=*Event::FAILURE.lasts.end(),
+        lasts: PARTIAL_CUT,
         end: heal,
         ..Event::FAILURE
     },
@@ -118,7 +125,7 @@ pub(super) const EVENTS: &[Event] = &[
             stage.pause(MEASURED);
             cut_each(stage, node, &[Cut::Accepted(&[PortGroup::Clients])])
         },
-        lasts: MEASURED.saturating_add(super::WINDOW)..=*Event::FAILURE.lasts.end(),
+        lasts: PARTIAL_CUT,
         end: heal,
         ..Event::FAILURE
     },

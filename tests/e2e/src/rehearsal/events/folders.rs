@@ -1,9 +1,9 @@
 //! Nodes that return with another folder than they had, or after they were removed.
 
-use super::super::stage::Stage;
-use super::super::tools::{options_for, start_other_server};
 use super::failures::{kill, start};
 use super::{Effect, Event};
+use crate::rehearsal::stage::Stage;
+use crate::rehearsal::tools::{options_for, start_other_server};
 use anyhow::{Result, ensure};
 use redoubt_tests::data::TestDir;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ const FILES: &str = "appendonlydir";
 pub(super) const EVENTS: &[Event] = &[
     Event {
         name: "older-folder",
-        effect: Effect::HarmsSeveral,
+        effect: Effect::RunsAlone,
         cause: |stage, node| {
             stage.harm(node);
             stage.machines.kill(node);

@@ -79,8 +79,8 @@ pub enum Effect {
     NeedsHealthyNodes,
     /// Its node is not healthy until the deployment has healed. It can be joined by a harmless event.
     HarmsItsNode,
-    /// It harms several nodes, and notes that itself. It runs alone.
-    HarmsSeveral,
+    /// It has several steps or stops all writes, and notes by itself which nodes it harms.
+    RunsAlone,
 }
 
 /// An event that has been caused at a node.

@@ -1,11 +1,11 @@
 //! The procedures of the manual.
 
-use super::super::backups;
-use super::super::observations::NODES;
-use super::super::stage::Stage;
-use super::super::tools::options_for;
 use super::{Effect, Event, Role, UPGRADE};
+use crate::rehearsal::backups;
 use crate::rehearsal::checks::FAILOVER_TIME;
+use crate::rehearsal::observations::NODES;
+use crate::rehearsal::stage::Stage;
+use crate::rehearsal::tools::options_for;
 use anyhow::Result;
 
 pub(super) const EVENTS: &[Event] = &[
@@ -62,7 +62,7 @@ pub(super) const EVENTS: &[Event] = &[
         },
         ..Event::RETURN
     },
-    Event { name: UPGRADE, effect: Effect::HarmsSeveral, end: upgrade, ..Event::PROCEDURE },
+    Event { name: UPGRADE, effect: Effect::RunsAlone, end: upgrade, ..Event::PROCEDURE },
 ];
 
 fn is_saving(stage: &Stage, node: usize) -> bool {

@@ -41,8 +41,10 @@ pub fn draw(rng: &mut Rng, shape: DataShape, bytes: u64) -> Vec<Series> {
     let bytes = bytes * DRAWN_PERCENT / 100;
     match shape {
         DataShape::SmallKeys => {
-            let shares = [(20, 2), (100, 4), (500, 24), (1_000, 70)];
-            shares.map(|(size, percent)| strings(size, bytes * percent / 100)).into()
+            // Each client must find a series that no other is changing. All have the same number of keys.
+            let sizes = (20..1_000).step_by(50);
+            let keys = bytes / sizes.clone().map(cost).sum::<u64>();
+            sizes.map(|size| strings(size, keys * cost(size))).collect()
         }
         DataShape::Mixed => draw_all_kinds(rng, bytes),
         DataShape::Dominated(kind) => {
