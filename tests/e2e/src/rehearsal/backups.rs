@@ -1,7 +1,7 @@
 //! Takes backups, and compares them with the model after a restore.
 
 use super::oracle::compare_backup;
-use super::stage::Stage;
+use super::stage::{Backup, Stage};
 use super::tools::{start_other_server, url};
 use super::writer::Ledger;
 use anyhow::Result;
@@ -10,13 +10,6 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 /// The name of the file in the machines' folder.
 const FILE: &str = "backup.rdb";
-
-/// The moments between which a backup was taken, as the number of additions to each series.
-#[derive(Debug)]
-pub struct Backup {
-    acknowledged_before: Vec<u64>,
-    sent_after: Vec<u64>,
-}
 
 fn counters(stage: &Stage, counter: fn(&Ledger) -> &AtomicU64) -> Vec<u64> {
     stage.load.ledgers.iter().map(|ledger| counter(ledger).load(SeqCst)).collect()

@@ -29,6 +29,7 @@ use checks::{judge, worst_percent};
 use observations::{NodeUsage, Observations, now};
 use plan::{Act, Scene};
 use redoubt_tests::needs;
+use redoubt_tests::server::our_program;
 use stage::Stage;
 use std::path::PathBuf;
 
@@ -85,7 +86,10 @@ pub fn perform(act: &Act, mut review: impl FnMut(&Scene, &Observations) -> bool)
         return Ok(false);
     }
     let began = now();
-    let Some(mut stage) = Stage::set(act, released.flatten().as_deref())? else { return Ok(false) };
+    let program = released.flatten().unwrap_or_else(our_program);
+    let stage = Stage::set(&program, act.machine_bytes, act.data_bytes(), act.seed)?;
+    let Some(mut stage) = stage else { return Ok(false) };
+    stage.start_load(act.shape, act.data_bytes())?;
     let largest =
         stage.load.ledgers.iter().map(|ledger| &ledger.series).max_by_key(|series| series.value_bytes());
     let largest = largest.context("an act has data")?.clone();

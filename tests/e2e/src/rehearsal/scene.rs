@@ -2,7 +2,7 @@
 
 use super::backups::restore_all;
 use super::checks::{FAILOVER_TIME, WINDOW};
-use super::events::{Cue, Effect, Role};
+use super::events::{Effect, Role};
 use super::observations::{NODES, Observations, Trial, now};
 use super::oracle::{Extent, compare_copy};
 use super::plan::Scene;
@@ -25,6 +25,7 @@ pub fn play(stage: &mut Stage, scene: &Scene) -> Result<Observations> {
     stage.seen.clients.clear();
     stage.seen.events = scene.parts.iter().map(|(event, _)| event.name).collect();
     stage.seen.timeline.span.start = now();
+    let mut running = Vec::new();
     for (event, role) in &scene.parts {
         let node =
             stage.within(PATIENCE, |stage| find(stage, *role)).context("no healthy node has the role")?;
@@ -35,7 +36,8 @@ pub fn play(stage: &mut Stage, scene: &Scene) -> Result<Observations> {
         if event.effect == Effect::HarmsItsNode {
             stage.pause(FAILOVER_TIME);
         }
-        stage.running.push(Cue { event, node });
+        stage.upkeep.push((event.keep_up, node));
+        running.push((event, node));
     }
     let mut held_from = now();
     if scene.tests_verdict && test_verdict(stage, held_from + scene.lasts)? {
@@ -43,8 +45,9 @@ pub fn play(stage: &mut Stage, scene: &Scene) -> Result<Observations> {
     }
     stage.hold_until(held_from + scene.lasts);
     // A procedure may wait for the end of a failure.
-    stage.running.sort_by_key(|cue| cue.event.effect == Effect::HarmsItsNode);
-    while let Some(Cue { event, node }) = stage.running.pop() {
+    running.sort_by_key(|(event, _)| event.effect != Effect::HarmsItsNode);
+    stage.upkeep.clear();
+    for (event, node) in running {
         (event.end)(stage, node).with_context(|| format!("ending {}", event.name))?;
     }
     heal(stage)?;

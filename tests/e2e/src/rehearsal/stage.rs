@@ -1,18 +1,15 @@
 //! A deployment under load, and the means by which events act on it.
 
 use super::checks::FAILOVER_TIME;
-use super::events::Cue;
 use super::load::Load;
 use super::machines::Machines;
+use super::manual;
 use super::observations::{NODES, Observations, now};
-use super::plan::Act;
 use super::tools::Tool;
-use super::values::{ballast, draw};
-use super::{backups::Backup, manual};
-use anyhow::{Context, Result};
+use super::values::{DataShape, ballast, draw};
+use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
 use redoubt_tests::TestClient;
-use redoubt_tests::server::our_program;
 use std::path::Path;
 use std::time::Duration;
 
@@ -20,6 +17,18 @@ use std::time::Duration;
 pub const PATIENCE: Duration = Duration::from_secs(45);
 /// The time between two looks at a condition.
 const LOOK: Duration = Duration::from_millis(50);
+
+/// The moments between which a backup was taken, as the number of additions to each series.
+#[derive(Debug)]
+pub struct Backup {
+    /// Those that were acknowledged when it began.
+    pub acknowledged_before: Vec<u64>,
+    /// Those that were sent when it ended.
+    pub sent_after: Vec<u64>,
+}
+
+/// Work that keeps a fault at a node up, if it is done again and again.
+pub type Upkeep = fn(&mut Stage, usize);
 
 /// The deployment, its load, and the record of the present scene.
 #[derive(Debug)]
@@ -32,8 +41,8 @@ pub struct Stage {
     pub connections: Vec<TestClient>,
     /// The backups that are to be restored after the scene.
     pub backups: Vec<Backup>,
-    /// The events that are caused and not ended.
-    pub running: Vec<Cue>,
+    /// The upkeep of the running events, each with its node.
+    pub upkeep: Vec<(Upkeep, usize)>,
     /// The machines.
     pub machines: Machines,
     /// The record.
@@ -43,45 +52,45 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Starts the nodes, with the released program if there is one, fills them, and starts the load. Returns `None` if this computer
-    /// lacks the means.
+    /// Starts the nodes with this program, on machines with so much memory and with the disks for so much data. Returns `None` if
+    /// this computer lacks the means.
     ///
     /// # Errors
-    /// When the deployment does not form, or does not take the data.
-    pub fn set(act: &Act, released: Option<&Path>) -> Result<Option<Stage>> {
-        let machines = Machines::prepare(act.machine_bytes, manual::disk_bytes(act.data_bytes()))?;
+    /// When the machines cannot be made, or the deployment does not form.
+    pub fn set(program: &Path, machine_bytes: u64, data_bytes: u64, seed: u64) -> Result<Option<Stage>> {
+        let machines = Machines::prepare(machine_bytes, manual::disk_bytes(data_bytes))?;
         let Some(mut machines) = machines else { return Ok(None) };
-        let program = released.map_or_else(our_program, Path::to_owned);
-        (0..NODES).for_each(|node| machines.start_program(node, &program, &[]));
+        (0..NODES).for_each(|node| machines.start_program(node, program, &[]));
         let mut stage = Stage {
             load: Load::default(),
             tools: Vec::new(),
             connections: Vec::new(),
             backups: Vec::new(),
-            running: Vec::new(),
+            upkeep: Vec::new(),
             machines,
             seen: Observations::default(),
-            rng: Rng::with_seed(act.seed),
+            rng: Rng::with_seed(seed),
         };
-        stage.fill(act)?;
-        stage.load.start(&stage.machines, &mut stage.rng);
+        let primary = stage.await_three_copies()?;
+        let maxmemory = stage.machines.info(primary, "memory").number("maxmemory");
+        ensure!(maxmemory == manual::maxmemory(machine_bytes), "a node does not see the size of its machine");
         Ok(Some(stage))
     }
 
-    fn fill(&mut self, act: &Act) -> Result<()> {
+    /// Draws and writes so many bytes of data, and starts the clients that change them.
+    ///
+    /// # Errors
+    /// When the deployment does not take the data.
+    pub fn start_load(&mut self, shape: DataShape, data_bytes: u64) -> Result<()> {
         let primary = self.await_three_copies()?;
-        let memory = self.machines.info(primary, "memory");
-        assert_eq!(
-            memory.number("maxmemory"),
-            manual::maxmemory(act.machine_bytes),
-            "a node sees its machine"
-        );
-        for series in draw(&mut self.rng, act.shape, act.data_bytes()) {
+        for series in draw(&mut self.rng, shape, data_bytes) {
             self.load.fill(&self.machines, primary, series)?;
         }
-        let rest = act.data_bytes().saturating_sub(self.data_bytes(primary)?);
-        self.load.fill(&self.machines, primary, ballast(act.shape, rest))?;
-        self.await_three_copies().map(drop)
+        let rest = data_bytes.saturating_sub(self.data_bytes(primary)?);
+        self.load.fill(&self.machines, primary, ballast(shape, rest))?;
+        self.await_three_copies()?;
+        self.load.start(&self.machines, &mut self.rng);
+        Ok(())
     }
 
     /// Returns the memory that counts for a node's `maxmemory`.
@@ -144,8 +153,8 @@ impl Stage {
             if found.is_some() || now() >= deadline {
                 return found;
             }
-            for cue in self.running.clone() {
-                (cue.event.keep_up)(self, cue.node);
+            for (keep_up, node) in self.upkeep.clone() {
+                keep_up(self, node);
             }
             std::thread::sleep(next.min(deadline).saturating_sub(now()));
         }

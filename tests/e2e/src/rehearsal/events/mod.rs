@@ -15,7 +15,7 @@ mod folders;
 mod procedures;
 
 use super::checks::{FAILOVER_TIME, WINDOW};
-use super::stage::Stage;
+use super::stage::{Stage, Upkeep};
 use anyhow::Result;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -44,7 +44,7 @@ pub struct Event {
     /// Causes it, and returns soon.
     pub cause: fn(&mut Stage, usize) -> Result<()>,
     /// Is called again and again while it lasts.
-    pub keep_up: fn(&mut Stage, usize),
+    pub keep_up: Upkeep,
     /// Removes the cause of a failure, or waits for the end of a procedure.
     pub end: fn(&mut Stage, usize) -> Result<()>,
 }
@@ -79,17 +79,8 @@ pub enum Effect {
     NeedsHealthyNodes,
     /// Its node is not healthy until the deployment has healed. It can be joined by a harmless event.
     HarmsItsNode,
-    /// It has several steps or stops all writes, and notes by itself which nodes it harms.
+    /// The event has several steps or stops all writes, and notes by itself which nodes it harms.
     RunsAlone,
-}
-
-/// An event that has been caused at a node.
-#[derive(Clone, Copy, Debug)]
-pub struct Cue {
-    /// The event.
-    pub event: &'static Event,
-    /// The node.
-    pub node: usize,
 }
 
 /// The shortest time for which a failure must last, so that the rate of clients is measured beside it.

@@ -193,7 +193,7 @@ impl Element<'_> {
     /// True if it expires a few seconds after it is written, so that a read may miss it.
     pub fn expires_soon(&self) -> bool {
         matches!(self.series.kind.form, Form::ExpiringTexts | Form::ExpiringKeys)
-            && self.figure().is_multiple_of(8)
+            && self.figure().is_multiple_of(32)
     }
 }
 
