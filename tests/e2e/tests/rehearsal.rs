@@ -7,6 +7,9 @@ use redoubt_e2e::rehearsal::machines::log_in;
 use redoubt_e2e::rehearsal::observations::Observations;
 use redoubt_e2e::rehearsal::plan::{Act, Scene};
 use redoubt_e2e::rehearsal::values::DataShape;
+use redoubt_tests::TestClient;
+use redoubt_tests::wait::until_some;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 #[test]
@@ -16,24 +19,28 @@ fn production_passes_the_same_checks_in_every_event() {
 
 const MACHINE_BYTES: usize = 128 << 20;
 
+fn connect(address: SocketAddr) -> TestClient {
+    until_some("the node accepts a login", || log_in(address).ok())
+}
+
 /// Harm that the test does without noting it, so that the checks take it for the server's.
 static MISCHIEF: Event = Event {
     name: "mischief",
     cause: |stage, primary| {
-        let machines = &mut stage.machines;
-        for line in ["DEL large-list:0", "INCR small-set:added", "CLIENT PAUSE 2500 WRITE"] {
-            machines.ask(primary, line)?;
-        }
+        let machines = &stage.machines;
+        // On the service port, a pause holds for whichever node is the primary.
+        let mut client = connect(machines.service_address(primary));
+        client.run_all(&["DEL large-list:0", "INCR small-set:added", "CLIENT PAUSE 2500 WRITE"]);
         machines.disks[(primary + 1) % 3].fill()?;
         machines.disks[(primary + 1) % 3].clear()
     },
     keep_up: |stage, node| {
         let script = "for line = 1, 20 do redis.log(redis.LOG_WARNING, 'noise') end";
-        log_in(stage.machines.nodes[node].address()).unwrap().call(&["EVAL_RO", script, "0"]);
+        connect(stage.machines.nodes[node].address()).call(&["EVAL_RO", script, "0"]);
     },
     end: |stage, node| {
         // The peak counts although its process is gone.
-        let mut client = log_in(stage.machines.nodes[node].address())?;
+        let mut client = connect(stage.machines.nodes[node].address());
         client.call(&["EXISTS", &"k".repeat(MACHINE_BYTES)]);
         stage.restart(node);
         Ok(())
