@@ -1,10 +1,11 @@
 //! Tests of the API for programs that embed the server.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use crate::common::{LOCAL, config_of};
+use crate::common::{LOCAL, config_of, connect};
 use redoubt_server::config::Config;
 use redoubt_server::{CallError, Handle, Message, NodeRole, Server, Value};
 use redoubt_tests::ports::free_port;
+use std::io::Write;
 use std::time::Duration;
 
 #[path = "../examples/three_nodes.rs"]
@@ -226,6 +227,29 @@ fn ready_means_that_data_are_there() {
     );
     server.load().unwrap();
     assert!(server.wait_until_ready(Duration::from_secs(10)));
+}
+
+/// The first full sync would discard such a write.
+#[test]
+fn a_configured_replica_takes_no_write_at_the_end_of_its_start() {
+    let primary = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let replicaof = format!("127.0.0.1 {}", primary.local_addr().unwrap().port());
+    for _ in 0..20 {
+        let config = config_of(&[LOCAL, &[("replicaof", &replicaof)]]);
+        let server = Server::builder().config(config).open().unwrap();
+        let mut client = connect(&server);
+        let mut stream = client.stream().try_clone().unwrap();
+        std::thread::scope(|scope| {
+            // The worker never rests, so it meets even a short gap between the load and the role.
+            scope.spawn(move || while stream.write_all(&b"SET a 1\r\n".repeat(1000)).is_ok() {});
+            let mut replies = std::iter::repeat_with(|| client.read().unwrap().to_string());
+            assert!(replies.next().unwrap().contains("LOADING"));
+            scope.spawn(|| server.load().unwrap());
+            let first = replies.find(|reply| !reply.contains("LOADING")).unwrap();
+            client.stream().shutdown(std::net::Shutdown::Both).unwrap();
+            assert!(first.contains("READONLY"), "{first}");
+        });
+    }
 }
 
 /// Without a pause between `wait_until_ready` and the first write.

@@ -60,6 +60,10 @@ pub(crate) fn at_start(shared: &Arc<Replicated>, is_member: bool) -> Result<(), 
             "The files of this node use {loaded} databases, and 'databases' is {set}. It keeps all of them, so that no key is lost"
         );
     }
+    if !values.replication.replicaof.is_empty() {
+        // The link begins only after the load, and its first sync would discard a write that came in between.
+        shared.replication.begin_to_follow(&values);
+    }
     shared.loading.end();
     redoubt_engine::data::memory::flush_thread_cache();
     shared.memory.recalibrate();

@@ -32,7 +32,9 @@ impl Replication {
         self.follow_settled(shared, host, port)
     }
 
-    pub(crate) fn begin_to_follow(&self, values: &Values) {
+    /// Refuses new writes as a replica does, before there is a link.
+    #[doc(hidden)]
+    pub fn begin_to_follow(&self, values: &Values) {
         self.situation.set(Situation::FOLLOWS, true);
         self.set_replica_gates(values);
         self.situation.set(Situation::FEW_REPLICAS, false);
