@@ -25,12 +25,14 @@ impl DiskUse {
     }
 
     /// True if a rewrite has to begin now. On a disk that is always short of room, the files must have grown by an eighth first.
+    /// A base that may not fit is not begun early, because it would take the space that the appends need.
     pub(super) fn is_tight(&self) -> bool {
         let growth = self.size.saturating_sub(self.rewritten_size);
-        self.free < self.next_base() / 2 * 3 && growth >= GROWTH_MIN.max(self.rewritten_size / 8)
+        (self.next_base()..self.next_base() / 2 * 3).contains(&self.free)
+            && growth >= GROWTH_MIN.max(self.rewritten_size / 8)
     }
 
-    /// True if space has been freed since a rewrite failed with `free_then` bytes free, so that the next need not wait.
+    /// True if space has been freed since a failed rewrite began with `free_then` bytes free, so that the next need not wait.
     pub(super) fn has_gained_room(&self, free_then: u64) -> bool {
         self.free >= free_then.saturating_add(GROWTH_MIN.max(self.next_base() / 4))
     }
@@ -73,7 +75,8 @@ mod tests {
         let tight = DiskUse { size: mb(160), rewritten_size: mb(100), data: mb(100), free: mb(140) };
         assert!(tight.is_tight());
         assert!(!DiskUse { free: mb(150), ..tight }.is_tight());
-        assert!(!DiskUse { size: mb(110), free: 0, ..tight }.is_tight());
+        assert!(!DiskUse { size: mb(110), ..tight }.is_tight());
+        assert!(!DiskUse { free: mb(99), ..tight }.is_tight(), "the base would not fit");
         // Data that compress well need no more room than their files have.
         assert!(!DiskUse { data: mb(1000), free: mb(240), ..tight }.is_tight());
         assert!(tight.has_gained_room(mb(100)) && !tight.has_gained_room(mb(130)));

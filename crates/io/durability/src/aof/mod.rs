@@ -123,8 +123,8 @@ pub struct Aof {
     look_at_ms: AtomicI64,
     /// The free bytes of the disk at the last of those looks, and the size of the files then; `None` if that is not known.
     free_space: Mutex<Option<(u64, u64)>>,
-    /// The fewest free bytes since a rewrite has failed.
-    free_at_failure: AtomicU64,
+    /// The free bytes when the last rewrite began.
+    free_at_start: AtomicU64,
     resuming: Mutex<()>,
     /// True on a primary of a deployment without replicas in sync.
     is_only_copy: AtomicBool,

@@ -64,7 +64,6 @@ pub(super) fn ended(shared: &Storage, first: bool, outcome: Result<(), String>) 
 pub(super) fn failed(shared: &Storage) {
     let figures = &shared.aof.figures;
     figures.last_rewrite_failed.store(true, Relaxed);
-    shared.aof.free_at_failure.store(u64::MAX, Relaxed);
     let failures = figures.failures.fetch_add(1, Relaxed) + 1;
     if failures >= FAILURES_LIMIT {
         let doubled = 1i64 << (failures - FAILURES_LIMIT).min(10);

@@ -46,6 +46,7 @@ pub fn begin(shared: &Arc<Storage>) -> Result<snapshot::Ticket, RewriteStartErro
     // Scripts wait until INFO shows neither a scheduled nor a running rewrite, so there must be no gap between the two.
     shared.aof.beginning.fetch_add(1, SeqCst);
     shared.aof.scheduled.store(false, SeqCst);
+    shared.aof.free_at_start.store(disk_use(shared).map_or(u64::MAX, |disk| disk.free), Relaxed);
     let begun = start_snapshot(shared);
     shared.aof.beginning.fetch_sub(1, SeqCst);
     begun
@@ -148,7 +149,7 @@ pub fn look(shared: &Arc<Storage>) {
     look_at_disk(shared);
     let disk = disk_use(shared);
     // The files go on growing while a rewrite waits, and would take the space that has been freed for it.
-    let has_gained_room = disk.is_some_and(|disk| disk.has_gained_room(aof.free_at_failure.load(Relaxed)));
+    let has_gained_room = disk.is_some_and(|disk| disk.has_gained_room(aof.free_at_start.load(Relaxed)));
     let limited = aof.figures.failures.load(Relaxed) >= FAILURES_LIMIT
         && steady_ms() < aof.not_before_ms.load(Relaxed)
         && !has_gained_room;
@@ -203,10 +204,7 @@ fn disk_use(shared: &Storage) -> Option<DiskUse> {
 /// without a name is lost with the process.
 fn look_at_disk(shared: &Storage) {
     let (aof, now) = (&shared.aof, steady_ms());
-    if now < aof.look_at_ms.load(Relaxed)
-        || aof.is_rewrite_scheduled()
-        || shared.snapshots.running().is_some()
-    {
+    if now < aof.look_at_ms.load(Relaxed) || shared.snapshots.running().is_some() {
         return;
     }
     aof.look_at_ms.store(now + LOOK_MS, Relaxed);
@@ -215,8 +213,7 @@ fn look_at_disk(shared: &Storage) {
     let Some(directory) = directory.as_ref().and_then(|directory| directory.try_lock()) else { return };
     let free = directory.folder().and_then(|folder| folder.free_bytes()).ok();
     *aof.free_space.lock() = free.map(|free| (free, aof.figures.size()));
-    aof.free_at_failure.fetch_min(free.unwrap_or(u64::MAX), Relaxed);
-    let is_gone = directory.is_gone();
+    let is_gone = !aof.is_rewrite_scheduled() && directory.is_gone();
     drop(directory);
     if is_gone {
         tracing::error!("The files of the append-only file are gone: all data are written again");
