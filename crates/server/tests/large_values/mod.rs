@@ -7,7 +7,7 @@ use crate::common::{LOCAL, config_of, connect};
 use calls::{CallDrawer, KEYS, KINDS};
 use redoubt_persistence::rdb::Options;
 use redoubt_server::apply::{Applier, Origin};
-use redoubt_server::snapshot::{Format, SnapshotError, Target};
+use redoubt_server::snapshot::{Format, Purpose, SnapshotError, Target};
 use redoubt_server::{Handle, Server, load};
 use redoubt_tests::TestClient;
 use std::collections::BTreeMap;
@@ -20,11 +20,16 @@ fn start() -> Handle {
 
 /// The target of a `SteppedSnapshot`. Each write blocks until the test takes its bytes.
 struct SteppedTarget {
+    purpose: Purpose,
     chunks: SyncSender<Vec<u8>>,
     outcome: Sender<Result<(), SnapshotError>>,
 }
 
 impl Target for SteppedTarget {
+    fn purpose(&self) -> Purpose {
+        self.purpose
+    }
+
     fn cut(&mut self, _offset: u64) {}
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -45,11 +50,15 @@ struct SteppedSnapshot {
 }
 
 impl SteppedSnapshot {
-    /// Begins a snapshot, and returns when it has made its cut.
+    /// Begins a transfer, and returns when it has made its cut.
     fn begin(server: &Handle, format: Format) -> SteppedSnapshot {
+        SteppedSnapshot::begin_for(server, format, Purpose::Copy)
+    }
+
+    fn begin_for(server: &Handle, format: Format, purpose: Purpose) -> SteppedSnapshot {
         let ((sent_chunks, chunks), (sent_outcome, outcome)) = (sync_channel(0), channel());
         let (shared, target) =
-            (server.shared(), SteppedTarget { chunks: sent_chunks, outcome: sent_outcome });
+            (server.shared(), SteppedTarget { purpose, chunks: sent_chunks, outcome: sent_outcome });
         shared.snapshots.wait_for_running();
         let ticket = shared.snapshots.start(shared, format, |_| Vec::new(), vec![Box::new(target)]);
         shared.snapshots.wait_for_cut(ticket.expect("no other snapshot runs"));

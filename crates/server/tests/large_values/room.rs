@@ -7,8 +7,9 @@ use redoubt_persistence::rdb::Options;
 use redoubt_server::Handle;
 use redoubt_server::apply::{Applier, Origin};
 use redoubt_server::log::frame;
-use redoubt_server::snapshot::{Format, SnapshotError};
+use redoubt_server::snapshot::{Format, Purpose, SnapshotError};
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 /// The bytes that a snapshot may keep however little room there is.
 const LEAST_ROOM: usize = 4 << 20;
@@ -138,4 +139,64 @@ fn a_transfer_that_has_stalled_is_given_up_when_writes_wait_for_it() {
     assert!(matches!(snapshot.load(), Err(SnapshotError::Cancelled)));
     let (expected, next) = (contents(&server), begin(&server));
     assert_contents(&next.load().expect("nothing changes"), &expected, "the next snapshot");
+}
+
+/// Gives a server one list of 24 MB, and nothing else. Returns when a snapshot has begun to save it, and has no room.
+fn begin_in_long_list(server: &Handle, writer: &Handle, purpose: Purpose) -> SteppedSnapshot {
+    let (mut client, mut rng) = (connect(writer), fastrand::Rng::with_seed(1));
+    let element = String::from_iter((0..6_000_000).map(|_| rng.alphanumeric()));
+    (0..4).for_each(|_| _ = client.call(&["RPUSH", "list:0", &element]));
+    eventually("the server has the list", || connect(server).line("LLEN list:0").int() == 4);
+    let mut snapshot = SteppedSnapshot::begin_for(server, Format::Rdb(Options::default()), purpose);
+    while snapshot.bytes.len() < 1 << 16 {
+        assert!(snapshot.step());
+    }
+    use_up_room(server);
+    snapshot
+}
+
+/// Runs `work` on another thread, and takes the snapshot's bytes slowly meanwhile. Returns the bytes of the list that were taken.
+fn read_slowly(snapshot: &mut SteppedSnapshot, work: impl FnOnce() + Send) -> usize {
+    std::thread::scope(|scope| {
+        let worker = scope.spawn(work);
+        while !worker.is_finished() && snapshot.step() {
+            std::thread::sleep(Duration::from_millis(300));
+        }
+    });
+    snapshot.bytes.len()
+}
+
+#[test]
+fn writes_do_not_wait_for_a_long_element_of_a_transfer_that_was_given_up() {
+    let server = start();
+    let snapshot = begin_in_long_list(&server, &server, Purpose::Copy);
+    assert_eq!(connect(&server).line("SET text:0 1").to_string(), "+OK");
+    assert!(kept_bytes(&server) > LEAST_ROOM, "the blocked thread still has the element");
+    assert!(matches!(snapshot.load(), Err(SnapshotError::Cancelled)));
+}
+
+#[test]
+fn a_slow_transfer_that_stops_all_writes_is_given_up() {
+    let server = start();
+    let mut snapshot = begin_in_long_list(&server, &server, Purpose::Copy);
+    let taken = read_slowly(&mut snapshot, || drop(connect(&server).line("SET text:0 1")));
+    assert!(taken < 6_000_000, "the write has waited for the whole element");
+    assert!(matches!(snapshot.load(), Err(SnapshotError::Cancelled)));
+}
+
+#[test]
+fn a_replica_takes_over_without_waiting_for_its_snapshot() {
+    let (primary, replica) = (start(), start());
+    connect(&primary).line("CONFIG SET repl-diskless-sync-delay 0");
+    connect(&replica).line(&format!("REPLICAOF 127.0.0.1 {}", primary.addresses()[0].port()));
+    eventually("the link is up", || {
+        connect(&replica).line("INFO replication").text().contains("link_status:up")
+    });
+    let mut snapshot = begin_in_long_list(&replica, &primary, Purpose::Save);
+    connect(&primary).line("SET text:0 1");
+    eventually("the stream waits", || replica.shared().memory.is_snapshot_awaited());
+    let taken = read_slowly(&mut snapshot, || drop(connect(&replica).line("REPLICAOF NO ONE")));
+    assert!(taken < 6_000_000, "the takeover has waited for the whole element");
+    assert_eq!(connect(&replica).line("GET text:0").text(), "1");
+    assert!(matches!(snapshot.load(), Err(SnapshotError::Cancelled)));
 }

@@ -162,8 +162,12 @@ pub struct Memory {
     exceeded: AtomicU64,
     /// True if the last eviction found no key that may go.
     exhausted: AtomicBool,
+    /// True while a snapshot's thread has buffers that are in no account.
+    is_encoding: AtomicBool,
     /// Time at which a write has last waited for a snapshot, by `micros`; 0 = never.
     snapshot_awaited: AtomicU64,
+    /// Time since which writes have waited for it and none has run, by `micros`; 0 = one has run.
+    writes_stopped: AtomicU64,
 }
 
 thread_local! {
@@ -300,10 +304,23 @@ impl Memory {
         if self.limit.load(Relaxed) == 0 {
             return self.recalibrate();
         }
+        let was_encoding = self.is_encoding.load(Relaxed);
         let off = self.measured() as i64 - self.used.load(Relaxed);
+        let off = if was_encoding || self.is_encoding.load(Relaxed) { off.min(0) } else { off };
         let before = self.off.swap(off, Relaxed);
         self.used.fetch_add(lasting(before, off), Relaxed);
         self.follow_use(self.used());
+    }
+
+    /// Runs a step of a snapshot. Encoding one long element takes several times its size for longer than two calibrations, which must
+    /// not take that for data.
+    #[doc(hidden)]
+    pub fn while_encoding<T>(&self, step: impl FnOnce() -> T) -> T {
+        self.is_encoding.store(true, Relaxed);
+        let result = step();
+        self.report_if_limited();
+        self.is_encoding.store(false, Relaxed);
+        result
     }
 
     fn follow_use(&self, used: u64) {
@@ -406,7 +423,26 @@ impl Memory {
 
     /// Notes that a write waits for the running snapshot.
     pub(crate) fn note_snapshot_awaited(&self) {
+        if !self.is_snapshot_awaited() || self.writes_stopped.load(Relaxed) == 0 {
+            self.writes_stopped.store(micros(), Relaxed);
+        }
         self.snapshot_awaited.store(micros(), Relaxed);
+    }
+
+    /// Notes that a write runs beside the running snapshot.
+    pub(crate) fn note_write_beside_snapshot(&self) {
+        if self.writes_stopped.load(Relaxed) != 0 {
+            self.writes_stopped.store(0, Relaxed);
+        }
+    }
+
+    /// Returns the time for which all writes have waited for the running snapshot, milliseconds.
+    #[doc(hidden)]
+    pub fn writes_stopped_ms(&self) -> u64 {
+        match self.writes_stopped.load(Relaxed) {
+            0 => 0,
+            since => self.snapshot_awaited.load(Relaxed).saturating_sub(since) / 1000,
+        }
     }
 
     /// True if writes wait for the running snapshot.

@@ -34,7 +34,8 @@ impl Session {
         if self.has_begun() || self.awaits_job() || !self.needs(command).intersects(Needs::LOG) {
             return false;
         }
-        while self.lacks_room(command, args, &mut batch.ctx.txn) {
+        // Waiting for a cancelled snapshot would free nothing, and its thread may be blocked for good.
+        while self.lacks_room(command, args, &mut batch.ctx.txn) && !self.core.keyspace.is_cut_cancelled() {
             batch.ctx.txn.release();
             self.core.memory.note_snapshot_awaited();
             let Some(stream) = &self.stream else {
@@ -44,6 +45,7 @@ impl Session {
             stream.on_wait.iter().for_each(|on_wait| on_wait());
             std::thread::sleep(Duration::from_millis(RETRY_MS as u64));
         }
+        self.core.memory.note_write_beside_snapshot();
         false
     }
 

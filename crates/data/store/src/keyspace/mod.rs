@@ -311,6 +311,12 @@ impl Keyspace {
         self.cuts.is_running.load(Relaxed)
     }
 
+    /// True unless a snapshot runs that still saves keys.
+    #[doc(hidden)]
+    pub fn is_cut_cancelled(&self) -> bool {
+        self.cuts.running().is_none_or(|running| running.is_cancelled())
+    }
+
     /// Notes that a database has keys in a held partition.
     pub(crate) fn note_keys(&self, partition: usize, db: usize) {
         let mut databases = self.partitions[partition].databases.lock();

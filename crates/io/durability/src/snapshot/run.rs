@@ -247,7 +247,7 @@ impl SnapshotWriter<'_> {
                 self.delay(walk.saved());
             }
             let started = Instant::now();
-            let more = walk.step(CutBudget { keys, bytes: STEP_BYTES });
+            let more = self.shared.memory.while_encoding(|| walk.step(CutBudget { keys, bytes: STEP_BYTES }));
             self.sink.settle_freed(&self.shared.memory);
             self.shared.snapshots.stall.note_progress();
             keys = match started.elapsed() {
@@ -303,8 +303,13 @@ impl SnapshotWriter<'_> {
     /// Writes the chunks that are full, or all of them. Those that commands fill meanwhile wait for the next time.
     fn drain(&mut self, all: bool) -> Result<(), SnapshotError> {
         let sink = self.sink;
+        // One long element makes a long chunk, and a slow target must show progress within it. Targets of commands need whole ones.
+        let piece_bytes = if self.trailer.is_some() { STEP_BYTES } else { usize::MAX };
         for _ in 0..sink.ready_chunks(all) {
-            sink.take_chunk(|chunk| self.write(chunk)).unwrap_or(Ok(()))?;
+            let write = |chunk: &[u8]| {
+                chunk.chunks(piece_bytes).try_for_each(|piece| self.write(piece).and_then(|()| sink.check()))
+            };
+            sink.take_chunk(write).unwrap_or(Ok(()))?;
             sink.settle_freed(&self.shared.memory);
         }
         Ok(())

@@ -1,7 +1,8 @@
-//! Gives up a snapshot that has used up its memory and makes no progress.
+//! Gives up a snapshot that writes must not wait for any longer.
 //!
 //! When work in progress has no room left, writes wait for the snapshot to free some (`Memory::snapshot_room`). That must not last if
-//! its replica has frozen or its disk hangs. The snapshot's thread is blocked in a write then, so the periodic job ends the snapshot.
+//! its replica has frozen or its disk hangs, or if the node has to stop or to take over. The snapshot's thread may be blocked in a write,
+//! so another thread ends the snapshot.
 
 use super::sink::Sink;
 use super::{Purpose, Snapshots};
@@ -16,10 +17,13 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 const TRANSFER_STALL_MS: i64 = 1000;
 /// The same for a file. A busy disk can take seconds for one sync, and without rewrites the disk would fill.
 const FILE_STALL_MS: i64 = 5000;
+/// Time without any write after which a transfer is given up although it makes progress, milliseconds. A snapshot can free the keys that
+/// wait behind a large value only at the end of that value, which a slow reader may take minutes for. Clients time out after 5 s.
+const TRANSFER_STOP_MS: u64 = 3000;
 
 /// The means to end the running snapshot from another thread.
 struct WatchedSnapshot {
-    stall_ms: i64,
+    purpose: Purpose,
     sink: Arc<Sink>,
     cancel: Arc<dyn Fn() + Send + Sync>,
 }
@@ -36,8 +40,7 @@ impl StallWatch {
     /// Watches a snapshot until `end`. `cancel` cancels its cut.
     pub(super) fn begin(&self, purpose: Purpose, sink: Arc<Sink>, cancel: Arc<dyn Fn() + Send + Sync>) {
         self.note_progress();
-        let stall_ms = if purpose == Purpose::Copy { TRANSFER_STALL_MS } else { FILE_STALL_MS };
-        *self.watched.lock() = Some(WatchedSnapshot { stall_ms, sink, cancel });
+        *self.watched.lock() = Some(WatchedSnapshot { purpose, sink, cancel });
     }
 
     pub(super) fn note_progress(&self) {
@@ -50,20 +53,44 @@ impl StallWatch {
 }
 
 impl Snapshots {
-    /// Gives the running snapshot up if writes wait for it and it has stalled.
+    /// Gives the running snapshot up if writes wait for it, and it has stalled or the server stops.
     pub(crate) fn look_for_stall(&self, shared: &Arc<Storage>) {
+        let stalled_ms = steady_ms() - self.stall.progress_ms.load(Relaxed);
+        let stopped_ms = shared.memory.writes_stopped_ms();
+        self.give_up_if(shared, |purpose| match purpose {
+            _ if self.is_ending() && purpose != Purpose::Save => Some("the server stops".into()),
+            Purpose::Copy if stopped_ms >= TRANSFER_STOP_MS => {
+                Some(format!("no write has run for {stopped_ms} ms"))
+            }
+            Purpose::Copy if stalled_ms < TRANSFER_STALL_MS => None,
+            Purpose::Save | Purpose::Rewrite if stalled_ms < FILE_STALL_MS => None,
+            _ => Some(format!("it has made no progress for {stalled_ms} ms")),
+        });
+    }
+
+    /// Gives the running snapshot up if a replica's stream waits for it. That stream has to end before the role can change.
+    #[doc(hidden)]
+    pub fn make_way_for_stream(&self, shared: &Arc<Storage>) {
+        self.give_up_if(shared, |purpose| {
+            let is_last_save = self.is_ending() && purpose == Purpose::Save;
+            (!is_last_save).then(|| "the link to the primary ends".into())
+        });
+    }
+
+    /// Gives the running snapshot up if writes wait for it, and `reason` has one for a snapshot of its purpose.
+    fn give_up_if(&self, shared: &Arc<Storage>, reason: impl FnOnce(Purpose) -> Option<String>) {
         if !shared.memory.is_snapshot_awaited() {
             return;
         }
-        let stalled_ms = steady_ms() - self.stall.progress_ms.load(Relaxed);
-        let Some(WatchedSnapshot { sink, cancel, .. }) =
-            self.stall.watched.lock().take_if(|watched| stalled_ms >= watched.stall_ms)
+        let mut watched = self.stall.watched.lock();
+        let reason = watched.as_ref().and_then(|watched| reason(watched.purpose));
+        let Some((WatchedSnapshot { sink, cancel, .. }, reason)) =
+            watched.take_if(|_| reason.is_some()).zip(reason)
         else {
             return;
         };
-        tracing::warn!(
-            "A snapshot is given up: it has made no progress for {stalled_ms} ms, and writes wait for the memory that it keeps"
-        );
+        drop(watched);
+        tracing::warn!("A snapshot is given up: writes wait for the memory that it keeps, and {reason}");
         let theirs = Arc::clone(shared);
         let give_up = move || {
             theirs.memory.report_if_limited();

@@ -314,10 +314,7 @@ impl PrimarySocket {
             return Err(SessionError::Other("the append-only file has not been written yet".into()));
         }
         let ahead = Arc::new(Mutex::new(StreamReadAhead::new(shared, state, self.stream.clone())));
-        if is_member {
-            let ahead = Arc::clone(&ahead);
-            applier.while_waiting(Box::new(move || ahead.lock().wait()));
-        }
+        applier.while_waiting(work_while_waiting(shared, state, is_member.then(|| Arc::clone(&ahead))));
         let (mut ack_at, before) = (Instant::now(), self.bytes_read);
         while !state.is_over() {
             self.check_encryption(shared, is_member)?;
@@ -630,4 +627,19 @@ fn set_fatal_errors(applier: &mut Applier, shared: &Replicated, is_member: bool)
     if shared.values().load.skip_unknown {
         applier.pass_unknown();
     }
+}
+
+/// Returns the work of a link's thread while a command of the stream waits. A member reads `ahead` meanwhile.
+fn work_while_waiting(
+    shared: &Arc<Replicated>,
+    state: &Arc<PrimaryLinkState>,
+    ahead: Option<Arc<Mutex<StreamReadAhead>>>,
+) -> Box<dyn Fn() + Send + Sync> {
+    let (shared, state) = (Arc::clone(shared), Arc::clone(state));
+    Box::new(move || {
+        if state.is_over() || state.ends.load(Relaxed) {
+            shared.snapshots.make_way_for_stream(&shared);
+        }
+        ahead.iter().for_each(|ahead| ahead.lock().wait());
+    })
 }
