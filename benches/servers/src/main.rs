@@ -32,6 +32,7 @@ mod rejoin;
 mod replication;
 mod report;
 mod resharding;
+mod rewrites;
 mod search;
 mod server;
 mod sketches;
@@ -125,6 +126,7 @@ fn run_part(options: &BenchOptions, part: BenchPart, contenders: &[Contender]) -
         Push => push::run(options, contenders)?,
         Blocked => blocked::run(options, contenders)?,
         Deployment => deployment::table(options, contenders)?.print(),
+        Rewrites => rewrites::table(options, contenders)?.print(),
         Idle => cluster::idle(options, contenders)?.print(),
         Chart => options.chart.iter().try_for_each(|file| chart::draw(ours, file))?,
         Failover => failover::table(options, ours, false)?.print(),
@@ -163,7 +165,7 @@ fn contenders(options: &BenchOptions, part: BenchPart, ours: &Path) -> Result<Ve
         }
         // Debian's builds cannot defragment.
         BenchPart::Cache => vec![("redis8", ServerKind::Redis88), valkey],
-        BenchPart::Deployment | BenchPart::Idle => vec![valkey],
+        BenchPart::Deployment | BenchPart::Rewrites | BenchPart::Idle => vec![valkey],
         BenchPart::Manual => vec![valkey, modules],
         _ => vec![("redis7", ServerKind::Redis7), ("redis8", ServerKind::Redis8), valkey],
     };

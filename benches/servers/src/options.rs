@@ -110,6 +110,8 @@ pub(super) enum BenchPart {
     Blocked,
     /// The cost of requests on three nodes, beside Valkey with two replicas; takes about 6 minutes
     Deployment,
+    /// Waits and memory while three nodes with 1 GB in large values rewrite their files, beside Valkey
+    Rewrites,
     /// Memory and CPU time of idle servers, beside Valkey
     Idle,
     /// The time to load a snapshot
