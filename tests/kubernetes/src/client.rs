@@ -162,7 +162,33 @@ fn fill(host: &str, keys: usize) -> Result<()> {
     Ok(())
 }
 
-/// Runs `idle`, or `write`, `fill KEYS`, `store MEGABYTES` or `call WORD...` after `plain` or `tls` and a host.
+/// Returns text that hardly compresses.
+fn noise(bytes: u64) -> String {
+    (0..bytes)
+        .map(|at| char::from(b'0' + ((at * at).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58) as u8))
+        .collect()
+}
+
+/// Adds so many entries of 8 kB to a stream that keeps the last `kept` ones, at up to 12 MB a second. Each must be acknowledged.
+fn add_to_stream(host: &str, kept: &str, entries: usize) -> Result<()> {
+    const BATCH: usize = 50;
+    let (mut client, body) = (ServiceClient::new(host, false), noise(8000));
+    eventually(|| client.connection(host).map(drop))?;
+    let client = client.connection(host)?;
+    for _ in 0..entries / BATCH {
+        (0..BATCH)
+            .try_for_each(|_| client.send(&["XADD", "events", "MAXLEN", "~", kept, "*", "body", &body]))?;
+        for _ in 0..BATCH {
+            if let Frame::Error(error) = client.receive()? {
+                bail!(error);
+            }
+        }
+        std::thread::sleep(Duration::from_millis(30));
+    }
+    Ok(())
+}
+
+/// Runs `idle`, or `write`, `fill KEYS`, `store MEGABYTES`, `stream KEPT ENTRIES` or `call WORD...` after `plain` or `tls` and a host.
 pub(crate) fn run(words: &[String]) -> Result<()> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words[..] {
@@ -171,17 +197,13 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
         },
         [kind, host, "write"] => println!("{}", serde_json::to_string(&write_all(host, kind == "tls")?)?),
         [kind, host, "store", megabytes] => {
-            let (mut client, value) = (
-                ServiceClient::new(host, kind == "tls"),
-                String::from_iter((0..50_000_u64).map(|at| {
-                    char::from(b'0' + ((at * at).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58) as u8)
-                })),
-            );
+            let (mut client, value) = (ServiceClient::new(host, kind == "tls"), noise(50_000));
             // DNS remembers for a while that the names of new pods did not exist.
             (0..20 * megabytes.parse::<usize>()?).try_for_each(|key| {
                 eventually(|| client.call(&["SET", &format!("large:{key}"), &value]).map(drop))
             })?;
         }
+        [_, host, "stream", kept, entries] => add_to_stream(host, kept, entries.parse()?)?,
         [_, host, "fill", keys] => fill(host, keys.parse()?)?,
         [kind, host, "call", ref call @ ..] => {
             let mut client = ServiceClient::new(host, kind == "tls");

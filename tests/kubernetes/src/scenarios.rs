@@ -17,7 +17,7 @@ pub(crate) struct KubeScenario {
     pub(crate) run: fn(&HelmRelease<'_>) -> Result<()>,
 }
 
-pub(crate) const SCENARIOS: [KubeScenario; 25] = [
+pub(crate) const SCENARIOS: [KubeScenario; 26] = [
     KubeScenario { name: "short", run: short },
     KubeScenario { name: "pods", run: pods },
     KubeScenario { name: "rollouts", run: rollouts_without_persistence },
@@ -31,6 +31,7 @@ pub(crate) const SCENARIOS: [KubeScenario; 25] = [
     KubeScenario { name: "backup", run: backup_to_volume },
     KubeScenario { name: "s3", run: backup_to_s3 },
     KubeScenario { name: "cache", run: cache },
+    KubeScenario { name: "stream", run: busy_stream },
     KubeScenario { name: "manifests", run: manifests },
     KubeScenario { name: "cluster-rollout", run: cluster_rollout },
     KubeScenario { name: "large", run: large },
@@ -399,6 +400,29 @@ fn cache(release: &HelmRelease<'_>) -> Result<()> {
     })?;
     let stats = release.info(release.primary()?, "stats")?;
     ensure!(field_in(&stats, "evicted_keys").is_some_and(|count| count != "0"), "the cache was never full");
+    check_no_restarts(release)
+}
+
+/// One capped stream takes three quarters of `maxmemory`, within the chart's own limit, and changes during each rewrite.
+fn busy_stream(release: &HelmRelease<'_>) -> Result<()> {
+    release.install("--set=dnsCacheSeconds=0", 3)?;
+    release.under_writer("A busy stream of 560 MB", || {
+        release.run_client(NAME, "stream 70000 80000")?;
+        for pod in 0..3 {
+            // The node refuses this while it rewrites by itself.
+            eventually(|| release.call_pod(pod, "BGREWRITEAOF"))?;
+            while !release.info(pod, "persistence")?.contains("aof_rewrite_in_progress:0") {
+                release.run_client(NAME, "stream 70000 2000")?;
+            }
+            let info = release.info(pod, "persistence")?;
+            ensure!(field_in(&info, "aof_last_bgrewrite_status") == Some("ok"), "a rewrite has failed");
+        }
+        Ok(())
+    })?;
+    check_no_restarts(release)
+}
+
+fn check_no_restarts(release: &HelmRelease<'_>) -> Result<()> {
     let statuses = release.pods()?.into_iter().map(|pod| pod["status"]["containerStatuses"][0].clone());
     let restarted: Vec<Value> = statuses.filter(|status| status["restartCount"] != 0).collect();
     ensure!(restarted.is_empty(), "containers have restarted: {restarted:?}");
