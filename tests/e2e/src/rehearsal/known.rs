@@ -17,43 +17,17 @@ pub struct KnownFailure {
 
 const KNOWN_FAILURES: &[KnownFailure] = &[
     KnownFailure {
-        check: Check::Memory,
-        condition: |seen, finding| has_large_value(seen) && has_logged(node_of(seen, finding), SNAPSHOT),
-        reason: "a write during a snapshot copies the whole value",
-    },
-    KnownFailure {
-        check: Check::Memory,
-        condition: |seen, finding| has_large_value(seen) && has_logged(node_of(seen, finding), LOAD),
-        reason: "a load and the check of a full sync build a whole value beside the data",
-    },
-    KnownFailure {
-        check: Check::Memory,
-        condition: |seen, finding| is_nearly_full(seen) && has_logged(node_of(seen, finding), SNAPSHOT),
-        reason: "snapshots, the backlog and the queue of the append-only file share no budget",
-    },
-    KnownFailure {
         check: Check::Service,
         condition: |seen, finding| is_slowness(finding) && has_event(seen, STUCK_REPLICA),
         reason: "the primary paces all writes by a replica that makes no progress",
     },
     KnownFailure {
         check: Check::Service,
-        condition: |seen, finding| is_slowness(finding) && has_large_value(seen) && has_snapshot(seen),
-        reason: "clients wait while a write during a snapshot copies the whole value",
-    },
-    KnownFailure {
-        check: Check::Service,
         condition: |seen, finding| {
-            finding.text.contains("OOM command not allowed") && has_large_value(seen) && has_snapshot(seen)
+            let is_waiting = is_slowness(finding) || finding.text.contains("NOREPLICAS");
+            is_waiting && has_large_value(seen) && has_snapshot(seen)
         },
-        reason: "the copies that a snapshot makes of a large value count for maxmemory",
-    },
-    KnownFailure {
-        check: Check::Service,
-        condition: |seen, finding| {
-            finding.text.contains("NOREPLICAS") && has_large_value(seen) && has_snapshot(seen)
-        },
-        reason: "a replica confirms no writes while it copies a large value for its snapshot",
+        reason: "writes wait while a snapshot copies a large value that has no cursor, or has no room for it",
     },
     KnownFailure {
         check: Check::Verdict,
@@ -65,15 +39,9 @@ const KNOWN_FAILURES: &[KnownFailure] = &[
 /// Words in the log of a node that writes a snapshot, to a file or to a replica.
 const SNAPSHOT: &[&str] =
     &["file rewriting started", "rewrite finished", "saving started", "DB saved", "Full resync requested"];
-/// Words in the log of a node that reads one.
-const LOAD: &[&str] = &["Loading RDB", "Full resync from"];
 
 /// The events after which a replica stays connected, but acknowledges nothing.
 const STUCK_REPLICA: &[&str] = &["full-disk", "hung-disk", "long-read", "renamed-command"];
-
-fn node_of<'s>(seen: &'s Observations, finding: &Finding) -> &'s NodeUsage {
-    &seen.nodes[finding.node.expect("the finding is about a node")]
-}
 
 /// True if a node has logged some of these words, in the scene or shortly before.
 fn has_logged(node: &NodeUsage, words: &[&str]) -> bool {
@@ -88,14 +56,9 @@ fn is_slowness(finding: &Finding) -> bool {
     finding.text.ends_with("of its rate") || finding.text.contains("no reply within")
 }
 
-/// True if four copies of the largest value take half of the memory that the data leave, or more. A snapshot can make as many.
+/// True if the largest value is more than an eighth of the memory that the data leave.
 fn has_large_value(seen: &Observations) -> bool {
     8 * seen.largest_value_bytes + seen.data_bytes > seen.machine_bytes
-}
-
-/// True if the data take more than half of the machine.
-fn is_nearly_full(seen: &Observations) -> bool {
-    2 * seen.data_bytes > seen.machine_bytes
 }
 
 fn has_event(seen: &Observations, names: &[&str]) -> bool {
