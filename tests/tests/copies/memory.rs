@@ -1,10 +1,11 @@
-//! The copies that a snapshot or a rewind makes of a large value evict no keys.
+//! A snapshot or a rewind of a large value evicts no keys, and a start fits the machine.
 
 use super::rewind::{PATIENT, branch};
 use super::*;
 use redoubt_tests::TestServer;
 use redoubt_tests::client::encode_lines;
-use redoubt_tests::wait::number;
+use redoubt_tests::data::TestDir;
+use redoubt_tests::wait::{field_in, number};
 
 const EVICTS: Settings<'_> = &[("maxmemory-policy", "allkeys-lru"), ("rdbcompression", "no")];
 
@@ -55,4 +56,37 @@ fn a_rewind_of_a_value_larger_than_the_backlog_evicts_nothing() {
     });
     await_equal(&mut all);
     assert_eq!(full_syncs(&all), before);
+}
+
+#[test]
+fn a_start_that_replays_the_growth_of_a_document_fits_its_machine() {
+    const MACHINE_KB: i64 = 128 << 10;
+    if !redoubt_tests::needs::mounts() {
+        return;
+    }
+    let folder = TestDir::with("meminfo", format!("MemTotal: {MACHINE_KB} kB\n").as_bytes());
+    let address = (std::net::Ipv4Addr::LOCALHOST, redoubt_tests::ports::free_port());
+    let mut node = TestNode::new(&redoubt_tests::server::our_program(), address, folder.0.join("data"));
+    let script = r#"mount --bind "$0" /proc/meminfo && exec "$@""#;
+    let launcher = ["unshare", "--mount", "sh", "-c", script].map(Into::into);
+    node.program.splice(..0, launcher.into_iter().chain([folder.0.join("meminfo").into()]));
+    node.set_all(&[("appendonly", "yes"), ("auto-aof-rewrite-percentage", "0"), ("maxmemory", "75%")]);
+    let is_loaded = |node: &TestNode| {
+        let reply = TestClient::connect(node.address()).and_then(|mut client| client.try_call(&["DBSIZE"]));
+        reply.is_ok_and(|reply| !reply.is_error())
+    };
+    node.start();
+    until("the server has started", || is_loaded(&node));
+    let (mut client, record) = (node.client(), format!("\"{}\"", "x".repeat(200_000)));
+    (0..250).for_each(|key| assert!(!client.call(&["SET", &key.to_string(), &record]).is_error()));
+    client.run("JSON.SET catalog $ []");
+    (0..100).for_each(|_| assert!(!client.call(&["JSON.ARRAPPEND", "catalog", "$", &record]).is_error()));
+    node.kill();
+    node.start();
+    until("the file is loaded", || is_loaded(&node));
+    assert_eq!(node.client().run("JSON.ARRLEN catalog").int(), 100);
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+    let kilobytes = |name| field_in(&status, name).unwrap().trim_end_matches(" kB").parse::<i64>().unwrap();
+    let peak = kilobytes("VmHWM") - kilobytes("RssFile");
+    assert!(peak < MACHINE_KB, "the start has taken {peak} kB");
 }

@@ -312,6 +312,7 @@ impl StreamApplier {
         output::empty(&mut words);
         self.local.words = recycled(words);
         output::empty(&mut self.spans);
+        self.session.core().memory.limit_unused_pages();
         Ok(())
     }
 

@@ -98,6 +98,9 @@ const DATA_MIN: u64 = 4 << 20;
 /// Size that a buffer may reach however little memory `maxmemory` leaves, bytes.
 const BUFFER_MIN: u64 = 4 << 20;
 
+/// Bytes that a thread frees between two looks at the allocator's unused pages, and the fewest of those that are worth a purge.
+const PURGE_BYTES: u64 = 8 << 20;
+
 /// Time after a write has last waited for a snapshot during which it counts as waiting, microseconds.
 const AWAITED_MICROS: u64 = 200_000;
 
@@ -173,6 +176,8 @@ pub struct Memory {
 thread_local! {
     /// This thread's allocated minus freed bytes at its last report, and `readings` at that time.
     static REPORTED: Cell<(i64, u64)> = const { Cell::new((0, 0)) };
+    /// The bytes that this thread had freed at its last look at the allocator's unused pages.
+    static FREED_AT_LOOK: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Returns a monotonic time in microseconds, which is never 0.
@@ -181,17 +186,20 @@ fn micros() -> u64 {
     START.elapsed().as_micros() as u64 + 1
 }
 
-/// Bytes this thread has allocated less those it freed.
-fn thread_balance() -> i64 {
+/// Returns the bytes that this thread has allocated, and those that it has freed.
+fn thread_totals() -> (u64, u64) {
     use tikv_jemalloc_ctl::thread;
     thread_local! {
         static POINTERS: Option<(thread::ThreadLocal<u64>, thread::ThreadLocal<u64>)> =
             thread::allocatedp::read().ok().zip(thread::deallocatedp::read().ok());
     }
-    POINTERS.with(|pointers| match pointers {
-        Some((allocated, freed)) => allocated.get() as i64 - freed.get() as i64,
-        None => 0,
-    })
+    POINTERS.with(|pointers| pointers.map_or((0, 0), |(allocated, freed)| (allocated.get(), freed.get())))
+}
+
+/// Bytes this thread has allocated less those it freed.
+fn thread_balance() -> i64 {
+    let (allocated, freed) = thread_totals();
+    allocated as i64 - freed as i64
 }
 
 /// True if the program allocates with jemalloc. Otherwise memory use is unknown and `maxmemory` has no effect.
@@ -415,6 +423,23 @@ impl Memory {
         ceiling.checked_sub(self.used().max(self.buffers.bytes() as u64))
     }
 
+    /// Returns the allocator's unused pages to the system if they take half of the room below the ceiling. The allocator keeps them
+    /// for ten seconds, and in that time a start or a replica that catches up replays the writes of hours. For example, a document that
+    /// grows to 25 MB leaves 200 MB of outgrown buffers behind.
+    pub(crate) fn limit_unused_pages(&self) {
+        let (_, freed) = thread_totals();
+        if freed - FREED_AT_LOOK.get() < PURGE_BYTES {
+            return;
+        }
+        FREED_AT_LOOK.set(freed);
+        let _ = tikv_jemalloc_ctl::epoch::advance();
+        let unused = (figure(b"stats.arenas.4096.pdirty\0") * figure(b"arenas.page\0")) as u64;
+        let ceiling = ceiling(self.limit.load(Relaxed), self.available.load(Relaxed));
+        if unused >= PURGE_BYTES && figure(b"stats.resident\0") as u64 + unused > ceiling {
+            purge();
+        }
+    }
+
     /// Like `room`, for a snapshot. That may always keep a little, so that it can go on.
     pub(crate) fn snapshot_room(&self) -> Option<usize> {
         let least = BUFFER_MIN.checked_sub(self.buffers.snapshot.load(Relaxed) as u64);
@@ -575,6 +600,9 @@ pub(crate) fn switch_thread_cache(on: bool) -> bool {
 
 /// Makes the allocator return unused pages to the system (MEMORY PURGE). Without jemalloc nothing happens.
 pub fn purge() {
+    // A second thread would take the first one's decay time of 0 for the one to restore.
+    static PURGING: Mutex<()> = Mutex::new(());
+    let _purging = PURGING.lock();
     let arenas = tikv_jemalloc_ctl::arenas::narenas::read().unwrap_or(0);
     for arena in 0..arenas {
         for kind in ["dirty", "muzzy"] {
