@@ -179,6 +179,30 @@ fn a_link_that_ends_without_a_failover_loses_no_reply() {
 }
 
 #[test]
+fn a_blocked_pop_outlasts_any_number_of_lost_links() {
+    let mut all = TestDeployment::new(3, &[QUICK]);
+    // Its pauses leave the in-sync set as it is, so the primary has no other reason to name its offset.
+    all.nodes[2].set("ha-witness", "yes");
+    all.nodes.iter_mut().for_each(TestNode::start);
+    let witness = &all.nodes[2];
+    until("the witness is ready", || witness.field("ha", "ha_ready") == "1");
+    let mut worker = witness.client();
+    worker.send(&["BLPOP", "jobs", "0"]).unwrap();
+    let served = || all.nodes[..2].iter().map(|node| number(node, "clients", "blocked_clients")).sum::<i64>();
+    for _ in 0..6 {
+        until("the pop waits at the primary", || {
+            assert!(!worker.has_data(Duration::from_millis(1)).unwrap(), "the worker is closed");
+            served() == 1
+        });
+        witness.signal("STOP");
+        until("the session has ended", || served() == 0);
+        witness.signal("CONT");
+    }
+    witness.client().run("RPUSH jobs a");
+    assert_eq!(worker.read().unwrap().list().len(), 2);
+}
+
+#[test]
 fn the_outcome_outlasts_two_failovers_in_a_row() {
     let mut all = TestDeployment::start(5, &PATIENT);
     let [primary, own, frozen, ..] = roles::<5>(&all);

@@ -35,6 +35,8 @@ pub struct ServedSession {
     number: u32,
     /// The last round in which the session has named its offset.
     round: u64,
+    /// True once a call of the session has blocked.
+    has_blocked: bool,
     /// True if the output limit of clients applies.
     is_limited: AtomicBool,
 }
@@ -92,6 +94,7 @@ impl ServedLink {
             link: Arc::clone(self),
             number,
             round: self.round.load(Relaxed),
+            has_blocked: false,
             is_limited: false.into(),
         })
     }
@@ -133,6 +136,15 @@ impl ServedSession {
     #[doc(hidden)]
     pub fn is_limited(&self) -> bool {
         self.is_limited.load(Relaxed)
+    }
+
+    /// Notes that a call has blocked. The first one makes the offset due. It may be a repeat, and the offset tells the forwarding node
+    /// that this call does not end its sessions, so that the earlier losses do not count against it.
+    #[doc(hidden)]
+    pub fn note_blocked(&mut self) {
+        if !std::mem::replace(&mut self.has_blocked, true) {
+            self.round = u64::MAX;
+        }
     }
 
     /// True once after each request for the session's offset.

@@ -6,7 +6,7 @@ use crate::net::worker_state::{ConnectionGuard, WorkerState};
 use crate::state::Shared;
 use redoubt_clock::unix_ms;
 use redoubt_engine::admission::errors::NOT_PRIMARY;
-use redoubt_engine::client::{Client, Mail};
+use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_forwarding::{LinkSession, ServedLink, adopt_state, serve_link};
 use redoubt_resp::Reply;
 use std::future::poll_fn;
@@ -72,7 +72,7 @@ impl ClientConnection {
         }
     }
 
-    /// Tells the forwarding node the ids for which a call waits that was just parked, so that it can move.
+    /// Tells the forwarding node the ids for which a call waits that was just parked, so that it can move, and the offset if that is due.
     pub(super) fn report_parked(&mut self) {
         if let Some(words) = self.session.resolved_words()
             && self.socket.session().is_some_and(|session| !session.is_legacy())
@@ -80,6 +80,11 @@ impl ClientConnection {
             let mut push = Reply::new(&mut self.replies.output.buffer, true);
             push.push(words.len());
             words.iter().for_each(|word| push.bulk(word));
+        }
+        if let Some(served) = self.state.forwarding.served.as_mut().filter(|_| self.client.has(flag::BLOCKED))
+        {
+            served.note_blocked();
+            self.report_offset();
         }
     }
 }
