@@ -263,7 +263,8 @@ impl Session {
         if command.spec.is_write() {
             // Replicas expire nothing by themselves, so a write has to remove what it treats as missing, also in `import-mode`.
             ctx.txn.keep_expired = false;
-            if self.stream.is_some() && !ctx.in_script {
+            // A stream also runs the calls of the clients that it wakes, and those read their replies.
+            if self.stream.is_some() && !ctx.in_script && client.id == self.client.id {
                 reply.leave_strings_out();
             }
         } else {
