@@ -133,7 +133,7 @@ fn a_transfer_that_has_stalled_is_given_up_when_writes_wait_for_it() {
     (0..40).for_each(|key| calls::fill(&mut client, "list", key));
     let snapshot = begin(&server);
     use_up_room(&server);
-    // Nobody takes the snapshot's bytes, so the last of these get their replies only because it is given up.
+    // The test takes none of the snapshot's bytes, so the last of these get their replies only because it is given up.
     (0..40).for_each(|key| assert_eq!(client.line(&format!("LTRIM list:{key} 0 0")).to_string(), "+OK"));
     eventually("its memory is freed", || kept_bytes(&server) < 1 << 20);
     assert!(matches!(snapshot.load(), Err(SnapshotError::Cancelled)));
