@@ -108,8 +108,9 @@ fn remove(stage: &mut Stage, node: usize) -> Result<()> {
     stage.until("the others have given the node up", |stage| {
         let misses_one = |other| {
             let info = stage.machines.info(other, "ha");
-            let is_silent = |member: &BTreeMap<String, String>| member["contact"] == "silent";
-            info.get("ha_in_sync") == "2" && info.members().iter().any(is_silent)
+            // `remove-node` goes by this field, which changes later than `contact`.
+            let is_down = |member: &BTreeMap<String, String>| member["down"] == "1";
+            info.get("ha_in_sync") == "2" && info.members().iter().any(is_down)
         };
         stage.primary().is_some() && stage.healthy().into_iter().all(misses_one)
     })?;
