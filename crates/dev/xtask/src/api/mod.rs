@@ -14,7 +14,7 @@ use std::fs;
 use std::process::Command;
 
 /// The facts of the released version, one to a line.
-const BASELINE: &str = "tests/programs/released-api.txt";
+pub(crate) const BASELINE: &str = "tests/programs/released-api.txt";
 
 /// Checks the workspace against the baseline, or writes the baseline from the released commit.
 ///
