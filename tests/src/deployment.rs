@@ -99,7 +99,7 @@ impl TestDeployment {
     /// Waits until all nodes use the newest control format.
     #[track_caller]
     pub fn wait_newest_format(&self) {
-        let has_switched = |node: &TestNode| !node.is_up() || node.field("ha", "ha_control_format") == "3";
+        let has_switched = |node: &TestNode| !node.is_up() || node.field("ha", "ha_control_format") == "4";
         until("all nodes use the newest control format", || self.nodes.iter().all(has_switched));
     }
 

@@ -173,6 +173,7 @@ fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
     let mut three = TestDeployment::start(3, &[TIMEOUT]);
     let primary = three.wait_ready();
     assert_eq!(three.nodes[primary].client().line("SET a 1"), ok());
+    three.wait_newest_format();
     let last = (primary + 1) % 3;
     let take_over = "CLUSTER FAILOVER TAKEOVER";
     let lost = [primary, (primary + 2) % 3];
@@ -183,6 +184,8 @@ fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
     assert_eq!(three.nodes[last].client().line("GET a").text(), "1");
     assert_eq!(three.nodes[last].client().line("SET a 2"), ok());
     assert!(!three.nodes[last].log().contains("announces no address"));
+    assert_eq!(three.nodes[last].field("ha", "ha_last_cause"), "takeover without a majority");
+    assert!(three.nodes[last].field("ha", "ha_failover0").ends_with("cause=takeover without a majority"));
     // The machines come back without their disks.
     for node in lost {
         std::fs::remove_file(three.nodes[node].dir.join("raft.redb")).unwrap();

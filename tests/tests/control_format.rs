@@ -59,7 +59,7 @@ fn an_upgrade_can_be_rolled_back_until_every_node_accepts_the_newest_format() {
     all.nodes[1].start_program(&released.program);
     assert_whole(&all);
 
-    all.nodes[0].client().run("CONFIG SET ha-control-format 3");
+    all.nodes[0].client().run("CONFIG SET ha-control-format 4");
     all.nodes[1].stop();
     assert_eq!(formats(&all)[0], earlier);
     all.nodes[1].start();
@@ -78,7 +78,7 @@ fn an_upgrade_can_be_rolled_back_until_every_node_accepts_the_newest_format() {
 
 #[test]
 fn a_new_deployment_switches_refuses_a_released_node_and_restarts_from_its_snapshots() {
-    let Some(released) = needs::release_up_to("bfea3006") else { return };
+    let Some(released) = needs::earlier_release() else { return };
     let mut all = TestDeployment::start(3, &[("appendonly", "yes")]);
     all.wait_newest_format();
     all.nodes[0].client().run("SET k v");
@@ -93,15 +93,13 @@ fn a_new_deployment_switches_refuses_a_released_node_and_restarts_from_its_snaps
     all.nodes.iter_mut().for_each(|node| node.kill());
     all.nodes.iter_mut().for_each(|node| node.start());
     assert_whole(&all);
-    assert_eq!(formats(&all), ["3"; 3]);
+    assert_eq!(formats(&all), ["4"; 3]);
 }
 
 #[test]
 fn an_agreed_limit_holds_only_for_the_upgrade_in_which_it_was_set() {
     let Some(released) = needs::earlier_release().filter(|released| released.format > 1) else { return };
-    // Later releases record that they know format 3, so a limit that they have set is one of the present upgrade.
-    let has_lapsed = released.is_up_to("df047ffd");
-    for is_set_again in [false, true].into_iter().filter(|is_set_again| has_lapsed || !is_set_again) {
+    for is_set_again in [false, true] {
         let mut all = TestDeployment::new(3, &[("ha-control-format", "1")]);
         all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
         all.nodes[all.wait_ready()].client().run("CONFIG SET ha-control-format 2");
@@ -115,12 +113,12 @@ fn an_agreed_limit_holds_only_for_the_upgrade_in_which_it_was_set() {
                 all.nodes[0].client().run("CONFIG SET ha-control-format 2");
             }
         }
-        if is_set_again || !has_lapsed {
+        if is_set_again {
             let limit =
                 |node: usize| all.nodes[node].client().run("CONFIG GET ha-control-format").list()[1].text();
             assert_eq!([0, 1, 2].map(limit), ["2"; 3]);
             assert_eq!(formats(&all), ["2"; 3]);
-            all.nodes[1].client().run("CONFIG SET ha-control-format 3");
+            all.nodes[1].client().run("CONFIG SET ha-control-format 4");
         }
         all.wait_newest_format();
     }

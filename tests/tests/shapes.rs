@@ -1,4 +1,4 @@
-//! Nodes whose settings place keys differently stay out, and a node without data answers no query.
+//! Nodes that cannot hold the keys of their deployment stay out, and a node without data answers no query.
 
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::needs;
@@ -20,7 +20,12 @@ fn a_new_node_of_another_shape_stays_out() {
     let differences: [&[(&str, &str)]; 2] =
         [&[("cluster-enabled", "no"), ("ha-enabled", "yes")], &[("cluster-databases", "2")]];
     for settings in differences {
-        let mut cluster = TestDeployment::start_part_of_cluster((2, 0), 1, &[]);
+        let mut cluster = TestDeployment::start_part_of_cluster((2, 0), 1, &[("cluster-databases", "3")]);
+        // Only one shard has a key in the last database.
+        cluster.nodes[cluster.primary_of(15495)].client().run_all(&["SELECT 2", "SET a 1"]);
+        until("all know of it", || {
+            cluster.nodes[..2].iter().all(|node| node.field("ha", "ha_databases_used") == "3")
+        });
         cluster.nodes[2].set_all(settings);
         cluster.nodes[2].start();
         stays_out(&cluster, settings[0].0);
@@ -49,17 +54,64 @@ fn cluster_meet_with_another_shape_changes_nothing() {
     assert_eq!(node.field("ha", "ha_cluster_id"), before);
 }
 
+/// Waits until each running node lets clients select exactly so many databases.
+fn expect_databases(all: &TestDeployment, count: usize) {
+    for node in all.nodes.iter().filter(|node| node.is_up()) {
+        let is_refused = |db: usize| node.client().line(&format!("SELECT {db}")).is_error();
+        until(&format!("{count} databases are offered"), || !is_refused(count - 1) && is_refused(count));
+    }
+}
+
+fn restart_with_databases(node: &mut TestNode, count: &str) {
+    node.stop();
+    node.set("databases", count);
+    node.start();
+}
+
 #[test]
-fn a_member_that_returns_with_other_databases_stays_out_until_that_is_undone() {
-    let mut all = TestDeployment::start(3, &[]);
+fn a_rolling_restart_changes_the_databases_unless_a_node_would_lack_keys() {
+    let mut all = TestDeployment::start(3, &[("appendonly", "no"), ("save", "")]);
+    all.wait_newest_format();
+    for (number, offered) in [(0, 16), (1, 16), (2, 32)] {
+        restart_with_databases(&mut all.nodes[number], "32");
+        all.settle();
+        expect_databases(&all, offered);
+    }
+    all.nodes[all.primary()].client().run_all(&["SELECT 20", "SET k v"]);
+    restart_with_databases(&mut all.nodes[2], "21");
+    all.settle();
+    expect_databases(&all, 21);
+    assert!(all.nodes[all.primary()].client().line("MOVE k 21").is_error());
+    // A member that is down counts too.
     all.nodes[2].stop();
-    all.nodes[2].set("databases", "4");
+    restart_with_databases(&mut all.nodes[1], "64");
+    until("two are in sync", || all.nodes[..2].iter().all(|node| node.field("ha", "ha_ready") == "1"));
+    expect_databases(&all, 21);
+
+    until("all know of the key", || {
+        all.nodes[..2].iter().all(|node| node.field("ha", "ha_databases_used") == "21")
+    });
+    all.nodes[2].set("databases", "20");
     all.nodes[2].start();
     stays_out(&all, "databases");
-    all.nodes[2].kill();
-    all.nodes[2].unset("databases");
-    all.nodes[2].start();
-    all.wait_ready();
+    all.nodes[all.primary()].client().run_all(&["SELECT 20", "DEL k"]);
+    all.settle();
+    expect_databases(&all, 20);
+}
+
+#[test]
+fn an_upgrade_may_raise_the_databases() {
+    let Some(released) = needs::earlier_release().filter(|released| !released.is_up_to("df047ffd")) else {
+        return;
+    };
+    let mut all = TestDeployment::new(3, &[]);
+    all.nodes.iter_mut().for_each(|node| node.start_program(&released.program));
+    all.settle();
+    for (number, offered) in [(0, 16), (1, 16), (2, 32)] {
+        restart_with_databases(&mut all.nodes[number], "32");
+        all.settle();
+        expect_databases(&all, offered);
+    }
 }
 
 #[test]

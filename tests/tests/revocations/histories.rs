@@ -234,7 +234,7 @@ fn a_save_on_a_node_whose_password_file_is_late_keeps_no_former_password() {
     }
     world.wait_ready();
     let nodes = &world.all.nodes;
-    until("the nodes use format 3", || field(&nodes[0], "ha_control_format").as_deref() == Some("3"));
+    until("the nodes use format 4", || field(&nodes[0], "ha_control_format").as_deref() == Some("4"));
     replace_file(&nodes[0], "password", "second");
     expect_logins(nodes, &["second"], &[]);
     nodes.iter().for_each(|node| drop(run(node, "ACL SAVE")));
@@ -354,8 +354,8 @@ fn a_grace_ends_although_no_node_has_kept_its_record() {
         node.start();
     }
     world.wait_ready();
-    until("the nodes use format 3", || {
-        field(&world.all.nodes[0], "ha_control_format").as_deref() == Some("3")
+    until("the nodes use format 4", || {
+        field(&world.all.nodes[0], "ha_control_format").as_deref() == Some("4")
     });
     run(&world.all.nodes[0], "ACL SETUSER default -flushall");
     world.change_password();

@@ -1,6 +1,7 @@
 //! A login that was withdrawn stays so, whether a command or an edit of a file has withdrawn it.
 
 mod histories;
+mod history_of_users;
 mod refusals;
 mod sampled;
 

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The way in which a node has come to its deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum NodeArrival {
-    /// One of the nodes that begin the deployment, or one that knows of none yet.
+    /// One of the nodes that begin the deployment, until it has recorded its files, or one that knows of no deployment yet.
     Founder,
     /// A node that has joined with an empty folder since its start.
     Newcomer,
-    /// A node that has been a member before its start, or a single server that runs.
+    /// A node that has been a member before its start, or a founder that has recorded its files.
     Member,
 }
 
@@ -75,6 +75,21 @@ pub struct Reconciliation {
     pub kept: Vec<AgreedItem>,
     /// The items that do not hold as the files say.
     pub differences: Vec<AgreedItem>,
+}
+
+impl Reconciliation {
+    /// The number of removed users whose lines are remembered. A file that is further behind counts as edited.
+    pub const REMOVED_USERS_KEPT: usize = 1000;
+
+    /// Keeps the state from growing with its history: forgets the users whose lines were removed longest ago, and keeps `kept` of
+    /// them. `agreed` is the state that the decision was made from.
+    ///
+    /// Only call it if all nodes do. One that does not would propose the lines of an earlier release's records again and again.
+    pub fn forget_removed_users(&mut self, agreed: &Agreement, kept: usize) {
+        if self.next.forget_removed_users(kept) {
+            self.proposals = agreed.changes_to(&self.next);
+        }
+    }
 }
 
 /// A decision in progress.

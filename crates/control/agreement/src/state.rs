@@ -1,15 +1,7 @@
 //! The agreed state: a value for each user and setting, and the facts that tell an edit from a line that the deployment has had.
-//!
-//! Each fact is stored as one text, its *note*:
-//!
-//! | Note | Fact |
-//! |---|---|
-//! | `line <version> <source> <saver> <id> <item>` | A file has had this line. The highest version is the latest. |
-//! | `offer <node> <id> <item>` | A node has joined with this line, which does not apply until all members have it. |
-//! | `default <node> <rules>` | The node has this default user, and the nodes have not agreed on one. |
-//! | `grace <digest> <Unix ms>` | The password file has replaced this password, which is valid until then. |
 
 use crate::{MASTERAUTH, REQUIREPASS};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 
@@ -19,7 +11,7 @@ pub const ABSENT: &str = "-";
 const LINES_MAX: usize = 32;
 
 /// A setting or a user, by its name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum AgreedItem {
     /// A setting of the whole deployment. Its value is as CONFIG GET shows it.
     Setting(String),
@@ -82,7 +74,7 @@ impl Display for AgreedItem {
 }
 
 /// The origin of a line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LineSource {
     /// The password file.
     PasswordFile,
@@ -94,15 +86,8 @@ pub enum LineSource {
     Saved,
 }
 
-const SOURCES: [(LineSource, &str); 4] = [
-    (LineSource::PasswordFile, "password-file"),
-    (LineSource::UsersFile, "users-file"),
-    (LineSource::Configuration, "configuration"),
-    (LineSource::Saved, "saved"),
-];
-
 /// A line that a file of some node has had.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KnownLine {
     /// Its place among the changes of all items. 0 if no change has brought it.
     pub version: u64,
@@ -145,66 +130,6 @@ impl Agreement {
     #[must_use]
     pub fn has_grace(&self, digest: &str) -> bool {
         self.graces.iter().any(|(former, _)| former == digest)
-    }
-
-    /// Returns the note of each fact. Each has a blank, which no name of a user has.
-    #[must_use]
-    pub fn notes(&self) -> BTreeSet<String> {
-        let lines = self.lines.iter().flat_map(|(item, all)| {
-            all.iter().map(move |line| {
-                let KnownLine { version, source, saver, id } = line;
-                format!("line {version} {} {saver} {id} {item}", SOURCES[*source as usize].1)
-            })
-        });
-        let offers = self.offers.iter().map(|(node, item, id)| format!("offer {node} {id} {item}"));
-        let defaults = self.own_defaults.iter().map(|(node, rules)| format!("default {node} {rules}"));
-        let graces = self.graces.iter().map(|(digest, until_ms)| format!("grace {digest} {until_ms}"));
-        lines.chain(offers).chain(defaults).chain(graces).collect()
-    }
-
-    /// Adds the fact that has this note. Returns `None` for a note that this version does not know.
-    pub fn add_note(&mut self, note: &str) -> Option<()> {
-        let (kind, rest) = note.split_once(' ')?;
-        let (first, rest) = rest.split_once(' ')?;
-        match kind {
-            "line" => {
-                let (source, rest) = rest.split_once(' ')?;
-                let (saver, rest) = rest.split_once(' ')?;
-                let ((source, _), (id, item)) =
-                    (SOURCES.into_iter().find(|(_, name)| *name == source)?, rest.split_once(' ')?);
-                let line = KnownLine {
-                    version: first.parse().ok()?,
-                    source,
-                    saver: saver.parse().ok()?,
-                    id: id.into(),
-                };
-                self.lines.entry(AgreedItem::parse(item)).or_default().insert(line);
-            }
-            "offer" => {
-                let (id, item) = rest.split_once(' ')?;
-                self.offers.insert((first.parse().ok()?, AgreedItem::parse(item), id.into()));
-            }
-            "default" => _ = self.own_defaults.insert(first.parse().ok()?, rest.into()),
-            "grace" => _ = self.graces.insert((first.into(), rest.parse().ok()?)),
-            _ => return None,
-        }
-        Some(())
-    }
-
-    /// Returns the steps to another state, in an order in which a node may stop after any of them. A grace comes before its
-    /// password, or that might never end. A line comes after its value, or its edit might never apply.
-    pub(crate) fn changes_to(&self, next: &Agreement) -> Vec<AgreementChange> {
-        let (old, new) = (self.notes(), next.notes());
-        let (graces, others): (Vec<_>, Vec<_>) =
-            new.difference(&old).cloned().partition(|note| note.starts_with("grace "));
-        let values = next.values.iter().filter(|(item, value)| self.values.get(item) != Some(value));
-        let values = values.map(|(item, value)| AgreementChange::Set(item.clone(), value.clone()));
-        let added = graces
-            .into_iter()
-            .map(AgreementChange::Note)
-            .chain(values)
-            .chain(others.into_iter().map(AgreementChange::Note));
-        added.chain(old.difference(&new).cloned().map(AgreementChange::Forget)).collect()
     }
 
     /// Returns the known lines of an item that a line in a file of this source can be a copy of. No server writes the password file

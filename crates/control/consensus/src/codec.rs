@@ -20,8 +20,10 @@ pub const HEADER: usize = 12;
 
 /// The version of all records but those of the control plane, whose version the deployment chooses.
 pub const VERSION: u8 = 1;
-/// The version of the control plane's records from format 2 on: they have numbered fields.
+/// The version of the control plane's records in formats 2 and 3: they have numbered fields.
 pub(crate) const NUMBERED: u8 = 2;
+/// Their version from format 4 on, in which each fact has a field of its own.
+pub(crate) const TYPED: u8 = 3;
 
 const MAGIC: u8 = 0xa7;
 

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, watch};
 /// The channels on which a Raft node delivers applied entries, control messages and its status.
 #[derive(Debug)]
 pub struct Inbox<F: Facts> {
-    /// Every applied entry, in order. It begins with the snapshot, if there is one.
+    /// Every applied entry, in order, but for those that [`Facts::may_fold`] lets it skip. It begins with the snapshot, if there is one.
     pub applied: mpsc::UnboundedReceiver<Applied<F>>,
     /// Messages of the control plane, with who sent them. They may get lost.
     pub control: mpsc::Receiver<(Peer, Vec<u8>)>,

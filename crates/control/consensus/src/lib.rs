@@ -2,7 +2,7 @@
 //! or bincode.
 //!
 //! - [`codec`]: how everything here becomes bytes, on the disk and between nodes.
-//! - `format`: the versions of the topology, its entries and the control messages.
+//! - `format`: the versions of the agreed facts, their entries and the control messages.
 //! - `storage`: vote, log, snapshots and the identity of the node in one file. The log is also in memory, and a thread of its own does
 //!   all the writing.
 //! - `network`: connections on a port of their own. Both ends prove a key of their own or a password. Requests of Raft and
@@ -12,7 +12,7 @@
 //! - `restore`: a node that runs from an older copy of its file.
 //! - [`Node`]: one node. [`Driver`] adds the type of the facts, and its [`Inbox`] is what controllers and agents are told.
 //!
-//! What is agreed on is [`Facts`]: the topology of `redoubt_ha`, and whatever tests like.
+//! What is agreed on is [`Facts`]: the `DeploymentFacts` of `redoubt_ha`, and whatever tests like.
 
 mod clock;
 pub mod codec;
@@ -39,9 +39,12 @@ mod storage;
 mod ticker;
 mod types;
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use compat::{decode_message, encode_message};
 pub use driver::{Driver, Inbox};
 #[doc(hidden)]
-pub use format::{decode_message, encode_message};
+pub use format::{decode_node_message, encode_node_message};
 pub use group::GroupError;
 pub use network::{
     Connection, Connections, Encryption, MemberKeys, NameAnswer, NameCache, OwnAddress, Peer, PeerAddresses,

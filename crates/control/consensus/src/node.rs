@@ -5,6 +5,7 @@
 
 use super::elections::Elections;
 use super::group::GroupError;
+use super::network::databases::DatabaseCounts;
 use super::network::{
     Connections, Encryption, FileAge, KeyPair, Keyring, MemberKeys, NetworkTimeouts, OwnAddress, Peer,
     PeerAddresses, PeerAnswer, PublicKey, RaftCallError, RaftClientFactory, RaftRequest, RaftTransport,
@@ -225,6 +226,20 @@ impl Node {
     /// Sets the settings, with their values, that must be equal on all nodes that have them. A node that differs is refused.
     pub fn require_shape(&self, shape: Vec<(String, String)>) {
         *self.net.shape.lock() = shape;
+    }
+
+    /// Sets the number of this node's databases, which `setting` gives, and the number up to the last one that has keys in its deployment.
+    /// Two nodes refuse each other if one of them lacks a database with keys.
+    #[doc(hidden)]
+    pub fn set_databases(&self, setting: &str, all: usize, used: usize) {
+        *self.net.databases.lock() = Some(DatabaseCounts { setting: setting.into(), all, used });
+    }
+
+    /// Returns the number of databases that a node had when it last connected.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn databases_of(&self, node: NodeId) -> Option<usize> {
+        self.net.peer_databases.lock().get(&node.0).copied()
     }
 
     /// Returns the address that this node has found for itself. With [`Settings::address`], it is offered to nobody.

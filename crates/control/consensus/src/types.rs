@@ -22,6 +22,13 @@ pub trait Facts: Clone + Default + fmt::Debug + Serialize + DeserializeOwned + S
         None
     }
 
+    /// True if the [`Inbox`](crate::Inbox) may skip the state after an entry with this outcome, because a later one follows at once.
+    /// Each state that it gets is a copy. `is_replayed`: a start applies the entry again.
+    #[must_use]
+    fn may_fold(_outcome: &Self::Outcome, _is_replayed: bool) -> bool {
+        false
+    }
+
     /// Encodes the facts for a snapshot.
     fn to_snapshot(&self) -> Result<Vec<u8>, CodecError> {
         codec::encode(RecordKind::Facts, self)

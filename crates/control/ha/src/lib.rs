@@ -1,7 +1,8 @@
 //! The control plane as pure state machines: they choose primaries and in-sync sets, and decide which writes may be
 //! acknowledged.
 //!
-//! - [`topology`]: the facts all nodes agree on, and [`entry`]: how one entry of the Raft log changes them.
+//! - [`DeploymentFacts`]: all that the nodes agree on. Its main part is the [`topology`], and [`entry`] says how an entry of the Raft log
+//!   changes that.
 //! - [`automatic`]: the rule for the steps that no operator has asked for, which is checked when their entries are applied.
 //! - [`layout`]: the final layout of a cluster, from which each of those steps is derived.
 //! - [`agent`]: runs on every node. Topology and leases in; lead, follow, fence and the rule for commits out.
@@ -13,7 +14,7 @@
 //!   single decisions, each in one place.
 //!
 //! Nothing here has a clock, a socket, a file or a random number: time is an argument, the rest goes in as inputs and
-//! out as effects, both closed enums. Every rule of the design is marked where it stands ("Rule 4").
+//! out as effects. Every rule of the design is marked where it stands ("Rule 4").
 //!
 //! What the driver owes them, beside carrying out effects in order:
 //!
@@ -30,6 +31,7 @@
 
 pub mod admission;
 pub mod agent;
+mod ancestry;
 #[doc(hidden)]
 pub mod automatic;
 pub mod bootstrap;
@@ -42,6 +44,7 @@ pub mod contact;
 pub mod controller;
 mod copies;
 pub mod departure;
+mod deployment;
 pub mod differences;
 pub mod draining;
 pub mod entry;
@@ -65,6 +68,7 @@ pub mod quorum_loss;
 pub mod ranking;
 mod record;
 pub mod release;
+mod report;
 pub mod rules;
 pub mod slot_move;
 pub mod spread;
@@ -73,8 +77,11 @@ pub mod stored_copy;
 pub mod time;
 pub mod topology;
 
+pub use deployment::{DeploymentEntry, DeploymentFacts, EpochCause};
 pub use fact::Fact;
 pub use ids::{Epoch, Incarnation, Mandate, NodeId, Process, SetVersion, ShardId, ShardPosition};
+pub use redoubt_agreement::LoginFact;
+pub use report::{NodeMessage, NodeReport, ReportedHeartbeat};
 pub use rules::{SafetyRule, SafetyRules};
 pub use time::{Latency, Time, TimeSpan, Timing};
 pub use topology::ControlFormat;

@@ -18,7 +18,8 @@
 //!    of the last record held.
 //! 6. The set holds processes, not nodes. A restart, and replacing the data in a full resync, makes another process,
 //!    known to all before it matters; it acknowledges nothing until it has the new data. A restarted node leads only if
-//!    no missing member can have an acknowledged write that it lacks (`controller/recovery`).
+//!    no missing member can have an acknowledged write that it lacks (`controller/recovery`). A copy of an epoch that a later primary
+//!    has passed over counts only up to the start of that epoch, so a primary gets no lease before its own start is stored (`ancestry`).
 //! 7. The set does not shrink below `min-replicas-to-write` replicas, not by a promotion either, and with fewer nothing is
 //!    acknowledged.
 //! 8. Raft is initialised once, by whoever holds the kept promises of `ha-bootstrap-expect` nodes (`bootstrap`).

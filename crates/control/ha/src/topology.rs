@@ -1,4 +1,4 @@
-//! The facts all nodes agree on: members, shards, slots, settings, users. A state machine replicated by Raft; it changes
+//! The main part of the facts that all nodes agree on: members, shards, slots, settings, users. It changes
 //! only in [`Topology::apply`](crate::entry).
 
 use crate::event::FailoverCause;
@@ -31,8 +31,10 @@ impl ControlFormat {
     /// The first version that checks automatic steps, and that knows which nodes count as copies.
     #[doc(hidden)]
     pub const V3: ControlFormat = ControlFormat(3);
+    /// The first version that has a typed field for each fact, and that stores the ancestry of epochs.
+    pub(crate) const V4: ControlFormat = ControlFormat(4);
     /// The latest version that this program reads.
-    pub const NEWEST: ControlFormat = ControlFormat::V3;
+    pub const NEWEST: ControlFormat = ControlFormat::V4;
 }
 
 impl Default for ControlFormat {

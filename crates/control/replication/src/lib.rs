@@ -29,7 +29,7 @@ pub use bulk::{Header, Payload, PayloadScan, header};
 pub use handshake::{AUTH, Handshake, ReplicaIdentity, ResumePoint, SyncError, SyncOutcome, error_text};
 pub use history::{BranchPoint, PsyncDecision, ReplId, ReplIdHistory};
 pub use member::{MemberIdentity, MemberMismatch, RESYNC};
-pub use node_command::{NodeCommand, UnknownNodeCommand};
+pub use node_command::{NodeCommand, NodeVerb, UnknownNodeCommand};
 pub use pace::{CatchUpStage, PacedReplica, WritePacer};
 pub use peer::{ReplconfAction, ReplconfError, ReplconfState};
 pub use recent::{NOT_DATA, RecentStream};

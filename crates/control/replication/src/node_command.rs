@@ -86,6 +86,20 @@ pub enum NodeCommand {
     Listen,
 }
 
+/// Any verb of that command. The released [`NodeCommand`] can gain no variant, so later verbs go here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum NodeVerb {
+    /// A verb that commit f2bb01f8 knows.
+    Command(NodeCommand),
+}
+
+impl From<NodeCommand> for NodeVerb {
+    fn from(command: NodeCommand) -> NodeVerb {
+        NodeVerb::Command(command)
+    }
+}
+
 /// The right that the sender of a verb needs. A node has all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum VerbRight {
@@ -98,36 +112,36 @@ enum VerbRight {
 }
 
 /// Each verb with its option in version 0, and the right that it needs.
-const VERBS: [(NodeCommand, &str, VerbRight); 29] = [
-    (NodeCommand::Member, "redoubt-member", VerbRight::Node),
-    (NodeCommand::Forward, "redoubt-relay", VerbRight::Node),
-    (NodeCommand::User, "redoubt-user", VerbRight::Node),
-    (NodeCommand::Unblock, "redoubt-unblock", VerbRight::Forwarder),
-    (NodeCommand::Messages, "redoubt-messages", VerbRight::Node),
-    (NodeCommand::SlotStream, "redoubt-slot-stream", VerbRight::Node),
-    (NodeCommand::SlotsEnd, "redoubt-slots-end", VerbRight::Node),
-    (NodeCommand::SlotsDigest, "redoubt-slots-digest", VerbRight::Node),
-    (NodeCommand::SlotsSeal, "redoubt-slots-seal", VerbRight::Node),
-    (NodeCommand::SlotsKept, "redoubt-slots-kept", VerbRight::Node),
-    (NodeCommand::Channels, "redoubt-channels", VerbRight::Node),
-    (NodeCommand::Subscribers, "redoubt-subscribers", VerbRight::Node),
-    (NodeCommand::Client, "redoubt-client", VerbRight::Node),
-    (NodeCommand::InEffect, "redoubt-in-effect", VerbRight::Node),
-    (NodeCommand::KeyUse, "redoubt-key-use", VerbRight::Node),
-    (NodeCommand::SentinelPort, "redoubt-sentinel-port", VerbRight::Node),
-    (NodeCommand::Rewind, "redoubt-rewind", VerbRight::Node),
-    (NodeCommand::Compare, "redoubt-compare", VerbRight::Node),
-    (NodeCommand::Verify, "redoubt-verify", VerbRight::Operator),
-    (NodeCommand::Room, "redoubt-room", VerbRight::Node),
-    (NodeCommand::Workload, "redoubt-workload", VerbRight::Node),
-    (NodeCommand::Store, "redoubt-store", VerbRight::Node),
-    (NodeCommand::Link, "redoubt-link", VerbRight::Node),
-    (NodeCommand::Redirect, "redoubt-redirect", VerbRight::Node),
-    (NodeCommand::Gap, "redoubt-gap", VerbRight::Node),
-    (NodeCommand::Outcomes, "redoubt-outcomes", VerbRight::Forwarder),
-    (NodeCommand::ShownSlots, "redoubt-shown-slots", VerbRight::Forwarder),
-    (NodeCommand::Part, "redoubt-part", VerbRight::Node),
-    (NodeCommand::Listen, "redoubt-listen", VerbRight::Node),
+const VERBS: &[(NodeVerb, &str, VerbRight)] = &[
+    (NodeVerb::Command(NodeCommand::Member), "redoubt-member", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Forward), "redoubt-relay", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::User), "redoubt-user", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Unblock), "redoubt-unblock", VerbRight::Forwarder),
+    (NodeVerb::Command(NodeCommand::Messages), "redoubt-messages", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::SlotStream), "redoubt-slot-stream", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::SlotsEnd), "redoubt-slots-end", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::SlotsDigest), "redoubt-slots-digest", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::SlotsSeal), "redoubt-slots-seal", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::SlotsKept), "redoubt-slots-kept", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Channels), "redoubt-channels", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Subscribers), "redoubt-subscribers", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Client), "redoubt-client", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::InEffect), "redoubt-in-effect", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::KeyUse), "redoubt-key-use", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::SentinelPort), "redoubt-sentinel-port", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Rewind), "redoubt-rewind", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Compare), "redoubt-compare", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Verify), "redoubt-verify", VerbRight::Operator),
+    (NodeVerb::Command(NodeCommand::Room), "redoubt-room", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Workload), "redoubt-workload", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Store), "redoubt-store", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Link), "redoubt-link", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Redirect), "redoubt-redirect", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Gap), "redoubt-gap", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Outcomes), "redoubt-outcomes", VerbRight::Forwarder),
+    (NodeVerb::Command(NodeCommand::ShownSlots), "redoubt-shown-slots", VerbRight::Forwarder),
+    (NodeVerb::Command(NodeCommand::Part), "redoubt-part", VerbRight::Node),
+    (NodeVerb::Command(NodeCommand::Listen), "redoubt-listen", VerbRight::Node),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.
@@ -139,21 +153,17 @@ fn verb_of(option: &str) -> &[u8] {
     &option.as_bytes()[OPTION.len() + 1..]
 }
 
-impl NodeCommand {
-    /// The version that this program sends.
-    pub const VERSION: &str = VERSION;
-
-    /// Returns the name of every verb in version 0, from which the other versions' names follow.
-    pub fn options() -> impl Iterator<Item = &'static str> {
-        VERBS.iter().map(|(_, option, _)| *option)
+impl NodeVerb {
+    fn row(self) -> (&'static str, VerbRight) {
+        let (_, option, right) = VERBS.iter().find(|(verb, ..)| *verb == self).expect("each verb has a row");
+        (option, *right)
     }
 
     /// True if a connection that has a user's rights may send this verb with these arguments. `is_forwarded`: a node forwards a
     /// client on it. Any other connection has passed the user's ACL rules.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_open_to_user(self, arguments: &[&[u8]], is_forwarded: bool) -> bool {
-        match VERBS[self as usize].2 {
+        match self.row().1 {
             VerbRight::Node => false,
             VerbRight::Forwarder => is_forwarded,
             VerbRight::Operator => arguments.is_empty() && !is_forwarded,
@@ -162,13 +172,7 @@ impl NodeCommand {
 
     /// Returns the whole request.
     pub fn request<'a>(self, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
-        [&[b"REPLCONF", OPTION.as_bytes(), VERSION.as_bytes(), verb_of(VERBS[self as usize].1)], arguments]
-            .concat()
-    }
-
-    /// Returns the whole request in version 0, for a receiver that compares bytes.
-    pub fn request_v0<'a>(self, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
-        [&[b"REPLCONF", VERBS[self as usize].1.as_bytes()], arguments].concat()
+        [&[b"REPLCONF", OPTION.as_bytes(), VERSION.as_bytes(), verb_of(self.row().0)], arguments].concat()
     }
 
     /// Reads the words that follow REPLCONF. Returns the verb and the index of its first argument, or nothing for an
@@ -176,7 +180,7 @@ impl NodeCommand {
     ///
     /// # Errors
     /// When the version or the verb is unknown.
-    pub fn parse(words: &[&[u8]]) -> Result<Option<(NodeCommand, usize)>, UnknownNodeCommand> {
+    pub fn parse(words: &[&[u8]]) -> Result<Option<(NodeVerb, usize)>, UnknownNodeCommand> {
         let is = |at: usize, name: &[u8]| words.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name));
         if !is(0, OPTION.as_bytes()) {
             return Ok(VERBS
@@ -187,6 +191,49 @@ impl NodeCommand {
         let found = VERBS.iter().find(|(_, option, _)| is(1, VERSION.as_bytes()) && is(2, verb_of(option)));
         found.map(|(verb, ..)| Some((*verb, 3))).ok_or(UnknownNodeCommand)
     }
+
+    /// Returns the verb as a [`NodeCommand`], unless it is a later one.
+    #[must_use]
+    pub fn command(self) -> Option<NodeCommand> {
+        #[allow(irrefutable_let_patterns, reason = "the enum is open")]
+        if let NodeVerb::Command(command) = self { Some(command) } else { None }
+    }
+}
+
+impl NodeCommand {
+    /// The version that this program sends.
+    pub const VERSION: &str = VERSION;
+
+    /// Returns the name of every verb in version 0, from which the other versions' names follow.
+    pub fn options() -> impl Iterator<Item = &'static str> {
+        VERBS.iter().map(|(_, option, _)| *option)
+    }
+
+    /// As [`NodeVerb::is_open_to_user`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_open_to_user(self, arguments: &[&[u8]], is_forwarded: bool) -> bool {
+        NodeVerb::from(self).is_open_to_user(arguments, is_forwarded)
+    }
+
+    /// Returns the whole request.
+    pub fn request<'a>(self, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
+        NodeVerb::from(self).request(arguments)
+    }
+
+    /// Returns the whole request in version 0, for a receiver that compares bytes.
+    pub fn request_v0<'a>(self, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
+        [&[b"REPLCONF", NodeVerb::from(self).row().0.as_bytes()], arguments].concat()
+    }
+
+    /// As [`NodeVerb::parse`].
+    ///
+    /// # Errors
+    /// Also for a verb that is no `NodeCommand`.
+    pub fn parse(words: &[&[u8]]) -> Result<Option<(NodeCommand, usize)>, UnknownNodeCommand> {
+        let known = |(verb, first): (NodeVerb, usize)| Ok((verb.command().ok_or(UnknownNodeCommand)?, first));
+        NodeVerb::parse(words)?.map(known).transpose()
+    }
 }
 
 #[cfg(test)]
@@ -196,9 +243,9 @@ mod tests {
     #[test]
     fn both_versions_are_read_as_they_are_written() {
         assert_eq!(NodeCommand::User.request(&[b"app"]).join(&b' '), b"REPLCONF redoubt 1 user app");
-        for (verb, option, _) in VERBS {
+        for &(verb, option, _) in VERBS {
             for words in [vec![option.as_bytes(), b"x"], verb.request(&[b"x"]).split_off(1)] {
-                assert_eq!(NodeCommand::parse(&words), Ok(Some((verb, words.len() - 1))));
+                assert_eq!(NodeVerb::parse(&words), Ok(Some((verb, words.len() - 1))));
             }
         }
     }

@@ -163,7 +163,7 @@ impl Context<'_> {
 
     /// True in a cluster with one database, where clients' commands that name another are refused.
     pub fn has_one_database(&self) -> bool {
-        self.settings.in_cluster && self.txn.keyspace().databases() == 1 && !self.applies()
+        self.settings.in_cluster && self.txn.keyspace().offered_databases() == 1 && !self.applies()
     }
 
     /// Returns a `Key` for these bytes, with its hash and slot computed.

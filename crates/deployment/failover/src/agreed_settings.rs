@@ -52,7 +52,7 @@ pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>
         agree_on_password(&context.server, ha, password)?;
     }
     if settings.iter().any(|(name, _)| name == FORMAT_LIMIT) {
-        crate::users::commit(ha, vec![format_limit::renewal()])?;
+        ha.agreed().commit_blocking(format_limit::RENEWAL)?;
     }
     for (name, value) in &settings {
         let (name, value) = (name.clone(), Some(value.clone()));

@@ -45,6 +45,7 @@ use orchestration::workload_reports;
 use redoubt_node::Ha;
 use redoubt_replicator::Replicated;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// The parts of a node that failover works with.
 pub struct FailoverContext {
@@ -58,6 +59,9 @@ pub struct FailoverContext {
     standby: redoubt_locks::Mutex<Option<standby::StandbyStatus>>,
     verification: verification::Verification,
     workload: redoubt_locks::Mutex<workload_reports::SharedWorkload>,
+    /// The number of databases up to the last one in which a copy in sync has keys.
+    used_databases: AtomicUsize,
+    causes: reports::published::FailoverCauses,
     limit_question: redoubt_locks::Mutex<Option<copies::primary_limit::LimitQuestion>>,
     /// The addresses to which the port for nodes has yet to move.
     bound: redoubt_locks::Mutex<Option<Vec<std::net::IpAddr>>>,
@@ -75,9 +79,23 @@ impl FailoverContext {
             verification: verification::Verification::default(),
             workload: Default::default(),
             standby: Default::default(),
+            used_databases: Default::default(),
+            causes: Default::default(),
             limit_question: Default::default(),
             bound: Default::default(),
         })
+    }
+
+    /// Returns the number of databases that a node needs to be admitted.
+    #[doc(hidden)]
+    pub fn used_databases(&self) -> usize {
+        self.used_databases.load(Relaxed)
+    }
+
+    /// Returns the cause of a failover that this node has seen.
+    #[doc(hidden)]
+    pub fn cause_of(&self, failover: &redoubt_node::Failover) -> redoubt_ha::EpochCause {
+        self.causes.of(failover)
     }
 
     /// Makes the port for nodes follow the client ports to these addresses.

@@ -3,7 +3,7 @@
 use crate::FailoverContext;
 use crate::admission::password::passwords;
 use crate::agreement::agreed_state;
-use crate::driver::{HaDriver, NodeResources, PreviousNode, ResetReason};
+use crate::driver::{DriverRequests, HaDriver, NodeResources, PreviousNode, ResetReason};
 use crate::network::address::is_own;
 use crate::network::encryption::NodeEncryption;
 use crate::network::own_address::NodePort;
@@ -12,15 +12,14 @@ use redoubt_config::Values;
 use redoubt_consensus::DeploymentOrigin;
 use redoubt_consensus::{self, Applied, Inbox, Secret, Settings};
 use redoubt_engine::core::vital::VitalThread;
+use redoubt_ha::DeploymentFacts;
 use redoubt_ha::admission::DeploymentName;
-use redoubt_ha::topology::Topology;
-use redoubt_node::{Request, Route, View};
+use redoubt_node::{Route, View};
 use redoubt_os::listen::open_tcp;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::sync::mpsc;
 
 /// Attempts to listen again, and the time between them: sockets take a moment to close.
 const ATTEMPTS: usize = 100;
@@ -33,9 +32,9 @@ const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct ReadyNode {
     context: Arc<FailoverContext>,
     driver: HaDriver,
-    inbox: Inbox<Topology>,
-    stored: Option<Applied<Topology>>,
-    requests: mpsc::UnboundedReceiver<Request>,
+    inbox: Inbox<DeploymentFacts>,
+    stored: Option<Applied<DeploymentFacts>>,
+    requests: DriverRequests,
 }
 
 impl ReadyNode {
@@ -91,7 +90,7 @@ async fn begin_anew(
     context: &Arc<FailoverContext>,
     former: PreviousNode,
     departure: &ResetReason,
-) -> Result<(HaDriver, Inbox<Topology>), String> {
+) -> Result<(HaDriver, Inbox<DeploymentFacts>), String> {
     let dir = context.server.values().dir.clone();
     // Where people make the cluster, who is forgotten is by itself again, without what it had copied, and whoever joins brings nothing.
     let is_by_hand = context.server.values().ha.cluster.is_by_hand();
@@ -126,8 +125,9 @@ async fn begin_anew(
         }
         ResetReason::Refounds(cluster, left) => {
             tracing::warn!("A majority is given up. Nodes that go on as a new deployment: {}", left.len());
-            let begun =
-                redoubt_consensus::refound(&dir, *cluster, |facts: &mut Topology| facts.keep_only(left));
+            let begun = redoubt_consensus::refound(&dir, *cluster, |facts: &mut DeploymentFacts| {
+                facts.take_over(left)
+            });
             begun.map_err(|error| error.to_string())?;
         }
     }
@@ -152,7 +152,9 @@ async fn begin_anew(
 }
 
 /// Like `open`, with several attempts while the former node lets go of its file and port.
-async fn open_again(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<Topology>), String> {
+async fn open_again(
+    context: &Arc<FailoverContext>,
+) -> Result<(NodeResources, Inbox<DeploymentFacts>), String> {
     let mut attempts = 0;
     loop {
         match open(context).await {
@@ -190,13 +192,16 @@ pub async fn start(context: &Arc<FailoverContext>) -> Result<ReadyNode, String> 
         return Err(why);
     }
     let driver = HaDriver::new(opened, None).await;
-    let requests = ha.pending.lock().take().expect("a server starts once");
+    let requests = DriverRequests::take(ha).expect("a server starts once");
     Ok(ReadyNode { context: Arc::clone(context), driver, inbox, stored, requests })
 }
 
 /// Folds the log on the disk, which Raft has applied when it starts, and puts only its last users and settings into effect. Nothing
 /// else runs meanwhile, so neither a client nor a node meets an earlier password.
-fn apply_stored(opened: &NodeResources, inbox: &mut Inbox<Topology>) -> Option<Applied<Topology>> {
+fn apply_stored(
+    opened: &NodeResources,
+    inbox: &mut Inbox<DeploymentFacts>,
+) -> Option<Applied<DeploymentFacts>> {
     let NodeResources { context, group, .. } = opened;
     let stored = std::iter::from_fn(|| inbox.applied.try_recv().ok()).last()?;
     let own = node_password(context);
@@ -214,7 +219,7 @@ fn node_password(context: &FailoverContext) -> String {
 }
 
 /// Opens the node's Raft file and sockets.
-async fn open(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<Topology>), String> {
+async fn open(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<DeploymentFacts>), String> {
     let values = context.server.values();
     let client_port = context.server.port.load(Relaxed) as u16;
     let port = match values.ha.port {
@@ -253,6 +258,7 @@ async fn open(context: &Arc<FailoverContext>) -> Result<(NodeResources, Inbox<To
     }
     context.files.node.store(group.me().node.0, Relaxed);
     group.require_shape(crate::network::shape::shape(&values));
+    crate::driver::tell_databases(context, &group, context.server.keyspace.used_databases(), 0);
     Ok((NodeResources { context: Arc::clone(context), group, node_port }, inbox))
 }
 

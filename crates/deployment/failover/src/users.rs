@@ -28,8 +28,7 @@ impl UserChange {
         }
     }
 
-    /// Returns the Raft entry for the change. A removed user leaves a tombstone, since the files of nodes may still
-    /// define it.
+    /// Returns the Raft entry for the change. Empty rules remove a user.
     pub fn entry(&self) -> Result<TopologyEntry, CommandError> {
         self.texts().map(|(name, rules)| TopologyEntry::User { name, rules: Some(rules) })
     }

@@ -1,5 +1,6 @@
 //! The handle through which the subsystems see the deployment and ask the failover driver for changes.
 
+use crate::facts::SharedFacts;
 use crate::request::{Done, Request};
 use crate::view::{Failover, Role, View};
 use redoubt_client::PeerClient;
@@ -40,6 +41,7 @@ pub struct Ha(Arc<HaShared>);
 /// The state behind a `Ha`, with the parts that `HaState` does not publish.
 struct HaShared {
     state: HaState,
+    facts: SharedFacts,
     /// The last plan of the layout. That of a large cluster takes milliseconds, and INFO asks for it.
     layout: Mutex<Option<Arc<LayoutPlan>>>,
 }
@@ -182,7 +184,7 @@ impl Ha {
             connections: Mutex::default(),
             pending: Mutex::new(Some(pending)),
         };
-        Ha(Arc::new(HaShared { state, layout: Mutex::default() }))
+        Ha(Arc::new(HaShared { state, facts: SharedFacts::default(), layout: Mutex::default() }))
     }
 
     /// Returns the plan of the cluster's layout, with the nodes that `view` has heard as the live ones.
@@ -203,6 +205,13 @@ impl Ha {
     /// Sets the source of the number of nodes that begin the deployment.
     pub fn set_founders(&self, founders: Founders) {
         *self.founders.lock() = founders;
+    }
+
+    /// Returns the access to all agreed facts, of which the view has only the topology.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn agreed(&self) -> &SharedFacts {
+        &self.0.facts
     }
 
     /// Returns the current view of the deployment.
@@ -295,10 +304,7 @@ impl Ha {
     /// Returns why that is not known.
     #[doc(hidden)]
     pub fn agreed_blocking(&self, entry: TopologyEntry) -> Result<u64, String> {
-        let (done, answer) = oneshot::channel();
-        let gone = || "the server is shutting down".to_owned();
-        self.requests.send(Request::Settle { entry, done }).map_err(|_| gone())?;
-        block_on(answer).map_err(|_| gone())?
+        self.agreed().commit_blocking(entry.into())
     }
 
     /// True if this is the deployment's id, in the hexadecimal form that nodes exchange.

@@ -4,6 +4,7 @@
 //! - [`Ha`]: the present view, [`Request`]s to the failover driver, and calls to other nodes.
 //! - [`settings`]: puts a changed setting into effect, whether a client or the deployment has changed it.
 
+mod facts;
 mod handle;
 mod names;
 mod other_nodes;
@@ -13,6 +14,8 @@ pub mod settings;
 pub mod slots;
 pub mod view;
 
+#[doc(hidden)]
+pub use facts::SharedFacts;
 pub use handle::{Founders, Ha, HaState, NodeMeasures};
 pub use names::{name_of, run_id, told_host};
 pub use request::{Done, Invitation, Request};

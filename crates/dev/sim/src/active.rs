@@ -11,7 +11,7 @@ use crate::raft::{PayloadKind, RaftEffect};
 use fastrand::Rng;
 use redoubt_ha::group;
 use redoubt_ha::node::{
-    DataOrder, DataReport, LocalStatus, MessageSender, NodeEffect, NodeInput, OperatorRequest,
+    DataOrder, DataReport, HaInput, LocalStatus, MessageSender, NodeEffect, NodeInput, OperatorRequest,
 };
 use redoubt_ha::stored_copy::DataWriter;
 use redoubt_ha::topology::Topology;
@@ -81,6 +81,7 @@ impl ActiveProcess<'_> {
                 backlog_max: [1000, 20][self.running.machine % 2],
                 ..LocalStatus::default()
             })
+            .into()
         }));
         self.settle();
         if !self.hung {
@@ -109,11 +110,9 @@ impl ActiveProcess<'_> {
                     self.apply();
                 }
             }
-            SimMessage::Node(from, message) => {
-                self.running.inputs.push_back(NodeInput::Message(from, message))
-            }
+            SimMessage::Node(from, message) => self.running.inputs.push_back(HaInput::Message(from, message)),
             SimMessage::Data(message) => self.on_data(message),
-            SimMessage::Propose(entry) => self.propose(PayloadKind::Entry(entry)),
+            SimMessage::Propose(entry) => self.propose(PayloadKind::Entry(entry.into())),
             SimMessage::Move(message) => self.on_move(message),
             SimMessage::Request { client, op, ask } => {
                 let mut out = Vec::new();
@@ -134,7 +133,7 @@ impl ActiveProcess<'_> {
     pub(crate) fn settle(&mut self) {
         while let Some(input) = self.running.inputs.pop_front() {
             let mut effects = Vec::new();
-            self.running.node.step(self.local, input, &mut effects);
+            self.running.node.handle(self.local, input, &mut effects);
             self.carry_out(effects);
         }
     }
@@ -152,27 +151,36 @@ impl ActiveProcess<'_> {
             // Data threads look at what is released whenever they like.
             self.release();
         }
+        let outbox = self.running.node.take_outbox();
+        for entry in outbox.proposals {
+            self.note(|| format!("proposes {entry:?}"));
+            self.propose(PayloadKind::Entry(entry));
+        }
+        for (nodes, message) in outbox.messages {
+            nodes.into_iter().for_each(|node| self.tell(Recipient::Node(node), message.clone()));
+        }
     }
 
     fn carry_out_one(&mut self, effect: NodeEffect) {
         match effect {
             NodeEffect::Send(nodes, message) => {
+                let message = self.running.node.outgoing(message);
                 for node in nodes {
                     self.tell(Recipient::Node(node), message.clone());
                 }
             }
-            NodeEffect::SendToAddress(address, message) => self.tell(Recipient::at(&address), message),
+            NodeEffect::SendToAddress(address, message) => self.tell(Recipient::at(&address), message.into()),
             NodeEffect::SendHello(addresses, hello, promised) => {
                 if let Some(promised) = promised {
                     (self.disk.tries, self.disk.promised) = promised;
                 }
                 for address in addresses {
-                    self.tell(Recipient::at(&address), message::ControlMessage::Hello(hello));
+                    self.tell(Recipient::at(&address), message::ControlMessage::Hello(hello).into());
                 }
             }
             NodeEffect::Propose(entry) => {
                 self.note(|| format!("proposes {entry:?}"));
-                self.propose(PayloadKind::Entry(entry));
+                self.propose(PayloadKind::Entry(entry.into()));
             }
             NodeEffect::ChangeMembership(step) => self.change_membership(step),
             NodeEffect::TransferLeadership(to) => self.transfer(to),
@@ -220,7 +228,7 @@ impl ActiveProcess<'_> {
         }
     }
 
-    fn tell(&mut self, to: Recipient, message: message::ControlMessage) {
+    fn tell(&mut self, to: Recipient, message: redoubt_ha::NodeMessage) {
         let Process { node, .. } = self.running.node.me();
         let deployment = self.running.raft.group.map(u128::from);
         let from = MessageSender { node, address: self.setup.address(self.running.address), deployment };
@@ -254,7 +262,7 @@ impl ActiveProcess<'_> {
         if !freed.is_empty() {
             let Some(epoch) = self.running.data.leads() else { return };
             let (local, copies) = (
-                self.running.topology.acks_local(),
+                self.running.facts.topology.acks_local(),
                 copies(self.running.node.topology(), self.running.data.shard),
             );
             for pending in freed {
@@ -299,7 +307,7 @@ impl ActiveProcess<'_> {
         }
         if is_news {
             let standing = self.running.raft.standing();
-            self.running.inputs.push_back(NodeInput::Standing(standing));
+            self.running.inputs.push_back(NodeInput::Standing(standing).into());
         }
     }
 
@@ -326,14 +334,13 @@ impl ActiveProcess<'_> {
             let Some(logged) = self.running.raft.log.get(self.running.applied).cloned() else { break };
             self.running.applied += 1;
             if let PayloadKind::Entry(entry) = &logged.kind {
-                has_changed |=
-                    Arc::make_mut(&mut self.running.topology).apply(entry, self.setup.rules).is_ok();
+                has_changed |= Arc::make_mut(&mut self.running.facts).apply(entry, self.setup.rules).is_ok();
             }
             // As in the server, a node of a large cluster gets only the sum of the entries.
             if (self.running.applied == commit || !self.running.node.exceeds_fanout())
                 && std::mem::take(&mut has_changed)
             {
-                self.running.inputs.push_back(NodeInput::Applied(self.running.topology.clone()));
+                self.running.inputs.push_back(HaInput::Applied(self.running.facts.clone()));
             }
         }
     }
@@ -344,9 +351,9 @@ impl ActiveProcess<'_> {
         if snapshot.index > self.running.applied {
             self.note(|| format!("takes over a snapshot of {} entries", snapshot.index));
             self.running.applied = snapshot.index;
-            self.running.topology = snapshot.facts.clone();
+            self.running.facts = snapshot.facts.clone();
             self.step.restored = true;
-            self.running.inputs.push_back(NodeInput::Applied(self.running.topology.clone()));
+            self.running.inputs.push_back(HaInput::Applied(self.running.facts.clone()));
         }
     }
 
@@ -356,7 +363,7 @@ impl ActiveProcess<'_> {
         let every = self.setup.compact;
         let before = self.running.raft.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
         if every > 0 && applied >= before + every {
-            self.running.raft.compact(applied, &self.running.topology, KEPT);
+            self.running.raft.compact(applied, &self.running.facts, KEPT);
         }
     }
 
@@ -456,7 +463,8 @@ impl ActiveProcess<'_> {
             running.drained = running.drain;
             running.holdups.look(self.local);
         }
-        running.inputs.push_back(NodeInput::DataReport(DataReport {
+        running.node.update_report(|report| report.epoch_start = running.data.epoch_start());
+        running.inputs.push_back(HaInput::Node(NodeInput::DataReport(DataReport {
             done: running.orders_done,
             drained: running.drained,
             resync: running.resync.take(),
@@ -468,7 +476,7 @@ impl ActiveProcess<'_> {
             progress: running.commit.progress().clone(),
             receiving: Vec::new(),
             slow: running.holdups.slow().collect(),
-        }));
+        })));
     }
 
     fn on_data(&mut self, message: DataMessage) {

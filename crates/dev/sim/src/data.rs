@@ -123,7 +123,7 @@ struct SimReplica {
 enum DataRole {
     Rest,
     Follow { primary: Process, epoch: Epoch },
-    Lead { epoch: Epoch },
+    Lead { epoch: Epoch, start: ShardPosition },
 }
 
 /// Outgoing simulated replication messages, each with its recipient and extra delay.
@@ -258,8 +258,13 @@ impl DataPlane {
     }
 
     pub(crate) fn leads(&self) -> Option<Epoch> {
+        self.epoch_start().map(|(epoch, _)| epoch)
+    }
+
+    /// Returns the epoch in which this node leads, and its position when it took over.
+    pub(crate) fn epoch_start(&self) -> Option<(Epoch, ShardPosition)> {
         match self.role {
-            DataRole::Lead { epoch } => Some(epoch),
+            DataRole::Lead { epoch, start } => Some((epoch, start)),
             _ => None,
         }
     }
@@ -322,7 +327,7 @@ impl DataPlane {
 
     pub(crate) fn lead(&mut self, me: Process, shard: ShardId, epoch: Epoch) {
         (self.me, self.shard) = (me, shard);
-        self.role = DataRole::Lead { epoch };
+        self.role = DataRole::Lead { epoch, start: self.position() };
         self.copy.step(CopyEvent::RoleChanged);
         self.holds = Some(shard);
         self.followers.clear();
@@ -442,7 +447,7 @@ impl DataPlane {
         ask: SimRequest,
         out: &mut DataOutbox,
     ) -> bool {
-        let DataRole::Lead { epoch } = self.role else { return false };
+        let DataRole::Lead { epoch, .. } = self.role else { return false };
         if !self.can_acknowledge(now) {
             return false;
         }
@@ -558,7 +563,7 @@ impl DataPlane {
     pub(crate) fn on_sync(&mut self, now: Time, sync: DataMessage, out: &mut DataOutbox, rng: &mut Rng) {
         let DataMessage::Sync { from, epoch, session, position, holds, rewind } = sync else { return };
         // Who has not applied this epoch yet, or knows a newer one, is not served.
-        if self.role != (DataRole::Lead { epoch })
+        if self.leads() != Some(epoch)
             || self.files.stored.absent.of((self.me.incarnation, epoch), from.node).is_some()
         {
             return;

@@ -4,6 +4,7 @@ use crate::files::Fsync;
 use crate::network::NetworkQuality;
 use fastrand::Rng;
 use redoubt_effort::EventKinds;
+use redoubt_ha::ControlFormat;
 use redoubt_ha::topology::{ACKS, MIN_REPLICAS};
 
 /// A length that does not end within a run.
@@ -88,6 +89,8 @@ redoubt_effort::event_kinds! {
         DuringRepair,
         /// A power cut after which a minority stays off.
         Outage,
+        /// A power cut just after a failover.
+        AfterFailover,
         /// A firewall drops the connections that a machine accepts.
         Inbound,
         /// A firewall drops the connections that a machine dials.
@@ -166,6 +169,9 @@ pub(crate) struct SimPlan {
     pub(crate) changes: Option<ChangePlan>,
     /// False if the deployment stays with control format 1, as during an upgrade.
     pub(crate) is_upgraded: bool,
+    pub(crate) newest_format: ControlFormat,
+    /// True if each new primary is cut off from its replicas, or all lose power just after it has taken over.
+    pub(crate) has_branches: bool,
 }
 
 /// The rules of a firewall.
@@ -239,6 +245,8 @@ impl SimPlan {
             only_elections: false,
             changes: None,
             is_upgraded: false,
+            newest_format: ControlFormat::NEWEST,
+            has_branches: false,
         }
     }
 
@@ -300,6 +308,8 @@ impl SimPlan {
             only_elections: false,
             changes: None,
             is_upgraded: false,
+            newest_format: ControlFormat::NEWEST,
+            has_branches: false,
         }
     }
 
@@ -342,6 +352,19 @@ impl SimPlan {
         }
     }
 
+    /// Failovers in quick succession, of primaries that have writes which no other node has, and power cuts in between.
+    pub(crate) fn branches(rng: &mut Rng) -> SimPlan {
+        let fsync = [Fsync::Snapshots, Fsync::EverySecond, Fsync::EverySecond][rng.usize(0..3)];
+        let thread_lag = [0, 2_000, 40_000][rng.usize(0..3)];
+        SimPlan {
+            has_branches: true,
+            is_upgraded: true,
+            fsync: Some(fsync),
+            thread_lag,
+            ..SimPlan::patient(rng)
+        }
+    }
+
     /// One power cut, which is followed by `length` without a minority.
     pub(crate) fn outage(length: u64, rng: &mut Rng) -> SimPlan {
         let (plan, at) = (SimPlan::any_shape(rng), rng.u64(3_500_000..4_000_000));
@@ -353,6 +376,9 @@ impl SimPlan {
     pub(crate) fn fault(&self, rng: &mut Rng) -> SimFault {
         if let Some(changes) = &self.changes {
             return changes.fault(self, rng);
+        }
+        if self.has_branches {
+            return SimFault::Starve { machine: PRIMARY, pace: rng.u64(0..100_000), length: 3_000_000 };
         }
         if self.only_elections {
             return SimFault::Creep { machine: LEADER, pace: rng.u64(100_000..450_000), length: 1_200_000 };

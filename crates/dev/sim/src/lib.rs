@@ -28,7 +28,7 @@ mod world;
 
 pub use world::zones::{measure_size, run_zones};
 
-pub use redoubt_ha::{SafetyRule, SafetyRules};
+pub use redoubt_ha::{ControlFormat, SafetyRule, SafetyRules};
 pub use world::{LIVENESS_BOUND, SimOutcome};
 
 redoubt_effort::event_kinds! {
@@ -51,6 +51,8 @@ redoubt_effort::event_kinds! {
         Repairs,
         /// Any shape and persistence: all machines lose power, and a minority stays off.
         Outage,
+        /// One shard, whose primaries abandon each other's epochs before all machines lose power.
+        Branches,
         /// Three zones that are lost in turn, a wrong clock, copied folders and a second deployment.
         Zones,
         /// Any shape that grows, shrinks and replaces nodes by itself, with slow full syncs, damaged files and addresses that are dealt anew.
@@ -66,5 +68,11 @@ pub fn run(kind: SimKind, seed: u64, rules: SafetyRules, tracing: bool) -> SimOu
     if matches!(kind, SimKind::Zones) {
         return world::zones::run_zones(seed, rules, tracing, true);
     }
-    world::Simulation::new(seed, rules, tracing, kind).run()
+    world::Simulation::new(seed, rules, tracing, kind, ControlFormat::NEWEST).run()
+}
+
+/// Runs one seed on nodes that switch to no later control format than this one.
+#[must_use]
+pub fn run_in_format(kind: SimKind, seed: u64, format: ControlFormat) -> SimOutcome {
+    world::Simulation::new(seed, SafetyRules::default(), false, kind, format).run()
 }

@@ -9,10 +9,10 @@ use crate::process::{RunningNode, SimDisk, SimMessage, SimSetup, StepResult};
 use crate::raft::{PayloadKind, Raft};
 use fastrand::Rng;
 use redoubt_ha::controller;
+use redoubt_ha::controller::SpreadPolicy;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::node::{HaNode, NodeInput, NodeSetup, OperatorRequest};
 use redoubt_ha::topology::Announcement;
-use redoubt_ha::{ControlFormat, controller::SpreadPolicy};
 use redoubt_ha::{Incarnation, NodeId, Process, ShardId, Time, TimeSpan};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -79,7 +79,7 @@ impl SimMachine {
         let mut node = HaNode::new(self.local(now), setup);
         node.set_storage(fsync.kind(), false);
         if self.place.is_some() || self.setup.is_upgraded {
-            node.set_max_format(ControlFormat::NEWEST);
+            node.set_max_format(self.setup.newest_format);
         }
         if let Some((_, offset)) = self.place {
             node.set_clock(self.local(now), (now / 1000) as i64 + offset);
@@ -156,10 +156,10 @@ impl SimMachine {
             machine: self.index,
             address: self.address,
             node: self.new_node(now, setup, fsync),
-            inputs: [NodeInput::Addresses(addresses)].into(),
+            inputs: [NodeInput::Addresses(addresses).into()].into(),
             raft,
             data,
-            topology: Arc::default(),
+            facts: Arc::default(),
             applied: 0,
             apply_at: 0,
             told_group: Rc::default(),
@@ -323,7 +323,7 @@ impl SimMachine {
 
     /// Proposes a topology entry through this machine on behalf of an operator.
     pub(crate) fn propose(&mut self, now: u64, entry: TopologyEntry, rng: &mut Rng, step: &mut StepResult) {
-        self.with(now, rng, step, |active| active.propose(PayloadKind::Entry(entry)));
+        self.with(now, rng, step, |active| active.propose(PayloadKind::Entry(entry.into())));
     }
 
     /// Passes an operator's request, to change a setting or forget a node, to this machine's node.
@@ -336,7 +336,7 @@ impl SimMachine {
     ) {
         self.with(now, rng, step, |active| match request {
             controller::ControllerRequest::Set { name, value } => {
-                active.propose(PayloadKind::Entry(TopologyEntry::Set { name, value }));
+                active.propose(PayloadKind::Entry(TopologyEntry::Set { name, value }.into()));
             }
             controller::ControllerRequest::Forget(node) => _ = active.request(OperatorRequest::Forget(node)),
             _ => {}
@@ -363,7 +363,7 @@ impl SimMachine {
     pub(crate) fn is_missed(&self) -> bool {
         let Some(running) = &self.running else { return false };
         let in_sync = |running: &RunningNode| {
-            let shard = running.topology.shards.get(&running.data.shard);
+            let shard = running.facts.topology.shards.get(&running.data.shard);
             shard.is_some_and(|shard| shard.in_sync.contains_key(&running.raft.me))
         };
         running.node.agent().leads().is_some()

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const PROGRESS: Duration = Duration::from_secs(10);
 
 /// The values of `--shards`, each with its help text.
-const KINDS: [(&str, SimKind, &str); 11] = [
+const KINDS: [(&str, SimKind, &str); 12] = [
     ("one", SimKind::Single, "one shard"),
     ("many", SimKind::Sharded, "several shards"),
     ("moving", SimKind::Moving, "several shards, and keys that move between them"),
@@ -22,6 +22,7 @@ const KINDS: [(&str, SimKind, &str); 11] = [
     ("repairs", SimKind::Repairs, "second faults during full syncs, loads and recoveries"),
     ("zones", SimKind::Zones, "lost zones, a wrong clock, copied folders and a second deployment"),
     ("outage", SimKind::Outage, "a power cut after which a minority stays off"),
+    ("branches", SimKind::Branches, "abandoned epochs, and power cuts just after a failover"),
     ("changes", SimKind::Changes, "growth, shrinking and new nodes, with slow syncs and shuffled addresses"),
     ("firewalls", SimKind::Firewalls, "silent deaths, and cuts that depend on who has dialled which port"),
 ];

@@ -35,14 +35,14 @@ impl ActiveProcess<'_> {
     pub(crate) fn move_by_hand(&mut self, key: u8, to: ShardId) {
         if self.setup.changes.is_none() {
             self.begin_move(key, to, MoveCause::Operator);
-        } else if self.running.topology.format >= ControlFormat::V3 {
+        } else if self.running.facts.topology.format >= ControlFormat::V3 {
             self.begin_move(key, to, MoveCause::Pinned);
         }
     }
 
     /// Takes the next step that the cluster takes by itself: a handover for a drain, or a move of one key's slot or of slots without keys.
     fn rebalance(&mut self, settings: LayoutSettings) {
-        let (facts, from) = (Arc::clone(&self.running.topology), self.running.data.shard);
+        let (facts, from) = (Arc::clone(&self.running.facts.topology), self.running.data.shard);
         if !self.serves() || !self.running.moves.are_over() {
             return;
         }
@@ -74,7 +74,7 @@ impl ActiveProcess<'_> {
 
     /// Starts migrating the key to shard `to`, if this node serves it and no other migration is running.
     fn begin_move(&mut self, key: u8, to: ShardId, cause: MoveCause) {
-        let (facts, me) = (Arc::clone(&self.running.topology), self.running.node.me());
+        let (facts, me) = (Arc::clone(&self.running.facts.topology), self.running.node.me());
         let from = self.running.data.shard;
         let (Some(source), Some(target)) = (facts.shards.get(&from), facts.shards.get(&to)) else { return };
         let is_here = self.serves() && self.running.has_key(key, self.setup) && source.primary == me;
@@ -138,7 +138,7 @@ impl ActiveProcess<'_> {
         }
         let heard = self.local;
         fills.push(KeyImport { source, token, key, plan, number: 0, heard, left: None, until: None });
-        let is_asked = self.serves() && self.running.topology.leads(me, plan.to);
+        let is_asked = self.serves() && self.running.facts.topology.leads(me, plan.to);
         // What an earlier move has left.
         self.fill(key, is_asked.then_some(0), (source, token, 0));
     }
@@ -204,7 +204,7 @@ impl ActiveProcess<'_> {
             && self.setup.is_upgraded
             && self.setup.rules.hold(SafetyRule::StoreMoved)
         {
-            let target = &self.running.topology.shards[&leaving.plan.to.0];
+            let target = &self.running.facts.topology.shards[&leaving.plan.to.0];
             (leaving.storing, leaving.asked) =
                 ((number, target.in_sync.keys().copied().collect()), self.local);
             let ask = MoveMessage::Store { source: self.running.node.me().node, token, number };
@@ -244,7 +244,7 @@ impl ActiveProcess<'_> {
 
     fn propose_anywhere(&mut self, entry: redoubt_ha::entry::TopologyEntry) {
         match self.running.raft.leader {
-            Some(leader) if leader == self.running.raft.me => self.propose(PayloadKind::Entry(entry)),
+            Some(leader) if leader == self.running.raft.me => self.propose(PayloadKind::Entry(entry.into())),
             Some(leader) => self.send(Recipient::Node(leader), SimMessage::Propose(entry)),
             None => {}
         }
@@ -252,7 +252,7 @@ impl ActiveProcess<'_> {
 
     /// The answer to a client who asks for a key that is not here.
     pub(crate) fn redirect(&self, key: u8) -> SimReply {
-        let facts = &self.running.topology;
+        let facts = &self.running.facts.topology;
         let owner = facts.owner_of(slot_of(key, self.setup.shards)).filter(|_| self.setup.moves);
         let primary = owner.and_then(|owner| facts.shards.get(&owner)).map(|shard| shard.primary);
         let member = primary.filter(|primary| *primary != self.running.node.me());
@@ -282,7 +282,7 @@ impl ActiveProcess<'_> {
             }
             return;
         }
-        match leaving.proposal.verdict(&self.running.topology) {
+        match leaving.proposal.verdict(&self.running.facts.topology) {
             MoveOutcome::Moved => {
                 self.note(|| format!("key {key} has moved"));
                 self.running.moves.leaving = None;
@@ -297,7 +297,8 @@ impl ActiveProcess<'_> {
     /// Drops the imports whose outcome is certain.
     fn end_fills(&mut self) {
         let (now, applied) = (self.local, self.running.applied);
-        let (topology, keeps_open) = (&self.running.topology, self.setup.rules.hold(SafetyRule::OpenMoves));
+        let (topology, keeps_open) =
+            (&self.running.facts.topology, self.setup.rules.hold(SafetyRule::OpenMoves));
         let fills = &mut self.running.moves.fills;
         let is_known = |fill: &KeyImport| fill.until.is_some_and(|until| until <= applied);
         let is_open = |fill: &KeyImport| keeps_open && fill.plan.verdict(topology) == MoveOutcome::Open;
@@ -325,7 +326,7 @@ impl ActiveProcess<'_> {
         for key in 0..(shards * KEYS as u64) as u8 {
             let running = &*self.running;
             let is_filled = running.moves.fills.iter().any(|fill| fill.key == key);
-            let is_own = running.topology.owner_of(slot_of(key, shards)) == Some(running.data.shard);
+            let is_own = running.facts.topology.owner_of(slot_of(key, shards)) == Some(running.data.shard);
             if is_own || is_filled || running.data.latest(key).0 == 0 || !self.serves() {
                 continue;
             }

@@ -10,7 +10,7 @@ use crate::process::SimSetup;
 use crate::raft::{PayloadKind, SimLogEntry};
 use redoubt_ha::entry::{TopologyChange, TopologyEntry};
 use redoubt_ha::topology::{Shard, Topology};
-use redoubt_ha::{Epoch, NodeId, Process, ShardId};
+use redoubt_ha::{DeploymentEntry, Epoch, NodeId, Process, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -272,7 +272,7 @@ impl Oracle {
                 return Err("a snapshot of what nobody has committed".into());
             };
             self.entries.push(logged.clone());
-            if let PayloadKind::Entry(entry) = &logged.kind {
+            if let PayloadKind::Entry(DeploymentEntry::Topology(entry)) = &logged.kind {
                 self.on_entry(entry, machines, setup)?;
             }
         }
@@ -287,7 +287,7 @@ impl Oracle {
     /// Checks that an installed snapshot equals the result of the entries it replaces.
     pub(crate) fn on_restored(&self, machine: &SimMachine) -> Result<(), String> {
         let Some(running) = &machine.running else { return Ok(()) };
-        if running.applied == self.entries.len() && *running.topology != self.topology {
+        if running.applied == self.entries.len() && *running.facts.topology != self.topology {
             return Err(format!("m{} takes over a snapshot that is another's", machine.index));
         }
         Ok(())
@@ -323,9 +323,20 @@ impl Oracle {
         let leader = machines.iter().find(|machine| machine.process() == Some(primary));
         match leader.and_then(|machine| machine.running.as_ref()) {
             Some(running) => {
-                let Some(judged) = self.shards.get(&id) else { return Ok(()) };
+                let Some(judged) = self.shards.get_mut(&id) else { return Ok(()) };
                 let (held, all) = (judged.held(&running.data.log), judged.committed.len());
-                if held < all {
+                let epoch = |log: &[WriteRecord]| log.get(held).map(|record| record.epoch);
+                let is_recovery =
+                    shard.recoveries > before.shards.get(&id).map_or(0, |shard| shard.recoveries);
+                // Format 1 has no ancestry of epochs, so its recovery may choose a copy of an abandoned one.
+                if held < all
+                    && !setup.is_upgraded
+                    && is_recovery
+                    && epoch(&running.data.log) > epoch(&judged.committed)
+                {
+                    judged.lossy = true;
+                    judged.committed.truncate(held);
+                } else if held < all {
                     return Err(format!("{primary} is to lead with {held} of {all} acknowledged records"));
                 }
             }

@@ -1,4 +1,4 @@
-//! Second faults during a repair, and power cuts after which a minority of the machines stays off.
+//! Second faults during a repair or after a failover, and power cuts after which a minority of the machines stays off.
 
 use crate::faults::{PlannedFault, SimFault};
 use crate::files::Fsync;
@@ -23,6 +23,23 @@ impl Simulation {
         self.schedule(at, SimEvent::Inflict(fault));
         if at < self.plan.calm_at {
             self.faults.insert(PlannedFault::DuringRepair.name());
+        }
+    }
+
+    /// Cuts the streams of a primary that has just taken over, so that the next one abandons its epoch, or cuts all power soon.
+    pub(crate) fn disturb_primary(&mut self, machine: usize) {
+        if !self.plan.has_branches || !(1_500_000..self.plan.calm_at).contains(&self.now) {
+            return;
+        }
+        self.schedule(self.now, SimEvent::Inflict(SimFault::Heal));
+        let (after, fault) = match self.rng.u8(0..5) {
+            0 => return,
+            1 | 2 => (0, SimFault::Starve { machine, pace: 0, length: 3_000_000 }),
+            _ => (self.rng.u64(0..400_000), SimFault::PowerCut),
+        };
+        self.schedule(self.now + after, SimEvent::Inflict(fault));
+        if after > 0 {
+            self.faults.insert(PlannedFault::AfterFailover.name());
         }
     }
 

@@ -8,10 +8,9 @@ use crate::raft::{Raft, RaftMessage, SimMembership};
 use redoubt_ha::bootstrap::BootstrapAttempt;
 use redoubt_ha::commit::CommitTracker;
 use redoubt_ha::entry::TopologyEntry;
-use redoubt_ha::node::{DataOrder, HaNode, MessageSender, NodeInput};
+use redoubt_ha::node::{DataOrder, HaInput, HaNode, MessageSender};
 use redoubt_ha::stored_copy::StoredCopy;
-use redoubt_ha::topology::Topology;
-use redoubt_ha::{Epoch, NodeId, SafetyRule, SafetyRules, ShardId, Timing, message};
+use redoubt_ha::{Epoch, NodeId, SafetyRule, SafetyRules, ShardId, Timing};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone)]
 pub(crate) enum SimMessage {
     Raft(RaftMessage),
-    Node(MessageSender, message::ControlMessage),
+    Node(MessageSender, redoubt_ha::NodeMessage),
     Data(DataMessage),
     Request {
         client: usize,
@@ -96,6 +95,8 @@ pub(crate) struct SimSetup {
     pub(crate) changes: Option<ChangePlan>,
     /// False if the deployment stays with control format 1.
     pub(crate) is_upgraded: bool,
+    /// The format to which an upgraded deployment switches.
+    pub(crate) newest_format: redoubt_ha::ControlFormat,
 }
 
 impl SimSetup {
@@ -142,10 +143,10 @@ pub(crate) struct RunningNode {
     pub(crate) address: usize,
     pub(crate) node: HaNode,
     /// Queued inputs for the node.
-    pub(crate) inputs: VecDeque<NodeInput>,
+    pub(crate) inputs: VecDeque<HaInput>,
     pub(crate) raft: Raft,
     pub(crate) data: DataPlane,
-    pub(crate) topology: Arc<Topology>,
+    pub(crate) facts: Arc<redoubt_ha::DeploymentFacts>,
     pub(crate) applied: usize,
     pub(crate) apply_at: u64,
     /// The group the node knows.
@@ -177,6 +178,6 @@ impl RunningNode {
             return shard_of(key) == self.data.shard;
         }
         let is_held = self.moves.hold(key) && setup.rules.hold(SafetyRule::MoveHolds);
-        self.topology.owner_of(slot_of(key, setup.shards)) == Some(self.data.shard) && !is_held
+        self.facts.topology.owner_of(slot_of(key, setup.shards)) == Some(self.data.shard) && !is_held
     }
 }

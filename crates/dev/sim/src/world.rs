@@ -78,10 +78,17 @@ pub(crate) struct Simulation {
 }
 
 impl Simulation {
-    pub(crate) fn new(seed: u64, rules: SafetyRules, tracing: bool, kind: SimKind) -> Simulation {
+    pub(crate) fn new(
+        seed: u64,
+        rules: SafetyRules,
+        tracing: bool,
+        kind: SimKind,
+        format: redoubt_ha::ControlFormat,
+    ) -> Simulation {
         let mut rng = Rng::with_seed(seed);
         let mut plan = kind.plan(&mut rng);
-        plan.is_upgraded |= seed % 2 == 1;
+        plan.is_upgraded |= !seed.is_multiple_of(4);
+        plan.newest_format = format;
         Simulation::of_plan(plan, rng, rules, tracing)
     }
 
@@ -107,6 +114,7 @@ impl Simulation {
             witnesses: plan.witnesses,
             changes: plan.changes,
             is_upgraded: plan.is_upgraded,
+            newest_format: plan.newest_format,
         };
         let clock = |rng: &mut Rng| (rng.u64(0..1_000_000_000), rng.i64(-2000..2000));
         let machines =
@@ -347,6 +355,9 @@ impl Simulation {
         }
         if step.discarded || step.led.is_some() {
             self.disturb_repair(index);
+        }
+        if step.led.is_some() {
+            self.disturb_primary(index);
         }
         if step.discarded {
             let discarded = self.oracle.on_discard(&self.machines[index]);

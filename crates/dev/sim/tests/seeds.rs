@@ -1,7 +1,7 @@
 //! Histories in which everything holds, and, with each rule broken, one in which something does not.
 
 use redoubt_effort::EventDeck;
-use redoubt_sim::{SafetyRule, SafetyRules, SimKind, SimOutcome, run};
+use redoubt_sim::{ControlFormat, SafetyRule, SafetyRules, SimKind, SimOutcome, run, run_in_format};
 use std::ops::Range;
 
 /// The most seeds that a sample may add until each kind of fault has happened.
@@ -42,13 +42,14 @@ macro_rules! kinds {
 }
 
 kinds! {
-    one: Single, 75, [967, 12_852, 47_962, 118_932, 502_211, 645_881, 1_083_402];
+    one: Single, 75, [967, 12_852, 47_962, 118_932, 502_211, 645_881, 1_083_402, 53_817_257_402];
     many: Sharded, 20, [1131, 2541, 3991, 10_493, 11_714];
     moving: Moving, 20, [1342, 2036, 10_222, 11_399_201_520];
     readers: Readers, 25, [];
     witness: Witness, 25, [];
     repairs: Repairs, 25, [958];
     outage: Outage, 20, [];
+    branches: Branches, 10, [];
     elections: Elections, 20, [];
     zones: Zones, 3, [];
     changes: Changes, 12, [21];
@@ -96,7 +97,7 @@ missed! {
     rule_5_promote_in_sync: PromoteInSync in Single 0..1_000;
     rule_6_incarnations: Incarnations in Single 0..100;
     rule_6_discard_under_a_new_incarnation: DiscardByEntry in Single 0..200;
-    rule_6_a_recovery_awaits_better_copies: AwaitCopies in Repairs 858..1_000;
+    rule_6_a_recovery_awaits_better_copies: AwaitCopies in Repairs 181..1_000;
     rule_6_a_full_sync_is_stored_first: StoreFirst in Repairs 0..100;
     rule_6_a_complete_copy_waits_for_nobody: CompleteCopy in Outage 0..100;
     rule_7_min_replicas: MinReplicas in Single 0..100;
@@ -112,6 +113,13 @@ missed! {
     moved_keys_are_stored_first: StoreMoved in Changes 0..100;
     a_firewall_needs_the_verdict_on_pairs: Contact in Firewalls 0..100;
     a_last_copy_is_set_aside: SetAside in Changes 76..300;
+}
+
+#[test]
+fn a_recovery_needs_the_ancestry_of_epochs() {
+    let fails = |seed: &u64| run_in_format(SimKind::Branches, *seed, ControlFormat(3)).violation.is_some();
+    let seed = (14..500).find(fails).expect("a recovery in format 3 prefers an abandoned epoch");
+    assert_holds(SimKind::Branches, "branches", seed);
 }
 
 #[test]

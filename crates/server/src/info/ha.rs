@@ -2,7 +2,9 @@
 
 use crate::state::Shared;
 use redoubt_clock::unix_ms;
+use redoubt_failover::FailoverContext;
 use redoubt_ha::ControlFormat;
+use redoubt_ha::EpochCause;
 use redoubt_ha::NodeId;
 use redoubt_ha::contact::ContactFault;
 use redoubt_ha::spread;
@@ -27,6 +29,7 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_raft_leader", view.standing.leader.map(name).unwrap_or_default());
     page.field("ha_raft_applied", view.standing.applied);
     print_source(shared, page);
+    print_databases(shared, page);
     page.field("ha_node_protocol", redoubt_replication::NodeCommand::VERSION);
     page.field("ha_control_format", view.topology.format.0);
     page.field("ha_shared_key", u8::from(view.topology.shared_key.is_some()));
@@ -45,22 +48,15 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
         page.field("ha_slow_replicas", view.slow.intersection(&shard.replicas).count());
         page.field("ha_copies", shard.replicas.len());
         page.field("ha_recoveries", shard.recoveries);
-        page.field("ha_last_cause", shard.cause);
+        page.field("ha_last_cause", last_cause(ha, shard));
     }
     page.field("ha_failovers", view.failovers);
     page.field("ha_failovers_unplanned", view.unplanned);
-    if let Some(failover) = view.failover {
-        page.field("ha_last_failover_seconds_ago", (unix_ms() - failover.at_ms).max(0) / 1000);
-        page.field("ha_last_failover_from", failover.from.map(name).unwrap_or_default());
-        page.field("ha_last_failover_to", name(failover.to));
-        if let Some(took) = failover.took_ms {
-            page.field("ha_last_failover_took_ms", took);
-        }
-    }
+    view.failover.iter().for_each(|failover| print_last_failover(failover, page));
     shared.node.iter().for_each(|node| redoubt_failover::losses::print(&node.failover, page));
     print_survival(&view, page);
     page.field("ha_acks", if view.topology.acks_local() { "local" } else { "in-sync" });
-    print_failovers(ha, page);
+    shared.node.iter().for_each(|node| print_failovers(ha, &node.failover, page));
     page.field("ha_clock_wrong", u8::from(view.topology.wrong_clocks.contains(&view.me.node)));
     page.field("ha_relay_tls", u8::from(ha.peers.encrypts()));
     print_catch_up(shared, &view, page);
@@ -139,16 +135,40 @@ fn print_source(shared: &Shared, page: &mut InfoPage) {
     shared.node.iter().for_each(|node| redoubt_failover::standby::print(&node.failover, &source, page));
 }
 
+/// Prints the number of databases that clients may use, and the number up to the last one that has keys.
+fn print_databases(shared: &Shared, page: &mut InfoPage) {
+    page.field("ha_databases", shared.keyspace.offered_databases());
+    shared.node.iter().for_each(|node| page.field("ha_databases_used", node.failover.used_databases()));
+}
+
+/// Returns the reason why a shard of the view has its primary.
+fn last_cause(ha: &redoubt_node::Ha, shard: &redoubt_ha::topology::Shard) -> EpochCause {
+    let facts = ha.agreed().facts();
+    let mut shards = facts.topology.shards.iter();
+    let same = shards.find(|(_, known)| (known.primary, known.epoch) == (shard.primary, shard.epoch));
+    same.and_then(|(id, _)| facts.cause(*id)).unwrap_or(EpochCause::Failover(shard.cause))
+}
+
+fn print_last_failover(failover: &redoubt_node::Failover, page: &mut InfoPage) {
+    page.field("ha_last_failover_seconds_ago", (unix_ms() - failover.at_ms).max(0) / 1000);
+    page.field("ha_last_failover_from", failover.from.map(name).unwrap_or_default());
+    page.field("ha_last_failover_to", name(failover.to));
+    if let Some(took) = failover.took_ms {
+        page.field("ha_last_failover_took_ms", took);
+    }
+}
+
 /// Prints the changes of a primary that this process has seen, newest first.
-fn print_failovers(ha: &redoubt_node::Ha, page: &mut InfoPage) {
-    for (number, failover) in ha.failovers.lock().iter().enumerate() {
+fn print_failovers(ha: &redoubt_node::Ha, context: &FailoverContext, page: &mut InfoPage) {
+    let failovers = ha.failovers.lock().clone();
+    for (number, failover) in failovers.iter().enumerate() {
         let line = format_args!(
             "seconds_ago={},from={},to={},took_ms={},cause={}",
             (unix_ms() - failover.at_ms).max(0) / 1000,
             failover.from.map(name).unwrap_or_default(),
             name(failover.to),
             failover.took_ms.map_or(-1, |took| took as i64),
-            failover.cause
+            context.cause_of(failover)
         );
         page.field(&format!("ha_failover{number}"), line);
     }

@@ -19,9 +19,9 @@ use redoubt_failover::agreed_settings::agree;
 use redoubt_failover::verification;
 use redoubt_forwarding::may_forward;
 use redoubt_ha::NodeId;
-use redoubt_replication::NodeCommand;
 use redoubt_replication::ReplconfAction;
 use redoubt_replication::ReplconfState;
+use redoubt_replication::{NodeCommand, NodeVerb};
 use redoubt_replicator::Feed;
 use redoubt_replicator::{
     FailoverRequest, NO_APPEND_ONLY_FILE, NOT_A_REPLICA, PendingWait, ReplicaofOutcome, ReportedRole,
@@ -94,8 +94,8 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
     if args.len() == 3 && args.is(1, "SAVED-USER") {
         return super::acl::saved_user(call, args.get(2));
     }
-    let command = NodeCommand::parse(args.rest(1)).map_err(|error| CommandError::owned(error.to_string()))?;
-    if let Some(outcome) = command.and_then(|(command, first)| from_node(call, command, 1 + first)) {
+    let verb = NodeVerb::parse(args.rest(1)).map_err(|error| CommandError::owned(error.to_string()))?;
+    if let Some(outcome) = verb.and_then(|(verb, first)| from_node(call, verb, 1 + first)) {
         return outcome;
     }
     if let Some(difference) = shared_settings::difference(shared, args.rest(1)) {
@@ -129,14 +129,15 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
 
 /// Runs a command of another node, whose arguments begin at index `first`. Returns nothing if it does not apply to this
 /// server or connection, or is part of a replica's handshake.
-fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) -> Option<OpResult> {
+fn from_node(call: &mut ServerCall<'_, '_>, verb: NodeVerb, first: usize) -> Option<OpResult> {
     let ha = call.shared.ha.as_ref()?;
     let arguments = call.args.rest(first);
-    if !command.is_open_to_user(arguments, call.forwarding.is_forwarded)
+    if !verb.is_open_to_user(arguments, call.forwarding.is_forwarded)
         && let Err(refusal) = call.require_node()
     {
         return Some(Err(refusal));
     }
+    let command = verb.command()?;
     Some(match (command, arguments) {
         (NodeCommand::Verify, []) => {
             answer_later(call, "verify-all", |node| Ok(verification::verify_all(&node.failover)))

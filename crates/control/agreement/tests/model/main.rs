@@ -1,6 +1,7 @@
 //! All short histories of the users and passwords of three nodes (docs/decisions/0052-files-and-commands.md).
 
 mod arrivals;
+mod removals;
 mod returns;
 mod world;
 

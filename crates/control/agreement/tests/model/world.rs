@@ -92,6 +92,13 @@ pub(crate) struct ModelWorld {
     has_saved_without_app: bool,
 }
 
+/// Returns a state as a node reads it back from its deployment, which stores no deleted user.
+pub(crate) fn as_stored(mut agreed: Agreement) -> Agreement {
+    agreed.values.retain(|item, rules| !item.is_user() || !rules.is_empty());
+    agreed.mark_deleted_users();
+    agreed
+}
+
 fn app() -> AgreedItem {
     AgreedItem::User("app".into())
 }
@@ -426,7 +433,10 @@ impl ModelWorld {
             if !node.lines.is_recorded(true) {
                 node.lines.mark_committed(&node.lines.clone(), true);
             }
-            (self.agreed, node.holds) = (decided.next, decided.holds);
+            if node.membership == NodeArrival::Founder {
+                node.membership = NodeArrival::Member;
+            }
+            (self.agreed, node.holds) = (as_stored(decided.next), decided.holds);
             if quiet == 3 {
                 return;
             }

@@ -1,11 +1,16 @@
 //! The same records in each format. `v1.hex` comes from the code that had only format 1.
 
+use super::v1::V1Record;
+use super::v3::{decode, encode};
 use super::*;
 use redoubt_ha::automatic::{AutomaticStep, GiveUpReason};
-use redoubt_ha::message::Heartbeat;
+use redoubt_ha::message::{ControlMessage, Heartbeat};
 use redoubt_ha::slot_move::SlotMove;
-use redoubt_ha::topology::{Announcement, Departure, SearchDefinitions};
-use redoubt_ha::{Epoch, Incarnation, Mandate, NodeId, Process, ShardId, Time, TimeSpan};
+use redoubt_ha::topology::{Announcement, Departure, SearchDefinitions, Topology};
+use redoubt_ha::{
+    Epoch, Incarnation, LoginFact, Mandate, NodeId, NodeReport, Process, ReportedHeartbeat, ShardId,
+    ShardPosition, Time, TimeSpan,
+};
 
 const PROCESS: Process = Process { node: NodeId(1), incarnation: Incarnation(2) };
 
@@ -75,16 +80,17 @@ fn heartbeat(max_format: ControlFormat) -> ControlMessage {
     }))
 }
 
+fn bytes_of(line: &str) -> Vec<u8> {
+    Vec::from_iter((0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()))
+}
+
 fn check<T: V1Record + Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(
     value: &T,
     format: ControlFormat,
     line: Option<&str>,
 ) {
     let written = encode(value, format).unwrap();
-    let line = line.unwrap();
-    let stored = Vec::from_iter(
-        (0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()),
-    );
+    let stored = bytes_of(line.unwrap());
     assert_eq!(&decode::<T>(&stored).unwrap(), value);
     assert_eq!(&decode::<T>(&written).unwrap(), value);
     // Only later formats may gain fields.
@@ -129,8 +135,102 @@ fn format_1_offers_the_switch_and_a_later_format_is_refused() {
     assert_eq!(decode(&encode(&offer, ControlFormat::V1).unwrap()), Ok(offer));
     for (format, is_read) in [(ControlFormat::NEWEST, true), (ControlFormat(200), false)] {
         let switch = encode(&TopologyEntry::Fact(Fact::Format(format)), ControlFormat::V1).unwrap();
-        assert_eq!(Topology::decode_entry(&switch).is_ok(), is_read);
+        assert_eq!(DeploymentFacts::decode_entry(&switch).is_ok(), is_read);
         let snapshot = Topology { format, ..Topology::default() }.to_snapshot().unwrap();
-        assert_eq!(Topology::from_snapshot(&snapshot).is_ok(), is_read);
+        assert_eq!(DeploymentFacts::from_snapshot(&snapshot).is_ok(), is_read);
     }
+}
+
+const NOTES: [&str; 5] = [
+    "grace 0a1b 1799092286000",
+    "default 7 on #0a1b ~* &* +@all",
+    "line 12 users-file 0 0a1b user app",
+    "offer 7 0a1b requirepass",
+    "limit ha-control-format 3",
+];
+
+fn note(name: &str, exists: bool) -> TopologyEntry {
+    TopologyEntry::User { name: name.into(), rules: exists.then(String::new) }
+}
+
+/// An earlier release applies the entries to a `Topology`, and either node may send the other a snapshot.
+#[test]
+fn nodes_of_both_releases_keep_the_same_state_until_the_switch() {
+    let odd = ["grace 0a1b +5", "unknown note 1", "deleted"];
+    let all = NOTES.iter().chain(&odd).map(|name| note(name, true));
+    let all = Vec::from_iter(entries().chain(all).chain([note(NOTES[3], false)]));
+    for format in (1..=3).map(ControlFormat) {
+        let mut topology = Topology { format, ..Topology::default() };
+        let mut facts = DeploymentFacts::from_snapshot(&topology.to_snapshot().unwrap()).unwrap();
+        for entry in &all {
+            let bytes = encode(entry, format).unwrap();
+            let typed = DeploymentFacts::decode_entry(&bytes).unwrap();
+            assert_eq!(DeploymentFacts::encode_entry(&typed, format).unwrap(), bytes);
+            assert_eq!(Facts::apply(&mut facts, &typed), Facts::apply(&mut topology, entry));
+            assert_eq!(facts.to_snapshot(), topology.to_snapshot());
+            assert_eq!(DeploymentFacts::from_snapshot(&topology.to_snapshot().unwrap()).unwrap(), facts);
+        }
+        assert_eq!((facts.logins.len(), facts.limit_setters.len(), facts.topology.users.len()), (3, 1, 4));
+        assert!(DeploymentFacts::encode_entry(&DeploymentEntry::Databases(NodeId(1), 16), format).is_err());
+        Facts::apply(&mut facts, &Fact::Format(ControlFormat::NEWEST).into()).unwrap();
+        assert!(facts.topology.users.keys().eq(["app"]), "the switch drops the deleted users");
+    }
+}
+
+fn reported_heartbeat() -> NodeMessage {
+    let ControlMessage::Heartbeat(heartbeat) = heartbeat(ControlFormat(4)) else { unreachable!() };
+    let mut report = NodeReport::default();
+    report.epoch_start = Some((Epoch(3), ShardPosition { epoch: Epoch(1), offset: 90 }));
+    (report.memory_limit, report.used_databases) = (Some(1 << 30), Some(10));
+    NodeMessage::Heartbeat(ReportedHeartbeat::new(heartbeat, report))
+}
+
+#[test]
+fn an_earlier_release_reads_a_heartbeat_and_skips_its_report() {
+    let bytes = encode_node_message(&reported_heartbeat(), ControlFormat::V3).unwrap();
+    assert_eq!(decode(&bytes), Ok(heartbeat(ControlFormat(4))));
+    assert_eq!(decode_node_message(&bytes), Ok(reported_heartbeat()));
+    for format in [ControlFormat(2), ControlFormat::V3] {
+        let earlier = encode(&heartbeat(format), format).unwrap();
+        assert_eq!(decode_node_message(&earlier), Ok(heartbeat(format).into()));
+    }
+}
+
+/// Checks a record against its stored line. A failure shows the line that this program writes.
+fn check_typed<T: V3Record + Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(
+    value: &T,
+    line: Option<&str>,
+) {
+    let written = super::encode(value, ControlFormat(4)).unwrap();
+    assert_eq!(&super::decode::<T>(&written).unwrap(), value);
+    let digits = String::from_iter(written.iter().map(|byte| format!("{byte:02x}")));
+
+    assert_eq!(&super::decode::<T>(&bytes_of(line.expect(&digits))).unwrap(), value, "{digits}");
+}
+
+#[test]
+fn stored_records_of_format_4_are_read() {
+    let (mut facts, mut lines) = (DeploymentFacts::default(), include_str!("v4.hex").lines());
+    let restarted = Process { incarnation: Incarnation(9), ..PROCESS };
+    let change = redoubt_ha::entry::ShardChange::Recover { candidate: restarted };
+    let failover = [
+        TopologyEntry::Announce { process: restarted, announcement: witness() },
+        TopologyEntry::Change { mandate: Mandate(0), shard: ShardId(0), epoch: Epoch(1), change },
+    ];
+    let logins = NOTES.into_iter().filter_map(LoginFact::parse);
+    let others = [
+        DeploymentEntry::RemoveLogin(LoginFact::parse(NOTES[0]).unwrap()),
+        DeploymentEntry::LimitSetter(ControlFormat(4)),
+        DeploymentEntry::EpochStart(ShardId(0), Epoch(2), ShardPosition { epoch: Epoch(1), offset: 90 }),
+        DeploymentEntry::Databases(NodeId(1), 32),
+    ];
+    let first =
+        [TopologyEntry::Fact(Fact::Format(ControlFormat(4)))].into_iter().chain(entries()).chain(failover);
+    for entry in first.map(Into::into).chain(logins.map(DeploymentEntry::AddLogin)).chain(others) {
+        check_typed(&entry, lines.next());
+        Facts::apply(&mut facts, &entry).unwrap();
+    }
+    check_typed(&facts, lines.next());
+    check_typed(&reported_heartbeat(), lines.next());
+    check_typed(&NodeMessage::Control(ControlMessage::Forgotten(NodeId(7), 8)), lines.next());
 }

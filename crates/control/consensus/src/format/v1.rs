@@ -41,7 +41,7 @@ const HEARTBEAT: u8 = 0;
 const ANNOUNCE: u8 = 1;
 
 /// A record that exists in format 1.
-pub(super) trait V1Record: Sized {
+pub(crate) trait V1Record: Sized {
     const KIND: RecordKind;
 
     /// Returns `None` if format 1 cannot express the value.

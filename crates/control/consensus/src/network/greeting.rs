@@ -1,5 +1,6 @@
 //! The facts that a node adds to its proof in the handshake. They are numbered fields, of which earlier releases read only the first two.
 
+use super::databases::DatabaseCounts;
 use super::file_age::WriteCount;
 use crate::codec;
 use crate::storage::LogTail;
@@ -53,21 +54,25 @@ pub(super) struct Greeting {
     pub(super) log: LogTail,
     /// The highest count of writes that the node remembers of the peer.
     pub(super) remembered: Option<WriteCount>,
+    /// `None` from a witness, and from a release before f2bb01f8.
+    pub(super) databases: Option<DatabaseCounts>,
 }
 
 impl Greeting {
-    /// Describes the first setting of the shape in which the other node differs.
+    /// Describes the first setting in which the two nodes do not fit together.
     pub(super) fn difference(&self, other: &Greeting) -> Option<String> {
-        self.shape.iter().find_map(|(name, here)| {
+        let unequal = self.shape.iter().find_map(|(name, here)| {
             let (_, there) = other.shape.iter().find(|(theirs, value)| theirs == name && value != here)?;
-            Some(format!("'{name}' is {} there and {here} here", there.escape_debug()))
-        })
+            let there = there.escape_debug();
+            Some(format!("'{name}' is {there} there and {here} here. All nodes must have the same value"))
+        });
+        unequal.or_else(|| self.databases.as_ref()?.lack(other.databases.as_ref()?))
     }
 }
 
 impl Serialize for Greeting {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Greeting { name, process, shape, address, purpose, log, remembered } = self;
+        let Greeting { name, process, shape, address, purpose, log, remembered, databases } = self;
         let values = [
             codec::encode_field(&name.name),
             codec::encode_field(&name.identity),
@@ -77,6 +82,7 @@ impl Serialize for Greeting {
             codec::encode_field(purpose),
             codec::encode_field(log),
             codec::encode_field(remembered),
+            codec::encode_field(databases),
         ];
         let values: Vec<_> = values.into_iter().collect::<Result<_, _>>().map_err(ser::Error::custom)?;
         Vec::from_iter((1u16..).zip(values)).serialize(serializer)
@@ -93,10 +99,12 @@ impl<'de> Deserialize<'de> for Greeting {
             found.map_or_else(|| Ok(T::default()), |(_, bytes)| codec::decode_field(bytes).map_err(E::custom))
         }
         let all = Vec::<(u16, Vec<u8>)>::deserialize(deserializer)?;
+        let shape: Vec<_> = field(&all, 4)?;
         Ok(Greeting {
+            databases: field::<Option<_>, _>(&all, 9)?.or_else(|| DatabaseCounts::from_shape(&shape)),
             name: DeploymentName { name: field(&all, 1)?, identity: field(&all, 2)? },
             process: field(&all, 3)?,
-            shape: field(&all, 4)?,
+            shape,
             address: field(&all, 5)?,
             purpose: field(&all, 6)?,
             log: field(&all, 7)?,
@@ -120,7 +128,8 @@ mod tests {
         let greeting = Greeting {
             name: name.clone(),
             process: Some(7),
-            shape: vec![("databases".into(), "16".into())],
+            shape: vec![("cluster-enabled".into(), "no".into())],
+            databases: Some(DatabaseCounts { setting: "databases".into(), all: 16, used: 3 }),
             address: AddressStatus::Reached,
             purpose: CallPurpose::Link("[::1]:1".parse().unwrap()),
             log: LogTail::default(),

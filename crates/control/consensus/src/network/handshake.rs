@@ -126,8 +126,8 @@ pub(super) enum HandshakeError {
     /// The other turns this node away; the text is from its point of view.
     #[error("it refuses this node: {0}")]
     Refused(HandshakeRefusal),
-    /// The nodes differ in a setting of their shape. Each of them finds that out.
-    #[error("{0}. All nodes must have the same value")]
+    /// The nodes do not fit together in a setting. Each of them finds that out.
+    #[error("{0}")]
     Shape(String),
     /// The caller's credential was refused, and it may have another.
     #[error("the credential was refused")]

@@ -5,6 +5,7 @@ mod addresses;
 mod call_back;
 mod client;
 mod connections;
+pub(super) mod databases;
 mod dial;
 mod encryption;
 mod file_age;
@@ -151,6 +152,9 @@ pub(super) struct RaftTransport {
     pub(super) name: Mutex<DeploymentName>,
     /// The settings that must be equal on all nodes.
     pub(super) shape: Mutex<Vec<(String, String)>>,
+    /// This node's databases, and the number that each peer had in its last handshake.
+    pub(super) databases: Mutex<Option<databases::DatabaseCounts>>,
+    pub(super) peer_databases: Mutex<HashMap<u64, usize>>,
     places: Arc<Mutex<NodePlaces>>,
     /// The number that tells this process from others with its id, and those of the peers.
     process: u64,
@@ -191,6 +195,8 @@ impl RaftTransport {
             places: Arc::new(Mutex::new(NodePlaces::new(NodeId(me.node), &me.address, times.silence.into()))),
             name: Mutex::default(),
             shape: Mutex::default(),
+            databases: Mutex::default(),
+            peer_databases: Mutex::default(),
             process: getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)),
             processes: Arc::default(),
             has_set_address: !me.address.is_empty(),
@@ -270,9 +276,10 @@ impl RaftTransport {
         let me = Introduction { protocol: format.0.into(), cluster, node, incarnation, address, nonce };
         let name = self.name.lock().clone();
         let shape = self.shape.lock().clone();
+        let databases = self.databases.lock().clone();
         Ok(Authenticator {
             me,
-            greeting: Greeting { name, process: Some(self.process), shape, ..Greeting::default() },
+            greeting: Greeting { name, process: Some(self.process), shape, databases, ..Greeting::default() },
             places: Arc::clone(&self.places),
             processes: Arc::clone(&self.processes),
             keyring: self.keyring.borrow().clone(),

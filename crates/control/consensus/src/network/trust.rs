@@ -67,6 +67,10 @@ impl RaftTransport {
         if self.address(peer.node) != former {
             self.close_links_to(peer.node);
         }
+        match &greeting.databases {
+            Some(databases) => self.peer_databases.lock().insert(peer.node, databases.all),
+            None => self.peer_databases.lock().remove(&peer.node),
+        };
         TrustedPeer {
             peer,
             greeting,

@@ -26,6 +26,8 @@ type SavedSnapshotId = Arc<tokio::sync::Mutex<Option<LogId>>>;
 pub(crate) struct StateMachine {
     facts: Box<dyn ErasedState>,
     applied: Option<LogId>,
+    /// The last entry that was known to be committed at the start. Raft applies the log up to there before anything else.
+    replayed: Option<LogId>,
     membership: RaftMembers,
     latest: LatestSnapshot,
     kept: SavedSnapshotId,
@@ -36,12 +38,13 @@ impl StateMachine {
     /// A machine in the state of its snapshot.
     pub(super) fn new(
         facts: Box<dyn ErasedState>,
-        snapshot: Option<RaftSnapshot>,
+        (snapshot, replayed): (Option<RaftSnapshot>, Option<LogId>),
         disk: DiskWriter,
     ) -> io::Result<StateMachine> {
         let mut machine = StateMachine {
             facts,
             applied: None,
+            replayed,
             membership: StoredMembership::default(),
             latest: Arc::default(),
             kept: Arc::new(tokio::sync::Mutex::new(snapshot.as_ref().and_then(|one| one.meta.last_log_id))),
@@ -70,7 +73,9 @@ impl StateMachine {
                 self.membership = StoredMembership::new(self.applied, membership.clone());
                 EncodedOutcome::NONE
             }
-            EntryPayload::Normal(proposal) => self.facts.apply(proposal, entry.log_id().index)?,
+            EntryPayload::Normal(proposal) => {
+                self.facts.apply(proposal, entry.log_id().index, self.applied <= self.replayed)?
+            }
         };
         if let Some(responder) = responder {
             responder.send(reply);
@@ -93,6 +98,9 @@ impl RaftStateMachine<Types> for StateMachine {
     {
         while let Some(entry) = entries.try_next().await? {
             self.apply_one(entry)?;
+        }
+        if self.applied >= self.replayed {
+            self.facts.publish();
         }
         Ok(())
     }

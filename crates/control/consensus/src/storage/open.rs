@@ -366,7 +366,7 @@ fn open_with(
     put_identity(&database, &stored)?;
     let meter = Arc::new(DiskMeter::new(writes, began.elapsed()));
     let (disk, end) = DiskWriter::start(database, space, Arc::clone(&meter), directory)?;
-    let machine = StateMachine::new(facts, snapshot, disk.clone())?;
+    let machine = StateMachine::new(facts, (snapshot, state.committed), disk.clone())?;
     let log = LogStore::new(state, disk.clone());
     let identities = Arc::new(IdentityStore { identity: tokio::sync::Mutex::new(stored), disk });
     Ok(StorageParts { log, machine, identity, identities, meter, disk: end })

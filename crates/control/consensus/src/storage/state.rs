@@ -15,7 +15,7 @@ pub struct Applied<F: Facts> {
     pub index: u64,
     /// The facts from then on.
     pub facts: Arc<F>,
-    /// The entry's outcome; `None` for a snapshot.
+    /// The entry's outcome; `None` for a snapshot, and for the sum of several entries.
     pub outcome: Option<F::Outcome>,
 }
 
@@ -24,8 +24,11 @@ pub(super) trait ErasedState: Debug + Send + Sync {
     /// Replaces the state with a snapshot whose last entry is `index`.
     fn load(&mut self, snapshot: &[u8], index: u64) -> io::Result<()>;
 
-    /// Applies entry `index` and returns its outcome.
-    fn apply(&mut self, proposal: &Proposal, index: u64) -> io::Result<EncodedOutcome>;
+    /// Applies entry `index` and returns its outcome. `is_replayed`: it was committed before the start.
+    fn apply(&mut self, proposal: &Proposal, index: u64, is_replayed: bool) -> io::Result<EncodedOutcome>;
+
+    /// Publishes the state, if `apply` has left that to a later entry.
+    fn publish(&mut self);
 
     /// Returns the current state, for a snapshot.
     fn now(&self) -> Arc<dyn Encode>;
@@ -47,13 +50,15 @@ impl<F: Facts> Encode for F {
 pub(super) struct PublishedState<F: Facts> {
     facts: Arc<F>,
     told: UnboundedSender<Applied<F>>,
+    /// The index of the last entry, while its state is not published, with its outcome if it is the only such entry.
+    folded: Option<(u64, Option<F::Outcome>)>,
 }
 
 impl<F: Facts> PublishedState<F> {
     /// Returns the state of a new deployment and the receiver of its changes.
     pub(super) fn new() -> (PublishedState<F>, UnboundedReceiver<Applied<F>>) {
         let (told, applied) = unbounded_channel();
-        (PublishedState { facts: Arc::default(), told }, applied)
+        (PublishedState { facts: Arc::default(), told, folded: None }, applied)
     }
 
     fn tell(&self, index: u64, outcome: Option<F::Outcome>) {
@@ -69,7 +74,7 @@ impl<F: Facts> ErasedState for PublishedState<F> {
         Ok(())
     }
 
-    fn apply(&mut self, proposal: &Proposal, index: u64) -> io::Result<EncodedOutcome> {
+    fn apply(&mut self, proposal: &Proposal, index: u64, is_replayed: bool) -> io::Result<EncodedOutcome> {
         // An entry this version cannot read would be applied by others and not here: better to stop.
         let entry: F::Entry = F::decode_entry(&proposal.0).inspect_err(|error| {
             tracing::error!(
@@ -78,8 +83,18 @@ impl<F: Facts> ErasedState for PublishedState<F> {
         })?;
         let outcome = Arc::make_mut(&mut self.facts).apply(&entry);
         let reply = EncodedOutcome::new(&outcome)?;
-        self.tell(index, Some(outcome));
+        let may_fold = F::may_fold(&outcome, is_replayed);
+        self.folded = Some((index, Some(outcome).filter(|_| self.folded.is_none())));
+        if !may_fold {
+            self.publish();
+        }
         Ok(reply)
+    }
+
+    fn publish(&mut self) {
+        if let Some((index, outcome)) = self.folded.take() {
+            self.tell(index, outcome);
+        }
     }
 
     fn now(&self) -> Arc<dyn Encode> {

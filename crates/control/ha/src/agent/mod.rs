@@ -157,6 +157,8 @@ pub struct Agent {
     last_rule: u64,
     last_heartbeat: Option<Time>,
     defers_heartbeats: bool,
+    /// True if the next step is to send a heartbeat, due or not.
+    has_news: bool,
 }
 
 impl Agent {
@@ -179,6 +181,7 @@ impl Agent {
             last_rule: 0,
             last_heartbeat: None,
             defers_heartbeats: false,
+            has_news: false,
         }
     }
 
@@ -287,6 +290,11 @@ impl Agent {
         self.defers_heartbeats = on;
     }
 
+    /// Makes the next step send a heartbeat.
+    pub(crate) fn hurry_heartbeat(&mut self) {
+        self.has_news = true;
+    }
+
     /// Processes one input and appends the resulting actions to `effects`.
     pub fn step(&mut self, now: Time, input: AgentInput, effects: &mut Vec<AgentEffect>) {
         if !matches!(input, AgentInput::Lease(_)) {
@@ -355,11 +363,11 @@ impl Agent {
 
     fn tick(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
         self.end_lease_if_over(now, effects);
-        let mut has_news = false;
+        let mut has_news = std::mem::take(&mut self.has_news);
         if let AgentRole::Primary(leadership) = &mut self.role {
             let hangs = self.stalled_for > self.timing.heartbeat;
             leadership.watch_lag(now, &self.topology, self.position, hangs);
-            has_news = leadership.judge_slow(now, &self.topology, &self.timing);
+            has_news |= leadership.judge_slow(now, &self.topology, &self.timing);
             leadership.offer(now, &self.topology, self.position, (&self.timing, self.round_trip));
             self.last_rule = leadership.last_rule;
             if leadership.handover.is_some_and(|handover| handover.is_overdue(now, &self.timing)) {

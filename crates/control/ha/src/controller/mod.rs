@@ -3,6 +3,7 @@
 
 mod balance;
 mod contacts;
+mod epochs;
 mod members;
 mod recovery;
 mod shards;
@@ -13,6 +14,7 @@ pub use balance::{SparePolicy, SpreadPolicy};
 
 use crate::automatic::AutomaticStep;
 use crate::clocks::NodeClocks;
+use crate::deployment::{DeploymentEntry, DeploymentFacts};
 use crate::entry::TopologyEntry;
 use crate::event::HaEvent;
 use crate::fact::Fact;
@@ -20,6 +22,7 @@ use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId};
 use crate::lease;
 use crate::membership;
 use crate::message::{HandoverRequest, Heartbeat, Lease};
+use crate::report::NodeReport;
 use crate::rules::{SafetyRule, SafetyRules};
 use crate::stored_copy::StoredCopy;
 use crate::time::{Time, TimeSpan, Timing};
@@ -140,10 +143,16 @@ pub struct Controller {
     timing: Timing,
     rules: SafetyRules,
     topology: Arc<Topology>,
+    /// The facts that `topology` is a part of.
+    pub(crate) facts: Arc<DeploymentFacts>,
     voters: BTreeSet<NodeId>,
     leadership: Option<LeaderState>,
     tenure: u64,
     seen: BTreeMap<NodeId, LastHeartbeat>,
+    /// The last report of each node, with the incarnation and the number of its heartbeat.
+    reports: BTreeMap<NodeId, ((Incarnation, u64), NodeReport)>,
+    /// The primaries whose lease has waited for the start of their epoch, before the last entry.
+    awaiting_lease: Vec<NodeId>,
     /// Time of the last heartbeat of each removed member. Such nodes vote until they are replaced.
     leaving: BTreeMap<NodeId, Time>,
     /// The facts that restarted nodes have reported, each with the incarnation that did.
@@ -163,6 +172,9 @@ pub struct Controller {
     deferring_since: Option<Time>,
     /// Recent proposals and their times.
     proposed: Vec<(ControllerEffect, Time)>,
+    /// The same for the entries that are no `ControllerEffect`, and those of them that the node has yet to take.
+    proposed_entries: Vec<(DeploymentEntry, Time)>,
+    pub(crate) proposals: Vec<DeploymentEntry>,
     pub(crate) clocks: NodeClocks,
     /// This controller's verdict on the clocks, which the topology gets a moment later.
     wrong_clocks: BTreeSet<NodeId>,
@@ -191,10 +203,13 @@ impl Controller {
             timing,
             rules,
             topology: Arc::default(),
+            facts: Arc::default(),
             voters: BTreeSet::new(),
             leadership: None,
             tenure: 0,
             seen: BTreeMap::new(),
+            reports: BTreeMap::new(),
+            awaiting_lease: Vec::new(),
             leaving: BTreeMap::new(),
             stored: BTreeMap::new(),
             not_awaited: BTreeSet::new(),
@@ -205,6 +220,8 @@ impl Controller {
             settling: BTreeMap::new(),
             deferring_since: None,
             proposed: Vec::new(),
+            proposed_entries: Vec::new(),
+            proposals: Vec::new(),
             clocks: NodeClocks::default(),
             wrong_clocks: BTreeSet::new(),
             policy: SpreadPolicy::default(),
@@ -299,7 +316,7 @@ impl Controller {
             Some(node) => self.decide_shard_of(now, node, effects),
             None => self.decide(now, effects),
         }
-        if let Some(node) = answer {
+        for node in std::mem::take(&mut self.awaiting_lease).into_iter().chain(answer) {
             self.grant(now, node, effects);
         }
     }
@@ -348,6 +365,7 @@ impl Controller {
         self.tenure += 1;
         self.moving.clear();
         self.proposed.clear();
+        self.proposed_entries.clear();
         self.propose_mandate(now, effects);
     }
 
@@ -369,6 +387,7 @@ impl Controller {
         let epoch_of = |shard: &ShardId| topology.shards.get(shard).map(|shard| shard.epoch);
         self.moving.retain(|shard, (epoch, _)| epoch_of(shard) == Some(*epoch));
         self.seen.retain(|node, _| !topology.forgotten.contains(node));
+        self.reports.retain(|node, _| !topology.forgotten.contains(node));
         self.stored.retain(|node, _| topology.counts_as_copy(*node));
     }
 
@@ -399,8 +418,8 @@ impl Controller {
         asks.then_some(from.node)
     }
 
-    /// Grants a lease (rule 2): only to the primary of the newest epoch, while nothing else is decided for the shard,
-    /// and for as long as a quorum confirms this leader.
+    /// Grants a lease (rule 2): only to the primary of the newest epoch once its start is stored, while nothing else is decided for
+    /// the shard, and for as long as a quorum confirms this leader.
     fn grant(&mut self, now: Time, node: NodeId, effects: &mut Vec<ControllerEffect>) {
         let Some(LastHeartbeat { heartbeat, .. }) = self.seen.get(&node) else { return };
         let Some(leading) = &heartbeat.leading else { return };
@@ -411,6 +430,9 @@ impl Controller {
         let may = leads && holds && self.topology.is_current(heartbeat.from);
         if !may || self.moving.contains_key(&leading.shard) || self.withholds(now, shard) {
             return;
+        }
+        if self.facts.awaits_start(leading.shard, leading.epoch) {
+            return self.propose_start(now, leading.shard);
         }
         let Some((left, end)) = lease::grant(now, leadership.quorum_sent, &self.timing) else { return };
         let lease = Lease {
@@ -570,6 +592,15 @@ impl Controller {
     ) -> bool {
         let entry = self.topology.entry_for(step, copies, self.rules);
         entry.is_ok_and(|entry| self.once(now, ControllerEffect::Propose(entry), effects))
+    }
+
+    /// Proposes an entry, unless it was proposed lately and may still be under way.
+    fn propose_once(&mut self, now: Time, entry: DeploymentEntry) {
+        self.proposed_entries.retain(|(_, at)| now.since(*at) < self.timing.retry);
+        if self.proposed_entries.iter().all(|(other, _)| *other != entry) {
+            self.proposed_entries.push((entry.clone(), now));
+            self.proposals.push(entry);
+        }
     }
 
     /// Emits the effect unless it was emitted lately and may still be under way; says whether it did.

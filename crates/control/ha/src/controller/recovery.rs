@@ -2,7 +2,7 @@
 //! (docs/decisions/0042-copies.md).
 //!
 //! The recovery waits for every member that may hold an acknowledged write which no present node has. Then the best copy
-//! leads.
+//! leads. Each position counts only as far as it belongs to the shard's present history.
 
 use super::{Controller, ControllerEffect, LastHeartbeat};
 use crate::entry::ShardChange;
@@ -42,7 +42,7 @@ impl Controller {
             let from = self.candidate(candidate).and_then(|candidate| candidate.position).unwrap_or_default();
             let has_all = |copy: FailoverCandidate| {
                 self.has_kept_running(copy.process, shard)
-                    && copy.position.is_some_and(|position| position <= from)
+                    && copy.position.is_some_and(|position| position <= self.counted(candidate.node, from))
             };
             if !self.present(now, shard).any(has_all) {
                 effects.push(ControllerEffect::Event(HaEvent::PossibleLoss { shard: id, from }));
@@ -107,7 +107,10 @@ impl Controller {
             _ if has_all => false,
             _ if shard.is_in_sync(*process) => !self.is_fit(now, *process),
             Some(heartbeat) if heartbeat.position.is_none() => shard.in_sync.contains_key(&process.node),
-            Some(heartbeat) => heartbeat.from != *process || heartbeat.position > most,
+            Some(heartbeat) => {
+                heartbeat.from != *process
+                    || heartbeat.position.map(|at| self.counted(process.node, at)) > most
+            }
             None => self.may_have_more(now, process.node, shard, most),
         };
         self.replicas(&self.topology, shard).filter(is_awaited).map(|process| process.node).collect()
@@ -116,6 +119,8 @@ impl Controller {
     /// True if the present copies were sent every write that a member with damaged files has acknowledged, and are not known to
     /// have lost any. If not, its files may still be repaired by hand.
     fn can_replace(&self, now: Time, (node, lost): (NodeId, LostCopy), shard: &Shard) -> bool {
+        let counted = |position| self.counted(node, position);
+        let lost = LostCopy { at_least: counted(lost.at_least), at_most: lost.at_most.map(counted), ..lost };
         let has_data =
             |copy: &FailoverCandidate| copy.position.is_some_and(|position| position.epoch > Epoch(0));
         let copies = Vec::from_iter(self.present(now, shard).filter(has_data));
@@ -154,7 +159,8 @@ impl Controller {
         let bound = |copy: FailoverCandidate| {
             self.stored_by(copy.process)?.bound_of(absent, copy.process.node, shard)
         };
-        let is_covered = self.present(now, shard).filter_map(bound).any(|bound| Some(bound) <= most);
+        let is_covered =
+            self.present(now, shard).filter_map(bound).any(|bound| Some(self.counted(absent, bound)) <= most);
         let is_given_up =
             !self.rules.hold(SafetyRule::AwaitCopies) && self.silent_for(now, absent) >= self.timing.replace;
         shard.in_sync.contains_key(&absent)
@@ -194,10 +200,13 @@ impl Controller {
         (*incarnation == process.incarnation).then_some(stored)
     }
 
-    /// Returns the nodes of the shard that are heard.
+    /// Returns the nodes of the shard that are heard, each with the position that it counts for.
     fn present<'a>(&'a self, now: Time, shard: &'a Shard) -> impl Iterator<Item = FailoverCandidate> {
         let heard = self.replicas(&self.topology, shard).filter(move |process| self.is_heard(now, *process));
-        heard.filter_map(|process| self.candidate(process))
+        heard.filter_map(|process| self.candidate(process)).map(|copy| {
+            let position = copy.position.map(|position| self.counted(copy.process.node, position));
+            FailoverCandidate { position, ..copy }
+        })
     }
 
     /// Returns the last heartbeat of any process of the node, if it is recent.

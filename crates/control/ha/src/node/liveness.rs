@@ -141,6 +141,7 @@ impl HaNode {
         if (self.controller.in_office() || lacks_majority) && !told.is_empty() {
             effects.push(NodeEffect::Send(told, ControlMessage::Silent(self.silent(now))));
         }
+        self.controller.note_report(&heartbeat, self.report.clone());
         self.on_heartbeat(now, heartbeat);
     }
 

@@ -5,6 +5,7 @@ mod backlog;
 mod contacts;
 mod copies;
 mod discovery;
+mod exchange;
 mod liveness;
 mod plans;
 mod quorum_recovery;
@@ -14,6 +15,7 @@ mod slow;
 mod tests;
 mod votes;
 
+pub use exchange::{HaInput, NodeOutbox};
 pub use plans::{FailoverCheck, OperatorRequest};
 
 use crate::agent::{self, Agent, WriteAdmission};
@@ -27,6 +29,7 @@ use crate::group::{GroupChanges, GroupStep, Standing};
 use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use crate::message::ControlMessage;
 use crate::quorum_loss::Survivors;
+use crate::report::NodeReport;
 use crate::rules::SafetyRules;
 use crate::stored_copy::{DataWriter, LostCopy, StorageReport, StoredCopy};
 use crate::time::{Latency, Time, TimeSpan, Timing};
@@ -272,6 +275,9 @@ pub struct HaNode {
     topology: Arc<Topology>,
     standing: Standing,
     status: LocalStatus,
+    /// The further facts that this node tells of itself.
+    report: NodeReport,
+    outbox: NodeOutbox,
     heard: BTreeMap<NodeId, Heard>,
     contacts: Contacts,
     /// Time of the Raft leader's last list of silent members.
@@ -347,6 +353,8 @@ impl HaNode {
             topology: Arc::default(),
             standing: Standing::default(),
             status: LocalStatus::default(),
+            report: NodeReport::default(),
+            outbox: NodeOutbox::default(),
             heard: BTreeMap::new(),
             reported_slow: BTreeMap::new(),
             changes: GroupChanges::default(),
@@ -633,8 +641,7 @@ impl HaNode {
         message: ControlMessage,
         effects: &mut Vec<NodeEffect>,
     ) {
-        let is_ours = from.deployment.is_some() && from.deployment == self.status.deployment;
-        if from.node == self.me().node || (!is_ours && !message.is_for_strangers()) {
+        if from.node == self.me().node || !(self.is_fellow(from) || message.is_for_strangers()) {
             return;
         }
         match message {

@@ -26,7 +26,7 @@ pub const MODULE: &[CommandSpec] =
             .flags(ADMIN.with(Flags::NO_ASYNC_LOADING))
             .doc("7.0.0", "Answers that modules cannot be loaded.")
             .args(&[Arg::string("path"), Arg::string("arg").optional().multiple()]),
-        server("unload", 3, ServerOp::Module(ModuleOp::Unload))
+        server("unload", 3, ServerOp::BY_NAME)
             .flags(ADMIN.with(Flags::NO_ASYNC_LOADING))
             .doc("4.0.0", "Answers that there are no modules.")
             .args(&[Arg::string("name")]),

@@ -68,7 +68,7 @@ const ROWS: &[Setting] = &[
         .about("milliseconds after which a primary is replaced whose script has written and still runs; -1: 6 times `busy-reply-threshold`, at least 30000; 0: never"),
     Setting::new("ha-verify-interval", int(0, 31_536_000), "3600")
         .about("seconds between two [comparisons](repair.md#copies-that-differ) of a shard's copies; 0: only on request"),
-    Setting::new("ha-control-format", int(1, 3), "3")
+    Setting::new("ha-control-format", int(1, 4), "4")
         .about("the latest format that this node lets its deployment switch to; an earlier one keeps a [rollback](upgrading.md#rolling-back) possible"),
     Setting::new("ha-drain-delay", int(-1, 3_600_000), "-1")
         .about("milliseconds that a [stopping node](restarts.md#stopping-a-node) serves while unready; -1: 3000 with an `http-port`, else 0"),

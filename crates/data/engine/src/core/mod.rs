@@ -31,7 +31,7 @@ use crate::scripting::scripts::Scripts;
 use dashmap::DashMap;
 use redoubt_acl::Users;
 use redoubt_clock::unix_ms;
-use redoubt_config::{Config, Values};
+use redoubt_config::{Config, FurtherValues, Values};
 use redoubt_locks::{Mutex, RwLock};
 use redoubt_store::{CallKind, EvictionPolicy, EvictionPool, Garbage, Keyspace, PartitionSet, Txn};
 use redoubt_threads::JobPool;
@@ -68,6 +68,7 @@ pub struct Core {
     /// lock.
     pub changing: Mutex<()>,
     values: RwLock<Arc<Values>>,
+    further_values: RwLock<Arc<FurtherValues>>,
     followers: RwLock<Vec<SettingsCallback>>,
     /// Rises whenever running batches must end early (`renew`).
     pub generation: AtomicU64,
@@ -163,8 +164,7 @@ impl Core {
         gate: Option<Arc<Gate>>,
     ) -> Core {
         let (values, memory) = (config.values(), Memory::default());
-        let acl = Acl::new(&values.requirepass);
-        let mut rng = fastrand::Rng::new();
+        let (acl, mut rng) = (Acl::new(&values.requirepass), fastrand::Rng::new());
         let run_id = (0..40).map(|_| char::from(b"0123456789abcdef"[rng.usize(0..16)])).collect();
         let (databases, slots) = (values.databases, values.ha.cluster.enabled.then(OwnedSlots::default));
         let bin = LazyFreeQueue::new(garbage);
@@ -177,6 +177,7 @@ impl Core {
         Core {
             keyspace,
             values: RwLock::new(Arc::new(values)),
+            further_values: RwLock::new(Arc::new(config.further_values())),
             renamed: Renames::new(config.renames()),
             config: RwLock::new(config),
             followers: RwLock::default(),
@@ -253,6 +254,11 @@ impl Core {
         Arc::clone(&self.values.read())
     }
 
+    /// Returns the typed settings that `values` lacks. They are published first.
+    pub fn further_values(&self) -> Arc<FurtherValues> {
+        Arc::clone(&self.further_values.read())
+    }
+
     /// Calls the function whenever settings are published.
     pub fn on_settings(&self, follower: impl Fn(&Values) + Send + Sync + 'static) {
         self.followers.write().push(Box::new(follower));
@@ -260,6 +266,7 @@ impl Core {
 
     /// Publishes the settings after the configuration changed.
     pub fn publish(&self, config: &Config) {
+        *self.further_values.write() = Arc::new(config.further_values());
         let values = config.values();
         self.configure(&values);
         self.followers.read().iter().for_each(|follower| follower(&values));

@@ -63,11 +63,12 @@ impl Session {
     fn select_word(&mut self, args: &Args<'_>, batch: &mut Batch<'_>) -> Result<(), CommandError> {
         let db = args.int(1)?;
         let space = &self.core.keyspace;
-        if db != 0 && space.databases() == 1 && self.core.slots.is_some() {
+        if db != 0 && space.offered_databases() == 1 && self.core.slots.is_some() && self.stream.is_none() {
             return Err(CommandError::text("ERR SELECT is not allowed in cluster mode"));
         }
-        let exists =
-            |db: &usize| *db < space.databases() || (self.stream.is_some() && space.take_database(*db));
+        let exists = |db: &usize| {
+            *db < space.offered_databases() || (self.stream.is_some() && space.take_database(*db))
+        };
         let db = usize::try_from(db).ok().filter(exists);
         let db = db.ok_or(CommandError::BAD_DB)?;
         self.select(db);

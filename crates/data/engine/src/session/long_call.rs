@@ -90,8 +90,8 @@ impl Session {
                 core.stats.long_calls.fetch_add(1, Relaxed);
                 Instant::now()
             });
-            let threshold = || u128::from(core.config.read().number::<u64>("busy-reply-threshold"));
-            is_busy = self.script.is_suspended() && since.elapsed().as_millis() >= threshold();
+            is_busy =
+                self.script.is_suspended() && since.elapsed() >= core.further_values().busy_reply_threshold;
             long.begun = Some((permit, batch.ctx.txn.suspend()));
         } else if core.pool.read(CallQueue::busy).intersects(&long.partitions) {
             self.end_long_call();

@@ -114,7 +114,7 @@ impl Session {
     fn db_of_call(&self, user: &User) -> usize {
         match self.multi() {
             Some(multi) if user.binds_databases() => {
-                multi.selects(self.core.keyspace.databases()).unwrap_or(self.db())
+                multi.selects(self.core.keyspace.offered_databases()).unwrap_or(self.db())
             }
             _ => self.db(),
         }

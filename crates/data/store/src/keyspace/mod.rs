@@ -208,6 +208,8 @@ pub struct Keyspace {
     used: Box<[AtomicU64]>,
     /// Number of databases.
     count: AtomicUsize,
+    /// The most of them that clients may name.
+    offered: AtomicUsize,
     /// Further ones may come.
     grows: AtomicBool,
     pub(crate) hasher: KeyHasher,
@@ -245,6 +247,7 @@ impl Keyspace {
             further: OnceLock::new(),
             used: (0..DATABASES_MAX / 64).map(|_| AtomicU64::new(0)).collect(),
             count: AtomicUsize::new(databases),
+            offered: AtomicUsize::new(DATABASES_MAX),
             grows: AtomicBool::new(false),
             hasher: KeyHasher::new(seed),
             tracks_writes: false,
@@ -302,6 +305,28 @@ impl Keyspace {
     /// Number of databases.
     pub fn databases(&self) -> usize {
         self.count.load(Relaxed)
+    }
+
+    /// Returns the number of databases that clients may name. It is less than `databases` while another node has fewer.
+    #[doc(hidden)]
+    pub fn offered_databases(&self) -> usize {
+        self.databases().min(self.offered.load(Relaxed))
+    }
+
+    /// Limits `offered_databases`.
+    #[doc(hidden)]
+    pub fn offer_databases(&self, count: usize) {
+        self.offered.store(count, Relaxed);
+    }
+
+    /// Returns the number of databases up to the last one that has keys, and at least 1. It takes no lock.
+    #[doc(hidden)]
+    pub fn used_databases(&self) -> usize {
+        let guard = crossbeam_epoch::pin();
+        let has_keys = |database: &Database| {
+            (0..self.partitions()).filter_map(|at| database.peek(at, &guard)).any(|part| part.keys.get() > 0)
+        };
+        self.used_from(1).filter(|(_, database)| has_keys(database)).last().map_or(1, |(db, _)| db + 1)
     }
 
     /// True while a snapshot runs.

@@ -11,7 +11,8 @@ use redoubt_agreement::{AgreedItem, NodeLines};
 use redoubt_clock::unix_ms;
 use redoubt_config::Values;
 use redoubt_engine::client::flag;
-use redoubt_ha::topology::{SHARDS, Topology};
+use redoubt_ha::DeploymentFacts;
+use redoubt_ha::topology::SHARDS;
 use redoubt_locks::Mutex;
 use redoubt_node::settings::change;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +32,7 @@ const RETRY_MS: i64 = 1000;
 struct OfferedState {
     /// The index of its last Raft entry.
     index: u64,
-    topology: Arc<Topology>,
+    facts: Arc<DeploymentFacts>,
     /// True if it lists this process, and so has all that was committed before the start.
     is_current: bool,
 }
@@ -62,20 +63,20 @@ pub(crate) struct AgreedState {
 
 impl AgreedState {
     /// Sets the state to act on.
-    pub(crate) fn offer(&self, index: u64, topology: &Arc<Topology>, is_current: bool) {
+    pub(crate) fn offer(&self, index: u64, facts: &Arc<DeploymentFacts>, is_current: bool) {
         self.offered.send_if_modified(|offered| {
             let is_new = (offered.index, offered.is_current) != (index, is_current)
-                || !Arc::ptr_eq(&offered.topology, topology);
+                || !Arc::ptr_eq(&offered.facts, facts);
             if is_new {
-                *offered = OfferedState { index, topology: Arc::clone(topology), is_current };
+                *offered = OfferedState { index, facts: Arc::clone(facts), is_current };
             }
             is_new
         });
     }
 
     /// Returns the state to act on.
-    pub(crate) fn offered_topology(&self) -> Arc<Topology> {
-        Arc::clone(&self.offered.borrow().topology)
+    pub(crate) fn offered_facts(&self) -> Arc<DeploymentFacts> {
+        Arc::clone(&self.offered.borrow().facts)
     }
 
     /// Notes that the state with this index, which is offered next, may be late.
@@ -117,9 +118,11 @@ async fn follow(
 ) {
     while offers.changed().await.is_ok() {
         let next = offers.borrow_and_update().clone();
-        let differs =
-            next.topology.users != last.topology.users || next.topology.settings != last.topology.settings;
-        let (new, old) = (&next.topology, &last.topology);
+        let (new, old) = (&next.facts.topology, &last.facts.topology);
+        let differs = new.users != old.users
+            || new.settings != old.settings
+            || next.facts.logins != last.facts.logins
+            || next.facts.limit_setters != last.facts.limit_setters;
         let has_other_members =
             !new.members.keys().eq(old.members.keys()) || new.shards.is_empty() != old.shards.is_empty();
         if has_other_members || new.format != old.format || new.password_graces != old.password_graces {
@@ -144,7 +147,7 @@ async fn follow(
 
 /// Like `apply`, for the stored state before the load. The load then continues an append-only file that the nodes have agreed on.
 /// Switched on afterwards, that file would keep no write until the end of a rewrite.
-pub(crate) fn apply_before_load(context: &FailoverContext, stored: &Topology) {
+pub(crate) fn apply_before_load(context: &FailoverContext, stored: &DeploymentFacts) {
     apply(context);
     let holds = proposals::decide(context, &context.files.lines(), stored).holds;
     if holds.get(&AgreedItem::Setting("appendonly".into())).is_some_and(|value| value == "yes")
@@ -163,9 +166,9 @@ pub(crate) fn apply_with_data(context: &FailoverContext) {
 /// Applies the last offered state, with the edits of this node's files that it does not have yet. It may block.
 pub(crate) fn apply(context: &FailoverContext) {
     let (server, mut applied) = (&context.server, context.agreed.applied.lock());
-    let OfferedState { topology, is_current, .. } = context.agreed.offered.borrow().clone();
+    let OfferedState { facts, is_current, .. } = context.agreed.offered.borrow().clone();
     let lines = context.files.lines();
-    let decided = proposals::decide(context, &lines, &topology);
+    let decided = proposals::decide(context, &lines, &facts);
     let [users, mut settings] = [true, false].map(|of_users| {
         let values = decided.holds.iter().filter(|(item, _)| item.is_user() == of_users);
         BTreeMap::from_iter(values.map(|(item, value)| (item.name().to_owned(), value.clone())))
@@ -197,7 +200,8 @@ pub(crate) fn apply(context: &FailoverContext) {
         close_clients(context, &withdrawn((&users, &values), (&server.acl.users(), &server.values())));
     }
     context.agreed.has_caught_up.send_if_modified(|has| is_current && !std::mem::replace(has, true));
-    let is_settled = decided.proposals.is_empty() && lines.is_recorded(proposals::keeps_records(&topology));
+    let is_settled =
+        decided.proposals.is_empty() && lines.is_recorded(proposals::keeps_records(&facts.topology));
     if is_settled && is_current {
         let names = listed(&decided.differences);
         if applied.named.replace(lines.clone()).is_none_or(|named| named != lines) && !names.is_empty() {

@@ -29,7 +29,7 @@ impl LeaderContact {
             agreed.note_late(index);
         }
         if !is_behind {
-            agreed.offer(index, node.topology(), node.topology().is_current(node.me()));
+            agreed.offer(index, node.facts(), node.topology().is_current(node.me()));
         }
     }
 

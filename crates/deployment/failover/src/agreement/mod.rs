@@ -175,7 +175,7 @@ impl ServerFiles {
 
     fn decide(&self, contents: &FileContents) -> Reconciliation {
         match &self.node {
-            Some(node) => proposals::decide(node, &contents.lines, &node.agreed.offered_topology()),
+            Some(node) => proposals::decide(node, &contents.lines, &node.agreed.offered_facts()),
             None => single::decide(&self.server, contents),
         }
     }

@@ -1,6 +1,4 @@
-//! Makes the decision for a node from its deployment's topology, and commits what it proposes.
-//!
-//! Each fact is stored as the name of a deleted user. So all control formats hold it, and earlier releases pass it on without acting on it.
+//! Makes the decision for a node from its deployment's facts, and commits what it proposes.
 
 use super::format_limit::{self, FORMAT_LIMIT};
 use super::lines::{DEFAULTS, rules_of};
@@ -9,13 +7,13 @@ use crate::FailoverContext;
 use crate::agreement::settings::FOLLOW;
 use crate::users::commit;
 use redoubt_agreement::{
-    AgreedItem, Agreement, AgreementChange, FormerValues, NodeArrival, NodeLines, NodeSituation,
-    Reconciliation, passwords,
+    AgreedItem, Agreement, FormerValues, LoginFact, NodeArrival, NodeLines, NodeSituation, Reconciliation,
+    passwords,
 };
 use redoubt_config::SETTINGS;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::{MIN_REPLICAS, Topology};
-use redoubt_ha::{ControlFormat, Fact};
+use redoubt_ha::{ControlFormat, DeploymentEntry, DeploymentFacts, Fact};
 use redoubt_locks::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,105 +53,128 @@ pub(crate) fn keeps_records(topology: &Topology) -> bool {
     topology.format >= ControlFormat::V3
 }
 
-fn agreement(topology: &Topology) -> Agreement {
-    let mut agreed =
-        Agreement { graces: topology.password_graces.clone().into_iter().collect(), ..Agreement::default() };
-    for (name, rules) in &topology.users {
-        if name.contains(' ') {
-            agreed.add_note(name);
-        } else {
-            agreed.values.insert(AgreedItem::User(name.clone()), rules.clone());
-        }
+fn agreement(facts: &DeploymentFacts) -> Agreement {
+    let Topology { users, settings, password_graces, .. } = &*facts.topology;
+    let users = users.iter().map(|(name, rules)| (AgreedItem::User(name.clone()), rules.clone()));
+    let settings = settings.iter().map(|(name, value)| (AgreedItem::Setting(name.clone()), value.clone()));
+    let graces = password_graces.clone().into_iter().collect();
+    let mut agreed = Agreement { values: users.chain(settings).collect(), graces, ..Agreement::default() };
+    facts.logins.iter().for_each(|fact| agreed.add_fact(fact.clone()));
+    if facts.is_typed() {
+        agreed.mark_deleted_users();
     }
-    agreed.values.extend(
-        topology.settings.iter().map(|(name, value)| (AgreedItem::Setting(name.clone()), value.clone())),
-    );
-    if format_limit::has_lapsed(topology) {
+    if format_limit::has_lapsed(facts) {
         agreed.values.remove(&AgreedItem::Setting(FORMAT_LIMIT.into()));
     }
     agreed
 }
 
-/// Decides for this node with these lines.
-pub(crate) fn decide(context: &FailoverContext, lines: &NodeLines, topology: &Topology) -> Reconciliation {
-    let mut files = lines.clone();
-    earlier::add_told(topology, &mut files);
-    let membership = if topology.shards.is_empty() || context.files.is_founder.load(Relaxed) {
+/// Returns the way in which this node has come to its deployment. A founder creates the users of its files only until it has recorded
+/// them. After that a user who is missing has been deleted.
+fn arrival(context: &FailoverContext, lines: &NodeLines, topology: &Topology) -> NodeArrival {
+    let is_founder = context.files.is_founder.load(Relaxed);
+    if topology.shards.is_empty() || (is_founder && lines.configuration.read.is_none()) {
         NodeArrival::Founder
-    } else if context.ha.had_record.load(Relaxed) {
+    } else if is_founder || context.ha.had_record.load(Relaxed) {
         NodeArrival::Member
     } else {
         NodeArrival::Newcomer
-    };
-    redoubt_agreement::reconcile(NodeSituation {
+    }
+}
+
+/// Decides for this node with these lines.
+pub(crate) fn decide(
+    context: &FailoverContext,
+    lines: &NodeLines,
+    facts: &DeploymentFacts,
+) -> Reconciliation {
+    let (topology, agreed, mut files) = (&*facts.topology, agreement(facts), lines.clone());
+    earlier::add_told(topology, &mut files);
+    let mut decided = redoubt_agreement::reconcile(NodeSituation {
         files: &files,
-        agreed: &agreement(topology),
+        agreed: &agreed,
         node: context.files.node.load(Relaxed),
         members: &topology.members.keys().map(|node| node.0).collect(),
-        membership,
+        membership: arrival(context, lines, topology),
         // A founder cannot tell that all are there before the deployment has a primary.
         keeps_records: keeps_records(topology) && !topology.shards.is_empty(),
         defaults: &DEFAULTS,
         now_ms: redoubt_clock::unix_ms(),
         without: None,
-    })
-}
-
-fn entries(change: &AgreementChange, topology: &Topology) -> Vec<TopologyEntry> {
-    let note = |note: &str, is_there: bool| TopologyEntry::User {
-        name: note.into(),
-        rules: is_there.then(String::new),
-    };
-    match change.clone() {
-        AgreementChange::Set(AgreedItem::Setting(name), value) => {
-            vec![TopologyEntry::Set { name, value: Some(value) }]
-        }
-        AgreementChange::Set(AgreedItem::User(name), rules) if topology.format >= ControlFormat::V3 => {
-            vec![TopologyEntry::EditUser { former: topology.users.get(&name).cloned(), name, rules }]
-        }
-        AgreementChange::Set(AgreedItem::User(name), rules) => {
-            vec![TopologyEntry::User { name, rules: Some(rules) }]
-        }
-        AgreementChange::Note(text) => vec![note(&text, true)],
-        AgreementChange::Forget(text) => {
-            // Nodes of df047ffd store a grace in a field of its own.
-            let graces = topology
-                .password_graces
-                .keys()
-                .filter(|digest| text.starts_with(&format!("grace {digest} ")));
-            graces
-                .map(|digest| TopologyEntry::Fact(Fact::PasswordGrace(digest.clone(), None)))
-                .chain([note(&text, false)])
-                .collect()
-        }
+    });
+    if facts.is_typed() {
+        decided.forget_removed_users(&agreed, Reconciliation::REMOVED_USERS_KEPT);
     }
+    decided
 }
 
-/// Returns the entry that tells nodes of df047ffd with an empty folder which users file the deployment has read.
-fn told_lines(lines: &NodeLines, decided: &Reconciliation, topology: &Topology) -> Option<TopologyEntry> {
+/// Returns the entries that lead from these facts to the decided state.
+fn entries(facts: &DeploymentFacts, next: &Agreement) -> Vec<DeploymentEntry> {
+    let (topology, steps) = (&facts.topology, agreement(facts).steps_to(next));
+    let value = |(item, value)| match item {
+        AgreedItem::Setting(name) => TopologyEntry::Set { name, value: Some(value) },
+        AgreedItem::User(name) if topology.format >= ControlFormat::V3 => {
+            TopologyEntry::EditUser { former: topology.users.get(&name).cloned(), name, rules: value }
+        }
+        AgreedItem::User(name) => TopologyEntry::User { name, rules: Some(value) },
+    };
+    let mut all = Vec::from_iter(steps.graces.into_iter().map(DeploymentEntry::AddLogin));
+    all.extend(steps.values.into_iter().map(|change| DeploymentEntry::from(value(change))));
+    all.extend(steps.added.into_iter().map(DeploymentEntry::AddLogin));
+    for fact in steps.removed {
+        // Nodes of df047ffd store a grace in a field of its own.
+        if let LoginFact::Grace { digest, .. } = &fact
+            && topology.password_graces.contains_key(digest)
+        {
+            all.push(Fact::PasswordGrace(digest.clone(), None).into());
+        }
+        all.push(DeploymentEntry::RemoveLogin(fact));
+    }
+    all
+}
+
+/// Returns the entry that tells nodes of df047ffd with an empty folder which users file the deployment has read. No such node is
+/// admitted from format 4 on, so the list is emptied then.
+fn told_lines(
+    lines: &NodeLines,
+    decided: &Reconciliation,
+    facts: &DeploymentFacts,
+) -> Option<DeploymentEntry> {
     let file = lines.users_file.as_ref().filter(|file| !file.is_read() || !decided.edited.is_empty())?;
-    let told =
-        BTreeSet::from_iter(file.lines.iter().map(|(item, line)| format!("{} {}", item.name(), line.id)));
+    let told = file.lines.iter().filter(|_| !facts.is_typed());
+    let told = BTreeSet::from_iter(told.map(|(item, line)| format!("{} {}", item.name(), line.id)));
+    let topology = &facts.topology;
     let is_news =
         topology.format > ControlFormat::V1 && decided.next.offers.is_empty() && told != topology.file_users;
-    is_news.then_some(TopologyEntry::Fact(Fact::FileUsers(told)))
+    is_news.then(|| Fact::FileUsers(told).into())
+}
+
+/// True if an entry would change nothing. Nodes with the same files propose the same at the same time.
+fn is_in_effect(entry: &DeploymentEntry, facts: &DeploymentFacts) -> bool {
+    match entry {
+        DeploymentEntry::AddLogin(fact) => facts.logins.contains(fact),
+        DeploymentEntry::RemoveLogin(fact) => !facts.logins.contains(fact),
+        DeploymentEntry::Topology(
+            TopologyEntry::User { name, rules: Some(rules) } | TopologyEntry::EditUser { name, rules, .. },
+        ) => facts
+            .topology
+            .users
+            .get(name)
+            .map_or(rules.is_empty() && facts.is_typed(), |known| known == rules),
+        _ => false,
+    }
 }
 
 /// Commits what the files have to tell the deployment, and records that they were read. Returns false if there was nothing to do.
 pub(crate) fn commit_all(context: &FailoverContext) -> Result<bool, String> {
-    let (topology, lines) = (context.agreed.offered_topology(), context.files.lines());
-    let decided = decide(context, &lines, &topology);
-    if decided.proposals.is_empty() && lines.is_recorded(keeps_records(&topology)) {
+    let (facts, lines) = (context.agreed.offered_facts(), context.files.lines());
+    let decided = decide(context, &lines, &facts);
+    if decided.proposals.is_empty() && lines.is_recorded(keeps_records(&facts.topology)) {
         return Ok(false);
     }
-    let all = decided.proposals.iter().flat_map(|change| entries(change, &topology));
-    for entry in all.chain(told_lines(&lines, &decided, &topology)) {
-        // Nodes with the same files propose the same at the same time.
-        let is_there = |name, rules| context.ha.view().topology.users.get(name) == rules;
-        match &entry {
-            TopologyEntry::User { name, rules } if is_there(name, rules.as_ref()) => {}
-            TopologyEntry::EditUser { name, rules, .. } if is_there(name, Some(rules)) => {}
-            _ => _ = context.ha.agreed_blocking(entry.clone())?,
+    for entry in entries(&facts, &decided.next).into_iter().chain(told_lines(&lines, &decided, &facts)) {
+        if !is_in_effect(&entry, &context.ha.agreed().facts()) {
+            context.ha.agreed().commit_blocking(entry)?;
         }
     }
     // The next decision is to start from all of that.
@@ -163,7 +184,7 @@ pub(crate) fn commit_all(context: &FailoverContext) -> Result<bool, String> {
     )?;
     log(&decided);
     let mut contents = context.files.contents.lock();
-    contents.lines.mark_committed(&lines, keeps_records(&topology));
+    contents.lines.mark_committed(&lines, keeps_records(&facts.topology));
     records::store(&context.server.values().dir, &contents.lines);
     Ok(true)
 }
@@ -191,10 +212,10 @@ pub(crate) fn keep_values(context: &FailoverContext, brings_slots: bool) -> std:
             || name.starts_with("cluster-")
             || SETTINGS.iter().all(|row| row.name != name || row.passing)
     };
-    let (topology, mut contents) = (context.agreed.offered_topology(), context.files.contents.lock());
+    let (facts, mut contents) = (context.agreed.offered_facts(), context.files.contents.lock());
     // Nothing more is committed on the ground of that state.
-    context.agreed.offer(0, &topology, false);
-    let mut values = decide(context, &contents.lines, &topology).next.values;
+    context.agreed.offer(0, &facts, false);
+    let mut values = decide(context, &contents.lines, &facts).next.values;
     values.retain(|item, _| item.is_user() || !is_state(item.name()));
     let default =
         Some(rules_of(context.server.acl.users().default_user())).filter(|rules| rules != passwords::OPEN);

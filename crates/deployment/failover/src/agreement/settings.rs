@@ -48,7 +48,7 @@ pub(crate) fn take_over(context: &Arc<FailoverContext>, topology: &Topology) {
 async fn begin_with(driver: HaRaftGroup, settings: Vec<(String, String)>) {
     let end = Instant::now() + PATIENCE;
     for (name, value) in settings {
-        let entry = TopologyEntry::Set { name, value: Some(value) };
+        let entry = TopologyEntry::Set { name, value: Some(value) }.into();
         while let Err(error) = driver.propose_anywhere(&entry).await {
             if Instant::now() > end {
                 return tracing::warn!(

@@ -11,7 +11,7 @@ use redoubt_engine::core::Core;
 use std::collections::BTreeMap;
 
 fn decide_with(contents: &FileContents, agreed: &Agreement) -> Reconciliation {
-    redoubt_agreement::reconcile(NodeSituation {
+    let mut decided = redoubt_agreement::reconcile(NodeSituation {
         files: &contents.lines,
         agreed,
         node: 0,
@@ -21,7 +21,9 @@ fn decide_with(contents: &FileContents, agreed: &Agreement) -> Reconciliation {
         defaults: &DEFAULTS,
         now_ms: redoubt_clock::unix_ms(),
         without: None,
-    })
+    });
+    decided.forget_removed_users(agreed, Reconciliation::REMOVED_USERS_KEPT);
+    decided
 }
 
 /// Decides for a server that runs.

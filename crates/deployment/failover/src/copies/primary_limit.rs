@@ -1,4 +1,5 @@
-//! A replica learns the memory limit of its primary. Only one whose own is lower may exceed that when it takes over.
+//! Asks a primary of an earlier release for its memory limit, which its heartbeats do not tell. Only a replica whose own limit is lower
+//! may exceed that when it takes over.
 
 use crate::FailoverContext;
 use redoubt_ha::Process;
@@ -29,7 +30,10 @@ pub(crate) fn ask_if_due(context: &Arc<FailoverContext>) {
         last.subject == subject
             && (last.at.elapsed() < ASK_AGAIN || (last.is_answered && !server.memory.is_over()))
     };
-    if view.is_witness() || server.background.is_busy("primary-limit") {
+    if view.is_witness()
+        || context.ha.agreed().facts().is_typed()
+        || server.background.is_busy("primary-limit")
+    {
         return;
     }
     let last = *context.limit_question.lock();

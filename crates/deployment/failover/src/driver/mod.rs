@@ -1,7 +1,9 @@
 //! The driver: tells the node (`redoubt_ha::node`) what happens, and carries out what it wants. One task on the control
 //! thread; nothing in it waits for data threads.
 
+mod applied;
 mod contacts;
+mod databases;
 mod endless_script;
 mod follow_address;
 mod founding;
@@ -10,6 +12,9 @@ mod measures;
 mod publish_view;
 mod requests;
 mod watchdog;
+
+pub(crate) use databases::tell_databases;
+pub(crate) use requests::DriverRequests;
 
 use crate::FailoverContext;
 use crate::admission::key;
@@ -25,23 +30,24 @@ use crate::network::port_probes::PortProbes;
 use crate::network::seeking::PeerSearch;
 use crate::reports::outage::{LoggedOutage, MissingMembers};
 use crate::reports::published::LastPublished;
-use redoubt_config::host_and_port;
 use redoubt_consensus::{self, Inbox, Peer, Standing};
 use redoubt_engine::admission::situation::Situation;
 use redoubt_engine::client::Mail;
-use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::group::GroupStep;
 use redoubt_ha::message::ControlMessage;
-use redoubt_ha::node::{DataOrder, HaNode, LocalStatus, MessageSender, NodeEffect, NodeInput, NodeSetup};
+use redoubt_ha::node::{
+    DataOrder, HaInput, HaNode, LocalStatus, MessageSender, NodeEffect, NodeInput, NodeSetup,
+};
 use redoubt_ha::quorum_loss::Survivors;
-use redoubt_ha::topology::{SlotAssignment, Topology};
-use redoubt_ha::{Incarnation, NodeId, Process, SafetyRules, TimeSpan, Timing};
+use redoubt_ha::topology::SlotAssignment;
+use redoubt_ha::{
+    DeploymentEntry, DeploymentFacts, Incarnation, NodeId, NodeMessage, SafetyRules, TimeSpan, Timing,
+};
+use redoubt_node::Ha;
 use redoubt_node::Invitation;
 use redoubt_node::view::is_covered;
-use redoubt_node::{Ha, Request};
 use std::sync::Arc;
 use std::sync::atomic::{Ordering::Acquire, Ordering::Release};
-use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use watchdog::Watchdog;
 
@@ -83,6 +89,7 @@ pub(crate) struct HaDriver {
     logins: NodeLogins,
     /// The last proposal of a change of keys.
     fact_proposal: Option<JoinHandle<()>>,
+    databases: databases::OfferedDatabases,
     pub(super) address: AddressFollower,
     /// The slots of this node's shard, in a cluster, as the data threads know them.
     slots: Vec<SlotAssignment>,
@@ -198,6 +205,7 @@ impl HaDriver {
             began: redoubt_consensus::now(),
             logins: NodeLogins::default(),
             fact_proposal: None,
+            databases: Default::default(),
             address: AddressFollower::new(node_port),
             slots: Vec::new(),
             foreign_slots: Vec::new(),
@@ -221,9 +229,9 @@ impl HaDriver {
     /// reason for starting over. `stored` is the last state of the log on the disk.
     pub(crate) async fn run(
         mut self,
-        mut inbox: Inbox<Topology>,
-        stored: Option<redoubt_consensus::Applied<Topology>>,
-        requests: &mut mpsc::UnboundedReceiver<Request>,
+        mut inbox: Inbox<DeploymentFacts>,
+        stored: Option<redoubt_consensus::Applied<DeploymentFacts>>,
+        requests: &mut DriverRequests,
     ) -> Option<(PreviousNode, ResetReason)> {
         let [half, idle] = [self.timing.heartbeat.part(1, 2), self.timing.idle_heartbeat()]
             .map(|span| std::time::Duration::from_micros(span.0));
@@ -250,7 +258,8 @@ impl HaDriver {
                     let standing = inbox.standing.borrow_and_update().clone();
                     self.on_standing(standing).await;
                 }
-                Some(request) = requests.recv() => self.on_request(request).await,
+                Some(request) = requests.others.recv() => self.on_request(request).await,
+                Some((entry, done)) = requests.entries.recv() => self.settle(entry, done),
                 () = ticks.tick(period) => self.tick().await,
             }
             self.group.set_idle(self.is_idle());
@@ -287,7 +296,7 @@ impl HaDriver {
     }
 
     /// Transfers Raft leadership to another voter before this node stops, so that nobody has to wait for its lease to end.
-    async fn give_up_leadership(&mut self, inbox: &mut Inbox<Topology>) {
+    async fn give_up_leadership(&mut self, inbox: &mut Inbox<DeploymentFacts>) {
         let Some(to) = self.node.heir(redoubt_consensus::now()) else { return };
         if self.group.transfer_leader(to).await.is_ok() {
             let limit = self.timing.with_slack(self.timing.election_max).into();
@@ -390,6 +399,7 @@ impl HaDriver {
         }
         self.follow_network().await;
         self.follow_logins().await;
+        self.follow_databases();
         self.tune_links();
         self.update_owned_slots();
         self.claim_slots().await;
@@ -409,82 +419,8 @@ impl HaDriver {
         if self.fact_proposal.as_ref().is_none_or(JoinHandle::is_finished) {
             let own = (self.node.me().node, self.group.public_key());
             let fact = key::next_fact(self.node.topology(), self.node.standing(), own);
-            self.fact_proposal = fact.map(|fact| self.propose_anywhere(TopologyEntry::Fact(fact)));
+            self.fact_proposal = fact.map(|fact| self.propose_anywhere(fact));
         }
-    }
-
-    /// Follows all entries that Raft has applied. Each costs time for every member, so a large cluster looks only at their sum, as it
-    /// would at a snapshot.
-    async fn apply_waiting(
-        &mut self,
-        mut applied: redoubt_consensus::Applied<Topology>,
-        inbox: &mut Inbox<Topology>,
-    ) {
-        while let Ok(next) = inbox.applied.try_recv() {
-            match self.node.exceeds_fanout() {
-                true => applied = redoubt_consensus::Applied { outcome: None, ..next },
-                false => self.on_applied(std::mem::replace(&mut applied, next)).await,
-            }
-        }
-        self.on_applied(applied).await;
-        self.follow_logins().await;
-    }
-
-    /// Updates this node's state (addresses, slots and more) after a Raft entry or snapshot was applied.
-    async fn on_applied(&mut self, applied: redoubt_consensus::Applied<Topology>) {
-        self.ha().received.store(applied.index, Release);
-        if matches!(applied.outcome, Some(Err(_))) {
-            return;
-        }
-        self.shown.note_change(self.node.me(), self.node.topology(), &applied.facts);
-        crate::reports::events::log_facts(self.node.topology(), &applied.facts);
-        self.group.set_format(applied.facts.format);
-        if applied.facts.slots != self.node.topology().slots {
-            // Something has come of what was proposed.
-            self.claimed = None;
-        }
-        if applied.facts.members != self.node.topology().members {
-            self.ha()
-                .peers
-                .dialer()
-                .use_internal_hosts(crate::network::address::internal_hosts(&applied.facts));
-            if applied.facts.members.len() >= self.node.topology().members.len() {
-                *self.ha().last_arrival.lock() = std::time::Instant::now();
-            }
-        }
-        for (&node, member) in &applied.facts.members {
-            let process = Process { node, incarnation: member.incarnation };
-            self.group.learn(process, &member.announcement.peers);
-            // Its address is to be known by the time that it is needed.
-            if self.node.topology().members.get(&node) != Some(member)
-                && let Some((host, _)) = host_and_port(&member.announcement.clients)
-            {
-                self.group.addresses().lookups().refresh(&host);
-            }
-        }
-        let me = self.node.me().node;
-        if applied.facts.shards.is_empty() && applied.facts.members.contains_key(&me) {
-            self.context.server.replication.note_founding();
-            self.context.files.is_founder.store(true, Release);
-        }
-        if let Some((id, shard)) = applied.facts.shard_of(me) {
-            self.was_replica = shard.primary.node != me;
-            let is_followed = self.node.agent().follows() == Some((shard.primary, shard.epoch));
-            let primary = applied.facts.members.get(&shard.primary.node).filter(|_| is_followed);
-            if let Some((host, port)) = primary.and_then(|node| host_and_port(&node.announcement.clients)) {
-                self.context.server.replication.primary_is_at((id, shard.epoch), host, port);
-            }
-        }
-        self.step(NodeInput::Applied(applied.facts)).await;
-        let listed = self.node.topology().members.get(&me).map(|member| member.incarnation);
-        if let Some(later) = listed.filter(|listed| *listed > self.node.me().incarnation)
-            && self.persist_incarnation(later.next()).await
-        {
-            self.departure.get_or_insert(ResetReason::Displaced);
-        }
-        self.tune_links();
-        self.follow_names();
-        self.update_owned_slots();
     }
 
     /// Tells the data threads which slots they answer for: those of this node's shard, as long as the cluster is up.
@@ -523,6 +459,11 @@ impl HaDriver {
 
     async fn report_data_events(&mut self) {
         let report = self.data_events.report(&self.context, &self.group);
+        let server = &self.context.server;
+        let start = server.replication.epoch_start();
+        // The limit may change when this node takes over.
+        let limit = start.map(|_| server.memory.taken_over().unwrap_or_else(|| server.values().maxmemory));
+        self.node.update_report(|own| (own.epoch_start, own.memory_limit) = (start, limit));
         self.step(NodeInput::DataReport(report)).await;
     }
 
@@ -560,8 +501,11 @@ impl HaDriver {
         }
         let sender =
             MessageSender { node: NodeId(from.node), address: from.address, deployment: from.cluster };
-        match redoubt_consensus::decode_message(bytes) {
-            Ok(message) => self.step(NodeInput::Message(sender, message)).await,
+        match redoubt_consensus::decode_node_message(bytes) {
+            Ok(message) => {
+                self.step(HaInput::Message(sender, message)).await;
+                self.follow_primary_limit(NodeId(from.node));
+            }
             Err(error) => {
                 let why = "sent a message that this version does not understand";
                 tracing::warn!("{} {why}: {error}", self.name(NodeId(from.node)));
@@ -569,8 +513,16 @@ impl HaDriver {
         }
     }
 
-    pub(crate) fn propose_anywhere(&self, entry: TopologyEntry) -> JoinHandle<()> {
-        let group = self.group.clone();
+    /// Takes the memory limit of a node that has just sent a message, if this one follows it.
+    fn follow_primary_limit(&self, sender: NodeId) {
+        let primary = self.node.agent().follows().filter(|(primary, _)| primary.node == sender);
+        if let Some(limit) = primary.and_then(|(primary, _)| self.node.report_of(primary)?.memory_limit) {
+            self.context.server.memory.note_primary_limit(limit);
+        }
+    }
+
+    pub(crate) fn propose_anywhere(&self, entry: impl Into<DeploymentEntry>) -> JoinHandle<()> {
+        let (group, entry) = (self.group.clone(), entry.into());
         tokio::spawn(async move {
             // What comes of it is seen when it is applied; what is lost is proposed again.
             if let Err(error) = group.propose_anywhere(&entry).await {
@@ -580,10 +532,10 @@ impl HaDriver {
         })
     }
 
-    async fn step(&mut self, input: NodeInput) {
+    async fn step(&mut self, input: impl Into<HaInput>) {
         self.follow_address();
         let mut effects = Vec::new();
-        self.node.step(redoubt_consensus::now(), input, &mut effects);
+        self.node.handle(redoubt_consensus::now(), input.into(), &mut effects);
         self.carry_out(effects).await;
     }
 
@@ -591,7 +543,7 @@ impl HaDriver {
         // Before the entry of the failover, so that no log has that without the record.
         crate::reports::losses::record(&effects, self.node.topology())
             .into_iter()
-            .for_each(|entry| self.propose(entry));
+            .for_each(|entry| self.propose(entry.into()));
         for effect in effects {
             match effect {
                 NodeEffect::PersistIncarnation(incarnation) => {
@@ -604,7 +556,7 @@ impl HaDriver {
                     if self.promise.keep(&self.group, promised).await {
                         addresses
                             .iter()
-                            .for_each(|address| self.send_to(address, &ControlMessage::Hello(hello)));
+                            .for_each(|address| self.send_to(address, &ControlMessage::Hello(hello).into()));
                     }
                 }
                 NodeEffect::InitialiseRaft(addresses) => {
@@ -615,13 +567,16 @@ impl HaDriver {
                 effect => self.carry_out_at_once(effect),
             }
         }
+        let outbox = self.node.take_outbox();
+        outbox.proposals.into_iter().for_each(|entry| self.propose(entry));
+        outbox.messages.iter().for_each(|(nodes, message)| self.send(nodes, message));
     }
 
     fn carry_out_at_once(&mut self, effect: NodeEffect) {
         match effect {
-            NodeEffect::Send(nodes, message) => self.send(&nodes, &message),
-            NodeEffect::SendToAddress(address, message) => self.send_to(&address, &message),
-            NodeEffect::Propose(entry) => self.propose(entry),
+            NodeEffect::Send(nodes, message) => self.send(&nodes, &self.node.outgoing(message)),
+            NodeEffect::SendToAddress(address, message) => self.send_to(&address, &message.into()),
+            NodeEffect::Propose(entry) => self.propose(entry.into()),
             NodeEffect::ChangeMembership(step) => self.change_membership(step),
             NodeEffect::TransferLeadership(to) => self.transfer(to),
             NodeEffect::Order(number, order) => self.order(number, order),
@@ -700,21 +655,21 @@ impl HaDriver {
         outcome.is_ok()
     }
 
-    fn send(&self, nodes: &[NodeId], message: &ControlMessage) {
-        match redoubt_consensus::encode_message(message, self.node.topology().format) {
+    fn send(&self, nodes: &[NodeId], message: &NodeMessage) {
+        match redoubt_consensus::encode_node_message(message, self.node.topology().format) {
             Ok(bytes) => nodes.iter().for_each(|node| self.group.control(*node, bytes.clone())),
             Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
         }
     }
 
-    fn send_to(&self, address: &str, message: &ControlMessage) {
-        match redoubt_consensus::encode_message(message, self.node.topology().format) {
+    fn send_to(&self, address: &str, message: &NodeMessage) {
+        match redoubt_consensus::encode_node_message(message, self.node.topology().format) {
             Ok(bytes) => self.group.control_to(address, bytes),
             Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
         }
     }
 
-    fn propose(&self, entry: TopologyEntry) {
+    fn propose(&self, entry: DeploymentEntry) {
         let group = self.group.clone();
         tokio::spawn(async move {
             // What comes of it is seen when it is applied; what is lost is proposed again.

@@ -1,9 +1,27 @@
 //! Carries out the requests that the rest of the server sends to the driver.
 
 use super::{HaDriver, ResetReason};
+use redoubt_ha::DeploymentEntry;
 use redoubt_ha::entry::{TopologyEntry, VoidReason};
 use redoubt_ha::node;
-use redoubt_node::{Done, Request};
+use redoubt_node::{Done, Ha, Request};
+use tokio::sync::{mpsc, oneshot};
+
+/// The channel for the index of a committed entry.
+type IndexAnswer = oneshot::Sender<Result<u64, String>>;
+
+/// The queues in which the rest of the server asks the driver.
+pub(crate) struct DriverRequests {
+    pub(super) entries: mpsc::UnboundedReceiver<(DeploymentEntry, IndexAnswer)>,
+    pub(super) others: mpsc::UnboundedReceiver<Request>,
+}
+
+impl DriverRequests {
+    /// Returns the queues to the first caller.
+    pub(crate) fn take(ha: &Ha) -> Option<DriverRequests> {
+        Some(DriverRequests { entries: ha.agreed().take_entries()?, others: ha.pending.lock().take()? })
+    }
+}
 
 impl HaDriver {
     pub(super) async fn on_request(&mut self, request: Request) {
@@ -36,18 +54,7 @@ impl HaDriver {
                 return self.decide(TopologyEntry::Set { name, value }, done);
             }
             Request::Decide { entry, done } => return self.decide(entry, done),
-            Request::Settle { entry, done } => {
-                let group = self.group.clone();
-                tokio::spawn(async move {
-                    let outcome = match group.propose_anywhere(&entry).await {
-                        Ok((_, Err(why @ VoidReason::UserChanged))) => Err(why.to_string()),
-                        outcome => outcome.map(|(index, _)| index).map_err(|error| error.to_string()),
-                    };
-                    // Whoever asked may have given up waiting.
-                    let _ = done.send(outcome);
-                });
-                return;
-            }
+            Request::Settle { entry, done } => return self.settle(entry.into(), done),
             Request::BeginAnew { done } => {
                 if self.node.topology().members.contains_key(&self.node.me().node) {
                     return answer(done, Err("this node is still a member".into()));
@@ -66,6 +73,19 @@ impl HaDriver {
         answer(done, outcome.map_err(ToOwned::to_owned));
     }
 
+    /// Commits an entry, even if it changes nothing, and answers with its index.
+    pub(super) fn settle(&self, entry: DeploymentEntry, done: IndexAnswer) {
+        let group = self.group.clone();
+        tokio::spawn(async move {
+            let outcome = match group.propose_anywhere(&entry).await {
+                Ok((_, Err(why @ VoidReason::UserChanged))) => Err(why.to_string()),
+                outcome => outcome.map(|(index, _)| index).map_err(|error| error.to_string()),
+            };
+            // The caller may have given up waiting.
+            let _ = done.send(outcome);
+        });
+    }
+
     /// Notes that the deployment has removed this node.
     pub(super) fn leave(&mut self) {
         self.departure = Some(ResetReason::Forgotten { was_replica: self.was_replica });
@@ -75,7 +95,7 @@ impl HaDriver {
     fn decide(&self, entry: TopologyEntry, done: Done) {
         let group = self.group.clone();
         tokio::spawn(async move {
-            let outcome = match group.propose_anywhere(&entry).await {
+            let outcome = match group.propose_anywhere(&entry.clone().into()).await {
                 Ok((_, Ok(_))) => Ok(()),
                 // A setting is what it was.
                 Ok((_, Err(VoidReason::NoChange))) if matches!(entry, TopologyEntry::Set { .. }) => Ok(()),

@@ -2,15 +2,15 @@
 
 use redoubt_consensus::GroupError;
 use redoubt_consensus::codec::{self, RecordKind};
+use redoubt_ha::DeploymentFacts;
 use redoubt_ha::NodeId;
 use redoubt_ha::bootstrap::BootstrapAttempt;
 use redoubt_ha::group::GroupStep;
-use redoubt_ha::topology::Topology;
 use redoubt_node::Invitation;
 use std::collections::BTreeMap;
 
 /// The handle to this server's own Raft node, which replicates the deployment's `Topology`.
-pub(crate) type HaRaftGroup = redoubt_consensus::Driver<Topology>;
+pub(crate) type HaRaftGroup = redoubt_consensus::Driver<DeploymentFacts>;
 
 /// Key under which the bootstrap promise is stored on disk.
 const KEPT: &str = "bootstrap";

@@ -4,7 +4,7 @@ use crate::reports::events::name;
 use redoubt_clock::unix_ms;
 use redoubt_ha::event::FailoverCause;
 use redoubt_ha::topology::Topology;
-use redoubt_ha::{NodeId, Process, Time};
+use redoubt_ha::{DeploymentFacts, EpochCause, NodeId, Process, Time};
 use redoubt_node::view::{Failover, Role};
 
 /// The role that the failover driver last published in its `View`, and when, with facts that the node's state machine
@@ -25,6 +25,23 @@ pub(crate) struct LastPublished {
     pub(crate) lost_majority: bool,
     /// The log has been read up to where this process came to the deployment: what is before is history.
     pub(crate) is_there: bool,
+}
+
+/// The causes of those failovers in INFO that the released `Failover` has no variant for, by their time and new primary.
+#[derive(Default)]
+pub(crate) struct FailoverCauses(redoubt_locks::Mutex<std::collections::BTreeMap<(i64, NodeId), EpochCause>>);
+
+impl FailoverCauses {
+    fn note(&self, failover: &Failover, cause: EpochCause) {
+        if cause != EpochCause::Failover(failover.cause) {
+            self.0.lock().insert((failover.at_ms, failover.to), cause);
+        }
+    }
+
+    pub(crate) fn of(&self, failover: &Failover) -> EpochCause {
+        let noted = self.0.lock().get(&(failover.at_ms, failover.to)).copied();
+        noted.unwrap_or(EpochCause::Failover(failover.cause))
+    }
 }
 
 impl Default for LastPublished {
@@ -49,7 +66,14 @@ impl LastPublished {
     }
 
     /// Notes a change of primary that this process saw, for INFO and the log.
-    pub(crate) fn note_change(&mut self, me: Process, before: &Topology, after: &Topology) {
+    pub(crate) fn note_change(
+        &mut self,
+        me: Process,
+        before: &Topology,
+        facts: &DeploymentFacts,
+        causes: &FailoverCauses,
+    ) {
+        let after = &*facts.topology;
         self.may_differ = true;
         self.is_there |= after.is_current(me);
         if !self.is_there {
@@ -68,17 +92,14 @@ impl LastPublished {
                 continue;
             }
             let (from, to) = (old.map(|old| old.primary.node), shard.primary.node);
-            tracing::info!(
-                "New primary {} in epoch {} (cause: {})",
-                name(after, to),
-                shard.epoch,
-                shard.cause
-            );
+            let cause = facts.cause(*id).expect("the shard exists");
+            tracing::info!("New primary {} in epoch {} (cause: {cause})", name(after, to), shard.epoch);
             if old.is_some() {
                 self.failovers += 1;
                 self.unplanned += u64::from(shard.cause != FailoverCause::Planned);
-                self.failover =
-                    Some(Failover { at_ms: unix_ms(), from, to, cause: shard.cause, took_ms: None });
+                let failover = Failover { at_ms: unix_ms(), from, to, cause: shard.cause, took_ms: None };
+                causes.note(&failover, cause);
+                self.failover = Some(failover);
             }
         }
     }

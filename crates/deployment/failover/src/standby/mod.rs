@@ -151,7 +151,7 @@ fn check(context: &FailoverContext, source: &Source, kept: Option<SourceNode>) -
     if context.ha.gate.is_serving() {
         commit_for(context, source, Vec::from_iter(record(context, FOLLOWED_NODES, roster)))?;
     }
-    if server.config.read().holds("ha-follow-users", "yes") {
+    if server.further_values().follows_users {
         copy_users(context, source, &mut node).map_err(|why| format!("the users cannot be copied: {why}"))?;
     }
     Ok(node)

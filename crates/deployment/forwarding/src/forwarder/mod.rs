@@ -480,7 +480,8 @@ impl Forwarder {
             Some(ExclusiveRequest::Transaction(multi)) => {
                 self.upstreams.note_transaction(multi.selects(usize::MAX).is_some());
                 client.session.unwatch_all();
-                if let Some(db) = multi.selects(self.context.core.keyspace.databases()).filter(|_| succeeded)
+                if let Some(db) =
+                    multi.selects(self.context.core.keyspace.offered_databases()).filter(|_| succeeded)
                 {
                     client.session.select(db);
                 }

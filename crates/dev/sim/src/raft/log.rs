@@ -1,8 +1,7 @@
 //! The log of the group, and the snapshot that stands for its beginning.
 
 use super::group::SimMembership;
-use redoubt_ha::entry::TopologyEntry;
-use redoubt_ha::topology::Topology;
+use redoubt_ha::{DeploymentEntry, DeploymentFacts};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use std::sync::Arc;
 pub(crate) enum PayloadKind {
     Noop,
     Group(SimMembership),
-    Entry(TopologyEntry),
+    Entry(DeploymentEntry),
 }
 
 /// An entry of the simulated Raft log: its term and payload.
@@ -28,7 +27,7 @@ pub(crate) struct SimSnapshot {
     pub(crate) index: usize,
     pub(crate) term: u64,
     pub(crate) group: Rc<SimMembership>,
-    pub(crate) facts: Arc<Topology>,
+    pub(crate) facts: Arc<DeploymentFacts>,
 }
 
 /// The simulated Raft log. Indexes count all entries ever appended; those before `base` are compacted.

@@ -2,7 +2,7 @@
 
 use super::log::{PayloadKind, SimLogEntry, SimSnapshot};
 use super::{Body, Raft, RaftEffect, SimRaftRole};
-use redoubt_ha::topology::Topology;
+use redoubt_ha::DeploymentFacts;
 use redoubt_ha::{NodeId, Time};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -132,7 +132,7 @@ impl Raft {
     }
 
     /// Makes a snapshot of what is applied, and forgets the log before it but for some entries.
-    pub(crate) fn compact(&mut self, applied: usize, facts: &Arc<Topology>, keep: usize) {
+    pub(crate) fn compact(&mut self, applied: usize, facts: &Arc<DeploymentFacts>, keep: usize) {
         let Some(term) = self.log.term_before(applied) else { return };
         let former = self.snapshot.as_ref().map(|snapshot| snapshot.group.clone());
         let group = self.log.group_before(applied).map(|(group, _)| group).or(former).unwrap_or_default();

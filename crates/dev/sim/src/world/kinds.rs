@@ -20,6 +20,7 @@ impl SimKind {
             SimKind::Witness => SimPlan::with_witness(rng),
             SimKind::Repairs => SimPlan::repairs(rng),
             SimKind::Outage => SimPlan::outage(OUTAGE, rng),
+            SimKind::Branches => SimPlan::branches(rng),
             SimKind::Readers => SimPlan::with_readers(rng),
             SimKind::Zones => zones::plan([6, 9, 12, 18][rng.usize(..4)], rng),
             SimKind::Firewalls => firewall::plan(rng),
@@ -36,6 +37,7 @@ impl SimKind {
             SimKind::Firewalls => (&[Inbound, Outbound, ClosedPort, SilentDeath], 0),
             SimKind::Zones => (&[LostZone, ClockAhead, ClockBehind, CopiedFolders, SecondDeployment], 0),
             SimKind::Repairs => (&[DuringRepair], DRAWS),
+            SimKind::Branches => (&[AfterFailover], 1),
             _ => (&[], DRAWS),
         };
         let mut rng = Rng::with_seed(1);

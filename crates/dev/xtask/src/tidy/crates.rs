@@ -18,7 +18,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("redoubt-vectors", &["redoubt-datatype", "redoubt-json"]),
     ("redoubt-search", &["redoubt-budget", "redoubt-json", "redoubt-resp", "redoubt-vectors"]),
     ("redoubt-store", &["redoubt-datatype", "redoubt-json", "redoubt-search", "redoubt-vectors"]),
-    ("redoubt-ha", &[]),
+    ("redoubt-ha", &["redoubt-agreement"]),
     ("redoubt-agreement", &[]),
     ("redoubt-persistence", &["redoubt-replication", "redoubt-store"]),
     ("redoubt-replication", &["redoubt-resp"]),

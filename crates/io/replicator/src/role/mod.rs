@@ -12,7 +12,7 @@ use crate::stream::history_tag::HistoryTag;
 use crate::{Replicated, Replication};
 use redoubt_durability::ReplicationMetadata;
 use redoubt_engine::admission::situation::Situation;
-use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId};
+use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use redoubt_locks::{Mutex, MutexGuard};
 use redoubt_replication::{MemberIdentity, MemberMismatch, OutsideStream, epoch_record, said_epoch};
 use std::io;
@@ -71,6 +71,8 @@ pub(crate) enum StreamRole {
 pub(crate) struct ManagedReplication {
     watcher: OnceLock<Arc<dyn Watcher>>,
     role: Mutex<StreamRole>,
+    /// The membership in which this node has last begun to lead, and its position before that.
+    start: Mutex<Option<(Membership, ShardPosition)>>,
     /// The epoch of the last record that was applied, for `compat`.
     record_epoch: AtomicU64,
     /// The in-sync set of the shard.
@@ -262,6 +264,9 @@ impl Replication {
         let mut record = Vec::new();
         epoch_record(&mut record, epoch);
         shared.while_all_held(|txn| {
+            let (former, offset) = shared.log.position();
+            *self.deployment.start.lock() =
+                Some((membership, ShardPosition { epoch: Epoch(former), offset }));
             self.history.lock().branch(id, shared.log.end());
             self.name_stream(shared);
             let (end, db) = shared.log.place();
@@ -275,6 +280,13 @@ impl Replication {
             // The data may have uncommitted writes of an earlier primary, so replies to reads wait until the epoch record is committed.
             txn.set_log_offset(end.max(shared.log.end()));
         });
+    }
+
+    /// Returns the epoch in which this node leads, and the position at which it has taken over.
+    #[doc(hidden)]
+    pub fn epoch_start(&self) -> Option<(Epoch, ShardPosition)> {
+        let (membership, start) = (*self.deployment.start.lock())?;
+        (self.deployment.role() == StreamRole::Leads(membership)).then_some((membership.epoch, start))
     }
 
     /// Gives the append-only file the id of the replication stream that it records.

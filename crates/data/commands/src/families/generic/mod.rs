@@ -39,7 +39,8 @@ fn db_number(word: &[u8]) -> Result<i32, CommandError> {
 fn db_index(ctx: &Context<'_>, number: i32) -> Result<usize, CommandError> {
     let space = ctx.txn.keyspace();
     // Whoever wrote a stream has the databases that it names.
-    let exists = |index: &usize| *index < space.databases() || (ctx.applies() && space.take_database(*index));
+    let exists =
+        |index: &usize| *index < space.offered_databases() || (ctx.applies() && space.take_database(*index));
     usize::try_from(number).ok().filter(exists).ok_or(CommandError::BAD_DB)
 }
 

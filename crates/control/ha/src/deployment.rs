@@ -1,0 +1,180 @@
+//! All that the nodes agree on through Raft, and the entries that change it.
+//!
+//! The released [`Topology`] and [`TopologyEntry`] can gain no field and no variant. So [`DeploymentFacts`] holds the topology and the
+//! later facts beside it, and [`DeploymentEntry`] has their entries (docs/decisions/0028-node-protocol.md).
+
+use crate::ancestry::EpochAncestry;
+use crate::entry::{TopologyChange, TopologyEntry, VoidReason};
+use crate::event::FailoverCause;
+use crate::fact::Fact;
+use crate::ids::{Epoch, NodeId, ShardId, ShardPosition};
+use crate::quorum_loss::Survivors;
+use crate::record::record;
+use crate::rules::SafetyRules;
+use crate::topology::{ControlFormat, Topology};
+use redoubt_agreement::LoginFact;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+/// The state that all nodes agree on through Raft. Its large parts are shared between its versions.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeploymentFacts {
+    /// The members, shards, slots, settings and users. From format 4 on, a deleted user leaves nothing there.
+    pub topology: Arc<Topology>,
+    /// The facts that tell an edit of a file from a line that the deployment has had.
+    pub logins: Arc<BTreeSet<LoginFact>>,
+    /// The newest format of each program that has set `ha-control-format` by a command.
+    pub limit_setters: BTreeSet<ControlFormat>,
+    /// The starts of each shard's last epochs, from format 4 on.
+    epochs: BTreeMap<ShardId, Arc<EpochAncestry>>,
+    /// The number of databases of each member that holds data, from format 4 on.
+    pub databases: BTreeMap<NodeId, usize>,
+}
+
+record!(DeploymentFacts { required: 1 topology; optional: 2 logins, 3 limit_setters, 4 epochs, 5 databases });
+
+/// An entry of the Raft log. The position of a variant is its number in files, so new ones go last.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum DeploymentEntry {
+    /// Changes the topology.
+    Topology(TopologyEntry),
+    /// Adds a fact about logins.
+    AddLogin(LoginFact),
+    /// Removes a fact about logins.
+    RemoveLogin(LoginFact),
+    /// A program with this newest format is about to set `ha-control-format`.
+    LimitSetter(ControlFormat),
+    /// The primary of this epoch has taken over at this position. Void once the shard has another primary.
+    EpochStart(ShardId, Epoch, ShardPosition),
+    /// This member has so many databases.
+    Databases(NodeId, usize),
+}
+
+impl From<TopologyEntry> for DeploymentEntry {
+    fn from(entry: TopologyEntry) -> DeploymentEntry {
+        DeploymentEntry::Topology(entry)
+    }
+}
+
+impl From<Fact> for DeploymentEntry {
+    fn from(fact: Fact) -> DeploymentEntry {
+        TopologyEntry::Fact(fact).into()
+    }
+}
+
+/// The reason why an epoch has begun, with the causes that the released [`FailoverCause`] lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EpochCause {
+    /// The cause that the topology names.
+    Failover(FailoverCause),
+    /// An operator has made the deployment go on without its majority.
+    Takeover,
+}
+
+impl fmt::Display for EpochCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            EpochCause::Failover(cause) => cause.fmt(f),
+            EpochCause::Takeover => write!(f, "takeover without a majority"),
+        }
+    }
+}
+
+impl DeploymentFacts {
+    /// Applies one committed entry. Every node applies the same entries in the same order and reaches the same facts.
+    ///
+    /// # Errors
+    /// Returns why the entry is void; then nothing has changed.
+    pub fn apply(
+        &mut self,
+        entry: &DeploymentEntry,
+        rules: SafetyRules,
+    ) -> Result<TopologyChange, VoidReason> {
+        match entry {
+            DeploymentEntry::Topology(entry) => return self.change_topology(entry, rules),
+            DeploymentEntry::AddLogin(fact) => _ = Arc::make_mut(&mut self.logins).insert(fact.clone()),
+            DeploymentEntry::RemoveLogin(fact) => _ = Arc::make_mut(&mut self.logins).remove(fact),
+            DeploymentEntry::LimitSetter(format) => _ = self.limit_setters.insert(*format),
+            DeploymentEntry::EpochStart(shard, epoch, start) => {
+                let ancestry = self.epochs.get_mut(shard).filter(|ancestry| ancestry.awaits(*epoch));
+                Arc::make_mut(ancestry.ok_or(VoidReason::OldEpoch)?).store_start(*epoch, *start);
+            }
+            DeploymentEntry::Databases(node, _) if !self.topology.members.contains_key(node) => {
+                return Err(VoidReason::Unknown);
+            }
+            DeploymentEntry::Databases(node, count) => _ = self.databases.insert(*node, *count),
+        }
+        Ok(TopologyChange::Settings)
+    }
+
+    /// True from format 4 on. An earlier format cannot store the further facts, so no node may derive them.
+    #[must_use]
+    pub fn is_typed(&self) -> bool {
+        self.topology.format >= ControlFormat::V4
+    }
+
+    fn change_topology(
+        &mut self,
+        entry: &TopologyEntry,
+        rules: SafetyRules,
+    ) -> Result<TopologyChange, VoidReason> {
+        if matches!(entry, TopologyEntry::Fact(Fact::Nothing)) {
+            return Ok(TopologyChange::Settings);
+        }
+        let topology = Arc::make_mut(&mut self.topology);
+        let change = topology.apply(entry, rules)?;
+        if topology.format < ControlFormat::V4 {
+            return Ok(change);
+        }
+        match change {
+            TopologyChange::Primary(id) => {
+                let shard = &topology.shards[&id];
+                Arc::make_mut(self.epochs.entry(id).or_default()).begin(shard.epoch, shard.cause);
+            }
+            // A user without rules is deleted.
+            TopologyChange::Settings => topology.users.retain(|_, rules| !rules.is_empty()),
+            _ => self.forget_former_members(),
+        }
+        Ok(change)
+    }
+
+    /// Drops the facts about nodes that are no members, and about shards that have none.
+    fn forget_former_members(&mut self) {
+        let topology = &self.topology;
+        self.databases.retain(|node, _| topology.members.contains_key(node));
+        self.epochs.retain(|id, _| topology.shards.get(id).is_some_and(|shard| !shard.replicas.is_empty()));
+    }
+
+    /// Goes on with these nodes alone, because an operator has given up the majority.
+    pub fn take_over(&mut self, left: &Survivors) {
+        Arc::make_mut(&mut self.topology).keep_only(left);
+        if self.is_typed() {
+            for id in self.topology.shards.keys() {
+                Arc::make_mut(self.epochs.entry(*id).or_default()).take_over();
+            }
+            self.forget_former_members();
+        }
+    }
+
+    /// Returns the reason why the present epoch of a shard has begun.
+    #[must_use]
+    pub fn cause(&self, id: ShardId) -> Option<EpochCause> {
+        let shard = self.topology.shards.get(&id)?;
+        let is_takeover = self.ancestry(id).is_some_and(|ancestry| ancestry.is_takeover(shard.epoch));
+        Some(if is_takeover { EpochCause::Takeover } else { EpochCause::Failover(shard.cause) })
+    }
+
+    pub(crate) fn ancestry(&self, id: ShardId) -> Option<&EpochAncestry> {
+        self.epochs.get(&id).map(|ancestry| &**ancestry)
+    }
+
+    /// True if the primary of this epoch gets no lease, because the start of its epoch is not stored yet.
+    pub(crate) fn awaits_start(&self, id: ShardId, epoch: Epoch) -> bool {
+        self.ancestry(id).is_some_and(|ancestry| ancestry.awaits(epoch))
+    }
+}
