@@ -24,6 +24,7 @@ CASES = {
     "ShardLost": ({"redis_cluster_slots_pfail": 0, "redis_cluster_slots_fail": 0, "redoubt_ha_majority": 1}, {"redis_cluster_slots_fail": 9}),
     "ZoneLossNotSurvived": ({"redoubt_ha_survives_zone_loss": 0, "redoubt_ha_zones": 1}, {"redoubt_ha_zones": 3}),
     "StandbyBehind": ({"redoubt_ha_follow_lag_seconds": 1, "redoubt_ha_follow_ok": 1}, {"redoubt_ha_follow_lag_seconds": 90}),
+    "NodeUnfit": ({"redoubt_ha_fit": 1}, {"redoubt_ha_fit": 0}),
     "ClockWrong": ({"redoubt_ha_clock_wrong": 0}, {"redoubt_ha_clock_wrong": 1}),
     "CopiesDiffer": ({"redoubt_ha_verify_mismatches_total": 2}, {"redoubt_ha_verify_mismatches_total": f"0+1x{END}"}),
     "CopiesNotCompared": ({"redoubt_ha_verify_last_timestamp_seconds": 170000}, {"redoubt_ha_verify_last_timestamp_seconds": 1}),

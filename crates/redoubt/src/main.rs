@@ -11,6 +11,7 @@ use cli::{CliCommand, ConfigSources};
 use redoubt_server::config::{Config, decode_text};
 use redoubt_server::{check_certificates, version};
 use redoubt_tools::{check, password};
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::Read;
 use std::process::ExitCode;
 
@@ -30,12 +31,19 @@ static ALLOCATOR_OPTIONS: &[u8] = if cfg!(target_os = "linux") {
 };
 
 fn main() -> ExitCode {
-    // That thread reports a panic of redb as the damage that has caused it.
     let print_panic = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        if std::thread::current().name() != Some("raft-check") {
-            print_panic(panic)
+    std::panic::set_hook(Box::new(move |panic| match std::thread::current().name().unwrap_or_default() {
+        // That thread reports a panic of redb as the damage that has caused it.
+        "raft-check" => {}
+        // Standard error may be a full pipe, and the thread has yet to stop the server.
+        name if tracing::enabled!(tracing::Level::ERROR) => {
+            let backtrace = Some(Backtrace::capture()).filter(|it| it.status() == BacktraceStatus::Captured);
+            tracing::error!(
+                "thread '{name}' {panic} {}",
+                backtrace.map(|it| it.to_string()).unwrap_or_default()
+            );
         }
+        _ => print_panic(panic),
     }));
     let mut args = std::env::args();
     let program = args.next().unwrap_or_else(|| "redoubt-server".into());
@@ -72,7 +80,14 @@ fn main() -> ExitCode {
             end(checked.map(|()| println!("Configuration OK")))
         }
         Ok(CliCommand::Tool) => redoubt_tools::run(&args).unwrap_or_else(|error| end(Err(error.to_string()))),
-        Ok(CliCommand::Run(sources)) => end(load(&sources).and_then(run::run)),
+        Ok(CliCommand::Run(sources)) => {
+            let outcome = load(&sources).and_then(run::run);
+            match redoubt_server::logging::flush() {
+                // Standard error may be the same full pipe as the log.
+                false if outcome.is_err() => ExitCode::FAILURE,
+                _ => end(outcome),
+            }
+        }
         Err(error) => end(Err(error)),
     }
 }

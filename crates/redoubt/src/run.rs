@@ -20,6 +20,8 @@ pub(crate) fn run(config: Config) -> Result<(), String> {
     if values.daemonize && !supervisor::is_supervised(&values) {
         process::daemonize().map_err(|error| format!("Can't go into the background: {error}"))?;
     }
+    // Before the first thread: threads inherit what is held back.
+    let signals = process::Signals::hold();
     logging::init(&values)?;
     let mode = if values.ha.cluster.enabled {
         "cluster"
@@ -31,8 +33,6 @@ pub(crate) fn run(config: Config) -> Result<(), String> {
     logging::banner(&values, mode, config.file());
     warn_of_ineffective_settings(&config);
     check_folder(&values).inspect_err(|why| tracing::error!("{why}"))?;
-    // Before the first thread: threads inherit what is held back.
-    let signals = process::Signals::hold();
     process::hold_huge_pages(values.disable_thp);
     set_allocator_threads(values.jemalloc_bg_thread);
     let config = fit_open_files(config, values.maxclients as u64)?;
@@ -213,9 +213,10 @@ fn handle_signals(
                 );
             }
         };
-        if let Err(error) = redoubt_threads::spawn("shutdown", end) {
+        if let Err(error) = redoubt_threads::spawn("shutdown", end.clone()) {
+            // A second signal cannot hurry this stop, but the first must not be lost.
             tracing::error!("could not start a thread: {error}");
-            ending.store(false, Relaxed);
+            end();
         }
     }
 }

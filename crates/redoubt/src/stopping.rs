@@ -64,6 +64,7 @@ pub(crate) fn watch(shared: &Arc<Shared>, asked: &OnceLock<Shutdown>) {
                 "The stop has made no progress for {:.0?}. This node exits, because its primary has all data",
                 moved.elapsed()
             );
+            redoubt_server::logging::flush();
             std::process::exit(1);
         }
         std::thread::sleep(Duration::from_secs(1));

@@ -85,6 +85,7 @@ fn run(shared: &Arc<Shared>) {
     // Whether the last look found anything that will expire.
     let (mut may_expire, mut totals) = (true, shared.totals());
     while !*shared.stop.borrow() {
+        shared.ha.iter().for_each(redoubt_node::Ha::note_jobs_run);
         let values = shared.values();
         let period = Duration::from_millis(1000 / u64::from(values.hz.max(1)));
         let is_quiet = quiet.is_idle(shared, values.hz);

@@ -77,6 +77,14 @@ impl SmallDisk {
     /// When it cannot be mounted again.
     pub fn cut_power(&self) -> Result<()> {
         self.fail()?;
+        self.mount_again()
+    }
+
+    /// Mounts a disk anew that has failed. No process may use it.
+    ///
+    /// # Errors
+    /// When it cannot be mounted.
+    pub fn mount_again(&self) -> Result<()> {
         run(Command::new("umount").arg(&self.dir))?;
         // The mount namespace of another test may keep the failed file system alive, and the same image would lead to it again.
         let (image, copy) = (self.dir.with_extension("disk"), self.dir.with_extension("copy"));

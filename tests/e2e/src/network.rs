@@ -130,6 +130,20 @@ impl E2eNetwork {
         spaces.point(&both, true)
     }
 
+    /// Sets whether the link of a node silently drops packets of more than 1,280 bytes, as after a wrong MTU.
+    ///
+    /// # Errors
+    /// As `cut`.
+    pub fn drop_large_packets(&self, node: usize, drops: bool) -> Result<()> {
+        let spaces = self.spaces()?;
+        // Virtual links pass packets of any size that the sender has left to the device to divide.
+        let (segments, mtu) = if drops { (1, 1280) } else { (65535, 1500) };
+        for sender in 0..spaces.nodes {
+            batch(Some(&spaces.space(sender)), &format!("link set eth0 gso_max_segs {segments}\n"))?;
+        }
+        batch(None, &format!("link set {}p{node} mtu {mtu}\n", spaces.name))
+    }
+
     /// Everybody reaches everybody again.
     ///
     /// # Errors

@@ -1,23 +1,24 @@
 //! The clocks of a server.
 //!
 //! - [`unix_ms`]: the time of day. It jumps when somebody sets the system's clock, so only expiries and what people read go by it.
+//!   On a node of a deployment it jumps only after the other nodes have confirmed the new time.
 //! - [`steady_ms`]: time that passes while the machine runs. Everything that waits or is put off goes by it.
 //! - [`lease_now`]: time that passes while the machine sleeps, too. Leases go by it.
+
+#[doc(hidden)]
+pub mod steps;
 
 use redoubt_ha::Time;
 use std::sync::LazyLock;
 #[cfg(debug_assertions)]
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::sync::atomic::AtomicI64;
+use std::time::{Duration, Instant};
 
 /// Returns Unix time in milliseconds. It jumps when the system clock is set; use `steady_ms` for durations.
 #[inline]
 #[must_use]
 pub fn unix_ms() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
-    #[cfg(debug_assertions)]
-    let now = now + SET_BY_MS.load(Relaxed);
-    now
+    steps::unix_us() / 1000
 }
 
 /// By how much a test has set the time of day, milliseconds. Release builds have no such thing.
@@ -54,6 +55,7 @@ pub fn since_boot() -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::atomic::Ordering::Relaxed;
 
     #[test]
     fn a_clock_that_was_set_moves_nothing_but_the_time_of_day() {
@@ -62,5 +64,20 @@ mod tests {
         assert!(unix_ms() < day && steady_ms() >= steady && lease_now() >= lease);
         SET_BY_MS.store(0, Relaxed);
         assert!(steady > 0);
+
+        // In the same test, because all tests share the clock.
+        let guard = steps::StepGuard::default();
+        for hours in [-1, 1] {
+            let before = unix_ms();
+            SET_BY_MS.fetch_add(hours * 3_600_000, Relaxed);
+            assert!(unix_ms().abs_diff(before) < 600_000, "the first reading after the step ignores it");
+            let step = steps::follow_small_changes().expect("a step");
+            assert!(step.abs_diff(hours * 3_600_000) < 1000 && unix_ms().abs_diff(before) < 600_000);
+            steps::take_step();
+            assert!(unix_ms().abs_diff(before + step) < 600_000 && steps::follow_small_changes().is_none());
+        }
+        drop(guard);
+        SET_BY_MS.store(-3_600_000, Relaxed);
+        assert!(unix_ms() < day, "a single server follows its clock, as Redis does");
     }
 }

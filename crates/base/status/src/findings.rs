@@ -81,11 +81,24 @@ pub fn findings_of_all(
         WriteVerdict::Stopped(stop) => Some(stop.finding(server)),
         _ => None,
     }));
+    // In a large cluster, a node hears only the verdicts of its own shard.
+    let ailing = BTreeMap::from_iter(infos.iter().flat_map(|info| info.ailing_members()));
+    found.extend(
+        ailing
+            .iter()
+            .map(|(address, problem)| (HealthLevel::Warning, format!("{address} is not fit. {problem}"))),
+    );
+    let is_doubter = |info: &&ServerInfo| {
+        info.get("ha_fit") == "0"
+            && info.get("ha_survives_node_loss") == "0"
+            && info.get("ha_majority") == "1"
+    };
+    let judge = infos.iter().copied().find(is_doubter).unwrap_or(status);
     found.extend(infos.into_iter().find_map(recent_loss));
     if found.is_empty() {
         found.push((HealthLevel::Good, no_fault(status, &members, &writes)));
     }
-    found.extend(Some((HealthLevel::Good, verdict(status))).filter(|_| status.get("ha_majority") == "1"));
+    found.extend(Some((HealthLevel::Good, verdict(judge))).filter(|_| status.get("ha_majority") == "1"));
     found.extend(of_layout(status));
     found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
     found
@@ -171,6 +184,9 @@ pub fn verdict(status: &ServerInfo) -> String {
         }
         _ if status.has_faulty_contact() => {
             "The deployment may not survive a failure. Let all nodes reach both ports of each other."
+        }
+        _ if status.ailing_members().next().is_some() => {
+            "The deployment may not survive a failure. Stop no other node until all are fit."
         }
         _ if members.iter().any(NodeStatus::is_behind) => {
             "The deployment may not survive a failure. Stop no node until all are in sync."
@@ -262,6 +278,11 @@ pub fn of_this_node(status: &ServerInfo) -> Vec<HealthFinding> {
     }
     if is("master_link_status", "down") && !is("ha_enabled", "1") {
         found.push((HealthLevel::Warning, "This replica has no connection to its primary.".into()));
+    }
+    // A node of a deployment says so in its verdict.
+    if status.get("tls_server_cert_expires_in_seconds").starts_with('-') && is("ha_fit", "") {
+        let text = "The TLS certificate has expired, and new connections fail. Renew the certificate.";
+        found.push((HealthLevel::Bad, text.into()));
     }
     found.extend(of_jobs(status));
     if let Ok(bytes @ 1..) = status.get("ha_slots_lacking_bytes").parse::<u64>() {

@@ -132,6 +132,15 @@ impl ServerInfo {
             .any(|fields| fields.get("id") == Some(&&*node.id) && fields.get("slow") == Some(&"1"))
     }
 
+    /// Returns the address and the problem of each member that answers and is not fit. A wrong clock has a field of its own.
+    pub(crate) fn ailing_members(&self) -> impl Iterator<Item = (&str, &str)> {
+        let is_shown = |fields: &BTreeMap<&str, &str>| {
+            fields.get("down") != Some(&"1") && fields.get("fitness") != Some(&"clock-wrong")
+        };
+        let lines = self.numbered("ha_node").filter(is_shown);
+        lines.filter_map(|fields| Some((*fields.get("address")?, *fields.get("problem")?)))
+    }
+
     /// True if connections between this node and another fail in any direction.
     pub(crate) fn has_faulty_contact(&self) -> bool {
         self.numbered("ha_node").any(|fields| fields.get("contact").is_some_and(|contact| *contact != "ok"))

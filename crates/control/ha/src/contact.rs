@@ -162,6 +162,13 @@ impl Contacts {
             && 2 * others().filter(|(_, (missed, _))| missed.contains(&node)).count() < others().count()
     }
 
+    /// True if another node has long reported that it does not reach this node's client port, while it works with most others.
+    pub(crate) fn fails_to_accept(&self, node: NodeId, timing: &Timing) -> bool {
+        self.complaints.get(&node).is_some_and(|(fault, _)| *fault == ContactFault::OwnPortBlocked)
+            && self.faulty.get(&node).is_some_and(|contact| contact.is_well_elsewhere)
+            && self.pairs.get(&node).is_some_and(|pair| pair.incoming >= Some(timing.handover))
+    }
+
     /// Drops the timers of nodes that are no members any more.
     pub(crate) fn retain(&mut self, is_member: impl Fn(&NodeId) -> bool) {
         self.pairs.retain(|node, _| is_member(node));

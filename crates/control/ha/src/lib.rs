@@ -50,6 +50,7 @@ pub mod draining;
 pub mod entry;
 pub mod event;
 mod fact;
+mod fitness;
 pub mod group;
 pub mod handover;
 pub mod holdups;
@@ -79,6 +80,7 @@ pub mod topology;
 
 pub use deployment::{DeploymentEntry, DeploymentFacts, EpochCause};
 pub use fact::Fact;
+pub use fitness::{HealthSigns, MemberFitness, Verdict};
 pub use ids::{Epoch, Incarnation, Mandate, NodeId, Process, SetVersion, ShardId, ShardPosition};
 pub use redoubt_agreement::LoginFact;
 pub use report::{NodeMessage, NodeReport, ReportedHeartbeat};

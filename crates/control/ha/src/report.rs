@@ -1,5 +1,6 @@
 //! The messages between nodes, in types that can grow. The released [`Heartbeat`] and [`ControlMessage`] cannot.
 
+use crate::fitness::Verdict;
 use crate::ids::{Epoch, ShardPosition};
 use crate::message::{ControlMessage, Heartbeat};
 use crate::record::{NumberedFields, NumberedRecord, record};
@@ -16,10 +17,12 @@ pub struct NodeReport {
     pub memory_limit: Option<u64>,
     /// The number of databases up to the last one that has keys, if the sender is in sync.
     pub used_databases: Option<usize>,
+    /// The sender's verdict on its own fitness.
+    pub verdict: Option<Verdict>,
 }
 
 // These numbers go on from those of `Heartbeat`, because both are sent as one list of fields.
-record!(NodeReport { required: ; optional: 16 epoch_start, 17 memory_limit, 18 used_databases });
+record!(NodeReport { required: ; optional: 16 epoch_start, 17 memory_limit, 18 used_databases, 19 verdict });
 
 /// A heartbeat with its report. An earlier program reads it as a heartbeat, and skips the report.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -31,7 +31,7 @@ pub struct PacedReplica {
     pub id: u64,
     /// Up to which offset it has the stream, or will have once it has copied the data.
     pub place: u64,
-    /// Bytes that its connection has taken: a single value may take long. While it loads, its keepalives.
+    /// A number that changes while the replica works on something that it cannot acknowledge yet: a snapshot, or a large value.
     pub sent: u64,
     /// Its stage.
     pub stage: CatchUpStage,

@@ -2,7 +2,7 @@
 
 use super::forwarding_state::{ForwardingState, routing_of};
 use super::routing::{CallTraits, ClientTraits, LATE, Placement, place, place_in_cluster};
-use super::traits::kills_own_script;
+use super::traits::{asks_for_time, kills_own_script};
 use super::{ForwardingContext, slot_route, traits_of};
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
@@ -62,7 +62,7 @@ impl<'p> CallRouter<'p> {
         if session.multi().is_none() && kills_own_script(session, command) {
             return Ok(Placement::Ends);
         }
-        let (call, client) = (traits_of_call(session, command, slot), self.traits_of_client(session));
+        let (mut call, client) = (traits_of_call(session, command, slot), self.traits_of_client(session));
         let routing = routing_of(session.client(), values);
         // The node that would run the call does not know that its client has subscribed.
         let is_subscriber = session.subscriber().is_subscribed() && !session.resp3();
@@ -85,6 +85,13 @@ impl<'p> CallRouter<'p> {
             if session.subscriber().is_restricted() || state.tells_messages {
                 return Ok(Placement::Here);
             }
+            // Keys expire by the primary's clock, and clients compute expiries from TIME.
+            if routing == Routing::Forward
+                && asks_for_time(session, command)
+                && self.has_primary_clock(session)
+            {
+                call.needs |= Needs::PRIMARY;
+            }
             return match place(call, client, self.route.get_or_init(|| view.route()), routing) {
                 // An empty reply would pass for the deployment's.
                 Placement::Here if view.awaits_first_sync && call.needs.intersects(Needs::READ) => {
@@ -106,6 +113,12 @@ impl<'p> CallRouter<'p> {
             && session.multi().is_none()
             && !self.traits_of_client(session).reads_replicas
             && (self.view.shard().is_some() || !self.view.has_primary())
+    }
+
+    /// True if a primary is to answer TIME. On the ordinary port of a node that has lost its deployment, tools get the node's own time.
+    fn has_primary_clock(&self, session: &Session) -> bool {
+        !self.state.is_forwarded
+            && (session.client().has(flag::SERVICE) || (self.view.shard().is_some() && !self.view.is_cut_off))
     }
 
     fn traits_of_client(&self, session: &Session) -> ClientTraits {

@@ -15,7 +15,8 @@ use redoubt_engine::session::{Multi, QueuedCommand, Session};
 pub fn traits_of(command: &Command) -> RequestTraits {
     RequestTraits {
         reads: (command.needs & Needs::DATA == Needs::READ && !command.spec.moves_cursor())
-            || is_same_everywhere(command),
+            || is_same_everywhere(command)
+            || is_time(command),
         blocks: command.spec.flags.has(Flags::BLOCKING),
         ..RequestTraits::default()
     }
@@ -37,6 +38,19 @@ pub(super) fn acts_outside(command: &Command, in_cluster: bool) -> bool {
 /// True if every node gives the same reply to a command, whatever its state is.
 pub(super) fn is_same_everywhere(command: &Command) -> bool {
     matches!(command.spec.run, Run::Server(ServerOp::Connection(ConnectionOp::Ping | ConnectionOp::Echo)))
+}
+
+fn is_time(command: &Command) -> bool {
+    matches!(command.spec.run, Run::Server(ServerOp::Time))
+}
+
+/// True for TIME, and for an EXEC that has TIME and otherwise only commands that any node can run.
+pub(super) fn asks_for_time(session: &Session, command: &Command) -> bool {
+    let Some(multi) = session.multi() else { return is_time(command) };
+    let queued = || multi.queue().iter().map(QueuedCommand::command);
+    matches!(command.spec.run, Run::Engine(EngineOp::Exec))
+        && queued().any(is_time)
+        && queued().all(|command| is_time(command) || is_same_everywhere(command))
 }
 
 /// True for SCRIPT KILL or FUNCTION KILL on a node that runs a script although it does not serve, as for a client with READONLY.

@@ -42,6 +42,7 @@ pub struct Ha(Arc<HaShared>);
 struct HaShared {
     state: HaState,
     facts: SharedFacts,
+    fitness: crate::fitness::SharedFitness,
     /// The last plan of the layout. That of a large cluster takes milliseconds, and INFO asks for it.
     layout: Mutex<Option<Arc<LayoutPlan>>>,
 }
@@ -184,16 +185,21 @@ impl Ha {
             connections: Mutex::default(),
             pending: Mutex::new(Some(pending)),
         };
-        Ha(Arc::new(HaShared { state, facts: SharedFacts::default(), layout: Mutex::default() }))
+        Ha(Arc::new(HaShared {
+            state,
+            facts: SharedFacts::default(),
+            fitness: Default::default(),
+            layout: Mutex::default(),
+        }))
     }
 
-    /// Returns the plan of the cluster's layout, with the nodes that `view` has heard as the live ones.
+    /// Returns the plan of the cluster's layout, with the nodes that `view` has heard as the live ones, unless they are stood down.
     #[doc(hidden)]
     #[must_use]
     pub fn layout(&self, view: &View, values: &redoubt_config::Values) -> Arc<LayoutPlan> {
         let (cluster, now) = (&values.ha.cluster, redoubt_consensus::now());
         let settings = LayoutSettings::new(cluster.copies(), cluster.rebalances, cluster.moves_replicas);
-        let is_live = |node| !view.is_down(node, now);
+        let is_live = |node| !view.is_down(node, now) && !self.fitness(node).is_stood_down;
         let last = self.0.layout.lock().clone();
         last.filter(|plan| plan.is_for(&view.topology, settings, is_live)).unwrap_or_else(|| {
             let plan = Arc::new(LayoutPlan::new(&view.topology, settings, is_live));
@@ -212,6 +218,10 @@ impl Ha {
     #[must_use]
     pub fn agreed(&self) -> &SharedFacts {
         &self.0.facts
+    }
+
+    pub(crate) fn shared_fitness(&self) -> &crate::fitness::SharedFitness {
+        &self.0.fitness
     }
 
     /// Returns the current view of the deployment.
@@ -253,7 +263,7 @@ impl Ha {
     /// # Errors
     /// Returns why that makes no sense now.
     pub fn fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
-        self.view().may_fail_over(to)?;
+        self.may_fail_over(&self.view(), to)?;
         self.ask(|done| Request::Failover { to, leaving: false, done })
     }
 

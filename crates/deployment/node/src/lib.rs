@@ -5,6 +5,7 @@
 //! - [`settings`]: puts a changed setting into effect, whether a client or the deployment has changed it.
 
 mod facts;
+mod fitness;
 mod handle;
 mod names;
 mod other_nodes;

@@ -30,7 +30,7 @@ fn is_in_sync(view: &View) -> Result<(), &'static str> {
 
 impl Ha {
     /// Checks that this node has joined, is in sync or merely slow, and has been able to serve writes. A later lack of replicas or of another
-    /// shard does not make it unready, because its reads go on.
+    /// shard does not make it unready, because its reads go on. An unfit node is unready only while a better copy runs.
     ///
     /// # Errors
     /// Returns what it lacks.
@@ -40,6 +40,10 @@ impl Ha {
         }
         let view = self.view();
         is_in_sync(&view)?;
+        let fitness = self.fitness(view.me.node);
+        if fitness.is_stood_down {
+            return Err(fitness.verdict.problem());
+        }
         match self.has_served.load(Relaxed) == view.me.node.0 {
             true => Ok(()),
             false if !view.has_all_votes() => Err("the votes are being given out"),

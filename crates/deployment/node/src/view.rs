@@ -413,23 +413,7 @@ impl View {
     pub fn may_fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
         let View { me, topology, is_cut_off, cannot_follow, slow, .. } = self;
         let check = FailoverCheck { me: me.node, topology, is_cut_off: *is_cut_off, cannot_follow, slow };
-        check.may_fail_over(to)?;
-        let is_wrong = |node: NodeId| topology.wrong_clocks.contains(&node);
-        let is_worse = self.shard().is_some_and(|shard| {
-            let primary = shard.primary.node;
-            let mut successors = shard
-                .in_sync
-                .keys()
-                .chain(&to)
-                .copied()
-                .filter(|node| *node != primary && to.is_none_or(|to| to == *node));
-            !is_wrong(primary) && topology.departure_of(primary).is_none() && successors.all(is_wrong)
-        });
-        if is_worse {
-            Err("the replica's clock is wrong, so keys would expire at the wrong time".into())
-        } else {
-            Ok(())
-        }
+        Ok(check.may_fail_over(to)?)
     }
 
     /// True if the slot belongs to this node's shard.

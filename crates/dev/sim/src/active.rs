@@ -32,6 +32,8 @@ pub(crate) struct ActiveProcess<'a> {
     pub(crate) now: u64,
     pub(crate) local: Time,
     pub(crate) hung: bool,
+    /// True if a write never ends, so that no drain does.
+    pub(crate) has_hung_disk: bool,
     pub(crate) rng: &'a mut Rng,
     pub(crate) step: &'a mut StepResult,
 }
@@ -216,6 +218,7 @@ impl ActiveProcess<'_> {
                 self.running.data.fence();
                 self.note(|| "fenced".into());
             }
+            NodeEffect::Drain(_) if self.has_hung_disk => {}
             NodeEffect::Drain(number) => {
                 self.running.drain = number;
                 self.news();

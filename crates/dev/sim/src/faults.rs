@@ -104,6 +104,12 @@ redoubt_effort::event_kinds! {
         ClockBehind,
         CopiedFolders,
         SecondDeployment,
+        NoDescriptors,
+        NoThreads,
+        HungDisk,
+        HungJobs,
+        ExpiredCertificate,
+        SteppedClock,
     }
 }
 
@@ -139,6 +145,7 @@ pub(crate) struct SimPlan {
     pub(crate) outage_at: Option<u64>,
     /// A firewall, which is the only fault then.
     pub(crate) firewall: Option<SimFirewall>,
+    pub(crate) sickness: Option<crate::world::sickness::SimSickness>,
     /// Time at which the faults end.
     pub(crate) calm_at: u64,
     /// Longest time between two faults.
@@ -229,6 +236,7 @@ impl SimPlan {
             long_crashes: false,
             outage_at: None,
             firewall: None,
+            sickness: None,
             calm_at: rng.u64(4_000_000..9_000_000),
             pace: rng.u64(150_000..1_500_000),
             apply_lag: [0, 5_000, 60_000][rng.usize(0..3)],
@@ -292,6 +300,7 @@ impl SimPlan {
             long_crashes: false,
             outage_at: None,
             firewall: None,
+            sickness: None,
             calm_at: 10_000_000,
             pace: 3_500_000,
             apply_lag: 0,

@@ -59,6 +59,8 @@ redoubt_effort::event_kinds! {
         Changes,
         /// Any shape, of which one machine loses the connections that it dials, those that it accepts, or all.
         Firewalls,
+        /// Machines that are alive and unfit.
+        Sickness,
     }
 }
 

@@ -45,6 +45,8 @@ pub(crate) struct SimMachine {
     pub(crate) paused_until: u64,
     /// The data threads are hung from one moment to another.
     pub(crate) hung: Option<(u64, u64)>,
+    /// The outcomes of the work that any process does on this machine.
+    pub(crate) signs: redoubt_ha::HealthSigns,
     pub(crate) leaving: Option<GracefulStop>,
     pub(crate) inbox: Vec<(usize, SimMessage)>,
     data_inbox: Vec<(usize, SimMessage)>,
@@ -63,6 +65,7 @@ impl SimMachine {
             life: 0,
             paused_until: 0,
             hung: None,
+            signs: Default::default(),
             leaving: None,
             inbox: Vec::new(),
             data_inbox: Vec::new(),
@@ -259,8 +262,10 @@ impl SimMachine {
         let local = self.local(now);
         let hung = self.is_hung(now);
         let running = self.running.as_mut()?;
-        let mut active =
-            ActiveProcess { running, disk: &mut self.disk, setup: &self.setup, now, local, hung, rng, step };
+        running.node.set_health(self.signs);
+        let (disk, setup, has_hung_disk) =
+            (&mut self.disk, &self.setup, self.signs.disk_busy_for > TimeSpan(0));
+        let mut active = ActiveProcess { running, disk, setup, now, local, hung, has_hung_disk, rng, step };
         let outcome = work(&mut active);
         active.settle();
         self.disk.damaged.take_if(|_| !running.data.copy.is_lost());

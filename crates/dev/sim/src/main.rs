@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const PROGRESS: Duration = Duration::from_secs(10);
 
 /// The values of `--shards`, each with its help text.
-const KINDS: [(&str, SimKind, &str); 12] = [
+const KINDS: [(&str, SimKind, &str); 13] = [
     ("one", SimKind::Single, "one shard"),
     ("many", SimKind::Sharded, "several shards"),
     ("moving", SimKind::Moving, "several shards, and keys that move between them"),
@@ -25,6 +25,7 @@ const KINDS: [(&str, SimKind, &str); 12] = [
     ("branches", SimKind::Branches, "abandoned epochs, and power cuts just after a failover"),
     ("changes", SimKind::Changes, "growth, shrinking and new nodes, with slow syncs and shuffled addresses"),
     ("firewalls", SimKind::Firewalls, "silent deaths, and cuts that depend on who has dialled which port"),
+    ("sickness", SimKind::Sickness, "machines that are alive and unfit"),
 ];
 
 /// Simulates whole deployments under faults, on virtual time.

@@ -3,6 +3,7 @@
 mod event;
 mod firewall;
 mod kinds;
+pub(crate) mod sickness;
 pub(crate) mod zones;
 
 use event::Scheduled;
@@ -163,7 +164,13 @@ impl Simulation {
         for client in 0..self.plan.clients {
             self.schedule(1_000_000, SimEvent::Invoke { client });
         }
+        let is_stormy = matches!(self.plan.sickness, Some(sickness::SimSickness::Stormy));
+        if self.plan.sickness.is_some() {
+            let at = if is_stormy { 0 } else { sickness::SimSickness::QUIET_FROM };
+            self.schedule(at, SimEvent::Sickness(sickness::SicknessStage::Begins));
+        }
         match (self.plan.outage_at, self.plan.firewall) {
+            _ if self.plan.sickness.is_some() && !is_stormy => {}
             (_, Some(firewall)) => {
                 firewall.events().into_iter().for_each(|(at, event)| self.schedule(at, event))
             }
@@ -280,6 +287,11 @@ impl Simulation {
                     self.inject(fault);
                     let next = self.now + self.rng.u64(20_000..self.plan.pace);
                     self.schedule(next, SimEvent::Fault);
+                }
+            }
+            SimEvent::Sickness(stage) => {
+                if let Err(why) = self.reach_sickness_stage(stage) {
+                    self.violation.get_or_insert(why);
                 }
             }
             SimEvent::Firewall(stage) => {

@@ -54,6 +54,7 @@ kinds! {
     zones: Zones, 3, [];
     changes: Changes, 12, [21];
     firewalls: Firewalls, 16, [];
+    sickness: Sickness, 12, [];
 }
 
 #[test]

@@ -97,6 +97,7 @@ pub(super) fn stats(context: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("acl_access_denied_channel", refusals.channels.load(Relaxed));
     page.field("acl_access_denied_tls_cert", refusals.certificates.load(Relaxed));
     page.field("acl_access_denied_db", refusals.databases.load(Relaxed));
+    page.field("log_lines_dropped", redoubt_os::logging::dropped_lines());
     activity(context, &rates, page);
     page.field("redoubt_long_calls", stats.long_calls.load(Relaxed));
     page.field("redoubt_protocol_errors", stats.protocol_errors.load(Relaxed));

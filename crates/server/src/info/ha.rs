@@ -6,6 +6,7 @@ use redoubt_failover::FailoverContext;
 use redoubt_ha::ControlFormat;
 use redoubt_ha::EpochCause;
 use redoubt_ha::NodeId;
+use redoubt_ha::Verdict;
 use redoubt_ha::contact::ContactFault;
 use redoubt_ha::spread;
 use redoubt_node::{Ha, NodeMeasures, Role, View};
@@ -35,6 +36,9 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_shared_key", u8::from(view.topology.shared_key.is_some()));
     page.field("ha_majority", u8::from(!view.is_cut_off));
     page.field("ha_ready", u8::from(ha.readiness().is_ok()));
+    let verdict = ha.fitness(view.me.node).verdict;
+    page.field("ha_fit", u8::from(verdict == Verdict::Fit));
+    page.field("ha_fitness", verdict.name());
     let measures = ha.measures.lock().clone();
     page.field("ha_sync_ms", millis(measures.sync));
     page.field("ha_lookup_ms", millis(measures.lookup));
@@ -54,7 +58,7 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_failovers_unplanned", view.unplanned);
     view.failover.iter().for_each(|failover| print_last_failover(failover, page));
     shared.node.iter().for_each(|node| redoubt_failover::losses::print(&node.failover, page));
-    print_survival(&view, page);
+    print_survival(ha, &view, page);
     page.field("ha_acks", if view.topology.acks_local() { "local" } else { "in-sync" });
     shared.node.iter().for_each(|node| print_failovers(ha, &node.failover, page));
     page.field("ha_clock_wrong", u8::from(view.topology.wrong_clocks.contains(&view.me.node)));
@@ -69,7 +73,7 @@ pub(crate) fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_slots_leaving", shared.jobs.leaving());
     page.field("ha_slots_lacking_bytes", shared.jobs.lacking_bytes());
     print_layout(shared, ha, &view, page);
-    print_members(&view, &measures, page);
+    print_members(ha, &view, &measures, page);
 }
 
 /// Prints the plan of the layout, and the number of leaving nodes that cannot be stopped yet.
@@ -107,11 +111,15 @@ fn print_layout(shared: &Shared, ha: &Ha, view: &View, page: &mut InfoPage) {
 }
 
 /// Prints the failures that the deployment would survive.
-fn print_survival(view: &View, page: &mut InfoPage) {
+fn print_survival(ha: &Ha, view: &View, page: &mut InfoPage) {
     let now = redoubt_consensus::now();
     page.field("ha_zones", spread::zones(&view.topology).len());
-    let (voters, is_live) =
-        (&view.standing.voters, |node| !view.is_down(node, now) && view.contact(node).fault.is_none());
+    let voters = &view.standing.voters;
+    let is_live = |node| {
+        !view.is_down(node, now)
+            && view.contact(node).fault.is_none()
+            && ha.fitness(node).verdict.counts_as_survivor()
+    };
     page.field(
         "ha_survives_node_loss",
         u8::from(spread::survives_node_loss(&view.topology, voters, is_live)),
@@ -227,7 +235,7 @@ fn raft_role(view: &View) -> &'static str {
 }
 
 /// Prints a line for each node. `role` and `in_sync` are about this node's shard; what begins with `shard` is about the node's own.
-fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
+fn print_members(ha: &Ha, view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
     let (now, shard) = (redoubt_consensus::now(), view.shard());
     page.field("ha_members", view.topology.members.len());
     for (number, (&node, member)) in view.topology.members.iter().enumerate() {
@@ -245,9 +253,13 @@ fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
             Some(_) => "replica",
             None => "none",
         };
+        let verdict = ha.fitness(node).verdict;
+        let problem =
+            if verdict == Verdict::Fit { String::new() } else { format!(",problem={}", verdict.problem()) };
         let line = format_args!(
             "id={},address={},role={role},in_sync={},voter={},silent_ms={},offset={offset},priority={priority},zone={},shard={},\
-             shard_role={shard_role},shard_in_sync={},down={},round_trip_ms={},clock_offset_ms={},clock_wrong={},tls={},contact={},slow={}",
+             shard_role={shard_role},shard_in_sync={},down={},round_trip_ms={},clock_offset_ms={},clock_wrong={},tls={},contact={},slow={},\
+             fitness={}{problem}",
             name(node),
             member.announcement.clients,
             u8::from(shard.is_some_and(|shard| shard.is_in_sync(process))),
@@ -263,6 +275,7 @@ fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
             measures.encrypted.get(&node).map_or("", |on| if *on { "1" } else { "0" }),
             view.contact(node).fault.map_or("ok", ContactFault::name),
             u8::from(view.slow.contains(&node)),
+            verdict.name(),
         );
         page.field(&format!("ha_node{number}"), line);
     }

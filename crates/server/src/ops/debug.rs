@@ -138,7 +138,7 @@ fn subcommand(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
         (b"object", 3..) => object(call)?,
         (b"panic" | b"segfault", 2) => {
             tracing::error!("a client asked for a crash with DEBUG");
-            std::process::abort();
+            redoubt_engine::core::vital::abort();
         }
         (b"populate", 3..=5) => populate(call)?,
         (b"protocol", 3) => protocol(args.get(2), &mut call.reply())?,

@@ -173,7 +173,7 @@ fn info_cache(call: &mut ServerCall<'_, '_>, sentinels: &SentinelView<'_>, keys:
 
 async fn fail_over(shared: &Shared) -> Result<(), CommandError> {
     let Some(ha) = &shared.ha else { return Err(NO_GOOD_REPLICA) };
-    ha.view().may_fail_over(None).map_err(|why| CommandError::owned(format!("ERR {why}")))?;
+    ha.may_fail_over(&ha.view(), None).map_err(|why| CommandError::owned(format!("ERR {why}")))?;
     let answer = ha.request(|done| Request::Failover { to: None, leaving: false, done }).await;
     // As in Redis, the primary need not agree.
     let answer = if answer.is_ok() { ha.request(|done| Request::Force { done }).await } else { answer };

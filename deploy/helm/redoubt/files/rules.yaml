@@ -74,6 +74,14 @@ groups:
           summary: "The standby {{ $labels.instance }} does not keep up with its source"
           description: "An unplanned switch would lose writes or users. 'redoubt-server status' names the cause."
           runbook: "docs/standby.md#watching-it"
+      - alert: RedoubtNodeUnfit
+        expr: redoubt_ha_fit{} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is alive, but cannot do all its work"
+          description: "Another failure may stop writes. 'redoubt-server status' names the cause."
+          runbook: "docs/failures.md#a-sick-machine"
       - alert: RedoubtClockWrong
         expr: redoubt_ha_clock_wrong{} == 1
         for: 1m

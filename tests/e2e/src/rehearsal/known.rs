@@ -15,33 +15,18 @@ pub struct KnownFailure {
     pub reason: &'static str,
 }
 
-const KNOWN_FAILURES: &[KnownFailure] = &[
-    KnownFailure {
-        check: Check::Service,
-        condition: |seen, finding| is_slowness(finding) && has_event(seen, STUCK_REPLICA),
-        reason: "the primary paces all writes by a replica that makes no progress",
+const KNOWN_FAILURES: &[KnownFailure] = &[KnownFailure {
+    check: Check::Service,
+    condition: |seen, finding| {
+        let is_waiting = is_slowness(finding) || finding.text.contains("NOREPLICAS");
+        is_waiting && has_large_value(seen) && has_snapshot(seen)
     },
-    KnownFailure {
-        check: Check::Service,
-        condition: |seen, finding| {
-            let is_waiting = is_slowness(finding) || finding.text.contains("NOREPLICAS");
-            is_waiting && has_large_value(seen) && has_snapshot(seen)
-        },
-        reason: "writes wait while a snapshot copies a large value that has no cursor, or has no room for it",
-    },
-    KnownFailure {
-        check: Check::Verdict,
-        condition: |seen, _| has_event(seen, &["full-disk", "hung-disk", "long-read"]),
-        reason: "status counts a node that cannot store or apply writes as a survivor",
-    },
-];
+    reason: "writes wait while a snapshot copies a large value that has no cursor, or has no room for it",
+}];
 
 /// Words in the log of a node that writes a snapshot, to a file or to a replica.
 const SNAPSHOT: &[&str] =
     &["file rewriting started", "rewrite finished", "saving started", "DB saved", "Full resync requested"];
-
-/// The events after which a replica stays connected, but acknowledges nothing.
-const STUCK_REPLICA: &[&str] = &["full-disk", "hung-disk", "long-read", "renamed-command"];
 
 /// True if a node has logged some of these words, in the scene or shortly before.
 fn has_logged(node: &NodeUsage, words: &[&str]) -> bool {
@@ -59,10 +44,6 @@ fn is_slowness(finding: &Finding) -> bool {
 /// True if the largest value is more than an eighth of the memory that the data leave.
 fn has_large_value(seen: &Observations) -> bool {
     8 * seen.largest_value_bytes + seen.data_bytes > seen.machine_bytes
-}
-
-fn has_event(seen: &Observations, names: &[&str]) -> bool {
-    seen.events.iter().any(|name| names.contains(name))
 }
 
 /// Returns the known failure that explains a finding.

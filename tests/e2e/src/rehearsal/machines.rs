@@ -3,6 +3,7 @@
 use super::gauges::{Gauge, Gauges, free_bytes};
 use super::manual::{production_setting, production_settings};
 use super::observations::NODES;
+use super::surroundings::{Surroundings, compile_library};
 use crate::disk::SmallDisk;
 use crate::facts::InfoHa;
 use crate::network::E2eNetwork;
@@ -46,6 +47,9 @@ pub struct Machines {
     pub network: E2eNetwork,
     /// Their disks.
     pub disks: Vec<SmallDisk>,
+    /// Their logs, clocks and threads.
+    pub surroundings: Vec<Surroundings>,
+    library: PathBuf,
     /// Their use of memory, disk and log.
     pub gauges: Gauges,
     /// A folder outside of the machines, for logs, backups and copies.
@@ -67,6 +71,7 @@ impl Machines {
         let peers =
             Vec::from_iter((0..NODES).map(|node| SocketAddr::from(network.address(node)).to_string()));
         let (mut nodes, mut disks, mut gauges) = (Vec::new(), Vec::new(), Vec::new());
+        let (library, mut surroundings) = (compile_library(&folder.0)?, Vec::new());
         for number in 0..NODES {
             let root = folder.0.join(format!("node{number}"));
             let Some(disk) = mount_disk(&root, disk_bytes)? else { return Ok(None) };
@@ -74,11 +79,22 @@ impl Machines {
             node.log_file = root.with_extension("log");
             configure(&mut node, &peers.join(","), &format!("zone-{number}"));
             gauges.push(Gauge::new(&root, &node.log_file)?);
+            surroundings.push(Surroundings::new(&node.log_file)?);
             nodes.push(node);
             disks.push(disk);
         }
         let (gauges, folder, owned_folder) = (Gauges::start(gauges), folder.0.clone(), Some(folder));
-        Ok(Some(Machines { nodes, network, disks, gauges, folder, keeps_logs: true, owned_folder }))
+        Ok(Some(Machines {
+            nodes,
+            network,
+            disks,
+            surroundings,
+            library,
+            gauges,
+            folder,
+            keeps_logs: true,
+            owned_folder,
+        }))
     }
 
     /// Starts a node with the program under test.
@@ -88,10 +104,15 @@ impl Machines {
 
     /// Starts a node with any program, and with further arguments for this once.
     pub fn start_program(&mut self, node: usize, program: &Path, arguments: &[&str]) {
-        let script = r#"mount --bind "$0" /proc/meminfo && exec "$@""#;
+        let script = r#"mount --bind "$0" /proc/meminfo && exec >"$1" 2>&1 && export LD_PRELOAD="$2" REDOUBT_SICKNESS="$3" &&
+            shift 3 && exec "$@""#;
         let mut words = self.network.launcher(node);
         words.extend(["unshare", "--mount", "sh", "-c", script].map(OsString::from));
-        words.extend([self.folder.join("meminfo").into(), program.into()]);
+        let Surroundings { log_pipe, sickness_file, .. } = &self.surroundings[node];
+        words.extend(
+            [&self.folder.join("meminfo"), log_pipe, &self.library, sickness_file, program]
+                .map(OsString::from),
+        );
         words.extend(arguments.iter().map(OsString::from));
         self.nodes[node].program = words;
         self.nodes[node].start();

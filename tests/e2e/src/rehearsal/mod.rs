@@ -20,6 +20,7 @@ pub mod oracle;
 pub mod plan;
 pub mod scene;
 pub mod stage;
+pub mod surroundings;
 pub mod tools;
 pub mod values;
 pub mod writer;

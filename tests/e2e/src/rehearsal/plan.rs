@@ -121,13 +121,13 @@ pub fn is_sample() -> bool {
 }
 
 fn harms(event: &Event) -> bool {
-    matches!(event.effect, Effect::HarmsItsNode | Effect::RunsAlone)
+    event.effect.harms_its_node() || event.effect == Effect::RunsAlone
 }
 
 fn can_join(one: &Event, other: &Event) -> bool {
     let tolerates = |one: &Event, other: &Event| match one.effect {
         Effect::Harmless => true,
-        Effect::NeedsHealthyNodes | Effect::HarmsItsNode => !harms(other),
+        Effect::NeedsHealthyNodes | Effect::HarmsItsNode | Effect::SickensItsNode => !harms(other),
         Effect::RunsAlone => false,
     };
     one.name != other.name && tolerates(one, other) && tolerates(other, one)
@@ -159,7 +159,10 @@ fn sample(rng: &mut Rng) -> Vec<Act> {
         let joined = light.iter().position(|other| can_join(event, other)).map(|at| light.remove(at));
         let scene =
             Scene::shortest([event].into_iter().chain(joined).map(|event| cast(rng, event)).collect());
-        scenes.push(Scene { tests_verdict: !scene.lasts.is_zero(), ..scene });
+        // A sickness takes long to test, so the sample leaves most of that to the soak.
+        let is_sickness = scene.parts.iter().any(|(event, _)| event.effect == Effect::SickensItsNode);
+        let is_tested = !is_sickness || scene.parts.iter().any(|(event, _)| event.name == "no-descriptors");
+        scenes.push(Scene { tests_verdict: !scene.lasts.is_zero() && is_tested, ..scene });
     }
     let stream = DataShape::dominated().into_iter().find(|shape| shape.name() == "stream");
     vec![
@@ -195,10 +198,11 @@ fn draw_scene(rng: &mut Rng) -> Scene {
     // The kill of a trial counts as a further failure.
     let allows_trial =
         events.iter().all(|event| event.effect == Effect::Harmless || !event.lasts.end().is_zero());
+    let is_sickness = events.iter().any(|event| event.effect == Effect::SickensItsNode);
     Scene {
         parts: events.into_iter().map(|event| cast(rng, event)).collect(),
         lasts,
-        tests_verdict: allows_trial && rng.bool(),
+        tests_verdict: allows_trial && (is_sickness || rng.bool()),
         extent: if rng.u8(..4) == 0 { Extent::Whole } else { Extent::Sample },
     }
 }

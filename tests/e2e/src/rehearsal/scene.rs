@@ -15,6 +15,9 @@ use std::time::Duration;
 /// The time for which writes must go on without the node that a trial has killed. In it the load outlasts the nodes' buffers.
 const TRIAL_TIME: Duration = Duration::from_secs(7);
 
+/// The time within which a node notices any sickness of its machine, as failures.md promises.
+const NOTICE_TIME: Duration = Duration::from_secs(4);
+
 /// Plays a scene, and returns its record.
 ///
 /// # Errors
@@ -29,23 +32,30 @@ pub fn play(stage: &mut Stage, scene: &Scene) -> Result<Observations> {
     for (event, role) in &scene.parts {
         let node =
             stage.within(PATIENCE, |stage| find(stage, *role)).context("no healthy node has the role")?;
-        if event.effect == Effect::HarmsItsNode {
+        if event.effect.harms_its_node() {
             stage.harm(node);
         }
         (event.cause)(stage, node).with_context(|| format!("causing {}", event.name))?;
-        if event.effect == Effect::HarmsItsNode {
+        if event.effect.harms_its_node() {
             stage.pause(FAILOVER_TIME);
         }
         stage.upkeep.push((event.keep_up, node));
         running.push((event, node));
     }
     let mut held_from = now();
-    if scene.tests_verdict && test_verdict(stage, held_from + scene.lasts)? {
+    let is_sickness = scene.parts.iter().any(|(event, _)| event.effect == Effect::SickensItsNode);
+    if scene.tests_verdict && is_sickness {
+        stage.hold_until(held_from + NOTICE_TIME);
+        if !test_verdict(stage, Duration::MAX - FAILOVER_TIME)? {
+            restart_healthy_node(stage)?;
+        }
+        held_from = now();
+    } else if scene.tests_verdict && test_verdict(stage, held_from + scene.lasts)? {
         held_from = now();
     }
     stage.hold_until(held_from + scene.lasts);
     // A procedure may wait for the end of a failure.
-    running.sort_by_key(|(event, _)| event.effect != Effect::HarmsItsNode);
+    running.sort_by_key(|(event, _)| !event.effect.harms_its_node());
     stage.upkeep.clear();
     for (event, node) in running {
         (event.end)(stage, node).with_context(|| format!("ending {}", event.name))?;
@@ -100,6 +110,28 @@ fn test_verdict(stage: &mut Stage, latest: Duration) -> Result<bool> {
         stage.end_pauses();
     }
     Ok(true)
+}
+
+/// Restarts a healthy node beside a sick one, as planned or by a kill. `status` has said that writes may stop while it is away, but the two
+/// healthy nodes must serve again once it is back.
+fn restart_healthy_node(stage: &mut Stage) -> Result<()> {
+    let node = stage.rng.choice(stage.healthy()).context("no node is healthy")?;
+    stage.harm(node);
+    stage.pause(3 * PATIENCE);
+    if stage.rng.bool() {
+        stage.machines.nodes[node].signal("TERM");
+        // It may wait for a copy that does not come. A supervisor then kills it.
+        stage.within(TRIAL_TIME, |stage| stage.machines.nodes[node].has_ended().then_some(()));
+    }
+    stage.restart(node);
+    let is_back = |stage: &mut Stage| (stage.machines.info(node, "ha").get("ha_ready") == "1").then_some(());
+    if stage.within(PATIENCE, is_back).is_none() {
+        stage.seen.unhealed = Some(format!("beside the sick node: {}", stage.machines.state()));
+        return Ok(());
+    }
+    stage.recover(node);
+    stage.end_pauses();
+    Ok(())
 }
 
 /// Waits for three copies, and starts nodes that end, as a supervisor does. Ends the time in which the clients are judged.

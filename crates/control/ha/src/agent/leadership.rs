@@ -3,6 +3,7 @@
 use super::WriteAdmission;
 use super::slow_replicas::SlowReplicas;
 use crate::commit::{CommitProgress, CommitRule};
+use crate::fitness::Grade;
 use crate::handover::HandoverState;
 use crate::ids::{Epoch, NodeId, Process, SetVersion, ShardId, ShardPosition};
 use crate::message::PrimaryReport;
@@ -342,7 +343,8 @@ impl Leadership {
     }
 
     /// Returns the in-sync replicas other than `me` that have acknowledged the log up to `end`, lowest
-    /// `replica-priority` first. Replicas with priority 0 are left out.
+    /// `replica-priority` first. Replicas with priority 0 are left out. Unless the handover names its successor, so are those
+    /// with a worse verdict than another replica, even while that one has yet to catch up.
     pub(super) fn complete<'a>(
         &'a self,
         topology: &'a Topology,
@@ -350,19 +352,22 @@ impl Leadership {
         end: u64,
     ) -> impl Iterator<Item = Process> + 'a {
         let shard = &topology.shards[&self.shard];
-        let is_wrong = |process: &Process| topology.wrong_clocks.contains(&process.node);
-        let has_right_clock = topology.current_in_sync(shard).any(|process| {
-            process.node != me.node
-                && !is_wrong(&process)
-                && topology.members[&process.node].announcement.priority != 0
-        });
-        let mut found: Vec<(u32, Process)> = topology
-            .current_in_sync(shard)
-            .filter(|process| !has_right_clock || !is_wrong(process))
-            .filter(|process| process.node != me.node)
+        let priority = |process: &Process| topology.members[&process.node].announcement.priority;
+        let grade = |process: &Process| match self.slow.unfit.contains(&process.node) {
+            true => Grade::Unfit,
+            false => self.slow.ailing.get(&process.node).map_or(Grade::Fit, |verdict| verdict.grade()),
+        };
+        let others = || {
+            topology
+                .current_in_sync(shard)
+                .filter(|process| process.node != me.node && priority(process) != 0)
+        };
+        let is_named = self.handover.is_some_and(|handover| handover.successor().is_some());
+        let fittest = others().map(|process| grade(&process)).min();
+        let mut found: Vec<(u32, Process)> = others()
+            .filter(|process| is_named || Some(grade(process)) == fittest)
             .filter(|process| self.progress.ack_of(*process).is_some_and(|offset| offset >= end))
-            .filter_map(|process| Some((topology.members.get(&process.node)?.announcement.priority, process)))
-            .filter(|(priority, _)| *priority != 0)
+            .map(|process| (priority(&process), process))
             .collect();
         found.sort_unstable();
         found.into_iter().map(|(_, process)| process)

@@ -8,6 +8,7 @@ mod tests;
 
 use crate::commit::{CommitProgress, CommitRule};
 use crate::event::{FenceReason, HaEvent};
+use crate::fitness::Verdict;
 use crate::handover::HandoverState;
 use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use crate::lease;
@@ -16,7 +17,7 @@ use crate::rules::{SafetyRule, SafetyRules};
 use crate::time::{Time, TimeSpan, Timing};
 use crate::topology::{Announcement, Topology};
 use leadership::Leadership;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// An input to the agent's state machine, such as a tick, a new topology, a lease or a report from replication.
@@ -278,10 +279,11 @@ impl Agent {
         (self.timing, self.round_trip) = (timing.clone(), round_trip);
     }
 
-    /// Sets the nodes of the shard that cannot make up for a slow replica.
-    pub(crate) fn set_unfit(&mut self, nodes: BTreeSet<NodeId>) {
+    /// Sets the verdicts of the shard's nodes that are not fit, and the nodes that cannot make up for a slow replica.
+    pub(crate) fn set_verdicts(&mut self, ailing: BTreeMap<NodeId, Verdict>, unreliable: BTreeSet<NodeId>) {
         if let AgentRole::Primary(leadership) = &mut self.role {
-            leadership.slow.unfit = nodes;
+            leadership.slow.unfit = unreliable;
+            leadership.slow.ailing = ailing;
         }
     }
 

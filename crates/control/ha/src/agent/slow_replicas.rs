@@ -1,5 +1,6 @@
 //! The replicas that a primary has found slow, and whether its shard can do without them.
 
+use crate::fitness::Verdict;
 use crate::ids::{NodeId, Process};
 use crate::time::{Time, TimeSpan, Timing};
 use crate::topology::{Shard, Topology};
@@ -18,8 +19,10 @@ pub(super) struct SlowReplicas {
     probations: BTreeMap<Process, Probation>,
     /// Until then all copies are needed, because a node is about to stop.
     pub(super) recalled_until: Time,
-    /// The nodes of the shard that are silent, or cannot write.
+    /// The nodes of the shard that are silent or unfit.
     pub(super) unfit: BTreeSet<NodeId>,
+    /// The verdicts of the shard's nodes that are not fit.
+    pub(super) ailing: BTreeMap<NodeId, Verdict>,
 }
 
 impl SlowReplicas {
@@ -64,7 +67,7 @@ impl SlowReplicas {
         let may_succeed = |process: &Process| {
             *process != shard.primary
                 && topology.members[&process.node].announcement.priority != 0
-                && !topology.wrong_clocks.contains(&process.node)
+                && !self.ailing.contains_key(&process.node)
         };
         let is_in_other_zone =
             |process: &Process| topology.zone_of(process.node) != topology.zone_of(shard.primary.node);

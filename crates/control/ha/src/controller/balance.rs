@@ -1,4 +1,4 @@
-//! The controller's improvements of a deployment that works: primaries with right clocks, and the pace of the steps towards the
+//! The controller's improvements of a deployment that works: the verdict on the members' clocks, and the pace of the steps towards the
 //! planned layout.
 
 use super::{Controller, ControllerEffect};
@@ -6,10 +6,10 @@ use crate::automatic::AutomaticStep;
 use crate::entry::TopologyEntry;
 use crate::event::HaEvent;
 use crate::fact::Fact;
+use crate::fitness::Grade;
 use crate::ids::{NodeId, Process, ShardId};
 use crate::layout::{LayoutPlan, LayoutSettings, LayoutStep, MoveAim, replica_for_orphan};
 use crate::message::HandoverRequest;
-use crate::ranking::{FailoverCandidate, best};
 use crate::rules::SafetyRule;
 use crate::time::{Time, TimeSpan};
 use crate::topology::ControlFormat;
@@ -66,21 +66,6 @@ impl Controller {
         }
     }
 
-    /// Returns the `chosen` candidate, unless its clock is wrong and one of the `others` can take writes.
-    pub(super) fn prefer_right_clock(
-        &self,
-        chosen: FailoverCandidate,
-        others: impl Iterator<Item = FailoverCandidate>,
-    ) -> FailoverCandidate {
-        let is_wrong = |one: &FailoverCandidate| self.wrong_clocks.contains(&one.process.node);
-        best(
-            others
-                .filter(|other| is_wrong(&chosen) && !is_wrong(other) && other.writable && other.may_lead()),
-            false,
-        )
-        .unwrap_or(chosen)
-    }
-
     /// Returns the settings by which spares are used. Without any, the cluster only spreads its nodes.
     fn spare_settings(&self) -> SparePolicy {
         let begins_shards = self.policy.moves_primaries;
@@ -103,7 +88,8 @@ impl Controller {
             return;
         }
         let (topology, policy) = (self.topology.clone(), self.spare_settings());
-        let is_live = |node: NodeId| self.silent_for(now, node) <= self.timing.lease;
+        let is_live =
+            |node: NodeId| self.silent_for(now, node) <= self.timing.lease && !self.is_stood_down(now, node);
         let plan = LayoutPlan::new(&topology, self.layout_settings(), is_live);
         let (steps, copies) = if topology.shard_count() == 0 && !plan.drains() && self.policy.moves_replicas {
             let choice = replica_for_orphan(&topology, &is_live, policy.barrier);
@@ -184,8 +170,8 @@ impl Controller {
     /// True if all members are healthy and in sync, and none is leaving.
     fn is_all_well(&self, now: Time) -> bool {
         let is_well = |process: Process| {
-            self.is_fit(now, process)
-                && self.is_writable(process)
+            self.is_responsive(now, process)
+                && self.grade_of(now, process.node) < Grade::Unfit
                 && self.blocked_for(now, process.node) == 0
                 && self.topology.shard_of(process.node).is_some_and(|(_, shard)| shard.is_in_sync(process))
         };

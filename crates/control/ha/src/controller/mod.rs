@@ -4,6 +4,7 @@
 mod balance;
 mod contacts;
 mod epochs;
+mod fitness;
 mod members;
 mod recovery;
 mod shards;
@@ -168,6 +169,8 @@ pub struct Controller {
     moving: BTreeMap<ShardId, (Epoch, Time)>,
     /// Time since which a successor has been available for the failing primary of an epoch.
     settling: BTreeMap<ShardId, (Epoch, Time)>,
+    /// Time since which a replica has had a better verdict than the primary of an epoch.
+    outranked: BTreeMap<ShardId, (Epoch, Time)>,
     /// Time since which a new member waits for its place, so that writes go on.
     deferring_since: Option<Time>,
     /// Recent proposals and their times.
@@ -218,6 +221,7 @@ impl Controller {
             granted: BTreeMap::new(),
             moving: BTreeMap::new(),
             settling: BTreeMap::new(),
+            outranked: BTreeMap::new(),
             deferring_since: None,
             proposed: Vec::new(),
             proposed_entries: Vec::new(),
@@ -364,6 +368,7 @@ impl Controller {
     fn new_tenure(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         self.tenure += 1;
         self.moving.clear();
+        self.outranked.clear();
         self.proposed.clear();
         self.proposed_entries.clear();
         self.propose_mandate(now, effects);

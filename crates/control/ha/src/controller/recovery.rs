@@ -72,14 +72,14 @@ impl Controller {
         }
         let complete = self.complete_position(now, shard);
         let may_lead = |copy: &FailoverCandidate| {
-            self.is_fit(now, copy.process)
+            self.is_responsive(now, copy.process)
                 && (copy.position > complete || self.is_complete(copy.process, shard))
         };
         let chosen = best(self.present(now, shard).filter(may_lead), self.has_successor(now, shard));
         let chosen = chosen.ok_or(FailoverBlocker::ForCandidate)?;
         let equals =
             self.present(now, shard).filter(may_lead).filter(|copy| copy.position == chosen.position);
-        let candidate = self.prefer_right_clock(chosen, equals).process;
+        let candidate = self.prefer_fitter(now, chosen, equals).process;
         match self.topology.current_in_sync(shard).next() {
             None => Ok(ShardChange::Recover { candidate }),
             // The candidate has every acknowledged write, so it is in sync, and an ordinary failover follows.
@@ -93,7 +93,7 @@ impl Controller {
     /// Returns the members without which a shard that has no successor cannot get a primary.
     pub(super) fn awaited(&self, now: Time, shard: &Shard) -> Vec<NodeId> {
         let has_all = self.complete_position(now, shard).is_some();
-        let fit = self.present(now, shard).filter(|copy| self.is_fit(now, copy.process));
+        let fit = self.present(now, shard).filter(|copy| self.is_responsive(now, copy.process));
         let most = fit.filter_map(|copy| copy.position).max();
         let is_awaited = |process: &Process| match self.recent(now, process.node).map(|seen| &*seen.heartbeat)
         {
@@ -105,7 +105,7 @@ impl Controller {
                 !has_all || heartbeat.stalled_for <= self.timing.stall_timeout
             }
             _ if has_all => false,
-            _ if shard.is_in_sync(*process) => !self.is_fit(now, *process),
+            _ if shard.is_in_sync(*process) => !self.is_responsive(now, *process),
             Some(heartbeat) if heartbeat.position.is_none() => shard.in_sync.contains_key(&process.node),
             Some(heartbeat) => {
                 heartbeat.from != *process
@@ -183,7 +183,7 @@ impl Controller {
     /// Returns the highest position of the restarted nodes that have every acknowledged write.
     fn complete_position(&self, now: Time, shard: &Shard) -> Option<ShardPosition> {
         let is_complete = |copy: &FailoverCandidate| {
-            self.is_fit(now, copy.process) && self.is_complete(copy.process, shard)
+            self.is_responsive(now, copy.process) && self.is_complete(copy.process, shard)
         };
         self.present(now, shard).filter(is_complete).filter_map(|copy| copy.position).max()
     }

@@ -3,8 +3,9 @@
 use super::{Controller, ControllerEffect, LastHeartbeat};
 use crate::entry::{ShardChange, TopologyEntry};
 use crate::event::{FailoverBlocker, FailoverCause, HaEvent, LeaveReason};
+use crate::fitness::Grade;
 use crate::ids::{NodeId, Process, ShardId};
-use crate::message::{HandoverRequest, PrimaryReport, PromotionRequest};
+use crate::message::{PrimaryReport, PromotionRequest};
 use crate::placement;
 use crate::ranking::{FailoverCandidate, best};
 use crate::rules::SafetyRule;
@@ -40,10 +41,11 @@ impl Controller {
         if self.moving.contains_key(&id) || !self.hears_majority(now) {
             return;
         }
+        self.compare_with_primary(now, id, shard);
         if let Some(failing) = self.failing(now, shard) {
             return self.replace_primary(now, id, shard, &failing, effects);
         }
-        self.hand_over_if_unfit(now, shard, effects);
+        self.hand_over_if_outranked(now, shard, effects);
         if let Some(change) = self.set_change(now, shard) {
             self.change(now, id, shard, change, effects);
         }
@@ -100,6 +102,9 @@ impl Controller {
         if stalled_for > self.timing.stall_timeout && self.rules.hold(SafetyRule::Stall) {
             return Some(PrimaryFailure::new(FailoverCause::Stalled(stalled_for), true));
         }
+        if let Some(late) = self.fails_to_hand_over(now, shard) {
+            return Some(PrimaryFailure::new(FailoverCause::Stalled(late), true));
+        }
         self.blocked(now, shard, report?).or_else(|| self.unreachable(now, shard))
     }
 
@@ -143,7 +148,8 @@ impl Controller {
             let stands = |seen: &LastHeartbeat| {
                 let is_idle = seen.heartbeat.stalled_for <= self.timing.heartbeat.times(2);
                 let holds = seen.heartbeat.position.is_some();
-                is_idle && holds && seen.heartbeat.writable && now.since(seen.moved) > limit.part(1, 2)
+                let is_usable = self.grade_of(now, process.node) < Grade::Unfit;
+                is_idle && holds && is_usable && now.since(seen.moved) > limit.part(1, 2)
             };
             *behind > limit
                 && shard.is_in_sync(*process)
@@ -195,7 +201,7 @@ impl Controller {
     }
 
     /// True if this incarnation of the node was heard recently and is not stalled.
-    pub(super) fn is_fit(&self, now: Time, process: Process) -> bool {
+    pub(super) fn is_responsive(&self, now: Time, process: Process) -> bool {
         let hangs = |seen: &LastHeartbeat| seen.heartbeat.stalled_for >= self.timing.replica_timeout;
         self.is_heard(now, process) && !self.seen.get(&process.node).is_some_and(hangs)
     }
@@ -212,9 +218,10 @@ impl Controller {
     }
 
     /// The members of the set that could take over.
-    fn successors(&self, now: Time, shard: &Shard) -> impl Iterator<Item = FailoverCandidate> {
+    pub(super) fn successors(&self, now: Time, shard: &Shard) -> impl Iterator<Item = FailoverCandidate> {
         let members = self.topology.current_in_sync(shard);
-        let others = members.filter(move |process| *process != shard.primary && self.is_fit(now, *process));
+        let others =
+            members.filter(move |process| *process != shard.primary && self.is_responsive(now, *process));
         others.filter_map(|process| self.candidate(process))
     }
 
@@ -222,17 +229,20 @@ impl Controller {
     /// (Rule 5). Returns `None` if no replica qualifies.
     fn successor(&self, now: Time, shard: &Shard) -> Option<FailoverCandidate> {
         if !self.rules.hold(SafetyRule::PromoteInSync) {
-            let anyone = |process: &Process| process.node != shard.primary.node && self.is_fit(now, *process);
+            let anyone =
+                |process: &Process| process.node != shard.primary.node && self.is_responsive(now, *process);
             return self.replicas(&self.topology, shard).find(anyone).and_then(|one| self.candidate(one));
         }
         let chosen = best(self.successors(now, shard), self.has_successor(now, shard))?;
-        let chosen = self.prefer_right_clock(chosen, self.successors(now, shard));
+        // Each member has all acknowledged writes, unless the primary did not wait for them.
+        let has_all =
+            |other: &FailoverCandidate| !self.topology.acks_local() || other.position >= chosen.position;
+        let chosen = self.prefer_fitter(now, chosen, self.successors(now, shard).filter(has_all));
         let blocked = self.blocked_for(now, chosen.process.node);
         let is_better = |other: &FailoverCandidate| {
-            let has_all = !self.topology.acks_local() || other.position >= chosen.position;
             blocked > 0
-                && has_all
-                && other.writable
+                && has_all(other)
+                && self.grade_of(now, other.process.node) <= self.grade_of(now, chosen.process.node)
                 && other.may_lead()
                 && self.blocked_for(now, other.process.node) < blocked
         };
@@ -340,46 +350,21 @@ impl Controller {
             let lagging = lag_of(member).unwrap_or_default();
             let worst = silent.max(lagging);
             let why = if silent >= lagging { LeaveReason::Silent } else { LeaveReason::Lagging };
-            let is_late =
-                silent > self.timing.silence() || lagging > self.patience_with(member) || is_slow(member);
+            let is_late = silent > self.timing.silence()
+                || lagging > self.patience_with(now, member)
+                || is_slow(member);
             is_late.then_some((worst, member, why))
         });
         let (_, member, why) = late.max_by_key(|(worst, member, _)| (*worst, *member))?;
         Some(ShardChange::Shrink { version: shard.version, member, why })
     }
 
-    /// Returns the members of the in-sync set that are silent, or cannot write.
-    pub(crate) fn unfit_members(&self, now: Time, shard: &Shard) -> BTreeSet<NodeId> {
-        let is_unfit = |process: &Process| {
-            self.silent_for(now, process.node) > self.timing.reachable || !self.is_writable(*process)
-        };
-        self.topology.current_in_sync(shard).filter(is_unfit).map(|process| process.node).collect()
-    }
-
-    pub(super) fn is_writable(&self, process: Process) -> bool {
-        self.seen.get(&process.node).is_some_and(|seen| seen.heartbeat.writable)
-    }
-
-    /// Returns the lag allowed to a reachable member. It is short for one with a full disk, which may acknowledge
-    /// nothing until space is freed.
-    fn patience_with(&self, member: Process) -> TimeSpan {
-        if self.is_writable(member) { self.timing.replica_timeout } else { self.timing.heartbeat.times(2) }
-    }
-
-    /// A primary that cannot take writes (its disk is full), or whose clock is wrong, is asked to hand over.
-    fn hand_over_if_unfit(&mut self, now: Time, shard: &Shard, effects: &mut Vec<ControllerEffect>) {
-        let (is_writable, is_wrong) =
-            (self.is_writable(shard.primary), |one: Process| self.wrong_clocks.contains(&one.node));
-        if self.report(shard).is_none() || (is_writable && !is_wrong(shard.primary)) {
-            return;
-        }
-        let able = self.successors(now, shard).filter(|one| one.writable && one.may_lead());
-        let chosen =
-            best(able, false).map(|chosen| self.prefer_right_clock(chosen, self.successors(now, shard)));
-        if let Some(successor) = chosen.filter(|one| !is_writable || !is_wrong(one.process)) {
-            let to = Some(successor.process.node);
-            let order = HandoverRequest { primary: shard.primary, epoch: shard.epoch, to };
-            self.once(now, ControllerEffect::HandOver(order), effects);
+    /// Returns the lag allowed to a reachable member. It is short for one that is stood down, which may acknowledge nothing until its
+    /// machine is repaired.
+    fn patience_with(&self, now: Time, member: Process) -> TimeSpan {
+        match self.is_stood_down(now, member.node) {
+            true => self.timing.heartbeat.times(2),
+            false => self.timing.replica_timeout,
         }
     }
 
@@ -407,7 +392,7 @@ impl Controller {
             incarnation: member.incarnation,
         };
         let new = topology.members.iter().map(process).filter(|process| {
-            let is_ready = self.is_fit(now, *process) && self.has_position(*process);
+            let is_ready = self.is_responsive(now, *process) && self.has_position(*process);
             topology.shard_of(process.node).is_none() && is_ready
         });
         for (shard, primary) in (free..).map(ShardId).zip(new.collect::<Vec<_>>()) {
@@ -432,7 +417,9 @@ impl Controller {
         let process = |node: NodeId| Process { node, incarnation: topology.members[&node].incarnation };
         let is_ready = |node: &NodeId| {
             let process = process(*node);
-            topology.shard_of(*node).is_none() && self.is_fit(now, process) && self.has_position(process)
+            topology.shard_of(*node).is_none()
+                && self.is_responsive(now, process)
+                && self.has_position(process)
         };
         let ready: Vec<NodeId> = topology.members.keys().copied().filter(is_ready).collect();
         let enough = if topology.shards.is_empty() { self.expect.max(missing.len()) } else { missing.len() };
@@ -465,7 +452,7 @@ impl Controller {
             self.is_heard(now, **member) && (self.has_position(**member) || is_witness(member))
         };
         let there: Vec<Process> = members.iter().filter(ready).copied().collect();
-        let fit = there.iter().filter(|process| self.is_fit(now, **process));
+        let fit = there.iter().filter(|process| self.is_responsive(now, **process));
         let candidate = best(fit.filter_map(|process| self.candidate(*process)), false);
         let Some(candidate) = candidate.filter(|_| there.len() >= self.expect) else {
             let event = HaEvent::NoCandidate { shard: ONLY_SHARD, why: FailoverBlocker::ForFounders };

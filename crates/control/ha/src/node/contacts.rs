@@ -1,6 +1,6 @@
 //! Gathers the evidence for the verdicts on other members.
 
-use super::{HaNode, NodeEffect};
+use super::HaNode;
 use crate::contact::{Contact, ContactEvidence, ContactFault, LivenessSource, silence_limit};
 use crate::ids::NodeId;
 use crate::rules::SafetyRule;
@@ -40,25 +40,6 @@ impl HaNode {
     pub fn set_blocked_ports(&mut self, nodes: BTreeSet<NodeId>) {
         if self.rules.hold(SafetyRule::Contact) {
             self.contacts.report.blocked = nodes;
-        }
-    }
-
-    /// Hands over if this primary can dial no other node. It cannot follow its successor either, so it leaves the in-sync set. Only
-    /// other shards, which would miss its messages, are worth the second last copy.
-    pub(super) fn hand_over_if_unable_to_dial(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
-        let (topology, me) = (&self.topology, self.me());
-        if self.contacts.report.blocked.len() < 2 {
-            return;
-        }
-        let Some((_, shard)) = topology.shard_of(me.node) else { return };
-        let fails = |node| self.contacts.fails_to_dial((me.node, node), &self.timing);
-        let others = || topology.current_in_sync(shard).filter(|process| fails(process.node));
-        let replicas = topology.min_replicas(shard).max(usize::from(topology.shards.len() == 1));
-        if self.probed_members().all(fails)
-            && others().count() > replicas
-            && others().any(|other| topology.may_lead(other.node))
-        {
-            self.begin_handover(now, None, true, effects);
         }
     }
 

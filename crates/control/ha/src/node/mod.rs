@@ -6,6 +6,7 @@ mod contacts;
 mod copies;
 mod discovery;
 mod exchange;
+mod fitness;
 mod liveness;
 mod plans;
 mod quorum_recovery;
@@ -25,6 +26,7 @@ use crate::contact::Contacts;
 use crate::controller::{self, Controller};
 use crate::entry::TopologyEntry;
 use crate::event::HaEvent;
+use crate::fitness::{FitnessJudge, HealthSigns};
 use crate::group::{GroupChanges, GroupStep, Standing};
 use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use crate::message::ControlMessage;
@@ -277,6 +279,10 @@ pub struct HaNode {
     status: LocalStatus,
     /// The further facts that this node tells of itself.
     report: NodeReport,
+    signs: HealthSigns,
+    judge: FitnessJudge,
+    /// Time since which this Raft leader has been unfit, and a better voter has been there.
+    outranked_since: Option<Time>,
     outbox: NodeOutbox,
     heard: BTreeMap<NodeId, Heard>,
     contacts: Contacts,
@@ -354,6 +360,9 @@ impl HaNode {
             standing: Standing::default(),
             status: LocalStatus::default(),
             report: NodeReport::default(),
+            signs: HealthSigns::default(),
+            judge: FitnessJudge::default(),
+            outranked_since: None,
             outbox: NodeOutbox::default(),
             heard: BTreeMap::new(),
             reported_slow: BTreeMap::new(),
@@ -536,9 +545,9 @@ impl HaNode {
         self.leaderless_since = self.is_lonely().then(|| self.leaderless_since.unwrap_or(now));
         self.is_headless = self.leaderless_since.is_some_and(|since| now.since(since) > self.timing.replace);
         self.review_contacts(now);
-        self.hand_over_if_unable_to_dial(now, effects);
+        self.review_fitness(now);
         self.review_slow_replicas(now);
-        self.transfer_leadership_if_unfit(now, effects);
+        self.transfer_leadership_if_outranked(now, effects);
         // Of what a node announces, what may change while it runs.
         self.agent.announce(self.status.priority, &self.status.clients);
         let (stalled_for, writable) = (self.status.stalled_for, self.status.writable);

@@ -204,7 +204,8 @@ impl HaNode {
 
     pub(super) fn on_hand_over(&mut self, now: Time, order: HandoverRequest, effects: &mut Vec<NodeEffect>) {
         if order.primary == self.me() && self.agent.leads() == Some(order.epoch) {
-            self.begin_handover(now, order.to, false, effects);
+            // No write may wait for a former primary that cannot follow.
+            self.begin_handover(now, order.to, !self.verdict().can_follow(), effects);
         }
     }
 

@@ -23,7 +23,7 @@ impl HaNode {
     pub fn lacks_copies(&self, now: Time) -> bool {
         self.topology.shard_of(self.me().node).is_some_and(|(_, shard)| {
             let sound = self.topology.current_in_sync(shard).count()
-                - self.controller.unfit_members(now, shard).len();
+                - self.controller.unreliable_members(now, shard).len();
             sound <= self.topology.min_replicas(shard).max(1)
         })
     }
@@ -31,9 +31,6 @@ impl HaNode {
     /// Forgets old reports. They outlast a failover, and the moment in which only the primary knows of a return.
     pub(super) fn review_slow_replicas(&mut self, now: Time) {
         self.reported_slow.retain(|_, at| now.since(*at) < self.timing.retry);
-        if let Some(shard) = self.led_shard() {
-            self.agent.set_unfit(self.controller.unfit_members(now, shard));
-        }
     }
 
     /// Asks the primary of this node's shard to take its slow replicas back.

@@ -1,24 +1,26 @@
 //! The Raft leader's changes of the group: the next step of a membership change, and passing on its own leadership and vote.
 
 use super::{HaNode, NodeEffect};
+use crate::fitness::Grade;
 use crate::ids::NodeId;
 use crate::time::Time;
 
 impl HaNode {
-    /// On the leader, returns the voter to transfer leadership to: a server that stays before any other, and the one with the
-    /// longest log among those that answer.
+    /// On the leader, returns the voter to transfer leadership to: among those that answer, one that is not unfit, then a server
+    /// that stays, then the one with the longest log.
     #[must_use]
     pub fn heir(&self, now: Time) -> Option<NodeId> {
         let (standing, since) = (&self.standing, self.answered_since(now));
         let others = standing.voters.iter().filter(|node| **node != self.me().node && standing.leads);
         let answering = others.filter_map(|node| {
             let sent = standing.answered.get(node).filter(|sent| **sent > since)?;
-            Some((self.is_fit_to_lead(*node), standing.matched.get(node), sent, *node))
+            let is_usable = self.controller.grade_of(now, *node) < Grade::Unfit;
+            Some((is_usable, self.is_suited_to_lead(*node), standing.matched.get(node), sent, *node))
         });
         answering.max().map(|(.., node)| node)
     }
 
-    fn is_fit_to_lead(&self, node: NodeId) -> bool {
+    fn is_suited_to_lead(&self, node: NodeId) -> bool {
         !self.topology.is_witness(node)
             && self.contact(node).has_heartbeats()
             && self.topology.departure_of(node).is_none()
@@ -30,22 +32,28 @@ impl HaNode {
         Time(now.0.saturating_sub(self.timing.reachable.0 + 3 * self.round_trip.min(self.timing.lease).0))
     }
 
-    /// Transfers Raft leadership if this node cannot write its log, or exchanges no heartbeats with a majority. A witness or a
-    /// slow replica leads only until another server has its log.
-    pub(super) fn transfer_leadership_if_unfit(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
+    /// Transfers Raft leadership to a voter that is better at it.
+    ///
+    /// A leader that cannot write its log, or exchanges no heartbeats with a majority, decides nothing any more, so any voter is
+    /// better. Otherwise the heir must have the whole log. An unfit leader gives way to any voter that is not, and a witness or a slow
+    /// replica to a server that keeps up.
+    pub(super) fn transfer_leadership_if_outranked(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let gives_way =
             self.agent.announcement().is_witness() || self.slow_replicas().contains(&self.me().node);
-        let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.retry);
+        let is_unfit = self.verdict().grade() == Grade::Unfit;
         let must_go = self.status.lacks_space
             || !self.has_majority_without(|node| !self.contact(*node).has_heartbeats());
-        if !is_due || !(must_go || gives_way) {
-            return;
-        }
-        let takes_over = |heir: &NodeId| {
-            let has_log = self.standing.matched.get(heir) >= Some(&self.standing.last);
-            must_go || (has_log && self.is_fit_to_lead(*heir) && self.standing.settled)
-        };
-        if let Some(heir) = self.heir(now).filter(takes_over) {
+        let heir = (must_go || gives_way || is_unfit).then(|| self.heir(now)).flatten();
+        let Some(heir) = heir else { return self.outranked_since = None };
+        let is_usable = self.controller.grade_of(now, heir) < Grade::Unfit;
+        let is_fitter = is_unfit && is_usable && self.contact(heir).has_heartbeats();
+        self.outranked_since = is_fitter.then(|| self.outranked_since.unwrap_or(now));
+        let patience = self.verdict().patience(&self.timing);
+        let is_better = self.outranked_since.is_some_and(|since| now.since(since) >= patience)
+            || (gives_way && is_usable && self.is_suited_to_lead(heir));
+        let has_log = self.standing.matched.get(&heir) >= Some(&self.standing.last) && self.standing.settled;
+        let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.retry);
+        if is_due && (must_go || (is_better && has_log)) {
             self.transferred_at = Some(now);
             effects.push(NodeEffect::TransferLeadership(heir));
         }

@@ -10,7 +10,7 @@ use redoubt_clock::unix_ms;
 use redoubt_commands::needs::Needs;
 use redoubt_store::{CallKind, PartitionSet, Txn};
 use std::cell::Cell;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 /// Calls with any of these needs change data or show them, so their replies wait for the log and the lease.
 pub(crate) const ON_DATA: Needs = Needs::WRITE.union(Needs::READ).union(Needs::LOG);
@@ -84,7 +84,7 @@ impl Permit {
     /// when the keys are locked, so the scripts on one key see times in the order in which they run.
     pub fn time(&self) -> Duration {
         if self.time_us.get() == 0 {
-            self.time_us.set(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64);
+            self.time_us.set(redoubt_clock::steps::unix_us() as u64);
         }
         Duration::from_micros(self.time_us.get())
     }

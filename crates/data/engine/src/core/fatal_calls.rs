@@ -17,7 +17,7 @@ impl Core {
     pub(crate) fn crash(&self, client: &Client) -> ! {
         tracing::error!("the data may be inconsistent: stopping at once");
         self.on_crash.get().inspect(|listener| listener(client.id));
-        std::process::abort()
+        crate::core::vital::abort()
     }
 
     /// Returns the ids of the clients for which one run of a handler has lasted through this many calls of this function. Counting

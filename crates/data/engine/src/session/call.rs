@@ -297,7 +297,7 @@ impl Session {
                 "a write was refused after it had changed data: {error}"
             );
             if cfg!(debug_assertions) && std::env::var_os("REDOUBT_LOCK_ORDER").is_some() {
-                std::process::abort();
+                crate::core::vital::abort();
             }
         }
         if error == CommandError::over_memory() {

@@ -530,7 +530,7 @@ impl Session {
     pub fn close(&mut self) {
         if !self.abandon_long_call() {
             tracing::error!("a script was left after its first write: stopping at once");
-            std::process::abort();
+            crate::core::vital::abort();
         }
         self.abandon_parked();
         self.forget_call();

@@ -115,7 +115,7 @@ pub(super) fn planned_copies(context: &ClusterContext, from: ShardId, to: ShardI
 /// Starts a planned failover of this node's shard if the plan wants another node to lead it.
 fn hand_over_if_due(ha: &Ha, view: &View, plan: &LayoutPlan, shard: ShardId) {
     if let Some(successor) =
-        plan.successors(shard).into_iter().find(|node| view.may_fail_over(Some(*node)).is_ok())
+        plan.successors(shard).into_iter().find(|node| ha.may_fail_over(view, Some(*node)).is_ok())
     {
         tracing::info!("Nodes are to leave the cluster: another becomes the primary (cluster-drain)");
         // If nothing comes of it, it is asked for again.

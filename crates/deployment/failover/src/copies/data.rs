@@ -164,11 +164,21 @@ impl Watcher for DataPlaneEvents {
     }
 }
 
+/// A job of the `ha-data` thread.
+enum DataJob {
+    Order(OrderTask),
+    /// Waits for all admitted writes. Has its number, and the time after which it is given up.
+    Drain(u64, Duration),
+}
+
+/// The time between two attempts to start the link to the primary.
+const FOLLOW_RETRY: Duration = Duration::from_millis(500);
+
 /// The queue of role changes and other orders from the failover driver, which the `ha-data` thread executes in order
 /// once the data is loaded.
 pub(crate) struct OrderQueue {
-    sender: mpsc::Sender<OrderTask>,
-    waiting: Option<mpsc::Receiver<OrderTask>>,
+    sender: mpsc::Sender<DataJob>,
+    waiting: Option<mpsc::Receiver<DataJob>>,
     data_events: Arc<DataPlaneEvents>,
 }
 
@@ -181,7 +191,12 @@ impl OrderQueue {
     /// Gives an order. That it is carried out is told by [`DataPlaneEvents::last_done`].
     pub(crate) fn give(&self, task: OrderTask) {
         // The thread ends when the server does; nobody misses what it leaves undone.
-        let _ = self.sender.send(task);
+        let _ = self.sender.send(DataJob::Order(task));
+    }
+
+    /// Asks for a drain that may take `limit`. It needs no new thread, so a primary that can start none still hands over.
+    pub(crate) fn give_drain(&self, number: u64, limit: Duration) {
+        let _ = self.sender.send(DataJob::Drain(number, limit));
     }
 
     /// Gives an order of the driver itself, which concerns no other node.
@@ -198,36 +213,67 @@ impl OrderQueue {
         let vital = VitalThread::new(&context.server, "the thread that leads and follows");
         let carry_out = move || {
             let _vital = vital;
-            for task in waiting {
-                let number = task.number;
-                carry_out(&context, task);
-                data_events.done.store(number, Release);
-                data_events.arrived.notify_one();
-            }
+            run_jobs(&context, &waiting, &data_events);
         };
         redoubt_threads::spawn("ha-data", carry_out).map(drop)
     }
 }
 
-fn carry_out(context: &Arc<FailoverContext>, task: OrderTask) {
-    let OrderTask { order, deployment, address, .. } = task;
+/// Runs the jobs until the queue is closed. An order to follow that has failed is repeated, until the node gets another role.
+fn run_jobs(context: &Arc<FailoverContext>, jobs: &mpsc::Receiver<DataJob>, data_events: &DataPlaneEvents) {
+    let mut failed: Option<OrderTask> = None;
+    loop {
+        let job = match failed {
+            Some(_) => jobs.recv_timeout(FOLLOW_RETRY),
+            None => jobs.recv().map_err(Into::into),
+        };
+        match job {
+            Ok(DataJob::Order(task)) => {
+                let ends_role = matches!(
+                    task.order,
+                    DataOrder::Lead { .. }
+                        | DataOrder::Follow { .. }
+                        | DataOrder::Rest
+                        | DataOrder::SetIncarnation(_)
+                );
+                let number = task.number;
+                failed = carry_out(context, task).or(failed.filter(|_| !ends_role));
+                data_events.done.store(number, Release);
+                data_events.arrived.notify_one();
+            }
+            Ok(DataJob::Drain(number, limit)) => {
+                match context.server.drain(context.server.keyspace.all_partitions(), Some(limit)) {
+                    Ok(()) => data_events.drained(number),
+                    Err(error) => tracing::warn!("This node does not hand over: {error}"),
+                }
+            }
+            Err(mpsc::RecvTimeoutError::Timeout) => failed = failed.and_then(|task| carry_out(context, task)),
+            Err(mpsc::RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+/// Carries out an order. Returns it if it has failed and can be repeated.
+fn carry_out(context: &Arc<FailoverContext>, task: OrderTask) -> Option<OrderTask> {
+    let deployment = task.deployment;
     let replication = &context.server.replication;
-    match order {
+    match task.order {
         DataOrder::Lead { me, shard, epoch } => {
             replication.lead_epoch(&context.server, Membership { cluster: deployment, shard, epoch, me });
         }
         DataOrder::Follow { me, shard, epoch, primary } => {
             context.ha.peers.logins().follow(primary.node);
             // A primary that is no member any more, as after a takeover, has no address and will be replaced.
-            let Some(address) = address else { return };
-            let Some((host, port)) = host_and_port(&address) else {
-                return tracing::error!(
+            let Some((host, port)) = host_and_port(task.address.as_ref()?) else {
+                tracing::error!(
                     "The primary announces no address for replication: see its replica-announce-ip"
                 );
+                return None;
             };
             let membership = Membership { cluster: deployment, shard, epoch, me };
             if let Err(error) = replication.follow_epoch(&context.server, membership, &host, port) {
                 tracing::error!("Replication from {host}:{port} could not be started: {error}");
+                return Some(task);
             }
         }
         DataOrder::Rest => replication.rest(&context.server),
@@ -245,4 +291,5 @@ fn carry_out(context: &Arc<FailoverContext>, task: OrderTask) {
             crate::agreement::settings::take_over(context, &topology);
         }
     }
+    None
 }

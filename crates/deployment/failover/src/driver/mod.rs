@@ -5,12 +5,14 @@ mod applied;
 mod contacts;
 mod databases;
 mod endless_script;
+mod fitness;
 mod follow_address;
 mod founding;
 mod manual_cluster;
 mod measures;
 mod publish_view;
 mod requests;
+mod self_test;
 mod watchdog;
 
 pub(crate) use databases::tell_databases;
@@ -62,6 +64,10 @@ pub(crate) struct HaDriver {
     orders: OrderQueue,
     data_events: Arc<DataPlaneEvents>,
     watchdog: Watchdog,
+    self_test: self_test::SelfTest,
+    /// A step of the system clock that this node has not taken, in milliseconds, and the time since which nobody has doubted it.
+    clock_step: Option<(i64, redoubt_ha::Time)>,
+    _clock_guard: redoubt_clock::steps::StepGuard,
     probes: PortProbes,
     promise: peers::StoredPromise,
     pub(super) search: PeerSearch,
@@ -188,6 +194,9 @@ impl HaDriver {
             orders,
             data_events,
             watchdog: Watchdog::default(),
+            self_test: self_test::SelfTest::new(),
+            clock_step: None,
+            _clock_guard: redoubt_clock::steps::StepGuard::default(),
             probes: PortProbes::default(),
             promise,
             search: PeerSearch::new(&values.ha, Arc::clone(group.addresses().lookups())),
@@ -317,7 +326,7 @@ impl HaDriver {
 
     async fn tick(&mut self) {
         if let Err(error) = self.orders.start(&self.context) {
-            tracing::error!("could not start a thread: {error}");
+            return self.context.server.fail(&format!("could not start a thread: {error}"));
         }
         if self.node.topology().shards.is_empty() {
             let founders = self.founders();
@@ -346,7 +355,7 @@ impl HaDriver {
         let applies_for = applies_for.max(self.watch_scripts(now));
         self.context.server.replication.set_needed(self.node.lacks_copies(now));
         crate::copies::damage::report(&self.context.server, &mut self.node);
-        self.node.set_clock(redoubt_consensus::now(), redoubt_clock::unix_ms());
+        self.sample_health();
         let waits_for_disk = watchdog::waits_for_disk(&self.context, &self.group, &self.timing);
         let lacks_space = self.group.lacks_space();
         let heard = self.group.leader_heard();
@@ -375,6 +384,7 @@ impl HaDriver {
         self.node.exchange_snapshot_turns(|others| snapshots.exchange_places(others, settle.into()));
         self.step(NodeInput::Tick(status)).await;
         self.follow_contacts();
+        self.publish_fitness();
     }
 
     /// Does periodic housekeeping.
@@ -729,17 +739,10 @@ impl HaDriver {
         self.context.server.wake_clients();
     }
 
-    /// Starts drain `number` on another thread, which reports to `DataPlaneEvents` if it succeeds. Otherwise the node gives
-    /// the handover up when its time is over.
+    /// Queues drain `number`, which reports to `DataPlaneEvents` if it succeeds. Otherwise the node gives the handover up when its time
+    /// is over.
     fn drain(&self, number: u64) {
-        let (context, data_events) = (Arc::clone(&self.context), Arc::clone(&self.data_events));
-        let limit = std::time::Duration::from_micros(self.timing.handover.0);
-        self.context.server.in_background("handover", move || {
-            match context.server.drain(context.server.keyspace.all_partitions(), Some(limit)) {
-                Ok(()) => data_events.drained(number),
-                Err(error) => tracing::warn!("This node does not hand over: {error}"),
-            }
-        });
+        self.orders.give_drain(number, self.timing.handover.into());
     }
 }
 

@@ -1,5 +1,8 @@
 //! Checks that the client ports of other members can be reached. A probe keeps a connection and writes blank lines to it. Only
 //! the other machine's kernel has to answer, so a busy or paused server does not count as blocked.
+//!
+//! Some lines are longer than a packet. A link that drops large packets, as after a wrong MTU, lets connections begin and then hangs them
+//! at their first large value. It counts as blocked too.
 
 use redoubt_ha::NodeId;
 use redoubt_node::{Endpoint, Ha};
@@ -12,6 +15,13 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
+
+/// The length of a long line, which is more than a jumbo frame holds.
+const LONG_LINE_BYTES: usize = 9000;
+/// The number of answer times between two long lines.
+const LONG_LINE_EVERY: u32 = 8;
+/// The number of answer times that the first long line of a connection may take, so that lost packets are sent again.
+const LONG_LINE_PATIENCE: u32 = 4;
 
 /// The task that probes one node, and its finding.
 struct PortProbe {
@@ -52,15 +62,21 @@ fn answer_time(ha: &Ha, node: NodeId) -> Duration {
 async fn probe(ha: Ha, node: NodeId, is_blocked: Arc<AtomicBool>) {
     // A login before the other node knows this one's key would show in its ACL LOG.
     ha.until(|view| [node, view.me.node].iter().all(|node| ha.peers.logins().knows(*node))).await;
-    let mut was_lost = false;
+    let (mut was_lost, mut drops_large) = (false, false);
     loop {
         let patience = answer_time(&ha, node);
         if !was_lost {
             sleep(patience).await;
         }
-        let (to, socket) = dial(&ha, node, if was_lost { patience } else { 8 * patience }, &is_blocked).await;
-        is_blocked.store(false, Relaxed);
-        let outcome = keep_writing(&ha, &to, socket).await.map_err(|error| error.kind());
+        let (to, mut socket) =
+            dial(&ha, node, if was_lost { patience } else { 8 * patience }, &is_blocked).await;
+        is_blocked.store(drops_large, Relaxed);
+        let mut outcome = greet(&ha, node, &mut socket).await.map_err(|error| error.kind());
+        drops_large = outcome == Err(io::ErrorKind::TimedOut);
+        is_blocked.store(drops_large, Relaxed);
+        if outcome.is_ok() {
+            outcome = keep_writing(&ha, &to, socket).await.map_err(|error| error.kind());
+        }
         was_lost = outcome == Err(io::ErrorKind::TimedOut);
         if outcome == Err(io::ErrorKind::PermissionDenied) {
             sleep(8 * patience).await;
@@ -94,12 +110,30 @@ async fn dial(ha: &Ha, node: NodeId, patience: Duration, is_blocked: &AtomicBool
     }
 }
 
-/// Logs in, so that the connection counts as no client, and writes until it is outdated. Fails with `TimedOut` if bytes stay
-/// unacknowledged, or another connection to the node could not be made.
-async fn keep_writing(ha: &Ha, to: &Endpoint, mut socket: Socket) -> io::Result<()> {
-    let login = ha.peers.login_request(Some(to.node)).unwrap_or_default();
-    let logged_in = timeout(redoubt_client::TIMEOUT, socket.write_all(&login)).await?;
+fn long_line() -> Vec<u8> {
+    [&[b' '; LONG_LINE_BYTES][..], b"\r\n"].concat()
+}
+
+/// Logs in, so that the connection counts as no client, and writes a long line. Fails with `TimedOut` if that stays unacknowledged.
+async fn greet(ha: &Ha, node: NodeId, socket: &mut Socket) -> io::Result<()> {
+    let greeting = [ha.peers.login_request(Some(node)).unwrap_or_default().to_vec(), long_line()].concat();
+    let logged_in = timeout(redoubt_client::TIMEOUT, socket.write_all(&greeting)).await?;
     logged_in.map_err(|_| io::ErrorKind::PermissionDenied)?;
+    let look_every = answer_time(ha, node) / 4;
+    for _ in 0..4 * LONG_LINE_PATIENCE {
+        sleep(look_every).await;
+        // A connection that was reset keeps its count of unacknowledged bytes.
+        if socket.unacknowledged() == 0 || socket.write(&[]).await.is_err() {
+            return Ok(());
+        }
+    }
+    Err(io::ErrorKind::TimedOut.into())
+}
+
+/// Writes until the connection is outdated. Fails with `TimedOut` if bytes stay unacknowledged, or another connection to the node
+/// could not be made.
+async fn keep_writing(ha: &Ha, to: &Endpoint, mut socket: Socket) -> io::Result<()> {
+    let mut next_long = Instant::now() + answer_time(ha, to.node) * LONG_LINE_EVERY;
     let mut reply = [0; 16];
     while !ha.peers.is_outdated(&socket) && ha.view().endpoint(to.node).as_ref() == Some(to) {
         // A blocked primary must be noticed before its replicas leave the in-sync set.
@@ -109,7 +143,12 @@ async fn keep_writing(ha: &Ha, to: &Endpoint, mut socket: Socket) -> io::Result<
             Ok(Ok(_)) if reply[0] == b'-' => return Err(io::ErrorKind::PermissionDenied.into()),
             Ok(Ok(_)) => {}
             Err(_) if socket.unacknowledged() == 0 && !ha.failed_dials.lock().remove(&to.node) => {
-                socket.write_all(b"\r\n").await?
+                if Instant::now() < next_long {
+                    socket.write_all(b"\r\n").await?;
+                } else {
+                    next_long = Instant::now() + answer_time(ha, to.node) * LONG_LINE_EVERY;
+                    socket.write_all(&long_line()).await?;
+                }
             }
             Ok(Err(error)) => return Err(error),
             Err(_) => return Err(io::ErrorKind::TimedOut.into()),

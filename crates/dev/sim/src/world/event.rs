@@ -45,6 +45,7 @@ pub(crate) enum SimEvent {
     /// All machines lose power, and a minority stays off.
     Outage,
     Firewall(FirewallStage),
+    Sickness(super::sickness::SicknessStage),
     /// Each of these shards must have acknowledged a write in a later epoch.
     ExpectWrites(Vec<(ShardId, Epoch)>),
     /// A key is to move to another shard.

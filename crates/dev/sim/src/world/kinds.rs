@@ -1,6 +1,6 @@
 //! The plan of each kind of simulation, and the kinds of faults that its histories can have.
 
-use super::{OUTAGE, firewall, zones};
+use super::{OUTAGE, firewall, sickness, zones};
 use crate::SimKind;
 use crate::faults::{ChangePlan, PlannedFault, SimPlan};
 use fastrand::Rng;
@@ -24,6 +24,7 @@ impl SimKind {
             SimKind::Readers => SimPlan::with_readers(rng),
             SimKind::Zones => zones::plan([6, 9, 12, 18][rng.usize(..4)], rng),
             SimKind::Firewalls => firewall::plan(rng),
+            SimKind::Sickness => sickness::plan(rng),
             SimKind::Changes => ChangePlan::draw(rng),
         }
     }
@@ -35,6 +36,7 @@ impl SimKind {
         let (planned, draws): (&[PlannedFault], u32) = match self {
             SimKind::Outage => (&[Outage], 0),
             SimKind::Firewalls => (&[Inbound, Outbound, ClosedPort, SilentDeath], 0),
+            SimKind::Sickness => (&sickness::CAUSES, 0),
             SimKind::Zones => (&[LostZone, ClockAhead, ClockBehind, CopiedFolders, SecondDeployment], 0),
             SimKind::Repairs => (&[DuringRepair], DRAWS),
             SimKind::Branches => (&[AfterFailover], 1),

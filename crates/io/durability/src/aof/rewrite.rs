@@ -88,10 +88,12 @@ fn start_snapshot(shared: &Arc<Storage>) -> Result<snapshot::Ticket, RewriteStar
         aux
     };
     shared.aof.figures.rewrite_started_ms.store(steady_ms(), Relaxed);
-    match shared.snapshots.start(shared, format, aux, vec![Box::new(base)]) {
-        Ok(ticket) => {
+    match shared.snapshots.try_turn(Purpose::Rewrite) {
+        Ok(turn) => {
+            // The end of the rewrite takes this lock, and without a thread it comes at once.
+            drop(state);
             tracing::info!("Background append only file rewriting started");
-            Ok(ticket)
+            Ok(turn.start(shared, format, aux, vec![Box::new(base)]))
         }
         Err(busy) => {
             shared.aof.figures.rewrite_started_ms.store(0, Relaxed);

@@ -177,14 +177,17 @@ impl Snapshots {
         aux: impl FnOnce(u64) -> Aux + Send + 'static,
         targets: Vec<Box<dyn Target>>,
     ) -> Result<Ticket, Busy> {
-        let mut state = self.state.lock();
-        if let Some((purpose, _)) = state.running {
-            return Err(Busy(purpose));
-        }
-        let turn =
-            self.begin_turn(&mut state, targets.first().map_or(Purpose::Copy, |target| target.purpose()));
-        drop(state);
+        let turn = self.try_turn(targets.first().map_or(Purpose::Copy, |target| target.purpose()))?;
         Ok(turn.start(shared, format, aux, targets))
+    }
+
+    /// Returns the right to begin a snapshot, unless one runs.
+    pub(crate) fn try_turn(&self, purpose: Purpose) -> Result<SnapshotTurn<'_>, Busy> {
+        let mut state = self.state.lock();
+        match state.running {
+            Some((running, _)) => Err(Busy(running)),
+            None => Ok(self.begin_turn(&mut state, purpose)),
+        }
     }
 
     /// Waits at most `within` until no snapshot runs, and returns the right to begin the next one, whose purpose is `Copy`.
@@ -303,7 +306,8 @@ pub struct SnapshotTurn<'s> {
 }
 
 impl SnapshotTurn<'_> {
-    /// Begins the snapshot, as `Snapshots::start` does.
+    /// Begins the snapshot, as `Snapshots::start` does. If no thread can be started, the caller's thread ends the targets, so it must hold
+    /// no lock that they take.
     pub fn start(
         self,
         shared: &Arc<Storage>,

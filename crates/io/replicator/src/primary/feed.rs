@@ -52,6 +52,8 @@ struct FeedState {
     standing: ReplicaAck,
     /// The offset that a member has received, and will apply before it leads.
     received: u64,
+    /// The number of its reports that more of a long command has come.
+    parts_received: u64,
     /// The time since which the replica has had work and acknowledged none of it.
     works_since: Option<Duration>,
     /// The snapshot is written to a file before it is sent.
@@ -158,12 +160,24 @@ impl Feed {
         self.inner.lock().standing
     }
 
-    /// Returns the offset that the replica has reached, or will have with its snapshot, and the number of bytes sent to it;
-    /// `None` while it waits for a snapshot.
+    /// Returns the offset that the replica has acknowledged, or will have with its snapshot, and a number that grows while it makes
+    /// other progress; `None` while it waits for a snapshot.
+    ///
+    /// A snapshot cannot be acknowledged in parts, and soon fills a socket that nobody reads, so the bytes sent show its progress. In
+    /// the stream only the replica's own word counts: the socket of one that has stopped takes small writes for minutes.
     pub(crate) fn reached(&self) -> Option<(u64, u64)> {
         let inner = self.inner.lock();
         inner.cursor?;
-        Some((inner.standing.offset.max(inner.start), self.client.net_out.load(Relaxed)))
+        let progress = match inner.complete && inner.chunks.is_empty() {
+            true => inner.received + inner.parts_received,
+            false => self.client.net_out.load(Relaxed),
+        };
+        Some((inner.standing.offset.max(inner.start), progress))
+    }
+
+    /// Notes that the replica has received more of a command that it cannot acknowledge yet.
+    pub(crate) fn note_part_received(&self) {
+        self.inner.lock().parts_received += 1;
     }
 
     /// Continues with the stream at an offset of the backlog. False if the backlog does not go back so far.

@@ -319,6 +319,7 @@ impl Replication {
     /// Reports to the watcher that a replica is making progress on something that it cannot acknowledge until it is
     /// complete: it has said so, or has read much at once.
     pub fn receives(&self, feed: &Feed) {
+        feed.note_part_received();
         if let (Some(watcher), Some(member)) = (self.deployment.watcher(), &feed.peer().member) {
             watcher.receives(process(member), Epoch(member.epoch));
         }

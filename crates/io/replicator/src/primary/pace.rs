@@ -3,24 +3,44 @@
 use crate::role::process;
 use crate::{Feed, Replicated, Replication};
 use redoubt_config::Values;
+use redoubt_locks::Mutex;
 use redoubt_replication::{CatchUpStage, PacedReplica, WritePacer};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// Two flags from the last check of the replicas: whether all in-sync replicas are making progress, and whether another
-/// is catching up to join them.
+/// The results of the last check of the replicas: whether all in-sync replicas are making progress, whether another is catching up
+/// to join them, and whose turn it is to write.
 #[derive(Default)]
 pub(crate) struct ReplicaProgress {
     /// Every member of the in-sync set that lacks something is getting it.
     confirms: AtomicBool,
     /// True if a replica outside the in-sync set is catching up to join it.
     joins: AtomicBool,
+    /// For each client, its count of commands, and the number of the release of writes at which that count was new.
+    served: Mutex<HashMap<u64, (u64, u64)>>,
 }
 
 /// Returns the bytes that a node of the deployment may lack: the hard output limit of replicas, as far as memory allows.
 pub(super) fn member_lag_max(shared: &Replicated, values: &Values) -> u64 {
     let hard = values.client_output_buffer_limit.replica.hard_bytes;
     shared.memory.buffer_max(hard).max(values.replication.repl_backlog_size)
+}
+
+/// Wakes the clients, first the one that has had no reply for the longest time. If the room is enough for only one write, the clients
+/// take turns that way.
+fn wake_in_turn(shared: &Replicated) {
+    let mut served = shared.replication.primary.progress.served.lock();
+    let round = served.values().map(|(_, round)| *round).max().unwrap_or(0) + 1;
+    let mut clients = Vec::from_iter(shared.clients.iter().map(|client| {
+        let commands = client.commands.load(Relaxed);
+        let unserved = served.get(&client.id).filter(|(before, _)| *before == commands);
+        ((commands, unserved.map_or(round, |(_, since)| *since)), Arc::clone(&client))
+    }));
+    *served = clients.iter().map(|(mark, client)| (client.id, *mark)).collect();
+    drop(served);
+    clients.sort_unstable_by_key(|((_, since), client)| (*since, client.id));
+    clients.iter().for_each(|(_, client)| client.mailbox.wake());
 }
 
 impl Replication {
@@ -34,7 +54,7 @@ impl Replication {
         let (now, end) = (self.now_ms(), shared.log.end());
         let ceiling = pace.ceiling(now, end, limit, &followers).filter(|_| hard != 0);
         if self.backlog.limit(ceiling, end) {
-            shared.clients.iter().for_each(|client| client.mailbox.wake());
+            wake_in_turn(shared);
         }
         let moves = |one: &PacedReplica| !pace.has_stopped(now, one.id);
         let (members, others): (Vec<&PacedReplica>, Vec<&PacedReplica>) =

@@ -33,7 +33,11 @@ pub(super) fn start(shared: &Arc<Replicated>, feed: &Arc<Feed>, cursor: LogCurso
         at_cut: None,
         memory: UncountedMemory::new(shared),
     };
-    shared.in_background("rewind", move || writer.run());
+    let mut outcome = shared.in_background("rewind", move || writer.run());
+    if outcome.try_recv() == Err(tokio::sync::oneshot::error::TryRecvError::Closed) {
+        // There is no thread. The member asks again, maybe another primary.
+        feed.finish(false);
+    }
 }
 
 /// Makes the patch for one member. After the bytes so far, the member has the data at `cursor`, except for the `stale` keys.

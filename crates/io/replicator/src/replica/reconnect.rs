@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Times between two attempts to reach the primary: the first, and the longest. Each failure doubles it, and a stream that
-/// was followed sets it back.
+/// was followed for as long as the last pause sets it back.
 const RETRY_FIRST: Duration = Duration::from_millis(20);
 const RETRY_MOST: Duration = Duration::from_secs(1);
 /// The same after the primary did what cannot be done here: only a full sync brings its data then, and the next such
@@ -44,7 +44,7 @@ impl PrimaryLink {
                 }
                 let begun = Instant::now();
                 let outcome = session::run(&shared, &own);
-                if own.phase() == PrimaryLinkPhase::Connected {
+                if own.phase() == PrimaryLinkPhase::Connected && begun.elapsed() >= retry {
                     retry = RETRY_FIRST;
                 }
                 own.set_phase(PrimaryLinkPhase::Connect);

@@ -13,10 +13,11 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// The time in which the load writes more than a node keeps in memory for its disk, or for a node that is away.
-const OUTLASTING_BUFFERS: Duration = Duration::from_secs(10);
+pub(super) const OUTLASTING_BUFFERS: Duration = Duration::from_secs(10);
 /// The length of a cut that may let heartbeats pass. The nodes then wait for `ha-replica-timeout` before they act, so clients are
 /// allowed `MEASURED` instead of the time of a failover.
-const PARTIAL_CUT: RangeInclusive<Duration> = MEASURED.saturating_add(WINDOW)..=*Event::FAILURE.lasts.end();
+pub(super) const PARTIAL_CUT: RangeInclusive<Duration> =
+    MEASURED.saturating_add(WINDOW)..=*Event::FAILURE.lasts.end();
 /// The default of `ha-script-timeout`.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -127,28 +128,6 @@ pub(super) const EVENTS: &[Event] = &[
         },
         lasts: PARTIAL_CUT,
         end: heal,
-        ..Event::FAILURE
-    },
-    Event {
-        name: "full-disk",
-        is_heavy: true,
-        lasts: OUTLASTING_BUFFERS..=Duration::from_secs(30),
-        cause: |stage, node| {
-            stage.seen.timeline.filled_disks.push(node);
-            stage.machines.disks[node].fill()
-        },
-        // The node frees space when it deletes a file.
-        keep_up: |stage, node| drop(stage.machines.disks[node].fill()),
-        end: |stage, node| stage.machines.disks[node].clear(),
-        ..Event::FAILURE
-    },
-    Event {
-        name: "hung-disk",
-        cause: |stage, node| stage.machines.disks[node].freeze(),
-        end: |stage, node| {
-            stage.machines.disks[node].thaw();
-            Ok(())
-        },
         ..Event::FAILURE
     },
     Event {

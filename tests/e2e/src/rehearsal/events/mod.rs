@@ -8,11 +8,13 @@
 //! | only a node with `replica-priority 0` has all data | The configuration has no such node. |
 //! | the threads that serve clients hang | That takes DEBUG SLEEP, which the configuration forbids. |
 //! | a command of the primary fails on a replica | That takes DEBUG RELOAD, to make the copies differ. |
+//! | the certificate expires | The configuration has no TLS. |
 //! | the disk has no space for the Raft log | Using up its reserve takes thousands of decisions. |
 
 mod failures;
 mod folders;
 mod procedures;
+mod sicknesses;
 
 use super::checks::{FAILOVER_TIME, WINDOW};
 use super::stage::{Stage, Upkeep};
@@ -25,7 +27,7 @@ pub const UPGRADE: &str = "upgrade";
 
 /// Returns all events.
 pub fn all() -> impl Iterator<Item = &'static Event> {
-    [procedures::EVENTS, failures::EVENTS, folders::EVENTS].into_iter().flatten()
+    [procedures::EVENTS, failures::EVENTS, folders::EVENTS, sicknesses::EVENTS].into_iter().flatten()
 }
 
 /// One kind of event. Its functions get the node that it is about.
@@ -79,8 +81,17 @@ pub enum Effect {
     NeedsHealthyNodes,
     /// Its node is not healthy until the deployment has healed. It can be joined by a harmless event.
     HarmsItsNode,
+    /// As `HarmsItsNode`, but the node stays alive. A test of the verdict restarts a healthy node even if `status` promises nothing.
+    SickensItsNode,
     /// The event has several steps or stops all writes, and notes by itself which nodes it harms.
     RunsAlone,
+}
+
+impl Effect {
+    /// True if the scene is to note that the event's node is not healthy.
+    pub fn harms_its_node(self) -> bool {
+        matches!(self, Effect::HarmsItsNode | Effect::SickensItsNode)
+    }
 }
 
 /// The shortest time for which a failure must last, so that the rate of clients is measured beside it.

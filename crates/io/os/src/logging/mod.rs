@@ -3,6 +3,12 @@
 //! One line is `PID:ROLE DATE MARK MESSAGE`; marks are `.` debug, `-` verbose, `*` notice, `#` warning. In code these are
 //! `trace!`, `debug!`, `info!`, and `warn!` or `error!`.
 
+mod queue;
+mod repeats;
+mod writer;
+
+pub use writer::{dropped_lines, flush};
+
 use crate::page::OneLine;
 use crate::process::LocalTime;
 use redoubt_config::{LogFormat, LogLevel, Values};
@@ -12,7 +18,6 @@ use redoubt_engine::version::{REDIS_VERSION, REDOUBT_VERSION, build_id};
 use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -79,15 +84,14 @@ fn filter(level: LogLevel) -> Targets {
     Targets::new().with_default(own).with_target("openraft", openraft)
 }
 
-/// Makes this process log as the settings say. Once per process; the error is for the operator.
+/// Makes this process log as the settings say. Once per process; the error is for the operator. It starts a thread, so fork and
+/// hold signals back before, and call `flush` before the process ends.
 pub fn init(values: &Values) -> Result<(), String> {
     let path = values.logfile.as_ref().map(|file| values.dir.join(file));
-    if let Some(path) = &path {
-        open(path)
-            .map_err(|error| format!("Can't open the log file: {}", redoubt_config::os_reason(&error)))?;
-    }
+    let target = writer::LogTarget::new(path)
+        .map_err(|error| format!("Can't open the log file: {}", redoubt_config::os_reason(&error)))?;
     let (level, handle) = reload::Layer::new(filter(values.loglevel));
-    let layer = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(LogTarget(path));
+    let layer = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(writer::queue);
     let lines: Box<dyn Layer<_> + Send + Sync> = match values.log_format {
         LogFormat::Text => layer.event_format(TextLine).boxed(),
         LogFormat::Logfmt => layer.event_format(PairsLine).boxed(),
@@ -99,10 +103,11 @@ pub fn init(values: &Values) -> Result<(), String> {
         let target = SystemLog::new(SYSTEM_LOG, &values.syslog_ident, values.syslog_facility);
         tracing_subscriber::fmt::layer().with_ansi(false).event_format(MessageOnlyLine).with_writer(target)
     });
-    let subscriber = Registry::default().with(level).with(lines).with(system);
+    let subscriber = Registry::default().with(level).with(writer::RepeatFilter).with(lines).with(system);
     tracing::subscriber::set_global_default(subscriber).map_err(|error| error.to_string())?;
     let _ = LEVEL.set(handle);
-    Ok(())
+    redoubt_engine::core::vital::before_abort(|| _ = flush());
+    writer::start(target).map_err(|error| format!("could not start a thread: {error}"))
 }
 
 /// Logs the startup lines: version, configuration file, mode and port. `mode` is "standalone", "ha" or "cluster".
@@ -135,28 +140,6 @@ const LOGO: [&str; 5] = [
     "|    | |    |",
     "|____|_|____|",
 ];
-
-/// Destination of log lines: a file, or standard output.
-struct LogTarget(Option<PathBuf>);
-
-/// Opens the log for one line. Like Redis, the file is opened for every line: a rotated log is followed at once.
-fn open(path: &std::path::Path) -> io::Result<std::fs::File> {
-    std::fs::OpenOptions::new().create(true).append(true).open(path)
-}
-
-impl MakeWriter<'_> for LogTarget {
-    type Writer = Box<dyn Write>;
-
-    fn make_writer(&self) -> Box<dyn Write> {
-        match &self.0 {
-            None => Box::new(io::stdout()),
-            // A log that cannot be written must not stop the server.
-            Some(path) => {
-                open(path).map_or_else(|_| Box::new(io::sink()) as Box<dyn Write>, |file| Box::new(file))
-            }
-        }
-    }
-}
 
 /// Formats log lines as Redis does.
 struct TextLine;

@@ -1,0 +1,84 @@
+//! Samples the signs from which this node judges its fitness, and publishes the verdicts of all members.
+
+use super::HaDriver;
+use super::self_test::SelfTestFailure;
+use redoubt_clock::steps;
+use redoubt_ha::{HealthSigns, MemberFitness, TimeSpan, Verdict};
+use std::sync::atomic::Ordering::Acquire;
+
+impl HaDriver {
+    /// Tells the node the outcomes of its recent work.
+    pub(super) fn sample_health(&mut self) {
+        let mut signs = HealthSigns::default();
+        signs.clock_stepped = self.follow_system_clock();
+        let server = &self.context.server;
+        self.self_test.advance(&server.values().dir);
+        let failure = self.self_test.failure();
+        signs.lacks_threads = failure == Some(SelfTestFailure::Thread);
+        signs.lacks_descriptors = failure == Some(SelfTestFailure::Descriptor);
+        signs.disk_refuses = failure == Some(SelfTestFailure::Disk) || server.refusal.is_on();
+        signs.disk_busy_for =
+            self.self_test.busy_for().max(self.group.disk_busy_for()).max(server.aof.busy_for()).into();
+        let [certificate, _] = server.tls.expire_in(steps::system_ms() / 1000);
+        signs.certificate_expired = certificate.is_some_and(|left| left < 0);
+        // The jobs wait for the data, and for a command that holds a partition. Other rules judge those.
+        let is_excused = server.loading.is_on() || !self.ha().is_loaded.load(Acquire);
+        if is_excused {
+            self.ha().note_jobs_run();
+        }
+        signs.jobs_idle_for = self.ha().jobs_idle_for().into();
+        self.node.set_health(signs);
+    }
+
+    /// Keeps this node's time of day with the system clock. Returns true while that has stepped, and the node keeps its former time.
+    ///
+    /// The node takes the new time when the Raft leader has had long enough to compare it with the others, and has not found it wrong.
+    fn follow_system_clock(&mut self) -> bool {
+        let now = redoubt_consensus::now();
+        self.node.set_clock(now, steps::system_ms());
+        let Some(step_ms) = steps::follow_small_changes() else {
+            self.clock_step = None;
+            return false;
+        };
+        let is_new = self.clock_step.is_none_or(|(known, _)| known.abs_diff(step_ms) > 500);
+        if is_new {
+            tracing::warn!(
+                "The system clock has stepped by {:.1} s. This node keeps its former time until the other nodes confirm the new one",
+                step_ms as f64 / 1000.0
+            );
+        }
+        let is_doubted =
+            self.node.is_lonely() || self.node.topology().wrong_clocks.contains(&self.node.me().node);
+        if is_new || (is_doubted && !self.node.is_alone()) {
+            self.clock_step = Some((step_ms, now));
+        }
+        let comparison =
+            self.timing.with_slack(self.timing.node_timeout.times(8).max(TimeSpan::millis(4000)));
+        if self.clock_step.take_if(|(_, since)| now.since(*since) > comparison).is_some() {
+            tracing::warn!("This node takes the new time of the system clock");
+            steps::take_step();
+        }
+        self.clock_step.is_some()
+    }
+
+    /// Publishes the verdicts, and logs those that have changed. A long command is too common for a line, and clocks have their own.
+    pub(super) fn publish_fitness(&self) {
+        let ailing = self.node.ailing_members(redoubt_consensus::now());
+        let before = self.ha().show_fitness(ailing.clone());
+        let logged = |fitness: Option<&MemberFitness>| {
+            let verdict = fitness.map(|fitness| fitness.verdict);
+            verdict.filter(|verdict| verdict.is_worse_than(Verdict::Busy))
+        };
+        for node in ailing.keys().chain(before.keys().filter(|node| !ailing.contains_key(node))) {
+            match (logged(before.get(node)), logged(ailing.get(node))) {
+                (old, Some(new)) if old != Some(new) => {
+                    tracing::warn!("{} is not fit. {}", self.name(*node), new.problem());
+                }
+                (Some(_), None) if self.node.contact(*node).has_heartbeats() => {
+                    tracing::info!("{} is fit again", self.name(*node));
+                }
+                _ => {}
+            }
+        }
+    }
+}
