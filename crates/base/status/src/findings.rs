@@ -88,17 +88,12 @@ pub fn findings_of_all(
             .iter()
             .map(|(address, problem)| (HealthLevel::Warning, format!("{address} is not fit. {problem}"))),
     );
-    let is_doubter = |info: &&ServerInfo| {
-        info.get("ha_fit") == "0"
-            && info.get("ha_survives_node_loss") == "0"
-            && info.get("ha_majority") == "1"
-    };
-    let judge = infos.iter().copied().find(is_doubter).unwrap_or(status);
+    let verdict = verdict_of_all(status, infos.iter().copied());
     found.extend(infos.into_iter().find_map(recent_loss));
     if found.is_empty() {
         found.push((HealthLevel::Good, no_fault(status, &members, &writes)));
     }
-    found.extend(Some((HealthLevel::Good, verdict(judge))).filter(|_| status.get("ha_majority") == "1"));
+    found.extend(Some((HealthLevel::Good, verdict)).filter(|_| status.get("ha_majority") == "1"));
     found.extend(of_layout(status));
     found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
     found
@@ -161,6 +156,19 @@ fn no_fault(status: &ServerInfo, members: &[NodeStatus], writes: &[(&str, WriteV
         text += &format!(" Writes belong to {source}, which is followed from here.");
     }
     text
+}
+
+/// Like `verdict`, with the answers of other members. An unfit one knows of its fault before the others do.
+pub fn verdict_of_all<'i>(
+    status: &'i ServerInfo,
+    mut others: impl Iterator<Item = &'i ServerInfo>,
+) -> String {
+    let doubts = |info: &&ServerInfo| {
+        [("ha_fit", "0"), ("ha_survives_node_loss", "0"), ("ha_majority", "1")]
+            .iter()
+            .all(|(name, value)| info.get(name) == *value)
+    };
+    verdict(others.find(doubts).filter(|_| status.get("ha_survives_node_loss") == "1").unwrap_or(status))
 }
 
 /// Returns the failures that the deployment would survive now, or else what it lacks for that.

@@ -4,7 +4,7 @@ mod findings;
 mod info;
 mod writes;
 
-pub use findings::{HealthFinding, HealthLevel, findings, of_this_node, verdict};
+pub use findings::{HealthFinding, HealthLevel, findings, of_this_node, verdict, verdict_of_all};
 #[doc(hidden)]
 pub use findings::{MemberAnswer, findings_of_all};
 pub use info::{NodeStatus, PastFailover, ServerInfo, parts};

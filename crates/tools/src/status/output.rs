@@ -1,7 +1,7 @@
 //! The status as a table, and as JSON.
 
 use super::survey::{DeploymentSurvey, SurveyedNode};
-use redoubt_status::{HealthLevel, NodeStatus, ServerInfo, WriteVerdict, verdict};
+use redoubt_status::{HealthLevel, NodeStatus, ServerInfo, WriteVerdict};
 use serde_json::{Value, json};
 
 fn role(node: &NodeStatus) -> &'static str {
@@ -93,7 +93,7 @@ pub(super) fn text(survey: &DeploymentSurvey) -> String {
     }
     lines
         .extend(survey.findings().into_iter().map(|(level, text)| format!("[{}] {text}", level_name(level))));
-    lines.push(verdict(info));
+    lines.push(survey.verdict());
     Vec::from_iter(lines.iter().map(|line| line.trim_end().replace(char::is_control, "?"))).join("\n")
 }
 
@@ -121,7 +121,7 @@ pub(super) fn json(survey: &DeploymentSurvey) -> Value {
     });
     json!({
         "health": level_name(findings[0].0),
-        "verdict": verdict(info),
+        "verdict": survey.verdict(),
         "findings": Vec::from_iter(findings.iter().map(|(level, text)| json!({"level": level_name(*level), "text": text}))),
         "nodes": Vec::from_iter(nodes),
         "failovers": Vec::from_iter(failovers),

@@ -102,9 +102,14 @@ impl DeploymentSurvey {
             });
         let mut all = findings_of_all(&self.info, &Vec::from_iter(others));
         // The verdict has a place of its own.
-        let verdict = redoubt_status::verdict(&self.info);
+        let verdict = self.verdict();
         all.extract_if(1.., |(_, text)| *text == verdict).for_each(drop);
         all
+    }
+
+    /// Returns the failures that the deployment would survive.
+    pub(super) fn verdict(&self) -> String {
+        redoubt_status::verdict_of_all(&self.info, self.nodes.iter().map(|node| &node.info))
     }
 
     /// Returns the longest list of failovers, since a node forgets its own at a restart.

@@ -98,6 +98,16 @@ impl Controller {
         }
     }
 
+    /// Goes on comparing while another node is the Raft leader, so that a change of the leader does not make an unfit primary's time
+    /// begin anew. In a large cluster this node does not hear enough for that.
+    pub(super) fn watch_primaries(&mut self, now: Time) {
+        if self.topology.is_large() {
+            return self.outranked.clear();
+        }
+        let topology = self.topology.clone();
+        topology.shards.iter().for_each(|(id, shard)| self.compare_with_primary(now, *id, shard));
+    }
+
     /// Returns the time by which the handover of a shard's primary to a better node is due, if it is.
     fn handover_due_for(&self, now: Time, shard: &Shard) -> Option<TimeSpan> {
         let (id, _) = self.topology.shard_of(shard.primary.node)?;

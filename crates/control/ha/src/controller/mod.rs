@@ -312,6 +312,7 @@ impl Controller {
             ControllerInput::Request(request) => self.on_request(now, request, effects),
         }
         if !self.in_office() {
+            self.watch_primaries(now);
             self.renew_mandate(now, effects);
             return;
         }
@@ -368,7 +369,6 @@ impl Controller {
     fn new_tenure(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         self.tenure += 1;
         self.moving.clear();
-        self.outranked.clear();
         self.proposed.clear();
         self.proposed_entries.clear();
         self.propose_mandate(now, effects);
