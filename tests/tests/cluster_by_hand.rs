@@ -130,3 +130,25 @@ fn a_node_that_answers_knows_itself() {
         }
     }
 }
+
+/// The node's own shard appears a moment after the reset, and its users must be committed whether that is before or after.
+#[test]
+fn a_node_keeps_its_users_and_its_password_when_it_is_reset() {
+    let nodes = TestDeployment::start_apart(2, &[]);
+    let (stays, leaves) = (&nodes.nodes[0], &nodes.nodes[1]);
+    let meet = format!("CLUSTER MEET {} {}", stays.ip, stays.port);
+    until("it has all slots", || stays.ask("CLUSTER ADDSLOTSRANGE 0 16383") == Some(ok()));
+    until("they meet", || leaves.ask(&meet) == Some(ok()));
+    until("both are members", || nodes.nodes.iter().all(|node| node.field("ha", "ha_members") == "2"));
+    let mut client = leaves.client();
+    client.run_all(&["ACL SETUSER app on >word +@all", "CONFIG SET requirepass secret", "AUTH secret"]);
+    let deployment = |client: &mut _| redoubt_tests::wait::info_field(client, "ha", "ha_cluster_id");
+    let former = deployment(&mut client);
+    until("it is reset", || client.line("CLUSTER RESET") == ok());
+    until("it has a deployment of its own", || ![&*former, ""].contains(&&*deployment(&mut client)));
+    until("it has committed its values", || !leaves.dir.join("values-brought").exists());
+    // Its reply waits until all that was committed before is in effect.
+    until("a command is agreed", || client.line("ACL SETUSER later") == ok());
+    assert!(leaves.client().line("PING").to_string().contains("NOAUTH"));
+    assert_eq!(leaves.client().line("AUTH app word"), ok());
+}

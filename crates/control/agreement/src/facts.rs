@@ -152,10 +152,12 @@ impl Agreement {
         }
     }
 
-    /// Forgets the users that are deleted and whose line is gone too, except for the `kept` whose line went last.
-    pub(crate) fn forget_removed_users(&mut self, kept: usize) -> bool {
+    /// Forgets the users that are deleted and whose line is gone too, except for the `kept` whose line went last. A user whose deletion
+    /// is not in `agreed` yet stays, because no step would delete one that is forgotten.
+    pub(crate) fn forget_removed_users(&mut self, agreed: &Agreement, kept: usize) -> bool {
         let removed = self.lines.iter().filter_map(|(item, lines)| {
-            let is_deleted = self.values.get(item).is_none_or(String::is_empty);
+            let is_deleted =
+                [&*self, agreed].iter().all(|state| state.values.get(item).is_none_or(String::is_empty));
             let removal = lines.last().filter(|latest| latest.id == ABSENT)?;
             (item.is_user() && !item.is_default_user() && is_deleted).then_some((removal.version, item))
         });

@@ -86,7 +86,7 @@ impl Reconciliation {
     ///
     /// Only call it if all nodes do. One that does not would propose the lines of an earlier release's records again and again.
     pub fn forget_removed_users(&mut self, agreed: &Agreement, kept: usize) {
-        if self.next.forget_removed_users(kept) {
+        if self.next.forget_removed_users(agreed, kept) {
             self.proposals = agreed.changes_to(&self.next);
         }
     }

@@ -32,9 +32,11 @@ pub struct DeploymentFacts {
     epochs: BTreeMap<ShardId, Arc<EpochAncestry>>,
     /// The number of databases of each member that holds data, from format 4 on.
     pub databases: BTreeMap<NodeId, usize>,
+    /// The number of users that were ever deleted, from format 4 on.
+    pub user_deletions: u64,
 }
 
-record!(DeploymentFacts { required: 1 topology; optional: 2 logins, 3 limit_setters, 4 epochs, 5 databases });
+record!(DeploymentFacts { required: 1 topology; optional: 2 logins, 3 limit_setters, 4 epochs, 5 databases, 6 user_deletions });
 
 /// An entry of the Raft log. The position of a variant is its number in files, so new ones go last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +54,9 @@ pub enum DeploymentEntry {
     EpochStart(ShardId, Epoch, ShardPosition),
     /// This member has so many databases.
     Databases(NodeId, usize),
+    /// Creates a user with this name and these rules, for an edit of a file. Void unless `user_deletions` is still this number: another
+    /// node may have read the same edit, and a command may have deleted the user since.
+    CreateUser(String, String, u64),
 }
 
 impl From<TopologyEntry> for DeploymentEntry {
@@ -104,6 +109,17 @@ impl DeploymentFacts {
                 let ancestry = self.epochs.get_mut(shard).filter(|ancestry| ancestry.awaits(*epoch));
                 Arc::make_mut(ancestry.ok_or(VoidReason::OldEpoch)?).store_start(*epoch, *start);
             }
+            DeploymentEntry::CreateUser(_, _, deletions) if *deletions != self.user_deletions => {
+                return Err(VoidReason::UserChanged);
+            }
+            DeploymentEntry::CreateUser(name, rules_of_user, _) => {
+                let entry = TopologyEntry::EditUser {
+                    name: name.clone(),
+                    former: None,
+                    rules: rules_of_user.clone(),
+                };
+                return self.change_topology(&entry, rules);
+            }
             DeploymentEntry::Databases(node, _) if !self.topology.members.contains_key(node) => {
                 return Err(VoidReason::Unknown);
             }
@@ -127,6 +143,7 @@ impl DeploymentFacts {
             return Ok(TopologyChange::Settings);
         }
         let topology = Arc::make_mut(&mut self.topology);
+        let users = topology.users.len();
         let change = topology.apply(entry, rules)?;
         if topology.format < ControlFormat::V4 {
             return Ok(change);
@@ -137,7 +154,10 @@ impl DeploymentFacts {
                 Arc::make_mut(self.epochs.entry(id).or_default()).begin(shard.epoch, shard.cause);
             }
             // A user without rules is deleted.
-            TopologyChange::Settings => topology.users.retain(|_, rules| !rules.is_empty()),
+            TopologyChange::Settings => {
+                topology.users.retain(|_, rules| !rules.is_empty());
+                self.user_deletions += users.saturating_sub(topology.users.len()) as u64;
+            }
             _ => self.forget_former_members(),
         }
         Ok(change)

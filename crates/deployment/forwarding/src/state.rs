@@ -197,7 +197,8 @@ pub fn adopt_state(
         session.record_outcomes(served.id(), epoch);
     }
     let (core, client) = (Arc::clone(session.core()), Arc::clone(session.client()));
-    (db < core.keyspace.databases()).then_some(())?;
+    // A client keeps the database that it has selected, also if `databases` has been lowered since.
+    core.keyspace.take_database(db).then_some(())?;
     match user {
         // As in Redis, a user that is off keeps the clients it has.
         Some(name) => session.become_user(core.acl.users().get(&name)?),

@@ -233,4 +233,16 @@ fn stored_records_of_format_4_are_read() {
     check_typed(&facts, lines.next());
     check_typed(&reported_heartbeat(), lines.next());
     check_typed(&NodeMessage::Control(ControlMessage::Forgotten(NodeId(7), 8)), lines.next());
+    check_typed(&DeploymentEntry::CreateUser("a".into(), "on".into(), 3), lines.next());
+}
+
+#[test]
+fn a_late_creation_does_not_bring_a_deleted_user_back() {
+    let mut facts = DeploymentFacts::default();
+    let creation = DeploymentEntry::CreateUser("a".into(), "on".into(), 0);
+    let deletion = TopologyEntry::User { name: "a".into(), rules: Some(String::new()) };
+    for entry in [Fact::Format(ControlFormat(4)).into(), creation.clone(), deletion.into()] {
+        Facts::apply(&mut facts, &entry).unwrap();
+    }
+    assert!(Facts::apply(&mut facts, &creation).is_err() && facts.topology.users.is_empty());
 }

@@ -70,10 +70,11 @@ fn agreement(facts: &DeploymentFacts) -> Agreement {
 }
 
 /// Returns the way in which this node has come to its deployment. A founder creates the users of its files only until it has recorded
-/// them. After that a user who is missing has been deleted.
+/// them in this deployment; one that has left another still has its former values until then. After that a user who is missing has been deleted.
 fn arrival(context: &FailoverContext, lines: &NodeLines, topology: &Topology) -> NodeArrival {
     let is_founder = context.files.is_founder.load(Relaxed);
-    if topology.shards.is_empty() || (is_founder && lines.configuration.read.is_none()) {
+    let has_recorded = lines.configuration.read.is_some() && lines.former.is_none();
+    if topology.shards.is_empty() || (is_founder && !has_recorded) {
         NodeArrival::Founder
     } else if is_founder || context.ha.had_record.load(Relaxed) {
         NodeArrival::Member
@@ -111,15 +112,23 @@ pub(crate) fn decide(
 /// Returns the entries that lead from these facts to the decided state.
 fn entries(facts: &DeploymentFacts, next: &Agreement) -> Vec<DeploymentEntry> {
     let (topology, steps) = (&facts.topology, agreement(facts).steps_to(next));
-    let value = |(item, value)| match item {
-        AgreedItem::Setting(name) => TopologyEntry::Set { name, value: Some(value) },
-        AgreedItem::User(name) if topology.format >= ControlFormat::V3 => {
-            TopologyEntry::EditUser { former: topology.users.get(&name).cloned(), name, rules: value }
+    let value = |(item, value): (AgreedItem, String)| match item {
+        AgreedItem::Setting(name) => TopologyEntry::Set { name, value: Some(value) }.into(),
+        AgreedItem::User(name)
+            if facts.is_typed() && !value.is_empty() && !topology.users.contains_key(&name) =>
+        {
+            DeploymentEntry::CreateUser(name, value, facts.user_deletions)
         }
-        AgreedItem::User(name) => TopologyEntry::User { name, rules: Some(value) },
+        AgreedItem::User(name) if topology.format >= ControlFormat::V3 => {
+            TopologyEntry::EditUser { former: topology.users.get(&name).cloned(), name, rules: value }.into()
+        }
+        AgreedItem::User(name) => TopologyEntry::User { name, rules: Some(value) }.into(),
     };
     let mut all = Vec::from_iter(steps.graces.into_iter().map(DeploymentEntry::AddLogin));
-    all.extend(steps.values.into_iter().map(|change| DeploymentEntry::from(value(change))));
+    // The deletions go last, because each makes the creations void that were decided before it.
+    let (deletions, others): (Vec<_>, Vec<_>) =
+        steps.values.into_iter().partition(|(item, value)| item.is_user() && value.is_empty());
+    all.extend(others.into_iter().chain(deletions).map(value));
     all.extend(steps.added.into_iter().map(DeploymentEntry::AddLogin));
     for fact in steps.removed {
         // Nodes of df047ffd store a grace in a field of its own.
@@ -156,7 +165,8 @@ fn is_in_effect(entry: &DeploymentEntry, facts: &DeploymentFacts) -> bool {
         DeploymentEntry::RemoveLogin(fact) => !facts.logins.contains(fact),
         DeploymentEntry::Topology(
             TopologyEntry::User { name, rules: Some(rules) } | TopologyEntry::EditUser { name, rules, .. },
-        ) => facts
+        )
+        | DeploymentEntry::CreateUser(name, rules, _) => facts
             .topology
             .users
             .get(name)

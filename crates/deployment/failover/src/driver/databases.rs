@@ -1,5 +1,5 @@
 //! The number of databases that a deployment offers: the smallest among its members. So a rolling restart can change `databases`, and
-//! no client writes to a database that another member lacks. The handshake keeps out a node that lacks one with keys.
+//! no client selects a database that another member lacks. The handshake keeps out a node that lacks one with keys.
 
 use super::HaDriver;
 use crate::FailoverContext;
@@ -48,11 +48,14 @@ impl HaDriver {
         let count_of =
             |node: &NodeId| facts.databases.get(node).copied().or_else(|| self.group.databases_of(*node));
         let others = topology.members.keys().filter(|node| **node != me.node && !topology.is_witness(**node));
-        let smallest = others.filter_map(count_of).fold(own, usize::min);
+        // A witness holds no keys, so its own setting counts only while it knows no other.
+        let counts = others.filter_map(count_of).chain((!topology.is_witness(me.node)).then_some(own));
+        let smallest = counts.min().unwrap_or(own);
         // No key is ever hidden. A node may have joined just before the first one came, or have it in its files in spite of its setting.
         let state = &mut self.databases;
         let has_changed = std::mem::replace(&mut state.smallest, smallest) != smallest;
         state.kept = if has_changed { filled } else { state.kept.max(filled) };
+        keyspace.take_database(smallest.saturating_sub(1));
         keyspace.offer_databases(smallest.max(state.kept));
 
         let is_member = topology.is_current(me) && !topology.is_witness(me.node);
