@@ -35,7 +35,8 @@ static MISCHIEF: Event = Event {
         machines.disks[(primary + 1) % 3].clear()
     },
     keep_up: |stage, node| {
-        let script = "for line = 1, 20 do redis.log(redis.LOG_WARNING, 'noise') end";
+        let script =
+            "for line = 1, 20 do redis.log(redis.LOG_WARNING, 'noise', math.random(1e9), os.clock()) end";
         connect(stage.machines.nodes[node].address()).call(&["EVAL_RO", script, "0"]);
     },
     end: |stage, node| {

@@ -3,7 +3,7 @@
 use super::{Controller, ControllerEffect, LastHeartbeat};
 use crate::entry::{ShardChange, TopologyEntry};
 use crate::event::{FailoverBlocker, FailoverCause, HaEvent, LeaveReason};
-use crate::fitness::Grade;
+use crate::fitness::{Grade, Verdict};
 use crate::ids::{NodeId, Process, ShardId};
 use crate::message::{PrimaryReport, PromotionRequest};
 use crate::placement;
@@ -234,9 +234,11 @@ impl Controller {
             return self.replicas(&self.topology, shard).find(anyone).and_then(|one| self.candidate(one));
         }
         let chosen = best(self.successors(now, shard), self.has_successor(now, shard))?;
-        // Each member has all acknowledged writes, unless the primary did not wait for them.
-        let has_all =
-            |other: &FailoverCandidate| !self.topology.acks_local() || other.position >= chosen.position;
+        // Each member has all acknowledged writes, unless the primary did not wait for them. One that is passed over although it has
+        // more must be rewound, which a full disk prevents. Such a node leads for a moment instead, and hands its data over.
+        let needs_all =
+            self.topology.acks_local() || self.verdict_of(now, chosen.process.node) == Verdict::DiskRefuses;
+        let has_all = |other: &FailoverCandidate| !needs_all || other.position >= chosen.position;
         let chosen = self.prefer_fitter(now, chosen, self.successors(now, shard).filter(has_all));
         let blocked = self.blocked_for(now, chosen.process.node);
         let is_better = |other: &FailoverCandidate| {

@@ -65,6 +65,8 @@ impl HaDriver {
     pub(super) fn publish_fitness(&self) {
         let ailing = self.node.ailing_members(redoubt_consensus::now());
         let before = self.ha().show_fitness(ailing.clone());
+        let stood_down = ailing.iter().filter(|(_, fitness)| fitness.is_stood_down);
+        self.context.server.replication.set_stood_down(stood_down.map(|(node, _)| *node).collect());
         let logged = |fitness: Option<&MemberFitness>| {
             let verdict = fitness.map(|fitness| fitness.verdict);
             verdict.filter(|verdict| verdict.is_worse_than(Verdict::Busy))

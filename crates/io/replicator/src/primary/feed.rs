@@ -169,15 +169,17 @@ impl Feed {
         let inner = self.inner.lock();
         inner.cursor?;
         let progress = match inner.complete && inner.chunks.is_empty() {
-            true => inner.received + inner.parts_received,
+            true => inner.parts_received,
             false => self.client.net_out.load(Relaxed),
         };
         Some((inner.standing.offset.max(inner.start), progress))
     }
 
-    /// Notes that the replica has received more of a command that it cannot acknowledge yet.
+    /// Notes that the replica has received more of a command that it cannot acknowledge yet. That is no progress while it has not applied
+    /// the commands before, and only fills its buffer.
     pub(crate) fn note_part_received(&self) {
-        self.inner.lock().parts_received += 1;
+        let mut inner = self.inner.lock();
+        inner.parts_received += u64::from(inner.received <= inner.standing.offset);
     }
 
     /// Continues with the stream at an offset of the backlog. False if the backlog does not go back so far.

@@ -3,6 +3,7 @@
 use crate::role::process;
 use crate::{Feed, Replicated, Replication};
 use redoubt_config::Values;
+use redoubt_ha::NodeId;
 use redoubt_locks::Mutex;
 use redoubt_replication::{CatchUpStage, PacedReplica, WritePacer};
 use std::collections::HashMap;
@@ -17,6 +18,8 @@ pub(crate) struct ReplicaProgress {
     confirms: AtomicBool,
     /// True if a replica outside the in-sync set is catching up to join it.
     joins: AtomicBool,
+    /// The unfit nodes, for which writes do not slow down.
+    stood_down: Mutex<Vec<NodeId>>,
     /// For each client, its count of commands, and the number of the release of writes at which that count was new.
     served: Mutex<HashMap<u64, (u64, u64)>>,
 }
@@ -80,6 +83,12 @@ impl Replication {
         self.feeds().iter().filter(has_reached).count() + 1 >= self.deployment.in_sync_count()
     }
 
+    /// Sets the nodes that are unfit beside a better copy. They catch up only if they are fast enough by themselves.
+    #[doc(hidden)]
+    pub fn set_stood_down(&self, nodes: Vec<NodeId>) {
+        *self.primary.progress.stood_down.lock() = nodes;
+    }
+
     /// True while another node is copying the data from this one.
     pub fn is_copied(&self) -> bool {
         self.primary.progress.joins.load(Relaxed)
@@ -88,10 +97,19 @@ impl Replication {
     fn follower(&self, shared: &Replicated, feed: &Feed) -> Option<PacedReplica> {
         let process = process(&feed.peer().member?);
         let (place, mut sent) = feed.reached()?;
+        let is_in_sync = self.deployment.is_in_sync(process);
+        // A replica that has used SYNC acknowledges nothing, and a sick machine must not slow the healthy ones.
+        if !feed.peer().psync
+            || (!is_in_sync && self.primary.progress.stood_down.lock().contains(&process.node))
+        {
+            return None;
+        }
         let stage = if !feed.is_online() {
             let (done, all) = shared.snapshots.running().map_or((1, 1), |running| running.keys);
             CatchUpStage::Copies(done, all)
-        } else if self.deployment.is_in_sync(process) {
+        } else if is_in_sync {
+            // Replies wait only until it has received a write.
+            sent += feed.received();
             CatchUpStage::InSync
         } else if self.primary.spared.lock().contains(&process) {
             CatchUpStage::Spared
