@@ -78,6 +78,7 @@ mod notifications;
 mod object_stores;
 mod one_address;
 mod one_server;
+mod one_thread;
 mod option_orders;
 mod outside;
 mod packages;

@@ -28,6 +28,11 @@ impl NoEngine {
         match *self {}
     }
 
+    #[doc(hidden)]
+    pub fn abort(&mut self) {
+        match *self {}
+    }
+
     pub fn remove_libraries(&mut self) {
         match *self {}
     }

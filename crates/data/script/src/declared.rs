@@ -34,7 +34,7 @@ fn tokens(script: &str) -> Option<Vec<LuaToken<'_>>> {
             if comment.starts_with('[') {
                 return None;
             }
-            rest = comment.split_once('\n').map_or("", |(_, rest)| rest);
+            rest = comment.split_once(['\n', '\r']).map_or("", |(_, rest)| rest);
             continue;
         }
         let is_word = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
@@ -154,6 +154,19 @@ fn aliases<'s>(tokens: &[LuaToken<'s>], depths: &[usize]) -> BTreeSet<&'s str> {
     found.into_iter().filter(|(_, declared)| *declared == 1).map(|(name, _)| name).collect()
 }
 
+/// True if the last argument of a call may be several values, as a call of a function or `...` is, and a key may be among the further ones.
+fn may_spread_into_keys(
+    tokens: &[LuaToken<'_>],
+    arguments: &[(usize, usize)],
+    role: impl Fn(usize) -> ArgumentRole,
+) -> bool {
+    /// More positions than lie between two keys of any command.
+    const FOLLOWING: usize = 16;
+    let last = arguments.last().map_or(&[][..], |(from, to)| &tokens[*from..*to]);
+    let may_spread = matches!(last, [.., Other(")" | "}" | ".")] | [_, .., Text(_)]);
+    may_spread && (arguments.len()..arguments.len() + FOLLOWING).any(|at| role(at) != ArgumentRole::Other)
+}
+
 /// True if every command of the script takes its keys from KEYS. `role` classifies an argument by command name and
 /// position (the command is 0).
 pub fn keeps_to_declared_keys(script: &[u8], role: impl Fn(&str, usize) -> ArgumentRole) -> bool {
@@ -200,6 +213,7 @@ pub fn keeps_to_declared_keys(script: &[u8], role: impl Fn(&str, usize) -> Argum
                     }
                 })
                 && role(command, 1) != ArgumentRole::Unknown
+                && !may_spread_into_keys(&tokens, &arguments, |at| role(command, at))
         }
         _ => true,
     })

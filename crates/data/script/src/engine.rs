@@ -277,6 +277,17 @@ impl Engine {
         self.conclude(ran, reply)
     }
 
+    /// Aborts a suspended script by an error of Lua, because no panic may unwind its frames in C.
+    #[doc(hidden)]
+    pub fn abort(&mut self) {
+        if self.stack.has_begun() {
+            self.state.ended.set(Some(AbortReason::Killed));
+            self.stack.resume();
+            self.state.ended.take();
+            self.state.failure.take();
+        }
+    }
+
     /// Lets the next scripts and checks of libraries build so many bytes at most, beside what the interpreter has already.
     pub fn limit_memory(&mut self, bytes: usize) {
         self.state.budget.set(Some(bytes).filter(|bytes| *bytes < MEMORY_MAX));
@@ -337,12 +348,8 @@ impl Engine {
 }
 
 impl Drop for Engine {
-    /// Aborts a suspended script by an error of Lua, because no panic may unwind its frames in C.
     fn drop(&mut self) {
-        if self.stack.has_begun() {
-            self.state.ended.set(Some(AbortReason::Killed));
-            self.stack.resume();
-        }
+        self.abort();
     }
 }
 

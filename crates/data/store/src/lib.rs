@@ -37,6 +37,7 @@ mod txn;
 pub mod types;
 mod value;
 mod value_cursor;
+mod waiter_links;
 mod waiting;
 mod walk;
 mod watchers;

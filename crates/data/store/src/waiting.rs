@@ -2,7 +2,9 @@
 #![allow(unsafe_code)]
 
 use crate::key::Key;
+use crate::keyspace::PartitionSet;
 use crate::txn::Txn;
+use crate::waiter_links::WaiterReach;
 use crate::watchers::{Waiter, WatchMark};
 use std::sync::Arc;
 
@@ -34,6 +36,29 @@ impl Txn<'_> {
         self.database(key.slot);
         // SAFETY: as in `unwatch`.
         unsafe { self.space.side(self.space.partition_of(key.slot)) }.unpark(self.db, key.bytes, order);
+    }
+
+    /// Returns the held partitions, with those that the clients need which a write of these keys could wake. Those clients may wake
+    /// others in turn. Only held partitions are looked at, so ask again after locking more.
+    #[doc(hidden)]
+    pub fn partitions_to_serve(&self, keys: &[impl AsRef<[u8]>]) -> PartitionSet {
+        let (held, mut reach) = (self.held(), WaiterReach::default());
+        // SAFETY: it is called only for held partitions, and no other reference to their tables lives.
+        let links = |partition| &unsafe { self.space.side(partition) }.links;
+        for key in keys.iter().map(AsRef::as_ref) {
+            let partition = self.space.partition_of(crate::key::slot_of(key));
+            if held.contains(partition) {
+                links(partition).collect_of_key(key, &mut reach);
+            }
+        }
+        let mut followed = PartitionSet::EMPTY;
+        while let Some(next) = reach.added_to.intersection(&held).iter().find(|one| !followed.contains(*one))
+        {
+            followed.insert(next);
+            links(next).collect_of_all(&mut reach);
+        }
+        reach.needed.extend(&held);
+        reach.needed
     }
 
     /// The first client parked on the key that arrived after `after` (0 = the very first).

@@ -1,6 +1,8 @@
 //! WATCH marks and blocked clients of keys. One table per partition, under its lock.
 
+use crate::keyspace::PartitionSet;
 use crate::recent_writes::RecentWrites;
+use crate::waiter_links::WaiterLinks;
 use hashbrown::HashMap;
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -8,7 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Release};
 
 /// A client blocked on a key; the server knows its concrete type.
-pub trait Waiter: Any + Send + Sync {}
+pub trait Waiter: Any + Send + Sync {
+    /// Returns the partitions that serving it takes, and true if it adds an element to a key there. They never change.
+    #[doc(hidden)]
+    fn partitions(&self) -> (PartitionSet, bool) {
+        (PartitionSet::EMPTY, false)
+    }
+}
 
 /// A notice that a key on which clients are blocked has changed, so that the commit serves them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +43,7 @@ pub(crate) struct KeyWatchers {
     watchers: DbKeyMap<Vec<WatchMark>>,
     /// Parked clients in order of arrival.
     waiters: DbKeyMap<BTreeMap<u64, Arc<dyn Waiter>>>,
+    pub(crate) links: WaiterLinks,
     pub(crate) writes: RecentWrites,
 }
 
@@ -82,13 +91,17 @@ impl KeyWatchers {
     }
 
     pub(crate) fn park(&mut self, db: usize, key: &[u8], order: u64, waiter: Arc<dyn Waiter>) {
-        self.waiters.entry(name(db, key)).or_default().insert(order, waiter);
+        let link = waiter.partitions();
+        // A call may name a key twice.
+        if self.waiters.entry(name(db, key)).or_default().insert(order, waiter).is_none() {
+            self.links.add(key, link);
+        }
     }
 
     pub(crate) fn unpark(&mut self, db: usize, key: &[u8], order: u64) {
         let name = name(db, key);
         if let Some(queue) = self.waiters.get_mut(&name) {
-            queue.remove(&order);
+            queue.remove(&order).into_iter().for_each(|waiter| self.links.remove(key, waiter.partitions()));
             if queue.is_empty() {
                 self.waiters.remove(&name);
             }

@@ -9,8 +9,11 @@ use redoubt_forwarding::listening::NodeNews;
 
 pub(super) fn run(call: &mut ServerCall<'_, '_>, op: PubsubOp) -> Result<(), CommandError> {
     let shared = call.shared;
-    // Inside a transaction: what happened before this command is told before it.
-    call.session.tell_events(&mut call.batch.ctx);
+    // Inside a transaction, what happened before a change of the subscriptions is told before it.
+    use PubsubOp::{Channels, Numpat, Numsub, Shardchannels, Shardnumsub};
+    if !matches!(op, Channels | Shardchannels | Numsub | Shardnumsub | Numpat) {
+        call.session.tell_messages(call.batch);
+    }
     match op {
         PubsubOp::Subscribe => subscribe(call, ChannelKind::Channel, "subscribe"),
         PubsubOp::Psubscribe => subscribe(call, ChannelKind::Pattern, "psubscribe"),

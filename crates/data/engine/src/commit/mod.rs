@@ -11,7 +11,7 @@ use crate::admission::situation::Situation;
 use crate::commit::parked::post_rechecks;
 use crate::commit::permit::Permit;
 use crate::core::Core;
-use crate::pubsub::{Delivery, event_record};
+use crate::pubsub::{DeferredMessages, Delivery, event_record};
 use redoubt_locks::MutexGuard;
 use redoubt_replication::CallRecorder;
 use redoubt_store::Txn;
@@ -54,12 +54,11 @@ fn append_effects(core: &Core, txn: &mut Txn<'_>, recorder: Option<&mut CallReco
     Some(end)
 }
 
-/// Adds the record of the keyspace events so far to the effects, on the primary of a deployment. Returns a lock that keeps them in
-/// the order of the log until they are published.
+/// Adds the record of the keyspace events so far to the effects, on the primary of a deployment.
 #[inline]
-pub(crate) fn record_events<'c>(core: &'c Core, txn: &mut Txn<'_>) -> Option<MutexGuard<'c, ()>> {
+pub(crate) fn record_events(core: &Core, txn: &mut Txn<'_>) {
     if !core.hub.notifies() || !core.gate.as_ref().is_some_and(|gate| gate.leads()) || core.follows() {
-        return None;
+        return;
     }
     let has_events = event_record::published(&txn.events).next().is_some();
     let is_needed = match txn.effects.is_empty() {
@@ -73,7 +72,29 @@ pub(crate) fn record_events<'c>(core: &'c Core, txn: &mut Txn<'_>) -> Option<Mut
         txn.effect(&[b"PING", &record]);
         txn.effects.set_apart(false);
     }
-    has_events.then(|| core.hub.order_events()).flatten()
+}
+
+/// Returns the lock that keeps the keyspace events of a commit in the order of the log, if it has any that somebody hears.
+#[inline]
+pub(crate) fn order_events<'c>(core: &'c Core, txn: &Txn<'_>) -> Option<MutexGuard<'c, ()>> {
+    let is_heard = !txn.events.is_empty() && core.hub.has_listeners();
+    (is_heard && event_record::published(&txn.events).next().is_some()).then(|| core.hub.order_messages())
+}
+
+/// Appends the effects of a script that is given up before its first write, and delivers the messages that it has published.
+pub(crate) fn with_messages(
+    core: &Core,
+    permit: &Permit,
+    txn: &mut Txn<'_>,
+    messages: &mut DeferredMessages,
+) {
+    let (order, mut delivery) = (core.hub.order_messages(), Delivery::default());
+    append(core, permit, txn);
+    let hold = core.log.held(core.log.end());
+    messages.iter().for_each(|message| _ = core.hub.deliver(&mut delivery, message, hold));
+    messages.clear();
+    drop(order);
+    delivery.wake_all();
 }
 
 /// Publishes the keyspace events. Like replies, they are held until the log releases their writes; if the transaction
@@ -92,7 +113,8 @@ pub(crate) fn tell_events(core: &Core, txn: &mut Txn<'_>, delivery: &mut Deliver
 /// Commits a change made by the server itself and unlocks the partitions. Blocked clients that need a removed key rerun
 /// their calls in their own sessions.
 pub(crate) fn by_server(core: &Core, permit: Permit, txn: &mut Txn<'_>) {
-    let (order, mut delivery) = (record_events(core, txn), Delivery::default());
+    record_events(core, txn);
+    let (order, mut delivery) = (order_events(core, txn), Delivery::default());
     append(core, &permit, txn);
     tell_events(core, txn, &mut delivery, 0);
     drop(order);

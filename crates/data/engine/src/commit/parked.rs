@@ -4,9 +4,10 @@ use crate::client::{Blocked, Client, Mail};
 use crate::commit::recorded::RecordedCall;
 use crate::core::Core;
 use redoubt_commands::keys::{KeyList, keys_of};
+use redoubt_commands::spec::Flags;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, Deadline};
-use redoubt_store::{Txn, Waiter};
+use redoubt_store::{PartitionSet, Txn, Waiter};
 use std::any::Any;
 use std::sync::atomic::{
     AtomicBool, AtomicI64, AtomicU8, Ordering::AcqRel, Ordering::Acquire, Ordering::Release,
@@ -23,6 +24,8 @@ pub(crate) struct ParkedCall {
     pub(crate) client: Arc<Client>,
     pub(crate) command: &'static Command,
     pub(crate) words: Vec<Box<[u8]>>,
+    /// The partitions of its keys.
+    pub(crate) partitions: PartitionSet,
     /// True if `words` differ from the request, in which some meant "as of now".
     pub(crate) is_resolved: bool,
     /// The state of its session, for the thread that serves it.
@@ -88,7 +91,11 @@ impl CallState {
     }
 }
 
-impl Waiter for ParkedCall {}
+impl Waiter for ParkedCall {
+    fn partitions(&self) -> (PartitionSet, bool) {
+        (self.partitions, self.command.spec.flags.has(Flags::DENYOOM))
+    }
+}
 
 impl Blocked for ParkedCall {
     fn needs_keys(&self) -> bool {

@@ -80,6 +80,11 @@ impl Permit {
         self.now_ms
     }
 
+    /// Keeps the instant that a call has taken under its locks, for the runs in which it goes on.
+    pub(crate) fn keep_time(&mut self, now_ms: i64) {
+        self.now_ms = now_ms;
+    }
+
     /// Returns the Unix time for TIME, which stands still within a script or a transaction. The clock is read at the first use,
     /// when the keys are locked, so the scripts on one key see times in the order in which they run.
     pub fn time(&self) -> Duration {

@@ -17,6 +17,19 @@ pub enum CallStage {
 #[cfg(debug_assertions)]
 pub static HOOK: std::sync::OnceLock<fn(CallStage, &str)> = std::sync::OnceLock::new();
 
+/// Makes calls yield or pause at random at each stage, if `REDOUBT_YIELDS` is set. Tests then meet rare orders of workers often.
+#[cfg(debug_assertions)]
+pub(crate) fn yield_if_asked() {
+    let pause_at_random = |_, _: &str| match fastrand::u8(..40) {
+        0 => std::thread::sleep(std::time::Duration::from_micros(fastrand::u64(..1500))),
+        1..10 => std::thread::yield_now(),
+        _ => {}
+    };
+    if std::env::var_os("REDOUBT_YIELDS").is_some() {
+        let _ = HOOK.set(pause_at_random);
+    }
+}
+
 /// Reports that the call with this name has reached a stage.
 #[inline(always)]
 pub fn reach(_stage: CallStage, _name: &str) {

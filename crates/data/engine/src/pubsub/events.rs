@@ -3,7 +3,6 @@
 use super::event_record::RecordedEvent;
 use super::{Delivery, Hub};
 use crate::log::ReplyWait;
-use redoubt_locks::MutexGuard;
 use redoubt_store::Class;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -34,9 +33,10 @@ impl Hub {
         self.keyspace.load(Relaxed) || self.keyevent.load(Relaxed)
     }
 
-    /// Returns a lock under which one commit at a time is logged and delivered, if anybody here would notice the order.
-    pub(crate) fn order_events(&self) -> Option<MutexGuard<'_, ()>> {
-        (self.client_count() != 0 || self.is_tapped.load(Relaxed)).then(|| self.event_order.0.lock())
+    /// True if a subscriber or a tap could hear a message.
+    #[inline]
+    pub(crate) fn has_listeners(&self) -> bool {
+        self.client_count() != 0 || self.is_tapped.load(Relaxed)
     }
 
     /// Delivers the events of one commit. `hold`: what must be released before anybody may see them.
@@ -46,7 +46,7 @@ impl Hub {
         events: impl Iterator<Item = RecordedEvent<'e>>,
         hold: ReplyWait,
     ) {
-        if self.client_count() == 0 && !self.is_tapped.load(Relaxed) {
+        if !self.has_listeners() {
             return;
         }
         let (keyspace, keyevent) = (self.keyspace.load(Relaxed), self.keyevent.load(Relaxed));

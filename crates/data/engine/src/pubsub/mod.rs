@@ -1,9 +1,10 @@
 //! Channels and who listens to them. <https://redis.io/docs/latest/develop/interact/pubsub/>
 //!
 //! PUBLISH runs on the publisher's thread: it puts the message, encoded once, into the inbox of each subscriber and
-//! wakes them when its batch is over. So the messages of one publisher arrive in order, whatever worker a subscriber
-//! belongs to, and each subscriber writes once for all that came in the meantime.
+//! wakes them when its batch is over. One call at a time does that, so all subscribers hear the same order, whatever
+//! worker they belong to. Each subscriber writes once for all that came in the meantime.
 
+mod deferred;
 pub mod event_record;
 mod events;
 mod foreign;
@@ -16,6 +17,7 @@ mod tracking;
 pub use crate::client::inbox;
 #[allow(deprecated)]
 pub use crate::compat::Kind;
+pub(crate) use deferred::{DeferredMessages, MessageKind};
 #[doc(hidden)]
 pub use foreign::{gets_foreign, may_get_foreign};
 pub use monitor::Caller;
@@ -29,7 +31,7 @@ use bytes::Bytes;
 use dashmap::DashMap;
 use redoubt_config::Values;
 use redoubt_ha::release::ReplyWait;
-use redoubt_locks::{Mutex, RwLock};
+use redoubt_locks::{Mutex, MutexGuard, RwLock};
 use redoubt_resp::Reply;
 use redoubt_store::glob;
 use std::collections::BTreeMap;
@@ -142,8 +144,8 @@ pub struct Hub {
     taps: CacheAligned<RwLock<taps::Taps>>,
     /// True if `taps` is not empty.
     is_tapped: AtomicBool,
-    /// See `order_events`.
-    event_order: CacheAligned<Mutex<()>>,
+    /// See `order_messages`.
+    order: CacheAligned<Mutex<()>>,
     others: OtherSubscribers,
 }
 
@@ -163,8 +165,26 @@ impl Hub {
         events::classes(&values.notify_keyspace_events)
     }
 
+    /// Returns the lock under which one call at a time is appended to the log, and delivers its messages and keyspace events.
+    /// Subscriptions change under it too, so that a subscriber hears all messages of a call or none.
+    pub(crate) fn order_messages(&self) -> MutexGuard<'_, ()> {
+        self.order.0.lock()
+    }
+
+    /// Returns the number of times that a message on this channel would be delivered now.
+    pub(crate) fn receivers(&self, kind: ChannelKind, channel: &[u8]) -> usize {
+        let mut count = self.subscribers(kind, channel);
+        if kind == ChannelKind::Channel && self.pattern_count() != 0 {
+            let patterns = self.patterns.0.read();
+            let matching = patterns.iter().filter(|(pattern, _)| glob::matches(pattern, channel));
+            count += matching.map(|(_, subscribers)| subscribers.list.len()).sum::<usize>();
+        }
+        count
+    }
+
     /// Registers a client as a subscriber of a channel or pattern that it does not subscribe to yet.
     fn enter(&self, kind: ChannelKind, name: &Bytes, client: &Arc<Client>) {
+        let _order = self.order_messages();
         match kind {
             ChannelKind::Channel => self.channels.entry(name.clone()).or_default().add(client),
             ChannelKind::Shard => self.shards.entry(name.clone()).or_default().add(client),
@@ -179,6 +199,7 @@ impl Hub {
 
     /// Takes a subscription out. From here on nothing of it is delivered.
     fn leave(&self, kind: ChannelKind, name: &Bytes, id: u64) {
+        let _order = self.order_messages();
         match kind {
             ChannelKind::Channel => {
                 drop(self.channels.remove_if_mut(name, |_, subscribers| subscribers.remove(id)))

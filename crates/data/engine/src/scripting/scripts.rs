@@ -29,6 +29,8 @@ pub struct Script {
     pub(crate) flags: ScriptFlags,
     /// True if the script can touch only its declared keys.
     pub(crate) keeps_to_keys: bool,
+    /// True if it only stands in for a function, and has no text.
+    pub(crate) is_function: bool,
     /// SCRIPT LOAD has brought it: it stays.
     pub(crate) loaded: AtomicBool,
     /// The time at which this server got it.
@@ -44,6 +46,8 @@ pub(crate) struct Interpreter {
     pub(crate) functions: Option<u64>,
     /// Generation of the script cache that the compiled scripts belong to.
     pub(crate) generation: u64,
+    /// True for the one in which all functions run.
+    pub(crate) runs_functions: bool,
 }
 
 /// The state of a Lua interpreter, as other threads see it.
@@ -120,6 +124,8 @@ pub struct Scripts {
     /// Interpreters that long scripts have left.
     #[expect(clippy::vec_box, reason = "they change hands in their boxes")]
     pub(crate) spare: Mutex<Vec<Box<Interpreter>>>,
+    /// The interpreter of all functions, while none runs.
+    pub(crate) of_functions: Mutex<Option<Box<Interpreter>>>,
     /// The state of each interpreter.
     interpreters: Mutex<Vec<Weak<InterpreterActivity>>>,
 }
@@ -130,6 +136,7 @@ impl Script {
             body: body.into(),
             flags,
             keeps_to_keys,
+            is_function: false,
             loaded: AtomicBool::new(loaded),
             added_at: Instant::now(),
         }
@@ -137,7 +144,7 @@ impl Script {
 
     /// Creates the stand-in script through which a function with these flags runs.
     pub(crate) fn of_function(flags: ScriptFlags) -> Script {
-        Script::new(b"", flags, false, false)
+        Script { is_function: true, ..Script::new(b"", flags, false, false) }
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! A call is parked under the locks of its keys. Whoever later signals one of them runs it there and then, under the
 //! same locks, before anybody else can touch the key: clients are served in the order in which they were parked.
+//!
+//! A parked call may need further partitions, as BLMOVE does. A write takes those before it runs (`lock_for_waiters`), so it waits
+//! while somebody holds the destination of a client that it could wake.
 
 use super::open_call::{BlockedCall, CallWait};
 use super::{Batch, Flow, Session, StatsSlot};
@@ -50,6 +53,7 @@ impl Session {
         let call = Arc::new(ParkedCall {
             client: Arc::clone(&self.client),
             command,
+            partitions: self.partitions_of(command, args),
             is_resolved: park
                 .words
                 .as_ref()
@@ -73,6 +77,31 @@ impl Session {
         }
         let recheck_at = park.again_ms.map(|at| steady_after(at, ctx.now_ms()));
         self.begin_wait(CallWait::Keys(BlockedCall { call, recheck_at, spent: 0 }));
+    }
+
+    /// Adds the partitions that the blocked clients of these keys need to those that a write holds. It has changed nothing yet.
+    ///
+    /// # Errors
+    /// The partitions for which it has to wait. Nothing is held then.
+    #[inline(never)]
+    pub(super) fn lock_for_waiters(
+        &self,
+        txn: &mut Txn<'_>,
+        keys: &[impl AsRef<[u8]>],
+    ) -> Result<(), PartitionSet> {
+        loop {
+            // Each further partition may have clients that need more.
+            let wanted = txn.partitions_to_serve(keys);
+            if txn.held() == wanted {
+                return Ok(());
+            }
+            if self.is_behind_others(|| wanted) || !txn.try_extend(&wanted) {
+                txn.release();
+                if !self.lock(txn, wanted) {
+                    return Err(wanted);
+                }
+            }
+        }
     }
 
     /// Sets or clears the time at which the parked call runs again.
@@ -135,8 +164,7 @@ impl Session {
 
     /// Tries to answer one parked call, under the permit of the call that has woken it.
     fn serve(&self, permit: &Permit, ctx: &mut Context<'_>, call: &ParkedCall) {
-        let needed = call.with_args(|args| self.partitions_of(call.command, args));
-        let (own, pool) = (ctx.txn.held(), &self.core.pool);
+        let (needed, own, pool) = (call.partitions, ctx.txn.held(), &self.core.pool);
         if pool.has_claims()
             && !own.contains_all(&pool.read(|queue| queue.claimed(true)).intersection(&needed))
         {
@@ -192,8 +220,8 @@ impl Session {
         self.delivery().serve(&call.client, if call.is_muted { &[] } else { &frames }, hold);
     }
 
-    /// Adds partitions to those held. If one is taken, everything is released and taken anew in order: in that gap
-    /// another command may come first, as if it had arrived before.
+    /// Adds partitions to those held. A write has them all, so this is for a read that finds a stream expired. If one is taken, everything
+    /// is released and taken anew in order: in that gap another command may come first, as if it had arrived before.
     fn hold(&self, txn: &mut Txn<'_>, needed: &PartitionSet) {
         if !txn.held().contains_all(needed) && !txn.try_extend(needed) {
             let mut all: PartitionSet = txn.held();
@@ -325,12 +353,13 @@ impl Session {
         batch.ctx.txn.keep_expired |= situation.intersects(Situation::STANDS_STILL);
         let permit =
             Permit::request(call.command.needs & ON_DATA, situation, batch.tenure, batch.ctx.now_ms());
-        let partitions = call.with_args(|args| self.partitions_of(call.command, args));
-        let may_run = |_: &Permit| self.lost_slot().is_none() && self.lock(&mut batch.ctx.txn, partitions);
+        let may_run =
+            |_: &Permit| self.lost_slot().is_none() && self.lock(&mut batch.ctx.txn, call.partitions);
         let Some(permit) = permit.ok().filter(may_run) else {
             self.recheck_at(Some(steady_ms() + RECHECK_AGAIN_MS));
             return true;
         };
+        batch.take_time();
         let goes_on = self.recheck_held(&call, permit, &mut batch);
         batch.ctx.txn.release();
         self.settle(&mut batch, 0);
@@ -377,8 +406,7 @@ impl Session {
 
     /// Takes a call out of the queues of its keys. Nothing is held.
     fn unpark(&self, call: &Arc<ParkedCall>) {
-        let partitions = call.with_args(|args| self.partitions_of(call.command, args));
         let call = Arc::clone(call);
-        self.core.with_locked(partitions, move |txn| call.unpark(txn));
+        self.core.with_locked(call.partitions, move |txn| call.unpark(txn));
     }
 }

@@ -7,16 +7,43 @@ use crate::client::Client;
 use crate::client::output::SharedStrings;
 use crate::commit::permit::Permit;
 use crate::commit::stages::{CallStage, reach};
+use crate::session::local::PlannedRequest;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::spec::{Flags, Propagate, Run, internal};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError, Context};
 use redoubt_resp::Reply;
 use redoubt_store::{CallKind, Class, Counters, Key, PartitionSet, Txn, slot_of};
+use smallvec::SmallVec;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
 
 impl Session {
+    /// Locks all that a data command needs, unless it has begun in an earlier run, and takes its time.
+    ///
+    /// # Errors
+    /// The partitions for which it has to wait. Nothing is held then.
+    #[inline(always)]
+    pub(super) fn lock_for_call(
+        &self,
+        command: &Command,
+        plan: &PlannedRequest<'_>,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), PartitionSet> {
+        if self.has_begun() {
+            return Ok(());
+        }
+        let txn = &mut batch.ctx.txn;
+        if !self.acquire(txn, command, &plan.args, plan.key.as_ref()) {
+            return Err(self.partitions_of(command, &plan.args));
+        }
+        if command.spec.is_write() && txn.has_linked_waiters() {
+            self.lock_for_waiters(txn, &names_of_keys(command, &plan.args))?;
+        }
+        batch.take_time();
+        Ok(())
+    }
+
     /// Locks the partitions of the call's keys, unless exactly one is needed and held already. False if somebody holds one for
     /// long: the call has to wait.
     #[inline]
@@ -184,6 +211,7 @@ impl Session {
         if had_begun || !self.lock(&mut batch.ctx.txn, wanted) {
             return self.wait_turn(wanted);
         }
+        batch.take_time();
         self.run_data(command, sent, permit, batch)
     }
 
@@ -425,6 +453,14 @@ impl Session {
             Run::Data(_) | Run::Container => unreachable!("only operations are run here"),
         }
     }
+}
+
+/// Returns the names of a call's keys.
+pub(super) fn names_of_keys<'a>(command: &Command, args: &Args<'a>) -> SmallVec<[&'a [u8]; 4]> {
+    let mut keys = KeyList::new();
+    // Arguments that contradict the key specs make the handler answer with its own error.
+    let _ = keys_of(command.spec, args, &mut keys);
+    keys.iter().map(|key| args.words()[key.index]).collect()
 }
 
 /// Takes back the reply and the counts of a handler that will run again. Before it the output ended at `position`, and the

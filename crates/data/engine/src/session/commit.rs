@@ -16,7 +16,6 @@ use redoubt_commands::spec::{Flags, Run, internal};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, Context};
 use redoubt_ha::release::{ReleaseSource, ReplyWait};
-use redoubt_locks::MutexGuard;
 use redoubt_store::{Class, Txn};
 
 /// The start of the record that names the client whose writes a commit has. That client's node needs it for NOLOOP.
@@ -43,6 +42,9 @@ impl Session {
         }
         let txn = &batch.ctx.txn;
         let changed = !(txn.effects.is_empty() && txn.signalled.is_empty() && txn.events.is_empty());
+        if !self.deferred.get_mut().is_empty() {
+            self.commit_messages(&permit, batch, position);
+        }
         if changed {
             self.commit_changes(
                 &permit,
@@ -131,6 +133,19 @@ impl Session {
         ctx: &mut Context<'_>,
         recorded: Option<(&RecordedCall, &[u8])>,
     ) {
+        let _order = commit::order_events(&self.core, &ctx.txn);
+        self.append_call(permit, ctx, recorded);
+        self.deliver_events(ctx);
+    }
+
+    /// Appends the effects to the log, with the records of the call and of its events, and updates the search indexes.
+    #[inline]
+    pub(super) fn append_call(
+        &self,
+        permit: &Permit,
+        ctx: &mut Context<'_>,
+        recorded: Option<(&RecordedCall, &[u8])>,
+    ) {
         let recorded = recorded.filter(|_| !ctx.txn.effects.is_empty());
         // The events of imported keys have happened at their source.
         if self.client.has(flag::FILLS_SLOTS) {
@@ -140,7 +155,7 @@ impl Session {
             ctx.txn.effect(&[b"PING", format!("{WRITER}{}", self.no_loop).as_bytes()]);
             ctx.txn.effects.set_apart(false);
         }
-        let _order = self.record_events(ctx);
+        self.record_events(ctx);
         let mut recorder = recorded.map(|(call, reply)| {
             // A record counts with the next command or transaction of the stream.
             ctx.txn.effects.set_apart(false);
@@ -152,21 +167,23 @@ impl Session {
         drop(recorder);
         // A client that hears of a change may search for it at once.
         ctx.txn.update_indexes();
-        self.deliver_events(ctx);
     }
 
     /// Hands the keyspace events of a transaction so far to their subscribers.
     pub fn tell_events(&self, ctx: &mut Context<'_>) {
-        drop(self.record_events(ctx));
+        self.record_events(ctx);
+        let _order = commit::order_events(&self.core, &ctx.txn);
         self.deliver_events(ctx);
     }
 
     #[inline]
-    fn record_events(&self, ctx: &mut Context<'_>) -> Option<MutexGuard<'_, ()>> {
-        if self.stream.is_none() { commit::record_events(&self.core, &mut ctx.txn) } else { None }
+    pub(super) fn record_events(&self, ctx: &mut Context<'_>) {
+        if self.stream.is_none() {
+            commit::record_events(&self.core, &mut ctx.txn);
+        }
     }
 
-    fn deliver_events(&self, ctx: &mut Context<'_>) {
+    pub(super) fn deliver_events(&self, ctx: &mut Context<'_>) {
         if !ctx.txn.events.is_empty() {
             commit::tell_events(&self.core, &mut ctx.txn, &mut self.delivery(), self.client.id);
         }
@@ -183,7 +200,9 @@ impl Session {
         }
         if let Some(events) = event_record::decode(message).filter(|_| self.core.gate.is_some()) {
             ctx.txn.events.retain(|event| event.class == Class::Changed);
-            if !self.is_loaded() {
+            if !self.deferred.borrow().is_empty() {
+                self.deferred.borrow_mut().push_events(events);
+            } else if !self.is_loaded() {
                 self.core.hub.notify(&mut self.delivery(), events, ReplyWait::default());
             }
         }

@@ -1,5 +1,6 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH. <https://redis.io/docs/latest/develop/interact/transactions/>
 
+use super::call::names_of_keys;
 use super::{Batch, Multi, OpResult, RunStatus, Session};
 use crate::admission::errors::EXECABORT;
 use crate::commit::permit::Permit;
@@ -134,7 +135,8 @@ impl Session {
         let is_unchecked = self.transaction.has_lost_watches() || self.transaction.has_remote_watches();
         let runs = |multi: &&Multi| !multi.is_doomed() && !is_unchecked;
         let partitions = self.multi().filter(runs).map(|multi| self.partitions_of_queue(multi));
-        if let Some(status) = self.lock_unless_part(partitions.unwrap_or_default(), batch) {
+        if let Some(status) = self.lock_to_write(partitions.unwrap_or_default(), Session::written_keys, batch)
+        {
             return Ok(status);
         }
         let Some(multi) = self.transaction.end(&self.client) else {
@@ -168,8 +170,41 @@ impl Session {
         partitions: PartitionSet,
         batch: &mut Batch<'_>,
     ) -> Option<RunStatus> {
-        let is_locked = !batch.ctx.txn.held().is_empty() || self.lock(&mut batch.ctx.txn, partitions);
-        (!is_locked).then(|| self.wait_turn(partitions))
+        self.lock_to_write(partitions, |_| [b""; 0], batch)
+    }
+
+    /// As `lock_unless_part`, for a call that may change some keys: it also locks what their blocked clients need.
+    pub(super) fn lock_to_write<K: AsRef<[u8]>, L: AsRef<[K]>>(
+        &mut self,
+        partitions: PartitionSet,
+        written: impl FnOnce(&Session) -> L,
+        batch: &mut Batch<'_>,
+    ) -> Option<RunStatus> {
+        let txn = &mut batch.ctx.txn;
+        if !txn.held().is_empty() {
+            return None;
+        }
+        if !self.lock(txn, partitions) {
+            return Some(self.wait_turn(partitions));
+        }
+        if txn.has_linked_waiters()
+            && let Err(wanted) = self.lock_for_waiters(txn, written(self).as_ref())
+        {
+            return Some(self.wait_turn(wanted));
+        }
+        batch.take_time();
+        None
+    }
+
+    /// Returns the keys of the writes in the open MULTI.
+    fn written_keys(&self) -> Vec<Vec<u8>> {
+        let queue = self.multi().map_or(&[][..], Multi::queue);
+        let mut keys = Vec::new();
+        for queued in queue.iter().filter(|queued| queued.command.spec.is_write()) {
+            let words = queued.few_words();
+            keys.extend(names_of_keys(queued.command, &Args::new(&words)).into_iter().map(<[u8]>::to_vec));
+        }
+        keys
     }
 
     /// Runs the queue from the command at `next` on. The reply of EXEC begins at `position`.

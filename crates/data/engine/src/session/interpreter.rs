@@ -1,12 +1,12 @@
 //! Interpreters of Lua, each with the present libraries of functions and the scripts that it has compiled.
+//!
+//! Each thread has one for scripts. All functions run in one further interpreter, because a library may keep state in its variables.
 
 use crate::core::Core;
 use crate::scripting::functions::{LibraryChanges, library_name};
 use crate::scripting::scripts::{Interpreter, Script, Scripts};
 use crate::version::REDIS_VERSION;
-use redoubt_commands::spec::{BeginSearch, FindKeys, Run, internal};
-use redoubt_commands::table;
-use redoubt_script::{ArgumentRole, Engine, ScriptHost};
+use redoubt_script::{Engine, ScriptHost};
 use std::cell::Cell;
 
 /// Most interpreters that are kept beside those of the threads.
@@ -26,7 +26,7 @@ impl Interpreter {
         let engine = Engine::new((version, number))?;
         let generation = scripts.generation();
         let (activity, usage) = (scripts.interpreter(), scripts.memory.usage());
-        Ok(Interpreter { engine, activity, usage, functions: None, generation })
+        Ok(Interpreter { engine, activity, usage, functions: None, generation, runs_functions: false })
     }
 
     /// Takes this thread's interpreter, or a spare or new one.
@@ -40,9 +40,40 @@ impl Interpreter {
         Ok(interpreter)
     }
 
+    /// Takes the interpreter of all functions. The caller holds all partitions, so no other function runs.
+    pub(crate) fn take_for_functions(core: &Core) -> Result<Box<Interpreter>, String> {
+        let taken = core.scripts.of_functions.lock().take();
+        let mut interpreter = taken.map_or_else(|| Interpreter::begin(&core.scripts).map(Box::new), Ok)?;
+        interpreter.runs_functions = true;
+        interpreter.follow_libraries(core);
+        Ok(interpreter)
+    }
+
+    /// Loads the libraries that have changed. The others keep their variables.
+    fn follow_libraries(&mut self, core: &Core) {
+        if self.functions != Some(core.loading.functions().version()) {
+            let changes = core.loading.functions().changes(self.functions);
+            self.functions = Some(changes.version);
+            update_libraries(&mut self.engine, &changes);
+        }
+    }
+
+    /// Ends the use of an interpreter whose script was killed, or is given up. Only that of the functions is worth keeping.
+    pub(crate) fn give_up(mut self: Box<Self>, core: &Core) {
+        if self.runs_functions {
+            self.engine.abort();
+            self.activity.show_function(&[]);
+            self.activity.end();
+            self.give_back(core, false);
+        }
+    }
+
     /// Leaves the interpreter to this thread, or with `is_spare` to the next one that has none.
     pub(crate) fn give_back(self: Box<Self>, core: &Core, is_spare: bool) {
         self.usage.note(&self.engine);
+        if self.runs_functions {
+            return drop(core.scripts.of_functions.lock().replace(self));
+        }
         if !is_spare {
             return INTERPRETER.set(Some(self));
         }
@@ -56,7 +87,8 @@ impl Interpreter {
     }
 }
 
-/// Calls `work` with this thread's Lua interpreter, after bringing its function libraries up to date.
+/// Calls `work` with this thread's Lua interpreter, after bringing its function libraries up to date. It may look at them, and
+/// must not call them.
 ///
 /// # Errors
 /// Those of the work, or why there is no interpreter.
@@ -65,11 +97,7 @@ pub fn with_functions<R>(
     work: impl FnOnce(&mut Engine) -> Result<R, String>,
 ) -> Result<R, String> {
     with_interpreter(core, |interpreter| {
-        if interpreter.functions != Some(core.loading.functions().version()) {
-            let changes = core.loading.functions().changes(interpreter.functions);
-            interpreter.functions = Some(changes.version);
-            update_libraries(&mut interpreter.engine, &changes);
-        }
+        interpreter.follow_libraries(core);
         work(&mut interpreter.engine)
     })
 }
@@ -128,33 +156,10 @@ fn with_interpreter<R>(
     result
 }
 
-/// Classifies a command's argument for the check that a script uses only its declared keys.
-fn role(name: &str, at: usize) -> ArgumentRole {
-    let Some(command) = table::table().seen_by(table::Audience::Server).lookup(name.as_bytes()) else {
-        return ArgumentRole::Unknown;
-    };
-    let is_plain = matches!(command.spec.run, Run::Data(_)) && command.subcommands.is_empty();
-    let reaches_further = internal::ALL_PARTITIONS.with(internal::WALKS).with(internal::LINKED_KEYS);
-    if !is_plain || command.spec.flags.any(reaches_further) {
-        return ArgumentRole::Unknown;
-    }
-    let is_key = match command.spec.keys {
-        _ if command.single_key > 0 => at == command.single_key,
-        [keys] => match (keys.begin, keys.find) {
-            (BeginSearch::Index(from), FindKeys::Range { last: -1, step, limit: 0 }) => {
-                at as i32 >= from && (at as i32 - from) % step.max(1) == 0
-            }
-            _ => return ArgumentRole::Unknown,
-        },
-        _ => return ArgumentRole::Unknown,
-    };
-    if is_key { ArgumentRole::Key } else { ArgumentRole::Other }
-}
-
 /// Parses a script's flags and checks whether it uses only its declared keys.
 fn read_script(body: &[u8], loaded: bool) -> Result<Script, String> {
     let (flags, from) = redoubt_script::read_flags(body)?;
-    let keeps_to_keys = redoubt_script::keeps_to_declared_keys(&body[from..], role);
+    let keeps_to_keys = super::script_analysis::keeps_to_declared_keys(&body[from..]);
     Ok(Script::new(body, flags, keeps_to_keys, loaded))
 }
 

@@ -75,7 +75,7 @@ impl Session {
     #[cold]
     pub(super) fn suspend(
         &mut self,
-        permit: Permit,
+        mut permit: Permit,
         command: &Command,
         args: &Args<'_>,
         batch: &mut Batch<'_>,
@@ -92,6 +92,7 @@ impl Session {
             });
             is_busy =
                 self.script.is_suspended() && since.elapsed() >= core.further_values().busy_reply_threshold;
+            permit.keep_time(batch.ctx.now_ms());
             long.begun = Some((permit, batch.ctx.txn.suspend()));
         } else if core.pool.read(CallQueue::busy).intersects(&long.partitions) {
             self.end_long_call();
@@ -114,6 +115,8 @@ impl Session {
         let (permit, suspended) = long.begun.take()?;
         batch.ctx.txn.resume(suspended);
         batch.ctx.txn.set_now_ms(permit.now_ms());
+        // The next request needs the present time again.
+        batch.time_ends = 0;
         batch.ctx.on_worker = false;
         batch.ctx.cancelled = command.spec.flags.has(Flags::READONLY).then(|| Arc::clone(&long.cancelled));
         batch.ctx.cancelled.iter().for_each(|cancelled| long.ticket.note_read(cancelled));
@@ -124,12 +127,17 @@ impl Session {
     pub fn abandon_long_call(&mut self) -> bool {
         let Some(long) = &mut self.long else { return true };
         if let Some((permit, suspended)) = long.begun.take_if(|(permit, _)| !permit.has_written()) {
-            // The call may have removed expired keys.
+            // First: the next function may run as soon as the partitions are free.
+            self.db = self.script.abandon(&self.core).unwrap_or(self.db);
+            // The call may have removed expired keys, and published messages.
             let mut txn = Txn::new(&self.core.keyspace, permit.now_ms(), fastrand::Rng::new());
             txn.resume(suspended);
+            if !self.deferred.get_mut().is_empty() {
+                let (core, deferred) = (&self.core, self.deferred.get_mut());
+                commit::with_messages(core, &permit, &mut txn, deferred);
+            }
             commit::by_server(&self.core, permit, &mut txn);
             self.core.log.wake_reader();
-            self.db = self.script.abandon().unwrap_or(self.db);
         }
         if long.begun.is_none() {
             self.end_long_call();
@@ -140,7 +148,7 @@ impl Session {
     /// Leaves the pool's queue, so that the next call there has its turn. Nothing is held.
     pub(super) fn end_long_call(&mut self) {
         self.long = None;
-        self.script.abandon();
+        self.script.abandon(&self.core);
         self.show_wait();
     }
 }

@@ -11,6 +11,7 @@ mod account;
 mod admit;
 mod blocking;
 mod call;
+mod call_time;
 mod commit;
 mod eval;
 mod exec;
@@ -27,6 +28,7 @@ mod reply_mode;
 mod rights;
 mod run;
 mod script;
+mod script_analysis;
 mod searching;
 mod snapshot_room;
 mod stream;
@@ -54,7 +56,6 @@ use crate::pubsub::{Delivery, Hub};
 use crate::session::local::WorkerLocal;
 use long_call::LongCall;
 use open_call::OpenCall;
-use redoubt_clock::unix_ms;
 use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_commands::operation::ServerOp;
 use redoubt_commands::table::{self, Audience, Command, Index};
@@ -200,6 +201,8 @@ pub struct Batch<'b> {
     noted_bytes: u64,
     /// Ticks of the clock in a millisecond.
     millisecond: u64,
+    /// The tick up to which the time of the transaction is the present millisecond.
+    time_ends: u64,
     /// The tenure that its permits get.
     tenure: Option<PermitTenure>,
     /// The tenure of the permits that its commits have consumed, which its replies need.
@@ -270,6 +273,8 @@ pub struct Session {
     needs_record: bool,
     /// Clients that the running batch has sent messages to.
     delivery: RefCell<Option<Box<Delivery>>>,
+    /// The messages that the running transaction or script has published.
+    deferred: RefCell<crate::pubsub::DeferredMessages>,
 }
 
 impl Session {
@@ -303,6 +308,7 @@ impl Session {
             is_recorded_done: false,
             needs_record: false,
             delivery: RefCell::default(),
+            deferred: RefCell::default(),
         }
     }
 
@@ -548,7 +554,8 @@ impl<'b> Batch<'b> {
         local: &'b mut WorkerLocal,
         output: &'b mut Output,
     ) -> Batch<'b> {
-        let mut txn = Txn::new(&core.keyspace, unix_ms(), local.rng.fork());
+        let (now_ms, time_ends) = call_time::read_clock(local.clock.raw(), local.millisecond);
+        let mut txn = Txn::new(&core.keyspace, now_ms, local.rng.fork());
         txn.request = local.request.take();
         Batch {
             ctx: Context {
@@ -566,6 +573,7 @@ impl<'b> Batch<'b> {
             noted_nanos: account::noted_nanos(values),
             noted_bytes: account::noted_bytes(values),
             millisecond: local.millisecond,
+            time_ends,
             tenure: PermitTenure::now(core),
             unconfirmed: None,
         }

@@ -11,7 +11,6 @@ use crate::client::output::{FLUSH_BYTES, Output};
 use crate::commit::permit::Permit;
 use crate::commit::stages::{CallStage, reach};
 use crate::session::local::{PlannedRequest, WorkerLocal, recycled};
-use redoubt_clock::unix_ms;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{Flags, Run, internal};
 use redoubt_commands::table::{self, Command};
@@ -96,9 +95,8 @@ impl Session {
         generation: u64,
     ) -> (usize, Flow) {
         let mut started = batch.clock.raw() - self.long.as_ref().map_or(0, |long| long.spent);
-        let mut clock = BatchClock { since: started, millisecond: batch.millisecond };
         for (index, plan) in plans.iter().enumerate() {
-            clock.follow(started, &mut batch.ctx.txn);
+            batch.take_time_at(started);
             self.fetch(&mut batch.ctx.txn, plans, index, ahead);
             let position = batch.output.buffer.len();
             let step = self.run_one(plan, batch);
@@ -341,14 +339,13 @@ impl Session {
             Run::Data(_) if command.spec.flags.has(internal::SEARCHES) => {
                 self.run_search(command, plan, &mut permit, batch)
             }
-            Run::Data(_)
-                if self.has_begun()
-                    || self.acquire(&mut batch.ctx.txn, command, &plan.args, plan.key.as_ref()) =>
-            {
-                batch.ctx.txn.prime(plan.key.as_ref());
-                self.run_data(command, &plan.args, &permit, batch)
-            }
-            Run::Data(_) => self.wait_turn(self.partitions_of(command, &plan.args)),
+            Run::Data(_) => match self.lock_for_call(command, plan, batch) {
+                Ok(()) => {
+                    batch.ctx.txn.prime(plan.key.as_ref());
+                    self.run_data(command, &plan.args, &permit, batch)
+                }
+                Err(partitions) => self.wait_turn(partitions),
+            },
             Run::Engine(_) | Run::Server(_) => self.run_own_op(command, &plan.args, &mut permit, batch),
             Run::Container => {
                 let error = CommandError::WrongArity(command.full_name.into());
@@ -366,24 +363,6 @@ impl Session {
             RunStatus::NotYet | RunStatus::Forward => {}
         }
         status
-    }
-}
-
-/// A timer that refreshes the transaction's current time between the requests of a batch, once a millisecond has
-/// passed. A request that follows a slow one therefore does not see keys that have expired meanwhile.
-struct BatchClock {
-    /// Time of the last clock reading, in raw ticks.
-    since: u64,
-    millisecond: u64,
-}
-
-impl BatchClock {
-    #[inline]
-    fn follow(&mut self, now: u64, txn: &mut Txn<'_>) {
-        if now.saturating_sub(self.since) >= self.millisecond {
-            self.since = now;
-            txn.set_now_ms(unix_ms());
-        }
     }
 }
 

@@ -11,6 +11,7 @@ use crate::admission::{AdmissionVerdict, decide};
 use crate::client::flag;
 use crate::commit::permit::Permit;
 use crate::commit::stages::{CallStage, reach};
+use crate::core::Core;
 use crate::pubsub::Caller;
 use crate::scripting::scripts::ABANDONED;
 use crate::scripting::scripts::{DISCARDED, Interpreter, InterpreterActivity, KILLED, Script};
@@ -59,8 +60,10 @@ impl ScriptProgress {
     }
 
     /// Drops a script that waits for its next slice, and returns the database that its client had selected.
-    pub(super) fn abandon(&mut self) -> Option<usize> {
-        self.suspended.take().map(|script| script.client_db)
+    pub(super) fn abandon(&mut self, core: &Core) -> Option<usize> {
+        let RunningScript { interpreter, client_db, .. } = *self.suspended.take()?;
+        interpreter.give_up(core);
+        Some(client_db)
     }
 
     /// True if the server has ended a script of the running transaction, so that the commands behind it must not run.
@@ -97,7 +100,8 @@ impl Session {
             true => self.partitions_of_keys(keys),
             false => self.core.keyspace.all_partitions(),
         };
-        if let Some(status) = self.lock_unless_part(partitions, batch) {
+        let written = || if read_only || script.flags.no_writes { &[][..] } else { keys };
+        if let Some(status) = self.lock_to_write(partitions, |_| written(), batch) {
             return Ok(status);
         }
         if self.core.hub.is_monitored()
@@ -117,10 +121,11 @@ impl Session {
                 Box::new((slots.snapshot(), keys.first().map(|key| slot_of(key)).or_else(placed)))
             }),
         };
-        let interpreter = Interpreter::take(&self.core).map_err(CommandError::owned)?;
+        let take = if script.is_function { Interpreter::take_for_functions } else { Interpreter::take };
+        let interpreter = take(&self.core).map_err(CommandError::owned)?;
         interpreter.activity.begin(permit.has_written());
         // A function is known by its name, and has no body of its own.
-        let call = ScriptCall { body: Some(&*script.body).filter(|body| !body.is_empty()), name, keys, args };
+        let call = ScriptCall { body: (!script.is_function).then_some(&*script.body), name, keys, args };
         let running = RunningScript { interpreter, limits, client_db: self.db, has_failed: false };
         let status = self.run_slice(running, Some(&call), permit, batch);
         // Only a function that outlasts its first slice pays for the copy of its call.
@@ -179,6 +184,7 @@ impl Session {
         batch.ctx.txn.set_db(self.db);
         batch.ctx.txn.effects.set_apart(false);
         if state == ABANDONED {
+            running.interpreter.give_up(&self.core);
             return Err(CommandError::text(WAS_KILLED));
         }
         // A killed script may catch the refusal of a write, and return before its hook sees the kill.
@@ -188,6 +194,7 @@ impl Session {
                 self.core.situation.set(Situation::TORN, true);
             }
             self.script.is_discarded = state != KILLED;
+            running.interpreter.give_up(&self.core);
             return Err(CommandError::text(WAS_KILLED));
         }
         running.interpreter.give_back(&self.core, call.is_none());

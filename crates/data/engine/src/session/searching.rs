@@ -112,6 +112,8 @@ impl Session {
             self.record(&mut batch.ctx.txn);
         } else if !self.acquire(&mut batch.ctx.txn, command, &plan.args, plan.key.as_ref()) {
             return self.wait_turn(self.partitions_of(command, &plan.args));
+        } else {
+            batch.take_time();
         }
         if plan.key.is_none() && shards.is_none() {
             // An index shows the writes of all partitions.

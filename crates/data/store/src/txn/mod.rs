@@ -286,6 +286,19 @@ impl<'k> Txn<'k> {
         self.single == partition || (self.single == MANY && self.many.contains(partition))
     }
 
+    /// True if a client is blocked in a held partition that needs other partitions too.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_linked_waiters(&self) -> bool {
+        // SAFETY: it is called only for held partitions, and the reference ends here.
+        let has_links = |partition| !unsafe { self.space.side(partition) }.links.is_empty();
+        match self.single {
+            NOTHING => false,
+            MANY => self.many.iter().any(has_links),
+            single => has_links(single),
+        }
+    }
+
     /// Locks further partitions without waiting; false (and nothing changed) if one is taken.
     pub fn try_extend(&mut self, partitions: &PartitionSet) -> bool {
         let mut held = self.held();

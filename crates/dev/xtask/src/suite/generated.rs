@@ -62,6 +62,7 @@ const GENERATED: &[&str] = &[
     "tests/servers notifications::",
     "tests/servers one_address::data::random",
     "tests/servers one_server::a_released_replica",
+    "tests/servers one_thread::",
     "tests/servers option_orders::",
     "tests/servers outside::a_deployment_follows_and_goes_on_alone",
     "tests/servers outside::others_follow_a_deployment",
