@@ -48,8 +48,10 @@ fn draw_call(rng: &mut Rng, tag: &str) -> Call {
     let channel = ["a", "b"][rng.usize(..2)];
     let one = |words: &[&str]| vec![request(words)];
     let transaction = |commands: &[&[&str]]| {
-        let all = [&[&["MULTI"][..]], commands, &[&["SET", &mark, tag], &["EXEC"]]].concat();
-        Vec::from_iter(all.into_iter().map(request))
+        let mut all = one(&["MULTI"]);
+        all.extend(commands.iter().map(|words| request(words)));
+        all.extend([request(&["SET", &mark, tag]), request(&["EXEC"])]);
+        all
     };
     let requests = match rng.u8(..20) {
         0 | 1 => one(&["RPUSH", list, tag]),
