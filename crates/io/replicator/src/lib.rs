@@ -91,12 +91,21 @@ impl Replicated {
     }
 
     /// Removes all keys. All partitions are held.
+    ///
+    /// Other data are loaded next. If the machine has no room for both, the old ones are freed here, because the thread that frees lazily
+    /// may be slower than the load.
     fn flush_all(&self, txn: &mut Txn<'_>) {
         for db in 0..self.keyspace.databases() {
             txn.flush(db);
         }
         self.own_keys.clear();
-        txn.garbage.drain(..).for_each(|garbage| self.free_lazily(garbage));
+        if self.memory.room().is_some_and(|room| room >= self.memory.used()) {
+            txn.garbage.drain(..).for_each(|garbage| self.free_lazily(garbage));
+        } else {
+            self.memory.report();
+            txn.garbage.clear();
+            self.memory.report();
+        }
     }
 
     /// Connects replication to the log, and subscribes it to changes of settings.
