@@ -174,7 +174,7 @@ impl Replication {
             |feed: &Feed| feed.peer().member.is_some() && !pace.has_stopped(now, feed.client().id);
         for feed in self.feeds() {
             let hard = match feed.peer().member {
-                Some(_) if limit.hard_bytes != 0 => super::pace::member_lag_max(shared, values),
+                Some(_) if limit.hard_bytes != 0 => shared.member_lag_max(values),
                 _ => at_least(limit.hard_bytes),
             };
             if feed.silent_ms(now) > values.replication.repl_timeout.as_millis() as u64 {

@@ -24,10 +24,12 @@ pub(crate) struct ReplicaProgress {
     served: Mutex<HashMap<u64, (u64, u64)>>,
 }
 
-/// Returns the bytes that a node of the deployment may lack: the hard output limit of replicas, as far as memory allows.
-pub(super) fn member_lag_max(shared: &Replicated, values: &Values) -> u64 {
-    let hard = values.client_output_buffer_limit.replica.hard_bytes;
-    shared.memory.buffer_max(hard).max(values.replication.repl_backlog_size)
+impl Replicated {
+    /// Returns the bytes that a node of the deployment may lack: the hard output limit of replicas, as far as memory allows.
+    pub(crate) fn member_lag_max(&self, values: &Values) -> u64 {
+        let hard = values.client_output_buffer_limit.replica.hard_bytes;
+        self.memory.buffer_max(hard).max(values.replication.repl_backlog_size)
+    }
 }
 
 /// Wakes the clients, first the one that has had no reply for the longest time. If the room is enough for only one write, the clients
@@ -50,7 +52,7 @@ impl Replication {
     /// Checks the progress of this server's replicas, and admits as many writes as it allows.
     pub(super) fn keep_pace(&self, shared: &Replicated, values: &Values, pace: &mut WritePacer) {
         let hard = values.client_output_buffer_limit.replica.hard_bytes;
-        let limit = member_lag_max(shared, values) / 4 * 3;
+        let limit = shared.member_lag_max(values) / 4 * 3;
         let leads = self.deployment.role().leads();
         let feeds = if leads { self.feeds() } else { Vec::new() };
         let followers: Vec<_> = feeds.iter().filter_map(|feed| self.follower(shared, feed)).collect();

@@ -123,7 +123,7 @@ impl StreamReadAhead {
     /// Reads once and acknowledges. Returns false if that is not possible now.
     fn receive(&mut self) -> bool {
         let shared = &self.shared;
-        let has_room = self.buffered + shared.aof.gathered_bytes() < shared.memory.buffer_max(BUFFER_BYTES);
+        let has_room = self.buffered + shared.aof.gathered_bytes() < buffer_max(shared);
         if self.is_broken || !has_room || self.state.is_over() || shared.acknowledges_from_disk() {
             return false;
         }
@@ -176,6 +176,14 @@ impl StreamReadAhead {
         self.shared.renamed.iter().for_each(|renames| renames.apply(&mut out, 0));
         self.socket.write_all(&out)
     }
+}
+
+/// Returns the size of the buffer. The primary holds all writes back when a member has yet to apply three quarters of what it may lack.
+/// The buffer must be full before that, because only a full buffer ends the read or takes this replica out of the in-sync set.
+fn buffer_max(shared: &Replicated) -> u64 {
+    let allowed = Some(shared.member_lag_max(&shared.values()) / 2);
+    let is_paced = shared.values().client_output_buffer_limit.replica.hard_bytes != 0;
+    shared.memory.buffer_max(BUFFER_BYTES).min(allowed.filter(|_| is_paced).unwrap_or(u64::MAX))
 }
 
 impl Replicated {
