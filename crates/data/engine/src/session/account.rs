@@ -126,7 +126,11 @@ impl Session {
         txn.garbage_of_caller.clear();
         self.client.active_ms.store(txn.now_ms(), Relaxed);
         self.client.commands.store(self.client.commands.load(Relaxed) + commands as u64, Relaxed);
-        self.core.memory.report_if_limited();
+        // This worker frees replies beyond the client's limit with the connection. Until then no other worker is to evict keys for them.
+        let limit = batch.values.client_output_buffer_limit.normal.hard_bytes;
+        if limit == 0 || batch.output.pending() as u64 <= limit || !batch.ctx.on_worker {
+            self.core.memory.report_if_limited();
+        }
     }
 
     /// True if the session replays commands that another server has run. That server decides what has expired.
