@@ -55,7 +55,7 @@ fn draw_call(rng: &mut Rng, tag: &str) -> Call {
     };
     let requests = match rng.u8(..20) {
         0 | 1 => one(&["RPUSH", list, tag]),
-        2 => one(&["EVAL", PUSHING_SCRIPT, "1", list, tag, "second"]),
+        2 => one(&["EVAL", PUSHING_SCRIPT, "1", list, tag, &format!("{tag}+")]),
         3..=5 => transaction(&[&["RPOP", list]]),
         6 => transaction(&[&["LMOVE", list, other, "LEFT", "RIGHT"]]),
         7 => transaction(&[&["LRANGE", list, "0", "-1"], &["LRANGE", other, "0", "-1"]]),
@@ -244,6 +244,7 @@ fn concurrent_calls_give_what_one_thread_gives_in_the_order_of_the_log() {
                 let kind = if call.requests[0][0] == "FCALL" { "variables of a library" } else { "replies" };
                 differences
                     .note(kind, Some(format!("{:?} answers {reply} instead of {right}", call.requests)));
+                println!("round {round}: {blocking:?} are served {served:?}, and the log is {logged:?}");
                 wrong = Some(kind).filter(|kind| *kind == "replies");
             }
         }

@@ -231,6 +231,19 @@ fn of_standby(status: &ServerInfo) -> Option<String> {
     (status.get("ha_follow_default_user_differs") == "1").then(|| format!("The default user has other passwords or rules than at {source}, so its clients may be refused after a switch."))
 }
 
+/// Returns the progress of a node that is catching up, unless it is merely slow.
+fn of_catch_up(status: &ServerInfo) -> Option<String> {
+    let is_slow =
+        status.members().iter().any(|node| status.get("ha_node_id") == node.id && status.is_slow(node));
+    let percent =
+        Some(status.get("ha_catch_up_percent")).filter(|percent| !percent.is_empty() && !is_slow)?;
+    let left = match status.get("ha_catch_up_seconds_left") {
+        "-1" => String::new(),
+        seconds => format!(", about {seconds} s left"),
+    };
+    Some(format!("This node is catching up: {}, {percent}%{left}.", status.get("ha_catch_up")))
+}
+
 /// Returns the findings that only the node itself knows.
 pub fn of_this_node(status: &ServerInfo) -> Vec<HealthFinding> {
     let is = |name: &str, value: &str| status.get(name) == value;
@@ -269,21 +282,7 @@ pub fn of_this_node(status: &ServerInfo) -> Vec<HealthFinding> {
     if is("loading", "1") {
         found.push((HealthLevel::Warning, "This node is loading its data.".to_owned()));
     }
-    let is_slow = status.members().iter().any(|node| is("ha_node_id", &node.id) && status.is_slow(node));
-    if !is("ha_catch_up_percent", "") && !is_slow {
-        let left = match status.get("ha_catch_up_seconds_left") {
-            "-1" => String::new(),
-            seconds => format!(", about {seconds} s left"),
-        };
-        found.push((
-            HealthLevel::Warning,
-            format!(
-                "This node is catching up: {}, {}%{left}.",
-                status.get("ha_catch_up"),
-                status.get("ha_catch_up_percent")
-            ),
-        ));
-    }
+    found.extend(of_catch_up(status).map(|text| (HealthLevel::Warning, text)));
     if is("master_link_status", "down") && !is("ha_enabled", "1") {
         found.push((HealthLevel::Warning, "This replica has no connection to its primary.".into()));
     }

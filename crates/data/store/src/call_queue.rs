@@ -1,7 +1,7 @@
 //! The calls that hold partitions for long or wait for them, in order of arrival, and which of them runs next. A state
 //! machine: the threads are the engine's.
 
-use crate::keyspace::PartitionSet;
+use crate::partition_set::PartitionSet;
 
 /// The relation of a call to its partitions. Each kind has its own share of the pool's threads, because calls of one
 /// kind wait for those of another.

@@ -26,6 +26,7 @@ mod labels;
 pub mod member_table;
 pub mod number;
 pub mod packed;
+mod partition_set;
 mod prefetch;
 mod recent_writes;
 mod recorder;
@@ -54,10 +55,9 @@ pub use evict::{Candidate, EvictionPolicy, EvictionPool};
 pub use extension::*;
 pub use garbage::{FlushedTables, Garbage, Lazy, RemovedValue};
 pub use key::{Key, SLOTS, hash_tag, slot_of};
-pub use keyspace::{
-    CutKey, CutSink, DATABASES_MAX, Indexes, Keyspace, Lookahead, PARTITIONS_MAX, PartitionSet,
-};
+pub use keyspace::{CutKey, CutSink, DATABASES_MAX, Indexes, Keyspace, Lookahead};
 pub use labels::LabelPair;
+pub use partition_set::{PARTITIONS_MAX, PartitionSet};
 pub use recorder::{Recorder, Touch};
 pub use redoubt_datatype as datatype;
 pub use redoubt_datatype::mover::{DefragCounts, FragmentHint};

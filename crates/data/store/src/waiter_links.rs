@@ -3,7 +3,7 @@
 //! A write has to hold them before it runs. Otherwise it would have to unlock its key to get them, and a later call could take the
 //! element first.
 
-use crate::keyspace::PartitionSet;
+use crate::partition_set::PartitionSet;
 use hashbrown::HashMap;
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 #![allow(unsafe_code)]
 
 use crate::key::Key;
-use crate::keyspace::PartitionSet;
+use crate::partition_set::PartitionSet;
 use crate::txn::Txn;
 use crate::waiter_links::WaiterReach;
 use crate::watchers::{Waiter, WatchMark};

@@ -1,6 +1,6 @@
 //! WATCH marks and blocked clients of keys. One table per partition, under its lock.
 
-use crate::keyspace::PartitionSet;
+use crate::partition_set::PartitionSet;
 use crate::recent_writes::RecentWrites;
 use crate::waiter_links::WaiterLinks;
 use hashbrown::HashMap;

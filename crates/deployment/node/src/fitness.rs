@@ -2,19 +2,9 @@
 
 use super::{Ha, View};
 use redoubt_ha::{MemberFitness, NodeId, Verdict};
-use redoubt_locks::Mutex;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-
-/// The verdicts, and the sign of life of the periodic jobs.
-#[derive(Default)]
-pub(crate) struct SharedFitness {
-    /// The members that are not fit.
-    ailing: Mutex<BTreeMap<NodeId, MemberFitness>>,
-    /// The start of the last round of periodic jobs, on the steady clock; 0 before the first.
-    jobs_ran_ms: AtomicI64,
-}
 
 impl Ha {
     /// Returns a member's last verdict on itself. One that is not heard counts as fit.

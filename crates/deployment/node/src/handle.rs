@@ -42,7 +42,7 @@ pub struct Ha(Arc<HaShared>);
 struct HaShared {
     state: HaState,
     facts: SharedFacts,
-    fitness: crate::fitness::SharedFitness,
+    fitness: crate::shared_fitness::SharedFitness,
     /// The last plan of the layout. That of a large cluster takes milliseconds, and INFO asks for it.
     layout: Mutex<Option<Arc<LayoutPlan>>>,
 }
@@ -220,7 +220,7 @@ impl Ha {
         &self.0.facts
     }
 
-    pub(crate) fn shared_fitness(&self) -> &crate::fitness::SharedFitness {
+    pub(crate) fn shared_fitness(&self) -> &crate::shared_fitness::SharedFitness {
         &self.0.fitness
     }
 

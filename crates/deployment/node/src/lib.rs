@@ -12,6 +12,7 @@ mod other_nodes;
 mod readiness;
 mod request;
 pub mod settings;
+mod shared_fitness;
 pub mod slots;
 pub mod view;
 

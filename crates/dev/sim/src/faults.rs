@@ -10,6 +10,17 @@ use redoubt_ha::topology::{ACKS, MIN_REPLICAS};
 /// A length that does not end within a run.
 pub(crate) const FOR_GOOD: u64 = u64::MAX / 2;
 
+/// The sickness of a history.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum SimSickness {
+    /// This machine falls sick.
+    One(usize, PlannedFault),
+    /// All fall sick within a moment.
+    All(PlannedFault),
+    /// Any may, at any time.
+    Stormy,
+}
+
 /// In place of a machine: whichever leads the Raft group then.
 pub(crate) const LEADER: usize = usize::MAX;
 
@@ -145,7 +156,7 @@ pub(crate) struct SimPlan {
     pub(crate) outage_at: Option<u64>,
     /// A firewall, which is the only fault then.
     pub(crate) firewall: Option<SimFirewall>,
-    pub(crate) sickness: Option<crate::world::sickness::SimSickness>,
+    pub(crate) sickness: Option<SimSickness>,
     /// Time at which the faults end.
     pub(crate) calm_at: u64,
     /// Longest time between two faults.

@@ -164,10 +164,10 @@ impl Simulation {
         for client in 0..self.plan.clients {
             self.schedule(1_000_000, SimEvent::Invoke { client });
         }
-        let is_stormy = matches!(self.plan.sickness, Some(sickness::SimSickness::Stormy));
+        let is_stormy = matches!(self.plan.sickness, Some(crate::faults::SimSickness::Stormy));
         if self.plan.sickness.is_some() {
-            let at = if is_stormy { 0 } else { sickness::SimSickness::QUIET_FROM };
-            self.schedule(at, SimEvent::Sickness(sickness::SicknessStage::Begins));
+            let at = if is_stormy { 0 } else { crate::faults::SimSickness::QUIET_FROM };
+            self.schedule(at, SimEvent::Sickness(event::SicknessStage::Begins));
         }
         match (self.plan.outage_at, self.plan.firewall) {
             _ if self.plan.sickness.is_some() && !is_stormy => {}

@@ -163,8 +163,6 @@ impl Core {
         workers: usize,
         gate: Option<Arc<Gate>>,
     ) -> Core {
-        #[cfg(debug_assertions)]
-        crate::commit::stages::yield_if_asked();
         let (values, memory) = (config.values(), Memory::default());
         let (acl, mut rng) = (Acl::new(&values.requirepass), fastrand::Rng::new());
         let run_id = (0..40).map(|_| char::from(b"0123456789abcdef"[rng.usize(0..16)])).collect();

@@ -44,6 +44,8 @@ pub struct WorkerLocal {
 impl WorkerLocal {
     /// Creates the state for the worker, or other thread that runs requests, with this index.
     pub fn new(index: usize, core: &Core) -> WorkerLocal {
+        #[cfg(debug_assertions)]
+        crate::commit::stages::yield_if_asked();
         let clock = quanta::Clock::new();
         let ticks = 1 << 40;
         let millisecond = u128::from(ticks) * 1_000_000 / u128::from(clock.delta_as_nanos(0, ticks).max(1));

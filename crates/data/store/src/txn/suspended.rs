@@ -5,7 +5,8 @@ use super::{Counters, GivenExpiry, MANY, Txn, UnindexedKeys};
 use crate::effects::Effects;
 use crate::events::Event;
 use crate::garbage::Garbage;
-use crate::keyspace::{PARTITION_ORDER, PartitionSet};
+use crate::keyspace::PARTITION_ORDER;
+use crate::partition_set::PartitionSet;
 use crate::watchers::Signal;
 
 /// State of a transaction that changes threads. Its partitions stay locked until another transaction of the same keyspace resumes it.

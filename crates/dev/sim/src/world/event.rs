@@ -1,9 +1,20 @@
 //! The events of a simulation, and their order.
 
 use crate::data::SimReply;
-use crate::faults::{FirewallStage, SimFault};
+use crate::faults::{FirewallStage, PlannedFault, SimFault};
 use crate::process::SimMessage;
 use redoubt_ha::{Epoch, NodeId, ShardId};
+
+/// The moments at which a history with a sickness acts or is checked.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum SicknessStage {
+    Begins,
+    /// A machine gets this cause, or recovers.
+    Changes(usize, Option<PlannedFault>),
+    /// Has the sum of the shards' epochs at the beginning.
+    Settled(u64),
+    HandedOver,
+}
 
 /// An event in the simulator's queue, such as the delivery of a message, a tick, the start of a machine or a fault.
 #[derive(Debug)]
@@ -45,7 +56,7 @@ pub(crate) enum SimEvent {
     /// All machines lose power, and a minority stays off.
     Outage,
     Firewall(FirewallStage),
-    Sickness(super::sickness::SicknessStage),
+    Sickness(SicknessStage),
     /// Each of these shards must have acknowledged a write in a later epoch.
     ExpectWrites(Vec<(ShardId, Epoch)>),
     /// A key is to move to another shard.

@@ -1,8 +1,9 @@
 //! Machines that are alive and unfit. In a quiet history one machine or all fall sick in a healthy deployment, and the roles are
 //! checked. In a stormy one, machines fall sick and recover again and again among all other faults.
 
+use super::event::SicknessStage;
 use super::{SimEvent, Simulation};
-use crate::faults::{LEADER, OperatorAction, PRIMARY, PlannedFault, SimPlan};
+use crate::faults::{LEADER, OperatorAction, PRIMARY, PlannedFault, SimPlan, SimSickness};
 use fastrand::Rng;
 use redoubt_effort::EventKinds;
 use redoubt_ha::{Epoch, HealthSigns, TimeSpan};
@@ -22,28 +23,6 @@ pub(super) const CAUSES: [PlannedFault; 6] = [
     PlannedFault::ExpiredCertificate,
     PlannedFault::SteppedClock,
 ];
-
-/// The sickness of a history.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum SimSickness {
-    /// This machine falls sick.
-    One(usize, PlannedFault),
-    /// All fall sick within a moment.
-    All(PlannedFault),
-    /// Any may, at any time.
-    Stormy,
-}
-
-/// The moments at which a history with a sickness acts or is checked.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum SicknessStage {
-    Begins,
-    /// A machine gets this cause, or recovers.
-    Changes(usize, Option<PlannedFault>),
-    /// Has the sum of the shards' epochs at the beginning.
-    Settled(u64),
-    HandedOver,
-}
 
 pub(super) fn plan(rng: &mut Rng) -> SimPlan {
     if rng.bool() {

@@ -15,6 +15,7 @@ const HEAD_START: Duration = Duration::from_millis(5);
 const SLOW_WRITE: Duration = Duration::from_millis(20);
 const DISTRUST: Duration = Duration::from_secs(60);
 
+/// The lines that wait for the writer, and what is known of its speed.
 #[derive(Default)]
 struct QueueState {
     lines: VecDeque<Vec<u8>>,
