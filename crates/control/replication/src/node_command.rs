@@ -92,6 +92,9 @@ pub enum NodeCommand {
 pub enum NodeVerb {
     /// A verb that commit f2bb01f8 knows.
     Command(NodeCommand),
+    /// `<deployment> <node>`: answered with 1 if the receiver has reported all its subscribers to that node, or has none, and with 0
+    /// while it does so.
+    HasReported,
 }
 
 impl From<NodeCommand> for NodeVerb {
@@ -142,6 +145,7 @@ const VERBS: &[(NodeVerb, &str, VerbRight)] = &[
     (NodeVerb::Command(NodeCommand::ShownSlots), "redoubt-shown-slots", VerbRight::Forwarder),
     (NodeVerb::Command(NodeCommand::Part), "redoubt-part", VerbRight::Node),
     (NodeVerb::Command(NodeCommand::Listen), "redoubt-listen", VerbRight::Node),
+    (NodeVerb::HasReported, "redoubt-has-reported", VerbRight::Node),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.
@@ -195,7 +199,6 @@ impl NodeVerb {
     /// Returns the verb as a [`NodeCommand`], unless it is a later one.
     #[must_use]
     pub fn command(self) -> Option<NodeCommand> {
-        #[allow(irrefutable_let_patterns, reason = "the enum is open")]
         if let NodeVerb::Command(command) = self { Some(command) } else { None }
     }
 }

@@ -5,7 +5,7 @@ use redoubt_store::{CallKind, CallQueue, PartitionSet};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::time::Duration;
 
 /// Threads that stay while there is no work, so that a call goes on even if the system has no more to give.
@@ -32,7 +32,9 @@ pub struct CallPool {
     /// True if any partition is claimed. Every call looks at this.
     has_claims: AtomicBool,
     /// Counts the calls of `cancel_reads`, for transactions, which run on their workers.
-    cancellations: std::sync::atomic::AtomicU64,
+    cancellations: AtomicU64,
+    /// The same for `interrupt_reads`.
+    interruptions: AtomicU64,
 }
 
 /// A call's place in the pool's queue, which it leaves when this is dropped.
@@ -74,6 +76,7 @@ impl CallPool {
             has_work: Condvar::new(),
             has_claims: false.into(),
             cancellations: 0.into(),
+            interruptions: 0.into(),
         })
     }
 
@@ -95,9 +98,29 @@ impl CallPool {
         self.cancellations.load(Relaxed)
     }
 
+    pub(crate) fn interruptions(&self) -> u64 {
+        self.interruptions.load(Relaxed)
+    }
+
+    /// Ends the long reads with an error.
     pub(crate) fn cancel_reads(&self) {
-        self.cancellations.fetch_add(1, Relaxed);
-        self.state.lock().reads.values().for_each(|cancelled| cancelled.store(true, Relaxed));
+        self.end_reads(&self.cancellations);
+    }
+
+    /// Ends the long reads so that they begin again (`session/restart.rs`).
+    pub(crate) fn interrupt_reads(&self) {
+        self.end_reads(&self.interruptions);
+    }
+
+    fn end_reads(&self, count: &AtomicU64) {
+        count.fetch_add(1, SeqCst);
+        self.state.lock().reads.values().for_each(|cancelled| cancelled.store(true, SeqCst));
+    }
+
+    /// True if a call that cannot begin again has had its permit since before `tick`.
+    pub(crate) fn has_admitted_writes(&self, tick: u64) -> bool {
+        let state = self.state.lock();
+        state.queue.admitted_before(tick).any(|(id, _)| !state.reads.contains_key(&id))
     }
 
     /// Adds a call to the queue.

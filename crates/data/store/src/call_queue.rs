@@ -126,8 +126,14 @@ impl<J> CallQueue<J> {
 
     /// True if a call on these partitions has had its permit since before `tick`.
     pub fn has_admitted(&self, partitions: &PartitionSet, tick: u64) -> bool {
-        let is_earlier = |call: &&CallEntry<J>| call.admitted.is_some_and(|admitted| admitted < tick);
-        self.calls.iter().filter(is_earlier).any(|call| call.partitions.intersects(partitions))
+        self.admitted_before(tick).any(|(_, own)| own.intersects(partitions))
+    }
+
+    /// Returns the id and the partitions of each call that has had its permit since before `tick`.
+    #[doc(hidden)]
+    pub fn admitted_before(&self, tick: u64) -> impl Iterator<Item = (u64, &PartitionSet)> {
+        let is_earlier = move |call: &&CallEntry<J>| call.admitted.is_some_and(|admitted| admitted < tick);
+        self.calls.iter().filter(is_earlier).map(|call| (call.id, &call.partitions))
     }
 
     /// Gives a call its job.

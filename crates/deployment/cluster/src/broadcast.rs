@@ -2,18 +2,21 @@
 //!
 //! A task does that, with one connection to each node. Like all messages, these are for who is there: what cannot be
 //! sent now is not sent later. The node is told of such a gap, and closes its subscribers.
+//!
+//! Before a handover the primary flushes these connections. Otherwise the next messages of a publisher, which the new primary sends,
+//! could overtake its last ones from here.
 
 use crate::ClusterContext;
 use bytes::Bytes;
 use redoubt_ha::NodeId;
 use redoubt_ha::contact::Severed;
-use redoubt_node::Endpoint;
+use redoubt_node::{Endpoint, Ha};
 use redoubt_replication::NodeCommand;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -23,9 +26,17 @@ const UNSENT_MAX: usize = 32 * 1024 * 1024;
 /// The pause after a connection has failed.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// An entry in the queues of the broadcast.
+enum BroadcastItem {
+    /// A PUBLISH request.
+    Message(Bytes),
+    /// A mark that a link drops once its node has delivered all messages before it, or cannot get them.
+    Flush(#[expect(dead_code, reason = "only its drop counts")] mpsc::Sender<()>),
+}
+
 /// Queue to the task that broadcasts PUBLISH messages. The task starts with the first message.
 #[derive(Default)]
-pub(crate) struct Broadcast(OnceLock<UnboundedSender<Bytes>>);
+pub(crate) struct Broadcast(OnceLock<UnboundedSender<BroadcastItem>>);
 
 impl Broadcast {
     /// Sends a published message to the other nodes.
@@ -33,11 +44,19 @@ impl Broadcast {
         let queue = self.0.get_or_init(|| begin(context));
         let request = context.ha.peers.request(&[b"PUBLISH", channel, message]);
         // The task ends with the server.
-        let _ = queue.send(request.into());
+        let _ = queue.send(BroadcastItem::Message(request.into()));
+    }
+
+    /// Blocks until the other nodes have delivered all messages so far. One that does not answer delays that by `View::answer_time`.
+    pub(crate) fn flush(&self, ha: &Ha) {
+        let Some(queue) = self.0.get() else { return };
+        let (mark, all_dropped) = mpsc::channel();
+        drop(queue.send(BroadcastItem::Flush(mark)));
+        let _ = all_dropped.recv_timeout(ha.view().answer_time());
     }
 }
 
-fn begin(context: &Arc<ClusterContext>) -> UnboundedSender<Bytes> {
+fn begin(context: &Arc<ClusterContext>) -> UnboundedSender<BroadcastItem> {
     let (queue, messages) = unbounded_channel();
     let own = Arc::clone(context);
     context.ha.tasks.spawn(|| spread(own, messages));
@@ -46,10 +65,18 @@ fn begin(context: &Arc<ClusterContext>) -> UnboundedSender<Bytes> {
 }
 
 /// Passes each published message to the link of every other node, until the server stops.
-async fn spread(context: Arc<ClusterContext>, mut messages: UnboundedReceiver<Bytes>) {
+async fn spread(context: Arc<ClusterContext>, mut messages: UnboundedReceiver<BroadcastItem>) {
     let mut links: BTreeMap<NodeId, BroadcastLink> = BTreeMap::new();
-    while let Some(message) = messages.recv().await {
+    while let Some(item) = messages.recv().await {
         let view = context.ha.view();
+        let message = match item {
+            BroadcastItem::Message(message) => message,
+            BroadcastItem::Flush(mark) => {
+                let reached = links.iter().filter(|(node, _)| view.reaches(**node));
+                reached.for_each(|(_, link)| link.flush(&mark));
+                continue;
+            }
+        };
         links.retain(|node, _| view.topology.members.contains_key(node));
         for to in view.others() {
             let link = links.entry(to.node).or_insert_with(|| BroadcastLink::new(&context, &to));
@@ -65,7 +92,7 @@ async fn spread(context: Arc<ClusterContext>, mut messages: UnboundedReceiver<By
 struct BroadcastLink {
     is_encrypted: bool,
     to: Endpoint,
-    queue: UnboundedSender<Bytes>,
+    queue: UnboundedSender<BroadcastItem>,
     progress: Rc<BroadcastProgress>,
 }
 
@@ -89,10 +116,17 @@ impl BroadcastLink {
 
     fn offer(&self, message: &Bytes) {
         let BroadcastProgress { unsent, missed, .. } = &*self.progress;
-        if unsent.get() <= UNSENT_MAX && self.queue.send(message.clone()).is_ok() {
+        if unsent.get() <= UNSENT_MAX && self.queue.send(BroadcastItem::Message(message.clone())).is_ok() {
             unsent.set(unsent.get() + message.len());
         } else {
             missed.set(Some(Instant::now()));
+        }
+    }
+
+    /// Queues a copy of the mark. A node that has missed messages closes its subscribers, so their order does not matter there.
+    fn flush(&self, mark: &mpsc::Sender<()>) {
+        if self.progress.missed.get().is_none() {
+            drop(self.queue.send(BroadcastItem::Flush(mark.clone())));
         }
     }
 }
@@ -101,7 +135,7 @@ impl BroadcastLink {
 async fn deliver(
     context: Arc<ClusterContext>,
     to: Endpoint,
-    mut messages: UnboundedReceiver<Bytes>,
+    mut messages: UnboundedReceiver<BroadcastItem>,
     progress: Rc<BroadcastProgress>,
 ) {
     loop {
@@ -110,7 +144,8 @@ async fn deliver(
         tracing::debug!("messages did not get to {}:{}: {error}", to.host, to.port);
         progress.missed.set(progress.missed.get().max(progress.written.take()));
         // What came meanwhile was for those who were there.
-        while let Ok(late) = messages.try_recv() {
+        while let Ok(item) = messages.try_recv() {
+            let BroadcastItem::Message(late) = item else { continue };
             progress.unsent.set(progress.unsent.get() - late.len());
             progress.missed.set(Some(Instant::now()));
         }
@@ -125,13 +160,15 @@ async fn deliver(
 async fn pass_on(
     context: &ClusterContext,
     to: &Endpoint,
-    messages: &mut UnboundedReceiver<Bytes>,
+    messages: &mut UnboundedReceiver<BroadcastItem>,
     progress: &BroadcastProgress,
 ) -> io::Result<()> {
     let ha = &context.ha;
     let (mut socket, _) = ha.peers.connect(to, Some(ha.node_request(NodeCommand::Messages, &[]))).await?;
     socket.limit_silence(ha.view().timing.replace.into())?;
-    socket.write_all(&ha.peers.request(&[b"CLIENT", b"REPLY", b"OFF"])).await?;
+    let [replies_on, replies_off] =
+        [&b"ON"[..], b"OFF"].map(|mode| ha.peers.request(&[b"CLIENT", b"REPLY", mode]));
+    socket.write_all(&replies_off).await?;
     loop {
         if let Some(at) = progress.missed.take() {
             progress.written.set(progress.written.get().max(Some(at)));
@@ -142,13 +179,19 @@ async fn pass_on(
                 .await?;
         }
         tokio::select! {
-            message = messages.recv() => {
-                let Some(message) = message else { return Ok(()) };
-                progress.unsent.set(progress.unsent.get() - message.len());
-                progress.written.set(Some(Instant::now()));
-                socket.write_all(&message).await?;
-            }
-            // Nothing is answered, so this is the end of the connection.
+            item = messages.recv() => match item {
+                None => return Ok(()),
+                Some(BroadcastItem::Message(message)) => {
+                    progress.unsent.set(progress.unsent.get() - message.len());
+                    progress.written.set(Some(Instant::now()));
+                    socket.write_all(&message).await?;
+                }
+                Some(_mark @ BroadcastItem::Flush(_)) => {
+                    socket.write_all(&[&replies_on[..], &replies_off].concat()).await?;
+                    redoubt_client::read_replies(&mut socket, 1).await?;
+                }
+            },
+            // No message is answered, so this is the end of the connection.
             _ = socket.read_u8() => return Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }

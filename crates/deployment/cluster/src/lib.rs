@@ -54,13 +54,16 @@ pub struct ClusterContext {
 impl ClusterContext {
     /// Creates the context of a node that has not started.
     pub fn new(replicated: Arc<Replicated>, ha: Ha, migrations: Arc<Migrations>) -> Arc<ClusterContext> {
-        Arc::new(ClusterContext {
+        let context = Arc::new(ClusterContext {
             core: Arc::clone(&replicated),
             replicated,
             ha,
             migrations,
             broadcast: Default::default(),
-        })
+        });
+        let own = Arc::downgrade(&context);
+        context.ha.on_handover(move || own.upgrade().iter().for_each(|own| own.broadcast.flush(&own.ha)));
+        context
     }
 
     /// Sends a published message to the other nodes.

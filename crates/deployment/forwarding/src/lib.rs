@@ -101,6 +101,7 @@ impl ForwardingContext {
         };
         follow(&core.values());
         core.on_settings(follow);
+        ha.set_lacks_subscribers(core.hub.others().is_on());
         let (reports, outage, redirects, served, listeners, fatal) = Default::default();
         Arc::new(ForwardingContext {
             core,
@@ -135,6 +136,12 @@ pub fn linger(context: &ForwardingContext) {
 
 /// Follows the routes of calls, and reports the calls that hang, until the server stops.
 pub async fn watch(context: Arc<ForwardingContext>) {
+    if context.core.hub.others().is_on() {
+        let own = Arc::clone(&context);
+        context.ha.tasks.spawn(|| subscribers::await_first_reports(own));
+    } else {
+        context.ha.set_lacks_subscribers(false);
+    }
     tokio::select! {
         () = follow_routes(&context) => {}
         () = fatal_calls::watch(&context) => {}

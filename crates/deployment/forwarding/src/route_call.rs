@@ -2,7 +2,7 @@
 
 use super::forwarding_state::{ForwardingState, routing_of};
 use super::routing::{CallTraits, ClientTraits, LATE, Placement, place, place_in_cluster};
-use super::traits::{asks_for_time, kills_own_script};
+use super::traits::{asks_for_time, kills_own_script, subscribes};
 use super::{ForwardingContext, slot_route, traits_of};
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
@@ -19,6 +19,10 @@ use std::cell::OnceCell;
 
 /// Milliseconds after which a waiting command looks again whether there is a primary.
 const LOOK_AGAIN_MS: i64 = 20;
+/// The answer to a subscription that has waited too long for this node.
+const CATCHING_UP: CommandError = CommandError::text(
+    "LOADING This node is catching up with its primary, and takes no subscribers until then",
+);
 
 /// Places the calls of one client in one view of the deployment. Admission and the forwarder both ask it.
 pub(crate) struct CallRouter<'p> {
@@ -68,6 +72,9 @@ impl<'p> CallRouter<'p> {
         let is_subscriber = session.subscriber().is_subscribed() && !session.resp3();
         if is_subscriber && routing == Routing::Forward && command.needs.intersects(Needs::REPLY) {
             return Err(subscribers_only(command.full_name));
+        }
+        if subscribes(command) && routing == Routing::Forward && (view.is_starting() || view.is_behind()) {
+            return Ok(Placement::CatchUp);
         }
         let Some(slot) = slot else {
             if command.needs.intersects(Needs::HEALTH) && self.asks_primary_for_health(session) {
@@ -190,6 +197,7 @@ fn admit_in_view(
         Placement::Forward => Ok(Some(Admission::Forward)),
         Placement::Wait if slot.is_some() => await_route(session, 2 * patience_ms, slot_route::LATE),
         Placement::Wait => await_route(session, 2 * patience_ms, CommandError::text(LATE)),
+        Placement::CatchUp => await_route(session, 2 * patience_ms, CATCHING_UP),
         Placement::SendBack { may_serve } => admit_forwarded(session, may_serve, patience_ms),
         Placement::Tell(to) => Err(CommandError::owned(match slot {
             Some(slot) => slot_route::redirection(view, slot, &to, values),
@@ -221,7 +229,7 @@ fn await_route(
     limit_ms: i64,
     late: CommandError,
 ) -> Result<Option<Admission>, CommandError> {
-    if session.postpone(limit_ms, LOOK_AGAIN_MS) { Ok(Some(Admission::Wait)) } else { Err(late) }
+    if session.await_primary(limit_ms, LOOK_AGAIN_MS) { Ok(Some(Admission::Wait)) } else { Err(late) }
 }
 
 /// The error that a client gets when no node can run its call.

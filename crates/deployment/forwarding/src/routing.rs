@@ -49,6 +49,8 @@ pub(crate) enum Placement {
     Forward,
     /// The call waits until a primary is known.
     Wait,
+    /// The call subscribes, and waits until this node has caught up. Until then it would deliver old messages.
+    CatchUp,
     /// The node that forwarded the call is told to find the primary. With `may_serve`, this node first waits a moment, because it
     /// may become primary.
     SendBack { may_serve: bool },

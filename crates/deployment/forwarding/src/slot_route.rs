@@ -66,8 +66,9 @@ pub(crate) fn slot_route(
     (view, slot): (&View, u16),
     values: &Values,
 ) -> Result<Route, CommandError> {
+    let forwards = state.forwards(session.client(), values);
     // An EXEC that is forwarded can only check keys that are watched on the primary.
-    let watches_there = call.is_watch && state.forwards(session.client(), values);
+    let watches_there = call.is_watch && forwards;
     let intent = SlotAccess {
         // A message to a shard's channel goes the way of its writes.
         writes: call.needs.intersects(Needs::WRITE)
@@ -75,7 +76,7 @@ pub(crate) fn slot_route(
         reads_here: state.reads_replica(session, view) && !watches_there && has_kept_keys(context, slot),
         has_channel: command.spec.flags.has(Flags::PUBSUB),
     };
-    if !keeps_to_watched(state, session, call, (view, slot)) {
+    if !keeps_to_watched(state, session, (call, forwards), (view, slot)) {
         return Err(WATCHED_IN_OTHER_SHARD);
     }
     // The view may be older than a handover of the slot. Only the open slots, which a drain follows, let a write run here.
@@ -90,17 +91,20 @@ fn has_kept_keys(context: &ForwardingContext, slot: u16) -> bool {
         && !core.keyspace.hidden().has(slot)
 }
 
-/// True unless a WATCH or EXEC is for another shard than the keys already watched on another node. Only that shard can
+/// True unless a WATCH or EXEC is for another shard than the keys already watched, here or on another node. Only that shard can
 /// check them.
 fn keeps_to_watched(
     state: &ForwardingState,
     session: &Session,
-    call: CallTraits,
+    (call, forwards): (CallTraits, bool),
     (view, slot): (&View, u16),
 ) -> bool {
-    let compares = call.is_exec || call.is_watch;
-    let watched = state.watched.filter(|_| compares && session.transaction().has_remote_watches());
-    watched.is_none_or(|watched| view.topology.owner_of(watched) == view.topology.owner_of(slot))
+    let (watches, owner) = (session.transaction(), view.topology.owner_of(slot));
+    let remote = state.watched.filter(|_| watches.has_remote_watches());
+    // A client that is redirected takes its next WATCH to the other node. A watched key that has left counts as changed.
+    let local = watches.watched_slots().filter(|slot| forwards && view.has_slot(*slot));
+    !(call.is_exec || call.is_watch)
+        || remote.into_iter().chain(local).all(|watched| view.topology.owner_of(watched) == owner)
 }
 
 /// The error that sends a client to the node that has a slot.

@@ -2,24 +2,30 @@
 //!
 //! A task that starts with the first subscription keeps a connection to each node. It sends all counts, and then those that
 //! change. A report holds for as long as its connection.
+//!
+//! A node that starts cannot tell a node without subscribers from one that has yet to report. So it asks each, and is not ready until
+//! all have answered.
 
 use crate::ForwardingContext;
+use redoubt_client::PeerError;
 use redoubt_commands::CommandError;
 use redoubt_engine::pubsub::{ChangedName, ChannelKind};
 use redoubt_ha::NodeId;
 use redoubt_ha::contact::Severed;
-use redoubt_node::Endpoint;
+use redoubt_locks::Mutex;
+use redoubt_node::{Endpoint, View};
 use redoubt_os::socket::Socket;
-use redoubt_replication::NodeCommand;
+use redoubt_replication::{NodeCommand, NodeVerb, UnknownNodeCommand};
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Acquire;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Notify, watch};
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 /// The kinds of subscriptions, by their numbers in a report.
@@ -34,6 +40,10 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_s
 pub(crate) struct SubscriberReports {
     start: OnceLock<()>,
     confirmed: watch::Sender<u64>,
+    /// The nodes that have all counts of this one.
+    informed: Mutex<BTreeSet<NodeId>>,
+    /// The nodes that have asked for them, so that their links need no pause.
+    asking: Mutex<BTreeSet<NodeId>>,
 }
 
 /// The reports to one node.
@@ -45,6 +55,8 @@ struct ReportLink {
     confirmed: Cell<u64>,
     /// True after a failure, until the node has all counts again. Nobody waits for it meanwhile.
     is_lost: Cell<bool>,
+    /// True once the node has had all counts.
+    has_reported: Cell<bool>,
     has_news: Notify,
 }
 
@@ -74,6 +86,64 @@ pub fn follow_members(context: &Arc<ForwardingContext>) {
             start(context);
         }
         others.wake();
+    }
+}
+
+/// Answers the question of a node that has started: true if it has all counts of this one. Otherwise they are sent at once.
+///
+/// # Errors
+/// When `node` is no id.
+#[doc(hidden)]
+pub fn has_reported(context: &Arc<ForwardingContext>, node: &[u8]) -> Result<bool, CommandError> {
+    let node =
+        str::from_utf8(node).ok().and_then(|id| id.parse().ok()).map(NodeId).ok_or(CommandError::Syntax)?;
+    let hub = &context.core.hub;
+    if !hub.others().is_on() || hub.client_count() == 0 || context.reports.informed.lock().contains(&node) {
+        return Ok(true);
+    }
+    context.reports.asking.lock().insert(node);
+    start(context);
+    hub.others().wake();
+    Ok(false)
+}
+
+/// Keeps this node unready until the others have reported their subscribers. A node that is silent delays that for a limited time.
+pub(crate) async fn await_first_reports(context: Arc<ForwardingContext>) {
+    let ha = &context.ha;
+    ha.until(|view| {
+        view.topology.members.contains_key(&view.me.node) && !view.is_cut_off && ha.is_loaded.load(Acquire)
+    })
+    .await;
+    let (view, mut questions) = (ha.view(), JoinSet::new());
+    for to in view.others() {
+        questions.spawn_local(await_report_of(Arc::clone(&context), to));
+    }
+    let _ = timeout(2 * view.answer_time(), questions.join_all()).await;
+    ha.set_lacks_subscribers(false);
+}
+
+/// Asks a node until it has reported, or is down.
+async fn await_report_of(context: Arc<ForwardingContext>, to: Endpoint) {
+    let ha = &context.ha;
+    let request = ha.verb_request(NodeVerb::HasReported, &[ha.view().me.node.0.to_string().as_bytes()]);
+    let ask = async {
+        loop {
+            match ha.peers.ask(&to, &request).await {
+                Ok(answer) if answer == b"1" => return,
+                // A node of f2bb01f8 does not know the question.
+                Err(PeerError::Reply(error)) if error == UnknownNodeCommand.to_string() => return,
+                _ => tokio::time::sleep(PAUSE.0).await,
+            }
+        }
+    };
+    // At the start no node has been heard yet.
+    let is_down = |view: &View| {
+        let now = redoubt_consensus::now();
+        view.is_down(to.node, now) && now.since(view.began) > view.timing.lease
+    };
+    tokio::select! {
+        () = ask => {}
+        () = ha.until(is_down) => {}
     }
 }
 
@@ -109,8 +179,10 @@ async fn distribute(context: Arc<ForwardingContext>) {
         let (view, now, is_on) = (ha.view(), redoubt_consensus::now(), context.core.hub.others().is_on());
         let wanted: Vec<Endpoint> = view.others().filter(|to| is_on && !view.is_down(to.node, now)).collect();
         let has_subscribers = context.core.hub.client_count() > 0;
-        links.retain(|_, (to, link, task)| {
-            let stays = wanted.contains(to) && (has_subscribers || !link.is_lost.get());
+        let asking = std::mem::take(&mut *context.reports.asking.lock());
+        links.retain(|node, (to, link, task)| {
+            let stays =
+                wanted.contains(to) && (!link.is_lost.get() || (has_subscribers && !asking.contains(node)));
             if !stays {
                 task.abort();
             }
@@ -132,6 +204,9 @@ async fn distribute(context: Arc<ForwardingContext>) {
             link.given.set(number);
             link.has_news.notify_one();
         }
+        let informed =
+            links.iter().filter(|(_, (_, link, _))| link.has_reported.get() && !link.is_lost.get());
+        *context.reports.informed.lock() = informed.map(|(node, _)| *node).collect();
         let awaited = links.values().filter(|(_, link, _)| !link.is_lost.get());
         context
             .reports
@@ -180,6 +255,7 @@ async fn report(
         }
         link.confirmed.set(number);
         link.is_lost.set(false);
+        link.has_reported.set(true);
         context.core.hub.others().wake();
         tokio::select! {
             () = link.has_news.notified() => {}

@@ -2,6 +2,7 @@
 
 use super::queue::RequestTraits;
 use redoubt_commands::Args;
+use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::{
     ConnectionOp, EngineOp, FunctionOp, PubsubOp, ReplicationOp, ScriptOp, ServerOp,
@@ -40,6 +41,12 @@ pub(super) fn is_same_everywhere(command: &Command) -> bool {
     matches!(command.spec.run, Run::Server(ServerOp::Connection(ConnectionOp::Ping | ConnectionOp::Echo)))
 }
 
+/// True for SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE.
+pub(super) fn subscribes(command: &Command) -> bool {
+    use PubsubOp::{Psubscribe, Ssubscribe, Subscribe};
+    matches!(command.spec.run, Run::Server(ServerOp::Pubsub(Psubscribe | Ssubscribe | Subscribe)))
+}
+
 fn is_time(command: &Command) -> bool {
     matches!(command.spec.run, Run::Server(ServerOp::Time))
 }
@@ -74,6 +81,7 @@ pub(super) fn bound_in(multi: &Multi) -> Option<&'static str> {
 pub(super) fn is_plainly_queued(session: &Session, command: &Command, args: &Args<'_>) -> bool {
     may_travel(command)
         && !matches!(command.spec.run, Run::Engine(EngineOp::Select))
+        && !Fieldsets::are_changed_by(command)
         && !command.spec.flags.has(Flags::NO_MULTI)
         && is_accepted(session, command, args)
 }

@@ -19,9 +19,9 @@ use redoubt_os::wait::block_on;
 use redoubt_replicator::Replicated;
 use redoubt_threads::ChangeSignal;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed};
+use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -45,6 +45,10 @@ struct HaShared {
     fitness: crate::shared_fitness::SharedFitness,
     /// The last plan of the layout. That of a large cluster takes milliseconds, and INFO asks for it.
     layout: Mutex<Option<Arc<LayoutPlan>>>,
+    /// Blocks until the other nodes have the messages that this one has broadcast.
+    flush: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// True until the other nodes have reported their subscribers to this process.
+    lacks_subscribers: AtomicBool,
 }
 
 impl std::ops::Deref for Ha {
@@ -190,6 +194,8 @@ impl Ha {
             facts: SharedFacts::default(),
             fitness: Default::default(),
             layout: Mutex::default(),
+            flush: OnceLock::new(),
+            lacks_subscribers: AtomicBool::new(false),
         }))
     }
 
@@ -218,6 +224,28 @@ impl Ha {
     #[must_use]
     pub fn agreed(&self) -> &SharedFacts {
         &self.0.facts
+    }
+
+    /// Has `flush` called at the barrier of each handover, after the last call has ended. It may block for a limited time.
+    #[doc(hidden)]
+    pub fn on_handover(&self, flush: impl Fn() + Send + Sync + 'static) {
+        self.0.flush.get_or_init(|| Box::new(flush));
+    }
+
+    /// Calls the function of `on_handover`.
+    #[doc(hidden)]
+    pub fn flush_before_handover(&self) {
+        self.0.flush.get().inspect(|flush| flush());
+    }
+
+    /// Sets whether this node has yet to learn of the subscribers of the others. It is not ready until then.
+    #[doc(hidden)]
+    pub fn set_lacks_subscribers(&self, lacks: bool) {
+        self.0.lacks_subscribers.store(lacks, Release);
+    }
+
+    pub(crate) fn lacks_subscribers(&self) -> bool {
+        self.0.lacks_subscribers.load(Acquire)
     }
 
     pub(crate) fn shared_fitness(&self) -> &crate::shared_fitness::SharedFitness {

@@ -40,6 +40,9 @@ impl Ha {
         }
         let view = self.view();
         is_in_sync(&view)?;
+        if self.lacks_subscribers() {
+            return Err("the other nodes have not reported their subscribers yet");
+        }
         let fitness = self.fitness(view.me.node);
         if fitness.is_stood_down {
             return Err(fitness.verdict.problem());

@@ -22,9 +22,9 @@ pub(super) fn fail_over_to(call: &mut ServerCall<'_, '_>, to: Option<NodeId>) ->
     Ok(call.session.wait_for("failover", move || {
         let Some(ha) = &shared.ha else { return Ok(()) };
         if ha.gate.is_serving() {
-            // First without holding writes, which would wait as long as a script that runs now.
+            // First without the barrier, at which all calls would wait as long as a script that runs now.
             let limit = Duration::from_micros(ha.view().timing.handover.0);
-            shared.drain(shared.keyspace.all_partitions(), Some(limit))?;
+            shared.await_long_writes(limit)?;
         }
         ha.fail_over_blocking(to).map_err(refused)
     }))

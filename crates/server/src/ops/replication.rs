@@ -127,6 +127,21 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
     Ok(RunStatus::Done)
 }
 
+/// Runs a verb between nodes that is no `NodeCommand`; `None` if its arguments do not fit.
+fn run_later_verb(call: &mut ServerCall<'_, '_>, verb: NodeVerb, arguments: &[&[u8]]) -> Option<OpResult> {
+    match (verb, arguments) {
+        (NodeVerb::HasReported, [deployment, node]) => {
+            Some(check_deployment(call, deployment).and_then(|()| {
+                let has_reported =
+                    redoubt_forwarding::subscribers::has_reported(&call.shared.node()?.forwarding, node)?;
+                call.reply().bulk(if has_reported { b"1" } else { b"0" });
+                Ok(RunStatus::Done)
+            }))
+        }
+        _ => None,
+    }
+}
+
 /// Runs a command of another node, whose arguments begin at index `first`. Returns nothing if it does not apply to this
 /// server or connection, or is part of a replica's handshake.
 fn from_node(call: &mut ServerCall<'_, '_>, verb: NodeVerb, first: usize) -> Option<OpResult> {
@@ -137,7 +152,7 @@ fn from_node(call: &mut ServerCall<'_, '_>, verb: NodeVerb, first: usize) -> Opt
     {
         return Some(Err(refusal));
     }
-    let command = verb.command()?;
+    let Some(command) = verb.command() else { return run_later_verb(call, verb, arguments) };
     Some(match (command, arguments) {
         (NodeCommand::Verify, []) => {
             answer_later(call, "verify-all", |node| Ok(verification::verify_all(&node.failover)))

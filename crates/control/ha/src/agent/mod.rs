@@ -224,6 +224,11 @@ impl Agent {
         matches!(&self.role, AgentRole::Primary(leadership) if leadership.stands_in)
     }
 
+    /// True from the end of the drain until the handover has succeeded or is given up.
+    pub(crate) fn hands_over(&self) -> bool {
+        matches!(&self.role, AgentRole::Primary(leadership) if leadership.handover.is_some())
+    }
+
     /// The epoch this process leads in, if it does.
     #[must_use]
     pub fn leads(&self) -> Option<Epoch> {

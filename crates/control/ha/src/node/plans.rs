@@ -209,6 +209,13 @@ impl HaNode {
         }
     }
 
+    /// True while this primary hands over, from the start of its drain on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_handing_over(&self) -> bool {
+        self.drain.is_some() || self.agent.hands_over()
+    }
+
     /// Begins a handover, unless one has begun.
     pub(super) fn begin_handover(
         &mut self,

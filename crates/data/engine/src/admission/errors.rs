@@ -62,6 +62,10 @@ pub const STILL_RUNS: CommandError = CommandError::text("ERR a command or script
 pub const CANCELLED: CommandError = CommandError::text(
     "ERR cancelled, because the client has closed its connection or the read has held up replication",
 );
+/// The answer to the requests of a client that has closed its side of the connection while one of them waited for a primary.
+#[doc(hidden)]
+pub const NOT_RUN: &str =
+    "ERR this command has not run, because its client closed the connection during the wait for a primary";
 /// The answer to a flush or a reload while the owner of moving slots is not known.
 pub const IMPORT_OPEN: CommandError = CommandError::text(
     "TRYAGAIN Slots are moving to this node or from it, and this command would remove their keys",

@@ -51,7 +51,9 @@ const REFUSES_WRITES: u64 = 1 << 2;
 const FOLLOWS: u64 = 1 << 3;
 /// The lease is over, and what was executed under it waits for the next.
 const EXPIRED: u64 = 1 << 4;
-const FENCE: u64 = 1 << 5;
+/// The barrier of a change of role is up.
+const BARRED: u64 = 1 << 5;
+const FENCE: u64 = 1 << 6;
 
 impl Gate {
     /// Clears some bits and sets others. Returns the state before.
@@ -102,6 +104,18 @@ impl Gate {
         self.change(FOLLOWS, if on { FOLLOWS } else { 0 });
     }
 
+    /// Raises or lowers the barrier, behind which all calls on data wait while this node changes its role.
+    #[doc(hidden)]
+    pub fn set_barred(&self, on: bool) {
+        self.change(BARRED, if on { BARRED } else { 0 });
+    }
+
+    /// True while the barrier is up.
+    #[doc(hidden)]
+    pub fn is_barred(&self) -> bool {
+        self.has(BARRED, BARRED)
+    }
+
     /// True if this server may answer as a replica while it does not serve.
     pub fn follows(&self) -> bool {
         self.has(FOLLOWS, FOLLOWS)
@@ -109,7 +123,7 @@ impl Gate {
 
     /// True if this node serves and neither holds nor refuses writes, so that no further check is needed.
     pub fn is_open(&self) -> bool {
-        self.has(SERVES | HOLDS_WRITES | REFUSES_WRITES, SERVES)
+        self.has(SERVES | HOLDS_WRITES | REFUSES_WRITES | BARRED, SERVES)
     }
 
     /// True if writes wait for the end of a handover.
@@ -126,14 +140,17 @@ impl Gate {
     pub fn situation(&self) -> Situation {
         let state = self.state.load(Acquire);
         let is = |bit: u64| state & bit != 0;
-        match is(SERVES) {
+        let mut situation = match is(SERVES) {
             true if is(REFUSES_WRITES) => Situation::FEW_REPLICAS | Situation::NO_COMMIT,
             true if is(HOLDS_WRITES) => Situation::HANDOVER,
             true => Situation::empty(),
             // Messages of its clients are for its own subscribers, as on a replica of Redis.
             false if is(FOLLOWS) => Situation::READ_ONLY,
+            false if is(BARRED) => Situation::empty(),
             false => Situation::UNLED,
-        }
+        };
+        situation.add_if(is(BARRED), Situation::BARRIER);
+        situation
     }
 
     /// True if data commands may be executed here. Does not check the lease against the clock.

@@ -41,7 +41,7 @@ pub enum AdmissionVerdict {
 struct AdmissionRule(Situation, Needs, AdmissionVerdict);
 
 /// All rules, in Redis's order. The first that applies decides.
-static RULES: [AdmissionRule; 13] = [
+static RULES: [AdmissionRule; 14] = [
     AdmissionRule(Situation::FULL, Needs::MEMORY, AdmissionVerdict::Refuse(OOM)),
     AdmissionRule(
         Situation::DISK_REFUSES,
@@ -59,6 +59,7 @@ static RULES: [AdmissionRule; 13] = [
         AdmissionVerdict::Refuse(LOADING),
     ),
     AdmissionRule(Situation::OBSERVER, Needs::LOG.union(Needs::READ), AdmissionVerdict::Refuse(OBSERVES)),
+    AdmissionRule(Situation::BARRIER, Needs::LOG.union(Needs::DATA), AdmissionVerdict::AwaitHandover),
     AdmissionRule(Situation::HANDOVER, Needs::LOG, AdmissionVerdict::AwaitHandover),
     AdmissionRule(Situation::PAUSED, Needs::ANY, AdmissionVerdict::AwaitPause),
     AdmissionRule(Situation::WRITES_PAUSED, Needs::LOG, AdmissionVerdict::AwaitPause),
@@ -139,6 +140,7 @@ mod tests {
             Situation::READ_ONLY,
             Situation::UNLED,
             Situation::HANDOVER,
+            Situation::BARRIER,
             Situation::WRITES_PAUSED,
         ];
         let all: Situation = of_data.into_iter().collect();

@@ -46,6 +46,8 @@ bitflags! {
         const FLUSHES_PAUSED = 1 << 17;
         /// This primary has too few copies to commit. A read would wait for the removal of a key that has expired.
         const NO_COMMIT = 1 << 18;
+        /// This node is changing its role in the deployment, and all calls on data wait until it has the new one.
+        const BARRIER = 1 << 19;
     }
 }
 
@@ -54,7 +56,8 @@ impl Situation {
     pub const STANDS_STILL: Situation = Situation::PAUSED
         .union(Situation::WRITES_PAUSED)
         .union(Situation::HANDOVER)
-        .union(Situation::NO_COMMIT);
+        .union(Situation::NO_COMMIT)
+        .union(Situation::BARRIER);
 
     /// Adds conditions if `holds` is true.
     #[inline]

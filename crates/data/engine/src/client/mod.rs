@@ -285,8 +285,8 @@ pub struct Client {
     has_left: AtomicBool,
     /// True if it is closed for `client-output-buffer-limit` or `maxmemory-clients`.
     is_over_limit: AtomicBool,
-    /// 0 unless a handler runs for this client, and then one more than the checks that have found it running.
-    handler_age: AtomicU32,
+    /// 0 unless a request of this client holds its thread, and then one more than the checks that have found it running.
+    request_age: AtomicU32,
     /// Callback that closes a connection that has no task of its own.
     cutter: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -347,7 +347,7 @@ impl Client {
             forwarded_addr: OnceLock::new(),
             has_left: AtomicBool::new(false),
             is_over_limit: AtomicBool::new(false),
-            handler_age: AtomicU32::new(0),
+            request_age: AtomicU32::new(0),
             cutter: OnceLock::new(),
         }
     }
@@ -358,14 +358,15 @@ impl Client {
         self.has_left.store(true, Release);
     }
 
+    /// Notes that a request begins or ends to hold its thread. All commands of a transaction count as one request.
     #[inline]
-    pub(crate) fn note_handler(&self, is_running: bool) {
-        self.handler_age.store(is_running.into(), Relaxed);
+    pub(crate) fn note_running(&self, is_running: bool) {
+        self.request_age.store(is_running.into(), Relaxed);
     }
 
-    /// Counts a periodic check, and returns the number of those that have found the same run of a command's handler.
-    pub(crate) fn check_handler(&self) -> u32 {
-        self.handler_age
+    /// Counts a periodic check, and returns the number of those that have found the same request on its thread.
+    pub(crate) fn check_request(&self) -> u32 {
+        self.request_age
             .fetch_update(Relaxed, Relaxed, |age| (age > 0).then(|| age.saturating_add(1)))
             .unwrap_or(0)
     }

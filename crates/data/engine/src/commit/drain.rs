@@ -13,6 +13,8 @@ use tokio::sync::oneshot::error::TryRecvError;
 
 /// Shortest and longest time between two looks at the permits that are out.
 const LOOK_EVERY: (Duration, Duration) = (Duration::from_micros(20), Duration::from_millis(1));
+/// The time that a barrier leaves to the running reads, before it has them begin again.
+const READ_GRACE: Duration = Duration::from_millis(20);
 
 /// Guard that makes writes wait as CLIENT PAUSE WRITE does. CLIENT UNPAUSE does not end it.
 pub struct WriteHold(Arc<Core>);
@@ -63,6 +65,38 @@ impl Core {
     /// # Errors
     /// When `limit` passes, a script on these partitions exceeds `busy-reply-threshold`, or the server stops.
     pub fn drain(&self, partitions: PartitionSet, limit: Option<Duration>) -> Result<(), CommandError> {
+        self.drain_within(partitions, limit, Duration::MAX)
+    }
+
+    /// As `drain` for all calls, behind the barrier of a planned change of role. Long reads do not delay it: they begin again.
+    ///
+    /// # Errors
+    /// As of `drain`.
+    #[doc(hidden)]
+    pub fn drain_at_barrier(&self, limit: Duration) -> Result<(), CommandError> {
+        self.drain_within(self.keyspace.all_partitions(), Some(limit), READ_GRACE)
+    }
+
+    /// Waits for the long calls that a barrier would have to wait for, while other calls go on.
+    ///
+    /// # Errors
+    /// As of `drain`.
+    #[doc(hidden)]
+    pub fn await_long_writes(&self, limit: Duration) -> Result<(), CommandError> {
+        let (began, tick) = (Instant::now(), self.pool.update(CallQueue::tick));
+        while self.pool.has_admitted_writes(tick) || !self.pool.read(CallQueue::busy).is_empty() {
+            self.wait_a_moment(self.keyspace.all_partitions(), began, Some(limit))?;
+        }
+        Ok(())
+    }
+
+    /// Drains, and interrupts the reads that still run after `read_grace`.
+    fn drain_within(
+        &self,
+        partitions: PartitionSet,
+        limit: Option<Duration>,
+        read_grace: Duration,
+    ) -> Result<(), CommandError> {
         let began = Instant::now();
         self.renew();
         // A permit on a worker is used up or in the pool by the end of the batch.
@@ -77,6 +111,9 @@ impl Core {
                 }
             }
             self.wait_a_moment(partitions, began, limit)?;
+            if began.elapsed() > read_grace {
+                self.pool.interrupt_reads();
+            }
         }
     }
 

@@ -20,13 +20,13 @@ impl Core {
         crate::core::vital::abort()
     }
 
-    /// Returns the ids of the clients for which one run of a handler has lasted through this many calls of this function. Counting
+    /// Returns the ids of the clients for which one request has held its thread through this many calls of this function. Counting
     /// leaves out the time for which the process was suspended.
     #[doc(hidden)]
     pub fn hung_clients(&self, checks: u32) -> Vec<u64> {
         self.clients
             .iter()
-            .filter(|client| client.check_handler() >= checks)
+            .filter(|client| client.check_request() >= checks)
             .map(|client| client.id)
             .collect()
     }

@@ -4,7 +4,7 @@
 use super::open_call::CallWait;
 use super::{Batch, RunStatus, Session};
 use crate::admission::AdmissionVerdict;
-use crate::admission::errors::{IMPORT_OPEN, NO_MULTI, NOAUTH, TOO_MANY, subscribers_only};
+use crate::admission::errors::{IMPORT_OPEN, NO_MULTI, NOAUTH, NOT_RUN, TOO_MANY, subscribers_only};
 use crate::admission::situation::Situation;
 use crate::background::eviction::{self, evict_clients_first, make_room};
 use crate::client::flag;
@@ -12,7 +12,7 @@ use crate::commit::permit::Permit;
 use crate::session::interpreter::with_functions;
 use crate::session::local::PlannedRequest;
 use redoubt_commands::needs::Needs;
-use redoubt_commands::operation::{ConnectionOp, EngineOp, ReplicationOp, ScriptOp, ServerOp};
+use redoubt_commands::operation::{ConnectionOp, EngineOp, FunctionOp, ReplicationOp, ScriptOp, ServerOp};
 use redoubt_commands::spec::{Flags, Run};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
@@ -138,6 +138,9 @@ impl Session {
             self.client.set(flag::CUT_OFF, true);
         }
         let serves = is_serving && !self.is_cut_off();
+        if !serves && self.open.has_client_given_up() && self.needs(command).intersects(Needs::DATA) {
+            return Err(CommandError::text(NOT_RUN));
+        }
         if let Some(slots) = &self.core.slots {
             if serves && plan.key.is_some_and(|key| slots.has(key.slot)) {
                 return Ok(None);
@@ -182,6 +185,14 @@ impl Session {
             return Ok(unconditionally(admission, Needs::empty(), batch));
         }
         let mut needs = self.needs_of(command, &plan.args);
+        if matches!(command.spec.run, Run::Engine(EngineOp::Exec)) && self.transaction.has_watches() {
+            // Only the primary can compare the watched keys, whatever is queued.
+            needs |= Needs::PRIMARY;
+        }
+        if kills_script(command) {
+            // The barrier may be waiting for that script.
+            situation.remove(Situation::BARRIER);
+        }
         // As in Redis: what a write of a replica's own client finds expired goes, whoever wrote it.
         let is_own_write = situation.intersects(Situation::OWN_WRITES) && needs.intersects(Needs::WRITE);
         let is_left_to_others = situation.intersects(Situation::FOLLOWS) || batch.values.import_mode;
@@ -207,7 +218,7 @@ impl Session {
             AdmissionVerdict::Refuse(error) => return Err(error.clone()),
             AdmissionVerdict::RefuseForDisk => self.core.refusal.error().map_or(Ok(()), Err)?,
             AdmissionVerdict::RefuseSubscriber => return Err(subscribers_only(command.full_name)),
-            AdmissionVerdict::AwaitHandover => self.begin_wait(CallWait::Handover),
+            AdmissionVerdict::AwaitHandover => self.await_handover(),
             AdmissionVerdict::AwaitImport if self.postpone(IMPORT_PATIENCE_MS, 1) => {}
             AdmissionVerdict::AwaitImport => return Err(IMPORT_OPEN),
             AdmissionVerdict::AwaitPause => {
@@ -308,6 +319,14 @@ impl Session {
         );
         memory.note_exceeded(memory.is_over());
     }
+}
+
+/// True for SCRIPT KILL and FUNCTION KILL.
+fn kills_script(command: &Command) -> bool {
+    matches!(
+        command.spec.run,
+        Run::Engine(EngineOp::Script(ScriptOp::Kill) | EngineOp::Function(FunctionOp::Kill))
+    )
 }
 
 /// True for the login of another node, and for the private command between nodes.

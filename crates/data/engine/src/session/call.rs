@@ -300,13 +300,10 @@ impl Session {
             reply.limit_to(ctx.call_bytes);
             reply.share_into(shared.as_deref_mut());
         }
-        // The slice of a script counts as one handler.
-        let counted = (!ctx.in_script).then_some(client).inspect(|client| client.note_handler(true));
         let called = catch_unwind(AssertUnwindSafe(|| match handler(ctx, args, &mut reply) {
             Ok(()) if reply.is_over_limit() => Err(CommandError::over_memory()),
             outcome => outcome.inspect(|()| reach(CallStage::Written, command.full_name)),
         }));
-        counted.inspect(|client| client.note_handler(false));
         ctx.txn.keep_expired = keep_expired;
         if let Ok(Ok(())) = called {
             return Ok(None);

@@ -3,7 +3,9 @@
 use super::call::names_of_keys;
 use super::{Batch, Multi, OpResult, RunStatus, Session};
 use crate::admission::errors::EXECABORT;
+use crate::client::output::Output;
 use crate::commit::permit::Permit;
+use crate::session::local::WorkerLocal;
 use redoubt_acl::{Denial, DenialContext};
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;
@@ -11,6 +13,7 @@ use redoubt_commands::spec::{Flags, Propagate, Run, internal};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_store::PartitionSet;
+use std::sync::Arc;
 
 const RIGHTS_CHANGED: &str = "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This \
     command is no longer allowed for the following reason: ";
@@ -122,6 +125,30 @@ impl Session {
         self.transaction.open(multi, &self.client);
     }
 
+    /// Makes the changes of fieldsets that a transaction has made on another node. Returns true if it has any.
+    #[doc(hidden)]
+    pub fn repeat_fieldset_changes(&mut self, multi: &Multi) -> bool {
+        if multi.fieldset_changes().next().is_none() {
+            return false;
+        }
+        let (core, mut output) = (Arc::clone(&self.core), Output::default());
+        let (values, mut local) = (core.values(), WorkerLocal::new(core.stats.background(), &core));
+        let mut batch = Batch::new(&core, &values, &mut local, &mut output);
+        batch.ctx.fieldsets = self.fieldsets.take();
+        for queued in multi.fieldset_changes() {
+            // The client has the replies of the other node, which are the same.
+            let _ = self.call(
+                &mut batch.ctx,
+                queued.command,
+                &Args::new(&queued.few_words()),
+                false,
+                &mut Vec::new(),
+            );
+        }
+        self.fieldsets = batch.ctx.fieldsets.take();
+        true
+    }
+
     /// Runs the queue as one transaction over all its keys, unless a WATCHed key has changed.
     fn exec(&mut self, permit: &mut Permit, batch: &mut Batch<'_>) -> OpResult {
         let position = batch.output.buffer.len();
@@ -139,7 +166,7 @@ impl Session {
         {
             return Ok(status);
         }
-        let Some(multi) = self.transaction.end(&self.client) else {
+        let Some(mut multi) = self.transaction.end(&self.client) else {
             return Err(CommandError::text("ERR EXEC without MULTI"));
         };
         if multi.is_doomed() {
@@ -152,7 +179,8 @@ impl Session {
             self.reply(batch).null_array();
             return Ok(RunStatus::Done);
         }
-        let watched = if self.transaction.has_watches() { Needs::READ } else { Needs::empty() };
+        multi.has_compared = self.transaction.has_watches();
+        let watched = if multi.has_compared { Needs::READ } else { Needs::empty() };
         permit.add_needs(multi.needs | watched);
         let changed = self.transaction.has_changed(&self.core, &mut batch.ctx.txn);
         self.transaction.unwatch(&mut batch.ctx.txn, &self.client);
@@ -224,7 +252,10 @@ impl Session {
         // Whatever its commands say of their own effects.
         batch.ctx.txn.effects.set_apart(false);
         batch.ctx.txn.set_db(self.db);
-        if let Some(long) = self.long.as_mut().filter(|_| step == RunStatus::Long) {
+        if step == RunStatus::NotYet {
+            self.put_multi(multi);
+            return self.restart(permit, batch, position);
+        } else if let Some(long) = self.long.as_mut().filter(|_| step == RunStatus::Long) {
             let reply = batch.output.buffer.split_off(position.min(batch.output.buffer.len()));
             long.exec = Some(SuspendedExec { multi, next, reply });
         } else if self.script.is_discarded() {
@@ -243,8 +274,13 @@ impl Session {
         batch: &mut Batch<'_>,
     ) -> RunStatus {
         let (mut step, call_bytes) = (RunStatus::Done, batch.ctx.call_bytes);
-        let cancellations = self.core.pool.cancellations();
+        let (cancellations, mut interruptions) =
+            (self.core.pool.cancellations(), self.core.pool.interruptions());
         for (index, queued) in multi.queue().iter().enumerate().skip(*next) {
+            let before = std::mem::replace(&mut interruptions, self.core.pool.interruptions());
+            if interruptions != before && self.stream.is_none() && multi.is_repeatable() {
+                return RunStatus::NotYet;
+            }
             if self.core.pool.cancellations() != cancellations
                 && self.stream.is_none()
                 && !permit.has_written()

@@ -6,7 +6,7 @@ use super::{Batch, RunStatus, Session};
 use crate::admission::errors::BUSY;
 use crate::commit;
 use crate::commit::permit::Permit;
-use crate::pool::PoolTicket;
+use crate::pool::{CallPool, PoolTicket};
 use redoubt_commands::Args;
 use redoubt_commands::spec::Flags;
 use redoubt_commands::table::Command;
@@ -28,7 +28,16 @@ pub(super) struct LongCall {
     pub(super) spent: u64,
     /// Set when its client has left.
     cancelled: Arc<AtomicBool>,
+    /// `CallPool::interruptions` at the time when the call left its worker.
+    interruptions: u64,
     pub(super) exec: Option<SuspendedExec>,
+}
+
+impl LongCall {
+    /// True if a barrier has ended the call, and not its client or a replica's stream.
+    pub(super) fn is_interrupted(&self, pool: &CallPool) -> bool {
+        self.cancelled.load(Relaxed) && pool.interruptions() != self.interruptions
+    }
 }
 
 impl Session {
@@ -49,8 +58,18 @@ impl Session {
     pub(super) fn leave(&mut self, kind: CallKind, partitions: PartitionSet) {
         let long = self.long.get_or_insert_with(|| {
             let (ticket, cancelled) = (self.core.pool.enter(kind, partitions), Arc::default());
-            let (begun, since, exec) = (None, None, None);
-            Box::new(LongCall { ticket, kind, partitions, begun, since, spent: 0, cancelled, exec })
+            let (begun, since, exec, interruptions) = (None, None, None, self.core.pool.interruptions());
+            Box::new(LongCall {
+                ticket,
+                kind,
+                partitions,
+                begun,
+                since,
+                spent: 0,
+                cancelled,
+                interruptions,
+                exec,
+            })
         });
         (long.kind, long.partitions) = (kind, partitions);
     }
@@ -106,6 +125,12 @@ impl Session {
     #[inline]
     pub fn has_begun(&self) -> bool {
         self.long.as_ref().is_some_and(|long| long.since.is_some())
+    }
+
+    /// True if the next call is a script, or has one, that waits for its next slice.
+    #[doc(hidden)]
+    pub fn has_suspended_script(&self) -> bool {
+        self.script.is_suspended()
     }
 
     /// Gives a call that has begun its transaction and its instant back, and returns its permit.

@@ -25,6 +25,7 @@ mod open_call;
 mod publish;
 mod recording;
 mod reply_mode;
+mod restart;
 mod rights;
 mod run;
 mod script;
@@ -477,6 +478,7 @@ impl Session {
             || self.tracking.concerns_next_call()
             || matches!(self.reply_mode, ReplyMode::SkipThis | ReplyMode::SkipNext)
             || self.open.exists()
+            || self.open.has_client_given_up()
             || !self.has_current_rights()
     }
 

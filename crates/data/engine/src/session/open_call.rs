@@ -58,14 +58,23 @@ pub(super) struct OpenCall {
     wait: Option<CallWait>,
     /// The time at which a call that has been postponed is refused.
     refused_at: Option<i64>,
+    /// True if the call has waited for a primary, and not only for this server.
+    has_awaited_primary: bool,
+    /// True once the client has closed its side behind such a call. That holds for the rest of the connection.
+    has_client_given_up: bool,
     shown: ShownWait,
 }
 
 impl OpenCall {
+    #[inline]
+    pub(super) fn has_client_given_up(&self) -> bool {
+        self.has_client_given_up
+    }
+
     /// True if a call has waited and has not ended.
     #[inline]
     pub(super) fn exists(&self) -> bool {
-        self.wait.is_some() || self.refused_at.is_some()
+        self.wait.is_some() || self.refused_at.is_some() || self.has_awaited_primary
     }
 
     #[inline]
@@ -90,6 +99,7 @@ impl Session {
         if let CallWait::Keys(BlockedCall { call, .. }) = &wait {
             self.client.argv_bytes.store(call.words.iter().map(|word| word.len()).sum(), Relaxed);
             *self.client.parked.lock() = Some(Arc::clone(call) as Arc<dyn Blocked>);
+            self.open.has_awaited_primary = false;
         }
         self.open.wait = Some(wait);
         self.show_wait();
@@ -117,7 +127,7 @@ impl Session {
     #[inline]
     pub(super) fn forget_call(&mut self) {
         if self.open.exists() {
-            self.open.refused_at = None;
+            (self.open.refused_at, self.open.has_awaited_primary) = (None, false);
             self.end_wait();
         }
     }
@@ -161,7 +171,7 @@ impl Session {
             Some(CallWait::Pause(until)) => Some(*until) == self.pause_end(),
             Some(CallWait::Handover) => {
                 self.core.situation.any(Situation::HANDOVER)
-                    || self.core.gate.as_ref().is_some_and(|gate| gate.holds_writes())
+                    || self.core.gate.as_ref().is_some_and(|gate| gate.holds_writes() || gate.is_barred())
             }
         };
         if !goes_on {
@@ -184,6 +194,31 @@ impl Session {
         if self.open.exists() && !matches!(self.open.wait, Some(CallWait::Job(_) | CallWait::Scripts(_))) {
             self.client.note_left();
         }
+        let is_unsent = matches!(self.open.wait, Some(CallWait::Handover | CallWait::Retry(_)));
+        if is_unsent && self.open.has_awaited_primary && !self.client.has(flag::FORWARDED | flag::NODE) {
+            self.refuse_further_calls();
+        }
+    }
+
+    /// Refuses all further calls on data, because the client has closed its side while a request waited for a primary. It has
+    /// probably timed out, and goes on through a new connection. The old request could then overwrite a later one.
+    #[doc(hidden)]
+    pub fn refuse_further_calls(&mut self) {
+        self.open.has_client_given_up = true;
+        self.cut_off();
+    }
+
+    /// Like `postpone`, for a call that waits until its primary is known.
+    #[doc(hidden)]
+    pub fn await_primary(&mut self, limit_ms: i64, again_ms: i64) -> bool {
+        self.open.has_awaited_primary = true;
+        self.postpone(limit_ms, again_ms)
+    }
+
+    /// Has the call wait until the barrier is down and writes are no longer held.
+    pub(super) fn await_handover(&mut self) {
+        self.open.has_awaited_primary |= self.core.gate.as_ref().is_some_and(|gate| gate.is_barred());
+        self.begin_wait(CallWait::Handover);
     }
 
     /// True for a blocking write that has not run by the time that its client has left. The element that it took would be lost.

@@ -335,6 +335,8 @@ impl Session {
         self.ran = Some(command);
         reach(CallStage::Admitted, command.full_name);
         let position = batch.output.buffer.len();
+        // A command on data that goes on in the pool hangs nothing. The slices of a script hold all its keys.
+        self.client.note_running(!self.has_begun() || !matches!(command.spec.run, Run::Data(_)));
         let status = match command.spec.run {
             Run::Data(_) if command.spec.flags.has(internal::SEARCHES) => {
                 self.run_search(command, plan, &mut permit, batch)
@@ -349,11 +351,18 @@ impl Session {
             Run::Engine(_) | Run::Server(_) => self.run_own_op(command, &plan.args, &mut permit, batch),
             Run::Container => {
                 let error = CommandError::WrongArity(command.full_name.into());
+                self.client.note_running(false);
                 return self.refuse(&error, Some(command), &plan.args, batch);
             }
         };
+        self.client.note_running(false);
         match status {
             RunStatus::Long => return self.suspend(permit, command, &plan.args, batch),
+            RunStatus::Done
+                if self.long.is_some() && self.must_restart(command, &permit, batch, position) =>
+            {
+                return self.restart(&permit, batch, position);
+            }
             // A handler has failed, or an operation that changes no data ends the connection.
             RunStatus::Close
                 if matches!(command.spec.run, Run::Data(_)) || batch.ctx.txn.held().is_empty() => {}

@@ -160,7 +160,6 @@ impl Session {
         let slice = batch.millisecond * WORKER_BUDGET_NS / 1_000_000;
         let until = if self.may_leave { batch.clock.raw() + slice } else { u64::MAX };
         batch.ctx.in_script = true;
-        self.client.note_handler(true);
         let (limits, has_failed) = (&running.limits, &mut running.has_failed);
         let mut host =
             SessionScriptHost { session: self, batch, permit, limits, activity, until, stops, has_failed };
@@ -169,7 +168,6 @@ impl Session {
             Some(call) => engine.run(call, &mut host, &mut Reply::new(&mut answer, resp3)),
             None => engine.resume(&mut host, &mut Reply::new(&mut answer, resp3)),
         };
-        self.client.note_handler(false);
         (self.resp3, self.ran, batch.ctx.may_block, batch.ctx.in_script) = (resp3, ran, may_block, false);
         if outcome == Err(ScriptError::Suspended) {
             self.leave(CallKind::Holder, batch.ctx.txn.held());

@@ -4,6 +4,7 @@ use crate::client::{Client, flag};
 use crate::core::Core;
 use foldhash::fast::FixedState;
 use redoubt_commands::Args;
+use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
@@ -49,6 +50,8 @@ pub struct Multi {
     doomed: bool,
     /// Preconditions of all queued commands.
     pub(super) needs: Needs,
+    /// True once EXEC has compared watched keys, and forgotten them.
+    pub(super) has_compared: bool,
 }
 
 impl Multi {
@@ -71,6 +74,11 @@ impl Multi {
         let numbers =
             selects.filter_map(|queued| usize::try_from(Args::new(&queued.words()).int(1).ok()?).ok());
         numbers.rev().find(|db| *db < databases)
+    }
+
+    /// Returns the queued commands that change the connection's fieldsets.
+    pub(super) fn fieldset_changes(&self) -> impl Iterator<Item = &QueuedCommand> {
+        self.queue.iter().filter(|queued| Fieldsets::are_changed_by(queued.command))
     }
 
     fn add(&mut self, command: &'static Command, args: &Args<'_>, needs: Needs) {
@@ -186,12 +194,16 @@ impl Transaction {
         !self.watched.keys.is_empty()
     }
 
+    /// Returns the hash slots of the keys that are watched on this node.
+    #[doc(hidden)]
+    pub fn watched_slots(&self) -> impl Iterator<Item = u16> {
+        self.watched.keys.iter().map(|(_, key)| slot_of(key))
+    }
+
     /// Partitions of the keys that are watched here.
     pub(super) fn watched_partitions(&self, space: &Keyspace) -> PartitionSet {
         let mut partitions = PartitionSet::EMPTY;
-        for (_, key) in &self.watched.keys {
-            partitions.insert(space.partition_of(slot_of(key)));
-        }
+        self.watched_slots().for_each(|slot| partitions.insert(space.partition_of(slot)));
         partitions
     }
 

@@ -167,8 +167,8 @@ impl Watcher for DataPlaneEvents {
 /// A job of the `ha-data` thread.
 enum DataJob {
     Order(OrderTask),
-    /// Waits for all admitted writes. Has its number, and the time after which it is given up.
-    Drain(u64, Duration),
+    /// Waits for all admitted calls. Has its number if a handover waits for it, and the time after which it is given up.
+    Drain(Option<u64>, Duration),
 }
 
 /// The time between two attempts to start the link to the primary.
@@ -195,7 +195,7 @@ impl OrderQueue {
     }
 
     /// Asks for a drain that may take `limit`. It needs no new thread, so a primary that can start none still hands over.
-    pub(crate) fn give_drain(&self, number: u64, limit: Duration) {
+    pub(crate) fn give_drain(&self, number: Option<u64>, limit: Duration) {
         let _ = self.sender.send(DataJob::Drain(number, limit));
     }
 
@@ -241,12 +241,15 @@ fn run_jobs(context: &Arc<FailoverContext>, jobs: &mpsc::Receiver<DataJob>, data
                 data_events.done.store(number, Release);
                 data_events.arrived.notify_one();
             }
-            Ok(DataJob::Drain(number, limit)) => {
-                match context.server.drain(context.server.keyspace.all_partitions(), Some(limit)) {
-                    Ok(()) => data_events.drained(number),
-                    Err(error) => tracing::warn!("This node does not hand over: {error}"),
+            Ok(DataJob::Drain(Some(number), limit)) => match context.server.drain_at_barrier(limit) {
+                Ok(()) => {
+                    context.ha.flush_before_handover();
+                    data_events.drained(number);
                 }
-            }
+                Err(error) => tracing::warn!("This node does not hand over: {error}"),
+            },
+            // The change of role that follows ends the calls that are left.
+            Ok(DataJob::Drain(None, limit)) => _ = context.server.drain_at_barrier(limit),
             Err(mpsc::RecvTimeoutError::Timeout) => failed = failed.and_then(|task| carry_out(context, task)),
             Err(mpsc::RecvTimeoutError::Disconnected) => return,
         }

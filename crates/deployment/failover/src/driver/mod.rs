@@ -2,6 +2,7 @@
 //! thread; nothing in it waits for data threads.
 
 mod applied;
+mod barrier;
 mod contacts;
 mod databases;
 mod endless_script;
@@ -62,6 +63,7 @@ pub(crate) struct HaDriver {
     pub(super) shown: LastPublished,
     pub(super) timing: Timing,
     orders: OrderQueue,
+    barrier: barrier::RoleBarrier,
     data_events: Arc<DataPlaneEvents>,
     watchdog: Watchdog,
     self_test: self_test::SelfTest,
@@ -161,11 +163,9 @@ impl HaDriver {
     /// Creates the driver of a node that has just started, or starts over.
     pub(crate) async fn new(opened: NodeResources, former: Option<PreviousNode>) -> HaDriver {
         let NodeResources { context, group, node_port } = opened;
-        let values = context.server.values();
-        let initialised = group.is_initialised().await.unwrap_or(false);
+        let (values, initialised) = (context.server.values(), group.is_initialised().await.unwrap_or(false));
         let promise = peers::StoredPromise::read(&group).await;
         *context.ha.connections.lock() = group.connections();
-
         context.ha.peers.dialer().use_addresses(group.addresses());
         let PreviousNode { orders, data_events, asked } = former.unwrap_or_else(|| {
             let data_events = Arc::new(DataPlaneEvents::new(&context.server));
@@ -193,6 +193,7 @@ impl HaDriver {
             timing: values.ha.timing.clone(),
             orders,
             data_events,
+            barrier: Default::default(),
             watchdog: Watchdog::default(),
             self_test: self_test::SelfTest::new(),
             clock_step: None,
@@ -272,7 +273,7 @@ impl HaDriver {
                 () = ticks.tick(period) => self.tick().await,
             }
             self.group.set_idle(self.is_idle());
-            self.publish();
+            self.publish_at_barrier();
             let index = self.ha().received();
             self.ha().applied.store(index, Release);
             if self.data_events.last_done() >= self.settings_order {
@@ -292,6 +293,7 @@ impl HaDriver {
             // Once: what was released before a fence may still be on its way to clients, and a second one stops it.
             self.fence();
         }
+        self.lower_barrier();
         self.give_up_leadership(&mut inbox).await;
         self.group.stop().await;
         self.ha().changed.notify();
@@ -616,7 +618,7 @@ impl HaDriver {
             }
             NodeEffect::ExpireLease => self.expire_lease(),
             NodeEffect::Fence => self.fence(),
-            NodeEffect::Drain(number) => self.drain(number),
+            NodeEffect::Drain(number) => self.begin_drain(number),
             NodeEffect::LogEvent(event) => crate::reports::events::tell(&event, &self.ha().view()),
             NodeEffect::LogBootstrap(decision) => {
                 let founders = *self.ha().founders.lock();
@@ -704,6 +706,7 @@ impl HaDriver {
     }
 
     fn order(&mut self, number: u64, order: DataOrder) {
+        self.prepare_order(number, &order);
         if matches!(order, DataOrder::Settings(_)) {
             self.settings_order = number;
         }
@@ -737,12 +740,6 @@ impl HaDriver {
     fn refresh_gate(&self) {
         self.context.server.situation.set(Situation::GATED, !self.ha().gate.is_open());
         self.context.server.wake_clients();
-    }
-
-    /// Queues drain `number`, which reports to `DataPlaneEvents` if it succeeds. Otherwise the node gives the handover up when its time
-    /// is over.
-    fn drain(&self, number: u64) {
-        self.orders.give_drain(number, self.timing.handover.into());
     }
 }
 

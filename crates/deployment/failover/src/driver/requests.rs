@@ -1,11 +1,17 @@
 //! Carries out the requests that the rest of the server sends to the driver.
 
 use super::{HaDriver, ResetReason};
-use redoubt_ha::DeploymentEntry;
+use crate::network::peers::HaRaftGroup;
+use redoubt_consensus::{Facts, ProposeError};
 use redoubt_ha::entry::{TopologyEntry, VoidReason};
 use redoubt_ha::node;
+use redoubt_ha::{DeploymentEntry, DeploymentFacts};
 use redoubt_node::{Done, Ha, Request};
+use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
+
+/// The pause between two proposals of an entry during an election.
+const PROPOSE_AGAIN: Duration = Duration::from_millis(10);
 
 /// The channel for the index of a committed entry.
 type IndexAnswer = oneshot::Sender<Result<u64, String>>;
@@ -75,9 +81,9 @@ impl HaDriver {
 
     /// Commits an entry, even if it changes nothing, and answers with its index.
     pub(super) fn settle(&self, entry: DeploymentEntry, done: IndexAnswer) {
-        let group = self.group.clone();
+        let (group, ha) = (self.group.clone(), self.ha().clone());
         tokio::spawn(async move {
-            let outcome = match group.propose_anywhere(&entry).await {
+            let outcome = match propose_patiently(&group, &ha, &entry).await {
                 Ok((_, Err(why @ VoidReason::UserChanged))) => Err(why.to_string()),
                 outcome => outcome.map(|(index, _)| index).map_err(|error| error.to_string()),
             };
@@ -93,9 +99,9 @@ impl HaDriver {
 
     /// Commits an entry through Raft that does not come from the controller.
     fn decide(&self, entry: TopologyEntry, done: Done) {
-        let group = self.group.clone();
+        let (group, ha) = (self.group.clone(), self.ha().clone());
         tokio::spawn(async move {
-            let outcome = match group.propose_anywhere(&entry.clone().into()).await {
+            let outcome = match propose_patiently(&group, &ha, &entry.clone().into()).await {
                 Ok((_, Ok(_))) => Ok(()),
                 // A setting is what it was.
                 Ok((_, Err(VoidReason::NoChange))) if matches!(entry, TopologyEntry::Set { .. }) => Ok(()),
@@ -104,6 +110,23 @@ impl HaDriver {
             };
             answer(done, outcome);
         });
+    }
+}
+
+/// Proposes an entry that a client waits for. During an election it waits as a write does, until a leader takes the entry, the majority
+/// is lost, or the time for a failover is over. Only a proposal that is known to be in no log is repeated.
+async fn propose_patiently(
+    group: &HaRaftGroup,
+    ha: &Ha,
+    entry: &DeploymentEntry,
+) -> Result<(u64, <DeploymentFacts as Facts>::Outcome), ProposeError> {
+    let end = Instant::now() + ha.view().timing.handover.times(2).into();
+    loop {
+        match group.propose_anywhere(entry).await {
+            Err(ProposeError::NotLeader(_)) if Instant::now() < end && !ha.view().is_cut_off => {}
+            outcome => return outcome,
+        }
+        tokio::time::sleep(PROPOSE_AGAIN).await;
     }
 }
 

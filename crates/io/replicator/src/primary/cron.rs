@@ -103,7 +103,7 @@ impl ReplicationTimers {
             replication.drop_unwanted_backlog(shared, &values);
         }
         // A failover waits for a replica to be at the very end.
-        if replication.failover.is_running() {
+        if replication.failover.is_running() || shared.gate.as_ref().is_some_and(|gate| gate.is_barred()) {
             return;
         }
         if self.ping.elapsed() >= values.replication.repl_ping_replica_period {

@@ -64,8 +64,7 @@ fn job(
         if back.is_closed() && !session.has_begun() && session.abandon_long_call() {
             return false;
         }
-        // Only a script runs in slices.
-        begun.take_if(|_| session.has_begun()).into_iter().for_each(|begun| _ = begun.send(()));
+        begun.take_if(|_| session.has_suspended_script()).into_iter().for_each(|begun| _ = begun.send(()));
         let (words, began) = (words.iter().map(|word| word.of(input)).collect::<Vec<_>>(), Instant::now());
         *outcome = session.run(&mut local, &words, &[(0, words.len())], output, state);
         if session.long_call().is_none() {
