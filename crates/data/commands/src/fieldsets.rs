@@ -1,6 +1,5 @@
 //! Names of fields that a connection has prepared for HIMPORT.
 
-use crate::table::Command;
 use std::collections::BTreeMap;
 
 /// Bytes of names that a connection may keep.
@@ -20,10 +19,10 @@ fn size(name: &[u8], fields: &[Box<[u8]>]) -> usize {
 }
 
 impl Fieldsets {
-    /// True for the subcommands of HIMPORT that change a connection's fieldsets, and no key.
+    /// True for the subcommands of HIMPORT that change a connection's fieldsets, and no key. It takes their full names.
     #[doc(hidden)]
-    pub fn are_changed_by(command: &Command) -> bool {
-        matches!(command.full_name, "himport|prepare" | "himport|discard" | "himport|discardall")
+    pub fn are_changed_by(command: &str) -> bool {
+        matches!(command, "himport|prepare" | "himport|discard" | "himport|discardall")
     }
 
     /// Stores the field names of a fieldset, replacing any of that name. Returns false, and changes nothing, if the

@@ -31,7 +31,7 @@ enum BroadcastItem {
     /// A PUBLISH request.
     Message(Bytes),
     /// A mark that a link drops once its node has delivered all messages before it, or cannot get them.
-    Flush(#[expect(dead_code, reason = "only its drop counts")] mpsc::Sender<()>),
+    Flush(mpsc::Sender<()>),
 }
 
 /// Queue to the task that broadcasts PUBLISH messages. The task starts with the first message.

@@ -1,7 +1,7 @@
 //! Deprecated names and wrappers, which keep programs compiling that were written against earlier versions.
 
 use crate::forwarder::{ClientSide, Forwarder};
-use crate::link::LinkDriver;
+use crate::link::frames::LinkDriver;
 use redoubt_os::socket::Socket;
 use std::task::Context;
 use tokio::io::DuplexStream;

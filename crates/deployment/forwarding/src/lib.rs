@@ -1,79 +1,60 @@
-//! Any node answers: it forwards the calls that `routing` gives to another node, and their client stays its own
-//! (docs/forwarding.md). A connection knows only `Forwarder`.
+//! Any node answers: it forwards a client's calls to the node that runs them, and the client stays its own (docs/forwarding.md).
 //!
-//! - `routing` (pure), `route_call`, `slot_route`: which node runs a call.
-//! - `subscribers`: the counts of subscribers on all nodes.
-//! - `forwarder`, `sending`: what becomes of one client's requests and replies.
-//! - `upstream`: its sessions on other nodes, with the session's `state` on them.
-//! - `queue`: requests and replies on their way, and what a lost primary means for them; pure.
-//! - `action`: where requests go now; pure.
-//! - `lanes`: requests for several shards at once, in a cluster.
-//! - `spread`, `split`, `all_shards`, `scan`, `merge`: a call that several shards run, and its one reply; pure.
-//! - `listening`: the calls, messages and changed keys of other nodes, for clients that see one server and those of a witness.
-//! - `link`, `links`: the sessions of a worker's clients in one socket. `legacy` has what nodes of bfea3006 need.
-//! - `sent_calls`, `inquiry`, `served`: the outcomes of the calls of a lost session.
-//! - `fatal_calls`: calls that crash or hang a primary.
-//! - `blocked`: the deadline of a call that moves. `outage`: the clients of a node without a primary.
-//! - `tracked_reads`, `redirects`: the keys of a caching client's pipeline, and invalidations for a client of another node.
+//! A forwarded call is in one of these places at each moment, in this order.
+//!
+//! | The call | Folder |
+//! |---|---|
+//! | is in its client's input, and the session asks which node runs it | `routing` |
+//! | is taken from the input by the client's `Forwarder`, which is all that a connection knows of this crate | `forwarder` |
+//! | is divided into one request for each shard, if it concerns several | `multi_shard` |
+//! | is in the client's queue, and stays there until it is answered, also after it has been sent | `queue` |
+//! | waits for a primary, and for a session on it | `upstream` |
+//! | travels to that node and runs there, and its reply comes back to the queue | `link` |
+//! | is in doubt, if the primary was lost meanwhile. It gets its recorded reply, or goes back to waiting | `recovery` |
+//!
+//! If the client's own node becomes the primary, the waiting calls leave the queue and go back to the input.
+//!
+//! `pubsub` has the subscribers and caching clients of other nodes, `figures` the counters for INFO, and `compat` the deprecated names.
 
-mod action;
-mod all_shards;
-mod blocked;
 mod compat;
-mod fatal_calls;
 mod figures;
 mod forwarder;
-mod forwarding_state;
-mod inquiry;
-mod legacy;
 mod link;
-mod links;
-#[doc(hidden)]
-pub mod listening;
-#[doc(hidden)]
-pub mod merge;
-mod outage;
+mod multi_shard;
+mod pubsub;
 mod queue;
-#[doc(hidden)]
-pub mod redirects;
-mod route_call;
+mod recovery;
 mod routing;
-mod scan;
-mod sending;
-mod sent_calls;
-mod served;
-mod slot_route;
-mod split;
-mod spread;
-mod state;
-pub mod subscribers;
-mod tracked_reads;
-mod traits;
 mod upstream;
-mod upstream_event;
 
-pub use crate::forwarding_state::ForwardingState;
 #[allow(deprecated)]
 pub use compat::{serve_channels, witness};
 pub use figures::Figures;
 pub use forwarder::{ClientSide, Forwarder, Steering};
-pub use links::WorkerLinks;
-pub use route_call::{down, route_call};
-pub use slot_route::moved;
-pub use split::may_split;
-pub use state::unblock_request;
-pub use traits::traits_of;
-pub use upstream_event::UpstreamEvent;
+pub use link::session_state::unblock_request;
+pub use link::sockets::WorkerLinks;
+pub use multi_shard::by_slot::may_split;
+pub use pubsub::subscribers;
+pub use routing::client_modes::ForwardingState;
+pub use routing::commands::traits_of;
+pub use routing::router::{down, route_call};
+pub use routing::slots::moved;
+pub use upstream::event::UpstreamEvent;
 #[doc(hidden)]
 pub use {
-    all_shards::shown_slots, inquiry::answer_inquiry, link::LinkSession, links::may_forward,
-    links::serve_link, served::ServedLink, served::ServedSession, spread::may_spread, state::adopt_state,
+    link::frames::LinkSession, link::served::ServedLink, link::served::ServedSession,
+    link::session_state::adopt_state, link::sockets::may_forward, link::sockets::serve_link,
+    multi_shard::all_shards::shown_slots, multi_shard::may_spread, multi_shard::merge, pubsub::listening,
+    pubsub::redirects, recovery::inquiry::answer_inquiry,
 };
 
+use link::served;
+use recovery::fatal_calls;
 use redoubt_config::{Routing, Values};
 use redoubt_engine::core::Core;
 use redoubt_node::Ha;
 use redoubt_node::View;
+use routing::outage;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 

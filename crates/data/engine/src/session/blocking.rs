@@ -117,9 +117,13 @@ impl Session {
         out: &mut Vec<u8>,
     ) -> Result<Option<CommandError>, ()> {
         let Some(text) = call.denial(&self.core) else {
-            return call.with_args(|args| {
+            // It holds the thread of the client that has woken it.
+            call.client.note_running(true);
+            let outcome = call.with_args(|args| {
                 self.call_for(&call.client, ctx, (call.command, args), call.resp3, (out, None))
             });
+            call.client.note_running(false);
+            return outcome;
         };
         Reply::new(out, call.resp3).error(&text);
         Ok(Some(CommandError::owned(text)))

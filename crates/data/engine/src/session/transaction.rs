@@ -78,7 +78,7 @@ impl Multi {
 
     /// Returns the queued commands that change the connection's fieldsets.
     pub(super) fn fieldset_changes(&self) -> impl Iterator<Item = &QueuedCommand> {
-        self.queue.iter().filter(|queued| Fieldsets::are_changed_by(queued.command))
+        self.queue.iter().filter(|queued| Fieldsets::are_changed_by(queued.command.full_name))
     }
 
     fn add(&mut self, command: &'static Command, args: &Args<'_>, needs: Needs) {

@@ -4,9 +4,9 @@
 //! While any request is under way, a slot keeps its lane, so calls on one key keep their order also when their slot moves.
 
 use super::{ClientSide, Forwarder, Steering};
+use crate::multi_shard::SpreadCall;
 use crate::queue::RequestTraits;
-use crate::spread::SpreadCall;
-use crate::upstream_event::UpstreamEvent;
+use crate::upstream::event::UpstreamEvent;
 use redoubt_engine::client::flag;
 use redoubt_engine::client::output::{self, Output};
 use redoubt_ha::ShardId;
@@ -32,7 +32,7 @@ struct ShardLane {
 
 /// A client's lanes.
 #[derive(Default)]
-pub(crate) struct ShardLanes {
+pub(super) struct ShardLanes {
     lanes: Vec<ShardLane>,
     /// The lane of each unanswered request, oldest first.
     order: VecDeque<usize>,
@@ -48,33 +48,33 @@ pub(crate) struct ShardLanes {
 
 impl ShardLanes {
     #[inline]
-    pub(crate) fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.order.is_empty()
     }
 
     /// Returns the number of unanswered requests.
     #[inline]
-    pub(crate) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.order.len()
     }
 
     /// True unless slots have moved since the oldest unanswered request. Further requests then wait for its reply.
-    pub(crate) fn takes_more(&self, topology: &Arc<Topology>) -> bool {
+    pub(super) fn takes_more(&self, topology: &Arc<Topology>) -> bool {
         let is_same = |own: &Arc<Topology>| Arc::ptr_eq(own, topology) || own.slots == topology.slots;
         self.is_idle() || self.topology.as_ref().is_some_and(is_same)
     }
 
     #[inline]
-    pub(crate) fn forwarders(&self) -> impl Iterator<Item = &Forwarder> {
+    pub(super) fn forwarders(&self) -> impl Iterator<Item = &Forwarder> {
         self.lanes.iter().map(|lane| &lane.forwarder)
     }
 
     #[inline]
-    pub(crate) fn forwarders_mut(&mut self) -> impl Iterator<Item = &mut Forwarder> {
+    pub(super) fn forwarders_mut(&mut self) -> impl Iterator<Item = &mut Forwarder> {
         self.lanes.iter_mut().map(|lane| &mut lane.forwarder)
     }
 
-    pub(crate) fn memory(&self) -> usize {
+    pub(super) fn memory(&self) -> usize {
         let lanes = self.lanes.iter().map(|lane| lane.forwarder.memory() + lane.replies.memory());
         lanes.chain(self.spread.as_ref().map(|spread| spread.0.memory() + spread.1.capacity())).sum()
     }
@@ -85,7 +85,7 @@ impl ShardLanes {
 
     /// Waits for any lane. Reads only if there is `room` for replies.
     #[inline]
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>, room: bool) -> Poll<UpstreamEvent> {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, room: bool) -> Poll<UpstreamEvent> {
         for number in 0..self.lanes.len() {
             let room = room && self.has_room(number);
             if let Poll::Ready(event) = self.lanes[number].forwarder.upstreams.poll(cx, room) {
@@ -124,7 +124,7 @@ impl ShardLanes {
 
 impl Forwarder {
     /// Queues a request in the lane of its slot. It must get exactly one reply.
-    pub(crate) fn send_in_lane(&mut self, request: &[u8], traits: RequestTraits) {
+    pub(super) fn send_in_lane(&mut self, request: &[u8], traits: RequestTraits) {
         let ShardLanes { lanes, order, topology, .. } = &mut self.lanes;
         if order.is_empty() {
             let now = topology.insert(Arc::clone(&self.upstreams.view().topology));
@@ -147,12 +147,12 @@ impl Forwarder {
             lane.upstreams.aim(traits.slot);
             lane.note_local_call();
         }
-        lane.upstreams.queue.push(request, traits);
+        lane.upstreams.queue_mut().push(request, traits);
         order.push_back(number);
     }
 
     /// Sends the next parts of a call that several shards run, or answers it if none are left. `replies`: those to its last parts.
-    pub(crate) fn send_parts(&mut self, mut call: SpreadCall, replies: &[u8], client: &mut ClientSide<'_>) {
+    pub(super) fn send_parts(&mut self, mut call: SpreadCall, replies: &[u8], client: &mut ClientSide<'_>) {
         let at_once = client.session.client().has(flag::ONE_SERVER);
         let requests = call.next_requests(replies, &self.upstreams.view().topology, at_once, Instant::now());
         if requests.is_empty() {
@@ -189,9 +189,11 @@ impl Forwarder {
     pub(super) fn steer_lanes(&mut self, client: &mut ClientSide<'_>, is_held_up: bool) -> bool {
         while !self.lanes.lanes.is_empty() {
             let (head, was_spreading) = (self.lanes.order.front().copied(), self.lanes.spread.is_some());
-            let mut is_all_answered = true;
+            // Other parts of a call for several shards may have run, so none is left out.
+            let (has_input_ended, mut is_all_answered) = (self.has_input_ended && !was_spreading, true);
             let goes_on = self.in_lanes(client, |number, lane, side| {
                 let waits = head != Some(number) && side.output.pending() >= AHEAD_BYTES_MAX;
+                lane.has_input_ended = has_input_ended;
                 let stays = lane.steer(side, is_held_up || waits) == Steering::Stay;
                 is_all_answered &= lane.is_idle();
                 stays

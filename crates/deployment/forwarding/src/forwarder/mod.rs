@@ -1,19 +1,24 @@
-//! Forwards one client's requests and brings the replies back. This file has what happens to requests that are under way,
-//! and `sending` how they get there.
+//! Forwards one client's requests and brings the replies back. This file has what happens to requests that are under way.
+//!
+//! - `intake` takes requests from the client's input.
+//! - `lanes` has the requests that are under way to several shards at once.
+//! - `tracked_reads` has the keys that a caching client reads in them.
 
+mod intake;
 mod lanes;
+mod tracked_reads;
 
-use crate::action::ForwardAction;
-use crate::forwarding_state::ForwardingState;
-use crate::links::WorkerLinks;
+use crate::link::session_state::exec_request;
+use crate::link::sockets::WorkerLinks;
 use crate::queue::ReceiveStatus;
-use crate::routing::LATE;
-use crate::state::exec_request;
-use crate::tracked_reads::TrackedReads;
-use crate::upstream::Upstreams;
-use crate::upstream_event::UpstreamEvent;
+use crate::routing::client_modes::ForwardingState;
+use crate::routing::placement::LATE;
+use crate::upstream::action::ForwardAction;
+use crate::upstream::event::UpstreamEvent;
+use crate::upstream::{RouteOptions, Upstreams};
 use crate::{ForwardingContext, down};
 use lanes::ShardLanes;
+use redoubt_engine::admission::errors::NOT_RUN;
 use redoubt_engine::client::flag;
 use redoubt_engine::client::output::Output;
 use redoubt_engine::session::{Multi, Session};
@@ -23,6 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use tokio::time::Instant;
+use tracked_reads::TrackedReads;
 
 /// Bytes of requests under way beyond which no more are taken.
 const UNDER_WAY_BYTES_MAX: usize = 1024 * 1024;
@@ -49,7 +55,7 @@ pub enum Steering {
 }
 
 /// A request that must be answered before the next one is taken.
-pub(crate) enum ExclusiveRequest {
+enum ExclusiveRequest {
     /// A call that the session has seen, or that was parked here.
     Call,
     Watch,
@@ -59,15 +65,17 @@ pub(crate) enum ExclusiveRequest {
 
 /// Forwards one client's requests to the nodes that run them, and the replies back.
 pub struct Forwarder {
-    pub(crate) context: Arc<ForwardingContext>,
-    pub(crate) upstreams: Upstreams,
-    pub(crate) exclusive: Option<ExclusiveRequest>,
+    context: Arc<ForwardingContext>,
+    upstreams: Upstreams,
+    exclusive: Option<ExclusiveRequest>,
     /// The tracked keys of the unanswered requests in runs.
-    pub(crate) reads: TrackedReads,
+    reads: TrackedReads,
     /// Requests for several shards. Either these or those of `upstreams` are under way, never both.
-    pub(crate) lanes: ShardLanes,
+    lanes: ShardLanes,
     /// True for the forwarder of a lane. It watches no keys, and sends its requests over a link even to this node.
-    pub(crate) is_lane: bool,
+    is_lane: bool,
+    /// True once the client has closed its side, so that requests which have waited for a primary are not sent.
+    has_input_ended: bool,
 }
 
 impl Forwarder {
@@ -87,19 +95,27 @@ impl Forwarder {
 
     fn over(context: &Arc<ForwardingContext>, upstreams: Upstreams, is_lane: bool) -> Forwarder {
         let (context, lanes) = (Arc::clone(context), ShardLanes::default());
-        Forwarder { context, upstreams, exclusive: None, reads: TrackedReads::default(), lanes, is_lane }
+        Forwarder {
+            context,
+            upstreams,
+            exclusive: None,
+            reads: TrackedReads::default(),
+            lanes,
+            is_lane,
+            has_input_ended: false,
+        }
     }
 
     /// True if all requests are answered.
     #[inline]
     pub fn is_idle(&self) -> bool {
-        self.upstreams.queue.is_idle() && self.lanes.is_idle()
+        self.upstreams.queue().is_idle() && self.lanes.is_idle()
     }
 
     /// True if so many bytes are unanswered that the connection reads no more.
     #[inline]
     pub fn is_backlogged(&self) -> bool {
-        self.all().map(|own| own.upstreams.queue.unanswered()).sum::<usize>() >= UNDER_WAY_BYTES_MAX
+        self.all().map(|own| own.upstreams.queue().unanswered()).sum::<usize>() >= UNDER_WAY_BYTES_MAX
     }
 
     /// True if the client's next request may be looked at.
@@ -108,25 +124,25 @@ impl Forwarder {
         self.exclusive.is_none()
             && self.lanes.spread.is_none()
             && !self.is_backlogged()
-            && (self.upstreams.queue.is_idle() || !self.is_home())
+            && (self.upstreams.queue().is_idle() || !self.is_home())
     }
 
     /// True if an unanswered request may wait for a key.
     #[inline]
     pub fn may_block(&self) -> bool {
-        self.all().any(|own| own.upstreams.queue.may_block())
+        self.all().any(|own| own.upstreams.queue().may_block())
     }
 
     /// True if the oldest request was sent and may wait for a key.
     #[inline]
     pub fn is_blocked(&self) -> bool {
-        self.all().any(|own| own.upstreams.queue.is_blocked())
+        self.all().any(|own| own.upstreams.queue().is_blocked())
     }
 
     /// True if the client has got part of a reply, so that no other output may be inserted.
     #[inline]
     pub fn is_within_reply(&self) -> bool {
-        self.upstreams.queue.is_within_reply() || self.lanes.is_within_reply
+        self.upstreams.queue().is_within_reply() || self.lanes.is_within_reply
     }
 
     /// True if pushes wait for the replies under way, so that none comes before the reply to the call that has caused it. They do not
@@ -136,16 +152,13 @@ impl Forwarder {
     pub fn delays_pushes(&self) -> bool {
         self.context.core.slots.is_none()
             && self.upstreams.awaits_primary()
-            && !self.upstreams.queue.is_blocked()
+            && !self.upstreams.queue().is_blocked()
     }
 
     /// Returns the memory of its buffers, bytes.
     #[inline]
     pub fn memory(&self) -> usize {
-        self.upstreams.queue.memory()
-            + self.upstreams.replies.capacity()
-            + self.lanes.memory()
-            + size_of::<Forwarder>()
+        self.upstreams.memory() + self.lanes.memory() + size_of::<Forwarder>()
     }
 
     /// Returns the time at which `steer` is due, unless something else happens.
@@ -160,14 +173,20 @@ impl Forwarder {
     /// Notes that a call has run here, so that the session's state may differ from that on the other node.
     #[inline]
     pub fn note_local_call(&mut self) {
-        self.upstreams.changed = true;
+        self.upstreams.note_state_change();
     }
 
     /// Notes input from a client whose earlier requests were all taken.
     #[inline]
     #[doc(hidden)]
     pub fn note_input(&mut self) {
-        self.upstreams.queue.note_input();
+        self.upstreams.queue_mut().note_input();
+    }
+
+    /// Notes that the client sends nothing more, whatever is left of its input.
+    #[doc(hidden)]
+    pub fn note_input_end(&mut self) {
+        self.has_input_ended = true;
     }
 
     /// Notes that the client has closed its side. True if replies may still come. Only the other node knows whether a
@@ -179,19 +198,19 @@ impl Forwarder {
             .forwarders()
             .filter(|lane| lane.may_block())
             .for_each(|lane| _ = lane.upstreams.half_close());
-        !self.upstreams.queue.may_block() || self.upstreams.half_close()
+        !self.upstreams.queue().may_block() || self.upstreams.half_close()
     }
 
     /// Passes CLIENT UNBLOCK on to the node where the client's call waits.
     pub fn unblock(&mut self, with_error: bool) {
-        self.upstreams.queue.unblock(with_error);
+        self.upstreams.queue_mut().unblock(with_error);
         self.lanes.forwarders_mut().for_each(|lane| lane.unblock(with_error));
     }
 
     /// Returns the argument of `unblock` if its call has no reply yet. After `Steering::Home` that call is the first request.
     #[doc(hidden)]
     pub fn pending_unblock(&self) -> Option<bool> {
-        self.upstreams.queue.unblocks()
+        self.upstreams.queue().unblocks()
     }
 
     /// Waits for the other node. Reads only if there is `room` for replies.
@@ -208,14 +227,14 @@ impl Forwarder {
     #[doc(hidden)]
     pub fn write(&mut self, cx: &mut Context<'_>) {
         self.upstreams.write(cx);
-        self.upstreams.queue.note_time(Instant::now);
+        self.upstreams.queue_mut().note_time(Instant::now);
         self.lanes.forwarders_mut().for_each(|lane| lane.write(cx));
     }
 
     /// True if the client is closed where others get an error because no primary can be reached.
     fn closes_instead(&self, session: &Session) -> bool {
         self.context.outage.closes_instead(session.client(), || self.may_block())
-            && self.upstreams.queue.is_repeatable()
+            && self.upstreams.queue().is_repeatable()
             && !self.is_lane
     }
 
@@ -242,7 +261,7 @@ impl Forwarder {
     /// Ends the tracked reads whose requests have been answered.
     #[inline]
     fn end_reads(&mut self) {
-        self.reads.end_answered(self.upstreams.queue.len() + self.lanes.len(), &self.context.core);
+        self.reads.end_answered(self.upstreams.queue().len() + self.lanes.len(), &self.context.core);
     }
 
     #[inline]
@@ -258,9 +277,13 @@ impl Forwarder {
             if self.upstreams.is_settled(self.is_home()) {
                 return Steering::Stay;
             }
-            let now = Instant::now();
-            let closes = self.closes_instead(client.session);
-            match self.upstreams.next_action(self.context.ha.gate.is_serving(), self.is_lane, closes, now) {
+            let (is_serving, closes) =
+                (self.context.ha.gate.is_serving(), self.closes_instead(client.session));
+            let options = RouteOptions { is_serving, is_lane: self.is_lane, is_patient: closes };
+            match self.upstreams.next_action(options, Instant::now()) {
+                _ if self.has_input_ended && self.upstreams.has_delayed_requests() => {
+                    self.refuse_delayed(client)
+                }
                 ForwardAction::Keep => {
                     self.upstreams.adjust(client.session);
                     return Steering::Stay;
@@ -297,13 +320,13 @@ impl Forwarder {
             UpstreamEvent::Wrote => {}
             UpstreamEvent::Connected => self.upstreams.greet(client.session),
             UpstreamEvent::Read => {
-                return match self.upstreams.recorded.take() {
+                return match self.upstreams.take_inquiry_answer() {
                     Some(recorded) => self.take_recorded(recorded.as_deref(), client),
                     None => self.take_replies(client),
                 };
             }
             UpstreamEvent::Lost | UpstreamEvent::Refused => {
-                self.upstreams.rest(Instant::now());
+                self.upstreams.note_failure();
                 return self.leave(client);
             }
         }
@@ -315,24 +338,14 @@ impl Forwarder {
         if self.upstreams.loses_replies() && self.upstreams.inquire() {
             return true;
         }
-        let mut replies = std::mem::take(&mut self.upstreams.replies);
-        let (queue, output) = (&mut self.upstreams.queue, &mut *client.output);
-        let (before, bytes) = (output.pending(), replies.len());
-        let received = queue.received(&mut replies, output);
-        if output.pending() != before {
-            self.upstreams.note_progress();
-        }
-        self.upstreams.note_replies(bytes - replies.len());
-        self.upstreams.replies = replies;
-        match received {
+        match self.upstreams.take_replies(client.output) {
             ReceiveStatus::Fine if self.is_idle() => {
-                self.end_exclusive(self.upstreams.queue.has_succeeded(), client)
+                self.end_exclusive(self.upstreams.queue().has_succeeded(), client)
             }
             ReceiveStatus::Fine => {}
             ReceiveStatus::NotPrimary => {
-                self.upstreams.note_refusal(Instant::now());
-                self.upstreams.rest(Instant::now());
-                self.upstreams.queue.refused();
+                self.upstreams.note_refusal();
+                self.upstreams.queue_mut().refused();
                 self.hang_up(client);
             }
             ReceiveStatus::Refused(why) => {
@@ -342,7 +355,7 @@ impl Forwarder {
             ReceiveStatus::Broken => return self.leave(client),
         }
         if self.upstreams.is_spent() {
-            self.upstreams.queue.refused();
+            self.upstreams.queue_mut().refused();
             self.hang_up(client);
         }
         true
@@ -351,13 +364,13 @@ impl Forwarder {
     /// Answers requests with the replies that an inquiry has brought, and has the others sent again. False if the client must be
     /// disconnected.
     fn take_recorded(&mut self, recorded: Option<&[u8]>, client: &mut ClientSide<'_>) -> bool {
-        let (queue, output) = (&mut self.upstreams.queue, &mut *client.output);
+        let (queue, output) = (self.upstreams.queue_mut(), &mut *client.output);
         let in_doubt = queue.in_doubt();
         let Some(omitted) = recorded.and_then(|recorded| queue.recover(recorded, output)) else {
             return self.leave_unknown(client);
         };
         self.upstreams.check_fatal();
-        let queue = &self.upstreams.queue;
+        let queue = self.upstreams.queue();
         let (is_proven, is_answered) = (queue.may_repeat_unrecorded(), queue.is_idle());
         let resolved = if is_proven { in_doubt } else { in_doubt - queue.in_doubt() };
         self.context.figures.resolved.fetch_add(resolved.saturating_sub(omitted) as u64, Relaxed);
@@ -365,9 +378,9 @@ impl Forwarder {
         if !is_proven {
             return self.leave_unknown(client);
         }
-        self.upstreams.queue.repeat_all();
+        self.upstreams.queue_mut().repeat_all();
         if is_answered {
-            self.end_exclusive(self.upstreams.queue.has_succeeded(), client);
+            self.end_exclusive(self.upstreams.queue().has_succeeded(), client);
         }
         self.hang_up(client);
         true
@@ -389,9 +402,18 @@ impl Forwarder {
     fn fail(&mut self, why: &str, client: &mut ClientSide<'_>) {
         let text = self.context.ha.explain(down(why)).to_string();
         self.context.figures.failed.fetch_add(1, Relaxed);
-        let (queue, output) = (&mut self.upstreams.queue, &mut *client.output);
+        let (queue, output) = (self.upstreams.queue_mut(), &mut *client.output);
         queue.fail(&text, output);
         self.end_exclusive(false, client);
+    }
+
+    /// Answers the requests that have waited for a primary, and all behind them, because their client has closed its side. It has
+    /// probably timed out and goes on through a new connection, whose writes these could overwrite.
+    fn refuse_delayed(&mut self, client: &mut ClientSide<'_>) {
+        client.session.refuse_further_calls();
+        self.upstreams.queue_mut().refused();
+        self.upstreams.queue_mut().fail(NOT_RUN, client.output);
+        self.hang_up(client);
     }
 
     /// Closes the session on the other node, and asks for the outcomes of its writes. False if the client's connection must end too.
@@ -410,7 +432,7 @@ impl Forwarder {
             return false;
         }
         self.upstreams.check_fatal();
-        let (queue, output) = (&mut self.upstreams.queue, &mut *client.output);
+        let (queue, output) = (self.upstreams.queue_mut(), &mut *client.output);
         // Workers exit at an error, and recover from a closed connection, which is what a crash of Redis gives them.
         if queue.would_fail_blocked()
             && queue.is_repeatable()
@@ -433,7 +455,7 @@ impl Forwarder {
         let watched = client.session.transaction().has_remote_watches();
         lose_watches(&self.context, client.session);
         if watched && matches!(self.exclusive, Some(ExclusiveRequest::Transaction(_))) && !self.is_idle() {
-            self.upstreams.queue.take_back(client.output);
+            self.upstreams.queue_mut().take_back(client.output);
             Forwarder::reply(client).into_iter().for_each(|mut reply| reply.null_array());
         }
         if self.is_idle() {
@@ -442,14 +464,14 @@ impl Forwarder {
     }
 
     /// Returns the writer of the reply to the exclusive request, unless the client wants none.
-    pub(crate) fn reply<'c>(client: &'c mut ClientSide<'_>) -> Option<Reply<'c>> {
+    fn reply<'c>(client: &'c mut ClientSide<'_>) -> Option<Reply<'c>> {
         (!client.session.mutes()).then(|| Reply::new(&mut client.output.buffer, client.session.resp3()))
     }
 
     /// Returns the unanswered requests, and gives the session back the state that it had before them.
     fn take_back(&mut self, client: &mut ClientSide<'_>) -> Vec<u8> {
         self.upstreams.resume_blocked(client.session);
-        let mut requests = self.upstreams.queue.take_back(client.output);
+        let mut requests = self.upstreams.queue_mut().take_back(client.output);
         if requests.is_empty() {
             self.end_exclusive(false, client);
         } else if let Some(exclusive) = self.exclusive.take() {
@@ -480,6 +502,9 @@ impl Forwarder {
             Some(ExclusiveRequest::Transaction(multi)) => {
                 self.upstreams.note_transaction(multi.selects(usize::MAX).is_some());
                 client.session.unwatch_all();
+                if succeeded && client.session.repeat_fieldset_changes(&multi) {
+                    self.upstreams.note_state_change();
+                }
                 if let Some(db) =
                     multi.selects(self.context.core.keyspace.offered_databases()).filter(|_| succeeded)
                 {
@@ -487,13 +512,15 @@ impl Forwarder {
                 }
             }
         }
-        // The next reply may be wanted again.
-        self.upstreams.changed |= client.session.mutes();
+        if client.session.mutes() {
+            // The next reply may be wanted again.
+            self.upstreams.note_state_change();
+        }
         self.end_call(client);
     }
 
     /// Ends the call that the session has handed over, once it is answered.
-    pub(crate) fn end_call(&self, client: &mut ClientSide<'_>) {
+    fn end_call(&self, client: &mut ClientSide<'_>) {
         client.session.reply_mode().step();
         client.session.tracking_mut().note_answer(&self.context.core);
     }

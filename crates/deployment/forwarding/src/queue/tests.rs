@@ -2,10 +2,14 @@
 //! order, and none that changes something runs twice.
 
 use super::loss::*;
+use super::loss_history::REPEATS_MAX;
+use super::replies::WHOLE_BYTES_MAX;
 use super::*;
 use proptest::prelude::*;
 use redoubt_engine::admission::errors::NOT_PRIMARY;
+use redoubt_engine::client::output::Output;
 use redoubt_engine::log::Log;
+use std::time::Duration;
 
 fn plain(len: usize) -> (usize, RequestTraits) {
     (len, RequestTraits::default())
@@ -174,7 +178,6 @@ fn a_large_reply_passes_in_pieces_and_cannot_be_taken_back() {
     let mut other = Output::default();
     assert_eq!(machine.lost(&mut other), None);
     let mut replies = rest.to_vec();
-    machine.phase = UpstreamPhase::Ready;
     assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Fine);
     assert!(!machine.is_within_reply() && machine.is_idle());
     assert_eq!(sent(&mut output), reply);

@@ -3,8 +3,8 @@
 //! Such calls go to its `Forwarder`, as many as come. Any other runs here when nothing is under way any more, so that replies keep
 //! their order and the state of the connection has one owner: the session.
 
-use super::ClientConnection;
 use super::reading::ParsedRequest;
+use super::{ClientConnection, ClientInput};
 use crate::ha::Route;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
@@ -88,8 +88,11 @@ impl ClientConnection {
 
     /// Has the forwarder follow the deployment.
     pub(super) fn steer(&mut self) {
-        let is_held_up = self.is_held_up();
+        let (is_held_up, has_closed) = (self.is_held_up(), self.input != ClientInput::Open);
         let Some((forwarder, mut client)) = self.forwarding() else { return };
+        if has_closed {
+            forwarder.note_input_end();
+        }
         let (delayed_pushes, steering) =
             (forwarder.delays_pushes(), forwarder.steer(&mut client, is_held_up));
         if delayed_pushes && !forwarder.delays_pushes() {

@@ -1,7 +1,7 @@
 //! The state of a client that decides where its calls run, and that of a connection from another node.
 
 use crate::figures::Figures;
-use crate::served::ServedSession;
+use crate::link::served::ServedSession;
 use redoubt_commands::CommandError;
 use redoubt_config::{Routing, Values};
 use redoubt_engine::admission::errors::{DEMOTED, NOT_PRIMARY};
@@ -13,6 +13,17 @@ use redoubt_node::View;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+
+/// A kind of news that one node sends another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeNews {
+    /// The lines of MONITOR, from every node.
+    Calls,
+    /// Keyspace events and sharded channels, from whichever node is the primary of each other shard.
+    Messages,
+    /// The invalidations of CLIENT TRACKING, from the primary of each other shard.
+    Keys,
+}
 
 /// The per-client state that forwarding needs: the client's READONLY mode and remotely watched slot, and flags that mark
 /// a connection from another node. The forwarding connection is not kept here.
@@ -47,7 +58,7 @@ pub struct ForwardingState {
     pub has_unreported: bool,
     /// The client's last command is confirmed only once this node gets such news from the others.
     #[doc(hidden)]
-    pub awaited_news: Vec<crate::listening::NodeNews>,
+    pub awaited_news: Vec<NodeNews>,
     /// The running command is this node's part of a call that concerns all nodes.
     #[doc(hidden)]
     pub is_part: bool,

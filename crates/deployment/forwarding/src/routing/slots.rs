@@ -1,8 +1,8 @@
 //! Choice of the node that gets commands on keys of a hash slot.
 
 use crate::ForwardingContext;
-use crate::forwarding_state::ForwardingState;
-use crate::routing::{CallTraits, Placement};
+use crate::routing::client_modes::ForwardingState;
+use crate::routing::placement::{CallTraits, Placement};
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;

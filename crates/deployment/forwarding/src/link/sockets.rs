@@ -1,8 +1,9 @@
 //! Dials and serves links. Each lasts for as long as the two nodes are in contact.
 
-use crate::link::{LinkDriver, LinkPlace, LinkSession, NodeLink};
-use crate::served::ServedLink;
-use crate::{ForwardingContext, legacy};
+use crate::ForwardingContext;
+use crate::link::frames::{LinkDriver, LinkPlace, LinkSession, NodeLink};
+use crate::link::legacy;
+use crate::link::served::ServedLink;
 use redoubt_client::PeerError;
 use redoubt_engine::data::memory::BookedBytes;
 use redoubt_ha::contact::Severed;

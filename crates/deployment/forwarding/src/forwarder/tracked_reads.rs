@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 /// The tracked reads among a client's unanswered requests, oldest first.
 #[derive(Default)]
-pub(crate) struct TrackedReads {
+pub(super) struct TrackedReads {
     /// Each with the number of its request.
     reads: VecDeque<(u64, ForwardedRead)>,
     /// The number of the next request.
@@ -16,14 +16,14 @@ pub(crate) struct TrackedReads {
 impl TrackedReads {
     /// Notes a run of `count` requests, and its reads with the index of the request that has each.
     #[inline]
-    pub(crate) fn add(&mut self, count: usize, reads: impl Iterator<Item = (usize, ForwardedRead)>) {
+    pub(super) fn add(&mut self, count: usize, reads: impl Iterator<Item = (usize, ForwardedRead)>) {
         self.reads.extend(reads.map(|(index, read)| (self.next + index as u64, read)));
         self.next += count as u64;
     }
 
     /// Ends the reads of all but the last `unanswered` requests.
     #[inline]
-    pub(crate) fn end_answered(&mut self, unanswered: usize, core: &Core) {
+    pub(super) fn end_answered(&mut self, unanswered: usize, core: &Core) {
         let next = self.next;
         while let Some((_, read)) =
             self.reads.pop_front_if(|(number, _)| *number + (unanswered as u64) < next)

@@ -3,7 +3,7 @@
 //! The thread of such a call writes nothing more to its link, so its node names the session to the others on a separate connection.
 
 use crate::ForwardingContext;
-use crate::outage::max_wait;
+use crate::routing::outage::max_wait;
 use redoubt_locks::Mutex;
 use redoubt_node::View;
 use redoubt_replication::{ForwardedSessionId, NodeCommand};

@@ -2,7 +2,7 @@
 //! state from commands whose replies must be awaited.
 
 use crate::ForwardingContext;
-use crate::state::{SetupCommands, UpstreamState};
+use crate::link::session_state::{SetupCommands, UpstreamState};
 use redoubt_client::PeerError;
 use redoubt_ha::NodeId;
 use redoubt_replication::{NodeCommand, UnknownNodeCommand};
@@ -14,7 +14,7 @@ pub(crate) fn knows_no_links(error: &PeerError) -> bool {
 
 impl UpstreamState {
     /// Returns the handshake that gives a new connection to the node `to` this state, and marks it as a forwarder.
-    pub(super) fn greeting<'s>(&self, context: &'s ForwardingContext, to: NodeId) -> SetupCommands<'s> {
+    pub(crate) fn greeting<'s>(&self, context: &'s ForwardingContext, to: NodeId) -> SetupCommands<'s> {
         let cluster = context.ha.view().cluster;
         let cluster = cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
         self.as_node(context, to, |commands| {
@@ -24,7 +24,7 @@ impl UpstreamState {
     }
 
     /// Returns the commands that change a connection to the node `to` from this state to `wanted`.
-    pub(super) fn changes<'s>(
+    pub(crate) fn changes<'s>(
         &self,
         wanted: &UpstreamState,
         context: &'s ForwardingContext,

@@ -3,9 +3,9 @@
 //! Slots may move meanwhile, and this node may not know yet. So each shard says before and after the call which slots it shows, and
 //! the call is answered only when these cover all slots.
 
-use crate::merge::{merge, next_frame, payload};
+use crate::link::session_state::SetupCommands;
+use crate::multi_shard::merge::{merge, next_frame, payload};
 use crate::queue::RequestTraits;
-use crate::state::SetupCommands;
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
 use redoubt_engine::admission::renames::Renames;

@@ -1,6 +1,6 @@
 //! Pure function that decides where a forwarded client's requests go.
 
-use crate::routing::LATE;
+use crate::routing::placement::LATE;
 use redoubt_node::{Endpoint, Route};
 use std::time::Duration;
 use tokio::time::Instant;

@@ -1,10 +1,21 @@
-//! The kinds of calls that several shards run. No sockets, no clock.
+//! Calls that several shards of a cluster run. Each is divided into ordinary requests, whose replies are made into one. No sockets, no clock.
+//!
+//! - `by_slot` divides a call on keys of several hash slots, such as MGET.
+//! - `all_shards` sends a call without keys, such as FLUSHALL, to every shard.
+//! - `scan` goes from one shard to the next.
+//! - `merge` combines the replies.
 
-use crate::all_shards::AllShardsCall;
+pub(crate) mod all_shards;
+pub(crate) mod by_slot;
+#[doc(hidden)]
+pub mod merge;
+pub(crate) mod scan;
+
+use crate::multi_shard::all_shards::AllShardsCall;
+use crate::multi_shard::by_slot::{SplitCall, deletes_keys, may_split};
+use crate::multi_shard::scan::ScanCall;
 use crate::queue::RequestTraits;
-use crate::scan::ScanCall;
-use crate::split::{SplitCall, deletes_keys, may_split};
-use crate::traits::kills_own_script;
+use crate::routing::commands::kills_own_script;
 use redoubt_commands::Args;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;

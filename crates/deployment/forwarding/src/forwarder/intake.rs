@@ -4,18 +4,20 @@
 //! In a cluster, requests for one shard go together, and those for the next when these are answered. So replies keep their order.
 //! The calls of a client that sees one server go to all shards at once, through `lanes`.
 
-use super::forwarder::{ClientSide, ExclusiveRequest, Forwarder};
-use super::queue::{ABORTED, RequestTraits};
-use super::scan::ScanCall;
-use super::split::SplitCall;
-use super::spread::SpreadCall;
-use super::state::SetupCommands;
-use super::traits::{acts_outside, bound_in, is_accepted, is_plainly_queued, is_same_everywhere, traits_of};
-use crate::all_shards::AllShardsCall;
-use crate::blocked::with_timeout;
-use crate::forwarding_state::ForwardingState;
-use crate::route_call::CallRouter;
-use crate::routing::Placement;
+use super::{ClientSide, ExclusiveRequest, Forwarder};
+use crate::link::session_state::SetupCommands;
+use crate::multi_shard::SpreadCall;
+use crate::multi_shard::all_shards::AllShardsCall;
+use crate::multi_shard::by_slot::SplitCall;
+use crate::multi_shard::scan::ScanCall;
+use crate::queue::{ABORTED, RequestTraits};
+use crate::routing::client_modes::ForwardingState;
+use crate::routing::commands::{
+    acts_outside, bound_in, is_accepted, is_plainly_queued, is_same_everywhere, traits_of,
+};
+use crate::routing::placement::Placement;
+use crate::routing::router::CallRouter;
+use crate::upstream::timeout_argument::with_timeout;
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_commands::Args;
 use redoubt_commands::needs::Needs;
@@ -59,7 +61,7 @@ impl RequestRun {
 }
 
 impl Forwarder {
-    /// Returns the leading `calls` that `routing` forwards, as far as the session has no part in them. Each call is its length
+    /// Returns the leading `calls` that `routing` gives to another node, as far as the session has no part in them. Each call is its length
     /// in bytes, its command and its words.
     pub fn plan_run<'w, W: Iterator<Item = &'w [u8]>>(
         &self,
@@ -224,7 +226,7 @@ impl Forwarder {
             if self.is_idle() {
                 self.upstreams.aim(first.slot);
             }
-            self.upstreams.queue.push_run(input, &run.requests);
+            self.upstreams.queue_mut().push_run(input, &run.requests);
         }
         // A transaction behind the run may have been looked at in vain.
         let reads = run.reads.iter().filter(|(index, _)| *index < run.requests.len());
@@ -295,7 +297,7 @@ impl Forwarder {
     /// Gives the call of `send_parked` the deadline that it had here, by `steady_ms`.
     #[doc(hidden)]
     pub fn keep_deadline(&mut self, deadline_ms: i64, session: &Session) {
-        let (queue, now) = (&mut self.upstreams.queue, Instant::now());
+        let (queue, now) = (self.upstreams.queue_mut(), Instant::now());
         queue.note_time(|| now);
         queue.resume_blocked(now, |request, _| with_timeout(request, session, |_| deadline_ms - steady_ms()));
     }
@@ -310,7 +312,7 @@ impl Forwarder {
         let mut request = Vec::new();
         write_request(&mut request, words);
         self.upstreams.aim(slot);
-        self.upstreams.queue.push(&request, traits);
+        self.upstreams.queue_mut().push(&request, traits);
         self.exclusive = Some(kind);
     }
 
@@ -340,7 +342,7 @@ impl Forwarder {
             acts_outside: multi.queue().iter().any(|queued| self.traits_of(queued.command()).acts_outside),
             ..RequestTraits::default()
         };
-        self.upstreams.queue.push(&request.bytes, traits);
+        self.upstreams.queue_mut().push(&request.bytes, traits);
         self.exclusive = Some(ExclusiveRequest::Transaction(multi));
     }
 

@@ -1,6 +1,6 @@
 //! Rewrites the timeout of a blocked call that moves to another node, so that it keeps its deadline.
 
-use crate::state::any_length;
+use crate::link::session_state::any_length;
 use redoubt_commands::number::{parse_f64, parse_i64};
 use redoubt_commands::spec::ArgKind;
 use redoubt_commands::table::Command;

@@ -1,6 +1,6 @@
 //! The properties of commands that matter for forwarding them.
 
-use super::queue::RequestTraits;
+use crate::queue::RequestTraits;
 use redoubt_commands::Args;
 use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_commands::needs::Needs;
@@ -24,7 +24,7 @@ pub fn traits_of(command: &Command) -> RequestTraits {
 }
 
 /// True if a command has effects that its shard's stream does not show, so that no record can tell whether it has run.
-pub(super) fn acts_outside(command: &Command, in_cluster: bool) -> bool {
+pub(crate) fn acts_outside(command: &Command, in_cluster: bool) -> bool {
     let flags = command.spec.flags;
     match command.spec.run {
         Run::Server(_) => command.needs.intersects(Needs::PRIMARY) && !flags.has(Flags::BLOCKING),
@@ -37,12 +37,12 @@ pub(super) fn acts_outside(command: &Command, in_cluster: bool) -> bool {
 }
 
 /// True if every node gives the same reply to a command, whatever its state is.
-pub(super) fn is_same_everywhere(command: &Command) -> bool {
+pub(crate) fn is_same_everywhere(command: &Command) -> bool {
     matches!(command.spec.run, Run::Server(ServerOp::Connection(ConnectionOp::Ping | ConnectionOp::Echo)))
 }
 
 /// True for SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE.
-pub(super) fn subscribes(command: &Command) -> bool {
+pub(crate) fn subscribes(command: &Command) -> bool {
     use PubsubOp::{Psubscribe, Ssubscribe, Subscribe};
     matches!(command.spec.run, Run::Server(ServerOp::Pubsub(Psubscribe | Ssubscribe | Subscribe)))
 }
@@ -52,7 +52,7 @@ fn is_time(command: &Command) -> bool {
 }
 
 /// True for TIME, and for an EXEC that has TIME and otherwise only commands that any node can run.
-pub(super) fn asks_for_time(session: &Session, command: &Command) -> bool {
+pub(crate) fn asks_for_time(session: &Session, command: &Command) -> bool {
     let Some(multi) = session.multi() else { return is_time(command) };
     let queued = || multi.queue().iter().map(QueuedCommand::command);
     matches!(command.spec.run, Run::Engine(EngineOp::Exec))
@@ -61,7 +61,7 @@ pub(super) fn asks_for_time(session: &Session, command: &Command) -> bool {
 }
 
 /// True for SCRIPT KILL or FUNCTION KILL on a node that runs a script although it does not serve, as for a client with READONLY.
-pub(super) fn kills_own_script(session: &Session, command: &Command) -> bool {
+pub(crate) fn kills_own_script(session: &Session, command: &Command) -> bool {
     let core = session.core();
     matches!(
         command.spec.run,
@@ -72,22 +72,22 @@ pub(super) fn kills_own_script(session: &Session, command: &Command) -> bool {
 }
 
 /// The name of a queued command that only the client's own node can run, if there is one.
-pub(super) fn bound_in(multi: &Multi) -> Option<&'static str> {
+pub(crate) fn bound_in(multi: &Multi) -> Option<&'static str> {
     let mut bound = multi.queue().iter().map(QueuedCommand::command).filter(|command| !may_travel(command));
     bound.next().map(|command| command.full_name)
 }
 
 /// True if MULTI would queue this call for another node, and it leaves the state of the connection as it is.
-pub(super) fn is_plainly_queued(session: &Session, command: &Command, args: &Args<'_>) -> bool {
+pub(crate) fn is_plainly_queued(session: &Session, command: &Command, args: &Args<'_>) -> bool {
     may_travel(command)
         && !matches!(command.spec.run, Run::Engine(EngineOp::Select))
-        && !Fieldsets::are_changed_by(command)
+        && !Fieldsets::are_changed_by(command.full_name)
         && !command.spec.flags.has(Flags::NO_MULTI)
         && is_accepted(session, command, args)
 }
 
 /// True if a call has the right number of arguments, and the client's user may run it.
-pub(super) fn is_accepted(session: &Session, command: &Command, args: &Args<'_>) -> bool {
+pub(crate) fn is_accepted(session: &Session, command: &Command, args: &Args<'_>) -> bool {
     command.check_arity(args.len()).is_ok()
         && session.user().is_none_or(|user| user.check(command, args, session.db()).is_ok())
 }

@@ -1,6 +1,6 @@
 //! A scan over keys, which goes on in the next shard until it has found what COUNT asks for. No sockets, no clock.
 
-use crate::merge::{elements, is_error, payload};
+use crate::multi_shard::merge::{elements, is_error, payload};
 use crate::queue::RequestTraits;
 use redoubt_commands::Args;
 use redoubt_commands::number::parse_i64;

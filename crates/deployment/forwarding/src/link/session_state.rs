@@ -2,7 +2,7 @@
 //! before requests are sent.
 
 use crate::ForwardingContext;
-use crate::served::ServedSession;
+use crate::link::served::ServedSession;
 use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_engine::admission::renames::Renames;
 use redoubt_engine::client::flag;
@@ -15,45 +15,45 @@ use std::sync::Arc;
 /// The session state that a forwarding connection mirrors from its client, because replies or the primary's CLIENT LIST
 /// depend on it: database, protocol, user, names, flags, fieldsets and whether keys are watched.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct UpstreamState {
-    pub(super) db: usize,
-    pub(super) resp3: bool,
+pub(crate) struct UpstreamState {
+    pub(crate) db: usize,
+    pub(crate) resp3: bool,
     /// The client's user, whose rights its calls have there too; `None` for a client that may do everything.
-    pub(super) user: Option<Vec<u8>>,
-    pub(super) name: Vec<u8>,
-    pub(super) library: [Vec<u8>; 2],
+    pub(crate) user: Option<Vec<u8>>,
+    pub(crate) name: Vec<u8>,
+    pub(crate) library: [Vec<u8>; 2],
     /// CLIENT NO-EVICT and NO-TOUCH.
-    pub(super) flags: [bool; 2],
+    pub(crate) flags: [bool; 2],
     /// Names of fields for HIMPORT SET.
-    pub(super) fieldsets: Fieldsets,
+    pub(crate) fieldsets: Fieldsets,
     /// Keys are watched, and the other node has said so.
-    pub(super) watches: bool,
+    pub(crate) watches: bool,
     /// The client's id if it has CLIENT TRACKING NOLOOP, and 0 otherwise.
-    pub(super) no_loop: u64,
+    pub(crate) no_loop: u64,
     /// With `ha-one-server`: the client's address, and true if it sees the deployment as one server.
-    pub(super) origin: Option<(String, bool)>,
+    pub(crate) origin: Option<(String, bool)>,
     /// True if the client's node sends a script without keys to the slot of its arguments.
-    pub(super) places_scripts: bool,
+    pub(crate) places_scripts: bool,
     /// True if the replies count against the client's output limit. Those that it does not want do not.
-    pub(super) is_limited: bool,
+    pub(crate) is_limited: bool,
     /// The shard and the epoch of the session, if its outcomes are to be recorded.
-    pub(super) recorded_in: Option<(u64, u64)>,
+    pub(crate) recorded_in: Option<(u64, u64)>,
 }
 
 /// Encoded commands that this node adds to those of a client, and their count. The target node
 /// is assumed to have the same `rename-command` settings.
-pub(super) struct SetupCommands<'n> {
-    pub(super) bytes: Vec<u8>,
-    pub(super) count: usize,
-    renames: Option<&'n Renames>,
+pub(crate) struct SetupCommands<'n> {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) count: usize,
+    pub(crate) renames: Option<&'n Renames>,
 }
 
 impl<'n> SetupCommands<'n> {
-    pub(super) fn new(renames: Option<&'n Renames>) -> SetupCommands<'n> {
+    pub(crate) fn new(renames: Option<&'n Renames>) -> SetupCommands<'n> {
         SetupCommands { bytes: Vec::new(), count: 0, renames }
     }
 
-    pub(super) fn add(&mut self, name: &'static [u8], args: &[&[u8]]) {
+    pub(crate) fn add(&mut self, name: &'static [u8], args: &[&[u8]]) {
         redoubt_client::write_renamed(&mut self.bytes, self.renames, &[&[name], args].concat());
         self.count += 1;
     }
@@ -71,7 +71,7 @@ pub fn unblock_request(with_error: bool, renames: Option<&Renames>, version: u8)
 }
 
 /// The request EXEC.
-pub(super) fn exec_request(renames: Option<&Renames>) -> Vec<u8> {
+pub(crate) fn exec_request(renames: Option<&Renames>) -> Vec<u8> {
     let mut request = SetupCommands::new(renames);
     request.add(b"EXEC", &[]);
     request.bytes
@@ -79,7 +79,7 @@ pub(super) fn exec_request(renames: Option<&Renames>) -> Vec<u8> {
 
 impl UpstreamState {
     /// Returns the state of a client's connection.
-    pub(super) fn of(session: &Session) -> UpstreamState {
+    pub(crate) fn of(session: &Session) -> UpstreamState {
         let client = session.client();
         UpstreamState {
             db: session.db(),
@@ -104,7 +104,7 @@ impl UpstreamState {
     }
 
     /// Returns the body of a `STATE` frame: a request for each field, of which a reader skips those that it does not know.
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut add = |words: &[&[u8]]| write_request(&mut bytes, words);
         let switches = [self.resp3, self.flags[0], self.flags[1], self.watches].map(u8::from);

@@ -1,6 +1,6 @@
 //! The forwarding node's account of a session whose outcomes are recorded (docs/decisions/0053-exactly-once.md).
 
-use crate::link::LinkSession;
+use crate::link::frames::LinkSession;
 use redoubt_ha::NodeId;
 use redoubt_node::View;
 use redoubt_replication::OutcomeInquiry;

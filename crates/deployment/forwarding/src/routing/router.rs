@@ -1,9 +1,10 @@
-//! Collects the facts for `routing`, and carries out its decision for a call that the session admits.
+//! Collects the facts for `placement`, and carries out its decision for a call that the session admits.
 
-use super::forwarding_state::{ForwardingState, routing_of};
-use super::routing::{CallTraits, ClientTraits, LATE, Placement, place, place_in_cluster};
-use super::traits::{asks_for_time, kills_own_script, subscribes};
-use super::{ForwardingContext, slot_route, traits_of};
+use crate::routing::client_modes::{ForwardingState, routing_of};
+use crate::routing::commands::{asks_for_time, kills_own_script, subscribes};
+use crate::routing::placement::{CallTraits, ClientTraits, LATE, Placement, place, place_in_cluster};
+use crate::routing::slots;
+use crate::{ForwardingContext, traits_of};
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;
@@ -107,10 +108,10 @@ impl<'p> CallRouter<'p> {
                 placement => Ok(placement),
             };
         };
-        if let Some(placement) = slot_route::place_while_moving(context, state, session, slot)? {
+        if let Some(placement) = slots::place_while_moving(context, state, session, slot)? {
             return Ok(placement);
         }
-        let route = slot_route::slot_route(context, state, session, (command, call), (view, slot), values)?;
+        let route = slots::slot_route(context, state, session, (command, call), (view, slot), values)?;
         Ok(place_in_cluster(call, client, route, routing))
     }
 
@@ -195,12 +196,12 @@ fn admit_in_view(
         Placement::Ends => Ok(Some(Admission::Run)),
         Placement::Queue => Ok(Some(Admission::Queue)),
         Placement::Forward => Ok(Some(Admission::Forward)),
-        Placement::Wait if slot.is_some() => await_route(session, 2 * patience_ms, slot_route::LATE),
+        Placement::Wait if slot.is_some() => await_route(session, 2 * patience_ms, slots::LATE),
         Placement::Wait => await_route(session, 2 * patience_ms, CommandError::text(LATE)),
         Placement::CatchUp => await_route(session, 2 * patience_ms, CATCHING_UP),
         Placement::SendBack { may_serve } => admit_forwarded(session, may_serve, patience_ms),
         Placement::Tell(to) => Err(CommandError::owned(match slot {
-            Some(slot) => slot_route::redirection(view, slot, &to, values),
+            Some(slot) => slots::redirection(view, slot, &to, values),
             None => format!("REDIRECT {}", join_host_port(&to.host, to.port)),
         })),
         Placement::Down(why) => Err(down(why)),

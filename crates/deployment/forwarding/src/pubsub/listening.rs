@@ -5,8 +5,9 @@
 //! is closed as soon as a message may be. For a missing invalidation, that of all keys will do.
 
 use crate::ForwardingContext;
-use crate::merge::{elements, payload};
-use crate::outage::max_wait;
+use crate::multi_shard::merge::{elements, payload};
+pub use crate::routing::client_modes::NodeNews;
+use crate::routing::outage::max_wait;
 use redoubt_client::PeerError;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::core::Core;
@@ -39,17 +40,6 @@ pub const PRIMARY_MESSAGES: &str = "primary-messages";
 
 /// The same for a witness, which gets the messages of PUBLISH too.
 pub const WITNESS_MESSAGES: &str = "witness-messages";
-
-/// A kind of news that one node sends another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeNews {
-    /// The lines of MONITOR, from every node.
-    Calls,
-    /// Keyspace events and sharded channels, from whichever node is the primary of each other shard.
-    Messages,
-    /// The invalidations of CLIENT TRACKING, from the primary of each other shard.
-    Keys,
-}
 
 impl NodeNews {
     /// All kinds, each with its name in `NodeCommand::Listen`.

@@ -1,6 +1,6 @@
 //! The sessions that this node serves for others, so that an inquiry can end one (docs/decisions/0053-exactly-once.md).
 
-use crate::link::LinkSession;
+use crate::link::frames::LinkSession;
 use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_locks::Mutex;
 use redoubt_replication::ForwardedSessionId;
@@ -164,7 +164,7 @@ impl Drop for ServedSession {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::link::NodeLink;
+    use crate::link::frames::NodeLink;
     use std::rc::Rc;
 
     #[test]

@@ -1,10 +1,10 @@
 //! Both ends of the question for the outcomes of a lost session (docs/decisions/0053-exactly-once.md).
 
 use crate::ForwardingContext;
-use crate::link::LinkSession;
-use crate::links::WorkerLinks;
-use crate::outage::max_wait;
-use crate::state::{SetupCommands, UpstreamState};
+use crate::link::frames::LinkSession;
+use crate::link::session_state::{SetupCommands, UpstreamState};
+use crate::link::sockets::WorkerLinks;
+use crate::routing::outage::max_wait;
 use redoubt_commands::CommandError;
 use redoubt_engine::admission::errors::{NOT_PRIMARY, refusal_padding};
 use redoubt_engine::session::{Batch, OpResult, RunStatus, Session};

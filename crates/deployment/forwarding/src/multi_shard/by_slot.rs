@@ -1,8 +1,8 @@
 //! A call on keys of several hash slots, done slot by slot, and its parts' replies made into one. No sockets.
 
-use super::merge::{elements, integer, next_frame, payload};
-use super::queue::RequestTraits;
-use super::traits::traits_of;
+use crate::multi_shard::merge::{elements, integer, next_frame, payload};
+use crate::queue::RequestTraits;
+use crate::routing::commands::traits_of;
 use redoubt_commands::Args;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::spec::Flags;
