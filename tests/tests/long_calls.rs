@@ -182,24 +182,6 @@ fn repeat_during(mut call: impl FnMut(), event: impl FnOnce() + Send) {
     call();
 }
 
-#[test]
-fn long_reads_in_a_pipeline_get_their_replies_across_handovers() {
-    let deployment = TestDeployment::start(3, &[]);
-    fill(&mut deployment.nodes[deployment.wait_ready()].client(), "SADD set", 0..100_000, |n| n.to_string());
-    for _ in 0..4 {
-        let primary = deployment.wait_ready();
-        let mut reader = deployment.nodes[primary].client();
-        let read = || {
-            reader.send_raw(b"SISMEMBER set 7\r\nSINTERCARD 2 set set\r\n").unwrap();
-            assert_eq!([(); 2].map(|()| reader.read().unwrap()), [1, 100_000].map(TestReply::Int));
-        };
-        repeat_during(read, || {
-            assert_eq!(deployment.nodes[primary].client().line("FAILOVER").text(), "OK");
-            until("another node serves", || deployment.primary() != primary);
-        });
-    }
-}
-
 /// The handover of a slot waits for the locks of a long call, so it often comes between the call's end and its reply.
 #[test]
 fn a_long_write_of_a_forwarded_client_runs_once_while_its_slot_moves() {

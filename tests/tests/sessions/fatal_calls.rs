@@ -78,3 +78,41 @@ fn a_call_behind_one_that_has_hung_for_a_while_is_repeated() {
     all.nodes[old].kill();
     assert_eq!(client.read().unwrap().int(), 1);
 }
+
+/// Returns a read of `set` that takes about so many times as long as one pass over it.
+fn slow_read(passes: usize) -> String {
+    format!("SINTERCARD {passes}{}", " set".repeat(passes))
+}
+
+fn with_large_set(stall_timeout: &str) -> TestDeployment {
+    let all = TestDeployment::start(3, &[("ha-node-timeout", "500"), ("ha-stall-timeout", stall_timeout)]);
+    all.other().client().run("EVAL \"for i = 1, 100000 do redis.call('SADD', KEYS[1], 'm' .. i) end\" 1 set");
+    all
+}
+
+#[test]
+fn a_transaction_of_short_commands_that_has_hung_the_primary_is_not_repeated() {
+    let all = with_large_set("2000");
+    let (mut client, read) = (all.other().client(), slow_read(4));
+    let lines = [vec!["MULTI", "INCR n"], vec![&*read; 20_000], vec!["EXEC"]].concat();
+    client.send_raw(&encode_lines(&lines)).unwrap();
+    let last =
+        lines.iter().map(|_| client.read_unless(Duration::from_secs(60), || false).unwrap()).last().unwrap();
+    assert!(last.to_string().contains("crashed or hung"), "{last}");
+}
+
+#[test]
+fn a_slow_read_that_holds_no_worker_is_repeated() {
+    let mut all = with_large_set("1000");
+    let (old, mut client) = (all.wait_ready(), all.other().client());
+    // It would take minutes, but ends at once where the set is gone.
+    let other = format!("{} gone", slow_read(30_000)).replacen("30000", "30001", 1);
+    all.nodes[old].client().run("COPY set gone");
+    all.nodes[old].client().run("PEXPIRE gone 2000");
+    client.send_raw(&encode_lines(&[&other, "INCR n"])).unwrap();
+    let mut watcher = all.other().client();
+    watcher.run("READONLY");
+    until("the read has outlasted all limits", || watcher.run("EXISTS gone").int() == 0);
+    all.nodes[old].kill();
+    assert_eq!([client.read().unwrap(), client.read().unwrap()], [0, 1].map(TestReply::Int));
+}

@@ -3,6 +3,7 @@
 mod blocked;
 mod fatal_calls;
 mod generated;
+mod impatient;
 mod listeners;
 mod once;
 mod open_calls;

@@ -71,7 +71,7 @@ impl Nodes {
     }
 
     /// Waits until all nodes are ready and in sync, and each knows that of all others.
-    fn settle(&self) {
+    pub(super) fn settle(&self) {
         let (copies, all) = match self.shape {
             Shape::Three => ("3", 3),
             Shape::Witness => ("2", 2),

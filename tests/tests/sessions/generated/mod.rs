@@ -5,6 +5,7 @@
 //! the middle of a pipeline.
 
 mod calls;
+mod crowd;
 mod events;
 mod pipelines;
 mod twins;
@@ -45,6 +46,8 @@ redoubt_effort::event_kinds! {
         CountWorkers,
         MemoryLimit,
         LargeTransaction,
+        FieldsetInTransaction,
+        WatchOfOtherShard,
     }
 }
 
@@ -197,7 +200,9 @@ impl History {
             AddWorker if self.workers.len() == WORKERS_MAX => 0,
             StopWorker | FeedWorker | FeedWorkerThatHasLeft if self.workers.is_empty() => 0,
             OwnPush | RedirectedPush if self.nodes.shape == Shape::Cluster => 0,
+            WatchOfOtherShard if self.nodes.shape != Shape::Cluster => 0,
             StopWorker | FeedWorkerThatHasLeft | MemoryLimit | LargeTransaction => 1,
+            FieldsetInTransaction | WatchOfOtherShard => 2,
             FeedWorker => 2,
             CloseClient | OwnPush | RedirectedPush | CountWorkers => 4,
             AddWorker | NewScript | CheckAndSet => 8,
@@ -229,6 +234,8 @@ impl History {
             CountWorkers => self.count_workers(),
             MemoryLimit => self.meet_memory_limit(),
             LargeTransaction => self.send_large_transaction(),
+            FieldsetInTransaction => self.prepare_fieldset_in_transaction(),
+            WatchOfOtherShard => has_happened = self.watch_other_shard(),
         }
         if has_happened {
             self.deck.record(step.name());
@@ -302,7 +309,9 @@ fn run_history(shape: Shape, rounds: u32) {
     let mut history = History {
         deck: match shape {
             Shape::Cluster => deck.except("QuietStep::OwnPush").except("QuietStep::RedirectedPush"),
-            Shape::Three | Shape::Witness => deck.except("Event::Move"),
+            Shape::Three | Shape::Witness => {
+                deck.except("Event::Move").except("QuietStep::WatchOfOtherShard")
+            }
         },
         nodes: Nodes::start(shape),
         single: TestServer::ours(&SETTINGS),

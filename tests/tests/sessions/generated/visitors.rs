@@ -124,6 +124,36 @@ impl History {
         assert!(client.run(&[vec![Call::of("MULTI")], vec![set; 4], vec![Call::of("EXEC")]].concat()));
     }
 
+    /// Has a client change its fieldsets in a transaction, and use them after another change of its state.
+    pub(super) fn prepare_fieldset_in_transaction(&mut self) {
+        let (mut client, key) = (self.connect(None), format!("{}imported", self.maker.pick(&TAGS)));
+        println!("node {}: HIMPORT PREPARE in a transaction on {key}", client.node);
+        let import = |name: &str| format!("HIMPORT SET {key} {name} value");
+        client.run_lines(&["HIMPORT PREPARE old field"]);
+        client.run_lines(&[
+            "MULTI",
+            "HIMPORT PREPARE new field",
+            "HIMPORT DISCARD old",
+            &import("new"),
+            "EXEC",
+        ]);
+        client.run_lines(&["CLIENT SETNAME importer", &import("new"), &import("old"), "HIMPORT DISCARDALL"]);
+    }
+
+    /// Has a client of each node watch a key and write one of another shard. A failed EXEC would be tried for ever, so it must be an
+    /// error. Returns false if all keys are in one shard now.
+    pub(super) fn watch_other_shard(&mut self) -> bool {
+        let primary = |tag: &str| self.nodes.primary_of(redoubt_store::slot_of(tag.as_bytes()).into());
+        let Some(other) = TAGS.into_iter().find(|tag| primary(tag) != primary(TAGS[0])) else { return false };
+        for node in &self.nodes.all.nodes {
+            let mut client = node.service();
+            client.run_all(&[&format!("WATCH {}none", TAGS[0]), "MULTI", &format!("DEL {other}none")]);
+            let reply = client.line("EXEC");
+            assert!(reply.to_string().contains("CROSSSLOT"), "{}: {reply}", node.address());
+        }
+        true
+    }
+
     /// Causes a planned event while a client repeats one call without a pause, to meet its short phases.
     pub(super) fn begin_under_repeats(&mut self, event: Event) {
         let mut client = self.connect_to_service();

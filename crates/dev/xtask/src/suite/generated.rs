@@ -127,6 +127,14 @@ const SOAK_ONLY: &[&str] = &[
     // `client_restarts::rolling` restarts nodes behind a balancer, and `cluster_by_hand::` makes a cluster with redis-cli.
     "tests/servers rolling::an_update_goes_unnoticed",
     "tests/servers cluster_tools::redis_cli_works_on_nodes_that_have_just_started",
+    // The rehearsal draws full, hung and read-only disks for each role.
+    "e2e/deployments disks::a_node_whose_disk_hangs",
+    "e2e/deployments disks::a_replicas_disk_is_full_everysec",
+    "e2e/deployments disks::a_replicas_disk_is_full_for_long",
+    "e2e/deployments disks::disks_hang_everysec",
+    "e2e/deployments disks::the_primarys_disk_is_full_everysec",
+    // The workers of `sessions::generated::` stay blocked through handovers too.
+    "tests/servers sessions::a_call_stays_blocked_through_handovers",
     // Short runs of checks that only the soak and the torture use.
     "e2e/deployments endurance::",
     "e2e/deployments verdicts::",
