@@ -161,6 +161,8 @@ impl ClientConnection {
 
     /// Serves the connection until it ends, or is to move to the worker whose index it returns.
     pub(crate) async fn run(mut self: Box<Self>) -> Option<(usize, Box<MovingConnection>)> {
+        // `timeout` also closes a client that never sends anything.
+        self.set_timer();
         loop {
             let event = poll_fn(|cx| self.poll_event(cx)).await;
             if !self.handle(event).await {
