@@ -86,7 +86,7 @@ fn open(config: &Config, founders: Founders, signals: &process::Signals) -> Resu
     const LOG_EVERY: Duration = Duration::from_secs(30);
     let (values, mut logs_at) = (config.values(), Instant::now());
     loop {
-        let builder = Server::builder().config(config.clone()).founders(founders);
+        let builder = Server::builder().whole_process().config(config.clone()).founders(founders);
         let builder =
             builder.external_password(redoubt_tools::password::read(|name| std::env::var(name).ok())?);
         let error = match builder.secret_files(redoubt_tools::password::files()).open() {

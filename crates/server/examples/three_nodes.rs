@@ -2,7 +2,7 @@
 //!
 //! Each is an ordinary server, built with `Server::builder()`; they find each other by `ha-peers` and fail over by themselves.
 
-use redoubt_server::{Handle, NodeRole, Server, config::Config};
+use redoubt_server::{Config, Handle, NodeRole, Server};
 use std::path::Path;
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub(crate) fn run(ports: [u16; 3]) -> ExampleResult<()> {
     // Any node answers: it forwards the command to the primary.
     nodes[(first + 1) % 3].execute(["SET", "greeting", "hello"])?;
     // Its end hands over: another node is the primary before it is gone.
-    nodes.remove(first).shutdown();
+    nodes.remove(first).close()?;
     let greeting = nodes[0].execute(["GET", "greeting"])?;
     println!("node {first} has ended; GET answers {}", greeting.as_str().unwrap_or_default());
     drop(nodes);

@@ -1,41 +1,44 @@
 //! Redoubt inside your program: a Redis-compatible server with failover built in, as a library.
 //!
 //! ```
-//! use redoubt_server::{Config, Server};
+//! use redoubt_server::{Config, Server, words};
 //!
 //! let config = Config::new().with("bind", "127.0.0.1")?.with("port", "0")?.with("save", "")?;
 //! let server = Server::builder().config(config).start()?;
 //!
 //! // Run commands without a socket.
-//! server.execute(["SET", "greeting", "hello"])?;
-//! assert_eq!(server.execute(["GET", "greeting"])?, "hello");
+//! server.query::<()>(words!["SET", "visits", 41])?;
+//! let visits: u64 = server.query(["INCR", "visits"])?;
+//! assert_eq!(visits, 42);
 //!
 //! // Other programs connect as to any Redis.
 //! let address = server.addresses()[0];
 //! # assert_ne!(address.port(), 0);
-//! server.shutdown();
+//! server.close()?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
 //! # Further calls
 //!
-//! All of them work in plain threads and in async programs. [`Handle::call`], [`Handle::ready`] and the other async calls need no
-//! particular runtime.
+//! All of them work in plain threads and in async programs. [`Handle::query_async`], [`Handle::ready`] and the other async calls need no
+//! particular runtime. The server writes its log through the crate `tracing`.
 //!
 //! | | |
 //! |---|---|
 //! | [`Handle::client`] | run commands, pipelines and transactions, by blocking or with `.await` |
 //! | [`Handle::subscribe`] | listen to channels |
 //! | [`Handle::configure`], [`Handle::setting`] | change and read settings while the server runs |
+//! | [`Handle::wait_for_term`] | do work that only one program of a deployment may do |
 //! | [`Handle::role_changes`], [`Handle::role`] | be told when this server becomes a primary or a replica |
 //! | [`Handle::wait_until_ready`] | wait until commands on data are answered |
+//! | [`Handle::close`] | save the data and end the server |
 //!
 //! # Failover
 //!
 //! Three programs that have the server inside are a deployment: each names all of them, and they elect a primary.
 //!
 //! ```no_run
-//! use redoubt_server::{Config, NodeRole, Server};
+//! use redoubt_server::{Config, Server};
 //! use std::time::Duration;
 //!
 //! let config = Config::new()
@@ -43,19 +46,26 @@
 //!     .with("ha-enabled", "yes")?
 //!     .with("ha-peers", "10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379")?;
 //! let server = Server::builder().config(config).start()?;
-//! assert!(server.wait_until_ready(Duration::from_secs(30)));
-//! for role in server.role_changes() {
-//!     println!("this node is a {role:?} now: {}", role == NodeRole::Primary);
+//! while let Some(term) = server.wait_for_term() {
+//!     // No write of this client succeeds once another program leads.
+//!     let mut client = term.client();
+//!     while !term.ends_within(Duration::from_secs(1)) {
+//!         if let Err(error) = client.query::<()>(["INCR", "ticks"]) {
+//!             eprintln!("the job has failed: {error}");
+//!         }
+//!     }
 //! }
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Settings are those of `redis.conf`, and [`Config::from_file`] reads such files. Modules that are not shown here are
-//! for Redoubt's own tools. Programs that use them keep compiling, and no further ones will be added.
+//! Settings are those of `redis.conf`, and [`Config::from_file`] reads such files.
 
+mod arenas;
+mod compat;
 mod cron;
 mod drain;
 mod embed;
+mod handle;
 mod host;
 mod http;
 #[doc(hidden)]
@@ -70,7 +80,11 @@ mod server;
 mod shutdown;
 mod state;
 
-pub use embed::{CallError, LocalClient, Message, NodeRole, RoleChanges, Subscription, Value};
+pub use embed::{
+    CallError, CommandWords, FromValue, LocalClient, Message, NodeRole, PrimaryTerm, QueryError, RoleChanges,
+    Subscription, SubscriptionEvent, ToWords, Value,
+};
+pub use handle::{CloseError, Handle, StartError};
 #[doc(hidden)]
 pub use redoubt_client::remote;
 #[doc(hidden)]
@@ -104,7 +118,7 @@ pub use redoubt_sentinel as sentinel;
 #[doc(hidden)]
 pub use redoubt_store as store;
 pub use secrets::SecretFiles;
-pub use server::{Builder, Handle, Server, StartError};
+pub use server::{Builder, Server};
 
 /// Built-in failover: this node's view of its deployment, and requests to it.
 #[doc(hidden)]

@@ -1,15 +1,15 @@
-//! Starting and ending a server.
+//! The start of a server, and its control thread.
 
+use crate::arenas::ServerArenas;
 use crate::cron;
-use crate::embed::{self, CallError, LocalClient, NodeRole, RoleChanges, Subscription, Value};
 use crate::ha;
+use crate::handle::{Handle, StartError};
 use crate::http;
 use crate::net::workers::Workers;
 use crate::net::{accept, bind_watch, worker};
 use crate::secrets::{SecretFiles, SecretsWatcher};
-use crate::shutdown::{Shutdown, shut_down};
 use crate::state::Shared;
-use redoubt_config::{Config, ConfigError};
+use redoubt_config::Config;
 use redoubt_engine::client::flag;
 use redoubt_node::settings;
 use redoubt_os::listen::{self, ClientListeners, ClientPort, ListenAddresses, Listeners, RebindRequest};
@@ -17,31 +17,12 @@ use redoubt_persistence::disk::Folder;
 use redoubt_store::Garbage;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
-use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-
-/// Reason why a server could not start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// A socket could not be opened; the text names it.
-    #[error("{0}")]
-    Listen(std::io::Error),
-    /// The data could not be loaded.
-    #[error(transparent)]
-    Load(#[from] crate::load::LoadError),
-    /// Failover is switched on, and cannot begin.
-    #[error("{0}")]
-    Ha(String),
-    /// A thread or its runtime could not be made.
-    #[error("could not start a thread: {0}")]
-    Thread(std::io::Error),
-}
 
 /// Builder of a server: collects its configuration, the folder for its files and its secret files, and then starts it.
 #[derive(Default)]
@@ -51,6 +32,7 @@ pub struct Builder {
     secrets: SecretFiles,
     external_password: Option<String>,
     founders: ha::Founders,
+    is_whole_process: bool,
 }
 
 impl Builder {
@@ -80,6 +62,13 @@ impl Builder {
         self
     }
 
+    /// Says that the program is nothing but this server, so that `maxmemory` counts all memory of the process. The server's threads then
+    /// keep the allocator's caches, which makes writes a little faster.
+    pub fn whole_process(mut self) -> Builder {
+        self.is_whole_process = true;
+        self
+    }
+
     /// Sets where the number of nodes that begin the deployment comes from, for a node with a [`ha::WorkloadFollower`].
     #[doc(hidden)]
     pub fn founders(mut self, founders: ha::Founders) -> Builder {
@@ -103,7 +92,15 @@ impl Builder {
     ///
     /// # Errors
     /// When an address cannot be bound or a thread cannot be started; nothing keeps running then.
-    pub fn open(mut self) -> Result<Handle, StartError> {
+    pub fn open(self) -> Result<Handle, StartError> {
+        match (!self.is_whole_process).then(|| ServerArenas::take(self.config.values().io_threads)).flatten()
+        {
+            Some(arenas) => arenas.run(|| self.open_in(Some(Arc::clone(&arenas)))),
+            None => self.open_in(None),
+        }
+    }
+
+    fn open_in(mut self, arenas: Option<Arc<ServerArenas>>) -> Result<Handle, StartError> {
         warn_of_unused_peers(&self.config.values());
         // Before the other steps, because a caller may try again until the addresses are there.
         let mut listeners = listen::open(&self.config.values()).map_err(StartError::Listen)?;
@@ -118,6 +115,7 @@ impl Builder {
         let port = announced_port(&listeners.clients);
         let (garbage, to_drop) = std::sync::mpsc::channel();
         let shared = Arc::new(Shared::new(self.config, garbage, values.io_threads));
+        arenas.into_iter().for_each(|arenas| shared.count_only(arenas));
         shared.tls.configure(&values.tls).map_err(refused)?;
         shared.publish(&shared.config.read());
         shared.files.start(contents);
@@ -151,8 +149,7 @@ impl Builder {
         let control = outside_runtime(|| start_control(workers.clone(), threads, listeners))
             .inspect_err(|_| shared.request_stop())?;
         secrets.follow(&shared).map_err(|error| abandon(&shared, error))?;
-        let unix_socket = values.unixsocket.clone();
-        Ok(Handle { shared, addresses, unix_socket, workers, control: Some(control) })
+        Ok(Handle::new(workers, control, addresses))
     }
 }
 
@@ -162,17 +159,6 @@ fn warn_of_unused_peers(values: &redoubt_config::Values) {
             "ha-peers has no effect without 'ha-enabled yes': this server is a separate primary, without failover"
         );
     }
-}
-
-/// Starts following the primary that the `replicaof` setting names, if any.
-fn follow_configured(shared: &Arc<Shared>) -> std::io::Result<()> {
-    let values = shared.values();
-    if let Some((host, port)) = values.replication.replicaof.split_once(' ')
-        && let Ok(port) = port.parse()
-    {
-        shared.replication.follow(shared, host, port)?;
-    }
-    Ok(())
 }
 
 fn abandon(shared: &Shared, error: std::io::Error) -> StartError {
@@ -188,7 +174,7 @@ impl Server {
     /// Begins to describe a server.
     ///
     /// ```
-    /// use redoubt_server::{Server, config::Config};
+    /// use redoubt_server::{Config, Server};
     /// use std::io::{Read, Write};
     ///
     /// let config = Config::new().with("port", "0")?.with("bind", "127.0.0.1")?;
@@ -198,225 +184,11 @@ impl Server {
     /// let mut reply = [0; 7];
     /// client.read_exact(&mut reply)?;
     /// assert_eq!(&reply, b"+PONG\r\n");
-    /// server.shutdown();
+    /// server.close()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn builder() -> Builder {
         Builder::default()
-    }
-}
-
-/// The owner's handle to a running server, with the addresses that it listens on. Dropping it stops the server.
-pub struct Handle {
-    shared: Arc<Shared>,
-    addresses: Vec<SocketAddr>,
-    unix_socket: Option<PathBuf>,
-    workers: Workers,
-    control: Option<JoinHandle<()>>,
-}
-
-impl Handle {
-    /// Loads the data, then follows the primary that the configuration names. Once, after `Builder::open`.
-    ///
-    /// # Errors
-    /// When it cannot be loaded, or the server is told to end meanwhile.
-    pub fn load(&self) -> Result<(), StartError> {
-        let is_member = self
-            .shared
-            .ha
-            .as_ref()
-            .is_some_and(|ha| ha.had_record.load(Relaxed) && !self.shared.values().ha.is_witness);
-        crate::load::at_start(&self.shared, is_member)?;
-        if let Some(ha) = &self.shared.ha {
-            if let Err(why) = ha.accept_data(&self.shared) {
-                self.shared.fail(&why);
-                return Ok(());
-            }
-            ha.loaded();
-        }
-        follow_configured(&self.shared).map_err(StartError::Thread)
-    }
-
-    /// Runs a command as a new client would, and waits for the reply.
-    ///
-    /// ```
-    /// # use redoubt_server::{Server, config::Config};
-    /// # let config = Config::new().with("port", "0")?.with("save", "")?;
-    /// let server = Server::builder().config(config).start()?;
-    /// server.execute(["SET", "greeting", "hello"])?;
-    /// assert_eq!(server.execute(["GET", "greeting"])?, "hello");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    /// The error that the server answers with, or that it has ended.
-    pub fn execute<W: AsRef<[u8]>>(&self, words: impl IntoIterator<Item = W>) -> Result<Value, CallError> {
-        self.client()?.execute(words)
-    }
-
-    /// The async form of [`execute`](Self::execute).
-    ///
-    /// # Errors
-    /// As of `execute`.
-    pub async fn call<W: AsRef<[u8]>>(&self, words: impl IntoIterator<Item = W>) -> Result<Value, CallError> {
-        self.client()?.call(words).await
-    }
-
-    /// Returns a new in-process client, for many commands, transactions and async programs.
-    ///
-    /// # Errors
-    /// When there are as many clients as `maxclients` allows.
-    pub fn client(&self) -> Result<LocalClient, CallError> {
-        LocalClient::connect(&self.workers)
-    }
-
-    /// Listens to these channels.
-    ///
-    /// ```
-    /// # use redoubt_server::{Server, config::Config};
-    /// # let config = Config::new().with("port", "0")?.with("save", "")?;
-    /// let server = Server::builder().config(config).start()?;
-    /// let mut news = server.subscribe(["news"])?;
-    /// server.execute(["PUBLISH", "news", "it works"])?;
-    /// assert_eq!(news.next().map(|message| message.payload), Some(b"it works".to_vec()));
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    /// As of `client`.
-    pub fn subscribe<N: Into<Vec<u8>>>(
-        &self,
-        channels: impl IntoIterator<Item = N>,
-    ) -> Result<Subscription, CallError> {
-        let names = channels.into_iter().map(Into::into).collect();
-        Subscription::begin(self.client()?, "SUBSCRIBE", names)
-    }
-
-    /// Listens to all channels whose names match one of these patterns (`news.*`).
-    ///
-    /// # Errors
-    /// As of `client`.
-    pub fn subscribe_to_patterns<N: Into<Vec<u8>>>(
-        &self,
-        patterns: impl IntoIterator<Item = N>,
-    ) -> Result<Subscription, CallError> {
-        let names = patterns.into_iter().map(Into::into).collect();
-        Subscription::begin(self.client()?, "PSUBSCRIBE", names)
-    }
-
-    /// Returns the server's current role.
-    pub fn role(&self) -> NodeRole {
-        embed::role(&self.shared)
-    }
-
-    /// The roles that the server takes from now on, beginning with the one it has.
-    ///
-    /// ```
-    /// # use redoubt_server::{NodeRole, Server, config::Config};
-    /// # let config = Config::new().with("port", "0")?.with("save", "")?;
-    /// let server = Server::builder().config(config).start()?;
-    /// let mut roles = server.role_changes();
-    /// assert_eq!(roles.next(), Some(NodeRole::Primary));
-    /// server.execute(["REPLICAOF", "127.0.0.1", "1"])?;
-    /// assert_eq!(roles.next(), Some(NodeRole::Replica));
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn role_changes(&self) -> RoleChanges {
-        RoleChanges::new(&self.shared)
-    }
-
-    /// Waits until reads and writes are answered through this server: its data are loaded, and its deployment, if it is part of
-    /// one, has a primary with enough replicas. False if that takes longer than `limit`.
-    pub fn wait_until_ready(&self, limit: Duration) -> bool {
-        redoubt_os::wait::within(Some(limit), self.ready()) == Some(true)
-    }
-
-    /// The async form of [`wait_until_ready`](Self::wait_until_ready), without a limit. False if the server ends first.
-    pub async fn ready(&self) -> bool {
-        embed::ready(&self.shared).await
-    }
-
-    /// Changes a setting, as CONFIG SET does. Settings of a whole deployment hold on all its nodes.
-    ///
-    /// ```
-    /// # use redoubt_server::{Server, config::Config};
-    /// # let config = Config::new().with("port", "0")?.with("save", "")?;
-    /// let server = Server::builder().config(config).start()?;
-    /// server.configure("maxmemory", "100mb")?;
-    /// assert_eq!(server.setting("maxmemory").as_deref(), Some("104857600"));
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    /// Returns why it has not changed.
-    pub fn configure(&self, name: &str, value: &str) -> Result<(), ConfigError> {
-        let shared = &self.shared;
-        let pairs = [(name, value)];
-        if let Some(node) = &shared.node {
-            let agreed = shared.config.read().of_deployment(&pairs, true)?;
-            if !agreed.is_empty() {
-                return redoubt_failover::agreed_settings::agree(&node.failover, agreed)
-                    .map_err(|reason| ConfigError::refused(name, reason));
-            }
-        }
-        settings::change(shared, &shared.control, &pairs, true)
-    }
-
-    /// The value of a setting, as CONFIG GET has it.
-    pub fn setting(&self, name: &str) -> Option<String> {
-        let found = self.shared.config.read().get(&[name]);
-        found.into_iter().find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value)
-    }
-
-    /// TCP addresses it listened on at the start; the port is the real one where 0 was asked for.
-    pub fn addresses(&self) -> &[SocketAddr] {
-        &self.addresses
-    }
-
-    /// The state all threads share: the replication log and its consumers, statistics, memory.
-    #[doc(hidden)]
-    pub fn shared(&self) -> &Arc<Shared> {
-        &self.shared
-    }
-
-    /// Asks the server to end; `wait` returns once it has.
-    pub fn request_stop(&self) {
-        self.shared.request_stop();
-    }
-
-    /// Returns when the server has ended, by `request_stop` or SHUTDOWN.
-    pub fn wait(mut self) {
-        self.join();
-    }
-
-    /// Ends the server as SHUTDOWN FORCE does, and returns when it has: replicas get what they lack, and the data is saved
-    /// where there are `save` rules and something has changed; the log says if that fails. A node of a deployment leaves it
-    /// first: whatever it does there, another takes over. `request_stop` and dropping the handle do none of this.
-    pub fn shutdown(self) {
-        let is_saved = self.shared.snapshots.saves.changes(&self.shared) == 0;
-        let how = Shutdown { save: is_saved.then_some(false), force: true, now: false };
-        if shut_down(&self.shared, how).is_err() {
-            // Somebody has taken it back, who cannot know of this call.
-            self.request_stop();
-        }
-        self.wait();
-    }
-
-    fn join(&mut self) {
-        if let Some(control) = self.control.take() {
-            // It panicked only if a worker did, which has been logged.
-            let _ = control.join();
-            if let Some(path) = &self.unix_socket {
-                let _ = std::fs::remove_file(path);
-            }
-        }
-    }
-}
-
-impl Drop for Handle {
-    fn drop(&mut self) {
-        self.shared.request_stop();
-        self.join();
     }
 }
 

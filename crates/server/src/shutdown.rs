@@ -52,11 +52,24 @@ impl Shutdown {
 /// When it goes on, because saving failed or somebody took the end back.
 #[allow(clippy::result_unit_err, reason = "the reason is in the log, as Redis's answer says")]
 pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
+    end(shared, how, || true)
+}
+
+/// As `shut_down`, but saves no snapshot if the last one has all changes.
+pub(crate) fn shut_down_if_changed(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
+    end(shared, how, || shared.snapshots.saves.changes(shared) > 0)
+}
+
+/// Carries out a shutdown. `needs_snapshot` is asked once writes have stopped.
+fn end(shared: &Arc<Shared>, how: Shutdown, needs_snapshot: impl Fn() -> bool) -> Result<(), ()> {
     let state = &shared.snapshots.ending;
     if how.now && state.running.load(Relaxed) {
         shared.snapshots.hurry_shutdown();
     }
     let _turn = state.turn.lock();
+    if *shared.stop.borrow() {
+        return Ok(());
+    }
     state.aborted.store(false, Relaxed);
     state.running.store(true, Relaxed);
     // The handover and the last save wait for scripts.
@@ -73,14 +86,13 @@ pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
         }
         shared.node.iter().for_each(|node| linger(&node.forwarding));
     }
-    let hold = WriteHold::new(shared);
-    let outcome = prepare(shared, how).map(|have_calls_ended| close_clients(shared, how, have_calls_ended));
+    let _hold = WriteHold::new(shared);
+    let outcome = prepare(shared, how, needs_snapshot)
+        .map(|have_calls_ended| close_clients(shared, how, have_calls_ended));
     state.running.store(false, Relaxed);
     state.hurried.store(false, Relaxed);
     if outcome.is_ok() {
         shared.request_stop();
-        // Nothing is let through that the file does not have.
-        std::mem::forget(hold);
     } else if let Some(ha) = &shared.ha {
         ha.stay();
     }
@@ -226,7 +238,7 @@ fn await_base(shared: &Shared) {
 }
 
 /// Makes the data safe. Returns true if all calls that ran here have ended.
-fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<bool, ()> {
+fn prepare(shared: &Arc<Shared>, how: Shutdown, needs_snapshot: impl Fn() -> bool) -> Result<bool, ()> {
     let state = &shared.snapshots.ending;
     let aborted = || state.is_aborted();
     state.save_failed.store(false, Relaxed);
@@ -260,7 +272,7 @@ fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<bool, ()> {
         cancel_running(shared);
     }
     // What is half loaded must not take the place of the file it comes from.
-    if saves && shared.lineage.is_whole(shared) && !aborted() {
+    if saves && needs_snapshot() && shared.lineage.is_whole(shared) && !aborted() {
         tracing::info!("Saving the final RDB snapshot before exiting.");
         let is_saved = is_drained && save(shared);
         if !is_saved && !aborted() {

@@ -1,5 +1,6 @@
 //! The state that all threads of a server share.
 
+use crate::arenas::ServerArenas;
 use redoubt_cluster::{ClusterContext, Migrations};
 use redoubt_commands::CommandError;
 use redoubt_engine::admission::gate::Gate;
@@ -41,6 +42,8 @@ pub struct Shared {
     pub(crate) lacks_password_file: std::sync::atomic::AtomicBool,
     /// True while the users file cannot be read or has a fault.
     pub(crate) has_refused_users_file: std::sync::atomic::AtomicBool,
+    /// The arenas of an embedded server. They are last, so that they outlast its data.
+    arenas: std::sync::OnceLock<Arc<ServerArenas>>,
 }
 
 /// The subsystems that a server has if failover is on.
@@ -97,6 +100,20 @@ impl Shared {
             activities: Activities::default(),
             lacks_password_file: false.into(),
             has_refused_users_file: false.into(),
+            arenas: Default::default(),
+        }
+    }
+
+    /// Makes `maxmemory` and INFO count the memory of these arenas, and not that of the process.
+    pub(crate) fn count_only(&self, arenas: Arc<ServerArenas>) {
+        self.memory.count_arenas(self.arenas.get_or_init(|| arenas).numbers());
+    }
+
+    /// Runs work of the server on a thread of its program, so that its memory and the threads that it starts count as the server's.
+    pub(crate) fn run_inside<T>(&self, work: impl FnOnce() -> T) -> T {
+        match self.arenas.get() {
+            Some(arenas) => arenas.run(work),
+            None => work(),
         }
     }
 

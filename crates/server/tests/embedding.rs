@@ -164,7 +164,7 @@ async fn all_calls_of_a_deployment_work_inside_a_runtime() {
     }
     replica.configure("maxmemory-policy", "allkeys-lru").unwrap();
     assert_survives_cancellation(replica).await;
-    servers.into_iter().for_each(Handle::shutdown);
+    servers.iter().for_each(|server| server.close().unwrap());
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn messages_come_in_order_until_the_server_ends() {
         assert_eq!((news.next(), all.next()), (Some(message.clone()), Some(message)));
     }
     assert_eq!(news.next_within(Duration::from_millis(1)), None);
-    server.shutdown();
+    server.close().unwrap();
     assert_eq!(news.next(), None);
 }
 
@@ -199,7 +199,7 @@ fn roles_are_told_until_the_server_ends() {
     assert_eq!((roles.next(), server.role()), (Some(NodeRole::Replica), NodeRole::Replica));
     server.execute(["REPLICAOF", "NO", "ONE"]).unwrap();
     assert_eq!(roles.next(), Some(NodeRole::Primary));
-    server.shutdown();
+    server.close().unwrap();
     assert_eq!(roles.next(), None);
 }
 
@@ -276,5 +276,5 @@ fn the_crash_of_another_node_is_only_a_pause() {
     primary.signal("STOP");
     assert_eq!(server.execute(["INCR", "n"]).unwrap(), Value::Int(2));
     assert_eq!(server.execute(["GET", "n"]).unwrap(), "2");
-    server.shutdown();
+    server.close().unwrap();
 }

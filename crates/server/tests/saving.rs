@@ -139,6 +139,7 @@ fn a_save_that_fails_leaves_the_old_file_alone() {
 
 /// A program that embeds a server ends it by `shutdown`, and finds its data again.
 #[test]
+#[allow(deprecated, reason = "released programs end their servers so")]
 fn an_embedded_server_saves_when_it_is_shut_down() {
     let disk = Disk::new(5);
     let start = |save: &str| {

@@ -1,6 +1,7 @@
 //! Three nodes of one deployment inside one process: `cargo run --example three_nodes -p redoubt-server`.
 //!
 //! Each is an ordinary server, built with `Server::builder()`; they find each other by `ha-peers` and fail over by themselves.
+#![allow(deprecated, reason = "it stays as it was written")]
 
 use redoubt_server::ha::Role;
 use redoubt_server::{Handle, Server, config::Config};

@@ -79,6 +79,7 @@ pub struct Reader<'c> {
 
 impl Config {
     /// Returns a reader that applies configuration lines to this configuration. All lines that it reads belong together.
+    #[doc(hidden)]
     pub fn reader(&mut self) -> Reader<'_> {
         let seen = vec![false; SETTINGS.len()];
         Reader {
@@ -101,6 +102,7 @@ impl Config {
     }
 
     /// Names the file CONFIG REWRITE writes.
+    #[doc(hidden)]
     pub fn set_file(&mut self, path: PathBuf) {
         self.file = Some(path);
     }

@@ -16,6 +16,7 @@ pub struct FurtherValues {
 impl Config {
     /// Returns a typed copy of the settings that `values` lacks.
     #[must_use]
+    #[doc(hidden)]
     pub fn further_values(&self) -> FurtherValues {
         FurtherValues {
             busy_reply_threshold: Duration::from_millis(self.number("busy-reply-threshold")),

@@ -87,6 +87,7 @@ pub enum ConfigError {
 
 impl ConfigError {
     /// Creates the error for a value that fails when the server applies it, such as an address that it cannot bind.
+    #[doc(hidden)]
     pub fn refused(name: &str, reason: impl Into<String>) -> ConfigError {
         ConfigError::Refused { name: name.into(), reason: reason.into() }
     }
@@ -174,6 +175,7 @@ impl Config {
     }
 
     /// Commands to rename (`rename-command`), in order; an empty new name removes the command.
+    #[doc(hidden)]
     pub fn renames(&self) -> &[Rename] {
         &self.renames
     }
@@ -228,6 +230,7 @@ impl Config {
     }
 
     /// True if a file, the command line, the program or CONFIG SET has given this setting a value.
+    #[doc(hidden)]
     pub fn is_named(&self, name: &str) -> bool {
         table::find(name).is_some_and(|(index, _)| self.named[index])
     }
@@ -250,6 +253,7 @@ impl Config {
     }
 
     /// True if the setting has this value, as `of_deployment` prints it. A default that follows another setting is no value.
+    #[doc(hidden)]
     pub fn holds(&self, name: &str, value: &str) -> bool {
         table::find(name).is_some_and(|(index, _)| {
             self.is_explicit(index)
@@ -280,6 +284,7 @@ impl Config {
 
     /// Sets several settings at once, all or none, as CONFIG SET does. `local` says whether the client is connected over
     /// loopback or a unix socket, which `enable-protected-configs local` asks for.
+    #[doc(hidden)]
     pub fn set(&mut self, pairs: &[(&str, &str)], local: bool) -> Result<Changed, ConfigError> {
         let mut targets: Vec<(usize, &'static str)> = Vec::with_capacity(pairs.len());
         for (name, _) in pairs {
@@ -319,11 +324,13 @@ impl Config {
     }
 
     /// True if a setting controls where or how data is stored, and so cannot change during loading.
+    #[doc(hidden)]
     pub fn is_of_data(name: &str) -> bool {
         table::find(name).is_some_and(|(index, _)| SETTINGS[index].of_data)
     }
 
     /// True if a setting holds a password, so that its value is not logged.
+    #[doc(hidden)]
     pub fn is_secret(name: &str) -> bool {
         table::find(name).is_some_and(|(index, _)| SETTINGS[index].secret)
     }
@@ -334,6 +341,7 @@ impl Config {
     }
 
     /// True if both names refer to the same setting.
+    #[doc(hidden)]
     pub fn is_same(one: &str, other: &str) -> bool {
         table::find(one).is_some_and(|(index, _)| table::find(other).is_some_and(|(found, _)| found == index))
     }
@@ -343,6 +351,7 @@ impl Config {
     ///
     /// # Errors
     /// As `set` would fail.
+    #[doc(hidden)]
     pub fn of_deployment(
         &self,
         pairs: &[(&str, &str)],
@@ -361,6 +370,7 @@ impl Config {
     }
 
     /// Returns the names of the settings whose values have no effect in this server, each with what the server does instead.
+    #[doc(hidden)]
     pub fn in_vain(&self) -> Vec<(&'static str, &'static str)> {
         let settings =
             SETTINGS.iter().zip(&self.values).filter(|(setting, value)| setting.has_no_effect(value));
@@ -373,6 +383,7 @@ impl Config {
 
     /// Sets a setting after a command other than CONFIG SET (REPLICAOF) has changed it. Ignores an unknown name or
     /// invalid text.
+    #[doc(hidden)]
     pub fn note(&mut self, name: &str, text: &str) {
         if let Some((index, _)) = table::find(name)
             && let Ok(value) = self.parse_text(index, text)
@@ -382,6 +393,7 @@ impl Config {
     }
 
     /// Copies the `changed` settings into this configuration from `copy`, on which `set` was called.
+    #[doc(hidden)]
     pub fn take(&mut self, copy: &Config, changed: &Changed) {
         for (index, _) in &changed.before {
             self.values[*index] = copy.values[*index].clone();
@@ -394,6 +406,7 @@ impl Config {
     }
 
     /// Takes back what one `set` changed (the server could not apply it).
+    #[doc(hidden)]
     pub fn undo(&mut self, changed: Changed) {
         let is_password = changed.has("requirepass");
         for (index, value) in changed.before {
@@ -405,6 +418,7 @@ impl Config {
     }
 
     /// The value of the setting called `name` (today's name).
+    #[doc(hidden)]
     pub fn value(&self, name: &str) -> &Value {
         let (index, _) = table::find(name).expect("callers name settings of the table");
         self.in_effect(index)

@@ -321,6 +321,7 @@ impl Values {
 impl Config {
     /// A typed copy of what the engine reads.
     #[expect(clippy::too_many_lines, reason = "a line for each setting")]
+    #[doc(hidden)]
     pub fn values(&self) -> Values {
         Values {
             bind: self.words("bind"),
@@ -490,6 +491,7 @@ impl Config {
     }
 
     /// Returns the settings that data commands read. Also part of `values`.
+    #[doc(hidden)]
     pub fn command_settings(&self) -> Settings {
         Settings {
             bulk_len_max: self.bytes("proto-max-bulk-len"),
@@ -524,6 +526,7 @@ impl Config {
     }
 
     /// Returns the `loglevel` setting, for applying a change while the server runs.
+    #[doc(hidden)]
     pub fn log_level(&self) -> LogLevel {
         match self.choice("loglevel") {
             "debug" => LogLevel::Debug,
@@ -556,6 +559,7 @@ impl Config {
     }
 
     /// Returns an integer setting as `T`. Its bounds in the table must fit `T`.
+    #[doc(hidden)]
     pub fn number<T: TryFrom<i64>>(&self, name: &str) -> T {
         T::try_from(self.integer(name)).ok().expect("bounds in the table fit the type")
     }

@@ -37,6 +37,7 @@ pub(super) fn contradiction(user: &User, requirepass: &str) -> Option<&'static s
 
 impl Config {
     /// True if new users may use all channels.
+    #[doc(hidden)]
     pub fn all_channels_by_default(&self) -> bool {
         matches!(self.value("acl-pubsub-default"), Value::Choice("allchannels"))
     }
@@ -48,6 +49,7 @@ impl Config {
     }
 
     /// The file that users are kept in.
+    #[doc(hidden)]
     pub fn acl_file(&self) -> Option<PathBuf> {
         let name = self.text("aclfile");
         let folder = self.path("dir").unwrap_or_default();
@@ -58,6 +60,7 @@ impl Config {
     ///
     /// # Errors
     /// Returns why that file cannot be used.
+    #[doc(hidden)]
     pub fn users(&self) -> Result<Users, String> {
         let mut users = Users::new(&self.text("requirepass"));
         self.listed_users()?.into_iter().for_each(|user| users.set(user));
@@ -90,6 +93,7 @@ impl Config {
     ///
     /// # Errors
     /// Everything that is wrong with the file.
+    #[doc(hidden)]
     pub fn read_acl_file(&self, present: &Users) -> Result<Users, String> {
         self.acl_file().ok_or("there is no aclfile")?;
         let mut users = Users::new("");
@@ -146,6 +150,7 @@ impl Config {
     }
 
     /// Records the current users for CONFIG REWRITE. A default user that `requirepass` fully describes needs no line.
+    #[doc(hidden)]
     pub fn set_users(&mut self, users: &Users) {
         self.users.clear();
         if self.acl_file().is_none() {

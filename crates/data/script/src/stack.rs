@@ -8,8 +8,9 @@ use std::cell::Cell;
 use std::ptr::NonNull;
 use std::rc::Rc;
 
-/// Address space of a stack, bytes: twice that of a thread. Only the pages that scripts have used take memory.
-const STACK_BYTES: usize = 4 << 20;
+/// Address space of a stack, bytes: twice that of a thread. Only the pages that scripts have used take memory. A program that embeds
+/// the server may be built without optimization, and the deepest nesting that scripts may have then takes far more.
+const STACK_BYTES: usize = if cfg!(debug_assertions) { 64 << 20 } else { 4 << 20 };
 
 /// The means to suspend the work that runs on a `ScriptStack`, from anywhere inside that work.
 #[derive(Default)]

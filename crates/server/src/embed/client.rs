@@ -1,53 +1,42 @@
-//! A client inside the server's process: commands and replies pass through memory.
+//! A client inside the server's process, which outlasts its connections.
 
+use super::client_state::{LocalClientState, StateChange};
+use super::connection::LocalConnection;
+use super::convert::FromValue;
+use super::error::{CallError, QueryError};
+use super::term::PrimaryTerm;
 use super::value::Value;
-use crate::net::workers::{ConnectionOrigin, Workers};
-use redis_protocol::resp2::decode::decode;
-use redoubt_engine::admission::errors::TOO_MANY;
-use redoubt_engine::client::{Client, Mail, flag};
-use redoubt_os::socket::UnregisteredSocket;
+use crate::net::workers::{WeakWorkers, Workers};
+use redoubt_engine::client::{Mail, flag};
 use redoubt_os::wait::block_on;
-use redoubt_resp::{Reply, ReplyScanner};
-use std::sync::Arc;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
-
-/// Bytes that may be on their way in each direction.
-const PIPE_BYTES: usize = 64 * 1024;
-
-/// Error of a command run through an embedded client.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CallError {
-    /// The server answered with this error, which begins with its code ("WRONGTYPE ...").
-    #[error("{0}")]
-    Refused(String),
-    /// The server has ended, or has closed this client. Whether the command ran is unknown.
-    #[error("the server has closed the connection")]
-    Closed,
-}
+use redoubt_resp::Reply;
+use std::collections::VecDeque;
 
 /// A client of the server in this process. It has a state of its own, as every connection has: a selected database, an open
-/// MULTI, watched keys. It is the program itself: it need not say a password.
+/// MULTI, watched keys. It is the program itself, so it needs no password.
+///
+/// It lasts as long as its server. Where a socket would be closed, the call that is under way gets [`QueryError::UnknownOutcome`], or the
+/// next EXEC gets [`QueryError::TransactionLost`]. The client keeps its database, its user and its other settings.
 ///
 /// ```
-/// # use redoubt_server::{Server, config::Config};
+/// # use redoubt_server::{Config, Server, words};
 /// # let config = Config::new().with("port", "0")?.with("save", "")?;
 /// let server = Server::builder().config(config).start()?;
 /// let mut client = server.client()?;
-/// client.execute(["MULTI"])?;
-/// client.execute(["INCR", "visits"])?;
-/// assert_eq!(client.execute(["EXEC"])?.as_array().map(<[_]>::len), Some(1));
+/// let visits: u64 = client.query(words!["INCRBY", "visits", 5])?;
+/// assert_eq!(visits, 5);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct LocalClient {
-    reader: ReadHalf<DuplexStream>,
-    writer: WriteHalf<DuplexStream>,
-    connection: Arc<Client>,
-    input: Vec<u8>,
-    scanner: ReplyScanner,
-    /// Requests, and the number of their bytes that the server has.
-    output: (Vec<u8>, usize),
-    /// The number of requests whose replies have not been read.
-    unanswered: usize,
+    server: WeakWorkers,
+    flags: u32,
+    /// The term outside of which none of its commands runs.
+    term: Option<PrimaryTerm>,
+    /// `None` from the loss of a connection until the next call.
+    connection: Option<LocalConnection>,
+    state: LocalClientState,
+    /// The effects of the requests whose replies have not been read.
+    unanswered: VecDeque<StateChange>,
 }
 
 /// Guard of a call. If the call is cancelled, it makes the server end the blocking commands that are unanswered.
@@ -55,45 +44,127 @@ struct CancelGuard<'c>(&'c mut LocalClient);
 
 impl Drop for CancelGuard<'_> {
     fn drop(&mut self) {
-        if self.0.unanswered > 0 {
-            self.0.connection.set(flag::CANCELLED, true);
-            self.0.connection.interrupt(Mail::Unblock { with_error: false });
+        if let Some(connection) = self.0.connection.as_ref().filter(|_| !self.0.unanswered.is_empty()) {
+            connection.client().set(flag::CANCELLED, true);
+            connection.client().interrupt(Mail::Unblock { with_error: false });
         }
     }
 }
 
+/// Encoded commands, each with its effect on the connection and the end of its bytes.
+#[derive(Default)]
+struct EncodedPipeline {
+    bytes: Vec<u8>,
+    commands: Vec<(StateChange, usize)>,
+}
+
+impl EncodedPipeline {
+    fn new<W: AsRef<[u8]>>(
+        commands: impl IntoIterator<Item = impl IntoIterator<Item = W>>,
+    ) -> Result<EncodedPipeline, QueryError> {
+        let mut pipeline = EncodedPipeline::default();
+        for words in commands {
+            let (words, start) = (Vec::from_iter(words), pipeline.bytes.len());
+            check(&words)?;
+            Reply::new(&mut pipeline.bytes, false).bulk_array(&words);
+            pipeline.commands.push((StateChange::of(&words, &pipeline.bytes[start..]), pipeline.bytes.len()));
+        }
+        Ok(pipeline)
+    }
+
+    /// Turns the EXEC of a lost transaction into DISCARD.
+    fn discard_lost_transaction(&mut self, state: &LocalClientState) {
+        let Some(place) = state.find_lost_exec(self.commands.iter().map(|(change, _)| change)) else {
+            return;
+        };
+        let start = place.checked_sub(1).map_or(0, |before| self.commands[before].1);
+        let (change, end) = &mut self.commands[place];
+        self.bytes.splice(start..*end, *b"*1\r\n$7\r\nDISCARD\r\n");
+        *change = StateChange::LostExec;
+    }
+}
+
 impl LocalClient {
-    pub(crate) fn connect(workers: &Workers) -> Result<LocalClient, CallError> {
-        LocalClient::connect_as(workers, flag::EMBEDDING)
+    /// Connects a client of the program. The calls of a server that has ended fail, and not this.
+    pub(crate) fn connect(server: &WeakWorkers) -> Result<LocalClient, CallError> {
+        let mut client = LocalClient::new(server.clone(), flag::EMBEDDING, None);
+        match client.open() {
+            Err(QueryError::ServerEnded) => {}
+            opened => client.connection = Some(opened.map_err(QueryError::into_call_error)?),
+        }
+        Ok(client)
     }
 
-    /// Connects an internal client for the server's own use.
-    pub(crate) fn observe(workers: &Workers) -> Result<LocalClient, CallError> {
-        LocalClient::connect_as(workers, flag::EMBEDDING | flag::INTERNAL)
+    /// Creates an internal client for the server's own use.
+    pub(crate) fn observe(workers: &Workers) -> LocalClient {
+        LocalClient::new(workers.downgrade(), flag::EMBEDDING | flag::INTERNAL, None)
     }
 
-    fn connect_as(workers: &Workers, flags: u32) -> Result<LocalClient, CallError> {
-        let (stream, theirs) = tokio::io::duplex(PIPE_BYTES);
-        let addr = "embedded:0".to_owned();
-        let origin = ConnectionOrigin { laddr: addr.clone(), addr, fd: -1, flags };
-        let admitted = workers.admit(UnregisteredSocket::Memory(theirs), origin);
-        let connection = admitted.map_err(|_| CallError::Refused(TOO_MANY.to_string()))?;
-        let (reader, writer) = tokio::io::split(stream);
-        Ok(LocalClient {
-            reader,
-            writer,
-            connection,
-            input: Vec::new(),
-            scanner: ReplyScanner::default(),
-            output: Default::default(),
-            unanswered: 0,
-        })
+    /// Creates a client that connects at its first call.
+    pub(crate) fn new(server: WeakWorkers, flags: u32, term: Option<PrimaryTerm>) -> LocalClient {
+        let (state, unanswered) = Default::default();
+        LocalClient { server, flags, term, connection: None, state, unanswered }
+    }
+
+    /// Runs a command, and blocks until it can return the reply as a `T`. [`words!`](crate::words) makes a command of text, numbers and bytes.
+    ///
+    /// # Errors
+    /// See [`QueryError`].
+    pub fn query<T: FromValue>(
+        &mut self,
+        words: impl IntoIterator<Item: AsRef<[u8]>>,
+    ) -> Result<T, QueryError> {
+        block_on(self.query_async(words))
+    }
+
+    /// The async form of [`query`](Self::query). Dropping the future has the effect that it has with [`call`](Self::call).
+    ///
+    /// # Errors
+    /// See [`QueryError`].
+    pub async fn query_async<T: FromValue>(
+        &mut self,
+        words: impl IntoIterator<Item: AsRef<[u8]>>,
+    ) -> Result<T, QueryError> {
+        let (reply,) = self.query_pipeline_async([words]).await?;
+        Ok(reply)
+    }
+
+    /// Sends several commands at once, and blocks until it can return their replies as a tuple or a `Vec`.
+    ///
+    /// ```
+    /// # use redoubt_server::{Config, Server, words};
+    /// # let server = Server::builder().config(Config::new().with("port", "0")?.with("save", "")?).start()?;
+    /// let commands = [words!["SET", "visits", 1], words!["INCR", "visits"]];
+    /// let ((), visits): ((), u64) = server.client()?.query_pipeline(commands)?;
+    /// assert_eq!(visits, 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// The first error among the replies. It has not stopped the commands behind it.
+    pub fn query_pipeline<T: FromValue>(
+        &mut self,
+        commands: impl IntoIterator<Item: IntoIterator<Item: AsRef<[u8]>>>,
+    ) -> Result<T, QueryError> {
+        block_on(self.query_pipeline_async(commands))
+    }
+
+    /// The async form of [`query_pipeline`](Self::query_pipeline).
+    ///
+    /// # Errors
+    /// As of `query_pipeline`.
+    pub fn query_pipeline_async<T: FromValue>(
+        &mut self,
+        commands: impl IntoIterator<Item: IntoIterator<Item: AsRef<[u8]>>>,
+    ) -> impl Future<Output = Result<T, QueryError>> + Send {
+        let pipeline = EncodedPipeline::new(commands);
+        async move { Value::Array(self.run(pipeline?).await?).convert() }
     }
 
     /// Runs a command and blocks until it can return the reply. Use `call` on threads that must not block.
     ///
     /// # Errors
-    /// The error that the server answers with, or that it has ended.
+    /// The error that the server answers with, or that the call has got no reply.
     pub fn execute<W: AsRef<[u8]>>(
         &mut self,
         words: impl IntoIterator<Item = W>,
@@ -130,7 +201,7 @@ impl LocalClient {
     /// ```
     ///
     /// # Errors
-    /// If the server has ended, or if a command has no single reply. In the second case none of the commands runs.
+    /// If a reply is missing, or if a command has no single reply. In the second case none of the commands runs.
     pub fn execute_pipeline<W: AsRef<[u8]>>(
         &mut self,
         commands: impl IntoIterator<Item = impl IntoIterator<Item = W>>,
@@ -146,64 +217,90 @@ impl LocalClient {
         &mut self,
         commands: impl IntoIterator<Item = impl IntoIterator<Item = W>>,
     ) -> impl Future<Output = Result<Vec<Value>, CallError>> + Send {
-        let mut requests = Vec::new();
-        let count = commands.into_iter().try_fold(0, |count, words| {
-            let words = Vec::from_iter(words);
-            Reply::new(&mut requests, false).bulk_array(&words);
-            check(&words).map(|()| count + 1)
-        });
+        let pipeline = EncodedPipeline::new(commands);
         async move {
-            let count = count?;
-            // These replies belong to a cancelled call.
-            self.replies().await?;
-            self.connection.set(flag::CANCELLED, false);
-            (self.output, self.unanswered) = ((requests, 0), count);
-            CancelGuard(self).0.replies().await
+            let pipeline = pipeline.map_err(QueryError::into_call_error)?;
+            self.run(pipeline).await.map_err(QueryError::into_call_error)
         }
     }
 
-    async fn replies(&mut self) -> Result<Vec<Value>, CallError> {
-        let mut replies = Vec::with_capacity(self.unanswered);
-        while self.unanswered > 0 {
-            replies.push(self.receive().await?);
-            self.unanswered -= 1;
+    async fn run(&mut self, mut pipeline: EncodedPipeline) -> Result<Vec<Value>, QueryError> {
+        let Some((first, _)) = pipeline.commands.first() else { return Ok(Vec::new()) };
+        // These replies belong to a cancelled call, and so does the error.
+        let _ = self.replies().await;
+        if self.term.as_ref().is_some_and(PrimaryTerm::has_ended) {
+            return Err(QueryError::TermEnded);
         }
-        self.output = Default::default();
+        // Nothing was under way then. Only a client that was killed is told so, by the failure of this call.
+        if self.connection.as_ref().is_some_and(|own| own.is_closed() && !own.client().is_killed()) {
+            self.note_loss();
+        }
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => self.reconnect(first).await?,
+        };
+        pipeline.discard_lost_transaction(&self.state);
+        connection.client().set(flag::CANCELLED, false);
+        connection.send(pipeline.bytes);
+        self.connection = Some(connection);
+        self.unanswered.extend(pipeline.commands.into_iter().map(|(change, _)| change));
+        CancelGuard(self).0.replies().await
+    }
+
+    fn open(&self) -> Result<LocalConnection, QueryError> {
+        let connection = LocalConnection::open(&self.server, self.flags)?;
+        self.term.iter().for_each(|term| term.bind(connection.client()));
+        Ok(connection)
+    }
+
+    /// Opens a connection with the state of the last one. `next` is the effect of the program's next command.
+    async fn reconnect(&mut self, next: &StateChange) -> Result<LocalConnection, QueryError> {
+        let mut connection = self.open()?;
+        let (requests, count) = self.state.restoration(next)?;
+        connection.send(requests);
+        for _ in 0..count {
+            if let Value::Error(text) = connection.receive().await.ok_or(QueryError::UnknownOutcome)? {
+                return Err(QueryError::of_reply(text));
+            }
+        }
+        Ok(connection)
+    }
+
+    async fn replies(&mut self) -> Result<Vec<Value>, QueryError> {
+        let mut replies = Vec::with_capacity(self.unanswered.len());
+        while let Some(connection) = self.connection.as_mut().filter(|_| !self.unanswered.is_empty()) {
+            let Some(reply) = connection.receive().await else {
+                self.note_loss();
+                return Err(QueryError::UnknownOutcome);
+            };
+            self.term.iter().for_each(|term| term.note_reply(&reply));
+            replies.extend(self.unanswered.pop_front().map(|change| self.state.note_reply(change, reply)));
+        }
         Ok(replies)
     }
 
-    /// Adds a request, which `receive` sends.
-    pub(super) fn queue<W: AsRef<[u8]>>(&mut self, words: &[W]) {
-        Reply::new(&mut self.output.0, false).bulk_array(words);
+    fn note_loss(&mut self) {
+        self.connection = None;
+        self.state.note_loss(self.unanswered.drain(..));
     }
+}
 
-    /// The next reply or message. Nothing is lost if the future is dropped.
-    pub(super) async fn receive(&mut self) -> Result<Value, CallError> {
-        loop {
-            if let Some(end) = self.scanner.next(&self.input).map_err(|_| CallError::Closed)? {
-                let decoded = decode(&self.input[..end]).ok().flatten();
-                self.input.drain(..end);
-                self.scanner.rebase(end);
-                return decoded.map(|(frame, _)| Value::of(frame)).ok_or(CallError::Closed);
-            }
-            // The server stops reading while its replies pile up, so both directions have to move together.
-            let (requests, sent) = &mut self.output;
-            let moved = tokio::select! {
-                biased;
-                read = self.reader.read_buf(&mut self.input) => read,
-                written = self.writer.write(&requests[*sent..]), if *sent < requests.len() => written.inspect(|bytes| *sent += bytes),
-            };
-            moved.ok().filter(|bytes| *bytes > 0).ok_or(CallError::Closed)?;
-        }
+impl PrimaryTerm {
+    /// Returns a client whose commands run only in this term, and only on this node. Afterwards they get [`QueryError::TermEnded`].
+    ///
+    /// The server checks that when it runs the command. So a write of this client never takes effect after a write of a later term,
+    /// however long the program was paused.
+    pub fn client(&self) -> LocalClient {
+        LocalClient::new(self.server().clone(), flag::EMBEDDING, Some(self.clone()))
     }
 }
 
 /// Rejects commands that do not have exactly one reply, since the caller would wait forever.
-fn check<W: AsRef<[u8]>>(words: &[W]) -> Result<(), CallError> {
+fn check<W: AsRef<[u8]>>(words: &[W]) -> Result<(), QueryError> {
     let is = |at: usize, name: &str| {
         words.get(at).is_some_and(|word| word.as_ref().eq_ignore_ascii_case(name.as_bytes()))
     };
-    let refused = |text: &str| Err(CallError::Refused(text.into()));
+    let refused = |text: &str| Err(QueryError::Refused(text.into()));
     const STREAMS: [&str; 9] = [
         "subscribe",
         "unsubscribe",

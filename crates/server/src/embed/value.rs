@@ -1,5 +1,6 @@
 //! Replies as values.
 
+use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::OwnedFrame;
 use std::fmt;
 
@@ -63,7 +64,30 @@ impl Value {
         }
     }
 
-    pub(super) fn of(frame: OwnedFrame) -> Value {
+    /// Decodes one complete reply. It uses no recursion, because a script's reply can be nested deeper than the program's stack allows.
+    pub(super) fn decode(mut bytes: &[u8]) -> Option<Value> {
+        let mut open: Vec<(Vec<Value>, usize)> = Vec::new();
+        loop {
+            if let Some((count @ 1.., rest)) = split_array_header(bytes) {
+                open.push((Vec::with_capacity(count), count));
+                bytes = rest;
+                continue;
+            }
+            let (frame, length) = decode(bytes).ok()??;
+            bytes = &bytes[length..];
+            let mut value = Value::of(frame);
+            loop {
+                let Some((elements, count)) = open.last_mut() else { return Some(value) };
+                elements.push(value);
+                if elements.len() < *count {
+                    break;
+                }
+                value = Value::Array(open.pop()?.0);
+            }
+        }
+    }
+
+    fn of(frame: OwnedFrame) -> Value {
         match frame {
             OwnedFrame::Null => Value::Null,
             OwnedFrame::Integer(value) => Value::Int(value),
@@ -72,6 +96,13 @@ impl Value {
             OwnedFrame::Array(frames) => Value::Array(frames.into_iter().map(Value::of).collect()),
         }
     }
+}
+
+/// Returns the number of elements of an array, and the bytes behind its first line.
+fn split_array_header(bytes: &[u8]) -> Option<(usize, &[u8])> {
+    let rest = bytes.strip_prefix(b"*")?;
+    let (count, rest) = rest.split_at(rest.iter().position(|byte| *byte == b'\r')?);
+    Some((str::from_utf8(count).ok()?.parse().ok()?, rest.get(2..)?))
 }
 
 impl fmt::Debug for Value {

@@ -44,7 +44,7 @@ impl std::ops::Deref for StatusData {
 
 impl StatusData {
     pub(super) async fn ask(workers: &Workers) -> Result<StatusData, CallError> {
-        let mut client = LocalClient::observe(workers)?;
+        let mut client = LocalClient::observe(workers);
         let info = client.call(["INFO", "EVERYTHING"]).await?;
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let host = host.trim().to_owned();

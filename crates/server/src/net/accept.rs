@@ -31,7 +31,8 @@ pub(crate) async fn accept_unix(listener: UnixListener, path: String, entrance: 
             Ok((stream, _)) => {
                 let admitted = stream.into_std().and_then(|stream| {
                     let (fd, addr) = (stream.as_raw_fd(), format!("{path}:0"));
-                    let origin = ConnectionOrigin { laddr: addr.clone(), addr, fd, flags: flag::UNIX };
+                    let origin =
+                        ConnectionOrigin { laddr: addr.clone(), addr, fd, flags: flag::UNIX, on_end: None };
                     match entrance.admit(UnregisteredSocket::Unix(stream), origin) {
                         Err(UnregisteredSocket::Unix(stream)) => refuse(&stream),
                         _ => Ok(()),
@@ -71,7 +72,8 @@ fn admit_tcp(
         return (&stream).write_all(PROTECTED.as_bytes());
     }
     let fd = stream.as_raw_fd();
-    let origin = ConnectionOrigin { addr: peer.to_string(), laddr: local.to_string(), fd, flags };
+    let origin =
+        ConnectionOrigin { addr: peer.to_string(), laddr: local.to_string(), fd, flags, on_end: None };
     let accepted = match entrance.shared().tls.for_clients() {
         Some(config) if flags & flag::TLS != 0 => UnregisteredSocket::Tls(stream, config),
         None if flags & flag::TLS != 0 => return Ok(()),

@@ -67,8 +67,9 @@ fn adopt(
     let (shared, worker, handles) = (Arc::clone(shared), Rc::clone(worker), Arc::clone(handles));
     let load = Arc::clone(&handles[worker.local.borrow().index].load);
     let (connection, served) = match arrival {
-        WorkerArrival::New(socket, client) => {
-            let served = ConnectionGuard { core: Arc::clone(&shared), id: client.id, load };
+        WorkerArrival::Task(task) => return drop(tokio::task::spawn_local(task)),
+        WorkerArrival::New(socket, client, _on_end) => {
+            let served = ConnectionGuard { core: Arc::clone(&shared), id: client.id, load, _on_end };
             match socket.register() {
                 Ok(socket) => (ClientConnection::new(socket, shared, client, worker), served),
                 Err(error) => return tracing::warn!("could not register a connection: {error}"),
@@ -114,7 +115,8 @@ mod tests {
         core.clients.insert(1, Arc::new(Client::new(1, String::new(), String::new(), -1, 0)));
         core.connected.store(1, Relaxed);
         let load = Arc::new(AtomicUsize::new(1));
-        let served = ConnectionGuard { core: Arc::clone(&core), id: 1, load: Arc::clone(&load) };
+        let served =
+            ConnectionGuard { core: Arc::clone(&core), id: 1, load: Arc::clone(&load), _on_end: None };
         let (mut stream, mut theirs) = tokio::io::duplex(64);
         redoubt_os::runtime::builder().build_local(Default::default()).unwrap().block_on(async {
             let task = begin(served, Arc::default(), move || async move {

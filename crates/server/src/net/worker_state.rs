@@ -43,6 +43,8 @@ pub(crate) struct ConnectionGuard {
     pub(crate) core: Arc<Core>,
     pub(crate) id: u64,
     pub(crate) load: Arc<AtomicUsize>,
+    /// Its drop tells an embedded client of the end.
+    pub(crate) _on_end: Option<tokio::sync::watch::Sender<()>>,
 }
 
 impl Drop for ConnectionGuard {

@@ -82,7 +82,7 @@ fn a_rewrite_replaces_the_files() {
     for line in ["aof_rewrites:1", "aof_last_bgrewrite_status:ok", "aof_rewrite_in_progress:0"] {
         assert!(info.contains(line), "{info}");
     }
-    server.shutdown();
+    server.close().unwrap();
     check(&disk.after_crash(), &[("a".into(), 101)], 0);
 }
 
@@ -140,7 +140,7 @@ fn a_failed_rewrite_leaves_the_files_as_they_were() {
         client.call(&["BGREWRITEAOF"]);
         eventually("the next one succeeds", || rewritten(&server) == 1);
         client.call(&["RPUSH", "a", "3"]);
-        server.shutdown();
+        server.close().unwrap();
         check(&disk.after_crash(), &[("a".into(), 3)], seed as u64);
     }
 }
@@ -156,6 +156,6 @@ fn growth_begins_a_rewrite() {
     }
     // The file may grow enough for a second rewrite.
     eventually("it is rewritten", || rewritten(&server) >= 1);
-    server.shutdown();
+    server.close().unwrap();
     check(&disk.after_crash(), &[("a".into(), 100)], 0);
 }

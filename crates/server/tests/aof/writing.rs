@@ -95,7 +95,7 @@ fn fill(policy: &str) {
     eventually("writes are taken again", || other.call(&["RPUSH", "b", "1"]) == TestReply::Int(1));
     assert_eq!(client.read().expect("room again"), TestReply::Int(2));
     assert!(other.call(&["INFO", "persistence"]).to_string().contains("aof_last_write_status:ok"));
-    server.shutdown();
+    server.close().expect("it saves");
     check(&disk.after_crash(), &[("a".into(), 2), ("b".into(), 1)], 0);
 }
 
@@ -189,7 +189,7 @@ fn what_expires_by_itself_reaches_the_file() {
     eventually("it expires", || client.call(&["DBSIZE"]) == TestReply::Int(0));
     let stats = &server.shared().stats;
     eventually("it is counted", || stats.expired() == 1);
-    server.shutdown();
+    server.close().expect("it saves");
     let folder = disk.root().subfolder("appendonlydir").expect("a folder");
     let mut text = String::new();
     folder.read("appendonly.aof.1.incr.aof").expect("a file").read_to_string(&mut text).expect("text");
@@ -208,7 +208,7 @@ fn a_base_of_commands_says_from_when_it_is() {
     client.call(&["BGREWRITEAOF"]);
     let folder = disk.root().subfolder("appendonlydir").expect("a folder");
     eventually("it is rewritten", || folder.read("appendonly.aof.2.base.aof").is_ok());
-    server.shutdown();
+    server.close().expect("it saves");
     let mut text = String::new();
     folder.read("appendonly.aof.2.base.aof").expect("a file").read_to_string(&mut text).expect("text");
     assert!(text.starts_with("#TS:"), "{text}");

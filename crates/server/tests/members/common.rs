@@ -146,13 +146,13 @@ impl MemberNode {
     /// Ends the process, as one that is killed: what was written to the disk is there.
     pub(crate) fn kill(self) -> Disk {
         let disk = self.disk.after_kill();
-        self.server.shutdown();
+        self.server.close().expect("it saves");
         disk
     }
 
     /// Ends the process in good order.
     pub(crate) fn stop(self) -> Disk {
-        self.server.shutdown();
+        self.server.close().expect("it saves");
         self.disk
     }
 }

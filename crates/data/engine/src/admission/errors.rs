@@ -66,6 +66,12 @@ pub const CANCELLED: CommandError = CommandError::text(
 #[doc(hidden)]
 pub const NOT_RUN: &str =
     "ERR this command has not run, because its client closed the connection during the wait for a primary";
+/// The answer to an embedded client that is bound to a term which has ended.
+#[doc(hidden)]
+pub const TERM_ENDED: &str = "TERMENDED The term of this client has ended, so the command has not run";
+/// The answer to such a client for a command that another shard would have to run.
+pub(crate) const OUTSIDE_OF_TERM: CommandError =
+    CommandError::text("ERR the client of a term can use only the keys of its own shard");
 /// The answer to a flush or a reload while the owner of moving slots is not known.
 pub const IMPORT_OPEN: CommandError = CommandError::text(
     "TRYAGAIN Slots are moving to this node or from it, and this command would remove their keys",

@@ -6,6 +6,7 @@
 //! for a fence, which makes void what waits there.
 
 use crate::admission::situation::Situation;
+use crate::client::Client;
 use redoubt_ha::agent::WriteAdmission;
 use redoubt_ha::{Time, TimeSpan};
 use std::sync::atomic::AtomicU64;
@@ -18,6 +19,14 @@ pub struct Tenure {
     fences: u64,
     leases: u64,
     serves: bool,
+}
+
+impl Tenure {
+    /// Lets the client's commands run only on this node, and only until this serving period ends.
+    #[doc(hidden)]
+    pub fn bind(self, client: &Client) {
+        client.serving_period.get_or_init(|| self.fences);
+    }
 }
 
 /// Result of checking replies against the lease.
@@ -207,6 +216,12 @@ impl Gate {
     /// True if commands executed since `tenure` was taken may be answered once they are committed.
     pub fn is_sound(&self, tenure: Tenure) -> bool {
         self.confirm(tenure) == LeaseCheck::Valid
+    }
+
+    /// True if the serving period with this number goes on, and its lease is live. Reads the clock.
+    pub(crate) fn serves_in(&self, period: u64) -> bool {
+        let now = self.tenure();
+        now.serves && now.fences == period && self.is_sound(now)
     }
 }
 

@@ -285,6 +285,10 @@ pub struct Client {
     has_left: AtomicBool,
     /// True if it is closed for `client-output-buffer-limit` or `maxmemory-clients`.
     is_over_limit: AtomicBool,
+    /// True once `Core::kill` has closed it.
+    is_killed: AtomicBool,
+    /// The number of the serving period outside of which all its commands are refused.
+    pub(crate) serving_period: OnceLock<u64>,
     /// 0 unless a request of this client holds its thread, and then one more than the checks that have found it running.
     request_age: AtomicU32,
     /// Callback that closes a connection that has no task of its own.
@@ -347,6 +351,8 @@ impl Client {
             forwarded_addr: OnceLock::new(),
             has_left: AtomicBool::new(false),
             is_over_limit: AtomicBool::new(false),
+            is_killed: AtomicBool::new(false),
+            serving_period: OnceLock::new(),
             request_age: AtomicU32::new(0),
             cutter: OnceLock::new(),
         }
@@ -356,6 +362,22 @@ impl Client {
     #[doc(hidden)]
     pub fn note_left(&self) {
         self.has_left.store(true, Release);
+    }
+
+    pub(crate) fn note_killed(&self) {
+        self.is_killed.store(true, Release);
+    }
+
+    /// True if it was closed at once, as by CLIENT KILL.
+    #[doc(hidden)]
+    pub fn is_killed(&self) -> bool {
+        self.is_killed.load(Acquire)
+    }
+
+    /// True if its commands run only on this node, and only in one serving period.
+    #[doc(hidden)]
+    pub fn is_bound_to_term(&self) -> bool {
+        self.serving_period.get().is_some()
     }
 
     /// Notes that a request begins or ends to hold its thread. All commands of a transaction count as one request.

@@ -29,8 +29,11 @@ impl WriteHold {
 
 impl Drop for WriteHold {
     fn drop(&mut self) {
-        count_holds(&self.0, Situation::WRITES_PAUSED, &self.0.write_holds, -1);
-        self.0.wake_clients();
+        // A server that ends lets no write through that its last snapshot lacks.
+        if !*self.0.stop.borrow() {
+            count_holds(&self.0, Situation::WRITES_PAUSED, &self.0.write_holds, -1);
+            self.0.wake_clients();
+        }
     }
 }
 

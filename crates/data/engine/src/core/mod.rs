@@ -369,6 +369,7 @@ impl Core {
 
     /// Closes a connection from outside. CLIENT LIST shows it no more, even if its task has yet to end.
     pub fn kill(&self, client: &Client) {
+        client.note_killed();
         client.interrupt(Mail::Kill);
         client.cut();
         if self.clients.remove(&client.id).is_some() {

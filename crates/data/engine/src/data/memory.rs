@@ -11,7 +11,7 @@ use bytes::Bytes;
 use redoubt_locks::Mutex;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
 /// Sizes in bytes of the buffers that `maxmemory` does not count: they shrink when drained, not when keys
@@ -171,6 +171,8 @@ pub struct Memory {
     snapshot_awaited: AtomicU64,
     /// Time since which writes have waited for it and none has run, by `micros`; 0 = one has run.
     writes_stopped: AtomicU64,
+    /// The names of jemalloc's figures that add up to the memory in use, if that is not the whole process's.
+    own_figures: OnceLock<Vec<String>>,
 }
 
 thread_local! {
@@ -285,13 +287,23 @@ impl Memory {
 
     /// Bytes in use, as the allocator counts them now; threads that never report are in it too.
     pub fn measured(&self) -> u64 {
-        let measured = tikv_jemalloc_ctl::epoch::advance().ok();
-        let measured = measured.and_then(|_| tikv_jemalloc_ctl::stats::allocated::read().ok());
-        let Some(allocated) = measured else { return self.used() };
-        // The allocator takes the free blocks in the caches of threads for used. They vary with the work that a thread has done.
-        let allocated = allocated.saturating_sub(figure(b"stats.arenas.4096.tcache_bytes\0"));
+        if tikv_jemalloc_ctl::epoch::advance().is_err() {
+            return self.used();
+        }
+        let allocated = match self.own_figures.get() {
+            Some(names) => names.iter().map(|name| figure(name.as_bytes())).sum(),
+            // The allocator takes the free blocks in the caches of threads for used. They vary with the work that a thread has done.
+            None => figure(b"stats.allocated\0").saturating_sub(figure(b"stats.arenas.4096.tcache_bytes\0")),
+        };
         self.peak.fetch_max(allocated as i64, Relaxed);
         allocated as u64
+    }
+
+    /// Makes `measured` count only these arenas of jemalloc.
+    #[doc(hidden)]
+    pub fn count_arenas(&self, arenas: &[u32]) {
+        let names = |arena| ["small", "large"].map(|size| format!("stats.arenas.{arena}.{size}.allocated\0"));
+        self.own_figures.get_or_init(|| arenas.iter().flat_map(names).collect());
     }
 
     /// Replaces the sum by the allocator's own figure.
@@ -580,7 +592,7 @@ pub fn muzzy_bytes() -> usize {
 }
 
 /// Reads one of jemalloc's figures of the C type size_t; 0 without jemalloc. All arenas together have the number 4096.
-fn figure(name: &'static [u8]) -> usize {
+fn figure(name: &[u8]) -> usize {
     // SAFETY: the callers name only figures of that type, and their names end with a zero byte.
     #[allow(unsafe_code)]
     unsafe { tikv_jemalloc_ctl::raw::read::<usize>(name) }.unwrap_or(0)

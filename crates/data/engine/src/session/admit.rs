@@ -4,7 +4,9 @@
 use super::open_call::CallWait;
 use super::{Batch, RunStatus, Session};
 use crate::admission::AdmissionVerdict;
-use crate::admission::errors::{IMPORT_OPEN, NO_MULTI, NOAUTH, NOT_RUN, TOO_MANY, subscribers_only};
+use crate::admission::errors::{
+    IMPORT_OPEN, NO_MULTI, NOAUTH, NOT_RUN, OUTSIDE_OF_TERM, TERM_ENDED, TOO_MANY, subscribers_only,
+};
 use crate::admission::situation::Situation;
 use crate::background::eviction::{self, evict_clients_first, make_room};
 use crate::client::flag;
@@ -141,11 +143,18 @@ impl Session {
         if !serves && self.open.has_client_given_up() && self.needs(command).intersects(Needs::DATA) {
             return Err(CommandError::text(NOT_RUN));
         }
+        if self.client.serving_period.get().is_some_and(|period| !serves || !gate.serves_in(*period)) {
+            return Err(CommandError::text(TERM_ENDED));
+        }
         if let Some(slots) = &self.core.slots {
             if serves && plan.key.is_some_and(|key| slots.has(key.slot)) {
                 return Ok(None);
             }
-            return self.admit_placed(command, &plan.args, serves, batch);
+            return match self.admit_placed(command, &plan.args, serves, batch)? {
+                // That shard could not check the term.
+                Some(Admission::Forward) if self.client.is_bound_to_term() => Err(OUTSIDE_OF_TERM),
+                admission => Ok(admission),
+            };
         }
         if serves {
             return Ok(None);

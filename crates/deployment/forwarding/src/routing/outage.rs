@@ -50,7 +50,10 @@ impl PrimaryOutage {
             // Without a primary no pipeline can be finished.
             let time = if is_lost { Duration::ZERO } else { core.values().ha.drain_timeout };
             core.close_within(time, "this node is cut off from a primary", |client| {
-                client.has(dependent) && !client.has(flag::EMBEDDING | flag::NODE)
+                // The calls of an embedded client get errors. Its subscription reports the gap, and begins again.
+                let stays =
+                    client.has(flag::EMBEDDING) && client.flags.load(Relaxed) & dependent & flag::PUBSUB == 0;
+                client.has(dependent) && !client.has(flag::NODE) && !stays
             });
             self.had_primary_lately.fetch_and(!is_lost, Relaxed);
         }

@@ -11,6 +11,7 @@ use syn::{ImplItemFn, Item, ItemFn, ItemImpl, ItemMod, ItemUse, Macro, UseTree, 
 /// The crate with floors, and its floors, the lowest first. A module imports what is on floors below its own, or beside it.
 const SERVER: &str = "crates/server";
 const FLOORS: &[&[&str]] = &[
+    &["arenas"],
     &["ha", "state"],
     &["role", "secrets"],
     &["drain", "load"],
@@ -20,7 +21,8 @@ const FLOORS: &[&[&str]] = &[
     &["net"],
     &["embed"],
     &["http"],
-    &["server"],
+    &["handle"],
+    &["compat", "server"],
 ];
 
 /// The segments of a Rust path. That of a module begins at the root of its crate.

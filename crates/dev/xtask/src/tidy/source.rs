@@ -20,6 +20,7 @@ const UNSAFE_ALLOWED: &[&str] = &[
     "crates/data/engine/src/data/memory.rs",
     "tests/e2e/src/delay.rs",
     "crates/redoubt/src/allocator.rs",
+    "crates/server/src/arenas.rs",
     "crates/data/script/src/readonly.rs",
     "crates/data/script/src/host.rs",
     "crates/data/script/src/send.rs",

@@ -130,11 +130,19 @@ pub struct Aof {
     is_only_copy: AtomicBool,
     /// The `dir` in which this server has locked the files, and the lock.
     locked: Mutex<Option<(PathBuf, Box<dyn Send + Sync>)>>,
+    /// The reason why the file could not be completed when the server ended.
+    end_failure: std::sync::OnceLock<String>,
     /// For INFO.
     pub figures: Figures,
 }
 
 impl Aof {
+    /// Returns the reason why the file could not be completed when the server ended.
+    #[doc(hidden)]
+    pub fn end_failure(&self) -> Option<&str> {
+        self.end_failure.get().map(String::as_str)
+    }
+
     /// `appendfsync` as it is now.
     pub fn policy(&self) -> Policy {
         [Policy::Always, Policy::Everysec, Policy::No][usize::from(self.policy.load(Relaxed))]

@@ -148,6 +148,12 @@ impl AofWriter {
             let lost = self.queue.len() + self.pending.as_ref().map_or(0, AofBatch::size);
             let reason = os_reason(&error);
             tracing::error!("the append-only file was not completed, {lost} bytes are lost: {reason}");
+            if *self.shared.stop.borrow() {
+                self.shared
+                    .aof
+                    .end_failure
+                    .get_or_init(|| format!("the append-only file was not completed: {reason}"));
+            }
         }
         self.shared.refusal.set_append(None);
         self.shared.aof.figures.pending_bytes.store(0, Relaxed);

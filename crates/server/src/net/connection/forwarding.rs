@@ -9,6 +9,7 @@ use crate::ha::Route;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
+use redoubt_engine::admission::errors::TERM_ENDED;
 use redoubt_engine::client::flag;
 use redoubt_engine::session::Flow;
 use redoubt_engine::session::local::BATCH;
@@ -313,8 +314,14 @@ impl ClientConnection {
         let deadline = self.session.parked_deadline();
         let Some(words) = self.session.take_parked() else { return };
         let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
-        if !self.state.forwarding.forwards(&self.client, &self.worker.local.borrow().values) {
-            let error = self.state.forwarding.demoted(&mut self.session).to_string();
+        // Another node could not check the term.
+        let is_bound = self.client.is_bound_to_term();
+        if is_bound || !self.state.forwarding.forwards(&self.client, &self.worker.local.borrow().values) {
+            let error = if is_bound && !self.state.shared.serves() {
+                TERM_ENDED.to_owned()
+            } else {
+                self.state.forwarding.demoted(&mut self.session).to_string()
+            };
             if !self.session.reply_mode().step() {
                 Reply::new(&mut self.replies.output.buffer, false).error(&error);
             }

@@ -99,7 +99,8 @@ fn adopt(
     let client =
         Arc::new(Client::new(shared.next_client_id(), link.addr.clone(), link.laddr.clone(), -1, unix_ms()));
     let Some(served) = served_link.admit(&session, &client) else { return };
-    let counted = ConnectionGuard { core: Arc::clone(shared), id: client.id, load: Arc::new(1.into()) };
+    let counted =
+        ConnectionGuard { core: Arc::clone(shared), id: client.id, load: Arc::new(1.into()), _on_end: None };
     shared.connected.fetch_add(1, Relaxed);
     shared.note_node(&client, true);
     shared.clients.insert(client.id, Arc::clone(&client));

@@ -158,7 +158,7 @@ impl GeneratedNode {
 
     /// Ends the process in good order.
     pub(super) fn stop(&mut self) {
-        self.server.take().expect("it runs").shutdown();
+        self.server.take().expect("it runs").close().expect("it saves");
         self.abandon_disk(self.disk.after_kill());
         let strays =
             std::fs::read_dir(&self.folder.0).expect("a folder").flatten().map(|file| file.file_name());
@@ -176,7 +176,7 @@ impl GeneratedNode {
         // Damaged files are set aside before the new ones have their names.
         self.may_be_empty |= self.is_harmed;
         let last = self.ask_unless(&["INFO replication ha"], || true);
-        self.server.iter().for_each(Handle::request_stop);
+        self.server.iter().for_each(|server| server.shared().request_stop());
         self.abandon_disk(image);
         self.server = None;
         last.map(|replies| MemberInfo(replies[0].text()))
@@ -261,7 +261,7 @@ impl GeneratedNode {
 impl Drop for GeneratedNode {
     fn drop(&mut self) {
         // A held thread would keep the server from ending.
-        self.server.iter().for_each(Handle::request_stop);
+        self.server.iter().for_each(|server| server.shared().request_stop());
         self.traps.set_power(DiskPower::Off);
     }
 }
