@@ -18,5 +18,8 @@ mod workers;
 
 #[test]
 fn all_files_are_here() {
-    redoubt_tests::assert_all_files_are_modules(concat!(env!("CARGO_MANIFEST_DIR"), "/tests"), &["faults"]);
+    redoubt_tests::assert_all_files_are_modules(
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests"),
+        &["embedded", "faults"],
+    );
 }

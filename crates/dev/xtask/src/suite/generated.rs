@@ -19,6 +19,8 @@ const GENERATED: &[&str] = &[
     "e2e/deployments machines::with_a_witness",
     "e2e/deployments rehearsal::production",
     "e2e/deployments survivors::",
+    "e2e/embedded generated::",
+    "e2e/embedded web_service::",
     "ha/unit layout::tests::drawn",
     "ha/unit layout::tests::the_restart",
     "persistence/all aof_crash::",

@@ -57,7 +57,9 @@ impl TestGroup {
     pub(crate) fn of(name: &str) -> TestGroup {
         if ALONE.contains(&name) {
             TestGroup::Alone
-        } else if ["e2e/deployments ", "e2e/faults "].iter().any(|program| name.starts_with(program))
+        } else if ["e2e/deployments ", "e2e/embedded ", "e2e/faults "]
+            .iter()
+            .any(|program| name.starts_with(program))
             || name.contains(" client_restarts::rolling")
         {
             TestGroup::Faults
