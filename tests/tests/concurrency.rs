@@ -185,6 +185,16 @@ fn blmove_chains_run_through() {
 }
 
 #[test]
+fn blmove_does_not_wait_in_the_queue_of_its_destination() {
+    on_both(&[], |server| {
+        let _parked =
+            park(server, &["BLMOVE a b RIGHT LEFT 0", "BLMOVE b a RIGHT LEFT 0", "BLMOVE a a RIGHT LEFT 0"]);
+        server.client().line("RPUSH a 1 2");
+        assert_eq!(server.client().line("LRANGE a 0 -1"), strings(&["2", "1"]), "{}", server.kind.name());
+    });
+}
+
+#[test]
 fn every_element_is_popped_once() {
     const PAIRS: usize = 8;
     const EACH: usize = 200;

@@ -4,7 +4,7 @@ use crate::client::{Blocked, Client, Mail};
 use crate::commit::recorded::RecordedCall;
 use crate::core::Core;
 use redoubt_commands::keys::{KeyList, keys_of};
-use redoubt_commands::spec::Flags;
+use redoubt_commands::spec::{Flags, KeyFlags};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, Deadline};
 use redoubt_store::{PartitionSet, Txn, Waiter};
@@ -134,12 +134,12 @@ impl ParkedCall {
         Some(format!("NOPERM {}", denial.text(user.name(), self.command.full_name)))
     }
 
-    /// The keys it waits for.
+    /// The keys it waits for, which are those that it reads. In the queue of its destination, a BLMOVE would overtake other clients.
     pub(crate) fn keys(&self) -> Vec<&[u8]> {
         let mut keys = KeyList::new();
         // The handler has accepted the arguments, so the key specs fit them.
         let _ = self.with_args(|args| keys_of(self.command.spec, args, &mut keys));
-        keys.iter().map(|key| &*self.words[key.index]).collect()
+        keys.iter().filter(|key| key.flags.has(KeyFlags::ACCESS)).map(|key| &*self.words[key.index]).collect()
     }
 
     /// Takes the call out of the queues of its keys; their partitions are held.
