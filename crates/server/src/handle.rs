@@ -5,7 +5,7 @@ use crate::embed::{
     Subscription, Value,
 };
 use crate::net::workers::{WeakWorkers, Workers};
-use crate::shutdown::{Shutdown, shut_down_if_changed};
+use crate::shutdown::{self, Shutdown};
 use crate::state::Shared;
 use redoubt_config::ConfigError;
 use redoubt_engine::client::flag;
@@ -280,7 +280,7 @@ impl Handle {
     /// Ends the server as SHUTDOWN does, and returns when it has ended.
     ///
     /// A node of a deployment first hands over its roles, and replicas get what they lack. Once writes have stopped, the append-only
-    /// file is synced, and a snapshot is saved if there are `save` rules and something has changed. Then the server frees its data,
+    /// file is synced, and a snapshot is saved if there are `save` rules. Then the server frees its data,
     /// threads and files, even while the program still has this handle, clients or subscriptions.
     ///
     /// Any thread may call this. Further calls return the same result, also if a client has ended the server.
@@ -288,7 +288,10 @@ impl Handle {
     /// # Errors
     /// See [`CloseError`].
     pub fn close(&self) -> Result<(), CloseError> {
-        self.shut_down(Shutdown::default())
+        self.end_by(|shared| {
+            shutdown::await_base(shared);
+            shutdown::shut_down(shared, Shutdown::default())
+        })
     }
 
     /// Blocks until a client has ended the server by SHUTDOWN, or it has failed.
@@ -296,9 +299,10 @@ impl Handle {
         let _ = self.join();
     }
 
-    pub(crate) fn shut_down(&self, how: Shutdown) -> Result<(), CloseError> {
+    /// Ends the server by a step that fails if the data are not safe.
+    pub(crate) fn end_by(&self, step: impl FnOnce(&Arc<Shared>) -> Result<(), ()>) -> Result<(), CloseError> {
         if let Some(shared) = self.server.shared() {
-            shared.run_inside(|| shut_down_if_changed(&shared, how)).map_err(|()| CloseError::NotSaved)?;
+            shared.run_inside(|| step(&shared)).map_err(|()| CloseError::NotSaved)?;
         }
         self.join()
     }

@@ -177,7 +177,7 @@ impl Server {
     /// use redoubt_server::{Config, Server};
     /// use std::io::{Read, Write};
     ///
-    /// let config = Config::new().with("port", "0")?.with("bind", "127.0.0.1")?;
+    /// let config = Config::new().with("port", "0")?.with("bind", "127.0.0.1")?.with("save", "")?;
     /// let server = Server::builder().config(config).start()?;
     /// let mut client = std::net::TcpStream::connect(server.addresses()[0])?;
     /// client.write_all(b"PING\r\n")?;

@@ -226,13 +226,13 @@ fn await_calls(shared: &Shared, saves: bool) -> bool {
     true
 }
 
-/// In a deployment, waits for the first base of the append-only file: while it is being written, and up to
-/// `shutdown-timeout` for that to begin. A signal that a node refuses is not sent again.
-fn await_base(shared: &Shared) {
+/// Waits for the first base of the append-only file: while it is being written, and up to
+/// `shutdown-timeout` for that to begin.
+pub(crate) fn await_base(shared: &Shared) {
     let (state, began) = (&shared.snapshots.ending, Instant::now());
     let is_due =
         || shared.snapshots.running().is_some() || began.elapsed() < shared.values().shutdown_timeout;
-    while shared.ha.is_some() && shared.aof.awaits_base() && is_due() && !state.is_aborted() {
+    while shared.aof.awaits_base() && is_due() && !state.is_aborted() {
         std::thread::sleep(POLL_INTERVAL);
     }
 }
@@ -256,7 +256,8 @@ fn prepare(shared: &Arc<Shared>, how: Shutdown, needs_snapshot: impl Fn() -> boo
         shared,
         Shutdown { now: how.now || (!is_drained && shared.snapshots.running().is_some()), ..how },
     );
-    if is_drained && !how.force {
+    // A signal that a node refuses is not sent again.
+    if is_drained && !how.force && shared.ha.is_some() {
         await_base(shared);
     }
     if shared.aof.awaits_base() {

@@ -76,6 +76,9 @@ fn calls_take_any_words_and_replies_convert() {
         server.query::<String>(["GET", "none"]),
         Err(QueryError::Conversion { found: "nil", .. })
     ));
+    let error = server.query::<()>(["EVAL", r"return redis.error_reply('ERR \255')", "0"]);
+    assert_eq!(error, Err(QueryError::Refused("ERR \u{fffd}".into())));
+    assert!(server.query::<BTreeSet<u8>>(["GET", "n"]).is_err());
     let transaction = [words!["MULTI"], words!["INCR", "hash"], words!["EXEC"]];
     let outcome = server.client().unwrap().query_pipeline::<()>(transaction);
     assert!(matches!(outcome, Err(QueryError::Refused(text)) if text.starts_with("WRONGTYPE")));
@@ -105,6 +108,13 @@ fn a_client_keeps_its_settings_when_its_connection_closes() {
     assert_eq!(client.execute(["PING"]), Err(CallError::Closed));
     let shown: String = client.query(["CLIENT", "INFO"]).unwrap();
     assert!([" db=3 ", " name=kept ", " user=limited "].iter().all(|field| shown.contains(field)), "{shown}");
+    server.query::<()>(["ACL", "SETUSER", "limited", "resetpass", ">changed"]).unwrap();
+    kill_clients(&server);
+    for password in ["secret", "wrong"] {
+        assert!(client.query::<()>(["AUTH", "limited", password]).is_err());
+    }
+    assert!(client.query::<()>(["PING"]).is_err());
+    client.query::<()>(["AUTH", "limited", "changed"]).unwrap();
     server.query::<()>(["ACL", "DELUSER", "limited"]).unwrap();
     kill_clients(&server);
     for _ in 0..3 {
@@ -210,6 +220,61 @@ fn the_server_refuses_the_calls_of_a_term_that_has_ended() {
     assert!(first.wait_for_term().unwrap().epoch() > next.epoch());
     assert_eq!(client.query::<()>(["SET", "stale", "1"]), Err(QueryError::TermEnded));
     assert_eq!([roles.next(), roles.next()], [Some(NodeRole::Undecided), Some(NodeRole::Primary)]);
+}
+
+#[test]
+fn a_write_that_waits_in_a_term_of_a_single_server_does_not_run_in_the_next() {
+    let server = start(&[]);
+    let mut client = server.term().unwrap().client();
+    server.query::<()>(["CLIENT", "PAUSE", "600000", "WRITE"]).unwrap();
+    std::thread::scope(|scope| {
+        let call = scope.spawn(|| client.query::<()>(["SET", "stale", "1"]));
+        until("the call waits", || has_field(&server, "clients", "blocked_clients:1"));
+        let changes = [
+            format!("REPLICAOF 127.0.0.1 {}", free_port()),
+            "REPLICAOF NO ONE".into(),
+            "CLIENT UNPAUSE".into(),
+        ];
+        changes.iter().for_each(|line| server.query(line.split(' ')).unwrap());
+        assert!(call.join().unwrap().is_err());
+    });
+    assert_eq!(
+        (server.query(["EXISTS", "stale"]), client.query::<()>(["PING"])),
+        (Ok(false), Err(QueryError::TermEnded))
+    );
+}
+
+#[test]
+fn a_full_sync_of_a_single_replica_and_unread_messages_at_the_end_are_gaps() {
+    let folder = TestDir::empty();
+    let primary = start(&[("repl-diskless-sync-delay", "0")]);
+    let replica = start(&[("dir", folder.path())]);
+    let mut news = replica.subscribe(["news"]).unwrap();
+    replica.query::<()>(words!["REPLICAOF", "127.0.0.1", primary.addresses()[0].port()]).unwrap();
+    for event in [SubscriptionEvent::GapBegins, SubscriptionEvent::GapEnds] {
+        assert_eq!(news.next_event_within(Duration::from_secs(60)), Some(event));
+    }
+    let mut unread = primary.subscribe(["news"]).unwrap();
+    (0..1000).for_each(|_| primary.query(words!["PUBLISH", "news", [b'm'; 1000]]).unwrap());
+    primary.close().unwrap();
+    assert_eq!(unread.events().last(), Some(SubscriptionEvent::GapBegins));
+}
+
+#[test]
+fn a_library_is_a_change_and_close_waits_for_a_new_append_only_file() {
+    let folder = TestDir::empty();
+    let server = start(&[("dir", folder.path())]);
+    server
+        .query::<()>([
+            "FUNCTION",
+            "LOAD",
+            "#!lua name=l\nredis.register_function('f', function() return 7 end)",
+        ])
+        .unwrap();
+    assert!(has_field(&server, "persistence", "rdb_changes_since_last_save:1\r"));
+    server.configure("appendonly", "yes").unwrap();
+    server.close().unwrap();
+    assert_eq!(start(&[("dir", folder.path()), ("appendonly", "yes")]).query(["FCALL", "f", "0"]), Ok(7));
 }
 
 /// Nothing has changed when the nodes begin to stop, and they serve for some more seconds.

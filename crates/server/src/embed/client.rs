@@ -7,7 +7,7 @@ use super::error::{CallError, QueryError};
 use super::term::PrimaryTerm;
 use super::value::Value;
 use crate::net::workers::{WeakWorkers, Workers};
-use redoubt_engine::client::{Mail, flag};
+use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_os::wait::block_on;
 use redoubt_resp::Reply;
 use std::collections::VecDeque;
@@ -228,11 +228,10 @@ impl LocalClient {
         let Some((first, _)) = pipeline.commands.first() else { return Ok(Vec::new()) };
         // These replies belong to a cancelled call, and so does the error.
         let _ = self.replies().await;
-        if self.term.as_ref().is_some_and(PrimaryTerm::has_ended) {
-            return Err(QueryError::TermEnded);
-        }
-        // Nothing was under way then. Only a client that was killed is told so, by the failure of this call.
-        if self.connection.as_ref().is_some_and(|own| own.is_closed() && !own.client().is_killed()) {
+        self.check_term()?;
+        // Nothing was under way then. A client that was killed or has lost its tracked keys is told so, by the failure of this call.
+        let is_told = |client: &Client| client.is_killed() || client.has(flag::TRACKING);
+        if self.connection.as_ref().is_some_and(|own| own.is_closed() && !is_told(own.client())) {
             self.note_loss();
         }
         let mut connection = match self.connection.take() {
@@ -250,7 +249,16 @@ impl LocalClient {
     fn open(&self) -> Result<LocalConnection, QueryError> {
         let connection = LocalConnection::open(&self.server, self.flags)?;
         self.term.iter().for_each(|term| term.bind(connection.client()));
-        Ok(connection)
+        // After that, because REPLICAOF closes only the clients that are bound by then.
+        self.check_term().map(|()| connection)
+    }
+
+    fn check_term(&self) -> Result<(), QueryError> {
+        if self.term.as_ref().is_some_and(PrimaryTerm::has_ended) {
+            Err(QueryError::TermEnded)
+        } else {
+            Ok(())
+        }
     }
 
     /// Opens a connection with the state of the last one. `next` is the effect of the program's next command.
@@ -301,7 +309,7 @@ fn check<W: AsRef<[u8]>>(words: &[W]) -> Result<(), QueryError> {
         words.get(at).is_some_and(|word| word.as_ref().eq_ignore_ascii_case(name.as_bytes()))
     };
     let refused = |text: &str| Err(QueryError::Refused(text.into()));
-    const STREAMS: [&str; 9] = [
+    const STREAMS: [&str; 10] = [
         "subscribe",
         "unsubscribe",
         "psubscribe",
@@ -309,6 +317,7 @@ fn check<W: AsRef<[u8]>>(words: &[W]) -> Result<(), QueryError> {
         "ssubscribe",
         "sunsubscribe",
         "monitor",
+        "replconf",
         "psync",
         "sync",
     ];

@@ -164,8 +164,12 @@ impl LocalClientState {
             _ => return Err(QueryError::TransactionLost),
         }
         self.is_in_doubt = false;
-        let settings = self.settings.iter().filter_map(|setting| setting.request.as_deref());
-        let mut requests = Vec::from_iter(settings).concat();
+        let settings = self.settings.iter().map(|setting| match next {
+            // The former password may no longer work. If the new one fails too, the connection is not used.
+            StateChange::Set(new) if new.name == setting.name && &*new.name == b"auth" => new,
+            _ => setting,
+        });
+        let mut requests = Vec::from_iter(settings.filter_map(|setting| setting.request.as_deref())).concat();
         if self.transaction.is_open {
             Reply::new(&mut requests, false).bulk_array(&["MULTI"]);
         }

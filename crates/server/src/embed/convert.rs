@@ -12,7 +12,7 @@ use std::hash::Hash;
 /// | `()` | any reply without an error |
 /// | integers, `f32`, `f64`, `String` | a number or a text |
 /// | `bool` | 1 and `OK`; 0 and nil |
-/// | `Vec<u8>`, `Bytes` | the bytes of a text |
+/// | `Vec<u8>`, `Bytes` | the bytes of a text, and not nil |
 /// | `Option<T>` | nil, or what `T` takes |
 /// | `Vec<T>`, sets, tuples | an array. Nil is an empty `Vec` or set |
 /// | maps, `Vec<(A, B)>` | an array of pairs, or of keys and values in turn |
@@ -158,7 +158,8 @@ macro_rules! from_elements {
     ($([$($generics:tt)*] $type:ty, of $element:ty;)*) => {$(
         impl<$($generics)*> FromValue for $type {
             fn from_value(value: Value) -> Result<$type, QueryError> {
-                <$element>::all_from_value(value).map(FromIterator::from_iter)
+                let elements = Value::Array(elements_of::<$type>(value)?);
+                <$element>::all_from_value(elements).map(FromIterator::from_iter)
             }
         }
     )*};

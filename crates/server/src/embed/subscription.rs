@@ -42,7 +42,7 @@ pub enum SubscriptionEvent {
 /// A subscription to pub/sub channels, which lasts as long as the server.
 ///
 /// It has a gap when its node needs a full sync or a rewind, is cut off from the primary, or when the program is further behind than
-/// `client-output-buffer-limit pubsub` allows. [`events`](Self::events) reports each gap in its place. As an iterator of plain messages, the
+/// `client-output-buffer-limit pubsub` allows or when the server ends. [`events`](Self::events) reports each gap in its place. As an iterator of plain messages, the
 /// subscription goes on behind a gap, which then shows only in [`gaps`](Self::gaps) and in the log.
 pub struct Subscription {
     server: WeakWorkers,
@@ -139,6 +139,7 @@ impl Subscription {
 
     /// The next message or end of a gap; nothing once the server has ended. Nothing is lost if the future is dropped.
     pub async fn receive_event(&mut self) -> Option<SubscriptionEvent> {
+        let mut has_lost = false;
         while let Some(connection) = &mut self.connection {
             match connection.receive().await {
                 // `message` channel payload, or `pmessage` pattern channel payload.
@@ -150,13 +151,13 @@ impl Subscription {
                     }
                 }
                 Some(_) => {}
-                None => self.connection = None,
+                None => (has_lost, self.connection) = (connection.has_lost_output(), None),
             }
         }
         if self.is_in_gap {
             (self.connection, self.is_in_gap) = (Some(self.successors.recv().await?), false);
             Some(SubscriptionEvent::GapEnds)
-        } else if self.server.running().is_some() || !self.successors.is_empty() {
+        } else if has_lost || self.server.running().is_some() || !self.successors.is_empty() {
             (self.is_in_gap, self.gaps) = (true, self.gaps + 1);
             Some(SubscriptionEvent::GapBegins)
         } else {

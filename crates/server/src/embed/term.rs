@@ -143,9 +143,9 @@ impl PrimaryTerm {
         &self.watch.server
     }
 
-    /// Makes the server refuse the commands of this connection once the term has ended.
+    /// Makes the server refuse the commands of this connection once the term has ended. Without failover, it closes the connection.
     pub(super) fn bind(&self, client: &Client) {
-        self.tenure.into_iter().for_each(|tenure| tenure.bind(client));
+        self.tenure.unwrap_or_default().bind(client);
     }
 
     /// Ends the term if the server has refused a command for that reason.

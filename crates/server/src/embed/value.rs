@@ -73,9 +73,8 @@ impl Value {
                 bytes = rest;
                 continue;
             }
-            let (frame, length) = decode(bytes).ok()??;
+            let (mut value, length) = Value::decode_scalar(bytes)?;
             bytes = &bytes[length..];
-            let mut value = Value::of(frame);
             loop {
                 let Some((elements, count)) = open.last_mut() else { return Some(value) };
                 elements.push(value);
@@ -85,6 +84,16 @@ impl Value {
                 value = Value::Array(open.pop()?.0);
             }
         }
+    }
+
+    /// Decodes a reply that has no elements, and returns it with its length.
+    fn decode_scalar(bytes: &[u8]) -> Option<(Value, usize)> {
+        // The library takes only UTF-8 for an error, and a script can return any bytes.
+        if let Some(rest) = bytes.strip_prefix(b"-") {
+            let text = &rest[..rest.windows(2).position(|pair| pair == b"\r\n")?];
+            return Some((Value::Error(String::from_utf8_lossy(text).into()), text.len() + 3));
+        }
+        decode(bytes).ok()?.map(|(frame, length)| (Value::of(frame), length))
     }
 
     fn of(frame: OwnedFrame) -> Value {

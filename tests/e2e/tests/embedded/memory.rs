@@ -44,6 +44,16 @@ fn all_data_count_whatever_the_size_of_their_requests() {
 }
 
 #[test]
+fn maxmemory_holds_when_each_write_has_a_client_of_its_own() {
+    for size in [5000, 50_000] {
+        let server = start(&[("maxmemory", "20mb")]);
+        let is_stored = |key: &usize| server.query::<()>(words!["SET", *key, vec![b'v'; size]]).is_ok();
+        let bytes = (0..100 * MB / size).take_while(is_stored).count() * size;
+        assert!((10 * MB..20 * MB).contains(&bytes), "{bytes} bytes in values of {size}");
+    }
+}
+
+#[test]
 fn close_frees_everything_while_the_program_keeps_its_handles() {
     let usage = || {
         epoch::advance().unwrap();

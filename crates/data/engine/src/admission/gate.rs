@@ -14,7 +14,7 @@ use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Release};
 
 /// Identifies the serving period (from the first lease to the next fence) and the lease under which commands were
 /// executed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tenure {
     fences: u64,
     leases: u64,

@@ -257,6 +257,22 @@ impl Memory {
         self.credit(before - thread_balance());
     }
 
+    /// Runs `work` on a thread of an embedding program, and counts what it allocates. A worker frees those bytes and subtracts them, so
+    /// the sum would otherwise fall with each call.
+    #[doc(hidden)]
+    pub fn count_lent<T>(&self, work: impl FnOnce() -> T) -> T {
+        let before = thread_balance();
+        let outcome = work();
+        let bytes = thread_balance() - before;
+        if bytes != 0 && self.is_limited() {
+            self.used.fetch_add(bytes, Relaxed);
+            // The thread may be a worker, which must not report them again.
+            let (reported, readings) = REPORTED.get();
+            REPORTED.set((reported + bytes, readings));
+        }
+        outcome
+    }
+
     /// Returns a copy that does not count for `maxmemory`.
     #[doc(hidden)]
     pub fn booked_copy(&self, bytes: &[u8]) -> Bytes {

@@ -23,7 +23,9 @@ impl Session {
         batch: &mut Batch<'_>,
     ) -> OpResult {
         if self.stream.is_some() {
-            return self.apply_function(op, args).map(|()| RunStatus::Done);
+            self.apply_function(op, args)?;
+            batch.ctx.txn.counters.dirty += 1;
+            return Ok(RunStatus::Done);
         }
         let waits = match op {
             FunctionOp::Kill | FunctionOp::Stats => false,
@@ -111,6 +113,7 @@ impl Session {
         if op != FunctionOp::Load {
             self.reply(batch).ok();
         }
+        batch.ctx.txn.counters.dirty += 1;
         let own = self.own_words(args);
         batch.ctx.txn.effect(own.as_deref().unwrap_or(args.words()));
         Ok(())

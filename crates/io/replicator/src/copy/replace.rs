@@ -6,6 +6,7 @@ use crate::{Origin, Replicated, Replication, new_id};
 use redoubt_durability::aof::{self, rewrite};
 use redoubt_durability::received::set_damaged_aside;
 use redoubt_engine::admission::situation::Situation;
+use redoubt_engine::client::flag;
 use redoubt_persistence::disk::set_aside;
 use redoubt_replication::{CopyEvent, CopyState};
 use std::sync::Arc;
@@ -68,6 +69,9 @@ fn stop_using_data(shared: &Replicated) {
     if shared.replication.deployment.follower().is_some() {
         // Caches that were filled during the transfer get no invalidations.
         shared.close_listeners();
+    } else {
+        // Redis does not tell its subscribers, but an embedded subscription reports its gaps.
+        shared.send_away(|client| client.has(flag::EMBEDDING) && client.has(flag::PUBSUB));
     }
     shared.replication.drop_feeds(shared);
     shared.snapshots.cancel();

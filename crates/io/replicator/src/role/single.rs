@@ -51,6 +51,9 @@ impl Replication {
         let _change = self.change.lock();
         let values = shared.values();
         self.begin_to_follow(&values);
+        // A call of an embedding program's term that still waits must not run in the next term.
+        let bound = shared.clients.iter().filter(|client| client.is_bound_to_term());
+        Vec::from_iter(bound.map(|client| Arc::clone(&client))).iter().for_each(|client| shared.kill(client));
         self.end_link();
         self.drop_feeds(shared);
         self.start_link(shared, PrimaryAddress::Server(host.to_owned(), port))?;
