@@ -17,6 +17,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 use std::time::Instant;
 
+/// The time after which a node asks whether a setting that it does not see has been replaced.
+const USUAL_APPLY_TIME: std::time::Duration = std::time::Duration::from_millis(200);
+
 /// The start of the error of a node that cannot take a value. One of an earlier release does not know the question.
 const REFUSED: &str = "ERR CONFIG SET failed";
 
@@ -58,8 +61,7 @@ pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>
         let (name, value) = (name.clone(), Some(value.clone()));
         ha.request_blocking(|done| Request::Set { name, value, done })?;
     }
-    let is_applied = || settings.iter().all(|(name, value)| context.server.config.read().holds(name, value));
-    ha.await_applied(is_applied)?;
+    await_settings(context, &settings)?;
     let index = ha.received();
     ha.wait_for(ha.apply_timeout(), || ha.configured.load(Acquire) >= index);
     if let Some(source) = source {
@@ -72,6 +74,21 @@ pub fn agree(context: &Arc<FailoverContext>, mut settings: Vec<(String, String)>
     }
     ha.await_decisions();
     Ok(())
+}
+
+/// Waits until these committed settings hold on this node, or the values that another client has given them since.
+fn await_settings(context: &FailoverContext, settings: &[(String, String)]) -> Result<(), String> {
+    let (ha, holds) =
+        (&context.ha, |name: &str, value: &str| context.server.config.read().holds(name, value));
+    if ha.wait_for(USUAL_APPLY_TIME, || settings.iter().all(|(name, value)| holds(name, value))) {
+        return Ok(());
+    }
+    let index = ha.agreed_blocking(TopologyEntry::Fact(Fact::Nothing))?;
+    let is_replaced = |name: &str| {
+        ha.configured.load(Acquire) >= index
+            && ha.view().topology.settings.get(name).is_some_and(|now| holds(name, now))
+    };
+    ha.await_applied(|| settings.iter().all(|(name, value)| holds(name, value) || is_replaced(name)))
 }
 
 /// Asks each node that answers whether it can take these values, so that one which any of them refuses is never committed.
