@@ -72,8 +72,15 @@ fn end(shared: &Arc<Shared>, how: Shutdown, needs_snapshot: impl Fn() -> bool) -
     }
     state.aborted.store(false, Relaxed);
     state.running.store(true, Relaxed);
-    // The handover and the last save wait for scripts.
-    shared.hurry_scripts(if how.save == Some(false) { Duration::ZERO } else { GRACE });
+    let grace = if how.save == Some(false) { Duration::ZERO } else { GRACE };
+    // The handover and the last save wait for scripts. But the barrier of a handover makes reads begin again on the next primary.
+    let hands_over = shared.ha.as_ref().filter(|ha| ha.gate.is_serving());
+    if hands_over.is_none() || shared.await_long_writes(grace).is_err() {
+        shared.hurry_scripts(if hands_over.is_some() { Duration::ZERO } else { grace });
+        // Without the barrier, at which all calls would wait as long as a script that has written.
+        let limit = hands_over.filter(|_| !grace.is_zero()).map(|ha| ha.view().timing.handover);
+        limit.into_iter().for_each(|limit| _ = shared.await_long_writes(limit.into()));
+    }
     if let Some(ha) = &shared.ha {
         loop {
             let is_copied = await_copies(shared, ha, how);
@@ -84,6 +91,7 @@ fn end(shared: &Arc<Shared>, how: Shutdown, needs_snapshot: impl Fn() -> bool) -
                 break;
             }
         }
+        shared.hurry_scripts(grace);
         shared.node.iter().for_each(|node| linger(&node.forwarding));
     }
     let _hold = WriteHold::new(shared);

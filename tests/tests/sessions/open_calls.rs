@@ -58,6 +58,30 @@ fn a_script_that_does_not_end_is_not_sent_to_the_next_primary() {
 }
 
 #[test]
+fn a_script_that_only_reads_begins_again_when_the_primary_stops() {
+    for mode in ["READONLY", "READWRITE"] {
+        let mut all = TestDeployment::start(3, &[("busy-reply-threshold", "600000")]);
+        let old = all.wait_ready();
+        let mut readers = [1, 2].map(|more| all.nodes[(old + more) % 3].client());
+        for (reader, key) in readers.iter_mut().zip(["a", "b"]) {
+            reader.run(mode);
+            reader.send(&["EVAL_RO", "while true do end", "1", key]).unwrap();
+        }
+        until("both scripts run", || {
+            all.nodes.iter().map(|node| number(node, "stats", "redoubt_long_calls")).sum::<i64>() >= 2
+        });
+        all.nodes[old].stop();
+        for node in [1, 2].map(|more| &all.nodes[(old + more) % 3]) {
+            until("the node leads or follows", || {
+                node.field("ha", "ha_serving") == "1"
+                    || node.field("replication", "master_link_status") == "up"
+            });
+        }
+        readers.iter_mut().for_each(|reader| assert!(!reader.has_data(Duration::ZERO).unwrap(), "{mode}"));
+    }
+}
+
+#[test]
 fn a_script_that_a_replica_runs_is_killed_there() {
     let all = TestDeployment::start(3, &[]);
     let (mut reader, mut admin) = (all.other().client(), all.other().client());

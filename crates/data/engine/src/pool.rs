@@ -117,10 +117,10 @@ impl CallPool {
         self.state.lock().reads.values().for_each(|cancelled| cancelled.store(true, SeqCst));
     }
 
-    /// True if a call that cannot begin again has had its permit since before `tick`.
+    /// True if a call that cannot begin again has held its partitions since before `tick`. The others may only be waiting for a read.
     pub(crate) fn has_admitted_writes(&self, tick: u64) -> bool {
         let state = self.state.lock();
-        state.queue.admitted_before(tick).any(|(id, _)| !state.reads.contains_key(&id))
+        state.queue.holders_before(tick).any(|id| !state.reads.contains_key(&id))
     }
 
     /// Adds a call to the queue.

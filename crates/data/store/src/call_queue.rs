@@ -126,14 +126,17 @@ impl<J> CallQueue<J> {
 
     /// True if a call on these partitions has had its permit since before `tick`.
     pub fn has_admitted(&self, partitions: &PartitionSet, tick: u64) -> bool {
-        self.admitted_before(tick).any(|(_, own)| own.intersects(partitions))
+        self.admitted_before(tick).any(|call| call.partitions.intersects(partitions))
     }
 
-    /// Returns the id and the partitions of each call that has had its permit since before `tick`.
+    /// Returns the ids of the calls that hold their partitions, and have had their permit since before `tick`.
     #[doc(hidden)]
-    pub fn admitted_before(&self, tick: u64) -> impl Iterator<Item = (u64, &PartitionSet)> {
-        let is_earlier = move |call: &&CallEntry<J>| call.admitted.is_some_and(|admitted| admitted < tick);
-        self.calls.iter().filter(is_earlier).map(|call| (call.id, &call.partitions))
+    pub fn holders_before(&self, tick: u64) -> impl Iterator<Item = u64> {
+        self.admitted_before(tick).filter(|call| call.kind == CallKind::Holder).map(|call| call.id)
+    }
+
+    fn admitted_before(&self, tick: u64) -> impl Iterator<Item = &CallEntry<J>> {
+        self.calls.iter().filter(move |call| call.admitted.is_some_and(|admitted| admitted < tick))
     }
 
     /// Gives a call its job.

@@ -266,6 +266,12 @@ impl Log {
         self.note_listeners(&inner);
     }
 
+    /// True if the log is the replication stream of another server.
+    #[doc(hidden)]
+    pub fn is_foreign(&self) -> bool {
+        self.inner.lock().foreign
+    }
+
     /// Removes a consumer. Its release gate stays.
     pub fn detach(&self, consumer: &Arc<dyn Consumer>) {
         let mut inner = self.inner.lock();

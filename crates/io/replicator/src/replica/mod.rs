@@ -62,16 +62,18 @@ impl Replication {
     /// Makes the log the stream of the primary. Writes that were admitted before are still in it. Clients that were
     /// blocked are disconnected.
     fn take_foreign(&self, shared: &Replicated, state: &PrimaryLinkState) {
+        // `follow_epoch` has done that behind the barrier. Here a long read that has begun since would keep the link from connecting.
+        if shared.gate.is_some() && state.outside().is_none() {
+            return;
+        }
         shared.quiesce_blocking();
         let _busy = state.busy.lock();
         if state.is_stopped() {
             return;
         }
         shared.while_all_held(|_| shared.log.set_foreign(true));
-        if shared.gate.is_none() || state.outside().is_some() {
-            let blocked = shared.clients.iter().filter(|client| client.has(flag::BLOCKED));
-            blocked.for_each(|client| client.mailbox.post(Mail::Demoted));
-        }
+        let blocked = shared.clients.iter().filter(|client| client.has(flag::BLOCKED));
+        blocked.for_each(|client| client.mailbox.post(Mail::Demoted));
     }
 
     /// Tells the replication link that it is about to end, and waits at most `within` until it has applied all that the

@@ -314,6 +314,9 @@ impl Replication {
         shared.quiesce_blocking();
         let _change = self.change.lock();
         self.end_link();
+        if !shared.log.is_foreign() {
+            shared.while_all_held(|_| shared.log.set_foreign(true));
+        }
         self.copy.lock().change_role();
         *self.deployment.role.lock() = StreamRole::Follows(membership);
         self.drop_feeds(shared);
