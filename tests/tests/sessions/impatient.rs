@@ -41,3 +41,27 @@ fn a_request_that_has_waited_for_a_primary_does_not_run_after_its_client_has_clo
     });
     assert_eq!(client.run("KEYS key*").list(), []);
 }
+
+/// The successor is paused, so the barrier stays up until the test lets it go on.
+#[test]
+fn a_forwarded_write_that_waits_at_the_barrier_does_not_run_after_its_client_has_closed() {
+    let all = TestDeployment::start(3, &[SERVICE, ("ha-node-timeout", "5000")]);
+    let old = all.wait_ready();
+    let [old, successor, third] = [0, 1, 2].map(|more| &all.nodes[(old + more) % 3]);
+    let (mut client, mut witness, mut operator) = (service(third), service(old), old.client());
+    client.run("GET warm");
+    successor.signal("STOP");
+    // The successor lacks this write.
+    let mut writer = service(old);
+    writer.send(&["PUBLISH", "news", "text"]).unwrap();
+    until("the write has run", || old.client().run("INFO commandstats").text().contains("cmdstat_publish"));
+    operator.send(&["FAILOVER", "TO", &successor.ip.to_string(), &successor.port.to_string()]).unwrap();
+    until("the barrier is up", || witness.call_within(&["GET", "warm"], Duration::from_millis(300)).is_err());
+    client.send(&["SET", "key", "old"]).unwrap();
+    client.stream().shutdown(Shutdown::Write).unwrap();
+    until("the primary has the write", || old.client().run("CLIENT LIST").text().contains(" cmd=set "));
+    successor.signal("CONT");
+    let reply = client.read().unwrap();
+    assert!(reply.to_string().contains("has not run"), "{reply}");
+    assert_eq!(service(third).run("EXISTS key").int(), 0);
+}

@@ -280,7 +280,7 @@ fn a_read_that_comes_back_to_a_promoted_node_is_still_opted_in() {
 }
 
 #[test]
-fn a_replica_that_cannot_follow_closes_its_subscribers() {
+fn a_node_that_has_not_caught_up_refuses_subscribers() {
     let mut all = TestDeployment::start(3, &[QUICK]);
     let (primary, replica) = (all.wait_ready(), (all.primary() + 1) % 3);
     let fill = "EVAL 'for i = 1, 1000 do redis.call(\"SET\", i, i) end' 0";
@@ -289,7 +289,6 @@ fn a_replica_that_cannot_follow_closes_its_subscribers() {
     all.nodes[replica].empty();
     all.nodes[replica].start();
     until("the full sync runs", || all.nodes[replica].field("replication", "master_sync_in_progress") == "1");
-    let mut subscriber = all.nodes[replica].client();
-    send(&mut subscriber, "SUBSCRIBE news");
-    assert!(subscriber.drain(Duration::from_secs(60)).unwrap().1, "the connection closes");
+    let reply = all.nodes[replica].client().line("SUBSCRIBE news");
+    assert!(reply.to_string().contains("LOADING"), "{reply}");
 }

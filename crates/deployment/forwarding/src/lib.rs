@@ -1,18 +1,23 @@
 //! Any node answers: it forwards a client's calls to the node that runs them, and the client stays its own (docs/forwarding.md).
 //!
-//! A forwarded call is in one of these places at each moment, in this order.
+//! A forwarded call takes these steps. From `queue` on it stays in the queue, and the rows say what it waits for.
 //!
 //! | The call | Folder |
 //! |---|---|
-//! | is in its client's input, and the session asks which node runs it | `routing` |
+//! | is in its client's input, and the session asks which node runs it. Calls after MULTI stay in the session until EXEC | `routing` |
 //! | is taken from the input by the client's `Forwarder`, which is all that a connection knows of this crate | `forwarder` |
 //! | is divided into one request for each shard, if it concerns several | `multi_shard` |
-//! | is in the client's queue, and stays there until it is answered, also after it has been sent | `queue` |
+//! | is in the client's queue | `queue` |
 //! | waits for a primary, and for a session on it | `upstream` |
-//! | travels to that node and runs there, and its reply comes back to the queue | `link` |
+//! | travels to that node. It runs there in an ordinary session, if that node's `routing` admits it | `link` |
 //! | is in doubt, if the primary was lost meanwhile. It gets its recorded reply, or goes back to waiting | `recovery` |
+//! | leaves the queue, and has its reply or an error in the client's output | `queue` |
 //!
-//! If the client's own node becomes the primary, the waiting calls leave the queue and go back to the input.
+//! In a planned handover no call is in doubt. One that was sent waits at the former primary's barrier (decision 0067), gets
+//! `NOT_PRIMARY`, and goes back to waiting.
+//!
+//! If the client's own node becomes the primary, the waiting calls leave the queue and go back to the input. If it stops being the
+//! primary, its waiting calls are routed anew, and blocked ones enter the queue.
 //!
 //! `pubsub` has the subscribers and caching clients of other nodes, `figures` the counters for INFO, and `compat` the deprecated names.
 

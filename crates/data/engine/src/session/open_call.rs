@@ -195,7 +195,8 @@ impl Session {
             self.client.note_left();
         }
         let is_unsent = matches!(self.open.wait, Some(CallWait::Handover | CallWait::Retry(_)));
-        if is_unsent && self.open.has_awaited_primary && !self.client.has(flag::FORWARDED | flag::NODE) {
+        let is_of_client = self.client.has(flag::FORWARDED) || !self.client.has(flag::NODE);
+        if is_unsent && self.open.has_awaited_primary && is_of_client {
             self.refuse_further_calls();
         }
     }

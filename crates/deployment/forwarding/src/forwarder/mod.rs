@@ -201,6 +201,14 @@ impl Forwarder {
         !self.upstreams.queue().may_block() || self.upstreams.half_close()
     }
 
+    /// Notes that the client has closed its side, and that all its requests have been taken.
+    #[doc(hidden)]
+    pub fn pass_close_on(&self) {
+        if !self.may_block() {
+            self.upstreams.pass_close_on();
+        }
+    }
+
     /// Passes CLIENT UNBLOCK on to the node where the client's call waits.
     pub fn unblock(&mut self, with_error: bool) {
         self.upstreams.queue_mut().unblock(with_error);

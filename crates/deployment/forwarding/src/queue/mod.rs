@@ -5,7 +5,7 @@
 //! state of the connection (database, protocol): whatever changes that waits until the queue is empty. So the queue can
 //! be sent again, from its front, to whoever leads next.
 //!
-//! No request is sent twice that could have been executed and changes anything. When the primary is lost, an inquiry brings the
+//! A write that may have run is never sent again. When the primary is lost, an inquiry brings the
 //! recorded replies, and shows that the other requests have not run. Without it they are answered with an error. What was not sent
 //! to its end was not executed; reads are repeated; and a node that answers `NOT_PRIMARY` has executed neither that request nor any
 //! after it.
@@ -116,6 +116,12 @@ impl ForwardQueue {
     /// True if a request that may block was sent to its end.
     pub(crate) fn has_sent_blocking(&self) -> bool {
         self.requests.sent().any(|request| request.traits().blocks)
+    }
+
+    /// True if all requests were sent to their end, and a write is among them.
+    pub(crate) fn has_sent_last_write(&self) -> bool {
+        self.requests.sent().count() == self.len()
+            && self.requests.sent().any(|request| request.traits().is_plain_write())
     }
 
     /// True if the oldest request was sent to its end, and may block on a key.

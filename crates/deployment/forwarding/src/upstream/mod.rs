@@ -284,6 +284,11 @@ impl Upstreams {
         self.sessions.current().is_some_and(|session| session.half_close(&self.queue))
     }
 
+    /// Tells the other node that the client has closed its side, if its last writes are under way.
+    pub(crate) fn pass_close_on(&self) {
+        self.sessions.current().into_iter().for_each(|session| session.pass_close_on(&self.queue));
+    }
+
     /// True if a session that `half_close` has ended has answered all its requests. None had to wait, so the rest gets another.
     #[inline]
     pub(crate) fn is_spent(&self) -> bool {

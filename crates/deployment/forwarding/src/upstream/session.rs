@@ -131,6 +131,14 @@ impl UpstreamSession {
         is_sending || self.is_last.get()
     }
 
+    /// Tells the other node that the client has closed its side behind a write, so that the write does not wait at a barrier and run
+    /// later. If the session is lost, the outcome is still asked for.
+    pub(super) fn pass_close_on(&self, queue: &ForwardQueue) {
+        if !self.link.is_legacy() && !self.link.is_half_closed() && queue.has_sent_last_write() {
+            self.link.half_close();
+        }
+    }
+
     #[inline]
     pub(super) fn is_half_closed(&self) -> bool {
         self.link.is_half_closed()

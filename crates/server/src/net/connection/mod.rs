@@ -254,6 +254,7 @@ impl ClientConnection {
         self.end_input(ClientInput::Closed);
         self.session.note_half_closed();
         let forwarder = self.forwarder.as_ref().filter(|forwarder| !forwarder.is_idle());
+        forwarder.filter(|_| self.requests.is_empty()).into_iter().for_each(|own| own.pass_close_on());
         let has_replies = self.replies.output.pending() > 0 && !self.session.subscriber().is_restricted();
         let is_blocked =
             forwarder.map(|forwarder| !forwarder.note_half_closed()).or_else(|| self.session.is_blocked());
