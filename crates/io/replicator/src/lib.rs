@@ -105,6 +105,8 @@ impl Replicated {
             self.memory.report();
             txn.garbage.clear();
             self.memory.report();
+            // jemalloc does not split a large free range for small blocks, so the load would take new pages beside the old ones.
+            redoubt_engine::data::memory::purge();
         }
     }
 
