@@ -101,8 +101,8 @@ fn a_replica_with_a_full_disk_answers_ping_on_its_service_port() {
     };
     deployment.fill(full, noticed).expect("it is noticed");
     assert_eq!(deployment.service_client(full).expect("it listens").run("PING").text(), "PONG");
-    until("it is ready, and takes writes", || {
-        deployment.is_ready(full) && deployment.write_through(full).is_ok()
+    until("it steps aside, and still takes writes", || {
+        !deployment.is_ready(full) && deployment.write_through(full).is_ok()
     });
 }
 
