@@ -21,6 +21,7 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
             "member" => format!("{deployment} 0 1 2 1"),
             "relay" | "messages" | "channels" | "subscribers" | "in-effect" | "sentinel-port" | "verify"
             | "room" | "workload" | "link" => deployment.into(),
+            "has-reported" => format!("{deployment} 1"),
             "store" => format!("{deployment} 0 1"),
             "redirect" => format!("{deployment} 1 find"),
             "gap" => format!("{deployment} 0"),
