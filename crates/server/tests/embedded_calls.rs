@@ -85,6 +85,14 @@ fn calls_take_any_words_and_replies_convert() {
 }
 
 #[test]
+fn only_the_forms_of_replconf_without_a_reply_are_refused() {
+    let server = start(&[]);
+    assert_eq!(server.query(["REPLCONF", "listening-port", "1"]), Ok(true));
+    let outcome = server.query::<()>(["REPLCONF", "ACK", "0"]);
+    assert!(matches!(&outcome, Err(QueryError::Refused(text)) if text.contains("no reply")), "{outcome:?}");
+}
+
+#[test]
 fn the_deepest_reply_of_a_script_fits_a_small_stack() {
     let server = start(&[]);
     let call = || server.query::<()>(["EVAL", "local t = {} t[1] = t return t", "0"]);

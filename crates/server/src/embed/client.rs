@@ -309,7 +309,7 @@ fn check<W: AsRef<[u8]>>(words: &[W]) -> Result<(), QueryError> {
         words.get(at).is_some_and(|word| word.as_ref().eq_ignore_ascii_case(name.as_bytes()))
     };
     let refused = |text: &str| Err(QueryError::Refused(text.into()));
-    const STREAMS: [&str; 10] = [
+    const STREAMS: [&str; 9] = [
         "subscribe",
         "unsubscribe",
         "psubscribe",
@@ -317,7 +317,6 @@ fn check<W: AsRef<[u8]>>(words: &[W]) -> Result<(), QueryError> {
         "ssubscribe",
         "sunsubscribe",
         "monitor",
-        "replconf",
         "psync",
         "sync",
     ];
@@ -325,6 +324,8 @@ fn check<W: AsRef<[u8]>>(words: &[W]) -> Result<(), QueryError> {
         refused("ERR a command has at least one word")
     } else if STREAMS.iter().any(|name| is(0, name)) {
         refused("ERR this command has more than one reply: for messages there is `Handle::subscribe`")
+    } else if is(0, "replconf") && (is(1, "ack") || is(1, "getack")) {
+        refused("ERR this command has no reply, and only a replication link sends it")
     } else if (is(0, "client") && is(1, "reply")) || (is(0, "hello") && is(1, "3")) {
         refused("ERR a client in the server's process is always answered, and in RESP2")
     } else {
