@@ -315,7 +315,7 @@ impl Handle {
     fn join(&self) -> Result<(), CloseError> {
         let join = || {
             let Some(RunningServer { shared, control }) = self.running.lock().take() else { return Ok(()) };
-            // It panicked only if a worker did, which has been logged.
+            // The control thread panics only after a worker has, and that panic is in the log.
             let _ = control.join();
             shared.values().unixsocket.iter().for_each(|path| _ = std::fs::remove_file(path));
             shared

@@ -105,7 +105,7 @@ fn a_transaction_of_short_commands_that_has_hung_the_primary_is_not_repeated() {
 fn a_slow_read_that_holds_no_worker_is_repeated() {
     let mut all = with_large_set("1000");
     let (old, mut client) = (all.wait_ready(), all.other().client());
-    // It would take minutes, but ends at once where the set is gone.
+    // This read takes minutes, but ends at once on a node where the set is gone.
     let other = format!("{} gone", slow_read(30_000)).replacen("30000", "30001", 1);
     all.nodes[old].client().run("COPY set gone");
     all.nodes[old].client().run("PEXPIRE gone 2000");

@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 /// A client of the server in this process. It has a state of its own, as every connection has: a selected database, an open
 /// MULTI, watched keys. It is the program itself, so it needs no password.
 ///
-/// It lasts as long as its server. Where a socket would be closed, the call that is under way gets [`QueryError::UnknownOutcome`], or the
+/// The client lasts as long as its server. Where a socket would be closed, the call that is under way gets [`QueryError::UnknownOutcome`], or the
 /// next EXEC gets [`QueryError::TransactionLost`]. The client keeps its database, its user and its other settings.
 ///
 /// ```

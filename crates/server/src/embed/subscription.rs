@@ -41,8 +41,9 @@ pub enum SubscriptionEvent {
 
 /// A subscription to pub/sub channels, which lasts as long as the server.
 ///
-/// It has a gap when its node needs a full sync or a rewind, is cut off from the primary, or when the program is further behind than
-/// `client-output-buffer-limit pubsub` allows or when the server ends. [`events`](Self::events) reports each gap in its place. As an iterator of plain messages, the
+/// A subscription has a gap when its node needs a full sync or a rewind, or is cut off from the primary. It also has one when the program
+/// has not read all messages at the end of the server, or is further behind than
+/// `client-output-buffer-limit pubsub` allows. [`events`](Self::events) reports each gap in its place. As an iterator of plain messages, the
 /// subscription goes on behind a gap, which then shows only in [`gaps`](Self::gaps) and in the log.
 pub struct Subscription {
     server: WeakWorkers,

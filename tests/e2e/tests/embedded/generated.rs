@@ -153,7 +153,7 @@ impl History<'_> {
                 let _ = self.server.execute(["CLIENT", "KILL", "TYPE", kind, "LADDR", "embedded:0"]);
                 self.await_messages();
             }),
-            // Nobody reads meanwhile, and the default limit is 32 MB.
+            // The subscribers do not read meanwhile, so 40 MB exceed their default output limit of 32 MB.
             Flood => (0..40)
                 .for_each(|_| drop(self.server.execute([&b"PUBLISH"[..], b"flood", &vec![0; 1 << 20]]))),
         }

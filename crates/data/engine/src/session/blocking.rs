@@ -117,7 +117,7 @@ impl Session {
         out: &mut Vec<u8>,
     ) -> Result<Option<CommandError>, ()> {
         let Some(text) = call.denial(&self.core) else {
-            // It holds the thread of the client that has woken it.
+            // The parked call runs on the thread of the client that has woken it, and counts as running meanwhile.
             call.client.note_running(true);
             let outcome = call.with_args(|args| {
                 self.call_for(&call.client, ctx, (call.command, args), call.resp3, (out, None))

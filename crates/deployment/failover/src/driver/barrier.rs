@@ -1,6 +1,6 @@
 //! The barrier of a change of primary (docs/decisions/0067-handover-barrier.md). While it is up, this node admits no call on data.
 //!
-//! It is up on the primary for the whole handover, on every node while its data threads take a role that a handover has given them, and
+//! The barrier is up on the primary for the whole handover, on every node while its data threads take a role that a handover has given them, and
 //! on a new primary until its first lease. So a call finds each node in its old role or in its new one, and never in between.
 
 use super::HaDriver;

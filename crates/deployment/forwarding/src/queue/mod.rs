@@ -194,7 +194,7 @@ impl ForwardQueue {
         } else if !interruption.unsent().is_empty()
             && (interruption.has_begun() || self.requests.unsent().is_empty())
         {
-            // It must not split a request.
+            // An interruption is sent only between two requests.
             NextBytes::Interruption
         } else {
             NextBytes::Requests
