@@ -63,6 +63,8 @@ struct VerdictRow {
     /// True if the cause is known to last, or clients get errors, so that the node gives up its roles without a delay. Other causes may
     /// strike all nodes within a moment, as a pause of a shared disk does.
     is_urgent: bool,
+    /// True if the node can still commit Raft entries.
+    commits: bool,
     /// The cause and the remedy, without a comma.
     problem: &'static str,
 }
@@ -74,6 +76,7 @@ const UNFIT: VerdictRow = VerdictRow {
     grade: Grade::Unfit,
     can_follow: true,
     is_urgent: false,
+    commits: false,
     problem: "It runs a later version. Ask that node for the cause.",
 };
 
@@ -116,6 +119,7 @@ const VERDICTS: [VerdictRow; 13] = [
         name: "cannot-dial",
         can_follow: false,
         is_urgent: true,
+        commits: true,
         problem: "It reaches no other node's client port. Check its firewall and the MTU of its network.",
         ..UNFIT
     },
@@ -124,6 +128,7 @@ const VERDICTS: [VerdictRow; 13] = [
         number: 6,
         name: "cannot-accept",
         is_urgent: true,
+        commits: true,
         problem: "No other node reaches its client port. Check its firewall and the MTU of its network.",
         ..UNFIT
     },
@@ -210,6 +215,12 @@ impl Verdict {
     /// Returns the time for which a better node must have been there before a node with this verdict gives up a role.
     pub(crate) fn patience(self, timing: &Timing) -> TimeSpan {
         if self.row().is_urgent { TimeSpan(0) } else { timing.handover }
+    }
+
+    /// Returns that time for the Raft leadership. A leader that can still commit first hands over as a primary: the next leader could
+    /// do that only when the present leases are over.
+    pub(crate) fn patience_as_leader(self, timing: &Timing) -> TimeSpan {
+        TimeSpan(self.patience(timing).0 + if self.row().commits { timing.reachable.0 } else { 0 })
     }
 }
 

@@ -116,14 +116,18 @@ impl Controller {
         (now >= due).then(|| now.since(due))
     }
 
-    /// Asks a primary to hand over, once a better node has been there for long enough.
+    /// Asks a primary to hand over, once a better node has been there for long enough. A new controller first waits for the leases of
+    /// the former one. It could promote nobody before they end, and the primary would hold its writes for all that time.
     pub(super) fn hand_over_if_outranked(
         &mut self,
         now: Time,
         shard: &Shard,
         effects: &mut Vec<ControllerEffect>,
     ) {
-        if self.outranked.is_empty() || self.handover_due_for(now, shard).is_none() {
+        if self.outranked.is_empty()
+            || self.former_leases_may_run(now)
+            || self.handover_due_for(now, shard).is_none()
+        {
             return;
         }
         if let Some(successor) = self.fitter_successor(now, shard) {

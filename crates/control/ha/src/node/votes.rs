@@ -48,7 +48,7 @@ impl HaNode {
         let is_usable = self.controller.grade_of(now, heir) < Grade::Unfit;
         let is_fitter = is_unfit && is_usable && self.contact(heir).has_heartbeats();
         self.outranked_since = is_fitter.then(|| self.outranked_since.unwrap_or(now));
-        let patience = self.verdict().patience(&self.timing);
+        let patience = self.verdict().patience_as_leader(&self.timing);
         let is_better = self.outranked_since.is_some_and(|since| now.since(since) >= patience)
             || (gives_way && is_usable && self.is_suited_to_lead(heir));
         let has_log = self.standing.matched.get(&heir) >= Some(&self.standing.last) && self.standing.settled;

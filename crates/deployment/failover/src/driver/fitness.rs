@@ -61,12 +61,22 @@ impl HaDriver {
         self.clock_step.is_some()
     }
 
+    /// Lets the writes of a primary whose disk hangs go on until it has handed over. Its snapshot would free no memory for them.
+    fn spare_writes_a_hung_snapshot(&self, own: Option<&MemberFitness>) {
+        let hands_over = own.is_some_and(|own| own.is_stood_down && own.verdict == Verdict::DiskHangs);
+        if hands_over && self.node.agent().leads().is_some() {
+            let server = &self.context.server;
+            server.snapshots.make_way(server, "the disk hangs");
+        }
+    }
+
     /// Publishes the verdicts, and logs those that have changed. A long command is too common for a line, and clocks have their own.
     pub(super) fn publish_fitness(&self) {
         let ailing = self.node.ailing_members(redoubt_consensus::now());
         let before = self.ha().show_fitness(ailing.clone());
         let stood_down = ailing.iter().filter(|(_, fitness)| fitness.is_stood_down);
         self.context.server.replication.set_stood_down(stood_down.map(|(node, _)| *node).collect());
+        self.spare_writes_a_hung_snapshot(ailing.get(&self.node.me().node));
         let logged = |fitness: Option<&MemberFitness>| {
             let verdict = fitness.map(|fitness| fitness.verdict);
             verdict.filter(|verdict| verdict.is_worse_than(Verdict::Busy))

@@ -68,12 +68,12 @@ impl Snapshots {
         });
     }
 
-    /// Gives the running snapshot up if a replica's stream waits for it. That stream has to end before the role can change.
+    /// Gives the running snapshot up if writes wait for it, and the node is about to change its role for this `reason`.
     #[doc(hidden)]
-    pub fn make_way_for_stream(&self, shared: &Arc<Storage>) {
+    pub fn make_way(&self, shared: &Arc<Storage>, reason: &str) {
         self.give_up_if(shared, |purpose| {
             let is_last_save = self.is_ending() && purpose == Purpose::Save;
-            (!is_last_save).then(|| "the link to the primary ends".into())
+            (!is_last_save).then(|| reason.into())
         });
     }
 

@@ -638,7 +638,7 @@ fn work_while_waiting(
     let (shared, state) = (Arc::clone(shared), Arc::clone(state));
     Box::new(move || {
         if state.is_over() || state.ends.load(Relaxed) {
-            shared.snapshots.make_way_for_stream(&shared);
+            shared.snapshots.make_way(&shared, "the link to the primary ends");
         }
         ahead.iter().for_each(|ahead| ahead.lock().wait());
     })
