@@ -67,7 +67,7 @@ impl Controller {
     }
 
     /// Returns the settings by which spares are used. Without any, the cluster only spreads its nodes.
-    fn spare_settings(&self) -> SparePolicy {
+    pub(super) fn spare_settings(&self) -> SparePolicy {
         let begins_shards = self.policy.moves_primaries;
         self.spare_policy.unwrap_or(SparePolicy {
             copies: 2,

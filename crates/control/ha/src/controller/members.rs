@@ -15,7 +15,7 @@ use crate::topology::{ControlFormat, Shard};
 
 /// Multiple of `Timing::replace` for which a third node waits for the second, which may never get the data: ten minutes by default.
 const DEFER_MAX: u64 = 60;
-/// The copies that must be in sync when a member that still counts is forgotten for a new node.
+/// The copies that must be in sync when a member that still counts is forgotten for a new node, unless shards are meant to have fewer.
 const LEFT_MIN: usize = 2;
 
 impl Controller {
@@ -172,7 +172,9 @@ impl Controller {
             Some(shard) if shard.replicas.contains(&new) && topology.uncounted.contains(&new) => return,
             _ => AutomaticStep::Forget(mandate, process),
         };
-        self.take_step(now, step, LEFT_MIN, effects);
+        // The planner takes the new node away from a shard that has its copies, so such a shard must not wait for more.
+        let wanted = if topology.shards.len() > 1 { self.spare_settings().copies } else { LEFT_MIN };
+        self.take_step(now, step, wanted.min(LEFT_MIN), effects);
     }
 
     /// Returns the reason, if there is one, why a recovery need not wait for a member whose address the node `new` has.
