@@ -167,8 +167,7 @@ impl Simulation {
                 self.ask(&ControllerRequest::Forget(node));
             }
         }
-        let heir =
-            self.machines.iter().find_map(|one| one.led_shard()).filter(|_| self.plan.changes.is_some());
+        let heir = self.machines.iter().find_map(|one| one.led_shard()).filter(|_| self.plan.moves.is_some());
         let lost = topology
             .slots
             .iter()

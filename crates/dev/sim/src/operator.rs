@@ -6,7 +6,7 @@ use crate::world::{OPERATOR_AFTER, SimEvent, Simulation};
 use redoubt_ha::controller::ControllerRequest;
 use redoubt_ha::draining::DRAIN;
 use redoubt_ha::entry::TopologyEntry;
-use redoubt_ha::topology::SHARDS;
+use redoubt_ha::topology::{SHARDS, Shard};
 use redoubt_ha::{NodeId, ShardId};
 
 /// Interval at which a stopping process checks whether it may exit.
@@ -114,12 +114,22 @@ impl Simulation {
     pub(crate) fn forget(&mut self, machine: usize) -> bool {
         let Some(node) = self.machines[machine].id() else { return false };
         let is_busy = self.machines.iter().any(|other| self.is_forgotten(other));
-        if is_busy || self.machines.len() < 3 || !self.may_wipe(machine) {
+        if is_busy || self.machines.len() < 3 || !self.may_wipe(machine) || self.is_needed_for_slots(node) {
             return false;
         }
         self.oracle.asked_to_forget.insert(node);
         self.ask(&ControllerRequest::Forget(node));
         true
+    }
+
+    /// True if the node is the last one that stays in a shard with slots, in a history in which no other shard can take them.
+    fn is_needed_for_slots(&self, node: NodeId) -> bool {
+        let (topology, leaving) = (&self.oracle.topology, &self.oracle.asked_to_forget);
+        let is_last = |(id, shard): (ShardId, &Shard)| {
+            topology.slots.iter().any(|range| range.shard == id)
+                && shard.replicas.iter().all(|other| *other == node || leaving.contains(other))
+        };
+        self.plan.shards > 1 && self.plan.moves.is_none() && topology.shard_of(node).is_some_and(is_last)
     }
 
     /// Proposes to move this machine's node to another shard, as CLUSTER REPLICATE does.
@@ -128,7 +138,9 @@ impl Simulation {
         // Without the replacement of a lost disk, its shard could be left with no node at all.
         let is_lost = |node| !self.machines.iter().any(|machine| machine.id() == Some(node));
         let own = self.oracle.topology.shard_of(process.node);
-        if own.is_some_and(|(_, own)| own.replicas.iter().copied().any(is_lost)) {
+        if own.is_some_and(|(_, own)| own.replicas.iter().copied().any(is_lost))
+            || self.is_needed_for_slots(process.node)
+        {
             return false;
         }
         let entry = TopologyEntry::Resettle { process, shard };

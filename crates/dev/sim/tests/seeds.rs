@@ -43,8 +43,8 @@ macro_rules! kinds {
 
 kinds! {
     one: Single, 75, [967, 12_852, 47_962, 118_932, 502_211, 645_881, 1_083_402, 53_817_257_402];
-    many: Sharded, 20, [1131, 2541, 3991, 10_493, 11_714];
-    moving: Moving, 20, [1342, 2036, 10_222, 11_399_201_520];
+    many: Sharded, 20, [1131, 2541, 3991, 10_493, 11_714, 21_271_529_447, 21_271_529_714];
+    moving: Moving, 20, [1342, 2036, 10_222, 11_399_201_520, 21_271_529_667];
     readers: Readers, 25, [];
     witness: Witness, 25, [];
     repairs: Repairs, 25, [958];
@@ -52,9 +52,9 @@ kinds! {
     branches: Branches, 10, [];
     elections: Elections, 20, [];
     zones: Zones, 3, [];
-    changes: Changes, 12, [21];
-    firewalls: Firewalls, 16, [];
-    sickness: Sickness, 12, [];
+    changes: Changes, 12, [21, 836_430_579_105_796];
+    firewalls: Firewalls, 16, [249_010_122, 17_017_223_172];
+    sickness: Sickness, 12, [12_762_917_512];
 }
 
 #[test]

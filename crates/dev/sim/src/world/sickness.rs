@@ -9,9 +9,9 @@ use redoubt_effort::EventKinds;
 use redoubt_ha::{Epoch, HealthSigns, TimeSpan};
 
 /// The times of a quiet history, from the start of the sickness: the roles have moved, a handover is asked for, it is over, and the
-/// sickness ends.
+/// sickness ends. If all disks hang, a handover times out after 2 s. All nodes ask for it, so a request that was on its way begins one more.
 const SETTLED: u64 = 8_000_000;
-const HANDED_OVER: u64 = SETTLED + 2_500_000;
+const HANDED_OVER: u64 = SETTLED + 4_500_000;
 const CURED: u64 = HANDED_OVER + 1;
 
 /// The causes that a simulated machine can have. A hung disk also keeps a primary from finishing a handover.
