@@ -160,8 +160,17 @@ impl Simulation {
                 && topology
                     .shard_of(node)
                     .is_some_and(|(id, _)| topology.slots.iter().all(|range| range.shard != id));
+            // Before format 3 nothing shows that a new node which has got data is new.
+            let is_unproven = topology.format < ControlFormat::V3
+                && self
+                    .machines
+                    .iter()
+                    .filter_map(|one| one.running.as_ref())
+                    .any(|running| running.data.position().offset > 0);
             let goes_by_itself = is_replaced
-                && (self.setup.fsync == Some(Fsync::Off) || has_no_slots || !lacks_primary(self, node));
+                && ((self.setup.fsync == Some(Fsync::Off) && !is_unproven)
+                    || has_no_slots
+                    || !lacks_primary(self, node));
             if !goes_by_itself && !self.machines.iter().any(|one| one.id() == Some(node)) {
                 self.oracle.asked_to_forget.insert(node);
                 self.ask(&ControllerRequest::Forget(node));

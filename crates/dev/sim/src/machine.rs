@@ -268,7 +268,13 @@ impl SimMachine {
         let mut active = ActiveProcess { running, disk, setup, now, local, hung, has_hung_disk, rng, step };
         let outcome = work(&mut active);
         active.settle();
-        self.disk.damaged.take_if(|_| !running.data.copy.is_lost());
+        // The damaged files are set aside once a full sync is stored.
+        let replaced = self.disk.damaged.take_if(|_| !running.data.copy.is_lost());
+        running
+            .data
+            .files
+            .aside
+            .extend(replaced.into_iter().flat_map(|files| files.records.into_iter().chain(files.aside)));
         Some(outcome)
     }
 

@@ -138,7 +138,11 @@ impl ActiveProcess<'_> {
         }
         let heard = self.local;
         fills.push(KeyImport { source, token, key, plan, number: 0, heard, left: None, until: None });
-        let is_asked = self.serves() && self.running.facts.topology.leads(me, plan.to);
+        // A server takes no slots that it owns. So a late duplicate of this message cannot clear a key that has arrived.
+        let topology = &self.running.facts.topology;
+        let is_asked = self.serves()
+            && topology.leads(me, plan.to)
+            && topology.owner_of(plan.slots.0) != Some(plan.to.0);
         // What an earlier move has left.
         self.fill(key, is_asked.then_some(0), (source, token, 0));
     }

@@ -155,6 +155,14 @@ impl Raft {
         self.newest_group.1 < self.commit
     }
 
+    /// True for a voter, also for one whose removal is not committed yet: it may be the only one with the whole log. The server has the same
+    /// rule in `consensus/src/elections.rs`.
+    fn may_stand(&self) -> bool {
+        let of_snapshot = || self.snapshot.as_ref().map(|snapshot| snapshot.group.clone());
+        let committed = self.log.group_before(self.commit).map(|(group, _)| group).or_else(of_snapshot);
+        self.members().has_voter(self.me) || committed.is_some_and(|group| group.has_voter(self.me))
+    }
+
     fn last(&self) -> (u64, usize) {
         (self.log.last_term(), self.log.len())
     }
@@ -190,7 +198,7 @@ impl Raft {
         if now >= self.election_at {
             self.schedule_election(now, false, rng);
             // Rule 2: who must not vote must not stand either.
-            if now >= self.promised_until && self.members().has_voter(self.me) {
+            if now >= self.promised_until && self.may_stand() {
                 self.stand(now, true, false, rng, effects);
             }
         }
