@@ -4,6 +4,9 @@ use crate::info::{NodeStatus, ServerInfo, parts};
 use crate::writes::{WriteStop, WriteVerdict};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The start of the finding of a node that knows of no primary.
+const NO_PRIMARY: &str = "No primary: ";
+
 /// The number of hash slots.
 const SLOTS: usize = 16384;
 /// Seconds of lag from which a standby counts as behind.
@@ -58,14 +61,19 @@ pub fn findings_of_all(
     let me = members.iter().find(|node| node.id == status.get("ha_node_id"));
     let mut writes = vec![(me.map_or("This server", |me| &me.address), WriteVerdict::of(status))];
     let mut infos = vec![status];
+    let has_primaries = status.get("ha_majority") == "1" && status.get("ha_outage_cause").is_empty();
     for (member, answer) in others {
         let address = &member.address;
         match answer {
             MemberAnswer::Info(info) => {
                 let mut own = of_this_node(info);
-                own.retain(|finding| !found.contains(finding));
+                // A node whose disk hangs learns of no decision, and so may miss a primary that the others have.
+                let is_outdated = info.get("ha_fit") == "0" && !member.leads && has_primaries;
+                own.retain(|finding| {
+                    !(found.contains(finding) || is_outdated && finding.1.starts_with(NO_PRIMARY))
+                });
                 found.extend(own.into_iter().map(|(level, text)| (level, format!("{address}: {text}"))));
-                writes.push((address, WriteVerdict::of(info)));
+                writes.extend((!is_outdated).then(|| (&**address, WriteVerdict::of(info))));
                 infos.push(info);
             }
             _ if member.down => {}
@@ -277,7 +285,7 @@ pub fn of_this_node(status: &ServerInfo) -> Vec<HealthFinding> {
         ));
     }
     if !status.get("ha_outage_cause").is_empty() {
-        found.push((HealthLevel::Bad, format!("No primary: {}.", status.get("ha_outage_cause"))));
+        found.push((HealthLevel::Bad, format!("{NO_PRIMARY}{}.", status.get("ha_outage_cause"))));
     }
     if is("loading", "1") {
         found.push((HealthLevel::Warning, "This node is loading its data.".to_owned()));

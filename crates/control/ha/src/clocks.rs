@@ -46,6 +46,14 @@ impl NodeClocks {
         Some(self.origin(node)?.saturating_sub(self.origin(other)?))
     }
 
+    /// True if this origin, together with those of the other members that are within a second of it, is that of a majority.
+    pub(crate) fn confirm(&self, topology: &Topology, me: NodeId, origin: i64) -> bool {
+        let agrees = |node: &&NodeId| {
+            **node == me || self.origin(**node).is_some_and(|own| own.abs_diff(origin) <= 1000)
+        };
+        topology.members.keys().filter(agrees).count() > topology.members.len() / 2
+    }
+
     /// Returns the members whose clocks are more than `limit` from those of a majority. Without such a majority, and for a member
     /// that was never heard, the verdict in the topology stands.
     pub(crate) fn wrong(&self, topology: &Topology, limit: TimeSpan) -> BTreeSet<NodeId> {

@@ -2,7 +2,7 @@
 //!
 //! Each node judges itself and sends the verdict with its heartbeats. Every choice of a primary or of a Raft leader compares the
 //! [`Grade`]s of these verdicts, and so do readiness and the planner. A verdict only ranks the nodes: among equally unfit nodes, the
-//! roles stay where they are.
+//! roles stay where they are. They also stay while the disks of too many voters hang, because nothing could be agreed then.
 
 use crate::time::{Time, TimeSpan, Timing};
 use serde::{Deserialize, Serialize};
@@ -17,10 +17,10 @@ pub enum Verdict {
     Fit,
     /// The process can open no file and no connection.
     NoDescriptors,
-    /// The process can start no thread.
-    NoThreads,
     /// The disk is full, read-only or broken.
     DiskRefuses,
+    /// The process can start no thread.
+    NoThreads,
     /// A write to the disk does not end.
     DiskHangs,
     /// The node reaches the client port of no other node, although they reach each other.
@@ -91,19 +91,19 @@ const VERDICTS: [VerdictRow; 13] = [
         ..UNFIT
     },
     VerdictRow {
-        verdict: Verdict::NoThreads,
-        number: 2,
-        name: "no-threads",
-        can_follow: false,
-        problem: "It cannot start a thread. Raise its limit on processes and threads.",
-        ..UNFIT
-    },
-    VerdictRow {
         verdict: Verdict::DiskRefuses,
         number: 3,
         name: "disk-refuses",
         is_urgent: true,
         problem: "Its disk is full or refuses writes. Make space or replace the disk.",
+        ..UNFIT
+    },
+    VerdictRow {
+        verdict: Verdict::NoThreads,
+        number: 2,
+        name: "no-threads",
+        can_follow: false,
+        problem: "It cannot start a thread. Raise its limit on processes and threads.",
         ..UNFIT
     },
     VerdictRow {
@@ -204,6 +204,20 @@ impl Verdict {
         self.grade() < Grade::Unfit && self != Verdict::Busy
     }
 
+    /// True if a primary with this verdict should hand over to a replica with the other one.
+    ///
+    /// A better grade decides, with two exceptions. A node with a wrong clock would let keys expire early, so it gets the role only from a
+    /// primary that fails its clients. A primary whose disk refuses takes no write at all, so an unfit node that takes writes is better.
+    pub(crate) fn yields_to(self, other: Verdict) -> bool {
+        match (self, other) {
+            (_, Verdict::ClockWrong) => self.grade() == Grade::Unfit && self.row().is_urgent,
+            (Verdict::DiskRefuses, _) => {
+                other.grade() < Grade::Unfit || !(other.row().is_urgent || other == Verdict::DiskHangs)
+            }
+            _ => other.grade() < self.grade(),
+        }
+    }
+
     pub(crate) fn grade(self) -> Grade {
         self.row().grade
     }
@@ -279,15 +293,18 @@ pub(crate) struct FitnessEvidence {
 }
 
 impl FitnessEvidence {
-    fn verdict(&self, timing: &Timing) -> Verdict {
+    /// Returns the verdict that the evidence calls for. `before` is the present one.
+    fn verdict(&self, before: Verdict, timing: &Timing) -> Verdict {
         // A healthy machine under load can take this long, whatever the timeouts are.
         let slow = timing.replica_timeout.max(TimeSpan::millis(1000));
+        // The slack for slow disks grows with a write that hangs, which must not make the node fit again.
+        let disk_limit = if before == Verdict::DiskHangs { slow } else { timing.with_slack(slow) };
         let signs = &self.signs;
         let causes = [
             (Verdict::NoDescriptors, signs.lacks_descriptors),
-            (Verdict::NoThreads, signs.lacks_threads),
             (Verdict::DiskRefuses, signs.disk_refuses),
-            (Verdict::DiskHangs, signs.disk_busy_for >= timing.with_slack(slow)),
+            (Verdict::NoThreads, signs.lacks_threads),
+            (Verdict::DiskHangs, signs.disk_busy_for >= disk_limit),
             (Verdict::CannotDial, self.cannot_dial),
             (Verdict::CannotAccept, self.cannot_accept),
             (Verdict::CertificateExpired, signs.certificate_expired),
@@ -318,7 +335,8 @@ impl FitnessJudge {
     }
 
     pub(crate) fn review(&mut self, now: Time, evidence: &FitnessEvidence, timing: &Timing) {
-        let (found, was_unfit) = (evidence.verdict(timing), self.verdict.grade() == Grade::Unfit);
+        let (found, was_unfit) =
+            (evidence.verdict(self.verdict, timing), self.verdict.grade() == Grade::Unfit);
         let (shortest, longest) = (timing.node_timeout.times(2), timing.node_timeout.times(20));
         if found.grade() == Grade::Unfit {
             if !was_unfit {
@@ -372,8 +390,13 @@ mod tests {
     fn a_disk_that_is_known_to_be_slow_gets_more_time() {
         let signs = HealthSigns { disk_busy_for: TimeSpan::millis(1200), ..HealthSigns::default() };
         let evidence = FitnessEvidence { signs, ..FitnessEvidence::default() };
-        assert_eq!(evidence.verdict(&Timing::default()), Verdict::DiskHangs);
+        assert_eq!(evidence.verdict(Verdict::Fit, &Timing::default()), Verdict::DiskHangs);
         let slow = Timing { retry: TimeSpan::millis(3000), ..Timing::default() };
-        assert_eq!(evidence.verdict(&slow), Verdict::Fit);
+        assert_eq!(evidence.verdict(Verdict::Fit, &slow), Verdict::Fit);
+        assert_eq!(
+            evidence.verdict(Verdict::DiskHangs, &slow),
+            Verdict::DiskHangs,
+            "the same write still hangs"
+        );
     }
 }

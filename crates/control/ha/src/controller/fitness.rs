@@ -70,16 +70,29 @@ impl Controller {
         best(fitter.into_iter().filter(|other| Some(grade(other)) == fittest), false).unwrap_or(chosen)
     }
 
+    /// True if a majority of the voters answers, and has a disk that does not hang.
+    ///
+    /// A primary or a Raft leader gives up its role before the next one is agreed. Without such a majority nobody would have the role
+    /// until the disks return, although both go on serving beside a disk that hangs.
+    pub(crate) fn can_commit(&self, now: Time) -> bool {
+        let cannot_store = |node: &&NodeId| {
+            let is_silent = **node != self.me.node && self.silent_for(now, **node) > self.timing.reachable;
+            is_silent || self.verdict_of(now, **node) == Verdict::DiskHangs
+        };
+        2 * self.voters.iter().filter(cannot_store).count() < self.voters.len().max(1)
+    }
+
     /// Returns the replica to which a primary should hand over, because its verdict is better.
     ///
     /// A primary that could not follow its successor leaves the in-sync set with the handover, so the other members must be enough
     /// without it. Only other shards, which would miss its messages, are worth the second last copy.
     fn fitter_successor(&self, now: Time, shard: &Shard) -> Option<NodeId> {
         let verdict = self.verdict_of(now, shard.primary.node);
-        if verdict == Verdict::Fit {
+        if verdict == Verdict::Fit || !self.can_commit(now) {
             return None;
         }
-        let is_fitter = |other: &FailoverCandidate| self.grade_of(now, other.process.node) < verdict.grade();
+        let is_fitter =
+            |other: &FailoverCandidate| verdict.yields_to(self.verdict_of(now, other.process.node));
         let fitter = || self.successors(now, shard).filter(is_fitter);
         let replicas = self.topology.min_replicas(shard).max(usize::from(self.topology.shards.len() == 1));
         if !verdict.can_follow() && fitter().count() <= replicas {

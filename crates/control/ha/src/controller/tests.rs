@@ -468,3 +468,32 @@ fn writes_do_not_wait_long_for_a_member_whose_disk_is_full() {
     fixture.pass(50);
     assert_eq!(fixture.shard().in_sync.len(), 2, "without it there are too few copies");
 }
+
+/// The primary is node 1. Each case has the verdicts of the three nodes, a node that is down, and the successor that is asked for.
+#[test]
+fn a_sick_primary_hands_over_only_if_that_can_be_agreed_and_does_no_harm() {
+    use crate::fitness::Verdict::{CannotAccept, ClockWrong, DiskHangs, DiskRefuses, Fit, NoThreads};
+    for (verdicts, down, successor) in [
+        ([DiskHangs, Fit, Fit], None, Some(2)),
+        ([DiskHangs, DiskHangs, Fit], None, None),
+        ([DiskHangs, Fit, Fit], Some(3), None),
+        ([DiskHangs, ClockWrong, ClockWrong], None, None),
+        ([DiskRefuses, ClockWrong, DiskRefuses], None, Some(2)),
+        ([DiskRefuses, CannotAccept, NoThreads], None, Some(3)),
+        ([NoThreads, DiskRefuses, NoThreads], None, None),
+    ] {
+        let mut fixture = ControllerFixture::new();
+        assert_eq!(fixture.shard().primary.node, NodeId(1));
+        fixture.quiet.extend(down);
+        for (node, verdict) in (1..).zip(verdicts) {
+            let report = NodeReport { verdict: Some(verdict), ..NodeReport::default() };
+            fixture.controller.reports.insert(NodeId(node), ((Incarnation(1), 0), report));
+        }
+        fixture.pass(2800);
+        assert_eq!(
+            fixture.orders.first().and_then(|order| order.to),
+            successor.map(NodeId),
+            "{verdicts:?} {down:?}"
+        );
+    }
+}

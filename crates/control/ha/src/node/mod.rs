@@ -422,6 +422,14 @@ impl HaNode {
         self.clock_origin = Some(unix_ms - (now.0 / 1000) as i64);
     }
 
+    /// True if the heartbeats of a majority show the time that `set_clock` has got last.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_clock_confirmed(&self) -> bool {
+        self.clock_origin
+            .is_some_and(|origin| self.controller.clocks.confirm(&self.topology, self.me().node, origin))
+    }
+
     /// Returns the milliseconds by which a node's time of day is ahead of this one's.
     #[must_use]
     pub fn clock_offset(&self, node: NodeId) -> Option<i64> {

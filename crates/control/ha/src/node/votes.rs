@@ -46,7 +46,8 @@ impl HaNode {
         let heir = (must_go || gives_way || is_unfit).then(|| self.heir(now)).flatten();
         let Some(heir) = heir else { return self.outranked_since = None };
         let is_usable = self.controller.grade_of(now, heir) < Grade::Unfit;
-        let is_fitter = is_unfit && is_usable && self.contact(heir).has_heartbeats();
+        let is_fitter =
+            is_unfit && is_usable && self.contact(heir).has_heartbeats() && self.controller.can_commit(now);
         self.outranked_since = is_fitter.then(|| self.outranked_since.unwrap_or(now));
         let patience = self.verdict().patience_as_leader(&self.timing);
         let is_better = self.outranked_since.is_some_and(|since| now.since(since) >= patience)

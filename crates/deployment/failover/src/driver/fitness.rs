@@ -12,7 +12,7 @@ impl HaDriver {
         let mut signs = HealthSigns::default();
         signs.clock_stepped = self.follow_system_clock();
         let server = &self.context.server;
-        self.self_test.advance(&server.values().dir);
+        self.self_test.advance(&server.values().dir, self.has_role_on_hung_disk());
         let failure = self.self_test.failure();
         signs.lacks_threads = failure == Some(SelfTestFailure::Thread);
         signs.lacks_descriptors = failure == Some(SelfTestFailure::Descriptor);
@@ -30,9 +30,17 @@ impl HaDriver {
         self.node.set_health(signs);
     }
 
+    /// True if the disk of a primary or of the Raft leader hangs. Its role moves only if the other disks work, so they are tested at once.
+    fn has_role_on_hung_disk(&self) -> bool {
+        let (view, ailing) = (self.ha().view(), self.node.ailing_members(redoubt_consensus::now()));
+        let has_role = |node| view.leads(node) || view.standing.leader == Some(node);
+        ailing.iter().any(|(node, fitness)| fitness.verdict == Verdict::DiskHangs && has_role(*node))
+    }
+
     /// Keeps this node's time of day with the system clock. Returns true while that has stepped, and the node keeps its former time.
     ///
-    /// The node takes the new time when the Raft leader has had long enough to compare it with the others, and has not found it wrong.
+    /// The node takes the new time as soon as a majority shows it too: until then it would give expiries by a time that is about to end. In
+    /// a large cluster it hears too few nodes for that, and waits until the Raft leader has had long enough to find the new time wrong.
     fn follow_system_clock(&mut self) -> bool {
         let now = redoubt_consensus::now();
         self.node.set_clock(now, steps::system_ms());
@@ -54,7 +62,8 @@ impl HaDriver {
         }
         let comparison =
             self.timing.with_slack(self.timing.node_timeout.times(8).max(TimeSpan::millis(4000)));
-        if self.clock_step.take_if(|(_, since)| now.since(*since) > comparison).is_some() {
+        let is_confirmed = self.node.is_clock_confirmed();
+        if self.clock_step.take_if(|(_, since)| is_confirmed || now.since(*since) > comparison).is_some() {
             tracing::warn!("This node takes the new time of the system clock");
             steps::take_step();
         }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The time between two tests, and the same after one that has failed.
+/// The time between two tests, and the same after one that has failed or while the disks are in doubt.
 const PERIOD: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(400);
 /// One test in so many syncs its block, which finds a device that fails behind the page cache.
@@ -32,15 +32,18 @@ pub(super) struct SelfTest {
     /// The number of tests that have passed. A failed one is repeated with the same steps.
     passed: u32,
     failure: Option<SelfTestFailure>,
+    /// True while another node's disk hangs, and this one may share its storage. Each test then syncs, and gets no more time for that.
+    is_in_doubt: bool,
 }
 
 impl SelfTest {
     pub(super) fn new() -> SelfTest {
-        SelfTest { running: None, began: Instant::now(), passed: 0, failure: None }
+        SelfTest { running: None, began: Instant::now(), passed: 0, failure: None, is_in_doubt: false }
     }
 
     /// Takes the outcome of a test that has ended, and starts the next one when it is due.
-    pub(super) fn advance(&mut self, folder: &Path) {
+    pub(super) fn advance(&mut self, folder: &Path, is_in_doubt: bool) {
+        self.is_in_doubt = is_in_doubt;
         if let Some(ended) = self.running.take_if(|thread| thread.is_finished()) {
             self.failure = match ended.join().map(|outcome| outcome.map_err(|error| error.raw_os_error())) {
                 Ok(Ok(())) => None,
@@ -50,9 +53,9 @@ impl SelfTest {
             self.passed = self.passed.wrapping_add(u32::from(self.failure.is_none()));
         }
         if self.running.is_none()
-            && self.began.elapsed() >= if self.failure.is_some() { RETRY } else { PERIOD }
+            && self.began.elapsed() >= if self.failure.is_some() || is_in_doubt { RETRY } else { PERIOD }
         {
-            let (folder, syncs) = (folder.to_owned(), self.syncs());
+            let (folder, syncs) = (folder.to_owned(), self.syncs() || is_in_doubt);
             self.began = Instant::now();
             self.running = redoubt_threads::spawn("self-test", move || store_block(&folder, syncs)).ok();
             if self.running.is_none() {
@@ -71,7 +74,7 @@ impl SelfTest {
 
     /// Returns the time for which the disk has held the running test up.
     pub(super) fn busy_for(&self) -> Duration {
-        let allowance = if self.syncs() { SYNC_ALLOWANCE } else { Duration::ZERO };
+        let allowance = if self.syncs() && !self.is_in_doubt { SYNC_ALLOWANCE } else { Duration::ZERO };
         self.running.as_ref().map_or(Duration::ZERO, |_| self.began.elapsed().saturating_sub(allowance))
     }
 }

@@ -2,6 +2,7 @@
 
 use redoubt_clock::steady_ms;
 use redoubt_locks::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
@@ -18,6 +19,8 @@ pub struct Figures {
     pub(super) pending_bytes: AtomicU64,
     /// Start of the write that replies are waiting for, with `appendfsync always`.
     pub(super) writing: Mutex<Option<Instant>>,
+    /// The start of the sync that runs beside the writes.
+    pub(super) sync_began: Arc<Mutex<Option<Instant>>>,
     /// Run and offset of the log up to which everything is safe.
     pub(super) synced: Mutex<(u64, u64)>,
     /// Counts the files that were written to.
@@ -49,6 +52,7 @@ impl Default for Figures {
             base_bytes: AtomicU64::new(0),
             pending_bytes: AtomicU64::new(0),
             writing: Mutex::default(),
+            sync_began: Arc::default(),
             synced: Mutex::default(),
             files: AtomicU64::new(0),
             doubted: AtomicU64::new(0),

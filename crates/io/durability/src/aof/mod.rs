@@ -288,10 +288,13 @@ impl Aof {
         if self.policy() == Policy::Always { self.busy_for() } else { Duration::ZERO }
     }
 
-    /// Returns how long the current write has been pending, with any policy.
+    /// Returns how long the current write has been pending, with any policy. A sync beside the writes counts after four
+    /// seconds, because it can wait behind a whole snapshot.
     #[doc(hidden)]
     pub fn busy_for(&self) -> Duration {
-        self.figures.writing.lock().map(|since| since.elapsed()).unwrap_or_default()
+        let age = |since: Option<std::time::Instant>| since.map(|since| since.elapsed()).unwrap_or_default();
+        let sync = age(*self.figures.sync_began.lock()).saturating_sub(Duration::from_secs(4));
+        age(*self.figures.writing.lock()).max(sync)
     }
 
     /// Writes the queued commands on the calling worker, whose replies wait for that, if it can be done at once.

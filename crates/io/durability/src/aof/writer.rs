@@ -90,10 +90,14 @@ impl AofWriter {
         size: u64,
     ) -> io::Result<AofWriter> {
         let (syncs, jobs) = channel::<FsyncJob>();
+        let began = Arc::clone(&shared.aof.figures.sync_began);
         redoubt_threads::spawn("aof-sync", move || {
             for job in jobs {
+                *began.lock() = Some(Instant::now());
+                let outcome = job.file.sync();
+                *began.lock() = None;
                 // The writer may have gone.
-                let _ = job.done.send(job.file.sync());
+                let _ = job.done.send(outcome);
             }
         })?;
         shared.aof.figures.files.fetch_add(1, Relaxed);

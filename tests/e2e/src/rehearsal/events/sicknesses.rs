@@ -1,8 +1,9 @@
 //! The machines that are alive and cannot work.
 
 use super::failures::{OUTLASTING_BUFFERS, PARTIAL_CUT, start};
-use super::{Effect, Event, MEASURED};
+use super::{Effect, Event, MEASURED, Role};
 use crate::rehearsal::machines::{CLIENT_TIMEOUT, log_in};
+use crate::rehearsal::observations::NODES;
 use crate::rehearsal::stage::Stage;
 use anyhow::{Result, ensure};
 use std::process::Command;
@@ -33,6 +34,27 @@ pub(super) const EVENTS: &[Event] = &[
         cause: |stage, node| stage.machines.disks[node].freeze(),
         end: |stage, node| {
             stage.machines.disks[node].thaw();
+            Ok(())
+        },
+        ..SICKNESS
+    },
+    // The storage that two or all machines share pauses. No role can move then, so the primary must go on.
+    Event {
+        name: "hung-disks",
+        roles: &[Role::Primary],
+        effect: Effect::RunsAlone,
+        lasts: Duration::from_secs(7)..=Duration::from_secs(12),
+        cause: |stage, node| {
+            let spared = stage.rng.bool().then(|| stage.healthy_other(node));
+            // Replies wait for a hung append-only file for two seconds.
+            stage.pause(MEASURED);
+            (0..NODES)
+                .filter(|other| Some(*other) != spared)
+                .try_for_each(|other| stage.machines.disks[other].freeze())
+        },
+        end: |stage, _| {
+            stage.pause(MEASURED);
+            stage.machines.disks.iter_mut().for_each(|disk| disk.thaw());
             Ok(())
         },
         ..SICKNESS
