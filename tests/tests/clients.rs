@@ -4,7 +4,7 @@
 use redoubt_tests::client::ReadResult;
 use redoubt_tests::server::on_ours_and;
 use redoubt_tests::wait::info_field;
-use redoubt_tests::{ServerKind, TestClient};
+use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::time::{Duration, Instant};
 
 /// Long enough for a reply, short enough to wait for none.
@@ -102,6 +102,22 @@ fn a_pause_of_everything_ends_by_itself() {
         assert_eq!(other.read().unwrap().to_string(), "(nil)");
         assert_eq!(third.read().unwrap().to_string(), "+OK");
         assert!(started.elapsed() >= Duration::from_millis(400));
+    });
+}
+
+#[test]
+fn a_pause_of_everything_does_not_hold_up_replicas() {
+    on_ours_and(ServerKind::Redis7, &[("repl-diskless-sync-delay", "0")], |server| {
+        let (replica, mut writer) = (TestServer::ours(&[]), server.client());
+        replica.client().run(&format!("REPLICAOF {} {}", server.address().ip(), server.address().port()));
+        writer.run("SET k 1");
+        assert_eq!(writer.run("WAIT 1 0").int(), 1);
+        replica.signal("STOP");
+        writer.run("SET k 2");
+        send_held(&mut writer, "WAIT 1 0");
+        server.client().run("CLIENT PAUSE 600000 ALL");
+        replica.signal("CONT");
+        assert_eq!(writer.read().unwrap().int(), 1);
     });
 }
 

@@ -170,6 +170,8 @@ impl Session {
         if self.subscriber.is_restricted() {
             now.add_if(self.subscriber.is_subscribed() && !self.resp3, Situation::SUBSCRIBED);
             now.add_if(self.client.has(flag::MONITOR) || self.is_replica(), Situation::OBSERVER);
+            // As in Redis, a pause does not hold up the acknowledgements of replicas. Their primary would look unable to replicate.
+            now.set(Situation::PAUSED, now.intersects(Situation::PAUSED) && !self.is_replica());
         }
         now
     }
