@@ -107,7 +107,10 @@ impl TestBackup {
         for (name, next) in [("b-2.rdb", "b-3.rdb"), ("b-3.rdb", "b-1.rdb"), ("b-1.rdb", "b-2.rdb")] {
             let good = self.read(name);
             fs::remove_file(self.path(name)).unwrap();
-            assert_fails(self.restore("", &target), "Nothing was changed");
+            assert_fails(self.restore("", &target), "--partial");
+            let partial = TestServer::ours(&[]);
+            self.restore("--partial", &partial).unwrap();
+            assert!((500..700).contains(&keys(&partial)), "without {name}");
             for bad in [&good[..good.len() - 1], &self.read(next), &other.read(name)] {
                 self.0.file(name, bad);
                 assert_fails(self.restore("--replace", &target), "Nothing was changed");

@@ -1,5 +1,6 @@
 //! The server's per-client state outside the session, and its implementation of the engine's `Host` trait.
 
+use crate::ops::backup::BackupState;
 use crate::ops::{self, ServerCall};
 use crate::state::Shared;
 use redoubt_commands::operation::ServerOp;
@@ -14,25 +15,33 @@ use redoubt_forwarding::{ForwardingState, may_spread};
 use redoubt_replicator::ReplicaState;
 use std::sync::Arc;
 
-/// One client's state in the server's subsystems: replication and forwarding.
+/// One client's state in the server's subsystems: replication, forwarding and backups.
 pub(crate) struct ClientState {
     pub(crate) shared: Arc<Shared>,
     /// Set if the client is a replica, or waits for replicas.
     pub(crate) replica: ReplicaState,
     /// Set if the client uses READONLY, or if another node forwards its own clients on this connection.
     pub(crate) forwarding: ForwardingState,
+    /// Set if the client takes a backup.
+    backup: BackupState,
 }
 
 impl ClientState {
     /// The state of a new client.
     pub(crate) fn new(shared: Arc<Shared>) -> ClientState {
-        ClientState { shared, replica: ReplicaState::default(), forwarding: ForwardingState::default() }
+        ClientState {
+            shared,
+            replica: ReplicaState::default(),
+            forwarding: ForwardingState::default(),
+            backup: BackupState::None,
+        }
     }
 
     /// Removes the client from the subsystems when its connection ends.
     pub(crate) fn close(&mut self, session: &mut Session) {
         self.replica.end_wait(&self.shared, session);
         self.replica.leave(&self.shared);
+        self.backup = BackupState::None;
         self.forwarding.leave(&self.shared.forward);
         if self.shared.ha.is_some() {
             self.shared.peers.logins().leave(session.client().id);
@@ -55,8 +64,8 @@ impl Host for ClientState {
         permit: &Permit,
         batch: &mut Batch<'_>,
     ) -> OpResult {
-        let ClientState { shared, replica, forwarding } = self;
-        ops::run(op, &mut ServerCall { shared, replica, forwarding, session, args, permit, batch })
+        let ClientState { shared, replica, forwarding, backup } = self;
+        ops::run(op, &mut ServerCall { shared, replica, forwarding, backup, session, args, permit, batch })
     }
 
     fn route(

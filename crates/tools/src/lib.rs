@@ -8,6 +8,7 @@ mod demo;
 mod encryption;
 mod error;
 mod files;
+mod holdings;
 pub mod https;
 mod migrate;
 mod operations;

@@ -95,6 +95,8 @@ pub enum NodeVerb {
     /// `<deployment> <node>`: answered with 1 if the receiver has reported all its subscribers to that node, or has none, and with 0
     /// while it does so.
     HasReported,
+    /// `<deployment>`: a primary with a lease answers with the epoch and the offset after its last write, once that write is committed.
+    Committed,
 }
 
 impl From<NodeCommand> for NodeVerb {
@@ -146,6 +148,7 @@ const VERBS: &[(NodeVerb, &str, VerbRight)] = &[
     (NodeVerb::Command(NodeCommand::Part), "redoubt-part", VerbRight::Node),
     (NodeVerb::Command(NodeCommand::Listen), "redoubt-listen", VerbRight::Node),
     (NodeVerb::HasReported, "redoubt-has-reported", VerbRight::Node),
+    (NodeVerb::Committed, "redoubt-committed", VerbRight::Node),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.

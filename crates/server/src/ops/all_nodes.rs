@@ -178,10 +178,10 @@ pub(super) fn run_part(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
     let (position, resp3) = (call.batch.output.buffer.len(), call.session.resp3());
     call.session.set_resp3(call.args.is(at, "3"), call.batch.output);
     call.forwarding.is_part = true;
-    let ServerCall { shared, replica, forwarding, session, permit, batch, .. } = call;
+    let ServerCall { shared, replica, forwarding, backup, session, permit, batch, .. } = call;
     let outcome = super::run_here(
         op,
-        &mut ServerCall { shared, replica, forwarding, session, args: &args, permit, batch },
+        &mut ServerCall { shared, replica, forwarding, backup, session, args: &args, permit, batch },
     );
     call.forwarding.is_part = false;
     if let Err(error) = &outcome {

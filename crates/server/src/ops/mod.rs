@@ -3,6 +3,7 @@
 
 mod acl;
 mod all_nodes;
+pub(crate) mod backup;
 mod by_name;
 mod client;
 mod client_filter;
@@ -50,6 +51,7 @@ pub(crate) struct ServerCall<'r, 'b> {
     pub(crate) shared: &'r Arc<Shared>,
     pub(crate) replica: &'r mut ReplicaState,
     pub(crate) forwarding: &'r mut ForwardingState,
+    pub(crate) backup: &'r mut backup::BackupState,
     pub(crate) session: &'r mut Session,
     pub(crate) args: &'r Args<'r>,
     pub(crate) permit: &'r Permit,

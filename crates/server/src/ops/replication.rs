@@ -64,6 +64,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ReplicationOp) -> OpResult 
             }
             psync(call, Some((args.get(1), wanted)))?;
         }
+        ReplicationOp::Sync if call.backup.takes_sync() => return super::backup::begin(call),
         ReplicationOp::Sync => psync(call, None)?,
         ReplicationOp::Replicaof | ReplicationOp::Failover if call.batch.values.ha.cluster.enabled => {
             return Err(if op == ReplicationOp::Failover { NO_FAILOVER } else { NO_REPLICAOF });
@@ -93,6 +94,15 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
     }
     if args.len() == 3 && args.is(1, "SAVED-USER") {
         return super::acl::saved_user(call, args.get(2));
+    }
+    if args.len() == 3 && args.is(1, "LIST") && args.is(2, "DICTIONARIES") {
+        let definitions = shared.keyspace.indexes().catalog().definitions();
+        let names = definitions.iter().filter(|call| call[0] == b"FT.DICTADD").map(|call| &call[1]);
+        call.reply().bulk_array(&Vec::from_iter(names));
+        return Ok(RunStatus::Done);
+    }
+    if args.len() == 3 && args.is(1, "BACKUP") {
+        return super::backup::replconf(call);
     }
     let verb = NodeVerb::parse(args.rest(1)).map_err(|error| CommandError::owned(error.to_string()))?;
     if let Some(outcome) = verb.and_then(|(verb, first)| from_node(call, verb, 1 + first)) {
@@ -138,6 +148,10 @@ fn run_later_verb(call: &mut ServerCall<'_, '_>, verb: NodeVerb, arguments: &[&[
                 Ok(RunStatus::Done)
             }))
         }
+        (NodeVerb::Committed, [deployment]) => Some(check_deployment(call, deployment).and_then(|()| {
+            let shared = Arc::clone(call.shared);
+            answer_later(call, "committed", move |_| super::backup::report_committed(&shared))
+        })),
         _ => None,
     }
 }

@@ -8,6 +8,9 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 /// Slots with keys that each file without a label needs, before a range without keys counts as a missing file.
 const SLOTS_FOR_EVIDENCE: usize = 100;
 
+/// The remedy for a backup that has lost a file.
+pub(super) const PARTIAL_HINT: &str = "--partial restores the files that are left";
+
 /// The name and origin of a file, and a sample of its keys.
 #[derive(Default)]
 pub(super) struct FileSummary {
@@ -27,6 +30,19 @@ impl FileSummary {
 
 /// Fails if a file of the backup is missing, is there twice, or is of another backup.
 pub(super) fn check(files: &[FileSummary]) -> Result<(), String> {
+    check_kinship(files)?;
+    let labels = || files.iter().filter_map(|file| file.origin.label.as_ref());
+    let count = labels().next().map_or(0, |label| label.count);
+    match (1..=count).find(|number| labels().all(|label| label.number != *number)) {
+        Some(number) => {
+            Err(format!("file {number} of {count} is missing beside {}. {PARTIAL_HINT}", files[0].name))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Fails if a file is there twice, or is of another backup.
+pub(super) fn check_kinship(files: &[FileSummary]) -> Result<(), String> {
     let Some((first, label)) = files.iter().find_map(|file| Some((&file.name, file.origin.label.as_ref()?)))
     else {
         return check_contents(files);
@@ -39,10 +55,7 @@ pub(super) fn check(files: &[FileSummary]) -> Result<(), String> {
             return Err(format!("{other} and {name} are files of the same shard"));
         }
     }
-    match (1..=label.count).find(|number| !seen.contains_key(number)) {
-        Some(number) => Err(format!("file {number} of {} is missing beside {first}", label.count)),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Checks files without labels, as earlier versions wrote them, for signs that they do not belong together.
@@ -76,8 +89,7 @@ pub(super) fn check_coverage(files: &[FileSummary]) -> Result<(), String> {
     for next in used.into_iter().chain([SLOTS]) {
         if next - first > SLOTS / (files.len() + 1) / 2 {
             return Err(format!(
-                "no file has a key in the slots {first} to {}, so a file seems to be missing. If none is, restore each file by its \
-                 own name, with --merge",
+                "no file has a key in the slots {first} to {}, so a file seems to be missing. If none is, or to restore the others, add --partial",
                 next - 1
             ));
         }

@@ -2,14 +2,18 @@
 //! back into an empty one.
 
 mod completeness;
+mod download;
+mod large_values;
 mod moving_slots;
 mod plan;
 mod restore;
 mod s3;
 mod s3_login;
+mod s3_providers;
 mod s3_requests;
 mod save;
 mod sender;
+mod senders;
 mod series;
 mod setup;
 mod shard_files;

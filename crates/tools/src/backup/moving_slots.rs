@@ -1,6 +1,6 @@
 //! Waits until the slots of a cluster stand still, so that each key is in the snapshot of its owner.
 
-use crate::connection::{InfoFacts, RETRY, RemoteServer};
+use crate::connection::{InfoFacts, RETRY};
 use crate::migrate::nodes::SlotLayout;
 use crate::progress::ProgressLine;
 use std::collections::BTreeSet;
@@ -40,12 +40,12 @@ impl SlotWait {
     /// Returns the slots of each shard, once none is moving.
     pub(super) fn until_still(
         &mut self,
-        cluster: &mut RemoteServer,
+        mut read: impl FnMut() -> Result<SlotLayout, String>,
     ) -> Result<BTreeSet<Vec<(u16, u16)>>, String> {
         let (mut before, mut progress) = (BTreeSet::new(), ProgressLine::new());
         let (mut advanced, mut moved) = (Instant::now(), Instant::now());
         while self.began.elapsed() < PATIENCE.max(self.stuck_after) {
-            let SlotLayout { owners, giver } = SlotLayout::read(cluster)?;
+            let SlotLayout { owners, giver } = read()?;
             if owners != before {
                 (advanced, moved) = (Instant::now(), Instant::now());
             }

@@ -7,14 +7,12 @@ use super::setup::{DeploymentSetup, SETUP_FIELD};
 use super::{ProgressLine, RestoreOptions, connect, shard_files};
 use crate::connection::RemoteServer;
 use crate::files::nameless_file;
-use crate::migrate::indexes;
-use crate::migrate::libraries::{self, NamedLibraries};
+use crate::holdings::{ServerHoldings, rules_of};
 use crate::migrate::nodes::primaries;
 use crate::migrate::requirements::{CheckExemptions, TargetRequirements};
 use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::{Reader, Record};
 use redoubt_server::store::EncodingLimits;
-use redoubt_server::store::search::OwnedCall;
 use redoubt_server::store::search::codec::{DEFINITIONS_FIELD, UNREADABLE_FIELD, decode};
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};
@@ -35,7 +33,7 @@ enum BackupFiles {
 pub(super) type BackupReader<'f> = Reader<BufReader<Box<dyn Read + 'f>>>;
 
 impl BackupFiles {
-    fn find(place: Option<&str>, more: &[String]) -> Result<BackupFiles, String> {
+    fn find(place: Option<&str>, more: &[String], is_partial: bool) -> Result<BackupFiles, String> {
         let open = |path: &str| File::open(path).map_err(|error| format!("{path}: {error}"));
         if !more.is_empty() {
             let names = [place.unwrap_or("-")].into_iter().chain(more.iter().map(String::as_str));
@@ -52,8 +50,17 @@ impl BackupFiles {
         }
         let shards = if Path::new(path).exists() { Vec::new() } else { shard_files::expected(path) };
         if !shards.is_empty() {
-            let files = shards.into_iter().map(|name| open(&name).map(|file| (name, file)));
-            return files.collect::<Result<_, _>>().map(BackupFiles::Shards);
+            let (present, missing): (Vec<_>, Vec<_>) =
+                shards.into_iter().partition(|name| Path::new(name).exists());
+            if let Some(name) = missing.first().filter(|_| !is_partial) {
+                return Err(format!("{name} is missing. {}", completeness::PARTIAL_HINT));
+            }
+            let files = present.into_iter().map(|name| open(&name).map(|file| (name, file)));
+            return files.collect::<Result<_, _>>().map(if is_partial {
+                BackupFiles::Named
+            } else {
+                BackupFiles::Shards
+            });
         }
         shard_files::refuse_ambiguity(path)?;
         let file = if Path::new(path).is_file() { open(path)? } else { spool(open(path)?)? };
@@ -98,6 +105,7 @@ impl BackupFiles {
                 return lacking_shards(summaries, target);
             }
             BackupFiles::Named(_) if summaries.len() == 1 || is_partial => {
+                completeness::check_kinship(summaries)?;
                 for (name, label) in
                     summaries.iter().filter_map(|file| Some((&file.name, file.origin.label.as_ref()?)))
                 {
@@ -153,7 +161,8 @@ fn spool(mut pipe: impl Read) -> Result<File, String> {
 pub(super) struct CheckedRestore {
     files: BackupFiles,
     skips_unknown: bool,
-    libraries: NamedLibraries,
+    /// The things besides keys that the target is to get.
+    pub(super) holdings: ServerHoldings,
     pub(super) setup: DeploymentSetup,
     /// A text about the shards whose keys the files lack.
     pub(super) lacking: Option<String>,
@@ -171,12 +180,11 @@ impl CheckedRestore {
             is_for_redoubt: target.is_redoubt()?,
             skips_unknown,
             requirements: TargetRequirements::new(&mut target)?,
-            libraries: NamedLibraries::new(),
-            has_indexes: false,
+            holdings: ServerHoldings::default(),
             summaries: Vec::new(),
             setup: None,
         };
-        let files = BackupFiles::find(options.common.file(), &options.more)?;
+        let files = BackupFiles::find(options.common.file(), &options.more, options.partial)?;
         files.read(skips_unknown, |name, reader| contents.add_file(name, reader))?;
         let lacking = files.check_completeness(&contents.summaries, &mut target, options.partial)?;
         let mut setup = DeploymentSetup::decode(contents.setup.as_deref(), options.common.setup)?;
@@ -184,20 +192,13 @@ impl CheckedRestore {
         // Reading may have taken long.
         refuse_keys(&mut target, existing)?;
         for mut shard in primaries(&mut target)? {
-            libraries::check_support(&mut shard, &contents.libraries)?;
+            contents.holdings.check_target(&mut shard, skips_unknown)?;
             if existing == ExistingKeyPolicy::Refused {
-                libraries::refuse_overwriting(&mut shard, &contents.libraries)?;
-            }
-            if contents.has_indexes && !skips_unknown {
-                indexes::check_support(&mut shard)?;
+                contents.holdings.refuse_overwriting(&mut shard)?;
             }
         }
         contents.requirements.check(CheckExemptions::default())?;
-        Ok(CheckedRestore { files, skips_unknown, libraries: contents.libraries, setup, lacking })
-    }
-
-    pub(super) fn libraries(&self) -> &NamedLibraries {
-        &self.libraries
+        Ok(CheckedRestore { files, skips_unknown, holdings: contents.holdings, setup, lacking })
     }
 
     /// Passes each file to `each`, with its name.
@@ -228,8 +229,7 @@ struct BackupContents {
     is_for_redoubt: bool,
     skips_unknown: bool,
     requirements: TargetRequirements,
-    libraries: NamedLibraries,
-    has_indexes: bool,
+    holdings: ServerHoldings,
     summaries: Vec<FileSummary>,
     /// The field with users and settings.
     setup: Option<Vec<u8>>,
@@ -245,12 +245,12 @@ impl BackupContents {
                 Record::Key(record) => {
                     summary.add_key(record.db, &record.key);
                     sender::require(&record, self.is_for_redoubt, &mut self.requirements)?;
+                    self.holdings.add_calls(rules_of(&record.key, record.value.as_ref()));
                     keys += 1;
                 }
-                Record::Function(code) => drop(self.libraries.insert(libraries::name_of(&code), code)),
+                Record::Function(code) => self.holdings.add_library(code),
                 Record::Aux(name, value) if name == DEFINITIONS_FIELD => {
-                    let calls: Vec<OwnedCall> = decode(&value).map_err(|error| error.to_string())?;
-                    self.has_indexes |= !calls.is_empty();
+                    self.holdings.add_calls(decode::<Vec<_>>(&value).map_err(|error| error.to_string())?)
                 }
                 Record::Aux(name, why) if name == UNREADABLE_FIELD && !self.skips_unknown => {
                     return Err(format!(

@@ -5,24 +5,26 @@ use super::sender::{ExistingKeyPolicy, KeySender, RestoreOutcome};
 use super::shard_files::FileOrigin;
 use super::{ProgressLine, RestoreOptions, connect};
 use crate::connection::RemoteServer;
+use crate::holdings::{HoldingKind, ServerHoldings};
+use crate::migrate::indexes;
 use crate::migrate::nodes::{primaries, shards};
 use crate::migrate::requirements::without_evictions;
-use crate::migrate::{indexes, libraries};
 use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::Record;
 use redoubt_server::remote::slot_of;
-use redoubt_server::store::search::OwnedCall;
-use redoubt_server::store::search::codec::{DEFINITIONS_FIELD, UNREADABLE_FIELD, decode};
+use redoubt_server::store::search::codec::UNREADABLE_FIELD;
 
 /// Keys that are named of those left out.
 const UNKNOWN_NAMED: u64 = 100;
 
 pub(super) fn run(server: &Source, options: &RestoreOptions) -> Result<(), String> {
-    let plan = CheckedRestore::check(server, options).map_err(|why| format!("{why}. Nothing was changed"))?;
+    let mut plan =
+        CheckedRestore::check(server, options).map_err(|why| format!("{why}. Nothing was changed"))?;
     let existing = options.existing();
     let mut target = RestoreTarget::open(server, existing)?;
+    let (rules, mut refused) = (plan.holdings.take(HoldingKind::Rules), 0);
     without_evictions(&RemoteServer::new(server), || {
-        load_libraries(&plan, server, existing)?;
+        refused = give_holdings(&plan.holdings, server, existing)?;
         plan.read(|name, reader| {
             if options.common.file().is_some_and(|given| given != name) || !options.more.is_empty() {
                 eprintln!("{name}:");
@@ -30,11 +32,12 @@ pub(super) fn run(server: &Source, options: &RestoreOptions) -> Result<(), Strin
             restore(&mut target, reader)
         })
     })?;
+    rules.calls().try_for_each(|call| target.shard_of(&call[1]).create_rule(call))?;
     // After the keys, since the settings or the users may forbid this program to write.
     plan.setup
         .apply(&RemoteServer::new(server))
         .map_err(|why| format!("all keys have arrived, but not all users and settings: {why}"))?;
-    indexes::require_all(target.refused_indexes, options.skip_unknown)?;
+    indexes::require_all(refused, options.skip_unknown)?;
     match plan.lacking {
         Some(lacking) if !options.partial => Err(format!(
             "only the keys of these files were restored: {lacking}. Repeat the command with a snapshot of each shard, or add --partial"
@@ -48,19 +51,22 @@ pub(super) fn run(server: &Source, options: &RestoreOptions) -> Result<(), Strin
     }
 }
 
-fn load_libraries(plan: &CheckedRestore, server: &Source, existing: ExistingKeyPolicy) -> Result<(), String> {
-    for mut shard in primaries(&mut RemoteServer::new(server))? {
-        let mut wanted = plan.libraries().clone();
-        if existing == ExistingKeyPolicy::Kept && !wanted.is_empty() {
-            for (name, code) in libraries::read(&mut shard)? {
-                if wanted.remove(&name).is_some_and(|saved| saved != code) {
-                    eprintln!("The function library '{name}' is there already and stays as it is.");
-                }
-            }
+/// Gives each primary the libraries and the definitions of search. Returns the number of definitions that were refused.
+fn give_holdings(
+    holdings: &ServerHoldings,
+    server: &Source,
+    existing: ExistingKeyPolicy,
+) -> Result<usize, String> {
+    let (mut server, mut refused) = (RemoteServer::new(server), 0);
+    holdings.name_existing(&mut server)?;
+    for mut shard in primaries(&mut server)? {
+        let mut wanted = holdings.clone();
+        if existing == ExistingKeyPolicy::Kept {
+            wanted.spare_libraries(&mut shard)?;
         }
-        libraries::load(&mut shard, &wanted)?;
+        refused += wanted.give_to(&mut shard)?;
     }
-    Ok(())
+    Ok(refused)
 }
 
 fn restore(target: &mut RestoreTarget, reader: BackupReader<'_>) -> Result<(), String> {
@@ -88,12 +94,6 @@ fn restore(target: &mut RestoreTarget, reader: BackupReader<'_>) -> Result<(), S
                     eprintln!("'{}' of database {db} is left out: {what}", key.escape_ascii());
                 }
             }
-            Record::Aux(name, value) if name == DEFINITIONS_FIELD => {
-                let calls: Vec<OwnedCall> = decode(&value).map_err(|error| error.to_string())?;
-                for (at, shard) in target.shards.iter_mut().enumerate() {
-                    target.refused_indexes += shard.define_indexes(&calls, at == 0)?;
-                }
-            }
             Record::Aux(name, why) if name == UNREADABLE_FIELD => {
                 eprintln!("Search indexes are left out: {}", why.escape_ascii())
             }
@@ -119,13 +119,12 @@ struct RestoreTarget {
     shards: Vec<KeySender>,
     /// Ranges of slots, and which shard has them.
     slots: Vec<((u16, u16), usize)>,
-    refused_indexes: usize,
 }
 
 impl RestoreTarget {
     /// Connects to every shard of the target.
     fn open(server: &Source, existing: ExistingKeyPolicy) -> Result<RestoreTarget, String> {
-        let mut target = RestoreTarget { shards: Vec::new(), slots: Vec::new(), refused_indexes: 0 };
+        let mut target = RestoreTarget { shards: Vec::new(), slots: Vec::new() };
         for (number, (mut shard, slots)) in shards(&mut RemoteServer::new(server))?.into_iter().enumerate() {
             target.shards.push(KeySender::new(connect(&shard.address)?, existing, shard.is_redoubt()?));
             target.slots.extend(slots.into_iter().map(|slots| (slots, number)));

@@ -1,6 +1,6 @@
-//! Objects in S3 or a compatible store. The login and the endpoint are in the variables that the tools of AWS read.
+//! Objects in S3 or a compatible store. The login and the endpoint are found as the tools of AWS find them.
 
-use super::s3_login::{credentials, variable};
+use super::s3_login::{S3Login, variable};
 use super::s3_requests::{ObjectStoreError, XmlAnswer, successful, with_retries};
 use crate::https;
 use crate::progress::{ProgressLine, mebibytes};
@@ -11,7 +11,7 @@ use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ureq::{Agent, BodyReader};
 
@@ -22,14 +22,12 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Size of the parts of an upload, unless there would be more than S3 allows.
 const PART: u64 = 16 << 20;
 const PARTS_MAX: u64 = 10_000;
-/// Age at which credentials are renewed. Those of STS last an hour.
-const RENEWAL: Duration = Duration::from_secs(600);
 
 /// The objects of a bucket whose keys begin with a prefix.
 pub(super) struct S3Folder {
     agent: Agent,
     bucket: Bucket,
-    credentials: RefCell<(Credentials, Instant)>,
+    login: RefCell<S3Login>,
     /// Empty, or ends with a slash.
     prefix: String,
 }
@@ -40,21 +38,21 @@ impl S3Folder {
         let (name, prefix) = place.split_once('/').unwrap_or((place, ""));
         let prefix =
             prefix.split('/').filter(|part| !part.is_empty()).map(|part| format!("{part}/")).collect();
+        let config = Agent::config_builder().timeout_connect(Some(TIMEOUT));
+        let config = config.timeout_per_read(Some(TIMEOUT)).timeout_per_write(Some(TIMEOUT));
+        let agent = https::agent(config, variable("AWS_CA_BUNDLE").map(PathBuf::from));
+        let mut login = S3Login::new(&agent)?;
         let region =
-            variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION")).unwrap_or("us-east-1".into());
-        let own = variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL"));
+            login.setting(["AWS_REGION", "AWS_DEFAULT_REGION"], "region").unwrap_or("us-east-1".into());
+        let own = login.setting(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url");
         // The certificate of AWS does not cover a bucket with a dot as a host name.
         let style = if own.is_some() || name.contains('.') { UrlStyle::Path } else { UrlStyle::VirtualHost };
         let endpoint = own.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
         let url = endpoint.parse().map_err(|error| format!("the endpoint {endpoint} is no URL: {error}"))?;
         let bucket = Bucket::new(url, style, name.to_owned(), region);
         let bucket = bucket.map_err(|error| format!("s3://{name} at {endpoint}: {error}"))?;
-
-        let config = Agent::config_builder().timeout_connect(Some(TIMEOUT));
-        let config = config.timeout_per_read(Some(TIMEOUT)).timeout_per_write(Some(TIMEOUT));
-        let agent = https::agent(config, variable("AWS_CA_BUNDLE").map(PathBuf::from));
-        let credentials = RefCell::new((credentials(&agent, bucket.region())?, Instant::now()));
-        Ok(S3Folder { agent, bucket, credentials, prefix })
+        login.credentials(bucket.region())?;
+        Ok(S3Folder { agent, bucket, login: RefCell::new(login), prefix })
     }
 
     /// Runs a request about an object, with retries. Each attempt gets valid credentials and the object's key.
@@ -66,14 +64,8 @@ impl S3Folder {
     ) -> Result<T, String> {
         let key = format!("{}{name}", self.prefix);
         with_retries(&format!("{verb} {}{key}", self.bucket.base_url()), || {
-            let mut login = self.credentials.borrow_mut();
-            if login.1.elapsed() > RENEWAL {
-                *login = (
-                    credentials(&self.agent, self.bucket.region()).map_err(ObjectStoreError::Lasting)?,
-                    Instant::now(),
-                );
-            }
-            send(Some(&login.0), &key)
+            let mut login = self.login.borrow_mut();
+            send(Some(login.credentials(self.bucket.region()).map_err(ObjectStoreError::Lasting)?), &key)
         })
     }
 

@@ -1,5 +1,6 @@
 //! Sends keys to a server that clients may be writing to: many at a time, and large values in parts.
 
+use super::large_values::{ValueCheck, end_of, time_of, unix_ms};
 use crate::connection::{RefusalKind, RemoteServer, probe_key};
 use crate::migrate::requirements::{TargetRequirements, ValueTransfer};
 use redoubt_server::log::frame;
@@ -10,7 +11,6 @@ use redoubt_server::remote::{Frame, slot_of, text};
 use redoubt_server::store::ValueRef;
 use redoubt_server::store::search::OwnedCall;
 use std::io::Write;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Calls that are sent before the first answer is read, and bytes.
 const AHEAD: usize = 2048;
@@ -39,6 +39,8 @@ pub(super) enum ExistingKeyPolicy {
 enum ExpectedReply {
     /// Anything but an error is good.
     Done,
+    /// The same for a call about a key that may have expired since it was sent.
+    DoneUnlessGone,
     /// This key of this database was sent: it is there now, or was there before.
     Key(u64, Vec<u8>),
 }
@@ -62,8 +64,6 @@ pub(super) struct KeySender {
     awaited: std::collections::VecDeque<ExpectedReply>,
     /// Bytes that were sent for those.
     bytes: usize,
-    /// The definitions of indexes that were sent. The files of all shards have the same ones.
-    defined: std::collections::BTreeSet<OwnedCall>,
     /// The databases that have no parts of an interrupted restore.
     swept: std::collections::BTreeSet<u64>,
     /// Keys that the server had, and that stayed.
@@ -81,7 +81,6 @@ impl KeySender {
             out,
             awaited,
             bytes: 0,
-            defined: Default::default(),
             swept: Default::default(),
             kept: 0,
         }
@@ -96,35 +95,39 @@ impl KeySender {
             self.db = record.db;
             self.call(&[b"SELECT", record.db.to_string().as_bytes()])?;
         }
-        self.restore_value(record)?;
+        let outcome = self.restore_value(record)?;
         if record.is_blessed {
-            self.call(&[b"BLESS", b"SET", &record.key, b"NO-EVICT"])?;
+            frame(&mut self.out, &[b"BLESS", b"SET", &record.key, b"NO-EVICT"]);
+            self.sent(ExpectedReply::DoneUnlessGone)?;
         }
-        Ok(RestoreOutcome::Restored)
+        Ok(outcome)
     }
 
-    /// Creates search indexes and their aliases. The first shard names those that exist already. Returns the number of
-    /// definitions that were refused.
-    pub(super) fn define_indexes(&mut self, calls: &[OwnedCall], is_first: bool) -> Result<usize, String> {
-        if std::mem::take(&mut self.db) != 0 {
-            self.call(&[b"SELECT", b"0"])?;
-        }
-        self.settle(0)?;
-        let calls =
-            &Vec::from_iter(calls.iter().filter(|call| self.defined.insert((*call).clone())).cloned());
-        if is_first {
-            crate::migrate::indexes::name_existing(&mut self.client, calls)?;
-        }
-        Ok(crate::migrate::indexes::define(&mut self.client, calls)?)
+    /// Creates a compaction rule of a time series, after all keys. Redoubt has got it with the series, and a key that was kept is not changed.
+    pub(super) fn create_rule(&mut self, call: &OwnedCall) -> Result<(), String> {
+        let why = match self.existing {
+            _ if self.is_redoubt => return Ok(()),
+            ExistingKeyPolicy::Kept => "--merge adds no rules on this server".to_owned(),
+            _ => match self.client.call(call)? {
+                Frame::Error(why) => why,
+                _ => return Ok(()),
+            },
+        };
+        eprintln!(
+            "The rule from '{}' to '{}' is left out: {why}",
+            call[1].escape_ascii(),
+            call[2].escape_ascii()
+        );
+        Ok(())
     }
 
-    fn restore_value(&mut self, record: &KeyRecord) -> Result<(), String> {
+    fn restore_value(&mut self, record: &KeyRecord) -> Result<RestoreOutcome, String> {
         if let ValueRef::Str(text) = record.value.as_ref()
             && !needs_payload(record, text.len())
             && text.len() <= VALUE_BYTES
         {
             self.set(record, text.as_bytes(&mut itoa::Buffer::new()));
-            return self.sent(ExpectedReply::Key(record.db, record.key.clone()));
+            return self.sent_key(record);
         }
         let (value, is_whole) = payload(record, self.is_redoubt)?;
         if !is_whole {
@@ -138,7 +141,11 @@ impl KeySender {
             ..RestoreCall::replacing(&record.key, &value, record.expire_ms)
         };
         call.with_words(|words| frame(&mut self.out, words));
-        self.sent(ExpectedReply::Key(record.db, record.key.clone()))
+        self.sent_key(record)
+    }
+
+    fn sent_key(&mut self, record: &KeyRecord) -> Result<RestoreOutcome, String> {
+        self.sent(ExpectedReply::Key(record.db, record.key.clone())).map(|()| RestoreOutcome::Restored)
     }
 
     /// Queues a SET that restores a string key. Most keys are strings, and SET needs no payload with a checksum.
@@ -154,26 +161,20 @@ impl KeySender {
         frame(&mut self.out, &words);
     }
 
-    /// Restores a large value in parts under a new name in the same hash slot, checks its size, and renames it.
+    /// Restores a large value in parts under a new name in the same hash slot, checks its content, and renames it.
     /// An existing key is replaced only if the policy says so.
-    fn restore_in_parts(&mut self, record: &KeyRecord) -> Result<(), String> {
+    fn restore_in_parts(&mut self, record: &KeyRecord) -> Result<RestoreOutcome, String> {
         if self.existing != ExistingKeyPolicy::Refused && self.swept.insert(self.db) {
             self.remove_old_parts()?;
         }
         let name =
             String::from_utf8_lossy(&probe_key(PART_PREFIX.as_bytes(), slot_of(&record.key))).into_owned();
         let made = self.send_parts(record, name.as_bytes()).and_then(|()| self.settle(0));
-        let made = made.and_then(|()| self.check_size(record, &name));
-        let rename: &[u8] =
-            if self.existing == ExistingKeyPolicy::Replaced { b"RENAME" } else { b"RENAMENX" };
-        let renamed = made.and_then(|()| {
-            frame(&mut self.out, &[rename, name.as_bytes(), &record.key]);
-            self.sent(ExpectedReply::Key(record.db, record.key.clone()))?;
-            self.settle(0)
-        });
+        let renamed =
+            made.and_then(|()| self.check_content(record, &name)).and_then(|()| self.rename(record, &name));
         // Gone already, unless something went wrong or the key was there.
         let removed = self.call(&[b"UNLINK", name.as_bytes()]).and_then(|()| self.settle(0));
-        renamed.and(removed)
+        renamed.and_then(|outcome| removed.map(|()| outcome))
     }
 
     /// Deletes the unfinished values that an interrupted restore has left in the selected database. A user who may not scan keeps them.
@@ -193,48 +194,45 @@ impl KeySender {
         Ok(())
     }
 
-    /// Fails unless the value under `name` has as many bytes or elements as the record. Those that expire may be gone.
-    fn check_size(&mut self, record: &KeyRecord, name: &str) -> Result<(), String> {
-        let (command, size, may_shrink) = match record.value.as_ref() {
-            ValueRef::Str(text) => ("STRLEN", text.len() as u64, false),
-            ValueRef::List(list) => ("LLEN", list.len() as u64, false),
-            ValueRef::Hash(hash) => ("HLEN", hash.len() as u64, hash.next_expiry().is_some()),
-            ValueRef::Set(set) => ("SCARD", set.len() as u64, set.next_expiry().is_some()),
-            ValueRef::SortedSet(set) => ("ZCARD", set.len() as u64, false),
-            ValueRef::Stream(stream) => ("XLEN", stream.len(), false),
-            ValueRef::Extension(_) => ("EXISTS", 1, false),
-        };
-        let reply = text(&self.client.call(&[command, name])?);
-        if RefusalKind::of(&reply) == RefusalKind::Forbidden {
-            eprintln!("The size of '{}' was not checked: {reply}", record.key.escape_ascii());
-            return Ok(());
-        }
-        match reply.parse::<u64>() {
-            Ok(found) if found == size || (may_shrink && found < size) => Ok(()),
-            found => Err(format!(
-                "'{}' has not arrived whole: {command} is {}, and {size} in the backup. What was sent before stays",
-                record.key.escape_ascii(),
-                found.unwrap_or(0)
+    fn check_content(&mut self, record: &KeyRecord, name: &str) -> Result<(), String> {
+        let check =
+            ValueCheck { server: &mut self.client, key: name.as_bytes(), saved: record.value.as_ref() };
+        match check.difference(&record.key)? {
+            None => Ok(()),
+            Some(difference) => Err(format!(
+                "'{}' has not arrived whole: {difference}. What was sent before stays",
+                record.key.escape_ascii()
             )),
         }
+    }
+
+    /// Gives a checked value its expiry and its name. It may expire on the way, and then nothing is left to rename.
+    fn rename(&mut self, record: &KeyRecord, name: &str) -> Result<RestoreOutcome, String> {
+        if let Some(at) = record.expire_ms {
+            self.client.order(&["PEXPIREAT", name, &at.to_string()])?;
+        }
+        let rename: &[u8] =
+            if self.existing == ExistingKeyPolicy::Replaced { b"RENAME" } else { b"RENAMENX" };
+        let reply = self.client.call(&[rename, name.as_bytes(), &record.key])?;
+        if let (true, Some(end)) = (is_no_such_key(&reply), end_of(record))
+            && end <= time_of(&mut self.client)?
+        {
+            return Ok(RestoreOutcome::Expired);
+        }
+        let refusal = self.judge(ExpectedReply::Key(record.db, record.key.clone()), &reply);
+        refusal.map_or(Ok(RestoreOutcome::Restored), |why| Err(with_remedy(&why)))
     }
 
     fn send_parts(&mut self, record: &KeyRecord, name: &[u8]) -> Result<(), String> {
         if let ValueRef::Str(text) = record.value.as_ref() {
             let mut digits = itoa::Buffer::new();
-            for part in text.as_bytes(&mut digits).chunks(VALUE_BYTES) {
-                self.call(&[b"APPEND", name, part])?;
-            }
-            return match record.expire_ms {
-                Some(at) => self.call(&[b"PEXPIREAT", name, at.to_string().as_bytes()]),
-                None => Ok(()),
-            };
+            let mut parts = text.as_bytes(&mut digits).chunks(VALUE_BYTES);
+            return parts.try_for_each(|part| self.call(&[b"APPEND", name, part]));
         }
         let mut progress = PartPlace::default();
         loop {
             let from = self.out.len();
-            let more =
-                write_key_part(&mut self.out, name, record.value.as_ref(), record.expire_ms, &mut progress);
+            let more = write_key_part(&mut self.out, name, record.value.as_ref(), None, &mut progress);
             for _ in 0..calls(&self.out[from..]) {
                 self.awaited.push_back(ExpectedReply::Done);
             }
@@ -285,42 +283,54 @@ impl KeySender {
         let mut refusal = None;
         while self.awaited.len() > if refusal.is_none() { most } else { 0 } {
             let reply = self.client.receive()?;
-            let exists = match &reply {
-                // So RENAMENX and SET say that there is such a key.
-                Frame::Integer(0) | Frame::Null => true,
-                Frame::Error(error) => RefusalKind::of(error) == RefusalKind::KeyExists,
-                _ => false,
-            };
-            match self.awaited.pop_front() {
-                Some(ExpectedReply::Key(db, key)) if exists && self.existing == ExistingKeyPolicy::Kept => {
-                    self.kept += 1;
-                    // The restore goes on if the reader has gone.
-                    let _ = writeln!(
-                        std::io::stdout(),
-                        "'{}' of database {db} is there already and stays as it is",
-                        key.escape_ascii()
-                    );
-                }
-                Some(ExpectedReply::Key(..)) if exists => {
-                    refusal.get_or_insert_with(|| "BUSYKEY Target key name already exists.".to_owned());
-                }
-                _ if matches!(reply, Frame::Error(_)) => refusal = refusal.or(Some(text(&reply))),
-                _ => {}
-            }
+            let expected = self.awaited.pop_front().expect("a reply is awaited");
+            refusal = refusal.or(self.judge(expected, &reply));
         }
         self.bytes = 0;
-        let Some(why) = refusal else { return Ok(()) };
-        let hint = match RefusalKind::of(&why) == RefusalKind::KeyExists {
-            true => ". Somebody writes there: add --merge to keep such keys, or --replace to replace them",
-            false => "",
+        refusal.map_or(Ok(()), |why| Err(with_remedy(&why)))
+    }
+
+    /// Returns the refusal that a reply means, if any, and names a key that stays.
+    fn judge(&mut self, expected: ExpectedReply, reply: &Frame) -> Option<String> {
+        let exists = match reply {
+            // So RENAMENX and SET say that there is such a key.
+            Frame::Integer(0) | Frame::Null => true,
+            Frame::Error(error) => RefusalKind::of(error) == RefusalKind::KeyExists,
+            _ => false,
         };
-        Err(format!("the server refuses: {why}{hint}. What was sent before stays"))
+        match expected {
+            ExpectedReply::Key(db, key) if exists && self.existing == ExistingKeyPolicy::Kept => {
+                self.kept += 1;
+                // The restore goes on if the reader has gone.
+                let _ = writeln!(
+                    std::io::stdout(),
+                    "'{}' of database {db} is there already and stays as it is",
+                    key.escape_ascii()
+                );
+                None
+            }
+            ExpectedReply::Key(..) if exists => Some("BUSYKEY Target key name already exists.".to_owned()),
+            ExpectedReply::DoneUnlessGone if is_no_such_key(reply) => None,
+            _ => matches!(reply, Frame::Error(_)).then(|| text(reply)),
+        }
     }
 }
 
+fn is_no_such_key(reply: &Frame) -> bool {
+    matches!(reply, Frame::Error(error) if RefusalKind::of(error) == RefusalKind::NoSuchKey)
+}
+
+/// Returns the error of a restore for a refusal of the server.
+fn with_remedy(why: &str) -> String {
+    let hint = match RefusalKind::of(why) == RefusalKind::KeyExists {
+        true => ". Somebody writes there: add --merge to keep such keys, or --replace to replace them",
+        false => "",
+    };
+    format!("the server refuses: {why}{hint}. What was sent before stays")
+}
+
 fn has_expired(record: &KeyRecord) -> bool {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
-    record.expire_ms.is_some_and(|at| at <= now)
+    end_of(record).is_some_and(|at| at <= unix_ms())
 }
 
 /// True if a string of so many bytes is sent with RESTORE, to keep its idle time or frequency.
@@ -335,11 +345,8 @@ fn payload(record: &KeyRecord, is_redoubt: bool) -> Result<(Vec<u8>, bool), Stri
         false => dump_as(record.value.as_ref(), VERSION_MIN_WRITTEN),
     };
     let value = value.map_err(|error| error.to_string())?;
-    let whole_bytes = match record.value.as_ref() {
-        ValueRef::Extension(value) if !value.rewrites_in_steps() => usize::MAX,
-        _ => VALUE_BYTES,
-    };
-    let is_whole = value.len() <= whole_bytes;
+    // No commands build the same vector set or time series, and a JSON document would be packed anew for each part.
+    let is_whole = value.len() <= VALUE_BYTES || matches!(record.value.as_ref(), ValueRef::Extension(_));
     Ok((value, is_whole))
 }
 
@@ -355,11 +362,9 @@ pub(super) fn require(
         ValueRef::Str(text) if !needs_payload(record, text.len()) => {
             add(ValueTransfer::Text { bytes: text.len(), expires: record.expire_ms.is_some() })
         }
-        value => {
+        _ => {
             let (payload, is_whole) = payload(record, is_redoubt)?;
-            // Only a payload shows whether another server has the module.
-            let is_tried = is_whole || (!is_redoubt && matches!(value, ValueRef::Extension(_)));
-            add(if is_tried {
+            add(if is_whole {
                 ValueTransfer::Payload(&payload)
             } else {
                 ValueTransfer::Parts { bytes: payload.len() }

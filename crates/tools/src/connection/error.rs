@@ -20,7 +20,10 @@ pub(crate) enum RefusalKind {
     NoWrites,
     /// Another node has the key, or is about to.
     Redirected,
+    /// The keys of the call are in several slots of a cluster.
+    CrossSlot,
     KeyExists,
+    NoSuchKey,
     /// The server cannot read a value, usually because it lacks its type.
     UnknownFormat,
     /// A value has a later format than the server reads.
@@ -44,11 +47,13 @@ impl RefusalKind {
             "READONLY" | "NOREPLICAS" => RefusalKind::NoWrites,
             "OOM" => RefusalKind::OutOfMemory,
             "MOVED" | "ASK" | "TRYAGAIN" => RefusalKind::Redirected,
+            "CROSSSLOT" => RefusalKind::CrossSlot,
             "BUSYKEY" => RefusalKind::KeyExists,
             // These share the code ERR.
             _ if reply.contains("unknown command") || reply.contains("nknown subcommand") => {
                 RefusalKind::UnknownCommand
             }
+            _ if reply.contains("no such key") => RefusalKind::NoSuchKey,
             _ if reply.contains("Bad data format") => RefusalKind::UnknownFormat,
             _ if reply.contains("DUMP payload version") => RefusalKind::LaterFormat,
             _ if reply.contains("in progress") || reply.contains("is active") => RefusalKind::Saving,

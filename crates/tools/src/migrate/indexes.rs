@@ -1,26 +1,14 @@
-//! Creating the search indexes of a snapshot or of another server.
+//! Reads the definitions of search indexes from FT.INFO.
 
 use crate::connection::{RefusalKind, RemoteError, RemoteServer};
 use redoubt_server::remote::{Frame, text};
-use redoubt_server::store::search::{OwnedCall, shown_call};
+use redoubt_server::store::search::OwnedCall;
 
 const CREATE: &str = "FT._CREATEIFNX";
 const ALIAS_ADD: &str = "FT._ALIASADDIFNX";
 
-/// Sends calls that define indexes, and returns how many were refused. These are named, and the others go on: the keys matter more.
-pub(crate) fn define(client: &mut RemoteServer, calls: &[OwnedCall]) -> Result<usize, RemoteError> {
-    let mut refused = 0;
-    for call in calls {
-        if let Frame::Error(error) = client.call(call)? {
-            eprintln!("A search index is missing ({error}): {}", shown_call(call));
-            refused += 1;
-        }
-    }
-    Ok(refused)
-}
-
 /// Prints a line unless it has been printed. A copy reads the definitions several times.
-fn say_once(line: String) {
+pub(crate) fn say_once(line: String) {
     thread_local!(static SAID: std::cell::RefCell<std::collections::BTreeSet<String>> = Default::default());
     if SAID.with_borrow_mut(|said| said.insert(line.clone())) {
         eprintln!("{line}");
@@ -46,7 +34,7 @@ pub(crate) fn check_support(server: &mut RemoteServer) -> Result<(), String> {
 }
 
 /// Returns the names of a server's indexes; none if it has no search. Fails if it refuses to show them, unless `skips_unknown`.
-pub(super) fn names(server: &mut RemoteServer, skips_unknown: bool) -> Result<Vec<String>, String> {
+pub(crate) fn names(server: &mut RemoteServer, skips_unknown: bool) -> Result<Vec<String>, String> {
     let found = match server.call(&["FT._LIST"])? {
         Frame::Error(error) if RefusalKind::of(&error) == RefusalKind::UnknownCommand => Ok(Vec::new()),
         Frame::Error(error) => Err(error),
@@ -62,27 +50,8 @@ pub(super) fn names(server: &mut RemoteServer, skips_unknown: bool) -> Result<Ve
     })
 }
 
-/// Names the indexes and aliases among these calls that a server has already, since `define` leaves them as they are.
-pub(crate) fn name_existing(client: &mut RemoteServer, calls: &[OwnedCall]) -> Result<(), RemoteError> {
-    for call in calls {
-        let (kind, name) = match &call[..] {
-            [command, name, ..] if command == CREATE.as_bytes() => ("search index", name),
-            [command, name, ..] if command == ALIAS_ADD.as_bytes() => ("alias", name),
-            _ => continue,
-        };
-        if let Frame::Array(_) = client.call(&[&b"FT.INFO"[..], name])? {
-            let name = name.escape_ascii();
-            eprintln!(
-                "The {kind} '{name}' is there already and stays as it is. Skipped: {}",
-                shown_call(call)
-            );
-        }
-    }
-    Ok(())
-}
-
 /// Returns calls that create these indexes and their aliases as FT.INFO shows them, and names what it does not show.
-pub(super) fn definitions(
+pub(crate) fn definitions(
     client: &mut RemoteServer,
     names: &[String],
 ) -> Result<Vec<OwnedCall>, RemoteError> {

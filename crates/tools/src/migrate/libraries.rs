@@ -61,19 +61,9 @@ pub(crate) fn refuse_overwriting(server: &mut RemoteServer, wanted: &NamedLibrar
 }
 
 /// Returns the error for a library that only `--replace` may overwrite.
-pub(super) fn would_be_lost(server: &RemoteServer, name: &str) -> String {
+pub(crate) fn would_be_lost(server: &RemoteServer, name: &str) -> String {
     format!(
         "{} has its own function library '{name}', which would be lost: add --replace if it may go",
         server.address.shown()
     )
-}
-
-/// Loads libraries, in place of those with the same names.
-pub(crate) fn load(server: &mut RemoteServer, libraries: &NamedLibraries) -> Result<(), String> {
-    for (name, code) in libraries {
-        if let Frame::Error(error) = server.call(&[b"FUNCTION".as_slice(), b"LOAD", b"REPLACE", code])? {
-            return Err(format!("{} refuses the library '{name}': {error}", server.address.shown()));
-        }
-    }
-    Ok(())
 }

@@ -3,7 +3,6 @@
 use crate::connection::{InfoFacts, RETRY, RemoteError, RemoteServer, for_sentinels};
 use redoubt_server::config::Source;
 use redoubt_server::remote::Frame;
-use redoubt_status::NodeStatus;
 use std::time::{Duration, Instant};
 
 /// Time for a standby's first check of its source.
@@ -136,19 +135,6 @@ impl RemoteServer {
         }
         self.set(READ_ONLY, "yes")?;
         Ok(Some(before))
-    }
-
-    /// Returns a chosen node of this deployment that answers. Seen from here, as through a tunnel, the address that a node
-    /// announces may lead to a stranger.
-    pub(crate) fn member(
-        &mut self,
-        is_chosen: impl Fn(&NodeStatus) -> bool,
-    ) -> Result<Option<RemoteServer>, RemoteError> {
-        let ha = self.info("ha")?;
-        Ok(ha.members().into_iter().filter(is_chosen).find_map(|node| {
-            let mut node = self.at_member(&node);
-            node.belongs_to(ha.get("ha_cluster_id")).then_some(node)
-        }))
     }
 
     /// True if this server answers, and has this `ha_cluster_id`.

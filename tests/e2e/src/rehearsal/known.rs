@@ -25,8 +25,14 @@ const KNOWN_FAILURES: &[KnownFailure] = &[KnownFailure {
 }];
 
 /// Words in the log of a node that writes a snapshot, to a file or to a replica.
-const SNAPSHOT: &[&str] =
-    &["file rewriting started", "rewrite finished", "saving started", "DB saved", "Full resync requested"];
+const SNAPSHOT: &[&str] = &[
+    "file rewriting started",
+    "rewrite finished",
+    "saving started",
+    "DB saved",
+    "Full resync requested",
+    "A backup",
+];
 
 /// True if a node has logged some of these words, in the scene or shortly before.
 fn has_logged(node: &NodeUsage, words: &[&str]) -> bool {

@@ -1,5 +1,6 @@
 //! Draws what a run plays. An *act* is one deployment with its data, and a *scene* is one event, or one during another.
 
+use super::backups::BackupPace;
 use super::events::{self, Effect, Event, Role, UPGRADE};
 use super::manual;
 use super::oracle::Extent;
@@ -57,20 +58,29 @@ pub struct Scene {
     pub tests_verdict: bool,
     /// The part of the data that is compared afterwards.
     pub extent: Extent,
+    /// The backup that begins just before or after the events.
+    pub backup: Option<BackupPace>,
 }
 
 impl Scene {
     /// Returns the shortest scene with these events.
     pub fn shortest(parts: Vec<(&'static Event, Role)>) -> Scene {
         let lasts = parts.iter().map(|(event, _)| *event.lasts.start()).max().unwrap_or_default();
-        Scene { parts, lasts, tests_verdict: false, extent: Extent::Sample }
+        Scene { parts, lasts, tests_verdict: false, extent: Extent::Sample, backup: None }
     }
 
     /// Returns its name, as `REDOUBT_REHEARSAL_EVENTS` takes it.
     pub fn name(&self) -> String {
         let events = self.parts.iter().map(|(event, role)| format!("{}@{}", event.name, role.name()));
         let lasts = (!self.lasts.is_zero()).then(|| format!("{:.1}s", self.lasts.as_secs_f64()));
-        Vec::from_iter(events.chain(lasts).chain(self.tests_verdict.then(|| VERDICT.into()))).join("+")
+        let words =
+            self.tests_verdict.then_some(VERDICT).into_iter().chain(self.backup.map(BackupPace::name));
+        Vec::from_iter(events.chain(lasts).chain(words.map(String::from))).join("+")
+    }
+
+    /// True if at most one node fails, so that a backup into a file must succeed.
+    pub fn allows_backup(&self) -> bool {
+        !self.tests_verdict && self.parts.iter().all(|(event, _)| event.effect != Effect::RunsAlone)
     }
 
     fn is_upgrade(&self) -> bool {
@@ -162,7 +172,10 @@ fn sample(rng: &mut Rng) -> Vec<Act> {
         // A sickness takes long to test, so the sample leaves most of that to the soak.
         let is_sickness = scene.parts.iter().any(|(event, _)| event.effect == Effect::SickensItsNode);
         let is_tested = !is_sickness || scene.parts.iter().any(|(event, _)| event.name == "no-descriptors");
-        scenes.push(Scene { tests_verdict: !scene.lasts.is_zero() && is_tested, ..scene });
+        let has = |name| scene.parts.iter().any(|(event, _)| event.name == name);
+        let backup =
+            has("kill").then_some(BackupPace::Quick).or(has("blocked-log").then_some(BackupPace::Slow));
+        scenes.push(Scene { tests_verdict: !scene.lasts.is_zero() && is_tested, backup, ..scene });
     }
     let stream = DataShape::dominated().into_iter().find(|shape| shape.name() == "stream");
     vec![
@@ -204,18 +217,22 @@ fn draw_scene(rng: &mut Rng) -> Scene {
         lasts,
         tests_verdict: allows_trial && (is_sickness || rng.bool()),
         extent: if rng.u8(..4) == 0 { Extent::Whole } else { Extent::Sample },
+        // The released program promises no moment.
+        backup: rng.choice(BackupPace::ALL).filter(|_| first.name != UPGRADE),
     }
 }
 
 /// Reads a name such as `rewrite`, `rewrite@replica+kill` or `full-disk@primary+20s+verdict`.
 fn parse_scene(rng: &mut Rng, text: &str) -> Result<Scene> {
-    let (mut parts, mut seconds, mut tests_verdict) = (Vec::new(), None, false);
+    let (mut parts, mut seconds, mut tests_verdict, mut backup) = (Vec::new(), None, false, None);
     for word in text.split('+') {
         let (name, role) = word.split_once('@').unzip();
         if let Some(event) = events::all().find(|event| event.name == name.unwrap_or(word)) {
             let named = |name| event.roles.iter().find(|role| role.name() == name).map(|role| (event, *role));
             let part = role.map_or_else(|| Some(cast(rng, event)), named);
             parts.push(part.with_context(|| format!("{word}: the roles are {:?}", event.roles))?);
+        } else if let Some(pace) = BackupPace::ALL.into_iter().find(|pace| pace.name() == word) {
+            backup = Some(pace);
         } else if word == VERDICT {
             tests_verdict = true;
         } else {
@@ -226,5 +243,10 @@ fn parse_scene(rng: &mut Rng, text: &str) -> Result<Scene> {
     }
     ensure!(!parts.is_empty(), "'{text}' has no event");
     let shortest = Scene::shortest(parts);
-    Ok(Scene { lasts: seconds.map_or(shortest.lasts, Duration::from_secs_f64), tests_verdict, ..shortest })
+    Ok(Scene {
+        lasts: seconds.map_or(shortest.lasts, Duration::from_secs_f64),
+        tests_verdict,
+        backup,
+        ..shortest
+    })
 }

@@ -1,6 +1,6 @@
 //! Plays one scene: causes its events, tests the verdict of `status`, ends them, waits for the healing, and compares the data.
 
-use super::backups::restore_all;
+use super::backups::{self, restore_all};
 use super::checks::{FAILOVER_TIME, WINDOW};
 use super::events::{Effect, Role};
 use super::observations::{NODES, Observations, Trial, now};
@@ -28,10 +28,15 @@ pub fn play(stage: &mut Stage, scene: &Scene) -> Result<Observations> {
     stage.seen.clients.clear();
     stage.seen.events = scene.parts.iter().map(|(event, _)| event.name).collect();
     stage.seen.timeline.span.start = now();
-    let mut running = Vec::new();
+    let (mut running, mut backup) = (Vec::new(), scene.backup);
+    let is_backup_early = stage.rng.bool();
     for (event, role) in &scene.parts {
         let node =
             stage.within(PATIENCE, |stage| find(stage, *role)).context("no healthy node has the role")?;
+        if let Some(pace) = backup.take_if(|_| is_backup_early || event.effect == Effect::RunsAlone) {
+            let other = stage.healthy_other(node);
+            backups::begin(stage, other, pace, scene.parts.len() == 1 && scene.allows_backup())?;
+        }
         if event.effect.harms_its_node() {
             stage.harm(node);
         }
@@ -41,6 +46,10 @@ pub fn play(stage: &mut Stage, scene: &Scene) -> Result<Observations> {
         }
         stage.upkeep.push((event.keep_up, node));
         running.push((event, node));
+    }
+    if let Some(pace) = backup {
+        let node = stage.rng.choice(stage.healthy()).context("no node is healthy")?;
+        backups::begin(stage, node, pace, scene.allows_backup())?;
     }
     let mut held_from = now();
     let is_sickness = scene.parts.iter().any(|(event, _)| event.effect == Effect::SickensItsNode);

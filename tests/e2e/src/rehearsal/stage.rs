@@ -18,13 +18,19 @@ pub const PATIENCE: Duration = Duration::from_secs(45);
 /// The time between two looks at a condition.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// The moments between which a backup was taken, as the number of additions to each series.
+/// A backup, with the moments between which it was taken, as the number of additions to each series.
 #[derive(Debug)]
 pub struct Backup {
+    /// The command that takes it.
+    pub tool: Tool,
+    /// Its name in the machines' folder.
+    pub file: String,
+    /// True unless the scene can keep the command from succeeding.
+    pub must_succeed: bool,
     /// Those that were acknowledged when it began.
     pub acknowledged_before: Vec<u64>,
     /// Those that were sent when it ended.
-    pub sent_after: Vec<u64>,
+    pub sent_after: Option<Vec<u64>>,
 }
 
 /// Work that keeps a fault at a node up, if it is done again and again.

@@ -155,7 +155,14 @@ pub fn look(shared: &Arc<Storage>) {
     let limited = aof.figures.failures.load(Relaxed) >= FAILURES_LIMIT
         && steady_ms() < aof.not_before_ms.load(Relaxed)
         && !has_gained_room;
-    if limited || shared.is_loading() || shared.snapshots.running().is_some() {
+    if limited || shared.is_loading() {
+        return;
+    }
+    if shared.snapshots.running().is_some() {
+        let is_automatic = shared.values().auto_aof_rewrite_percentage != 0;
+        if aof.is_on() && (aof.awaits_base() || (is_automatic && disk.is_some_and(|disk| disk.is_tight()))) {
+            shared.snapshots.want_turn();
+        }
         return;
     }
     if aof.scheduled.load(Relaxed) {

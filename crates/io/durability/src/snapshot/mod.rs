@@ -143,6 +143,8 @@ pub struct Snapshots {
     state: Mutex<SnapshotsState>,
     changed: Condvar,
     cancelled: AtomicBool,
+    /// True if urgent work waits for the end of the running snapshot.
+    is_turn_wanted: AtomicBool,
     keys_saved: AtomicU64,
     keys_total: AtomicU64,
     staged: AtomicU64,
@@ -194,6 +196,7 @@ impl Snapshots {
     #[doc(hidden)]
     pub fn take_turn(&self, within: Duration) -> Option<SnapshotTurn<'_>> {
         let mut state = self.state.lock();
+        self.want_turn();
         self.changed.wait_while_for(&mut state, |state| state.running.is_some(), within);
         state.running.is_none().then(|| self.begin_turn(&mut state, Purpose::Copy))
     }
@@ -202,6 +205,7 @@ impl Snapshots {
         state.running = Some((purpose, Instant::now()));
         state.begun += 1;
         self.cancelled.store(false, Relaxed);
+        self.is_turn_wanted.store(false, Relaxed);
         self.staged_peak.store(0, Relaxed);
         SnapshotTurn { guard: SnapshotGuard(self), ticket: Ticket(state.begun) }
     }
@@ -219,6 +223,18 @@ impl Snapshots {
         self.cancelled.store(true, Relaxed);
     }
 
+    /// Notes that work which keeps the data safe waits for the running snapshot. A backup then ends, since its client sets its pace.
+    #[doc(hidden)]
+    pub fn want_turn(&self) {
+        self.is_turn_wanted.store(true, Relaxed);
+    }
+
+    /// True if the running snapshot is cancelled, or `want_turn` was called since it began.
+    #[doc(hidden)]
+    pub fn is_turn_wanted(&self) -> bool {
+        self.is_turn_wanted.load(Relaxed) || self.is_cancelled()
+    }
+
     /// Ends a running save early; other snapshots go on. Returns whether there was one.
     pub fn cancel_save(&self) -> bool {
         let state = self.state.lock();
@@ -232,6 +248,7 @@ impl Snapshots {
     /// Waits until none runs, and keeps others from beginning while the result lives.
     pub fn reserve(&self) -> impl Drop + '_ {
         let mut state = self.state.lock();
+        self.want_turn();
         self.changed.wait_while(&mut state, |state| state.running.is_some());
         state.running = Some((Purpose::Copy, Instant::now()));
         state.begun += 1;
@@ -266,6 +283,7 @@ impl Snapshots {
     /// Waits until what runs now is over.
     pub fn wait_for_running(&self) {
         let begun = Ticket(self.state.lock().begun);
+        self.want_turn();
         self.wait(begun);
     }
 

@@ -90,6 +90,7 @@ impl Snapshots {
             return;
         };
         drop(watched);
+        self.want_turn();
         tracing::warn!("A snapshot is given up: writes wait for the memory that it keeps, and {reason}");
         let theirs = Arc::clone(shared);
         let give_up = move || {

@@ -200,7 +200,8 @@ impl Feed {
     /// it is complete.
     pub(crate) fn cut(&self, offset: u64, spooled: bool) {
         let mut inner = self.inner.lock();
-        let cursor = if inner.gone { None } else { self.backlog.cursor(offset) };
+        // A client that wants only the snapshot gets no stream, so none is kept for it.
+        let cursor = if inner.gone || self.peer.rdb_only { None } else { self.backlog.cursor(offset) };
         std::mem::replace(&mut inner.cursor, cursor)
             .into_iter()
             .for_each(|former| self.backlog.release(former));

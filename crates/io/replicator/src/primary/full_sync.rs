@@ -33,6 +33,9 @@ pub(crate) fn start(shared: &Arc<Replicated>) {
     let of_cut = Arc::clone(shared);
     let aux = move |_| of_cut.replication.describe(&of_cut);
     if shared.snapshots.start(shared, format, aux, vec![target]).is_err() {
+        if feeds.iter().any(|feed| feed.peer().member.is_some()) {
+            shared.snapshots.want_turn();
+        }
         replication.primary.gathering.lock().extend(feeds);
     }
 }

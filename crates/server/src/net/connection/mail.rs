@@ -104,7 +104,7 @@ impl ClientConnection {
 
     /// Answers a pending WAIT or WAITAOF if its condition is met, its time is over, or `give_up` is set.
     pub(super) fn look_at_wait(&mut self, give_up: bool, error: Option<&str>) {
-        let ClientState { shared, replica, forwarding } = &mut self.state;
+        let ClientState { shared, replica, forwarding, .. } = &mut self.state;
         let position = self.replies.output.buffer.len();
         let outcome =
             replica.look_at_wait(shared, &mut self.session, &mut self.replies.output, give_up, error);

@@ -27,7 +27,7 @@ pub(super) const EVENTS: &[Event] = &[
         name: "backup",
         effect: Effect::NeedsHealthyNodes,
         is_heavy: true,
-        cause: backups::begin,
+        cause: |stage, node| backups::begin(stage, node, backups::BackupPace::Quick, true),
         end: |stage, _| {
             backups::finish(stage);
             Ok(())
