@@ -72,21 +72,27 @@ fn append_to(shared: &Arc<Storage>, mut directory: Directory, keeps_history: boo
     let appender = Some(Appender { queue, consumer, hold, writer, thread });
     let is_too_new = has_newer_base(&directory.lock(), values.snapshot.options().version);
     *shared.aof.running.lock() = Some(ActiveAof { directory, appender, awaits_base: false });
-    // Only the newest version can hold expiries of fields.
-    if is_too_new && !shared.while_all_held(any_field_expires) {
+    // Only the versions from 12 on can hold expiries of fields.
+    if is_too_new
+        && (values.snapshot.options().version >= rdb::VERSION_MAX
+            || !shared.while_all_held(any_field_expires))
+    {
         tracing::info!("The append-only file is rewritten in the version that 'rdb-version' says");
         shared.aof.schedule_rewrite();
     }
     Ok(())
 }
 
-/// True if the base file is a snapshot of a later version than this, which the server that is to read it may not know.
+/// True if the base file is a snapshot of a later version than this or of the other dialect, which the server that is to read it may not know.
 fn has_newer_base(directory: &Directory, version: u32) -> bool {
     let Some(base) = &directory.manifest().base else { return false };
     let mut magic = [0; 9];
     let read = directory.read(base).and_then(|mut file| file.read_exact(&mut magic));
-    let found = std::str::from_utf8(&magic).ok().and_then(|magic| magic.strip_prefix("REDIS"));
-    read.is_ok() && found.and_then(|found| found.parse().ok()).is_some_and(|found: u32| found > version)
+    let number =
+        |magic: &str| magic.strip_prefix("REDIS").or(magic.strip_prefix("VALKEY"))?.parse::<u32>().ok();
+    // Valkey reads the versions of Redis up to 11, and then its own.
+    let is_readable = |found: u32| found == version || found <= version.min(rdb::VERSION_DEFAULT);
+    read.is_ok() && std::str::from_utf8(&magic).ok().and_then(number).is_some_and(|found| !is_readable(found))
 }
 
 /// Writes a base file without keys: a snapshot, or no commands. Returns its name.

@@ -84,7 +84,7 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     shared.memory.report_if_limited();
 }
 
-/// Returns the format to write, with its RDB version chosen to suit the data: only the newest version can hold expiries
+/// Returns the format to write, with its RDB version chosen to suit the data: only those from 12 on can hold expiries
 /// of hash fields, and without them the data would not be the same.
 fn settled(format: Format, txn: &mut Txn<'_>) -> Format {
     let mut timed = || any_field_expires(txn);
@@ -94,7 +94,7 @@ fn settled(format: Format, txn: &mut Txn<'_>) -> Format {
         Format::Portable => version(rdb::Options::default(), rdb::VERSION_MAX),
         Format::ForValkey if !timed() => version(rdb::Options::default(), rdb::VERSION_MIN_WRITTEN),
         Format::ForValkey => version(rdb::Options::default(), rdb::VERSION_VALKEY),
-        Format::Rdb(options) if timed() => version(options, rdb::VERSION_MAX),
+        Format::Rdb(options) if timed() => version(options, options.version.max(rdb::VERSION_MAX)),
         other => other,
     }
 }
