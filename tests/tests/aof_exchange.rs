@@ -158,6 +158,33 @@ fn with_valkey_9() {
     exchange(ServerKind::Valkey9, ServerKind::Ours, &[]);
 }
 
+/// The expiries are in the base file, in commands and in a payload of RESTORE.
+#[test]
+fn valkey_9_reads_fields_that_expire_from_files_of_its_version() {
+    for appendonly in ["yes", "no"] {
+        let (folder, settings) = (TestDir::empty(), [("appendonly", appendonly)]);
+        let Some(ours) = start_in(&folder, ServerKind::Ours, &settings) else { return };
+        let mut client = ours.client();
+        client.run("HSETEX base PXAT 9999999999000 FIELDS 1 f v");
+        let TestReply::Bulk(payload) = client.run("DUMP base") else { panic!("no payload") };
+        assert!(client.line("CONFIG SET rdb-version 13").is_error());
+        client.run("CONFIG SET rdb-version 80");
+        until_rewritten(&ours);
+        client.run("HSETEX command PXAT 9999999999000 FIELDS 1 f v");
+        client.call(&[b"RESTORE".as_slice(), b"payload", b"0", &payload]);
+        client.run("SAVE");
+        end(ours);
+        for kind in [ServerKind::Ours, ServerKind::Valkey9] {
+            let Some(reader) = start_in(&folder, kind, &settings) else { return };
+            for key in ["base", "command", "payload"] {
+                let times = reader.client().run(&format!("HPEXPIRETIME {key} FIELDS 1 f"));
+                assert_eq!(times.list(), [TestReply::Int(9_999_999_999_000)], "{key} in {kind:?}");
+            }
+            end(reader);
+        }
+    }
+}
+
 /// Commands that Redis 7.4 and later lack are logged as equivalents that they have.
 #[test]
 fn newer_commands_are_logged_as_older_ones() {

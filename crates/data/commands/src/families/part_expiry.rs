@@ -7,7 +7,9 @@ use crate::error::CommandError;
 use std::borrow::Cow;
 
 /// Latest expiry of a part, Unix ms.
-const LATEST_MS: i64 = (1 << 46) - 1;
+pub(crate) const LATEST_MS: i64 = (1 << 46) - 1;
+/// The same in a snapshot, and in the log of a primary: Valkey allows later times than Redis.
+const LATEST_STORED_MS: i64 = (1 << 48) - 2;
 
 /// Time format of a command on the expiry of hash fields or set members: seconds or milliseconds, relative or absolute.
 #[derive(Clone, Copy)]
@@ -53,7 +55,8 @@ impl FieldTtlUnit {
         }
         let base = if self.relative { ctx.now_ms() } else { 0 };
         let time = value.checked_mul(self.factor).and_then(|time| time.checked_add(base));
-        time.filter(|time| *time <= LATEST_MS).ok_or(CommandError::InvalidExpire(command))
+        let latest = if ctx.applies() { LATEST_STORED_MS } else { LATEST_MS };
+        time.filter(|time| *time <= latest).ok_or(CommandError::InvalidExpire(command))
     }
 }
 

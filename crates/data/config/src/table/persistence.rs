@@ -16,11 +16,14 @@ const ROWS: &[Setting] = &[
     .protected().about("the name of the snapshot in `dir`"),
     Setting::new("rdbcompression", ValueKind::Bool, "yes").about("strings in snapshots are compressed with LZF"),
     Setting::new("rdbchecksum", ValueKind::Bool, "yes").at_start().about("snapshots end with a checksum"),
-    // The version of the files written: 10 for Redis 7.0, 11 for 7.2, 12 for 7.4. Where hash fields expire it is 12,
-    // which alone can say so.
-    Setting::new("rdb-version", int(10, 12), "11")
+    // Where hash fields expire, the version is at least 12: the earlier ones cannot say so.
+    Setting::new("rdb-version", int(10, 80), "11")
+        .verified(|version| match version {
+            "10" | "11" | "12" | "80" => Ok(()),
+            _ => Err("argument must be 10, 11, 12 or 80".into()),
+        })
         .passing()
-        .about("the version of the files written: 10 for Redis 7.0, 11 for 7.2, 12 for 7.4 and for hash fields that expire"),
+        .about("the version of the files written: 10 for Redis 7.0, 11 for 7.2, 12 for 7.4 and for hash fields that expire, or 80 for Valkey 9"),
     Setting::new("load-skip-unknown", ValueKind::Bool, "no").about(
         "`yes` leaves keys out whose types this server does not know, from files and from a primary, and commands that it \
          does not know; the log names them. With `no` such data are not loaded at all",

@@ -125,6 +125,11 @@ mod kind {
     pub(super) const VALKEY_HASH_TIMED_BYTE: u8 = 22;
     /// None that is known.
     pub(super) const UNKNOWN: u8 = 201;
+
+    /// Returns the byte that stands for a type in a file or a payload.
+    pub(super) fn byte_of(kind: u8) -> u8 {
+        if kind == VALKEY_HASH_TIMED { VALKEY_HASH_TIMED_BYTE } else { kind }
+    }
 }
 
 /// Marks between values.

@@ -8,7 +8,10 @@ use super::templates::named_hash;
 use super::value_aux::ValueAuxField;
 use super::write_stream::{outline, write_without_entries};
 use super::write_value::{kind_of, write_value};
-use super::{RdbDialect, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_PRODUCERS, kind, mark};
+use super::{
+    RdbDialect, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_PRODUCERS, VERSION_VALKEY, kind,
+    mark,
+};
 use crate::{Error, ErrorKind};
 use crc_fast::{CrcAlgorithm, checksum};
 use redoubt_store::{EncodingLimits, Stream, Value, ValueCursor, ValueRef};
@@ -25,7 +28,7 @@ pub fn dump(value: ValueRef<'_>) -> Result<Vec<u8>, Error> {
     written(value, VERSION_DEFAULT)
 }
 
-/// A value as DUMP answers it, in this version of Redis. Expiries of hash fields take a version that not every server reads, so only hashes that
+/// A value as DUMP answers it, in this version of Redis or Valkey. Expiries of hash fields take a version that not every server reads, so only hashes that
 /// have them are written in it. The same holds for streams with messages of idempotent producers. Expiries of set members stand before the value, where no other server knows them: it refuses the
 /// payload, for the set would be another there.
 ///
@@ -42,7 +45,7 @@ pub fn dump_as(value: ValueRef<'_>, version: u32) -> Result<Vec<u8>, Error> {
 
 fn written(value: ValueRef<'_>, version: u32) -> Result<Vec<u8>, Error> {
     let version = match value {
-        ValueRef::Hash(hash) if hash.next_expiry().is_some() => VERSION_MAX,
+        ValueRef::Hash(hash) if hash.next_expiry().is_some() && version != VERSION_VALKEY => VERSION_MAX,
         ValueRef::Stream(stream) if stream.producers().is_some() => VERSION_PRODUCERS,
         _ => version,
     };
@@ -56,7 +59,7 @@ fn written(value: ValueRef<'_>, version: u32) -> Result<Vec<u8>, Error> {
         output.string(text)?;
     }
     let kind = kind_of(value, version);
-    output.byte(kind);
+    output.byte(kind::byte_of(kind));
     write_value(&mut output, kind, value)?;
     Ok(framed(output.into_inner()?, version))
 }

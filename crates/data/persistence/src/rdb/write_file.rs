@@ -150,10 +150,7 @@ impl<W: Write> Writer<W> {
         if let Some(frequency) = info.frequency {
             self.output.raw(&[mark::FREQUENCY, frequency])?;
         }
-        self.output.byte(match kind {
-            kind::VALKEY_HASH_TIMED => kind::VALKEY_HASH_TIMED_BYTE,
-            kind => kind,
-        });
+        self.output.byte(kind::byte_of(kind));
         self.output.string(key)
     }
 

@@ -4,9 +4,11 @@ use crate::args::Args;
 use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
+use crate::families::part_expiry::{LATEST_MS, log_listed};
 use redoubt_persistence::{ErrorKind, rdb};
 use redoubt_resp::Reply;
-use redoubt_store::{Class, Key, ValueRef};
+use redoubt_store::{Class, EncodingLimits, Hash, Key, ValueRef};
+use std::collections::BTreeMap;
 
 /// DUMP key: its value as RESTORE takes it, null without key. <https://redis.io/docs/latest/commands/dump/>
 pub fn dump(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
@@ -127,16 +129,44 @@ fn log(
         return;
     }
     let (key, payload) = (args.get(1), args.get(3));
-    let older = if ctx.applies() { None } else { rdb::in_oldest_version(payload, value) };
+    let (older, field_expiries) = match value {
+        _ if ctx.applies() => Default::default(),
+        ValueRef::Hash(hash) if hash.next_expiry().is_some() => split_expiries(hash, &ctx.settings.encoding)
+            .map_or_else(Default::default, |(plain, all)| (Some(plain), all)),
+        _ => (rdb::in_oldest_version(payload, value), FieldExpiries::new()),
+    };
     let call = rdb::RestoreCall {
         idle_s: options.idle_seconds,
         frequency: options.frequency,
         ..rdb::RestoreCall::replacing(key, older.as_deref().unwrap_or(payload), expire_ms)
     };
     call.with_words(|words| ctx.txn.effect(words));
+    for (at, fields) in field_expiries {
+        let fields = Vec::from_iter(fields.iter().map(Vec::as_slice));
+        log_listed(ctx, &[b"HPEXPIREAT", key, at.to_string().as_bytes()], b"FIELDS", &fields);
+    }
     if let (ValueRef::Stream(stream), Some(_)) = (value, older) {
         for (record, at) in stream.active_records() {
             ctx.txn.effect(&[b"XACK", key, &record, format!("{}-{}", at.ms, at.seq).as_bytes()]);
         }
     }
+}
+
+/// The fields of a hash that expire, by their times in Unix ms.
+type FieldExpiries = BTreeMap<i64, Vec<Vec<u8>>>;
+
+/// Returns the payload of a hash without its expiries, and these. Redis and Valkey have the same commands for them, but neither reads
+/// the other's payloads. `None` if a time is later than HPEXPIREAT allows.
+fn split_expiries(hash: &Hash, limits: &EncodingLimits) -> Option<(Vec<u8>, FieldExpiries)> {
+    let (mut plain, mut expiries) = (Hash::new(), FieldExpiries::new());
+    for (field, value, at) in hash.timed_fields() {
+        let field = field.to_vec();
+        plain.insert(&field, value.as_bytes(&mut itoa::Buffer::new()), limits);
+        match at {
+            Some(at) if at > LATEST_MS => return None,
+            Some(at) => expiries.entry(at).or_default().push(field),
+            None => {}
+        }
+    }
+    Some((rdb::dump_as(ValueRef::Hash(&plain), rdb::VERSION_MIN_WRITTEN).ok()?, expiries))
 }
