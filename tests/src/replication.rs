@@ -126,6 +126,8 @@ pub struct FlakyProxy {
 }
 
 struct FlakyState {
+    /// The ports that get new connections in turn.
+    ports: std::sync::Mutex<Vec<u16>>,
     /// Bytes from the primary that still pass before the link is cut; below 0: all.
     left: AtomicI64,
     cuts: AtomicU64,
@@ -144,6 +146,7 @@ impl FlakyProxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         let shared = Arc::new(FlakyState {
+            ports: ports.into(),
             left: AtomicI64::new(-1),
             cuts: AtomicU64::new(0),
             refuses: AtomicBool::new(false),
@@ -151,7 +154,8 @@ impl FlakyProxy {
         });
         let own = Arc::clone(&shared);
         std::thread::spawn(move || {
-            for (stream, to) in listener.incoming().flatten().zip(ports.into_iter().cycle()) {
+            for (turn, stream) in listener.incoming().flatten().enumerate() {
+                let to = own.ports.lock().map(|ports| ports[turn % ports.len()]).expect("no holder panics");
                 if own.ended.load(SeqCst) {
                     return;
                 }
@@ -167,6 +171,11 @@ impl FlakyProxy {
             }
         });
         FlakyProxy { port, shared }
+    }
+
+    /// Passes new connections to these ports, as a balancer does when a server fails its checks.
+    pub fn turn_to(&self, ports: Vec<u16>) {
+        *self.shared.ports.lock().expect("no holder panics") = ports;
     }
 
     /// Breaks the link once so many more bytes of the primary have passed.

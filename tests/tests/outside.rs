@@ -3,9 +3,8 @@
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::random::state;
-use redoubt_tests::replication::{fill, random_calls, run};
-use redoubt_tests::wait::field;
-use redoubt_tests::wait::until;
+use redoubt_tests::replication::{FlakyProxy, fill, random_calls, run};
+use redoubt_tests::wait::{field, until, until_some};
 use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -321,4 +320,36 @@ fn a_failover_during_the_first_copy_begins_it_again() {
     assert!(epoch <= 4, "{epoch}\n{}", node.log());
     assert_eq!(node.client().line("REPLICAOF NO ONE").text(), "OK");
     assert_eq!(node.client().line("SET k v").text(), "OK");
+}
+
+#[test]
+fn a_standby_behind_a_balancer_leaves_a_frozen_node() {
+    let (source, standby) =
+        (TestDeployment::on_localhost(&[]), TestDeployment::start(1, &[("repl-timeout", "3600")]));
+    let (primary, standby) = (&source.nodes[source.primary()], &standby.nodes[0]);
+    let (frozen, healthy) = (source.others()[0], source.others()[1]);
+    let balancer = FlakyProxy::start(frozen.port);
+    standby.client().run(&format!("CONFIG SET ha-follow redis://127.0.0.1:{}", balancer.port));
+    until("the standby follows", || standby.field("ha", "ha_follow_ok") == "1");
+    balancer.turn_to(vec![healthy.port]);
+    frozen.signal("STOP");
+    until("the source takes a write", || primary.ask("SET k after").is_some_and(|reply| !reply.is_error()));
+    until("the write is copied", || get(&mut standby.client(), "k") == "after");
+}
+
+#[test]
+fn replicaof_keeps_the_secret_of_the_nodes_and_names_the_way_to_log_in() {
+    let mut deployment = TestDeployment::new(1, &[("requirepass", "clients"), ("masterauth", "nodes")]);
+    deployment.nodes[0].start();
+    let mut client = until_some("the node takes writes", || {
+        let mut client = TestClient::connect(deployment.nodes[0].address()).ok()?;
+        (!client.line("AUTH clients").is_error() && !client.line("DEL k").is_error()).then_some(client)
+    });
+    // This source would accept the secret.
+    let source = TestServer::ours(&[("requirepass", "nodes")]);
+    let refusal = client.line(&format!("REPLICAOF 127.0.0.1 {}", source.port)).text();
+    assert!(refusal.contains("NOAUTH") && refusal.contains("CONFIG SET ha-follow"), "{refusal}");
+    source.client().run_all(&["AUTH nodes", "SET k v", "ACL SETUSER default nopass"]);
+    follow(&mut client, &source);
+    until("the key is copied", || get(&mut client, "k") == "v");
 }

@@ -533,12 +533,14 @@ fn follow_outside(call: &mut ServerCall<'_, '_>) -> OpResult {
     let source = match named.clone() {
         None => String::new(),
         Some((host, port)) => {
-            // Not the password that the nodes have in common, which is the default of `masterauth` here.
             let given = |name: &str| {
                 let value = shared.config.read().get(&[name]).into_iter().next().map(|(_, value)| value);
                 value.filter(|value| !value.is_empty())
             };
-            let (user, password) = (given("masteruser"), given("masterauth"));
+            // A `masterauth` that the clients do not have is the secret of the nodes, which never leaves the deployment.
+            let password =
+                given("masterauth").filter(|password| Some(password) == given("requirepass").as_ref());
+            let user = given("masteruser").filter(|_| password.is_some());
             Source { hosts: vec![(host, port)], user, password, ..Source::default() }.to_string()
         }
     };

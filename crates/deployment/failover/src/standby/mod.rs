@@ -53,7 +53,10 @@ pub(crate) fn check_login(context: &FailoverContext, source: &Source) -> Result<
         Ok(Frame::Error(error)) if error.split(' ').next() == Some("NOAUTH") => error,
         _ => return Ok(()),
     };
-    Err(format!("{} refuses the login: {refusal}", source.shown()))
+    Err(format!(
+        "{} refuses the login ({refusal}). Give one in the address: CONFIG SET ha-follow redis://user:password@host:port",
+        source.shown()
+    ))
 }
 
 /// Starts the next check of the source, if the deployment follows one.

@@ -7,6 +7,7 @@
 pub(crate) mod import;
 pub(crate) mod import_file;
 mod lost_writes;
+pub(crate) mod silence;
 
 use crate::link::PrimaryAddress;
 use crate::link::wire::SessionError;

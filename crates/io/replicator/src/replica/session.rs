@@ -10,6 +10,7 @@ use crate::link::catch_up::CatchUpPhase;
 use crate::link::transfer::{self, Keepalive};
 use crate::link::wire::{PrimarySocket, SessionError};
 use crate::link::{PrimaryLinkPhase, PrimaryLinkState};
+use crate::outside::silence::SilenceCheck;
 use crate::outside::{self, import};
 use crate::shared_settings;
 use bytes::Bytes;
@@ -264,6 +265,7 @@ impl PrimarySocket {
             self.send(shared, &mut out, member.is_some())?;
             out.clear();
             self.fill(state, ACK)?;
+            SilenceCheck::refuse_mute(shared, state, self)?;
             let (read, outcome) = handshake.feed(&self.input, &mut out).inspect_err(|failure| {
                 if let SyncError::Refused { .. } = failure {
                     shared.replication.failover.refuse();
@@ -315,7 +317,7 @@ impl PrimarySocket {
         }
         let ahead = Arc::new(Mutex::new(StreamReadAhead::new(shared, state, self.stream.clone())));
         applier.while_waiting(work_while_waiting(shared, state, is_member.then(|| Arc::clone(&ahead))));
-        let (mut ack_at, before) = (Instant::now(), self.bytes_read);
+        let (mut ack_at, before, mut silence) = (Instant::now(), self.bytes_read, SilenceCheck::default());
         while !state.is_over() {
             self.check_encryption(shared, is_member)?;
             if is_member && shared.replication.diverge_if_outvoted(shared) {
@@ -352,8 +354,9 @@ impl PrimarySocket {
             self.check_disk_backlog(shared);
             if self.waits_for_disk {
                 std::thread::sleep(wait.min(DISK_PAUSE));
-            } else if !self.fill(state, wait)? && ends {
-                state.is_dry.store(true, Relaxed);
+            } else if !self.fill(state, wait)? {
+                state.is_dry.fetch_or(ends, Relaxed);
+                silence.check(shared, state, self)?;
             }
         }
         Ok(())
