@@ -59,6 +59,11 @@ impl RealSentinel {
         self.client().line("SENTINEL REPLICAS mymaster").list().len()
     }
 
+    /// Returns the path of the Sentinel's configuration file.
+    pub fn config_file(&self) -> std::path::PathBuf {
+        self.dir.0.join("sentinel.conf")
+    }
+
     /// Returns the Sentinel's log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.dir.0.join("log")).unwrap_or_default()

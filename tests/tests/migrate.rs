@@ -1,7 +1,5 @@
 //! `redoubt-server migrate`: a running server moves into a deployment while clients write.
 
-use redis::Commands;
-use redoubt_tests::cluster::ReferenceCluster;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::moving::{migrate, url, write};
 use redoubt_tests::process::printed;
@@ -15,54 +13,47 @@ use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+/// `migrate_drawn` has the other releases, but no client libraries.
 #[test]
-fn a_running_server_moves_and_can_move_back() {
-    for kind in
-        [ServerKind::Redis7, ServerKind::Redis8, ServerKind::Redis88, ServerKind::Valkey9, ServerKind::Ours]
-    {
-        let Some(old) = TestServer::start(kind, &[("save", ""), ("repl-diskless-sync-delay", "0")]) else {
-            continue;
-        };
-        fill(&mut old.client(), 1000);
-        let new = TestDeployment::start(3, &[]);
-        let primary = new.leader().unwrap();
-        let to = format!("redis://{}:6379", new.nodes[primary].ip);
-        let refused = printed(&migrate(&["--from", &url(&old), "--to", &to, "--cutover", "auto"]));
-        assert!(refused.contains("would be lost: add --replace"), "{refused}");
-        let writing = {
-            let client = old.client();
-            std::thread::spawn(move || write(client))
-        };
-        let output = migrate(&["--from", &url(&old), "--to", &to, "--cutover", "auto", "--replace"]);
-        assert!(
-            output.status.success(),
-            "{}: {}\n{}",
-            kind.name(),
-            printed(&output),
-            new.nodes[primary].log()
-        );
-        let (last, longest) = writing.join().unwrap();
-        println!("{}: {longest:?} without writes\n{}", kind.name(), printed(&output));
-        let mut client = new.nodes[(primary + 1) % 3].client();
-        assert_eq!(client.line("INCR counter").int(), last + 1, "{}", kind.name());
-        // The old one follows, and has what is written now.
-        redoubt_tests::wait::until("the old one follows", || {
-            let reply = old.client().line("GET counter");
-            !reply.is_error() && !reply.is_nil() && reply.text() == (last + 1).to_string()
-        });
-        // And back, while clients write there.
-        let counters = counters(new.nodes[primary].address());
-        let writing = {
-            let client = new.nodes[primary].client();
-            std::thread::spawn(move || write(client))
-        };
-        let output = migrate(&["--from", &to, "--to", &url(&old), "--cutover", "auto"]);
-        assert!(output.status.success(), "{}: {}", kind.name(), printed(&output));
-        let (last, longest) = writing.join().unwrap();
-        println!("{}: {longest:?} without writes on the way back", kind.name());
-        assert_eq!(old.client().line("INCR counter").int(), last + 1, "{}", kind.name());
-        check_counters(counters, &mut old.client());
-    }
+fn a_running_redis_8_8_moves_and_can_move_back() {
+    let Some(old) =
+        TestServer::start(ServerKind::Redis88, &[("save", ""), ("repl-diskless-sync-delay", "0")])
+    else {
+        return;
+    };
+    fill(&mut old.client(), 1000);
+    let new = TestDeployment::start(3, &[]);
+    let primary = new.leader().unwrap();
+    let to = format!("redis://{}:6379", new.nodes[primary].ip);
+    let refused = printed(&migrate(&["--from", &url(&old), "--to", &to, "--cutover", "auto"]));
+    assert!(refused.contains("would be lost: add --replace"), "{refused}");
+    let writing = {
+        let client = old.client();
+        std::thread::spawn(move || write(client))
+    };
+    let output = migrate(&["--from", &url(&old), "--to", &to, "--cutover", "auto", "--replace"]);
+    assert!(output.status.success(), "{}\n{}", printed(&output), new.nodes[primary].log());
+    let (last, longest) = writing.join().unwrap();
+    println!("{longest:?} without writes\n{}", printed(&output));
+    let mut client = new.nodes[(primary + 1) % 3].client();
+    assert_eq!(client.line("INCR counter").int(), last + 1);
+    // The old one follows, and has what is written now.
+    redoubt_tests::wait::until("the old one follows", || {
+        let reply = old.client().line("GET counter");
+        !reply.is_error() && !reply.is_nil() && reply.text() == (last + 1).to_string()
+    });
+    // And back, while clients write there.
+    let counters = counters(new.nodes[primary].address());
+    let writing = {
+        let client = new.nodes[primary].client();
+        std::thread::spawn(move || write(client))
+    };
+    let output = migrate(&["--from", &to, "--to", &url(&old), "--cutover", "auto"]);
+    assert!(output.status.success(), "{}", printed(&output));
+    let (last, longest) = writing.join().unwrap();
+    println!("{longest:?} without writes on the way back");
+    assert_eq!(old.client().line("INCR counter").int(), last + 1);
+    check_counters(counters, &mut old.client());
 }
 
 /// Every command of the page works as it stands there.
@@ -187,54 +178,6 @@ fn copy_service(settings: &[(&str, &str)]) {
     assert!(copying.wait().unwrap().success());
     let read = |server: &TestServer| state::read(&mut server.client()).unwrap();
     assert_eq!(state::difference(&read(&old), &read(&new)), None);
-}
-
-/// Naming a replica as the source migrates the data of its deployment.
-#[test]
-fn any_node_of_a_deployment_may_be_named() {
-    let old = TestDeployment::start(3, &[]);
-    let primary = old.wait_ready();
-    fill(&mut old.nodes[primary].client(), 100);
-    let expected = old.nodes[primary].client().line("DBSIZE");
-    assert!(expected.int() > 10, "{expected}");
-    let new = TestServer::ours(&[("save", "")]);
-    let from = format!("redis://{}", old.nodes[(primary + 1) % 3].address());
-    let moved = migrate(&["--from", &from, "--to", &url(&new), "--cutover", "auto"]);
-    assert!(moved.status.success(), "{}", printed(&moved));
-    assert_eq!(new.client().line("DBSIZE"), expected, "{}", printed(&moved));
-}
-
-/// All primaries are read, and each key goes to the node that has its slot.
-#[test]
-fn clusters_are_copied_there_and_back() {
-    let Some(old) = ReferenceCluster::start(3) else { return };
-    let new = TestDeployment::start_cluster(2, 0, &[]);
-    let at = |client: &TestClient| client.stream().peer_addr().unwrap();
-    let (old, new) = (at(&old.clients()[1]), new.nodes[0].address());
-    let client = |address| redis::cluster::ClusterClient::new([format!("redis://{address}")]).unwrap();
-    let (mut theirs, mut ours) =
-        (client(old).get_connection().unwrap(), client(new).get_connection().unwrap());
-    for number in 0..1000 {
-        let () = theirs.set(format!("key:{number}"), number).unwrap();
-    }
-    let () = theirs.rpush("list", &["a", "b"]).unwrap();
-    let (from, to) = (format!("redis://{old}"), format!("redis://{new}"));
-    let refused = migrate(&["--from", &from, "--to", &to]);
-    assert!(!refused.status.success() && printed(&refused).contains("--copy"), "{}", printed(&refused));
-    let copy = |words: &[&str]| {
-        let output = migrate(&[&["--copy", "--cutover", "auto"], words].concat());
-        assert!(output.status.success(), "{}", printed(&output));
-    };
-    copy(&["--from", &from, "--to", &to]);
-    for number in 0..1000 {
-        assert_eq!(ours.get::<_, i64>(format!("key:{number}")).unwrap(), number);
-    }
-    let () = ours.rpush("list", "c").unwrap();
-    // Redis 7.0 reads no newer form.
-    let mut first = TestClient::connect(new).unwrap();
-    assert_eq!(first.line("CONFIG SET rdb-version 10").text(), "OK");
-    copy(&["--from", &to, "--to", &from, "--replace"]);
-    assert_eq!(theirs.lrange::<_, Vec<String>>("list", 0, -1).unwrap(), ["a", "b", "c"]);
 }
 
 /// Counts with redis-py until the server takes no more writes, and prints the last count.

@@ -158,9 +158,15 @@ fn a_target_with_too_few_databases_keeps_its_data() {
 fn a_target_that_lacks_a_type_keeps_its_data() {
     let Some(new) = TestServer::start(ServerKind::Redis7, &[]) else { return };
     new.client().run("SET own 1");
-    let old = server_with(&[("rdb-version", "10")], &["SET k v", "SELECT 2", "BF.ADD filter item"]);
-    assert_fails(migrate("--copy --replace", &url(&old), &url(&new)), "filter");
-    assert_eq!(new.client().run("EXISTS own").int(), 1);
+    for (write, finding) in
+        [("BF.ADD filter item", "filter"), ("HSETEX h EX 1000 FIELDS 1 f v", "that expire")]
+    {
+        let old = server_with(&[], &["SET k v", "SELECT 2", write]);
+        for options in ["--copy --replace", "--copy --replace --force", "--replace"] {
+            assert_fails(migrate(options, &url(&old), &url(&new)), finding);
+            assert_eq!(new.client().run("GETSET own 1").text(), "1");
+        }
+    }
 }
 
 #[test]

@@ -193,28 +193,30 @@ fn the_way_back_is_open_only_when_the_old_server_has_copied_the_new_one() {
 
 #[test]
 fn a_redis_that_has_skipped_writes_does_not_take_over() {
-    // A write that Redis 7.0 skips, a call there afterwards, and a write that leaves only data which it can load.
-    for (skipped, at_old, undo) in [
-        ("HSETEX h EX 1000 FIELDS 1 f later", "PING", "HPERSIST h FIELDS 1 f"),
-        ("JSON.SET document $ 1", "PING", "DEL document"),
-        ("JSON.SET document $ 1", "CONFIG RESETSTAT", "DEL document"),
+    // Writes that Redis 7.0 skips, although they leave only data which it can load, and calls there afterwards.
+    for (skipped, at_old) in [
+        (["HSETEX h EX 1000 FIELDS 1 f later", "HPERSIST h FIELDS 1 f"], &["PING"][..]),
+        (
+            ["JSON.SET document $ 1", "DEL document"],
+            &["CONFIG SET replica-read-only no", "DEL h", "CONFIG RESETSTAT"],
+        ),
     ] {
         let Some(old) = TestServer::start(ServerKind::Redis7, &[QUICK]) else { return };
         let new = TestServer::ours(&[QUICK]);
         new.client().run("HSET h f v");
         follow(&old, new.port);
-        new.client().run_all(&[skipped, "WAIT 1 0"]);
-        old.client().run(at_old);
+        new.client().run_all(&[skipped[0], skipped[1], "WAIT 1 0"]);
+        old.client().run_all(at_old);
         let data = || ["DBSIZE", "HGET h f"].map(|line| new.client().run(line));
         assert_fails(migrate("--cutover auto --replace", &url(&new), &old), "REPLICAOF NO ONE");
         assert_eq!(field(&new, "replication", "role"), "master");
-        new.client().run_all(&[undo, "SET still writable"]);
+        new.client().run("SET still writable");
 
         let before = data();
         old.client().run_all(&["REPLICAOF NO ONE", "CONFIG RESETSTAT"]);
         follow(&old, new.port);
         migrate("--cutover auto", &url(&new), &old).unwrap();
-        assert_eq!(data(), before, "{skipped}");
+        assert_eq!(data(), before, "{skipped:?}");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::primary::incompatible;
 use crate::{Replicated, Replication, ReportedRole};
-use redoubt_config::Values;
+use redoubt_config::{Values, join_host_port};
 use redoubt_os::page::{InfoPage, escape_part};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -44,6 +44,10 @@ fn print_history(shared: &Replicated, values: &Values, page: &mut InfoPage) {
     page.field("repl_backlog_size", values.replication.repl_backlog_size);
     page.field("repl_backlog_first_byte_offset", range.map_or(0, |(first, _)| first + 1));
     page.field("repl_backlog_histlen", range.map_or(0, |(first, end)| end - first));
+    // `migrate` finds the old server by it once the Sentinels have forgotten that.
+    if let Some((host, port)) = &*replication.replica.former_primary.lock() {
+        page.field("redoubt_former_primary", join_host_port(host, *port));
+    }
 }
 
 /// Prints the replica fields of INFO for a replica that has no link.

@@ -3,14 +3,16 @@
 
 use super::changes::{SourceKey, UnnamedKeys};
 use super::definitions::CopiedDefinitions;
-use super::fence::{SourceWriteStop, fence, fence_of_copy, is_fenced, run_of};
+use super::fence::{CopyMark, fence, is_fenced, run_of};
 use super::listener::ChangeListener;
 use super::nodes::{ClusterWriter, RemoteShard, TRIES_MAX, primaries, refuse_moving_slots, select, shards};
 use super::plan::{BATCH, CheckedMigration, receive_value, request_values, scan};
-use super::requirements::{with_hint, without_evictions};
+use super::requirements::{payload_version, readable_payload, with_hint, without_evictions};
+use super::write_stop::SourceWriteStop;
 use super::{indexes, probes, series_rules};
 use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
+use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::{RestoreCall, RestoreExpiry};
 use redoubt_server::remote::text;
 use std::collections::{BTreeSet, HashSet};
@@ -30,6 +32,8 @@ const UNKNOWN_NAMED: usize = 100;
 struct Copier<'s> {
     from: RemoteServer,
     to: ClusterWriter<'s>,
+    /// The version of the payloads that the target reads.
+    version: Option<u32>,
     db: Option<u32>,
     /// Keys that have changed on the old server since they were copied.
     changes: ChangeListener,
@@ -79,6 +83,7 @@ impl Copier<'_> {
             let to = self.to.client(*connection);
             match receive_value(&mut self.from, key)? {
                 Some((ttl, value)) => {
+                    let value = readable_payload(value, self.version);
                     self.written.insert(self.written.hasher().hash_one((db, key)));
                     self.series.extend(series_rules::is_series(&value).then(|| (db, key.clone())));
                     let expiry = RestoreExpiry::After(ttl);
@@ -200,7 +205,7 @@ fn scan_all(
 }
 
 /// Returns the keys whose type is chosen. One whose type cannot be read counts as chosen, so that reading it names the fault.
-fn keys_of_types(
+pub(super) fn keys_of_types(
     client: &mut RemoteServer,
     keys: &[Vec<u8>],
     is_chosen: impl Fn(&str) -> bool,
@@ -216,36 +221,47 @@ fn keys_of_types(
 }
 
 /// Copies all functions, indexes and keys to the new server, then keeps copying changed keys until `wait` has returned.
-/// `wait` returns true if the new server is to take over, and so does this. `confirm` is a last check of the source.
+/// `wait` returns true if the new server is to take over, and so does this. `confirm` is a last check of both sides.
 pub(super) fn run(
-    plan: &CheckedMigration<'_>,
+    plan: &mut CheckedMigration<'_>,
     wait: impl FnOnce() -> bool + Send + 'static,
     confirm: impl FnOnce() -> Result<(), String>,
 ) -> Result<bool, String> {
-    let mut stop = SourceWriteStop::default();
-    let outcome = copy(plan, wait, &mut stop)
-        .and_then(|takes_over| confirm().and_then(|()| stop.confirm()).map(|()| takes_over));
-    outcome.inspect_err(|_| stop.undo())
+    let ((from, to), mut stop) = (plan.servers(), SourceWriteStop::default());
+    let before = [runs(&from)?, runs(&to)?];
+    let outcome = copy(plan, wait, &mut stop).and_then(|takes_over| {
+        stop.confirm()?;
+        confirm()?;
+        for (side, before) in [&from, &to].into_iter().zip(before) {
+            if runs(side)? != before {
+                return Err(format!("{} has restarted meanwhile, so keys may be missing", side.shown()));
+            }
+        }
+        Ok(takes_over)
+    });
+    let takes_over = outcome.inspect_err(|_| stop.undo())?;
+    stop.finish(&to).map(|()| takes_over)
 }
 
 fn copy(
-    plan: &CheckedMigration<'_>,
+    plan: &mut CheckedMigration<'_>,
     wait: impl FnOnce() -> bool + Send + 'static,
     stop: &mut SourceWriteStop,
 ) -> Result<bool, String> {
     let ((mut from, to), options) = (plan.servers(), plan.options());
     let (owners, mut sources) = (refuse_moving_slots(&mut from)?, shards(&mut from)?);
-    let (mut copiers, runs) = (Vec::new(), target_runs(&to)?);
+    let (mut copiers, version) = (Vec::new(), payload_version(&mut to.reopened())?);
     for (source, _) in &mut sources {
         // The mark of an earlier takeover would vouch for a target that this copy is about to change.
         if is_fenced(source) {
-            fence(source, fence_of_copy(&to))?;
+            fence(source, CopyMark::Stopped.with(&to))?;
             source.keep_settings()?;
         }
         copiers.push(Copier {
             changes: ChangeListener::start(source)?,
             from: source.open_for_reading()?,
             to: ClusterWriter::new(&to)?,
+            version,
             db: None,
             unnamed: UnnamedKeys::None,
             written: HashSet::new(),
@@ -256,6 +272,7 @@ fn copy(
     for copier in &mut copiers {
         copier.unnamed = copier.changes.await_start(&copier.from)?;
     }
+    plan.begin_copy()?;
     if options.replaces {
         empty_target(plan)?;
     }
@@ -277,9 +294,6 @@ fn copy(
         stop_writes(stop, &mut sources, &to, copy_changes)
     })?;
     copiers.iter_mut().try_for_each(Copier::finish)?;
-    if target_runs(&to)? != runs {
-        return Err(format!("{} has restarted meanwhile, so keys may be missing", to.shown()));
-    }
     if refuse_moving_slots(&mut from)? != owners {
         return Err("slots have moved meanwhile, so keys may be missing".into());
     }
@@ -318,9 +332,41 @@ fn stop_writes(
     Ok(())
 }
 
-/// Returns texts that change when a shard of the target may have lost writes.
-fn target_runs(to: &RemoteServer) -> Result<BTreeSet<String>, String> {
-    primaries(&mut to.reopened())?.iter_mut().map(run_of).collect()
+/// Returns texts that change when a shard of this side may have lost writes.
+fn runs(side: &RemoteServer) -> Result<BTreeSet<String>, String> {
+    primaries(&mut side.reopened())?.iter_mut().map(run_of).collect()
+}
+
+/// The outcome of the last copy between two sides, as their fences record it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum EarlierCopy {
+    None,
+    /// The target has only keys of that copy.
+    Unfinished,
+    /// The target has taken over, and may have later writes.
+    Finished,
+}
+
+impl EarlierCopy {
+    pub(super) fn read(from: &Source, to: &Source) -> Result<EarlierCopy, String> {
+        let (mut from, mut to) = (RemoteServer::primary_of(from), RemoteServer::new(to));
+        let (mut sources, mut targets) = (primaries(&mut from)?, primaries(&mut to)?);
+        if CopyMark::Unfinished.is_on_all(&mut targets, &from) {
+            return Ok(EarlierCopy::Unfinished);
+        }
+        let keys = |side: &[RemoteServer]| side.iter().map(RemoteServer::stored_keys).sum::<Result<u64, _>>();
+        // A target that has lost all its data gets them again.
+        if !CopyMark::Finished.is_on_all(&mut sources, &to) || (keys(&targets)? == 0 && keys(&sources)? > 0) {
+            return Ok(EarlierCopy::None);
+        }
+        if targets.iter_mut().any(is_fenced) {
+            let (from, to) = (from.shown(), to.shown());
+            return Err(format!(
+                "{to} has taken over from {from} earlier, and has the fence of a later migration: finish that one"
+            ));
+        }
+        Ok(EarlierCopy::Finished)
+    }
 }
 
 fn empty_target(plan: &CheckedMigration<'_>) -> Result<(), String> {

@@ -1,6 +1,5 @@
 //! The fence: a setting by which the old server refuses writes, whatever becomes of this program.
 
-use super::nodes::RemoteShard;
 use crate::connection::{InfoFacts, RefusalKind, RemoteError, RemoteServer};
 
 /// The settings by which a server refuses writes, by the names that all versions know.
@@ -11,8 +10,45 @@ pub(super) const MAX_LAG: &str = "min-slaves-max-lag";
 pub(super) const FENCES: u32 = redoubt_status::FENCE_MIN;
 /// Hashes of runs. The setting takes numbers below 2^31.
 const RUNS: u32 = 2111;
-/// The millions of the mark of a copy. It does not say that the new server has all data, so no later run may take it for a takeover.
-const COPY_RUN: u32 = 2140;
+
+/// The marks of a copy, by their millions. Their last six digits are a hash of the other side's address.
+#[derive(Clone, Copy)]
+pub(super) enum CopyMark {
+    /// At the source: its writes have been stopped. The target may lack data.
+    Stopped = 2140,
+    /// At the source: the target has got all data.
+    Finished = 2141,
+    /// At the target: it has data of a copy that has not finished, and no client has written there since.
+    Unfinished = 2142,
+}
+
+impl CopyMark {
+    /// Returns the value of the setting for a copy with this other side.
+    pub(super) fn with(self, other: &RemoteServer) -> u32 {
+        self as u32 * FENCES + hash(&other.shown()) % FENCES
+    }
+
+    /// True if all these servers have the mark of a copy with this other side.
+    pub(super) fn is_on_all(self, servers: &mut [RemoteServer], other: &RemoteServer) -> bool {
+        servers.iter_mut().all(|server| mark_of(server) == Some(self.with(other)))
+    }
+
+    /// True if the server has this mark, whatever the other side was.
+    pub(super) fn is_on(self, server: &mut RemoteServer) -> bool {
+        mark_of(server).is_some_and(|mark| mark / FENCES == self as u32)
+    }
+}
+
+/// Returns the mark of a server's fence. One that forbids CONFIG has none.
+fn mark_of(server: &mut RemoteServer) -> Option<u32> {
+    server.setting(MIN_REPLICAS).ok()?.parse().ok().filter(|count| *count >= FENCES)
+}
+
+/// True if the old server is in the last step of a move by replication to the address of `to`.
+pub(super) fn is_fenced_for(from: &mut RemoteServer, to: &RemoteServer) -> bool {
+    mark_of(from)
+        .is_some_and(|mark| mark % FENCES == hash(&to.shown()) % FENCES && is_takeover(&mark.to_string()))
+}
 
 /// Settings that a migration has changed, with their earlier values.
 pub(super) type FormerSettings = Vec<(&'static str, String)>;
@@ -35,14 +71,9 @@ pub(super) fn fence_of(to: &mut RemoteServer) -> Result<u32, String> {
     Ok((2 + hash(&run_of(to)?) % RUNS) * FENCES + hash(&to.address.shown()) % FENCES)
 }
 
-/// Returns the mark for a copy to this server.
-pub(super) fn fence_of_copy(to: &RemoteServer) -> u32 {
-    COPY_RUN * FENCES + hash(&to.address.shown()) % FENCES
-}
-
 /// True for the mark of a move by replication that has come to its takeover.
 pub(super) fn is_takeover(setting: &str) -> bool {
-    is_fence(setting) && setting.parse().map(|mark: u32| mark / FENCES) != Ok(COPY_RUN)
+    is_fence(setting) && setting.parse().is_ok_and(|mark: u32| mark / FENCES < CopyMark::Stopped as u32)
 }
 
 pub(super) fn is_fence(setting: &str) -> bool {
@@ -83,44 +114,7 @@ pub(super) fn fence(from: &mut RemoteServer, mark: u32) -> Result<(), RemoteErro
 
 /// True if the server has a fence. One that forbids CONFIG has none.
 pub(super) fn is_fenced(server: &mut RemoteServer) -> bool {
-    server.setting(MIN_REPLICAS).is_ok_and(|setting| is_fence(&setting))
-}
-
-/// The fences that an earlier migration had left on the target of a copy. They return when this is dropped, since the source of a copy
-/// that has failed goes on taking the writes.
-#[derive(Default)]
-pub(super) struct LiftedFences(Vec<(RemoteServer, String)>);
-
-impl LiftedFences {
-    /// Lifts the fence of a server, if it has one.
-    pub(super) fn lift(&mut self, server: &mut RemoteServer) -> Result<(), String> {
-        if !is_fenced(server) {
-            return Ok(());
-        }
-        self.0.push((server.reopened(), server.setting(MIN_REPLICAS)?));
-        println!(
-            "The fence of {} is lifted for the copy. If this command is killed, both servers take writes.",
-            server.shown()
-        );
-        lift_fence(server, &[])
-    }
-
-    pub(super) fn keep_lifted(mut self) -> Result<(), String> {
-        std::mem::take(&mut self.0).iter_mut().try_for_each(|(server, _)| server.keep_settings().map(drop))
-    }
-}
-
-impl Drop for LiftedFences {
-    fn drop(&mut self) {
-        for (server, mark) in &mut self.0 {
-            match server.set(MIN_REPLICAS, mark) {
-                Ok(()) => println!("{} has its fence again.", server.shown()),
-                Err(error) => println!(
-                    "WARNING: both servers may take writes, because the fence cannot be set again: {error}"
-                ),
-            }
-        }
-    }
+    mark_of(server).is_some()
 }
 
 /// Waits for the writes that the old server admitted before the fence. Redoubt answers a pause only when they have
@@ -132,90 +126,5 @@ pub(super) fn wait_for_running_writes(from: &mut RemoteServer) -> Result<(), Str
         }
         Err(error) if error.refusal().is_none() => Err(error.into()),
         _ => Ok(()),
-    }
-}
-
-/// Longest pause of writes at the end of a copy, milliseconds. The old servers resume by themselves afterwards.
-const COPY_PAUSE_MS: &str = "30000";
-const PAUSED_REPLY: std::time::Duration = std::time::Duration::from_secs(40);
-
-/// The old servers of a copy that were paused, and those that were fenced, each with a slot of its own and its former settings.
-#[derive(Default)]
-pub(super) struct SourceWriteStop {
-    paused: Vec<RemoteServer>,
-    fenced: Vec<(RemoteServer, u16, FormerSettings)>,
-}
-
-impl SourceWriteStop {
-    /// Stops the writes for good, and has `copy_last` copy all changes. Returns the reason if the servers allow no fence.
-    ///
-    /// Most of that work is done during a pause, so that clients get no error if it fails. The pause may run out, and the fence does not.
-    pub(super) fn run(
-        &mut self,
-        sources: &mut [RemoteShard],
-        to: &RemoteServer,
-        mut copy_last: impl FnMut() -> Result<(), String>,
-    ) -> Result<Option<String>, String> {
-        self.paused = sources.iter().map(|(source, _)| source.reopened()).collect();
-        for source in &mut self.paused {
-            // Versions before 6.2 refuse it.
-            source.call(&["CLIENT", "PAUSE", COPY_PAUSE_MS, "WRITE"])?;
-        }
-        copy_last()?;
-        for (source, slots) in sources {
-            // Recorded first: the fence may be set although its reply is lost.
-            self.fenced.push((
-                source.reopened(),
-                slots.first().map_or(0, |(first, _)| *first),
-                former_settings(source)?,
-            ));
-            let fenced = fence(source, fence_of_copy(to));
-            // A service may refuse just this setting. A server that is silent or busy has refused nothing.
-            if let Err(why) = &fenced
-                && let Some(RefusalKind::Forbidden | RefusalKind::UnknownCommand | RefusalKind::Other) =
-                    why.refusal()
-            {
-                self.undo();
-                return Ok(Some(why.to_string()));
-            }
-            fenced?;
-            wait_for_running_writes(source)?;
-        }
-        copy_last().map(|()| None)
-    }
-
-    fn unpause(&mut self) {
-        for mut source in self.paused.drain(..) {
-            // The pause also ends by itself.
-            let _ = source.call(&["CLIENT", "UNPAUSE"]);
-        }
-    }
-
-    /// Ends the pauses after a complete copy, and checks that the fences hold.
-    pub(super) fn confirm(&mut self) -> Result<(), String> {
-        self.unpause();
-        for (source, slot, _) in &mut self.fenced {
-            // In this order, because a restart before the fence is saved ends it.
-            source.keep_refusing()?;
-            // If it may not be unpaused, the reply comes after the pause.
-            source.reopened().with_timeout(PAUSED_REPLY)?.require_refusal(*slot)?;
-        }
-        for (source, _, before) in self.fenced.drain(..) {
-            let undo = String::from_iter(before.iter().map(|(name, value)| format!(" {name} {value}")));
-            let undo = if undo.is_empty() { undo } else { format!(" CONFIG SET{undo} ends that.") };
-            println!("{} refuses writes now.{undo}", source.shown());
-        }
-        Ok(())
-    }
-
-    /// Lets the old servers take writes again, unless they had their fences before.
-    pub(super) fn undo(&mut self) {
-        // The shards of a Redoubt cluster share the setting, and only the first knows its former value.
-        for (mut source, _, before) in self.fenced.drain(..).filter(|(.., before)| !before.is_empty()) {
-            if let Err(why) = lift_fence(&mut source, &before).and_then(|()| source.keep_settings()) {
-                println!("{} may refuse writes until {MIN_REPLICAS} is set back: {why}", source.shown());
-            }
-        }
-        self.unpause();
     }
 }

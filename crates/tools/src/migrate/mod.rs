@@ -16,6 +16,7 @@ pub(crate) mod nodes;
 mod plan;
 mod probes;
 mod profile;
+mod replicas;
 mod report;
 pub(crate) mod requirements;
 mod sentinels;
@@ -23,11 +24,15 @@ mod series_rules;
 mod server;
 mod skipped_writes;
 mod steps;
+mod target_gaps;
+mod target_guard;
 mod way_back;
+mod write_stop;
 
 use crate::connection::{InfoFacts, LoginArgs, RemoteServer};
 use crate::encryption::TlsArgs;
 use crate::error::ToolError;
+use copy::EarlierCopy;
 use plan::CheckedMigration;
 use redoubt_server::config::Source;
 use report::{FindingWeight, MigrationFinding};
@@ -72,6 +77,9 @@ pub(crate) struct MigrateOptions {
     /// Leave out keys of types that the new server does not know
     #[arg(long = "skip-unknown")]
     skips_unknown: bool,
+    /// Be the second process of a copy, which fences the target unless the copy ends
+    #[arg(long = "guard-target", hide = true)]
+    guards_target: bool,
     #[command(flatten)]
     login: LoginArgs,
     #[command(flatten)]
@@ -82,11 +90,15 @@ pub(crate) struct MigrateOptions {
 pub(crate) fn run(mut options: MigrateOptions) -> Result<(), ToolError> {
     options.tls.install(options.to.iter().chain([&options.from]))?;
     options.to.iter_mut().chain([&mut options.from]).for_each(|server| options.login.complete(server));
+    if options.guards_target {
+        target_guard::serve();
+        return Ok(());
+    }
     migrate(&options).map_err(ToolError::Transfer)
 }
 
 fn migrate(options: &MigrateOptions) -> Result<(), String> {
-    let options = &MigrateOptions { from: source_address(options)?, ..options.clone() };
+    let mut options = MigrateOptions { from: source_address(options)?, ..options.clone() };
     let mut profile = profile::inspect(&options.from).map_err(|why| match options.from.sentinel {
         Some(_) => format!("{why}\nIf an earlier run has dismissed the Sentinels, give the address of the old primary as --from."),
         None => why,
@@ -100,10 +112,25 @@ fn migrate(options: &MigrateOptions) -> Result<(), String> {
             println!("{} follows {} already: nothing is left to do.", options.from.shown(), to.shown());
             return Ok(());
         }
+        match if options.copies { EarlierCopy::read(&options.from, to)? } else { EarlierCopy::None } {
+            EarlierCopy::None => {}
+            EarlierCopy::Unfinished => options.replaces = true,
+            EarlierCopy::Finished => {
+                let (from, to) = (options.from.shown(), to.shown());
+                println!(
+                    "{to} has taken over already: nothing is left to do. To copy again, set {} back at {from}.",
+                    fence::MIN_REPLICAS
+                );
+                return Ok(());
+            }
+        }
         let mut to = RemoteServer::new(to);
+        profile.lacking =
+            target_gaps::TargetGaps::find(&profile, &RemoteServer::primary_of(&options.from), &mut to)?;
         own = profile::settings(&mut to)?;
         profile::drop_present_users(&mut profile, &mut to)?;
     }
+    let options = &options;
     let mut findings = report::findings(&profile, options, &own);
     findings.extend(probes::findings(options)?);
     println!("{}", report::summary(&options.from.shown(), &profile));
@@ -115,7 +142,7 @@ fn migrate(options: &MigrateOptions) -> Result<(), String> {
     });
     match plan.transpose().map_err(|why| format!("{why}. Nothing was changed"))? {
         Some(plan) if options.copies && !options.check => copy_to(plan).map_err(|error| {
-            format!("{error}\nThe old server has all data. Repeat the command with --replace, which begins the copy again.")
+            format!("{error}\nThe old server has all data. The same command begins the copy again. It needs --replace unless the new server has been fenced.")
         }),
         Some(plan) if !options.check => move_to(&plan).map_err(|error| {
             format!(
@@ -147,15 +174,15 @@ fn judge(mut findings: Vec<MigrationFinding>, options: &MigrateOptions) -> Resul
 }
 
 /// Returns the address that the new server is to follow. In a deployment that is the one which an earlier run has chosen, although
-/// roles may have changed and a balancer may lead elsewhere now; or else one that leads to the primary.
+/// roles may have changed; or else the given one, since the new server may not reach those that the nodes announce.
 fn source_address(options: &MigrateOptions) -> Result<Source, String> {
     if options.from.sentinel.is_some() {
-        return Ok(options.from.clone());
+        return Ok(sentinels::dismissed_primary(options).unwrap_or_else(|| options.from.clone()));
     }
     let mut from = RemoteServer::new(&options.from);
-    // This comes first because it does not wait for a server that is not there.
-    let leading = from.leading_address()?;
-    let ha = from.info("ha")?;
+    // This does not wait for a server that is not there.
+    let ha = from.info_once("ha")?;
+    let given = if ha.is("ha_role", "witness") { from.leading_address()? } else { options.from.clone() };
     let nodes =
         Vec::from_iter(ha.members().iter().filter(|node| !node.down).map(|node| from.at_member(node)));
     if let Some(mut to) = options.to.as_ref().filter(|_| !nodes.is_empty()).map(RemoteServer::new) {
@@ -166,26 +193,25 @@ fn source_address(options: &MigrateOptions) -> Result<Source, String> {
             }
         }
     }
-    Ok(leading)
+    Ok(given)
 }
 
-fn copy_to(plan: CheckedMigration<'_>) -> Result<(), String> {
-    let options = plan.options();
-    let cutover = options.cutover;
-    let primary = || {
-        SentinelPrimary::connect(&mut RemoteServer::new(&options.from)).map(|one| one.map(|one| one.run_id))
+fn copy_to(mut plan: CheckedMigration<'_>) -> Result<(), String> {
+    let (cutover, (from, to)) = (plan.options().cutover, plan.servers());
+    let primary = |side: &RemoteServer| {
+        SentinelPrimary::connect(&mut side.reopened()).map(|one| one.map(|one| one.run_id))
     };
-    let first = primary()?;
-    let confirm = || match primary()? == first {
+    let first = [primary(&from)?, primary(&to)?];
+    let confirm = || match [primary(&from)?, primary(&to)?] == first {
         true => Ok(()),
         false => {
             Err("the Sentinels have chosen another primary during the copy, which may lack its writes"
                 .to_owned())
         }
     };
-    let has_taken_over = copy::run(&plan, move || ServerMigration::await_cutover(cutover), confirm)?;
-    println!("{} has everything that {} has now.", plan.servers().1.shown(), options.from.shown());
-    if has_taken_over { plan.complete() } else { Ok(()) }
+    let has_taken_over = copy::run(&mut plan, move || ServerMigration::await_cutover(cutover), confirm)?;
+    println!("{} has everything that {} has now.", to.shown(), from.shown());
+    plan.end_copy(has_taken_over)
 }
 
 fn move_to(plan: &CheckedMigration<'_>) -> Result<(), String> {

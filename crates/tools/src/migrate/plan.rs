@@ -1,9 +1,12 @@
 //! The checks before a migration. The steps that change a server take a `CheckedMigration`, which only these checks make.
 
-use super::fence::{LiftedFences, is_fenced};
+use super::fence::{CopyMark, MIN_REPLICAS, is_fenced, lift_fence};
 use super::nodes::primaries;
-use super::requirements::{CheckExemptions, TargetRequirements, ValueTransfer, check_databases};
-use super::{MigrateOptions, identity, indexes, libraries};
+use super::requirements::{
+    CheckExemptions, TargetRequirements, ValueTransfer, check_databases, payload_version, readable_payload,
+};
+use super::target_guard::TargetGuard;
+use super::{MigrateOptions, identity, indexes, libraries, probes, replicas};
 use crate::connection::{InfoFacts, RemoteServer};
 use crate::progress::ProgressLine;
 use redoubt_server::config::Source;
@@ -16,8 +19,10 @@ pub(super) const BATCH: usize = 200;
 pub(super) struct CheckedMigration<'o> {
     options: &'o MigrateOptions,
     to: &'o Source,
-    /// On the way back the target has the fence of the move away from it, which would refuse the trial writes and the copy.
-    lifted: LiftedFences,
+    guard: TargetGuard,
+    /// The primaries of the target whose fences were lifted. Those of an earlier run, or of the move away from the target, would
+    /// refuse the trial writes and the copy.
+    lifted: Vec<RemoteServer>,
 }
 
 impl<'o> CheckedMigration<'o> {
@@ -27,7 +32,7 @@ impl<'o> CheckedMigration<'o> {
         to: &'o Source,
         used: u64,
     ) -> Result<CheckedMigration<'o>, String> {
-        let mut plan = CheckedMigration { options, to, lifted: LiftedFences::default() };
+        let mut plan = CheckedMigration { options, to, guard: TargetGuard::default(), lifted: Vec::new() };
         let (mut from, mut to) = plan.servers();
         let limit = to.info("memory")?.number("maxmemory").unwrap_or(0) * primaries(&mut to)?.len() as u64;
         if limit != 0 && used > limit && !options.forced {
@@ -47,7 +52,7 @@ impl<'o> CheckedMigration<'o> {
                 }
             }
             if !options.check {
-                targets.iter_mut().try_for_each(|target| plan.lifted.lift(target))?;
+                targets.into_iter().try_for_each(|target| plan.lift(target))?;
             }
             check_copy(&mut from, &mut to, options)?;
         } else if to.is_cluster()? {
@@ -63,9 +68,38 @@ impl<'o> CheckedMigration<'o> {
         Ok(plan)
     }
 
-    /// Ends a copy whose target has taken over. After any other the target gets its fence back.
-    pub(super) fn complete(self) -> Result<(), String> {
-        self.lifted.keep_lifted()
+    /// Lifts the fence of a primary of the target, if it has one. The fence returns unless the copy takes over.
+    fn lift(&mut self, mut target: RemoteServer) -> Result<(), String> {
+        if is_fenced(&mut target) {
+            let mark = target.setting(MIN_REPLICAS)?;
+            self.guard.watch(&target, &mark)?;
+            lift_fence(&mut target, &[])?;
+            self.lifted.push(target);
+        }
+        Ok(())
+    }
+
+    /// Begins a copy. If that does not come to `end_copy`, the target gets the fence of an unfinished copy.
+    pub(super) fn begin_copy(&mut self) -> Result<(), String> {
+        let (from, mut to) = self.servers();
+        for mut target in primaries(&mut to)? {
+            if probes::refusal(&mut target, &probes::FENCE)?.is_none() {
+                self.guard.watch(&target, &CopyMark::Unfinished.with(&from).to_string())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends a copy. A target that had a fence gets one again, unless it has taken over.
+    pub(super) fn end_copy(mut self, has_taken_over: bool) -> Result<(), String> {
+        if !has_taken_over && !self.lifted.is_empty() {
+            return Ok(());
+        }
+        for target in &mut self.lifted {
+            target.keep_settings()?;
+            replicas::lift_fences(target)?;
+        }
+        self.guard.release()
     }
 
     pub(super) fn options(&self) -> &'o MigrateOptions {
@@ -136,7 +170,7 @@ fn check_copy(
         }
     }
     println!("Reading all keys once, to check that {} can take them.", to.address.shown());
-    let mut requirements = TargetRequirements::new(to)?;
+    let (mut requirements, version) = (TargetRequirements::new(to)?, payload_version(to)?);
     let (mut read, mut progress) = (0, ProgressLine::new());
     for mut source in primaries(from)? {
         if source.info("ha")?.is("ha_role", "witness") {
@@ -149,7 +183,11 @@ fn check_copy(
                 progress.tell(|| format!("{read} keys read"));
                 request_values(client, keys)?;
                 keys.iter().try_for_each(|key| match receive_value(client, key)? {
-                    Some((_, value)) => requirements.add(db.into(), key, ValueTransfer::Payload(&value)),
+                    Some((_, value)) => requirements.add(
+                        db.into(),
+                        key,
+                        ValueTransfer::Payload(&readable_payload(value, version)),
+                    ),
                     None => Ok(()),
                 })
             })?;

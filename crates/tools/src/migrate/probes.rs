@@ -1,11 +1,11 @@
 //! The commands that the steps of a migration send, each with a harmless probe of its right and of its existence. `--check` and the
 //! real run both go through this list, before anything changes.
 
-use super::fence::{MAX_LAG, MIN_REPLICAS, is_fence};
+use super::fence::{CopyMark, MAX_LAG, MIN_REPLICAS, is_fence};
 use super::nodes::primaries;
 use super::report::{FindingWeight, MigrationFinding};
 use super::server::can_follow;
-use super::{Cutover, MigrateOptions, durability, sentinels};
+use super::{Cutover, MigrateOptions, durability, replicas, sentinels};
 use crate::connection::{InfoFacts, RefusalKind, RemoteError, RemoteServer};
 use redoubt_server::remote::Frame;
 
@@ -96,7 +96,13 @@ struct MigrationStep {
 }
 
 const UNSTORED: &str = "It must store its data before the old server gives them up.";
-const STEPS: [MigrationStep; 13] = [
+const STEPS: [MigrationStep; 14] = [
+    MigrationStep {
+        is_taken: |at| !at.is_deployment,
+        probes: &[Call(&["PUBSUB", "NUMSUB"])],
+        weight: FindingWeight::Note,
+        effect: "Sentinels that watch it cannot be found. Make sure that there are none, or that its address names them.",
+    },
     MigrationStep {
         is_taken: |at| at.is_old && !at.copies,
         probes: &STREAM,
@@ -207,17 +213,64 @@ fn lack_of_replicas(new: &mut RemoteServer, follows: bool) -> Result<Option<Migr
     Ok(lacks.then(|| MigrationFinding::new(FindingWeight::Risk, text())))
 }
 
-/// Returns what the steps of this migration would meet at the old server, at its Sentinels, and at the new server if one is named.
+/// Returns what the Sentinels of either side would do to the migration.
+fn about_sentinels(
+    options: &MigrateOptions,
+    old: &mut RemoteServer,
+) -> Result<Vec<MigrationFinding>, String> {
+    let (copies, mut findings) = (options.copies, Vec::new());
+    let fatal = |why| MigrationFinding::new(FindingWeight::Fatal, format!("Sentinels: {why}."));
+    if (copies || options.cutover != Cutover::Never) && !old.is_deployment()? {
+        findings.extend(sentinels::check(&options.from, !copies).err().map(fatal));
+    }
+    let Some(mut new) = options.to.as_ref().map(RemoteServer::new) else { return Ok(findings) };
+    let remedy = match copies {
+        // A deployment does not obey them.
+        _ if new.is_deployment()? => None,
+        true if new.address.sentinel.is_some() => {
+            findings.extend(sentinels::check(&new.address, false).err().map(fatal));
+            None
+        }
+        true => (sentinels::count(&mut new)? > 0).then_some(
+            "and may replace it during the copy. Name them, so that they are asked: --to sentinel://host:26379/name",
+        ),
+        false => sentinels::watch_target(old, &mut new)?.then_some(
+            "and would replace it while it follows, which loses writes. Send each SENTINEL REMOVE now and SENTINEL MONITOR after the \
+             takeover, or use --copy with --to sentinel://host:26379/name",
+        ),
+    };
+    let risk = |remedy| {
+        MigrationFinding::new(FindingWeight::Risk, format!("Sentinels watch {}, {remedy}.", new.shown()))
+    };
+    findings.extend(remedy.map(risk));
+    Ok(findings)
+}
+
+/// Returns the findings about the fences of a primary of the old side, and about those that its replicas are to get.
+fn about_fences(old: &mut RemoteServer, fences_replicas: bool) -> Result<Vec<MigrationFinding>, String> {
+    let mut findings = Vec::new();
+    if CopyMark::Unfinished.is_on(old) {
+        let text =
+            format!("{} is the target of a copy that has not finished, and may lack data.", old.shown());
+        findings.push(MigrationFinding::new(FindingWeight::Risk, text));
+    }
+    for why in
+        if fences_replicas { replicas::list(old)? } else { Vec::new() }.into_iter().filter_map(Result::err)
+    {
+        let text = format!(
+            "An old replica cannot be fenced: {why}. Stop it after the copy, or it takes writes if it is promoted."
+        );
+        findings.push(MigrationFinding::new(FindingWeight::Note, text));
+    }
+    Ok(findings)
+}
+
+/// Returns what the steps of this migration would meet at the old server, at the new one if it is named, and at their Sentinels.
 pub(super) fn findings(options: &MigrateOptions) -> Result<Vec<MigrationFinding>, String> {
     let (copies, takes_over) = (options.copies, options.cutover != Cutover::Never);
-    let (mut old, mut findings) = (RemoteServer::primary_of(&options.from), Vec::new());
+    let mut old = RemoteServer::primary_of(&options.from);
+    let mut findings = about_sentinels(options, &mut old)?;
     let has_way_back = takes_over && can_follow(old.major()?, super::report::OURS);
-    if (copies || takes_over) && !old.is_deployment()? {
-        let obstacle = sentinels::check(&options.from, !copies).err();
-        findings.extend(
-            obstacle.map(|why| MigrationFinding::new(FindingWeight::Fatal, format!("Sentinels: {why}."))),
-        );
-    }
     let new = options.to.as_ref().map(|to| (RemoteServer::primary_of(to), false));
     for (mut side, is_old) in [(old, true)].into_iter().chain(new) {
         for mut server in if copies { primaries(&mut side)? } else { vec![side] } {
@@ -233,7 +286,9 @@ pub(super) fn findings(options: &MigrateOptions) -> Result<Vec<MigrationFinding>
                     .flatten()
                     .map(|method| method.command),
             };
-            if !is_old && !copies && takes_over && !facts.is_deployment {
+            if is_old {
+                findings.extend(about_fences(&mut server, copies && takes_over)?);
+            } else if !copies && takes_over && !facts.is_deployment {
                 findings.extend(lack_of_replicas(&mut server, has_way_back)?);
             }
             for step in STEPS.iter().filter(|step| (step.is_taken)(&facts)) {

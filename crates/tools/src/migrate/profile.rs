@@ -1,6 +1,7 @@
 //! Asks a running server about itself. Only commands that read, and none that takes long there.
 
 use super::fence::{MIN_REPLICAS, is_fence};
+use super::target_gaps::TargetGaps;
 use crate::connection::{InfoFacts, RemoteError, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::{Config, Source};
@@ -52,6 +53,8 @@ pub(super) struct ServerProfile {
     pub(super) hides_users: bool,
     /// Sentinels that watch it.
     pub(super) sentinels: u64,
+    /// The gaps of a new server that is not Redoubt.
+    pub(super) lacking: Option<TargetGaps>,
 }
 
 /// Returns the new server's values of the settings that are compared with the old one's, without those it does not report.
@@ -117,7 +120,14 @@ fn ask(client: &mut RemoteServer, profile: &mut ServerProfile) -> Result<(), Rem
     if profile.info.is("ha_enabled", "1") && min_replicas.is_some_and(|value| is_fence(value)) {
         return Ok(());
     }
-    sample_types(client, profile)
+    let databases = Vec::from_iter(profile.info.databases().map(|(db, _)| db));
+    for db in &databases {
+        // The user may be limited to some databases.
+        if *db == 0 || !matches!(client.call(&["SELECT", &db.to_string()])?, OwnedFrame::Error(_)) {
+            sample_types(client, profile, databases.len())?;
+        }
+    }
+    Ok(())
 }
 
 fn count(found: &mut BTreeMap<String, (usize, String)>, kind: String, key: &[u8]) {
@@ -166,11 +176,15 @@ fn sample_values(
     Ok(())
 }
 
-/// Samples the types of keys in the first database.
-fn sample_types(client: &mut RemoteServer, profile: &mut ServerProfile) -> Result<(), RemoteError> {
+/// Samples the types of keys in the selected database, which is one of so many.
+fn sample_types(
+    client: &mut RemoteServer,
+    profile: &mut ServerProfile,
+    databases: usize,
+) -> Result<(), RemoteError> {
     let (mut cursor, mut seen) = ("0".to_owned(), 0);
-    let end = Instant::now() + KEYS_WITHIN;
-    while seen < KEYS_MAX && Instant::now() < end {
+    let end = Instant::now() + KEYS_WITHIN / databases as u32;
+    while seen * databases < KEYS_MAX && Instant::now() < end {
         let scanned = client.call(&["SCAN", &cursor, "COUNT", &KEYS_PER_CALL.to_string()])?;
         let OwnedFrame::Array(parts) = scanned else { return Ok(()) };
         let [next, OwnedFrame::Array(keys)] = &parts[..] else { return Ok(()) };

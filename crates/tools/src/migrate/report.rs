@@ -85,29 +85,15 @@ pub(super) fn findings(
                     takeover. Stop all clients that run scripts first.";
         add(has_scripts, text.into());
     }
-    let is_foreign = |kind: &str| !ValueRef::type_names().any(|known| known == kind);
-    let foreign = profile.types.iter().filter(|(kind, _)| is_foreign(kind));
-    let foreign = foreign.map(|(kind, found)| (format!("type {kind}"), found));
-    let unreadable = profile.unreadable.iter().map(|(kind, found)| (format!("a kind of {kind}"), found));
-    for (kind, (count, key)) in foreign.chain(unreadable) {
-        let what = match options.skips_unknown {
-            true => "They will be left out.",
-            false => "They do not come along: --skip-unknown moves the others.",
-        };
-        add(
-            !options.skips_unknown,
-            format!(
-                "{count} of the keys looked at are of {kind}, which Redoubt does not have, such as '{key}'. {what}"
-            ),
-        );
-    }
+    about_types(profile, options, &mut add);
     let modules: Vec<&str> = profile.modules.iter().map(String::as_str).filter(is_of_somebody).collect();
     if !modules.is_empty() {
         add(false, format!("Modules are loaded there and will not be here: {}.", modules.join(", ")));
     }
     let missing = missing_commands(profile);
     if !missing.is_empty() {
-        add(false, format!("Clients have used commands that Redoubt does not have: {}.", missing.join(", ")));
+        let (target, names) = (target_name(profile), missing.join(", "));
+        add(false, format!("Clients have used commands that {target} does not have: {names}."));
     }
     about_users(profile, copies, own)
         .into_iter()
@@ -132,6 +118,45 @@ pub(super) fn findings(
         }
     }
     findings
+}
+
+fn target_name(profile: &ServerProfile) -> &'static str {
+    if profile.lacking.is_some() { "the new server" } else { "Redoubt" }
+}
+
+/// Adds findings about the values that the new server does not know.
+fn about_types(profile: &ServerProfile, options: &MigrateOptions, add: &mut dyn FnMut(bool, String)) {
+    let (gaps, target) = (profile.lacking.as_ref(), target_name(profile));
+    let is_foreign = |kind: &str| match gaps {
+        Some(gaps) => gaps.types.contains(&kind),
+        None => !ValueRef::type_names().any(|known| known == kind),
+    };
+    let foreign = profile.types.iter().filter(|(kind, _)| is_foreign(kind));
+    let foreign = foreign.map(|(kind, found)| (format!("type {kind}"), found));
+    let unreadable = profile.unreadable.iter().map(|(kind, found)| (format!("a kind of {kind}"), found));
+    // Only Redoubt leaves keys out of a snapshot.
+    let can_skip = options.copies || gaps.is_none();
+    let (blocks, what) = match (can_skip, options.skips_unknown) {
+        (true, true) => (false, "They will be left out."),
+        (true, false) => (true, "They do not come along: --skip-unknown moves the others."),
+        (false, _) => (true, "They do not come along: --copy --skip-unknown moves the others."),
+    };
+    for (kind, (count, key)) in foreign.chain(unreadable) {
+        add(
+            blocks,
+            format!(
+                "{count} of the keys looked at are of {kind}, which {target} does not have, such as '{key}'. {what}"
+            ),
+        );
+    }
+    if let Some(why) = gaps.and_then(|gaps| gaps.timed_hash.as_ref()) {
+        add(
+            true,
+            format!(
+                "The new server has no fields of hashes that expire, and {why}. Use HPERSIST on all such fields, or delete them."
+            ),
+        );
+    }
 }
 
 /// Returns a note about the commands in use whose replay can give other data than Redis has.
@@ -220,7 +245,7 @@ fn is_of_somebody(name: &&str) -> bool {
 }
 
 /// Returns the commands that were called successfully on the old server.
-fn called(profile: &ServerProfile) -> impl Iterator<Item = &str> {
+pub(super) fn called(profile: &ServerProfile) -> impl Iterator<Item = &str> {
     profile.info.fields().filter_map(|(name, value)| {
         let name = name.strip_prefix("cmdstat_")?;
         let figure = |what: &str| {
@@ -234,10 +259,13 @@ fn shown_name(name: &str) -> String {
     name.replace('|', " ").to_uppercase()
 }
 
-/// Returns those of them that Redoubt does not have.
+/// Returns those of them that the new server does not have.
 fn missing_commands(profile: &ServerProfile) -> Vec<String> {
-    let known = |name: &&str| table::table().lookup_full(name.as_bytes()).is_none();
-    called(profile).filter(known).filter(is_of_somebody).map(shown_name).collect()
+    let is_missing = |name: &&str| match &profile.lacking {
+        Some(gaps) => gaps.commands.iter().any(|lacking| lacking == name),
+        None => table::table().lookup_full(name.as_bytes()).is_none(),
+    };
+    called(profile).filter(is_missing).filter(is_of_somebody).map(shown_name).collect()
 }
 
 #[cfg(test)]

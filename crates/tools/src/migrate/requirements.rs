@@ -2,7 +2,11 @@
 
 use super::nodes::{RemoteShard, refuse_moving_slots, shards};
 use crate::connection::{InfoFacts, RefusalKind, RemoteServer, probe_key};
+use redoubt_server::persistence::rdb::{
+    self, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_VALKEY,
+};
 use redoubt_server::remote::{Frame, slot_of};
+use redoubt_server::store::EncodingLimits;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The type byte of a DUMP payload that a module's id of nine bytes follows.
@@ -152,7 +156,7 @@ impl TrialCall {
 pub(super) fn with_hint(reply: &str) -> String {
     let hint = match RefusalKind::of(reply) {
         RefusalKind::LaterFormat => {
-            ". Older servers read what Redoubt has after CONFIG SET rdb-version 10 there"
+            ". The target is too old for this value. Fields of hashes that expire need Redis 7.4 or Valkey 9"
         }
         RefusalKind::UnknownFormat => {
             ". The target may not know its type: migrate --skip-unknown leaves such keys out"
@@ -160,6 +164,46 @@ pub(super) fn with_hint(reply: &str) -> String {
         _ => "",
     };
     format!("{reply}{hint}")
+}
+
+/// Returns the version in which `rdb::dump_as` has to write payloads for a server. `None` for Redoubt, which reads all versions, and
+/// for a server that does not name its release. The trial calls show whether the server does read them.
+pub(crate) fn payload_version(target: &mut RemoteServer) -> Result<Option<u32>, String> {
+    let info = target.info("server")?;
+    let release = |name: &str| {
+        let mut numbers = info.field(name)?.split('.').map(|number| number.parse::<u32>().ok());
+        numbers.next()?.zip(numbers.next()?)
+    };
+    if info.has("redoubt_version") {
+        return Ok(None);
+    }
+    if release("valkey_version") >= Some((9, 0)) {
+        return Ok(Some(VERSION_VALKEY));
+    }
+    Ok(release("redis_version").map(|release| match release {
+        (8.., _) | (7, 4..) => VERSION_MAX,
+        (7, 2..) => VERSION_DEFAULT,
+        _ => VERSION_MIN_WRITTEN,
+    }))
+}
+
+/// Returns a DUMP payload in the `payload_version` of a target, if the target cannot read its present one. A payload that cannot be
+/// read here stays as it is.
+pub(super) fn readable_payload(payload: Vec<u8>, version: Option<u32>) -> Vec<u8> {
+    let own = payload.last_chunk::<10>().map(|end| u32::from(u16::from_le_bytes([end[0], end[1]])));
+    let Some((own, version)) = own.zip(version) else { return payload };
+    let is_readable = match version {
+        // Valkey has parted from Redis after version 11.
+        VERSION_VALKEY => !(VERSION_MAX..VERSION_VALKEY).contains(&own),
+        // Later releases of Redis read later versions too.
+        VERSION_MAX => own < VERSION_VALKEY,
+        _ => own <= version,
+    };
+    if is_readable {
+        return payload;
+    }
+    let value = rdb::restore(&payload, &EncodingLimits::default());
+    value.and_then(|value| rdb::dump_as(value.as_ref(), version)).unwrap_or(payload)
 }
 
 /// Returns the bytes of a DUMP payload that name its type and its version.

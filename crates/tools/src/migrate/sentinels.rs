@@ -1,15 +1,17 @@
-//! The Sentinels of the old server. They would promote the new server while it follows, and one of the old replicas when the old
-//! server follows the new one.
+//! The Sentinels of both sides. Those of the old server would promote the new server while it follows, and one of the old replicas
+//! when the old server follows the new one. Those of the new server would replace it while it follows.
 
-use super::fence::FormerSettings;
-use crate::connection::{RefusalKind, RemoteError, RemoteServer, for_sentinels};
+use super::MigrateOptions;
+use super::fence::{FormerSettings, is_fenced_for};
+use crate::connection::{InfoFacts, RefusalKind, RemoteError, RemoteServer, for_sentinels};
 use crate::encryption;
 use redis_protocol::resp2::types::OwnedFrame;
-use redoubt_server::config::Source;
+use redoubt_server::config::{Source, host_and_port, join_host_port};
 use redoubt_server::remote::{Remote, text};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 /// Timeout for each Sentinel.
@@ -33,6 +35,58 @@ pub(super) fn count(server: &mut RemoteServer) -> Result<u64, RemoteError> {
 /// True if Sentinels watch the old server, even though its address does not name them.
 pub(super) fn watch(old: &mut RemoteServer) -> Result<bool, RemoteError> {
     Ok(old.address.sentinel.is_some() || count(old)? > 0)
+}
+
+/// True if Sentinels watch the new server, other than those of the old one that list it as a replica.
+pub(super) fn watch_target(old: &RemoteServer, new: &mut RemoteServer) -> Result<bool, String> {
+    if new.address.sentinel.is_some() {
+        return Ok(true);
+    }
+    // The count comes first: a Sentinel lists a replica before it listens there.
+    if count(new)? == 0 {
+        return Ok(false);
+    }
+    let Some(name) = &old.address.sentinel else { return Ok(true) };
+    let (run_id, own) = (new.info("server")?.get("run_id").to_owned(), resolve(&new.host_and_port()?));
+    let is_new = |replica: &OwnedFrame| {
+        field(replica, "runid").is_some_and(|id| id == run_id)
+            || address_in(replica)
+                .is_some_and(|address| resolve(&address).iter().any(|one| own.contains(one)))
+    };
+    let lists = |(host, port): &(String, u16)| matches!(ask(&old.address, host, *port, &["SLAVES", name]), Ok(OwnedFrame::Array(all)) if all.iter().any(is_new));
+    Ok(!new.is_set_to_follow(old)? && !old.address.hosts.iter().chain(&known(&old.address, name)).any(lists))
+}
+
+fn resolve(address: &(String, u16)) -> Vec<SocketAddr> {
+    address.to_socket_addrs().into_iter().flatten().collect()
+}
+
+/// Returns the address of the old primary if an earlier run has dismissed its Sentinels. The new server still knows whom it has
+/// followed, and that server shows that it belongs to this move.
+pub(super) fn dismissed_primary(options: &MigrateOptions) -> Option<Source> {
+    let sentinels = RemoteServer::new(&options.from);
+    sentinels.host_and_port().err()?;
+    let mut to = RemoteServer::new(options.to.as_ref()?);
+    let members = to.info_once("ha").ok()?.members();
+    // In a deployment only the node that was the primary then knows it.
+    let nodes = [to.reopened()].into_iter().chain(members.iter().map(|node| to.at_member(node)));
+    nodes.filter_map(|mut node| node.info_once("replication").ok()).find_map(|info| {
+        let present = join_host_port(info.get("master_host"), info.get("master_port").parse().unwrap_or(0));
+        let is_linked = members.is_empty() && info.is("role", "slave");
+        let own = sentinels.at(host_and_port(if is_linked {
+            &present
+        } else {
+            info.field("redoubt_former_primary")?
+        })?);
+        // The login in the address may be that of the Sentinels.
+        let mut other = Source { user: None, password: None, ..own.address.clone() };
+        options.login.complete(&mut other);
+        [own.address, other].into_iter().find(|address| {
+            RemoteServer::new(address)
+                .open()
+                .is_ok_and(|mut old| is_fenced_for(&mut old, &to) || old.is_set_to_follow(&to) == Ok(true))
+        })
+    })
 }
 
 /// Keeps the Sentinels from using a single server that is about to follow theirs. A deployment does that by itself.
@@ -122,10 +176,13 @@ pub(super) fn check(source: &Source, dismissed: bool) -> Result<(), String> {
 pub(super) fn dismiss(source: &Source) -> Result<(), String> {
     let Some(name) = &source.sentinel else { return Ok(()) };
     let all = known(source, name);
-    let forgets = |one: &&(String, u16)| accepts(&ask(source, &one.0, one.1, &["REMOVE", name]));
     // A given Sentinel that the others do not list is told too, but does not count.
     let unlisted = source.hosts.iter().filter(|given| !all.contains(given));
-    let missed = Vec::from_iter(all.iter().chain(unlisted).filter(|one| !forgets(one) && all.contains(one)));
+    let (mut missed, given) =
+        (Vec::from_iter(all.iter().chain(unlisted)), Vec::from_iter(source.hosts.iter().flat_map(resolve)));
+    // The given ones come last, because a repeated command finds the others through them.
+    missed.sort_by_cached_key(|one| resolve(one).iter().any(|address| given.contains(address)));
+    missed.retain(|one| !forgets(source, one, name) && all.contains(one));
     for (host, port) in &missed {
         println!(
             "WARNING: the Sentinel {host}:{port} was not told. Keep it stopped, or send it SENTINEL REMOVE {name} at once: it may make \
@@ -143,6 +200,27 @@ pub(super) fn dismiss(source: &Source) -> Result<(), String> {
     ))
 }
 
+/// Tells a Sentinel to forget a primary, and returns true if it has.
+fn forgets(source: &Source, (host, port): &(String, u16), name: &str) -> bool {
+    let reply = ask(source, host, *port, &["REMOVE", name]);
+    if accepts(&reply) {
+        return true;
+    }
+    // A Sentinel that cannot save its file answers with an error, although it has run the command.
+    let is_unknown = matches!(
+        ask(source, host, *port, &["MASTER", name]),
+        Ok(OwnedFrame::Error(why)) if RefusalKind::of(&why) == RefusalKind::UnknownMaster
+    );
+    if is_unknown {
+        println!(
+            "Do not restart the Sentinel {host}:{port} before {name} is removed from its file: it has forgotten that name, but has not \
+             confirmed that it is saved ({}).",
+            reply.map_or_else(|error| error.to_string(), |reply| text(&reply))
+        );
+    }
+    is_unknown
+}
+
 /// Returns the addresses of all Sentinels. Those that the Sentinels announce are preferred, because a given one may be a balancer
 /// or a second name.
 fn known(source: &Source, name: &str) -> BTreeSet<(String, u16)> {
@@ -152,15 +230,17 @@ fn known(source: &Source, name: &str) -> BTreeSet<(String, u16)> {
                 Ok(OwnedFrame::Array(others)) => others,
                 _ => Vec::new(),
             });
-        BTreeSet::from_iter(
-            lists.filter_map(|other| Some((field(&other, "ip")?, field(&other, "port")?.parse().ok()?))),
-        )
+        BTreeSet::from_iter(lists.filter_map(|other| address_in(&other)))
     };
     let given = BTreeSet::from_iter(source.hosts.iter().cloned());
     let others = listed_by(&given);
     // No Sentinel lists itself.
     let rest = listed_by(&others);
     &others | if rest.is_empty() { &given } else { &rest }
+}
+
+fn address_in(description: &OwnedFrame) -> Option<(String, u16)> {
+    Some((field(description, "ip")?, field(description, "port")?.parse().ok()?))
 }
 
 /// Returns a field of a Sentinel's description of a server, which is a list of alternating names and values.

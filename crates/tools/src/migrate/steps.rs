@@ -8,7 +8,7 @@ use super::plan::CheckedMigration;
 use super::profile::ServerProfile;
 use super::sentinels::SentinelPrimary;
 use super::server::{ENCRYPTS, READ_ONLY, can_follow};
-use super::{Cutover, durability, probes, sentinels, skipped_writes, way_back};
+use super::{Cutover, durability, probes, replicas, sentinels, skipped_writes, way_back};
 use crate::connection::{InfoFacts, RemoteServer, for_sentinels};
 use redoubt_server::config::Source;
 use std::io::{self, IsTerminal, Write};
@@ -23,6 +23,9 @@ const LAG_BYTES_MAX: u64 = 1 << 20;
 const PAUSE_MS: &str = "5000";
 /// Timeout for a standby to copy the users.
 const USERS_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time in all for which the new server may neither follow nor copy. A failover of the old side takes less, and so does the pause
+/// after a failed sync.
+const IDLE_MAX: Duration = Duration::from_secs(75);
 /// Timeout for the last bytes to arrive; well within the pause.
 const LAST_BYTES: Duration = Duration::from_millis(2500);
 
@@ -149,6 +152,12 @@ impl ServerMigration {
             }
             plan.allow_full_sync()?;
         }
+        if plan.options().skips_unknown && !all.to.is_redoubt()? {
+            return Err(format!(
+                "{} cannot leave keys out of a snapshot: --skip-unknown needs --copy",
+                all.to.shown()
+            ));
+        }
         if follows && !is_forced {
             skipped_writes::refuse_counted(&all.from, &mut all.to)?;
         }
@@ -165,6 +174,10 @@ impl ServerMigration {
             println!("{} has taken over already.", all.to.address.shown());
             // The takeover of the interrupted run may still be in progress. The reply comes when writes are accepted.
             all.to.order(&["REPLICAOF", "NO", "ONE"])?;
+        }
+        // This cannot wait for the takeover: after a full sync the new server does not list its replicas for a while.
+        if is_fenced(&mut all.to) {
+            replicas::lift_fences(&mut all.to)?;
         }
         all.prepare_target(plan.options().skips_unknown)?;
         if is_new {
@@ -282,8 +295,9 @@ impl ServerMigration {
     pub(super) fn catch_up(&mut self) -> Result<(), String> {
         let (began, watched) = (Instant::now(), io::stdout().is_terminal());
         let (mut told, mut trouble): (Option<Instant>, _) = (None, String::new());
+        let mut idle = Duration::ZERO;
         loop {
-            let progress = self.progress()?;
+            let (looked, progress) = (Instant::now(), self.progress()?);
             if progress.lacks.is_none() {
                 self.follow_failover()?;
             }
@@ -308,6 +322,19 @@ impl ServerMigration {
                 return Ok(());
             }
             std::thread::sleep(LOOK);
+            if progress.lacks.is_none() && !way_back::is_copying(&mut self.to.data_node(), &mut self.from)? {
+                idle += looked.elapsed();
+            }
+            if idle > IDLE_MAX {
+                let (from, to, why) = (
+                    self.from.shown(),
+                    self.to.shown(),
+                    if trouble.is_empty() { "see its log" } else { &trouble },
+                );
+                return Err(format!(
+                    "{to} does not copy {from} ({why}). It has to reach that address, log in there and load its snapshot"
+                ));
+            }
         }
     }
 
@@ -422,10 +449,7 @@ impl ServerMigration {
             return Ok(());
         }
         let primary = self.from.at(self.from.host_and_port()?);
-        println!(
-            "The Sentinels are told to forget {}. Once they have, a repeated command needs that address in --from.",
-            primary.shown()
-        );
+        println!("The Sentinels are told to forget {}.", primary.shown());
         sentinels::dismiss(&std::mem::replace(&mut self.from, primary).address)
     }
 

@@ -37,7 +37,8 @@ pub(super) fn await_open(old: &RemoteServer, new: &RemoteServer) -> Result<(), S
     }
 }
 
-fn is_copying(follower: &mut RemoteServer, source: &mut RemoteServer) -> Result<bool, String> {
+/// True if the follower has a link to its source, or gets or loads a snapshot.
+pub(super) fn is_copying(follower: &mut RemoteServer, source: &mut RemoteServer) -> Result<bool, String> {
     let own = follower.info_of(&["replication", "persistence"])?;
     // A replica of Redis shows no sync while its primary waits for the turn of its snapshot.
     let is_queued = |(name, line): (&str, &str)| {

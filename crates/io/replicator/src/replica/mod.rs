@@ -26,6 +26,8 @@ use std::time::{Duration, Instant};
 #[derive(Default)]
 pub(crate) struct ReplicaSide {
     pub(crate) link: Mutex<Option<PrimaryLink>>,
+    /// The server outside of the deployment that this one has followed last, after that link has ended.
+    pub(crate) former_primary: Mutex<Option<(String, u16)>>,
     pub(crate) catch_up: CatchUpMeter,
     pub(crate) expected: Mutex<ExpectedSample>,
     /// The offset that this replica has acknowledged ahead of applying; 0 once it has applied all of that.
@@ -87,6 +89,9 @@ impl Replication {
     pub(crate) fn end_link(&self) -> bool {
         let Some(link) = self.replica.link.lock().take() else { return false };
         link.state.stop();
+        if link.state.outside().is_some() || !self.is_watched() {
+            *self.replica.former_primary.lock() = Some(link.state.address());
+        }
         *self.outside.stopped.lock() = None;
         true
     }
