@@ -9,7 +9,7 @@ use super::nodes::{ClusterWriter, RemoteShard, TRIES_MAX, primaries, refuse_movi
 use super::plan::{BATCH, CheckedMigration, receive_value, request_values, scan};
 use super::requirements::{payload_version, readable_payload, with_hint, without_evictions};
 use super::write_stop::SourceWriteStop;
-use super::{indexes, probes, series_rules};
+use super::{command_probe, indexes, series_rules};
 use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::Source;
@@ -312,8 +312,9 @@ fn stop_writes(
     to: &RemoteServer,
     mut copy_changes: impl FnMut() -> Result<bool, String>,
 ) -> Result<(), String> {
-    let refusal =
-        sources.iter_mut().find_map(|(source, _)| probes::refusal(source, &probes::FENCE).transpose());
+    let refusal = sources
+        .iter_mut()
+        .find_map(|(source, _)| command_probe::refusal(source, &command_probe::FENCE).transpose());
     let (refusal, began) = (refusal.transpose()?, Instant::now());
     let refusal =
         if refusal.is_some() { refusal } else { stop.run(sources, to, || copy_changes().map(drop))? };

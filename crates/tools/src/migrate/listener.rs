@@ -3,7 +3,7 @@
 use super::change_events::EventListener;
 use super::change_stream::StreamListener;
 use super::changes::{SourceChanges, UnnamedKeys};
-use super::probes;
+use super::command_probe;
 use crate::connection::RemoteServer;
 
 /// A subscription to the changes of a server.
@@ -15,7 +15,7 @@ pub(super) enum ChangeListener {
 impl ChangeListener {
     /// Subscribes. A stream may take seconds to begin, so those of all shards are asked for before any is awaited.
     pub(super) fn start(source: &RemoteServer) -> Result<ChangeListener, String> {
-        Ok(match probes::refusal(&mut source.reopened(), &probes::STREAM)? {
+        Ok(match command_probe::refusal(&mut source.reopened(), &command_probe::STREAM)? {
             None => ChangeListener::Stream(StreamListener::start(source)?),
             Some(_) => ChangeListener::Events(EventListener::start(source)?),
         })

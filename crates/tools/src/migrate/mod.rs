@@ -4,6 +4,7 @@
 mod change_events;
 mod change_stream;
 mod changes;
+mod command_probe;
 mod copy;
 mod definitions;
 mod durability;
@@ -126,7 +127,7 @@ fn migrate(options: &MigrateOptions) -> Result<(), String> {
         }
         let mut to = RemoteServer::new(to);
         profile.lacking =
-            target_gaps::TargetGaps::find(&profile, &RemoteServer::primary_of(&options.from), &mut to)?;
+            profile::TargetGaps::find(&profile, &RemoteServer::primary_of(&options.from), &mut to)?;
         own = profile::settings(&mut to)?;
         profile::drop_present_users(&mut profile, &mut to)?;
     }

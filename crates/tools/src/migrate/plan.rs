@@ -6,7 +6,7 @@ use super::requirements::{
     CheckExemptions, TargetRequirements, ValueTransfer, check_databases, payload_version, readable_payload,
 };
 use super::target_guard::TargetGuard;
-use super::{MigrateOptions, identity, indexes, libraries, probes, replicas};
+use super::{MigrateOptions, command_probe, identity, indexes, libraries, replicas};
 use crate::connection::{InfoFacts, RemoteServer};
 use crate::progress::ProgressLine;
 use redoubt_server::config::Source;
@@ -83,7 +83,7 @@ impl<'o> CheckedMigration<'o> {
     pub(super) fn begin_copy(&mut self) -> Result<(), String> {
         let (from, mut to) = self.servers();
         for mut target in primaries(&mut to)? {
-            if probes::refusal(&mut target, &probes::FENCE)?.is_none() {
+            if command_probe::refusal(&mut target, &command_probe::FENCE)?.is_none() {
                 self.guard.watch(&target, &CopyMark::Unfinished.with(&from).to_string())?;
             }
         }

@@ -1,7 +1,6 @@
 //! Asks a running server about itself. Only commands that read, and none that takes long there.
 
 use super::fence::{MIN_REPLICAS, is_fence};
-use super::target_gaps::TargetGaps;
 use crate::connection::{InfoFacts, RemoteError, RemoteServer};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::{Config, Source};
@@ -55,6 +54,15 @@ pub(super) struct ServerProfile {
     pub(super) sentinels: u64,
     /// The gaps of a new server that is not Redoubt.
     pub(super) lacking: Option<TargetGaps>,
+}
+
+/// The types and commands in use at the old server that a Redis or Valkey lacks as the new one.
+#[derive(Debug, Default)]
+pub(super) struct TargetGaps {
+    pub(super) types: Vec<&'static str>,
+    /// A text about a hash whose fields expire, if the new server has no such expiries.
+    pub(super) timed_hash: Option<String>,
+    pub(super) commands: Vec<String>,
 }
 
 /// Returns the new server's values of the settings that are compared with the old one's, without those it does not report.

@@ -1,8 +1,8 @@
 //! The replicas of a Redis, a Valkey or a single server. Settings are not replicated, so each needs its own fence for the case that
 //! it is promoted. The nodes of a deployment share theirs.
 
+use super::command_probe;
 use super::fence::{is_fenced, lift_fence};
-use super::probes;
 use crate::connection::{InfoFacts, RemoteServer};
 use redoubt_status::{ServerInfo, parts};
 use std::collections::BTreeSet;
@@ -55,7 +55,7 @@ fn describe(replica: &RemoteServer, primary: &ServerInfo) -> Result<ServerInfo, 
     if !(info.is("role", "slave") && (is_syncing || info.is("master_replid", primary.get("master_replid")))) {
         return Err(format!("{} leads to another server from here", replica.shown()));
     }
-    probes::refusal(&mut connection, &probes::FENCE)?.map_or(Ok(info), Err)
+    command_probe::refusal(&mut connection, &command_probe::FENCE)?.map_or(Ok(info), Err)
 }
 
 /// Lifts the fences that an earlier copy has left on the replicas of a server that is to take over.

@@ -8,7 +8,7 @@ use super::plan::CheckedMigration;
 use super::profile::ServerProfile;
 use super::sentinels::SentinelPrimary;
 use super::server::{ENCRYPTS, READ_ONLY, can_follow};
-use super::{Cutover, durability, probes, replicas, sentinels, skipped_writes, way_back};
+use super::{Cutover, command_probe, durability, replicas, sentinels, skipped_writes, way_back};
 use crate::connection::{InfoFacts, RemoteServer, for_sentinels};
 use redoubt_server::config::Source;
 use std::io::{self, IsTerminal, Write};
@@ -467,7 +467,7 @@ impl ServerMigration {
         Ok(if is_too_old {
             Some("is too old to follow it")
         } else if !self.from.is_deployment()?
-            && probes::refusal(&mut self.from, &[probes::REPLICAOF])?.is_some()
+            && command_probe::refusal(&mut self.from, &[command_probe::REPLICAOF])?.is_some()
         {
             Some("refuses REPLICAOF, so it cannot follow it")
         } else if method.is_none() && !self.is_forced && durability::method(&mut self.from)?.is_some() {

@@ -2,7 +2,7 @@
 
 use super::copy::keys_of_types;
 use super::plan::{receive_value, request_values, scan};
-use super::profile::ServerProfile;
+use super::profile::{ServerProfile, TargetGaps};
 use super::report::called;
 use crate::connection::{InfoFacts, RefusalKind, RemoteError, RemoteServer};
 use redoubt_server::persistence::rdb;
@@ -24,15 +24,6 @@ const OPTIONAL_TYPES: [(&str, &str); 11] = [
     ("vectorset", "VADD"),
     ("array", "ARSET"),
 ];
-
-/// The types and commands in use at the old server that a Redis or Valkey lacks as the new one.
-#[derive(Debug, Default)]
-pub(super) struct TargetGaps {
-    pub(super) types: Vec<&'static str>,
-    /// A text about a hash whose fields expire, if the new server has no such expiries.
-    pub(super) timed_hash: Option<String>,
-    pub(super) commands: Vec<String>,
-}
 
 impl TargetGaps {
     /// Asks the new server, in ways that a replica and a fenced server answer too. Returns `None` for Redoubt.
