@@ -20,13 +20,16 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_millis(200);
 
+/// The channel on which Sentinels find each other.
+const HELLO: &str = "__sentinel__:hello";
+
 /// The settings by which a replica is neither promoted nor named to readers, each with that value and its default.
 const HIDING: [(&str, &str, &str); 2] =
     [("replica-priority", "0", "100"), ("replica-announced", "no", "yes")];
 
 /// Returns the number of Sentinels that watch a server. Each of them listens there to the others.
 pub(super) fn count(server: &mut RemoteServer) -> Result<u64, RemoteError> {
-    let OwnedFrame::Array(counts) = server.call(&["PUBSUB", "NUMSUB", "__sentinel__:hello"])? else {
+    let OwnedFrame::Array(counts) = server.call(&["PUBSUB", "NUMSUB", HELLO])? else {
         return Ok(0);
     };
     Ok(counts.get(1).and_then(|count| text(count).parse().ok()).unwrap_or(0))
@@ -37,24 +40,26 @@ pub(super) fn watch(old: &mut RemoteServer) -> Result<bool, RemoteError> {
     Ok(old.address.sentinel.is_some() || count(old)? > 0)
 }
 
-/// True if Sentinels watch the new server, other than those of the old one that list it as a replica.
+/// True if Sentinels watch the new server, other than those of the old one that take it for a replica.
 pub(super) fn watch_target(old: &RemoteServer, new: &mut RemoteServer) -> Result<bool, String> {
     if new.address.sentinel.is_some() {
         return Ok(true);
     }
-    // The count comes first: a Sentinel lists a replica before it listens there.
     if count(new)? == 0 {
         return Ok(false);
     }
-    let Some(name) = &old.address.sentinel else { return Ok(true) };
-    let (run_id, own) = (new.info("server")?.get("run_id").to_owned(), resolve(&new.host_and_port()?));
-    let is_new = |replica: &OwnedFrame| {
-        field(replica, "runid").is_some_and(|id| id == run_id)
-            || address_in(replica)
-                .is_some_and(|address| resolve(&address).iter().any(|one| own.contains(one)))
-    };
-    let lists = |(host, port): &(String, u16)| matches!(ask(&old.address, host, *port, &["SLAVES", name]), Ok(OwnedFrame::Array(all)) if all.iter().any(is_new));
-    Ok(!new.is_set_to_follow(old)? && !old.address.hosts.iter().chain(&known(&old.address, name)).any(lists))
+    if old.address.sentinel.is_none() {
+        return Ok(true);
+    }
+    if new.is_set_to_follow(old)? {
+        return Ok(false);
+    }
+    // Sentinels do not list a hidden replica, but they greet each other there every two seconds, and name their primary.
+    let mut listener = new.open()?;
+    let greeting = listener.order(&["SUBSCRIBE", HELLO]).and_then(|()| listener.receive());
+    let Ok(OwnedFrame::Array(message)) = greeting else { return Ok(count(new)? > 0) };
+    let (greeting, (host, port)) = (message.last().map(text).unwrap_or_default(), old.host_and_port()?);
+    Ok(!greeting.split(',').skip(5).take(2).eq([host, port.to_string()]))
 }
 
 fn resolve(address: &(String, u16)) -> Vec<SocketAddr> {
