@@ -154,8 +154,9 @@ impl Simulation {
             }
         }
         for &node in topology.members.keys() {
-            let is_replaced =
-                topology.format < ControlFormat::V3 || topology.replacements.contains_key(&node);
+            // A new node that the operator has sent to another shard leaves this one without its copy.
+            let is_replaced = topology.format < ControlFormat::V3
+                || topology.replacements.get(&node).is_some_and(|new| !topology.pins.replicas.contains(new));
             let has_no_slots = topology.format >= ControlFormat::V3
                 && topology
                     .shard_of(node)
