@@ -18,6 +18,8 @@ const PART_BYTES: usize = 256 * 1024;
 const PARTS_AHEAD: usize = 16;
 /// Time between two looks whether a snapshot that waits for its client has to give way.
 const LOOK: Duration = Duration::from_millis(50);
+/// Time in all for which writes may wait for the memory of a snapshot that itself waits for its client.
+const WRITES_HELD_MAX: Duration = Duration::from_millis(300);
 /// Time for which a client may ask for nothing. Meanwhile the server can save no other snapshot.
 const IDLE_MAX: Duration = Duration::from_secs(600);
 
@@ -84,20 +86,23 @@ impl BackupPipe {
 pub(super) struct BackupTarget {
     shared: Arc<Shared>,
     pipe: Arc<BackupPipe>,
+    /// The time for which the client has held up writes.
+    writes_held: Duration,
 }
 
 impl BackupTarget {
     pub(super) fn new(shared: &Arc<Shared>, pipe: &Arc<BackupPipe>) -> BackupTarget {
-        BackupTarget { shared: Arc::clone(shared), pipe: Arc::clone(pipe) }
+        BackupTarget { shared: Arc::clone(shared), pipe: Arc::clone(pipe), writes_held: Duration::ZERO }
     }
 
     /// Queues a part, when there is room for it.
-    fn push(&self, part: Bytes) -> Result<(), &'static str> {
+    fn push(&mut self, bytes: &[u8]) -> Result<(), &'static str> {
+        let part = self.shared.memory.booked_copy(bytes);
         let (mut state, began) = (self.pipe.state.lock(), Instant::now());
         loop {
             if state.is_closed {
                 return Err("its client has gone");
-            } else if self.shared.snapshots.is_turn_wanted() {
+            } else if self.shared.snapshots.is_turn_wanted() || self.writes_held > WRITES_HELD_MAX {
                 return Err("this node needs its snapshot or its memory for more urgent work");
             } else if state.parts.len() < PARTS_AHEAD {
                 state.parts.push_back(part);
@@ -106,7 +111,11 @@ impl BackupTarget {
             } else if began.elapsed() > IDLE_MAX {
                 return Err("its client has read nothing for ten minutes");
             }
+            let waited = Instant::now();
             self.pipe.room.wait_for(&mut state, LOOK);
+            if self.shared.memory.is_snapshot_awaited() {
+                self.writes_held += waited.elapsed();
+            }
         }
     }
 }
@@ -117,8 +126,7 @@ impl Target for BackupTarget {
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let mut parts = bytes.chunks(PART_BYTES).map(|part| self.shared.memory.booked_copy(part));
-        parts.try_for_each(|part| self.push(part)).map_err(io::Error::other)
+        bytes.chunks(PART_BYTES).try_for_each(|part| self.push(part)).map_err(io::Error::other)
     }
 
     fn end(self: Box<Self>, outcome: Result<(), SnapshotError>) {
