@@ -43,6 +43,7 @@ mod every_type;
 mod forwarded_pipelines;
 mod golden;
 mod hash_expiry;
+mod holdings;
 mod http;
 mod image;
 mod job_queues;

@@ -1,7 +1,7 @@
 //! The checks before a restore. The step that writes takes a `CheckedRestore`, which only these checks make.
 
 use super::completeness::{self, FileSummary};
-use super::sender::{self, ExistingKeyPolicy};
+use super::sender::{self, ExistingKeyPolicy, TargetFormat};
 use super::series::{StoredBackup, is_series};
 use super::setup::{DeploymentSetup, SETUP_FIELD};
 use super::{ProgressLine, RestoreOptions, connect, shard_files};
@@ -177,7 +177,7 @@ impl CheckedRestore {
         let mut target = RemoteServer::new(server);
         refuse_keys(&mut target, existing)?;
         let mut contents = BackupContents {
-            is_for_redoubt: target.is_redoubt()?,
+            format: TargetFormat::of(&mut target)?,
             skips_unknown,
             requirements: TargetRequirements::new(&mut target)?,
             holdings: ServerHoldings::default(),
@@ -226,7 +226,7 @@ fn refuse_keys(target: &mut RemoteServer, existing: ExistingKeyPolicy) -> Result
 
 /// The findings of the first pass over the files of a backup.
 struct BackupContents {
-    is_for_redoubt: bool,
+    format: TargetFormat,
     skips_unknown: bool,
     requirements: TargetRequirements,
     holdings: ServerHoldings,
@@ -244,7 +244,7 @@ impl BackupContents {
                 Record::Key(record) if summary.origin.is_stray(&record.key) => {}
                 Record::Key(record) => {
                     summary.add_key(record.db, &record.key);
-                    sender::require(&record, self.is_for_redoubt, &mut self.requirements)?;
+                    sender::require(&record, self.format, &mut self.requirements)?;
                     self.holdings.add_calls(rules_of(&record.key, record.value.as_ref()));
                     keys += 1;
                 }

@@ -1,7 +1,7 @@
 //! From a file to a server, key by key: any node of a deployment will do, and clients see it grow.
 
 use super::plan::{BackupReader, CheckedRestore};
-use super::sender::{ExistingKeyPolicy, KeySender, RestoreOutcome};
+use super::sender::{ExistingKeyPolicy, KeySender, RestoreOutcome, TargetFormat};
 use super::shard_files::FileOrigin;
 use super::{ProgressLine, RestoreOptions, connect};
 use crate::connection::RemoteServer;
@@ -126,7 +126,11 @@ impl RestoreTarget {
     fn open(server: &Source, existing: ExistingKeyPolicy) -> Result<RestoreTarget, String> {
         let mut target = RestoreTarget { shards: Vec::new(), slots: Vec::new() };
         for (number, (mut shard, slots)) in shards(&mut RemoteServer::new(server))?.into_iter().enumerate() {
-            target.shards.push(KeySender::new(connect(&shard.address)?, existing, shard.is_redoubt()?));
+            target.shards.push(KeySender::new(
+                connect(&shard.address)?,
+                existing,
+                TargetFormat::of(&mut shard)?,
+            ));
             target.slots.extend(slots.into_iter().map(|slots| (slots, number)));
         }
         Ok(target)

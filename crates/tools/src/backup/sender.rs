@@ -2,7 +2,7 @@
 
 use super::large_values::{ValueCheck, end_of, time_of, unix_ms};
 use crate::connection::{RefusalKind, RemoteServer, probe_key};
-use crate::migrate::requirements::{TargetRequirements, ValueTransfer};
+use crate::migrate::requirements::{TargetRequirements, ValueTransfer, payload_version, readable_payload};
 use redoubt_server::log::frame;
 use redoubt_server::persistence::PartPlace;
 use redoubt_server::persistence::aof::write_key_part;
@@ -53,12 +53,26 @@ pub(super) enum RestoreOutcome {
     Expired,
 }
 
+/// The form in which a server reads values.
+#[derive(Clone, Copy)]
+pub(super) struct TargetFormat {
+    /// True for Redoubt, which reads exact dumps. Others get the oldest version that has the value.
+    is_redoubt: bool,
+    /// The version of a server that is no Redoubt. Valkey has its own for hashes whose fields expire.
+    version: Option<u32>,
+}
+
+impl TargetFormat {
+    pub(super) fn of(server: &mut RemoteServer) -> Result<TargetFormat, String> {
+        Ok(TargetFormat { is_redoubt: server.is_redoubt()?, version: payload_version(server)? })
+    }
+}
+
 /// A pipelined connection that sends the keys of a restore to one server, with its unsent commands and awaited replies.
 pub(super) struct KeySender {
     client: RemoteServer,
     existing: ExistingKeyPolicy,
-    /// True if the server is Redoubt, which reads exact dumps. Others get the oldest version.
-    is_redoubt: bool,
+    format: TargetFormat,
     db: u64,
     out: Vec<u8>,
     awaited: std::collections::VecDeque<ExpectedReply>,
@@ -71,12 +85,12 @@ pub(super) struct KeySender {
 }
 
 impl KeySender {
-    pub(super) fn new(client: RemoteServer, existing: ExistingKeyPolicy, is_redoubt: bool) -> KeySender {
+    pub(super) fn new(client: RemoteServer, existing: ExistingKeyPolicy, format: TargetFormat) -> KeySender {
         let (out, awaited) = (Vec::new(), std::collections::VecDeque::new());
         KeySender {
             client,
             existing,
-            is_redoubt,
+            format,
             db: 0,
             out,
             awaited,
@@ -106,7 +120,7 @@ impl KeySender {
     /// Creates a compaction rule of a time series, after all keys. Redoubt has got it with the series, and a key that was kept is not changed.
     pub(super) fn create_rule(&mut self, call: &OwnedCall) -> Result<(), String> {
         let why = match self.existing {
-            _ if self.is_redoubt => return Ok(()),
+            _ if self.format.is_redoubt => return Ok(()),
             ExistingKeyPolicy::Kept => "--merge adds no rules on this server".to_owned(),
             _ => match self.client.call(call)? {
                 Frame::Error(why) => why,
@@ -129,7 +143,7 @@ impl KeySender {
             self.set(record, text.as_bytes(&mut itoa::Buffer::new()));
             return self.sent_key(record);
         }
-        let (value, is_whole) = payload(record, self.is_redoubt)?;
+        let (value, is_whole) = payload(record, self.format)?;
         if !is_whole {
             drop(value);
             return self.restore_in_parts(record);
@@ -339,12 +353,12 @@ fn needs_payload(record: &KeyRecord, bytes: usize) -> bool {
 }
 
 /// Returns the DUMP payload of a value, and true if it is sent in one call.
-fn payload(record: &KeyRecord, is_redoubt: bool) -> Result<(Vec<u8>, bool), String> {
-    let value = match is_redoubt {
+fn payload(record: &KeyRecord, format: TargetFormat) -> Result<(Vec<u8>, bool), String> {
+    let value = match format.is_redoubt {
         true => dump(record.value.as_ref()),
         false => dump_as(record.value.as_ref(), VERSION_MIN_WRITTEN),
     };
-    let value = value.map_err(|error| error.to_string())?;
+    let value = readable_payload(value.map_err(|error| error.to_string())?, format.version);
     // No commands build the same vector set or time series, and a JSON document would be packed anew for each part.
     let is_whole = value.len() <= VALUE_BYTES || matches!(record.value.as_ref(), ValueRef::Extension(_));
     Ok((value, is_whole))
@@ -353,7 +367,7 @@ fn payload(record: &KeyRecord, is_redoubt: bool) -> Result<(Vec<u8>, bool), Stri
 /// Adds what `KeySender::restore` will need for this key to the requirements.
 pub(super) fn require(
     record: &KeyRecord,
-    is_redoubt: bool,
+    format: TargetFormat,
     requirements: &mut TargetRequirements,
 ) -> Result<(), String> {
     let mut add = |value: ValueTransfer<'_>| requirements.add(record.db, &record.key, value);
@@ -362,9 +376,15 @@ pub(super) fn require(
         ValueRef::Str(text) if !needs_payload(record, text.len()) => {
             add(ValueTransfer::Text { bytes: text.len(), expires: record.expire_ms.is_some() })
         }
-        _ => {
-            let (payload, is_whole) = payload(record, is_redoubt)?;
-            add(if is_whole {
+        value => {
+            let (payload, is_whole) = payload(record, format)?;
+            let has_expiring_parts = match value {
+                ValueRef::Hash(hash) => hash.next_expiry().is_some(),
+                ValueRef::Set(set) => set.next_expiry().is_some(),
+                _ => false,
+            };
+            // Only a payload shows whether another server has such expiries.
+            add(if is_whole || (has_expiring_parts && !format.is_redoubt) {
                 ValueTransfer::Payload(&payload)
             } else {
                 ValueTransfer::Parts { bytes: payload.len() }

@@ -26,13 +26,6 @@ pub(crate) fn require_all(refused: usize, skips_unknown: bool) -> Result<(), Str
     Ok(())
 }
 
-/// Fails if a server has no search, or forbids it.
-pub(crate) fn check_support(server: &mut RemoteServer) -> Result<(), String> {
-    server
-        .order(&["FT._LIST"])
-        .map_err(|why| format!("there are search indexes, and {why}. --skip-unknown leaves them out"))
-}
-
 /// Returns the names of a server's indexes; none if it has no search. Fails if it refuses to show them, unless `skips_unknown`.
 pub(crate) fn names(server: &mut RemoteServer, skips_unknown: bool) -> Result<Vec<String>, String> {
     let found = match server.call(&["FT._LIST"])? {

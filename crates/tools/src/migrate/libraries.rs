@@ -1,6 +1,6 @@
 //! The function libraries of a server.
 
-use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
+use crate::connection::{InfoFacts, RemoteServer};
 use redoubt_server::persistence::rdb::restore_functions;
 use redoubt_server::remote::{Frame, text};
 use std::collections::BTreeMap;
@@ -27,37 +27,6 @@ pub(crate) fn read(server: &mut RemoteServer) -> Result<NamedLibraries, String> 
     let all =
         all.map_err(|why| format!("the functions of {} cannot be read: {why}", server.address.shown()))?;
     Ok(all.into_iter().map(|code| (name_of(&code), code)).collect())
-}
-
-/// Fails if there are libraries to load, and the server has no functions or forbids them.
-pub(crate) fn check_support(server: &mut RemoteServer, wanted: &NamedLibraries) -> Result<(), String> {
-    if wanted.is_empty() {
-        return Ok(());
-    }
-    server.order(&["FUNCTION", "LIST"])?;
-    // That is no library, so nothing is loaded.
-    match server.order(&["FUNCTION", "LOAD", ""]) {
-        Err(error)
-            if matches!(
-                error.refusal(),
-                None | Some(RefusalKind::Forbidden | RefusalKind::UnknownCommand)
-            ) =>
-        {
-            Err(error.into())
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Fails if loading `wanted` would overwrite other code on the server.
-pub(crate) fn refuse_overwriting(server: &mut RemoteServer, wanted: &NamedLibraries) -> Result<(), String> {
-    if wanted.is_empty() {
-        return Ok(());
-    }
-    match read(server)?.iter().find(|(name, code)| wanted.get(*name).is_some_and(|new| new != *code)) {
-        Some((name, _)) => Err(would_be_lost(server, name)),
-        None => Ok(()),
-    }
 }
 
 /// Returns the error for a library that only `--replace` may overwrite.

@@ -6,8 +6,9 @@ use super::requirements::{
     CheckExemptions, TargetRequirements, ValueTransfer, check_databases, payload_version, readable_payload,
 };
 use super::target_guard::TargetGuard;
-use super::{MigrateOptions, command_probe, identity, indexes, libraries, replicas};
+use super::{MigrateOptions, command_probe, identity, libraries, replicas, series_rules};
 use crate::connection::{InfoFacts, RemoteServer};
+use crate::holdings::ServerHoldings;
 use crate::progress::ProgressLine;
 use redoubt_server::config::Source;
 use redoubt_server::remote::{Frame, text};
@@ -158,17 +159,14 @@ fn check_copy(
     to: &mut RemoteServer,
     options: &MigrateOptions,
 ) -> Result<(), String> {
-    let (wanted, has_indexes) =
-        (libraries::read(from)?, !indexes::names(from, options.skips_unknown)?.is_empty());
+    let mut holdings = ServerHoldings::read(from, options.skips_unknown)?;
     for mut target in primaries(to)? {
-        libraries::check_support(&mut target, &wanted)?;
-        if has_indexes && !options.skips_unknown {
-            indexes::check_support(&mut target)?;
-        }
+        holdings.check_target(&mut target, options.skips_unknown)?;
         if !options.replaces {
-            libraries::refuse_overwriting(&mut target, &wanted)?;
+            holdings.refuse_overwriting(&mut target)?;
         }
     }
+    let mut rules = ServerHoldings::default();
     println!("Reading all keys once, to check that {} can take them.", to.address.shown());
     let (mut requirements, version) = (TargetRequirements::new(to)?, payload_version(to)?);
     let (mut read, mut progress) = (0, ProgressLine::new());
@@ -182,14 +180,19 @@ fn check_copy(
                 read += keys.len();
                 progress.tell(|| format!("{read} keys read"));
                 request_values(client, keys)?;
-                keys.iter().try_for_each(|key| match receive_value(client, key)? {
-                    Some((_, value)) => requirements.add(
+                let mut series = Vec::new();
+                for key in keys {
+                    let Some((_, value)) = receive_value(client, key)? else { continue };
+                    series.extend(series_rules::is_series(&value).then_some(key));
+                    requirements.add(
                         db.into(),
                         key,
                         ValueTransfer::Payload(&readable_payload(value, version)),
-                    ),
-                    None => Ok(()),
-                })
+                    )?;
+                }
+                series
+                    .into_iter()
+                    .try_for_each(|key| series_rules::read(client, key).map(|calls| rules.add_calls(calls)))
             })?;
         }
     }
@@ -199,6 +202,7 @@ fn check_copy(
         skips_unknown: options.skips_unknown,
         may_be_fenced: options.check && is_fenced(to),
     };
+    primaries(to)?.iter_mut().try_for_each(|target| rules.check_target(target, options.skips_unknown))?;
     requirements.check(exemptions)
 }
 

@@ -42,6 +42,8 @@ struct ShardRequirements {
     bytes: u64,
     /// Size of the longest argument or string.
     longest: usize,
+    /// Size and key of the longest payload.
+    longest_payload: (usize, Vec<u8>),
 }
 
 /// The checks that the operator's options relax.
@@ -85,6 +87,9 @@ impl TargetRequirements {
                 shard.add(b"expiring", "SET", key, &[b"", b"XX", b"PXAT", b"1"], bytes)
             }
             ValueTransfer::Payload(payload) => {
+                if payload.len() > shard.longest_payload.0 {
+                    shard.longest_payload = (payload.len(), key.to_vec());
+                }
                 shard.add(&format_of(payload), "RESTORE", key, &[b"1", payload, b"ABSTTL"], payload.len())
             }
             ValueTransfer::Parts { bytes } => shard.bytes += bytes as u64,
@@ -97,6 +102,7 @@ impl TargetRequirements {
         self.0.into_iter().try_for_each(|((mut server, _), shard)| {
             check_databases(&server, shard.databases.iter().copied())?;
             shard.check_sizes(&mut server, exemptions)?;
+            shard.check_peak(&mut server, exemptions)?;
             shard.trials.values().try_for_each(|trial| trial.check(&mut server, exemptions))
         })
     }
@@ -109,6 +115,28 @@ impl ShardRequirements {
         if self.trials.get(format).is_none_or(|known| bytes < known.bytes) {
             let arguments = arguments.iter().map(|word| word.to_vec()).collect();
             self.trials.insert(format.to_vec(), TrialCall { command, key: key.to_vec(), arguments, bytes });
+        }
+    }
+
+    /// Fails if the longest RESTORE would take more memory than the machine of a Redoubt has. Beside the value, the server has the request,
+    /// its expanded form and the call for its log, and a primary also the stream for its replicas.
+    fn check_peak(&self, server: &mut RemoteServer, exemptions: CheckExemptions) -> Result<(), String> {
+        let (bytes, key) = (self.longest_payload.0 as u64, self.longest_payload.1.escape_ascii());
+        if exemptions.ignores_maxmemory || !server.is_redoubt()? {
+            return Ok(());
+        }
+        let (memory, copies) = (server.info("memory")?, if server.is_deployment()? { 5 } else { 3 });
+        let peak = self.bytes + copies * bytes;
+        match memory
+            .number("total_system_memory")
+            .filter(|machine| (1..peak).contains(machine) && self.bytes < *machine)
+        {
+            Some(machine) => Err(format!(
+                "'{key}' has {bytes} bytes and is sent in one call, for which {} needs about {peak} bytes. Its machine has {machine}. \
+                 Give it more memory, or start it from a snapshot that has the key",
+                server.shown()
+            )),
+            None => Ok(()),
         }
     }
 
@@ -189,7 +217,7 @@ pub(crate) fn payload_version(target: &mut RemoteServer) -> Result<Option<u32>, 
 
 /// Returns a DUMP payload in the `payload_version` of a target, if the target cannot read its present one. A payload that cannot be
 /// read here stays as it is.
-pub(super) fn readable_payload(payload: Vec<u8>, version: Option<u32>) -> Vec<u8> {
+pub(crate) fn readable_payload(payload: Vec<u8>, version: Option<u32>) -> Vec<u8> {
     let own = payload.last_chunk::<10>().map(|end| u32::from(u16::from_le_bytes([end[0], end[1]])));
     let Some((own, version)) = own.zip(version) else { return payload };
     let is_readable = match version {

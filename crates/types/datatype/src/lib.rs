@@ -40,8 +40,8 @@ pub trait DataType: Clone + Debug + Send + 'static {
     const FORMATS: &'static [TypeFormat];
     /// The reply of OBJECT ENCODING.
     const ENCODING: &'static str = "raw";
-    /// True if `rewrite_part` builds a large value from many short commands. A restore from a backup then sends these
-    /// instead of one long RESTORE.
+    /// True if `rewrite_part` builds a large value from many short commands. No type does that, and a restore from a backup
+    /// sends each value of these types in one RESTORE.
     const REWRITES_IN_STEPS: bool = false;
 
     /// Borrows the value for reading.
