@@ -125,7 +125,8 @@ impl<'c> DrawnMigration<'c> {
         calls
             .retain(|call| !(self.draw.has_cluster() && is_any(call, &["SELECT", "MOVE", "COPY", "SWAPDB"])));
         // The stream of Redis and Valkey lacks `entries-read`, or a consumer that a read without entries has created.
-        let drops_consumers = kinds[0] != ServerKind::Ours && !self.draw.copies;
+        let drops_consumers =
+            kinds[0] != ServerKind::Ours && !(self.draw.copies && kinds[0] == ServerKind::Redis7);
         calls.retain(|call| !(drops_consumers && is_any(call, &["XREADGROUP", "XCLAIM", "XAUTOCLAIM"])));
         // A field that expires in a moment may be gone at one of the two comparisons.
         calls.retain(|call| !(call[0].starts_with(b"H") && call.iter().any(|word| word == b"100")));
