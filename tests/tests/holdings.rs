@@ -32,7 +32,7 @@ const KINDS: [(&[&str], &str, &str, &str); 5] = [
 fn each_kind_arrives_or_is_named_first() {
     let (source, folder) = (TestServer::ours(&[QUICK]), TestDir::empty());
     load_library(&source, 7);
-    KINDS.iter().for_each(|(calls, ..)| drop(source.client().run_all(calls)));
+    KINDS.iter().for_each(|(calls, ..)| source.client().run_all(calls));
     let file = format!("{}/b.rdb", folder.path());
     tool(&format!("backup --from {} {file}", url(&source)), b"").unwrap();
     let ways = [format!("restore {file}"), format!("migrate --copy --cutover never --from {}", url(&source))];
