@@ -233,9 +233,15 @@ impl Oracle {
         }
     }
 
-    /// Checks that no node relies on a process that has discarded its data.
-    pub(crate) fn on_discard(&self, machine: &SimMachine) -> Result<(), String> {
+    /// Checks that no node relies on a process that has discarded its data. A replica only allows its primary to replace them, so
+    /// nothing can happen to them if that process has ended.
+    pub(crate) fn on_discard(&self, machine: &SimMachine, machines: &[SimMachine]) -> Result<(), String> {
         let Some(process) = machine.process() else { return Ok(()) };
+        let followed = machine.running.as_ref().and_then(|running| running.node.agent().follows());
+        if followed.is_some_and(|(primary, _)| machines.iter().all(|other| other.process() != Some(primary)))
+        {
+            return Ok(());
+        }
         let counts_on = |(id, shard): (&ShardId, &Shard)| {
             shard.is_in_sync(process)
                 && self.shards.get(id).is_some_and(|judged| !judged.committed.is_empty())

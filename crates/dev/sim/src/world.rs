@@ -372,7 +372,7 @@ impl Simulation {
             self.disturb_primary(index);
         }
         if step.discarded {
-            let discarded = self.oracle.on_discard(&self.machines[index]);
+            let discarded = self.oracle.on_discard(&self.machines[index], &self.machines);
             self.check(discarded);
         }
         if step.starts_over {

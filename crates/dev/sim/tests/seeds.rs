@@ -46,7 +46,7 @@ kinds! {
     many: Sharded, 20, [1131, 2541, 3991, 10_493, 11_714, 21_271_529_447, 21_271_529_714];
     moving: Moving, 20, [1342, 2036, 10_222, 11_399_201_520, 21_271_529_667, 984_856_974_517, 884_876_759_471];
     readers: Readers, 25, [737_162_414_540];
-    witness: Witness, 25, [];
+    witness: Witness, 25, [159_407_367_369];
     repairs: Repairs, 25, [958];
     outage: Outage, 20, [];
     branches: Branches, 10, [];
