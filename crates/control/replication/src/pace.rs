@@ -48,6 +48,8 @@ struct PaceSample {
     /// The end of the log when it began to catch up, and half of what it has taken since. A member that returns may lack more than the
     /// limit, and writes then go on up to here.
     earned: u64,
+    /// True if writes do not wait for it.
+    is_exempt: bool,
 }
 
 /// Measures the speed of replicas and limits how far writes may run ahead of them.
@@ -63,21 +65,46 @@ impl WritePacer {
     /// A replica in a full sync may lag by more, in proportion to the data it has received. Writes then run at half the
     /// speed at which it takes them, until it has caught up.
     pub fn ceiling(&mut self, now_ms: u64, end: u64, limit: u64, followers: &[PacedReplica]) -> Option<u64> {
+        self.ceiling_without(now_ms, end, limit, followers, &[])
+    }
+
+    /// Like `ceiling`, but writes do not wait for the `exempt` replicas, which count as stopped. Their progress is still watched. So if
+    /// one that stands still loses its exemption, it does not hold up the writes while this finds that out again.
+    #[doc(hidden)]
+    pub fn ceiling_without(
+        &mut self,
+        now_ms: u64,
+        end: u64,
+        limit: u64,
+        followers: &[PacedReplica],
+        exempt: &[PacedReplica],
+    ) -> Option<u64> {
         let before = std::mem::take(&mut self.seen);
-        let look = |follower: &PacedReplica| {
+        let look = |(follower, is_exempt): (&PacedReplica, bool)| {
             let seen = match before.get(&follower.id) {
                 Some(known) => known.go_on(*follower, now_ms, end),
-                None => PaceSample { follower: *follower, since_ms: now_ms, speed: limit / 64, earned: end },
+                None => PaceSample {
+                    follower: *follower,
+                    since_ms: now_ms,
+                    speed: limit / 64,
+                    earned: end,
+                    is_exempt,
+                },
             };
-            self.seen.insert(follower.id, seen);
-            seen.ceiling(now_ms, end, limit)
+            self.seen.insert(follower.id, PaceSample { is_exempt, ..seen });
+            seen.ceiling(now_ms, end, limit).filter(|_| !is_exempt)
         };
-        followers.iter().filter_map(look).min()
+        followers
+            .iter()
+            .map(|one| (one, false))
+            .chain(exempt.iter().map(|one| (one, true)))
+            .filter_map(look)
+            .min()
     }
 
     /// True if a replica has made no progress for so long that it may be dropped.
     pub fn has_stopped(&self, now_ms: u64, id: u64) -> bool {
-        self.seen.get(&id).is_none_or(|seen| seen.has_stopped(now_ms))
+        self.seen.get(&id).is_none_or(|seen| seen.is_exempt || seen.has_stopped(now_ms))
     }
 }
 
@@ -93,6 +120,7 @@ impl PaceSample {
             since_ms: if follower == self.follower { self.since_ms } else { now_ms },
             speed,
             earned,
+            ..self
         }
     }
 
@@ -153,6 +181,15 @@ mod tests {
             }
         }
         panic!("it never catches up");
+    }
+
+    #[test]
+    fn a_replica_that_stood_still_while_it_was_exempt_holds_up_nothing_afterwards() {
+        let (mut pacer, limit) = (WritePacer::default(), 10 << 20);
+        let stuck = [PacedReplica { id: 1, place: 0, sent: 0, stage: CatchUpStage::CatchesUp }];
+        assert_eq!(pacer.ceiling_without(0, 2 * limit, limit, &[], &stuck), None);
+        assert!(pacer.has_stopped(0, 1));
+        assert_eq!(pacer.ceiling(2000, 3 * limit, limit, &stuck), None);
     }
 
     #[test]

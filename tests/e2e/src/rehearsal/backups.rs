@@ -66,7 +66,7 @@ pub fn finish(stage: &mut Stage) {
                     backup.tool.output().lines().last().unwrap_or_default()
                 );
             }
-            _ => stage.seen.failed_procedures.push(format!("backup has failed: {}", backup.tool.output())),
+            _ => stage.seen.failed_backups.push(format!("backup has failed: {}", backup.tool.output())),
         }
     }
 }
@@ -81,7 +81,8 @@ pub fn restore_all(stage: &mut Stage) -> Result<()> {
         let (folder, log) = (TestDir::empty(), stage.machines.folder.join("restored.log"));
         let (mut server, mut link) = start_other_server(&folder.0, &log, &[]);
         stage.start_tool(&format!("restore --to {} {}", url(server.address()), backup.file))?;
-        if !stage.await_procedure("restore") {
+        if let (false, output) = stage.await_tool("restore") {
+            stage.seen.differences.push(format!("the backup cannot be restored: {output}"));
             // The file itself must still have the data.
             server.kill();
             std::fs::copy(stage.machines.folder.join(&backup.file), folder.0.join("dump.rdb"))?;

@@ -88,7 +88,7 @@ fn disk(seen: &Observations) -> Vec<Finding> {
 
 fn service(seen: &Observations) -> Vec<Finding> {
     let failed = seen.failed_procedures.iter().filter(|_| seen.timeline.outages.is_empty());
-    let mut findings = of_deployment(Check::Service, failed.cloned());
+    let mut findings = of_deployment(Check::Service, failed.chain(&seen.failed_backups).cloned());
     for client in &seen.clients {
         let (node, spans) = (client.node, seen.timeline.served_spans(client.node));
         let is_served = |time: &Range<Duration>| {

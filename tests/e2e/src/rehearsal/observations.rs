@@ -30,6 +30,8 @@ pub struct Observations {
     pub clients: Vec<ClientRecord>,
     /// The procedures of the manual that have failed, each with its output.
     pub failed_procedures: Vec<String>,
+    /// The output of backups that have failed. Unlike other procedures, they must also succeed beside a failed node.
+    pub failed_backups: Vec<String>,
     /// The counters that were read.
     pub counts: Vec<Count>,
     /// The replies that differ from the model of the data.

@@ -55,9 +55,11 @@ impl Replication {
         let limit = shared.member_lag_max(values) / 4 * 3;
         let leads = self.deployment.role().leads();
         let feeds = if leads { self.feeds() } else { Vec::new() };
-        let followers: Vec<_> = feeds.iter().filter_map(|feed| self.follower(shared, feed)).collect();
+        let (exempt, followers): (Vec<_>, Vec<_>) = feeds.iter().partition(|feed| self.is_exempt(feed));
+        let [exempt, followers] = [exempt, followers]
+            .map(|feeds| Vec::from_iter(feeds.into_iter().filter_map(|feed| self.follower(shared, feed))));
         let (now, end) = (self.now_ms(), shared.log.end());
-        let ceiling = pace.ceiling(now, end, limit, &followers).filter(|_| hard != 0);
+        let ceiling = pace.ceiling_without(now, end, limit, &followers, &exempt).filter(|_| hard != 0);
         if self.backlog.limit(ceiling, end) {
             wake_in_turn(shared);
         }
@@ -96,14 +98,20 @@ impl Replication {
         self.primary.progress.joins.load(Relaxed)
     }
 
+    /// True for an unfit node outside of the in-sync set. A sick machine must not slow the healthy ones.
+    fn is_exempt(&self, feed: &Feed) -> bool {
+        feed.peer().member.map(|member| process(&member)).is_some_and(|process| {
+            !self.deployment.is_in_sync(process)
+                && self.primary.progress.stood_down.lock().contains(&process.node)
+        })
+    }
+
     fn follower(&self, shared: &Replicated, feed: &Feed) -> Option<PacedReplica> {
         let process = process(&feed.peer().member?);
         let (place, mut sent) = feed.reached()?;
         let is_in_sync = self.deployment.is_in_sync(process);
-        // A replica that has used SYNC acknowledges nothing, and a sick machine must not slow the healthy ones.
-        if !feed.peer().psync
-            || (!is_in_sync && self.primary.progress.stood_down.lock().contains(&process.node))
-        {
+        // A replica that has used SYNC acknowledges nothing.
+        if !feed.peer().psync {
             return None;
         }
         let stage = if !feed.is_online() {

@@ -4,7 +4,7 @@ use super::failures::{OUTLASTING_BUFFERS, PARTIAL_CUT, start};
 use super::{Effect, Event, MEASURED, Role};
 use crate::rehearsal::machines::{CLIENT_TIMEOUT, log_in};
 use crate::rehearsal::observations::NODES;
-use crate::rehearsal::stage::Stage;
+use crate::rehearsal::stage::{PATIENCE, Stage};
 use anyhow::{Result, ensure};
 use std::process::Command;
 use std::time::Duration;
@@ -38,7 +38,8 @@ pub(super) const EVENTS: &[Event] = &[
         },
         ..SICKNESS
     },
-    // The storage that two or all machines share pauses. No role can move then, so the primary must go on.
+    // The storage that two or all machines share pauses. No role can move then, so the primary must keep its lease. Writes
+    // wait once the queues of the append-only files are full.
     Event {
         name: "hung-disks",
         roles: &[Role::Primary],
@@ -46,15 +47,15 @@ pub(super) const EVENTS: &[Event] = &[
         lasts: Duration::from_secs(7)..=Duration::from_secs(12),
         cause: |stage, node| {
             let spared = stage.rng.bool().then(|| stage.healthy_other(node));
-            // Replies wait for a hung append-only file for two seconds.
-            stage.pause(MEASURED);
+            stage.pause(PATIENCE);
             (0..NODES)
                 .filter(|other| Some(*other) != spared)
                 .try_for_each(|other| stage.machines.disks[other].freeze())
         },
-        end: |stage, _| {
-            stage.pause(MEASURED);
+        end: |stage, node| {
+            let has_kept_role = stage.machines.info(node, "ha").is_serving();
             stage.machines.disks.iter_mut().for_each(|disk| disk.thaw());
+            ensure!(has_kept_role, "the primary has given up its role, although no other could be agreed");
             Ok(())
         },
         ..SICKNESS
