@@ -237,5 +237,9 @@ fn a_replica_without_its_primary_is_not_taken_for_one() {
     let check = migrate(&["--check", "--from", &service_url(node)]);
     assert!(!check.status.success() && printed(&check).contains("This is a replica"), "{}", printed(&check));
     let backup = tool(&["backup", "--from", &service_url(node), &format!("{}/backup.rdb", folder.path())]);
-    assert!(printed(&backup).contains("may lack the latest writes"), "{}", printed(&backup));
+    assert!(
+        !backup.status.success() && printed(&backup).contains("no node can send"),
+        "{}",
+        printed(&backup)
+    );
 }

@@ -23,7 +23,7 @@ pub(crate) struct ClientState {
     /// Set if the client uses READONLY, or if another node forwards its own clients on this connection.
     pub(crate) forwarding: ForwardingState,
     /// Set if the client takes a backup.
-    backup: BackupState,
+    pub(crate) backup: BackupState,
 }
 
 impl ClientState {

@@ -70,6 +70,10 @@ impl SnapshotDownload {
             eprintln!(
                 "The server that sends this backup is a replica, so the backup may lack the latest writes."
             );
+        } else if !ha.get("ha_follows").is_empty() {
+            eprintln!(
+                "This deployment is a standby, so the backup may lack the latest writes of its source."
+            );
         } else if is_deployment && !has_request && !ha.is("ha_ready", "1") {
             eprintln!(
                 "The node that sends this backup is not ready, so the backup may lack the latest writes."

@@ -1,6 +1,7 @@
 //! Objects in S3 or a compatible store. The login and the endpoint are found as the tools of AWS find them.
 
-use super::s3_login::{S3Login, variable};
+use super::s3_login::S3Login;
+use super::s3_providers::variable;
 use super::s3_requests::{ObjectStoreError, XmlAnswer, successful, with_retries};
 use crate::https;
 use crate::progress::{ProgressLine, mebibytes};

@@ -1,6 +1,6 @@
 //! Credentials for S3: keys from the environment, those that STS gives for a web identity token, or those of `s3_providers`.
 
-use super::s3_providers::CredentialProviders;
+use super::s3_providers::{CredentialProviders, configured_sts, variable};
 use super::s3_requests::{XmlAnswer, with_retries};
 use rusty_s3::Credentials;
 use std::time::{Duration, SystemTime};
@@ -62,16 +62,6 @@ fn with_token(key: String, secret: String, token: Option<String>) -> Credentials
         Some(token) => Credentials::new_with_token(key, secret, token),
         None => Credentials::new(key, secret),
     }
-}
-
-/// Returns a variable of the environment, unless it is blank.
-pub(super) fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
-}
-
-/// Returns the endpoint of STS, if the environment names one.
-pub(super) fn configured_sts() -> Option<String> {
-    variable("AWS_ENDPOINT_URL_STS").or_else(|| variable("AWS_ENDPOINT_URL"))
 }
 
 fn needed(name: &str) -> Result<String, String> {

@@ -4,7 +4,6 @@
 //! The library's own chain goes on to the next source after an error. A backup would then be written with the rights of another identity,
 //! or fail for a reason that hides the first one. Here a source that is configured and fails ends the search.
 
-use super::s3_login::{configured_sts, variable};
 use super::s3_requests::{ObjectStoreError, with_retries};
 use aws_lc_rs::{digest, hmac};
 use bytes::Bytes;
@@ -28,6 +27,16 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 const INDIRECT: [&str; 3] = ["role_arn", "sso_session", "sso_start_url"];
 /// The other settings that make a profile a source of credentials.
 const DIRECT: [&str; 3] = ["aws_access_key_id", "credential_process", "region"];
+
+/// Returns a variable of the environment, unless it is blank.
+pub(super) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+}
+
+/// Returns the endpoint of STS, if the environment names one.
+pub(super) fn configured_sts() -> Option<String> {
+    variable("AWS_ENDPOINT_URL_STS").or_else(|| variable("AWS_ENDPOINT_URL"))
+}
 
 /// The sources of credentials beyond the variables of the environment.
 pub(super) struct CredentialProviders {

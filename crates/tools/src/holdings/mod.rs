@@ -1,6 +1,8 @@
 //! The list of everything that a server holds besides its keys. Backups, restores, copies and their checks all go through it, so a new
 //! kind is added here, and the compiler asks how it is read, tried and removed.
 
+pub(crate) mod indexes;
+pub(crate) mod libraries;
 mod reading;
 mod writing;
 
@@ -69,7 +71,7 @@ pub(crate) struct ServerHoldings(BTreeMap<HoldingName, Vec<OwnedCall>>);
 
 impl ServerHoldings {
     pub(crate) fn add_library(&mut self, code: Vec<u8>) {
-        let name = HoldingName(HoldingKind::Library, crate::migrate::libraries::name_of(&code).into());
+        let name = HoldingName(HoldingKind::Library, libraries::name_of(&code).into());
         self.0.insert(name, vec![HoldingKind::Library.call([b"LOAD".as_slice(), b"REPLACE", &code])]);
     }
 

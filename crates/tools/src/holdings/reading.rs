@@ -1,9 +1,9 @@
 //! Reads what a running server holds besides keys, and the rules of a time series in a file.
 
+use super::indexes::{self, say_once};
+use super::libraries;
 use super::{HoldingKind, KINDS, ServerHoldings};
 use crate::connection::RemoteServer;
-use crate::migrate::indexes::{self, say_once};
-use crate::migrate::libraries;
 use redoubt_server::remote::Frame;
 use redoubt_server::store::search::OwnedCall;
 use redoubt_server::store::{ExtensionRef, ValueRef};

@@ -1,8 +1,8 @@
 //! Checks whether a target can take what a server holds besides keys, and gives it to the target.
 
+use super::libraries;
 use super::{HoldingKind, HoldingName, ServerHoldings};
 use crate::connection::{RefusalKind, RemoteError, RemoteServer, probe_key};
-use crate::migrate::libraries;
 use redoubt_server::remote::{Frame, slot_of};
 use redoubt_server::store::search::{OwnedCall, shown_call};
 use std::collections::BTreeMap;
@@ -69,7 +69,7 @@ impl ServerHoldings {
         match (has_library, skips_unknown) {
             (true, _) => return Err(text),
             (false, false) => return Err(format!("{text}. --skip-unknown leaves them out")),
-            (false, true) => crate::migrate::indexes::say_once(format!("{text}. They are left out.")),
+            (false, true) => super::indexes::say_once(format!("{text}. They are left out.")),
         }
         lacking.iter().for_each(|(name, _)| drop(self.0.remove(name)));
         Ok(())

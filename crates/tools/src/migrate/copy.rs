@@ -9,8 +9,9 @@ use super::nodes::{ClusterWriter, RemoteShard, TRIES_MAX, primaries, refuse_movi
 use super::plan::{BATCH, CheckedMigration, receive_value, request_values, scan};
 use super::requirements::{payload_version, readable_payload, with_hint, without_evictions};
 use super::write_stop::SourceWriteStop;
-use super::{command_probe, indexes, series_rules};
+use super::{command_probe, series_rules};
 use crate::connection::{InfoFacts, RefusalKind, RemoteServer};
+use crate::holdings::indexes;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::{RestoreCall, RestoreExpiry};

@@ -10,8 +10,6 @@ mod definitions;
 mod durability;
 mod fence;
 mod identity;
-pub(crate) mod indexes;
-pub(crate) mod libraries;
 mod listener;
 pub(crate) mod nodes;
 mod plan;

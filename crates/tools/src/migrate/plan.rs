@@ -6,9 +6,9 @@ use super::requirements::{
     CheckExemptions, TargetRequirements, ValueTransfer, check_databases, payload_version, readable_payload,
 };
 use super::target_guard::TargetGuard;
-use super::{MigrateOptions, command_probe, identity, libraries, replicas, series_rules};
+use super::{MigrateOptions, command_probe, identity, replicas, series_rules};
 use crate::connection::{InfoFacts, RemoteServer};
-use crate::holdings::ServerHoldings;
+use crate::holdings::{ServerHoldings, libraries};
 use crate::progress::ProgressLine;
 use redoubt_server::config::Source;
 use redoubt_server::remote::{Frame, text};
