@@ -3,7 +3,7 @@
 # With sh, redis-cli, redis-sentinel and the tools that scripts of charts for Redis need:
 #   docker build -f docker/Dockerfile --target compat -t redoubt:compat .
 # The profile dist builds twice, for profile-guided optimization. --build-arg PROFILE=release is much quicker.
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 ARG PROFILE=dist
 RUN apt-get update && apt-get install --yes --no-install-recommends make gcc libc6-dev && rm -rf /var/lib/apt/lists/*
 # The image of docker/build-local.sh has no rustup.

@@ -63,17 +63,18 @@ else
         mv "$store/unfinished" "$store/debian"
     fi
     distroless "$store/debian/var/cache/apt/archives"
-    if ! images inspect --type image docker.io/library/rust:1.95-slim-trixie > /dev/null 2>&1; then
+    if ! images inspect --type image docker.io/library/rust:1.100-slim-trixie > /dev/null 2>&1; then
         image "$store/debian" docker.io/library/debian:trixie-slim
-        image "$store/debian" docker.io/library/rust:1.95-slim-trixie CARGO_HOME=/usr/local/cargo \
+        image "$store/debian" docker.io/library/rust:1.100-slim-trixie CARGO_HOME=/usr/local/cargo \
             PATH=/usr/local/rust/bin:/usr/sbin:/usr/bin:/usr/local/llvm/bin
     fi
     mkdir -p target/tools/llvm
     for stage in server compat; do
         # The build trusts whom this machine trusts. The second takes over what the first has compiled.
+        # The scripts in the folder of LLVM name its path, so it is also mounted there.
         build "$stage" --layers --network host --build-arg "PROFILE=${PROFILE:-dist}" \
             --volume "$(rustc --print sysroot):/usr/local/rust:ro" --volume /etc/ssl/certs:/etc/ssl/certs:ro \
-            --volume "$PWD/target/tools/llvm:/usr/local/llvm:ro"
+            --volume "$PWD/target/tools/llvm:/usr/local/llvm/bin:ro" --volume "$PWD/target/tools/llvm:$PWD/target/tools/llvm:ro"
     done
 fi
 if [ -n "${ARCHIVE:-}" ]; then

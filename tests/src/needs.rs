@@ -146,9 +146,10 @@ pub fn mounts() -> bool {
     root() && has(unshare().is_ok_and(|output| output.status.success()), "mount namespaces")
 }
 
-/// Returns `target/<profile>`: test programs live in its `deps`.
+/// Returns `target/<profile>`: test programs live in its `build/<package>/<hash>/out`.
 pub(crate) fn profile_dir() -> PathBuf {
     let program = std::env::current_exe().expect("a test knows its own path");
     let dir = program.parent().expect("a program is in a folder");
-    if dir.ends_with("deps") { dir.parent().expect("deps is in a profile folder").into() } else { dir.into() }
+    let levels = if dir.ends_with("out") { 4 } else { 0 };
+    dir.ancestors().nth(levels).expect("a test is built in a profile folder").into()
 }

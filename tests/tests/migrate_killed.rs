@@ -49,7 +49,7 @@ impl KillPoint {
         if !CHANGES.iter().any(|change| request.contains(change)) {
             return true;
         }
-        let left = self.left.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1));
+        let left = self.left.try_update(SeqCst, SeqCst, |left| left.checked_sub(1));
         if left.is_ok() {
             return true;
         }

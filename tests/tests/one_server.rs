@@ -21,7 +21,7 @@ fn subscriber(node: &TestNode, line: &str) -> TestClient {
 fn events_until_end(client: &mut TestClient) -> Vec<String> {
     let event = |_| {
         let message = client.read().unwrap().list();
-        Some(format!("{} {}", message[2].text(), message[3].text())).filter(|_| message[3].text() != "end")
+        (message[3].text() != "end").then(|| format!("{} {}", message[2].text(), message[3].text()))
     };
     (0..).map_while(event).collect()
 }

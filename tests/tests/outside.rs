@@ -310,9 +310,9 @@ fn a_failover_during_the_first_copy_begins_it_again() {
     });
     source.client().line("CONFIG SET rdb-key-save-delay 0");
     node.signal("CONT");
-    for number in 0..3 {
+    for member in &deployment.nodes[..3] {
         // INFO counts the keys before the copy is complete, while commands are still refused.
-        let mut client = deployment.nodes[number].client();
+        let mut client = member.client();
         client.line("READONLY");
         until("it has everything", || client.line("DBSIZE").text() == "300000");
     }

@@ -143,8 +143,8 @@ fn restarts_with_disks() {
             deployment.wait_ready().expect("all come back");
             load.wait_acked(50, PATIENCE).expect("writes go on");
         }
-        for node in 0..3 {
-            deployment.nodes[node].kill();
+        for node in &mut deployment.nodes[..3] {
+            node.kill();
         }
         for node in [1, 0, 2] {
             deployment.start_node(node);
@@ -191,8 +191,8 @@ fn everything_is_lost() {
     let mut link =
         TestClient::connect_within(deployment.nodes[deployment.primary().unwrap()].address(), CALL).unwrap();
     assert!(!link.call_within(&["SET", "e2e:gone", "1"], CALL).unwrap().is_error());
-    for node in 0..3 {
-        deployment.nodes[node].kill();
+    for node in &mut deployment.nodes[..3] {
+        node.kill();
     }
     for node in 0..3 {
         deployment.start_node(node);
@@ -216,8 +216,8 @@ fn the_empty_never_lead() {
             let reply = link.call_within(&["RPUSH", "e2e:kept", &value.to_string()], CALL).unwrap();
             assert!(!reply.is_error(), "{reply}");
         }
-        for node in 0..3 {
-            deployment.nodes[node].kill();
+        for node in &mut deployment.nodes[..3] {
+            node.kill();
         }
         let victim = (primary + empty) % 3;
         let files = std::fs::read_dir(deployment.nodes[victim].dir.join("appendonlydir")).unwrap();

@@ -182,11 +182,11 @@ fn persistence_that_was_changed_through_a_node_outlives_a_full_stop() {
                 link.call_within(&["SET", &format!("old:{number}"), "v"], PATIENCE).expect("an answer");
             assert!(!reply.is_error(), "{reply}");
         }
-        for node in 0..3 {
-            deployment.nodes[node].signal("TERM");
+        for node in &deployment.nodes {
+            node.signal("TERM");
         }
-        for node in 0..3 {
-            deployment.nodes[node].wait_exit(PATIENCE).expect("it ends");
+        for node in &mut deployment.nodes {
+            node.wait_exit(PATIENCE).expect("it ends");
         }
         for node in 0..3 {
             deployment.start_node(node);

@@ -124,7 +124,7 @@ fn text_of(reply: &TestReply) -> String {
 /// Members and scores; scores as numbers, because versions print their last digits differently.
 fn scores(list: &[TestReply]) -> Vec<(String, f64)> {
     let score = |reply: &TestReply| reply.text().parse().unwrap_or(f64::NAN);
-    list.chunks_exact(2).map(|pair| (format!("{:?}", pair[0]), score(&pair[1]))).collect()
+    list.as_chunks::<2>().0.iter().map(|pair| (format!("{:?}", pair[0]), score(&pair[1]))).collect()
 }
 
 /// The first key two states disagree on, in words.

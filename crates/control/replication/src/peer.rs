@@ -93,7 +93,7 @@ impl ReplconfState {
                 .map(ReplconfAction::Member)
                 .ok_or(ReplconfError::Syntax);
         }
-        for pair in words.chunks_exact(2) {
+        for pair in words.as_chunks::<2>().0 {
             match pair[0].to_ascii_lowercase().as_slice() {
                 b"listening-port" => self.port = integer(pair[1]).ok_or(ReplconfError::NotAnInteger)?,
                 b"ip-address" => self.ip = address(pair[1])?,
@@ -161,7 +161,7 @@ fn address(word: &[u8]) -> Result<Option<String>, ReplconfError> {
 /// Parses `ACK offset [FACK offset] [RECEIVED offset]`. An invalid number is ignored, as in Redis.
 fn acknowledgement(words: &[&[u8]]) -> ReplconfAction {
     let number = |name: &[u8]| {
-        let pair = words.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name))?;
+        let pair = words.as_chunks::<2>().0.iter().find(|pair| pair[0].eq_ignore_ascii_case(name))?;
         u64::try_from(integer(pair[1])?).ok()
     };
     let offset = number(b"ack").unwrap_or(0);

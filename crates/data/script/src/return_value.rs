@@ -84,7 +84,7 @@ impl ReturnValueWriter<'_, '_> {
         }
         let format = format.iter().copied().take_while(|byte| *byte != 0).chain([b' '; 3]).take(3);
         let mut frame = format!("={}\r\n", text.len() + 4).into_bytes();
-        frame.extend(format.chain([b':']));
+        frame.extend(format.chain(*b":"));
         self.reply.raw(&[&frame[..], text, b"\r\n"].concat());
     }
 

@@ -158,7 +158,7 @@ mod tests {
                 } else {
                     value
                 };
-                let returned = Some(invoked + length * 100 + 1).filter(|_| answered || !write);
+                let returned = (answered || !write).then_some(invoked + length * 100 + 1);
                 ops.push(RegisterOp { key: 0, write, value, invoked, returned });
             }
             ops

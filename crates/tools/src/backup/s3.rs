@@ -167,10 +167,10 @@ impl S3Folder {
         self.request("POST", name, |login, key| {
             let action =
                 self.bucket.complete_multipart_upload(login, key, id, tags.iter().map(String::as_str));
-            match XmlAnswer::read(
-                self.agent.post(action.sign(VALID).as_str()).send(action.body())?,
-                "CompleteMultipartUploadResult",
-            ) {
+            let url = action.sign(VALID);
+            let parts = action.body().map_err(|error| ObjectStoreError::Malformed(error.to_string()))?;
+            match XmlAnswer::read(self.agent.post(url.as_str()).send(parts)?, "CompleteMultipartUploadResult")
+            {
                 // An attempt whose answer was lost may have completed the upload. The object then exists.
                 Err(ObjectStoreError::Refused { code, .. }) if code == "NoSuchUpload" => successful(
                     self.agent.get(self.bucket.get_object(login, key).sign(VALID).as_str()).call()?,

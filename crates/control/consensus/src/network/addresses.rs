@@ -126,7 +126,7 @@ impl RaftTransport {
     /// Tells a peer this node's IP address, and from then on each address at which this node reaches another. Never returns.
     pub(super) async fn tell_addresses<T>(&self, other: &TrustedPeer, out: &Outbox) -> T {
         let ip = other.own_ip;
-        let mut own = Some(ip).filter(|_| is_name(&self.me().address));
+        let mut own = is_name(&self.me().address).then_some(ip);
         let (mut changes, mut told) = (self.ips.0.subscribe(), BTreeSet::new());
         loop {
             let report = |(address, name): (&String, &KnownName)| {

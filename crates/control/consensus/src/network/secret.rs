@@ -1,6 +1,6 @@
 //! Secrets that two nodes both know, and the proofs made with them.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use std::fmt;
 
@@ -31,7 +31,7 @@ impl Secret {
     }
 
     pub(super) fn mac(&self, role: &str, hello: &[u8], challenge: &[u8]) -> Hmac<Sha256> {
-        let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.0).expect("a key may have any length");
+        let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("a key may have any length");
         mac.update(role.as_bytes());
         // Both are envelopes, which tell their own length.
         mac.update(hello);

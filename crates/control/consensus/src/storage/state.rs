@@ -84,7 +84,7 @@ impl<F: Facts> ErasedState for PublishedState<F> {
         let outcome = Arc::make_mut(&mut self.facts).apply(&entry);
         let reply = EncodedOutcome::new(&outcome)?;
         let may_fold = F::may_fold(&outcome, is_replayed);
-        self.folded = Some((index, Some(outcome).filter(|_| self.folded.is_none())));
+        self.folded = Some((index, self.folded.is_none().then_some(outcome)));
         if !may_fold {
             self.publish();
         }

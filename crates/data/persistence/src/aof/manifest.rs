@@ -153,7 +153,7 @@ fn entry(line: &[u8]) -> Result<Entry, &'static str> {
         return Err(INVALID);
     }
     let (mut name, mut seq, mut kind) = (None, None, None);
-    for pair in words.chunks_exact(2) {
+    for pair in words.as_chunks::<2>().0 {
         match pair[0].to_ascii_lowercase().as_str() {
             "file" if pair[1].contains('/') => return Err("File can't be a path, just a filename"),
             "file" => name = Some(pair[1].clone()),

@@ -68,11 +68,11 @@ fn zigbuild(command: &str, machine: &Architecture, profile: &str) -> Result<Comm
     // The profile `dist` inherits it.
     build.env("CARGO_PROFILE_RELEASE_STRIP", "symbols");
     if !has_library(&target)? {
+        let source = library_source().with_context(|| {
+            format!("neither the toolchain nor Debian has Rust's library: run `rustup target add {target}`")
+        })?;
         // Cargo builds Rust's library too, from this folder.
-        build
-            .arg("-Zbuild-std")
-            .env("RUSTC_BOOTSTRAP", "1")
-            .env("__CARGO_TESTS_ONLY_SRC_ROOT", library_source()?);
+        build.arg("-Zbuild-std").env("RUSTC_BOOTSTRAP", "1").env("__CARGO_TESTS_ONLY_SRC_ROOT", source);
     }
     Ok(build)
 }

@@ -1,7 +1,7 @@
 //! Profile-guided optimization: an instrumented build, its training, and the build that uses the profile (decision 0055).
 
 use super::{SERVER, keep, training};
-use crate::needs::conda;
+use crate::needs::unpack_from_debian;
 use crate::process::{cargo, find_program, output, root, run as run_program, target_dir};
 use anyhow::{Context, Result, ensure};
 use std::fs;
@@ -118,7 +118,7 @@ fn run_with_flag(build: &mut Command, flag: &str) -> Result<()> {
     run_program(build.env("CARGO_ENCODED_RUSTFLAGS", flags).env("CARGO_PROFILE_RELEASE_STRIP", "none"))
 }
 
-/// Returns an `llvm-profdata` of this major version: the one that `LLVM_PROFDATA` names, the toolchain's, one in PATH, or conda-forge's.
+/// Returns an `llvm-profdata` of this major version: the one that `LLVM_PROFDATA` names, the toolchain's, one in PATH, or Debian's.
 fn find_profdata(version: u32, toolchain: &Path) -> Result<PathBuf> {
     let fits = |program: &PathBuf| {
         let printed = output(Command::new(program).args(["merge", "--version"]));
@@ -129,7 +129,7 @@ fn find_profdata(version: u32, toolchain: &Path) -> Result<PathBuf> {
         return Ok(named);
     }
     let folder = target_dir().join("tools/llvm");
-    let installed = folder.join("bin/llvm-profdata");
+    let installed = folder.join(format!("llvm-profdata-{version}"));
     let in_path = ["llvm-profdata", &format!("llvm-profdata-{version}")].map(find_program);
     let mut known = [toolchain.join("llvm-profdata")].into_iter().chain(in_path.into_iter().flatten());
     if let Some(found) = known.find(fits).or_else(|| Some(installed.clone()).filter(fits)) {
@@ -138,10 +138,10 @@ fn find_profdata(version: u32, toolchain: &Path) -> Result<PathBuf> {
     let advice = format!(
         "PGO needs the llvm-profdata of LLVM {version}: run `rustup component add llvm-tools`, or name it in LLVM_PROFDATA"
     );
-    ensure!(conda::installer().is_some(), advice);
-    eprintln!("Will install into {}: llvm-tools={version} (conda-forge)", folder.display());
+    ensure!(crate::apt::mirror().is_ok(), advice);
+    eprintln!("Will install into {}: llvm-{version} (Debian sid, unpacked)", folder.display());
     let _ = fs::remove_dir_all(&folder);
-    conda::create(&folder, &[&format!("llvm-tools={version}")]).context(advice.clone())?;
+    unpack_from_debian(&format!("llvm-{version}"), &folder).context(advice.clone())?;
     Some(installed).filter(fits).context(advice)
 }
 
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn versions_of_llvm() {
-        assert_eq!(llvm_major("release: 1.95.0\nLLVM version: 22.1.2\n"), Some(22));
+        assert_eq!(llvm_major("release: 1.100.1\nLLVM version: 23.1.5\n"), Some(23));
         assert_eq!(llvm_major("Debian LLVM version 14.0.6\n  Optimized build."), Some(14));
         assert_eq!(llvm_major("llvm-profdata: Unknown command!"), None);
     }

@@ -1,6 +1,6 @@
 //! Installs the reference servers, client libraries and tools that the tests need, below `target/` wherever they work from there.
 
-pub(crate) mod conda;
+mod conda;
 mod debian;
 mod languages;
 mod modules;
@@ -165,6 +165,15 @@ pub(crate) fn peers(folder: Option<PathBuf>) -> Result<()> {
     }
 }
 
+/// Unpacks a package of Debian's unstable release into a folder, with a script for each of its programs.
+///
+/// # Errors
+/// When this is no Debian, or the release has no such package.
+pub(crate) fn unpack_from_debian(package: &str, folder: &Path) -> Result<()> {
+    let mut releases = debian::Releases::new(target_dir().join("downloads/apt"));
+    debian::unpack(releases.get("sid")?, &[package], folder)
+}
+
 /// Returns the folder with the sources and the server of the released version.
 pub(crate) fn released_folder() -> PathBuf {
     RELEASED.path()
@@ -267,7 +276,7 @@ impl NeedSource {
             NeedSource::Debian(..) | NeedSource::Language(..) => debian(),
             NeedSource::Conda(_) => lacks(conda::installer().is_some(), "micromamba, mamba or conda"),
             NeedSource::Python(_) | NeedSource::PythonWithSource(_) => python(),
-            NeedSource::Npm(_) => lacks(npm::is_usable(), "npm with Node.js 20 or later"),
+            NeedSource::Npm(_) => lacks(npm::is_usable(), "npm with Node.js 26 or later"),
             NeedSource::Commit(commit) => lacks(released::is_in_history(commit), "such commit in this copy"),
             NeedSource::Modules => lacks(cfg!(target_arch = "x86_64"), "build for this processor")
                 .or_else(debian)

@@ -5,9 +5,9 @@ use anyhow::Result;
 use std::path::Path;
 use std::process::Command;
 
-/// True if there are npm and a Node.js that the client libraries support.
+/// True if there are npm and a Node.js that our npm package supports.
 pub(super) fn is_usable() -> bool {
-    let is_current = "process.exit(parseInt(process.versions.node) >= 20 ? 0 : 1)";
+    let is_current = "process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)";
     find_program("npm").is_some() && output(Command::new("node").args(["-e", is_current])).is_ok()
 }
 

@@ -1,8 +1,8 @@
 //! Builds the released server from this repository's history, for the tests of upgrades.
 
 use super::SetUp;
-use super::table::{RELEASED, RELEASED_COMMIT};
-use crate::process::{cargo, output, packages, root, target_dir};
+use super::table::RELEASED;
+use crate::process::{cargo, output, packages, root};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::Path;
@@ -30,12 +30,12 @@ pub(super) fn build(folder: &Path, commit: &str) -> Result<()> {
     output(Command::new("tar").arg("-xf").arg(&archive).current_dir(folder))?;
     fs::remove_file(archive)?;
     use_our_profiles(&folder.join("Cargo.toml"))?;
-    output(cargo_in(folder, commit, "build")?.args(["--bin", SERVER]))?;
+    output(cargo_in(folder, "build")?.args(["--bin", SERVER]))?;
     fs::rename(folder.join("target/debug").join(SERVER), folder.join(SERVER))?;
     Ok(fs::remove_dir_all(folder.join("target"))?)
 }
 
-/// Replaces the profiles, which end a manifest, by those of this workspace. With others, cargo would compile dependencies a second time.
+/// Replaces the profiles, which end a manifest, by those of this workspace. Those of earlier commits take longer to build.
 fn use_our_profiles(manifest: &Path) -> Result<()> {
     let start = |text: &str| text.find("\n[profile.").context("the manifest has no profile");
     let (theirs, ours) = (fs::read_to_string(manifest)?, fs::read_to_string(root().join("Cargo.toml"))?);
@@ -48,27 +48,21 @@ fn use_our_profiles(manifest: &Path) -> Result<()> {
 /// When it cannot be built.
 pub(crate) fn cargo_in_released(subcommand: &str) -> Result<Command> {
     SetUp::plan([&RELEASED], Vec::new()).install()?;
-    cargo_in(&RELEASED.path(), RELEASED_COMMIT, subcommand)
-}
-
-/// Returns a command of cargo for the sources of a commit in `folder`.
-fn cargo_in(folder: &Path, commit: &str, subcommand: &str) -> Result<Command> {
-    let mut command = cargo();
-    // With the tests' build folder and `--workspace`, cargo finds the dependencies compiled, with the same features.
-    command.current_dir(folder).env("CARGO_INCREMENTAL", "0").env("CARGO_BUILD_BUILD_DIR", target_dir());
-    command.args([subcommand, "--locked", "--workspace", "--target-dir"]).arg(folder.join("target"));
-    // In the oldest releases, Lua is no member of the workspace.
-    let members = packages(folder)?;
-    for package in members.iter().filter_map(|package| package["name"].as_str()).chain(["redoubt-lua"]) {
-        // Cargo tells two versions of a package apart only by their profiles, so each commit has one of its own.
-        for setting in ["opt-level=0".to_owned(), format!("codegen-units={}", units_of(commit))] {
-            command.arg("--config").arg(format!("profile.dev.package.{package}.{setting}"));
-        }
-    }
+    let mut command = cargo_in(&RELEASED.path(), subcommand)?;
+    command.arg("--workspace");
     Ok(command)
 }
 
-/// Returns a number of code generation units that no profile of the workspace has, and hardly another commit.
-fn units_of(commit: &str) -> u32 {
-    1000 + u32::from_str_radix(&commit[..4], 16).expect("a commit is named by hexadecimal digits")
+/// Returns a command of cargo for the sources of a commit in `folder`, with the versions of the libraries that this commit has locked.
+fn cargo_in(folder: &Path, subcommand: &str) -> Result<Command> {
+    let mut command = cargo();
+    let target = folder.join("target");
+    command.current_dir(folder).env("CARGO_INCREMENTAL", "0").env("CARGO_BUILD_BUILD_DIR", &target);
+    command.args([subcommand, "--locked", "--target-dir"]).arg(target);
+    // In the oldest releases, Lua is no member of the workspace.
+    let members = packages(folder)?;
+    for package in members.iter().filter_map(|package| package["name"].as_str()).chain(["redoubt-lua"]) {
+        command.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=0"));
+    }
+    Ok(command)
 }

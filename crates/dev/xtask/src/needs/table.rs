@@ -82,7 +82,7 @@ pub(super) const LIBRARIES: &[Need] = &[
         source: NeedSource::Python(&[
             "redis==8.1.0",
             "valkey==6.2.0",
-            "valkey-glide==2.6.2",
+            "valkey-glide==2.7.0",
             "rq==3.1.0",
             "celery[redis]==5.7.0",
             "django==5.2.20",
@@ -98,16 +98,16 @@ pub(super) const LIBRARIES: &[Need] = &[
     Need {
         folder: "tools/node",
         source: NeedSource::Npm(&[
-            "ioredis@5.11.1",
+            "ioredis@6.2.0",
             "redis@6.4.0",
-            "bullmq@6.7.12",
+            "bullmq@6.9.14",
             "socket.io@4.8",
             "socket.io-client@4.8",
             "@socket.io/redis-adapter@8.3",
             "typescript@7.1.2",
-            "@types/node@20",
-            "eslint@9",
-            "@eslint/js@9",
+            "@types/node@26",
+            "eslint@10",
+            "@eslint/js@10",
             "globals@17",
         ]),
         provides: &["REDOUBT_NODE", "REDOUBT_NODE_MODULES", "npm"],
@@ -138,7 +138,7 @@ pub(super) const KUBERNETES: &[Need] = &[
 ];
 
 /// The released version. It must form one deployment with this one, and its Rust API must stay.
-pub(super) const RELEASED_COMMIT: &str = "f2bb01f8";
+const RELEASED_COMMIT: &str = "f2bb01f8";
 
 /// Its sources and its server.
 pub(super) const RELEASED: Need = Need {
@@ -252,7 +252,7 @@ pub(super) const TOOLS: &[Need] = &[
         folder: "tools/frameworks",
         source: NeedSource::Python(&[
             "redisvl==0.30.0",
-            "langgraph==1.3.6",
+            "langgraph==1.3.7",
             "langgraph-checkpoint-redis==0.5.2",
             "langchain-redis==0.2.6",
             "redis-om==1.2.0",

@@ -58,6 +58,7 @@ const GENERATED: &[&str] = &[
     "tests/servers machines::two_histories",
     "tests/servers matrix::",
     "tests/servers memory_kept::",
+    "tests/servers memory_shapes::no_collection",
     "tests/servers migrate_drawn::",
     "tests/servers node_passwords::released_nodes",
     "tests/servers node_rights::",

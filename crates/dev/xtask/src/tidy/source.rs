@@ -141,7 +141,7 @@ impl SourceChecker<'_> {
             let what = format!("{} has {lines} lines, more than {FUNCTION_LINES_MAX}", signature.ident);
             self.add(first, &what);
         }
-        if let Some(token) = signature.unsafety {
+        if let syn::Safety::Unsafe(token) = signature.safety {
             self.unsafety(token.span().start().line);
         }
     }

@@ -250,7 +250,7 @@ pub(super) fn certified(
     let key = provider.key_provider.load_private_key(key(Path::new(file), password)?);
     let key = key.map_err(|error| unreadable(Path::new(file), &error))?;
     let own = chain.first().and_then(|own| x509_cert::Certificate::from_der(own).ok());
-    let own = own.and_then(|own| own.tbs_certificate.subject_public_key_info.to_der().ok());
+    let own = own.and_then(|own| own.tbs_certificate().subject_public_key_info().to_der().ok());
     let own = own.ok_or_else(|| format!("{MISMATCH}: the certificate cannot be read"))?;
     if key.public_key().is_some_and(|key| *key != *own) {
         return Err(MISMATCH.into());

@@ -3,10 +3,10 @@
 use aes::{Aes128, Aes192, Aes256};
 use base64ct::{Base64, Encoding};
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockCipher, BlockDecryptMut, KeyInit, KeyIvInit};
+use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
 use des::TdesEde3;
 use md5::{Digest, Md5};
-use pkcs8::EncryptedPrivateKeyInfo;
+use pkcs8::EncryptedPrivateKeyInfoRef;
 use redoubt_config::TlsValues;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -73,7 +73,7 @@ pub(super) fn authorities(values: &TlsValues) -> Result<CertificateList, String>
 /// Returns the start and end of a certificate's validity in Unix seconds, or `None` if it cannot be parsed.
 pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<(i64, i64)> {
     let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
-    let validity = certificate.tbs_certificate.validity;
+    let validity = certificate.tbs_certificate().validity();
     let seconds = |time: x509_cert::time::Time| i64::try_from(time.to_unix_duration().as_secs()).ok();
     Some((seconds(validity.not_before)?, seconds(validity.not_after)?))
 }
@@ -85,7 +85,7 @@ pub(super) fn key(path: &Path, password: &str) -> Result<PrivateKeyDer<'static>,
         if password.is_empty() {
             return Err(failed(&ENCRYPTED));
         }
-        let info = EncryptedPrivateKeyInfo::try_from(&*encrypted).map_err(|error| failed(&error))?;
+        let info = EncryptedPrivateKeyInfoRef::try_from(&*encrypted).map_err(|error| failed(&error))?;
         let key = info.decrypt(password).ok().filter(|key| is_key(key.as_bytes()));
         let key = key.ok_or_else(|| failed(&WRONG_PASSWORD))?;
         return Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into());
@@ -161,7 +161,7 @@ impl OldKey {
     }
 
     /// Decrypts with the key that OpenSSL makes of the password: MD5 sums, each of the one before, the password and the salt.
-    fn decrypt<C: BlockCipher + BlockDecryptMut + KeyInit>(&self, password: &str) -> Option<Vec<u8>> {
+    fn decrypt<C: BlockCipherDecrypt + KeyInit>(&self, password: &str) -> Option<Vec<u8>> {
         let (mut key, mut sum) = (Vec::new(), Vec::new());
         while key.len() < C::key_size() {
             let hash =
@@ -170,20 +170,19 @@ impl OldKey {
             key.extend_from_slice(&sum);
         }
         let cipher = cbc::Decryptor::<C>::new_from_slices(&key[..C::key_size()], &self.vector).ok()?;
-        cipher.decrypt_padded_vec_mut::<Pkcs7>(&self.bytes).ok()
+        cipher.decrypt_padded_vec::<Pkcs7>(&self.bytes).ok()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cbc::cipher::BlockEncryptMut;
+    use cbc::cipher::BlockModeEncrypt;
 
     fn opens(plain: &[u8]) -> bool {
         let (password, vector) = ("secret", [7; 16]);
         let key = Md5::new().chain_update(password).chain_update(&vector[..8]).finalize();
-        let bytes =
-            cbc::Encryptor::<Aes128>::new(&key, &vector.into()).encrypt_padded_vec_mut::<Pkcs7>(plain);
+        let bytes = cbc::Encryptor::<Aes128>::new(&key, &vector.into()).encrypt_padded_vec::<Pkcs7>(plain);
         let old = OldKey { kind: "EC".into(), cipher: "AES-128-CBC".into(), vector: vector.into(), bytes };
         old.open(password).is_some()
     }

@@ -73,7 +73,7 @@ impl TrustStore {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let signer = Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
-        let key = signer.tbs_certificate.subject_public_key_info.to_der();
+        let key = signer.tbs_certificate().subject_public_key_info().to_der();
         let key = SubjectPublicKeyInfoDer::from(key.map_err(|_| CertificateError::BadEncoding)?);
         verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
     }
@@ -85,7 +85,7 @@ impl TrustStore {
         text: &[u8],
         signature: &[u8],
     ) -> bool {
-        let key = &signer.tbs_certificate.subject_public_key_info;
+        let key = signer.tbs_certificate().subject_public_key_info();
         let Ok(kind) = key.algorithm.to_der() else { return false };
         let Ok(kind) = AnyRef::from_der(&kind) else { return false };
         algorithms.iter().any(|algorithm| {
@@ -108,12 +108,12 @@ impl TrustStore {
         let (Ok(authority), Ok(signed)) = (Certificate::from_der(authority), SignedParts::read(shown)) else {
             return false;
         };
-        let extensions = authority.tbs_certificate.extensions.as_deref().unwrap_or_default();
+        let extensions = authority.tbs_certificate().extensions().map_or(&[][..], Vec::as_slice);
         let algorithms = self.algorithms.all.iter().copied();
         let used: Vec<_> = algorithms
             .filter(|algorithm| algorithm.signature_alg_id().as_ref() == signed.algorithm)
             .collect();
-        authority.tbs_certificate.subject == certificate.tbs_certificate.issuer
+        authority.tbs_certificate().subject() == certificate.tbs_certificate().issuer()
             && !extensions.iter().any(|extension| extension.extn_id == NAME_CONSTRAINTS)
             && TrustStore::is_signed(&authority, &used, signed.text, signed.signature)
     }
@@ -142,10 +142,10 @@ fn is_in_force(certificate: &CertificateDer<'_>) -> bool {
 
 /// True if no extension forbids this use.
 fn suits(certificate: &Certificate, usage: ObjectIdentifier) -> bool {
-    let certificate = &certificate.tbs_certificate;
-    let extensions = certificate.extensions.as_deref().unwrap_or_default();
+    let certificate = certificate.tbs_certificate();
+    let extensions = certificate.extensions().map_or(&[][..], Vec::as_slice);
     let is_known = |id: &ObjectIdentifier| KNOWN_EXTENSIONS.contains(&id.to_string().as_str());
-    let uses = match certificate.get::<ExtendedKeyUsage>() {
+    let uses = match certificate.get_extension::<ExtendedKeyUsage>() {
         Ok(uses) => uses.is_none_or(|(_, uses)| uses.0.iter().any(|id| [usage, FOR_ANYTHING].contains(id))),
         Err(_) => false,
     };

@@ -26,8 +26,8 @@ pub fn geoadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     if triples.is_empty() || !triples.len().is_multiple_of(3) || options.only_new && options.only_existing {
         return Err(CommandError::Syntax);
     }
-    let triples = triples.chunks_exact(3);
-    let scored = triples.map(|triple| point(triple[0], triple[1]).map(|point| (point.score(), triple[2])));
+    let triples = triples.as_chunks().0.iter();
+    let scored = triples.map(|&[x, y, member]| point(x, y).map(|point| (point.score(), member)));
     let scored: SmallVec<[(f64, &[u8]); 8]> = scored.collect::<Result<_, _>>()?;
     add_scored(ctx, args.get(1), options, &scored, reply)
 }

@@ -117,8 +117,8 @@ fn polygon(words: &mut Cursor<'_>) -> Result<Polygon, CommandError> {
     if count < Polygon::CORNERS_MIN || words.remaining() / 2 < count {
         return Err(CommandError::text("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices"));
     }
-    let corners = words.take(2 * count)?.chunks_exact(2);
-    Ok(Polygon::new(corners.map(|pair| point(pair[0], pair[1])).collect::<Result<_, _>>()?))
+    let corners = words.take(2 * count)?.as_chunks().0.iter();
+    Ok(Polygon::new(corners.map(|&[x, y]| point(x, y)).collect::<Result<_, _>>()?))
 }
 
 /// Returns the position of a member; `None` if the key is missing.

@@ -40,7 +40,7 @@ fn set_pairs(ctx: &mut Context<'_>, args: &Args<'_>, name: &'static str) -> Resu
 
 pub(super) fn insert_pairs(hash: &mut Hash, pairs: &[&[u8]], limits: &EncodingLimits) -> usize {
     hash.reserve(pairs.len() / 2, limits);
-    pairs.chunks_exact(2).filter(|pair| hash.insert(pair[0], pair[1], limits)).count()
+    pairs.as_chunks::<2>().0.iter().filter(|pair| hash.insert(pair[0], pair[1], limits)).count()
 }
 
 /// Runs `edit`, which leaves the hash with a field at least, on the hash at `key` or a new one.

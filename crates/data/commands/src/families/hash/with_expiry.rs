@@ -150,7 +150,7 @@ fn set_pairs(options: &SetexOptions, hash: &mut Hash, pairs: &[&[u8]], limits: &
         insert_pairs(hash, pairs, limits);
     } else {
         hash.reserve(pairs.len() / 2, limits);
-        for pair in pairs.chunks_exact(2) {
+        for pair in pairs.as_chunks::<2>().0 {
             hash.insert_keeping(pair[0], pair[1], limits);
         }
     }

@@ -123,8 +123,11 @@ fn add(
     reply: &mut Reply<'_>,
 ) -> HandlerResult {
     // Every score is proved before the first pair is applied.
-    let scored =
-        pairs.chunks_exact(2).map(|pair| Ok((parse_f64(pair[0]).ok_or(CommandError::NotAFloat)?, pair[1])));
+    let scored = pairs
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .map(|pair| Ok((parse_f64(pair[0]).ok_or(CommandError::NotAFloat)?, pair[1])));
     let scored = scored.collect::<Result<smallvec::SmallVec<[(f64, &[u8]); 8]>, CommandError>>()?;
     add_scored(ctx, key, options, &scored, reply)
 }
