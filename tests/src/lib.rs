@@ -26,6 +26,7 @@ pub mod reply;
 pub mod scripts;
 pub mod sentinel;
 pub mod server;
+pub mod shapes;
 pub mod slowness;
 pub mod wait;
 pub mod words;

@@ -4,6 +4,8 @@ use redoubt_config::{Change, Effect, SETTINGS, Setting, ValueKind};
 use redoubt_tests::TestClient;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
+use redoubt_tests::server::TestServer;
+use redoubt_tests::wait::until_some;
 use std::time::{Duration, Instant};
 
 /// Settings that say where the test finds the server and its log, or that ask for further nodes.
@@ -178,6 +180,32 @@ fn the_longest_keepalive_costs_no_connection() {
     );
     assert_eq!(cases.len(), 4);
     check(&cases);
+}
+
+/// Returns the seconds until the server probes a new connection, as the kernel lists them. `None` if it never does.
+fn seconds_to_probe(server: &TestServer) -> Option<u64> {
+    let mut client = server.client();
+    client.run("PING");
+    let port = client.stream().local_addr().unwrap().port();
+    let ends = format!(":{:04X} 0100007F:{port:04X} 01 ", server.address().port());
+    until_some("the reply is acknowledged", || {
+        let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+        let (timer, ticks) = sockets.split_once(&ends)?.1.split(' ').nth(1)?.split_once(':')?;
+        // Timer 1 repeats a packet, and timer 2 sends probes.
+        (timer != "01").then(|| (timer == "02").then(|| u64::from_str_radix(ticks, 16).unwrap() / 100))
+    })
+}
+
+#[test]
+fn new_connections_follow_tcp_keepalive() {
+    let server = TestServer::ours(&[]);
+    for _ in 0..3 {
+        assert!(matches!(seconds_to_probe(&server), Some(201..=300)));
+    }
+    server.client().run("CONFIG SET tcp-keepalive 9000");
+    assert!(matches!(seconds_to_probe(&server), Some(8901..=9000)));
+    server.client().run("CONFIG SET tcp-keepalive 0");
+    assert_eq!(seconds_to_probe(&server), None);
 }
 
 #[test]

@@ -463,6 +463,26 @@ fn memory_that_clients_give_back_costs_no_keys() {
     }
 }
 
+/// The server measures its memory ten times a second. Two measurements that each meet such a reply do not make it data.
+#[test]
+fn replies_that_cost_their_clients_the_connection_cost_no_keys() {
+    let server = TestServer::ours(&[
+        ("maxmemory", "16mb"),
+        ("maxmemory-policy", "allkeys-random"),
+        ("client-output-buffer-limit", "normal 3mb 0 0"),
+        ("io-threads", "1"),
+    ]);
+    let mut client = server.client();
+    client.call(&["SET", "page", &"x".repeat(8000)]);
+    let (call, started) = ([&["MGET"][..], &["page"; 2500]].concat(), Instant::now());
+    while started.elapsed() < Duration::from_secs(2) {
+        let mut greedy = server.client();
+        greedy.send(&call).unwrap();
+        assert!(greedy.read().is_err(), "the reply exceeds the limit");
+        assert_eq!(number(&mut client, "stats", "evicted_keys"), 0);
+    }
+}
+
 /// The server counts the time spent above `maxmemory` when eviction does not help.
 #[test]
 fn time_over_the_limit_is_counted() {

@@ -35,6 +35,7 @@ mod resharding;
 mod rewrites;
 mod search;
 mod server;
+mod shapes;
 mod sketches;
 mod speed;
 mod stall;
@@ -105,6 +106,7 @@ fn run_part(options: &BenchOptions, part: BenchPart, contenders: &[Contender]) -
         Speed => speed::run(options, contenders)?,
         Workers => workers::run(options, ours)?,
         Memory => memory::table(options, contenders)?.print(),
+        Shapes => shapes::table(options, contenders)?.print(),
         Growth => growth::run(options, contenders)?,
         Stall => stall::run(options, ours)?,
         Persistence => {
@@ -165,7 +167,7 @@ fn contenders(options: &BenchOptions, part: BenchPart, ours: &Path) -> Result<Ve
         }
         // Debian's builds cannot defragment.
         BenchPart::Cache => vec![("redis8", ServerKind::Redis88), valkey],
-        BenchPart::Deployment | BenchPart::Rewrites | BenchPart::Idle => vec![valkey],
+        BenchPart::Deployment | BenchPart::Rewrites | BenchPart::Idle | BenchPart::Shapes => vec![valkey],
         BenchPart::Manual => vec![valkey, modules],
         _ => vec![("redis7", ServerKind::Redis7), ("redis8", ServerKind::Redis8), valkey],
     };

@@ -114,6 +114,8 @@ pub(super) enum BenchPart {
     Rewrites,
     /// Memory and CPU time of idle servers, beside Valkey
     Idle,
+    /// The memory of collections of many lengths and sizes, beside Valkey; takes about 3 minutes
+    Shapes,
     /// The time to load a snapshot
     Loading,
     /// Chosen by --failover-chart.

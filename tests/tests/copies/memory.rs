@@ -58,6 +58,38 @@ fn a_rewind_of_a_value_larger_than_the_backlog_evicts_nothing() {
     assert_eq!(full_syncs(&all), before);
 }
 
+/// Returns the most memory that a node has had, without the pages of its program.
+fn peak_kilobytes(node: &TestNode) -> i64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+    let kilobytes = |name| field_in(&status, name).unwrap().trim_end_matches(" kB").parse::<i64>().unwrap();
+    kilobytes("VmHWM") - kilobytes("RssFile")
+}
+
+/// Long strings take more bytes in a document than in its text.
+#[test]
+fn a_document_of_long_strings_takes_its_size_once_while_it_is_loaded_and_grows() {
+    const RECORDS: i64 = 650;
+    let folder = TestDir::empty();
+    let address = (std::net::Ipv4Addr::LOCALHOST, redoubt_tests::ports::free_port());
+    let mut node = TestNode::new(&redoubt_tests::server::our_program(), address, folder.0.join("data"));
+    node.set("rdbcompression", "no");
+    let start = |node: &mut TestNode| {
+        node.start();
+        until("the file is loaded", || node.ask("DBSIZE").is_some_and(|reply| !reply.is_error()));
+    };
+    start(&mut node);
+    let (mut client, record) = (node.client(), format!("\"{}\"", "x".repeat(100_000)));
+    client.run("JSON.SET catalog $ []");
+    (0..RECORDS).for_each(|_| assert!(!client.call(&["JSON.ARRAPPEND", "catalog", "$", &record]).is_error()));
+    client.run("SAVE");
+    node.kill();
+    start(&mut node);
+    assert!(!node.client().call(&["JSON.ARRAPPEND", "catalog", "$", &record]).is_error());
+    assert_eq!(node.client().run("JSON.ARRLEN catalog").int(), RECORDS + 1);
+    let peak = peak_kilobytes(&node);
+    assert!(peak < RECORDS * 150, "the start has taken {peak} kB");
+}
+
 #[test]
 fn a_start_that_replays_the_growth_of_a_document_fits_its_machine() {
     const MACHINE_KB: i64 = 128 << 10;
@@ -85,8 +117,6 @@ fn a_start_that_replays_the_growth_of_a_document_fits_its_machine() {
     node.start();
     until("the file is loaded", || is_loaded(&node));
     assert_eq!(node.client().run("JSON.ARRLEN catalog").int(), 100);
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let kilobytes = |name| field_in(&status, name).unwrap().trim_end_matches(" kB").parse::<i64>().unwrap();
-    let peak = kilobytes("VmHWM") - kilobytes("RssFile");
+    let peak = peak_kilobytes(&node);
     assert!(peak < MACHINE_KB, "the start has taken {peak} kB");
 }

@@ -7,6 +7,9 @@
 use crate::prefetch::prefetch;
 use std::ptr;
 
+/// The number of low bits of a hash that choose its bucket and its tag.
+pub(crate) const HASH_BITS: u32 = 36;
+
 const LOW_BITS: u64 = u64::MAX / 0xff;
 
 /// A hash bucket of `SLOTS` entries, each with a one-byte tag of its hash. `META` is the next multiple of 8 above `SLOTS`.
@@ -99,7 +102,7 @@ impl<T: Default, const SLOTS: usize, const META: usize, const DISPLACED: u8>
     /// Returns the tag of a hash. Lower bits choose the bucket, and higher ones are left to the owner.
     #[inline]
     fn tag_of(hash: u64) -> u8 {
-        ((hash >> 28) as u8 & !DISPLACED).max(1)
+        ((hash >> (HASH_BITS - 8)) as u8 & !DISPLACED).max(1)
     }
 
     /// Returns the bits of a hash that choose its home bucket.

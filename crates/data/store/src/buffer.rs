@@ -1,11 +1,14 @@
 //! The bytes of a small collection: owned, or borrowed from the entry that stores it inline.
 #![allow(unsafe_code)]
 
+use redoubt_datatype::alloc_size::alloc_size;
 use redoubt_datatype::mover::Mover;
 use std::ptr::NonNull;
 
-/// A buffer up to this size is not given back when most of it is unused: it is likely to serve the next change.
+/// A buffer up to this size serves the next change of a collection that is stored in its entry.
 pub(crate) const SPARE_BYTES: usize = 1024;
+/// A collection that has shrunk to this size goes back into its entry. That is some way below the limit, because it may grow again.
+pub(crate) const INLINED_BYTES: usize = 384;
 
 /// The copy-on-write bytes of a small collection: owned, or borrowed from the entry that stores the collection inline.
 pub(crate) enum Buffer {
@@ -45,6 +48,13 @@ impl Buffer {
             Buffer::Own(bytes) => bytes.capacity(),
             Buffer::Lent { .. } => 0,
         }
+    }
+
+    /// True if so many bytes would fit a smaller allocation even after they have grown by an eighth.
+    #[inline]
+    pub(crate) fn is_too_large_for(&self, used: usize) -> bool {
+        let is_spare = used <= INLINED_BYTES && self.capacity() <= SPARE_BYTES;
+        !is_spare && alloc_size(used + used / 8) < self.capacity()
     }
 
     /// Returns the bytes as a mutable vector, copying them first if they are lent.

@@ -1,7 +1,7 @@
 //! Small collections are stored inline with their key, and become collection objects only while they are read or
 //! changed.
 
-use crate::buffer::{Buffer, SPARE_BYTES};
+use crate::buffer::{Buffer, INLINED_BYTES, SPARE_BYTES};
 use crate::entry::{Collection, EntryKind, InitialPayload, InlineCollection, KeyEntry};
 use crate::extension::Extension;
 use crate::inspect::ViewCell;
@@ -133,10 +133,10 @@ impl Collection {
         match self {
             Collection::List(list) => list.packed_mut().into_iter().for_each(Packed::shrink),
             Collection::Hash(hash) => hash.packed_mut().into_iter().for_each(ForwardPacked::shrink),
-            Collection::Set(set) => set.packed_mut().into_iter().for_each(ForwardPacked::shrink),
+            Collection::Set(set) => set.shrink(),
             Collection::SortedSet(zset) => zset.packed_mut().into_iter().for_each(Packed::shrink),
             Collection::Extension(value) => value.shrink_to_fit(),
-            Collection::Stream(_) => {}
+            Collection::Stream(stream) => stream.shrink(),
         }
     }
 }
@@ -157,9 +157,8 @@ impl OpenedCollection {
         let replace =
             |payload: InitialPayload<'_>| KeyEntry::new(old.key(), payload, old.expire_ms(), old.stamp());
         let Some(mut taken) = self.taken else {
-            // Some way below the limit: it may grow again.
             let holder = ViewCell::new();
-            let small = old.view(&holder).as_small().filter(|small| small.bytes.len() <= BYTES_MAX / 2);
+            let small = old.view(&holder).as_small().filter(|small| small.bytes.len() <= INLINED_BYTES);
             return small.map(|small| replace(InitialPayload::Small(small)));
         };
         let Some(small) = taken.as_ref().as_small() else {

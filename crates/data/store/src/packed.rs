@@ -11,7 +11,7 @@
 mod bulk;
 mod format;
 
-use crate::buffer::{Buffer, SPARE_BYTES};
+use crate::buffer::Buffer;
 pub(crate) use format::{EncodedEntry, decode};
 pub use format::{Needle, PackedValue, Pos};
 use format::{entry_at, entry_before};
@@ -375,11 +375,11 @@ impl<const BACK: bool> PackedSequence<BACK> {
         self.give_back();
     }
 
-    /// Shrinks a buffer that is mostly unused.
+    /// Shrinks a buffer that has become too large.
     #[inline]
     fn give_back(&mut self) {
-        if self.inner.buf.capacity() > SPARE_BYTES && self.byte_len() < self.inner.buf.capacity() / 4 {
-            self.inner.rebuild(0, alloc_size(self.byte_len() * 2));
+        if self.inner.buf.is_too_large_for(self.byte_len()) {
+            self.inner.rebuild(0, alloc_size(self.byte_len()));
         }
     }
 

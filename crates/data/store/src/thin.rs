@@ -73,7 +73,7 @@ impl ThinBytes {
     /// Returns another handle of the same memory, unless the string is short or has 255 handles. A change through either makes a copy.
     pub(crate) fn share(&self) -> Option<ThinBytes> {
         self.handles()?
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_add(1))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_add(1))
             .ok()?;
         Some(ThinBytes { ptr: self.ptr })
     }

@@ -131,17 +131,20 @@ impl Value {
                 0..=EMBED_BYTES_MAX => InitialPayload::Embedded(bytes),
                 _ => InitialPayload::Shared(std::mem::take(bytes).into_boxed_slice().into()),
             },
-            Value::List(list) => InitialPayload::Collection(Collection::List(std::mem::take(list))),
-            Value::Hash(hash) => InitialPayload::Collection(Collection::Hash(std::mem::take(hash))),
-            Value::Set(set) => InitialPayload::Collection(Collection::Set(std::mem::take(set))),
-            Value::SortedSet(zset) => InitialPayload::Collection(Collection::SortedSet(std::mem::take(zset))),
-            Value::Stream(stream) => InitialPayload::Collection(Collection::Stream(std::mem::take(stream))),
-            Value::Extension(_) => {
-                let Value::Extension(mut value) = std::mem::replace(self, Value::Int(0)) else {
-                    unreachable!("the arm has matched this variant")
+            _ => {
+                let mut collection = match std::mem::replace(self, Value::Int(0)) {
+                    Value::List(list) => Collection::List(list),
+                    Value::Hash(hash) => Collection::Hash(hash),
+                    Value::Set(set) => Collection::Set(set),
+                    Value::SortedSet(zset) => Collection::SortedSet(zset),
+                    Value::Stream(stream) => Collection::Stream(stream),
+                    Value::Extension(value) => Collection::Extension(value),
+                    Value::Int(_) | Value::Raw(_) | Value::Bytes(_) => {
+                        unreachable!("strings have their own arms")
+                    }
                 };
-                value.shrink_to_fit();
-                InitialPayload::Collection(Collection::Extension(value))
+                collection.shrink();
+                InitialPayload::Collection(collection)
             }
         }
     }

@@ -4,30 +4,32 @@
 //! element first.
 
 use crate::partition_set::PartitionSet;
+use crate::types::run_map::RunMap;
 use hashbrown::HashMap;
-use std::collections::BTreeMap;
 
 /// The number of blocked clients that need each partition, apart by whether they add an element there.
 #[derive(Default)]
-struct LinkCounts(BTreeMap<(usize, bool), usize>);
+struct LinkCounts(RunMap<(usize, bool), usize>);
 
 impl LinkCounts {
     fn add(&mut self, (partitions, adds): (PartitionSet, bool)) {
-        partitions.iter().for_each(|partition| *self.0.entry((partition, adds)).or_default() += 1);
+        for link in partitions.iter().map(|partition| (partition, adds)) {
+            self.0.insert(link, self.0.get(link).map_or(1, |count| count + 1));
+        }
     }
 
     fn remove(&mut self, (partitions, adds): (PartitionSet, bool)) {
         for link in partitions.iter().map(|partition| (partition, adds)) {
-            let count = self.0.get_mut(&link).expect("it was counted when the client was parked");
+            let count = self.0.get_mut(link).expect("it was counted when the client was parked");
             *count -= 1;
             if *count == 0 {
-                self.0.remove(&link);
+                self.0.remove(link);
             }
         }
     }
 
     fn collect(&self, reach: &mut WaiterReach) {
-        for &(partition, adds) in self.0.keys() {
+        for ((partition, adds), _) in self.0.iter() {
             reach.needed.insert(partition);
             if adds {
                 reach.added_to.insert(partition);

@@ -2,10 +2,10 @@
 
 use crate::partition_set::PartitionSet;
 use crate::recent_writes::RecentWrites;
+use crate::types::run_map::RunMap;
 use crate::waiter_links::WaiterLinks;
 use hashbrown::HashMap;
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Release};
 
@@ -42,7 +42,7 @@ type DbKeyMap<V> = HashMap<DbKey, V, foldhash::fast::RandomState>;
 pub(crate) struct KeyWatchers {
     watchers: DbKeyMap<Vec<WatchMark>>,
     /// Parked clients in order of arrival.
-    waiters: DbKeyMap<BTreeMap<u64, Arc<dyn Waiter>>>,
+    waiters: DbKeyMap<RunMap<u64, Arc<dyn Waiter>>>,
     pub(crate) links: WaiterLinks,
     pub(crate) writes: RecentWrites,
 }
@@ -101,7 +101,7 @@ impl KeyWatchers {
     pub(crate) fn unpark(&mut self, db: usize, key: &[u8], order: u64) {
         let name = name(db, key);
         if let Some(queue) = self.waiters.get_mut(&name) {
-            queue.remove(&order).into_iter().for_each(|waiter| self.links.remove(key, waiter.partitions()));
+            queue.remove(order).into_iter().for_each(|waiter| self.links.remove(key, waiter.partitions()));
             if queue.is_empty() {
                 self.waiters.remove(&name);
             }
@@ -115,7 +115,7 @@ impl KeyWatchers {
     /// The first waiter of a key that arrived after `after`.
     pub(crate) fn next_waiter(&self, db: usize, key: &[u8], after: u64) -> Option<(u64, Arc<dyn Waiter>)> {
         let queue = self.waiters.get(&name(db, key))?;
-        queue.range(after + 1..).next().map(|(order, waiter)| (*order, Arc::clone(waiter)))
+        queue.from(after + 1).next().map(|(order, waiter)| (order, Arc::clone(waiter)))
     }
 
     /// Names of the keys of a database that clients are parked on.

@@ -236,12 +236,16 @@ pub fn tune(socket: &impl AsFd, keepalive: Option<Duration>) {
     /// The longest time that Linux takes for either option.
     const IDLE_MAX: Duration = Duration::from_secs(32_767);
     let socket = SockRef::from(socket);
-    tolerate("TCP_NODELAY", socket.set_tcp_nodelay(true));
     if let Some(idle) = keepalive.map(|idle| idle.min(IDLE_MAX)) {
         let probe = (idle / 3).max(Duration::from_secs(1));
         let keepalive = socket2::TcpKeepalive::new().with_time(idle).with_interval(probe).with_retries(3);
         tolerate("SO_KEEPALIVE", socket.set_tcp_keepalive(&keepalive));
+    } else {
+        // An accepted socket may have inherited it.
+        tolerate("SO_KEEPALIVE", socket.set_keepalive(false));
     }
+    // This comes last, so a connection that has inherited it from its listener has the other options too.
+    tolerate("TCP_NODELAY", socket.set_tcp_nodelay(true));
 }
 
 /// Logs the first refusal of a socket option.
@@ -329,6 +333,22 @@ pub fn poll_fill(
 mod tests {
     use super::*;
     use std::net::TcpListener;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_connection_inherits_the_options_of_its_listener_and_can_drop_the_probes() {
+        let (listener, idle) = (TcpListener::bind("127.0.0.1:0").unwrap(), Duration::from_secs(300));
+        tune(&listener, Some(idle));
+        let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (accepted, _) = listener.accept().unwrap();
+        let socket = SockRef::from(&accepted);
+        assert!(socket.tcp_nodelay().unwrap() && socket.keepalive().unwrap());
+        assert_eq!(socket.tcp_keepalive_time().unwrap(), idle);
+        assert_eq!(socket.tcp_keepalive_interval().unwrap(), idle / 3);
+        assert_eq!(socket.tcp_keepalive_retries().unwrap(), 3);
+        tune(&accepted, None);
+        assert!(socket.tcp_nodelay().unwrap() && !socket.keepalive().unwrap());
+    }
 
     #[test]
     fn connections_come_from_where_they_should() {

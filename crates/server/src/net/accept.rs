@@ -12,9 +12,18 @@ use tokio::net::{TcpListener, UnixListener};
 
 /// Accepts TCP connections until the server stops; clients get these flags.
 pub(crate) async fn accept_tcp(listener: TcpListener, flags: u32, entrance: Workers) {
+    // Some clients connect for each request. On Linux they inherit the options of the listener, which saves five system calls.
+    let keepalive = entrance.shared().values().tcp_keepalive;
+    tune(&listener, keepalive);
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
+                // A connection that was waiting before the listener got its options has none.
+                let has_inherited = cfg!(target_os = "linux") && stream.nodelay().unwrap_or(false);
+                let wanted = entrance.shared().values().tcp_keepalive;
+                if !has_inherited || wanted != keepalive {
+                    tune(&stream, wanted);
+                }
                 if let Err(error) = admit_tcp(stream, peer, flags, &entrance) {
                     tracing::debug!("a connection from {peer} ended while it was accepted: {error}");
                 }
@@ -62,7 +71,6 @@ fn admit_tcp(
     let local = stream.local_addr()?;
     let stream = stream.into_std()?;
     let values = entrance.shared().values();
-    tune(&stream, values.tcp_keepalive);
     // Without a port for plain text the service port and the Sentinel port take none either.
     let requires_tls = values.port == 0;
     let is_tls = flags & flag::TLS != 0 || (requires_tls && values.tls.port != 0);

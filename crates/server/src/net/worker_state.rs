@@ -6,6 +6,7 @@ use redoubt_engine::core::Core;
 use redoubt_engine::session::local::WorkerLocal;
 use redoubt_forwarding::WorkerLinks;
 use redoubt_os::worker_activity::WorkerActivity;
+use redoubt_resp::WordSpan;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ pub(crate) struct WorkerState {
     pub(crate) activity: Arc<WorkerActivity>,
     pub(crate) wake_queue: Arc<WakeQueue>,
     /// Memory for the connection that reads next: those that wait for requests keep none.
-    pub(crate) spare_input: Cell<Vec<u8>>,
+    pub(crate) spare_input: Cell<SpareInput>,
 }
 
 impl WorkerState {
@@ -52,4 +53,21 @@ impl Drop for ConnectionGuard {
         self.core.forget(self.id);
         self.load.fetch_sub(1, Relaxed);
     }
+}
+
+/// The empty buffers for reading and parsing requests. The connections of a worker share them, so that an idle one has none.
+#[derive(Default)]
+pub(crate) struct SpareInput {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) spans: Vec<WordSpan>,
+    pub(crate) batch: Vec<ParsedRequest>,
+}
+
+/// The location of one parsed request in a connection's buffers: the range of its words among the spans, and its end in the input.
+#[derive(Clone, Copy)]
+pub(crate) struct ParsedRequest {
+    pub(crate) first: usize,
+    pub(crate) count: usize,
+    /// Position after it.
+    pub(crate) end: usize,
 }

@@ -101,7 +101,7 @@ impl Mover {
     pub fn boxed<T>(&mut self, boxed: &mut Box<T>) {
         // SAFETY: a box is an allocation with the layout of its content. It is read out and written back without a panic in between.
         unsafe {
-            let start = NonNull::new_unchecked(Box::into_raw(ptr::read(boxed)));
+            let start = Box::into_non_null(ptr::read(boxed));
             ptr::write(boxed, Box::from_raw(self.block(start.cast(), Layout::new::<T>()).cast().as_ptr()));
         }
     }

@@ -6,6 +6,7 @@ use crate::form::{self, ContainerHeader, tag};
 use crate::node::{Array, Node};
 use crate::number::Number;
 use crate::number_format::{NumberFormat, single};
+use redoubt_datatype::alloc_size::alloc_size;
 use std::collections::HashMap;
 
 /// Arrays of at least so many numbers, all alike, are packed as numbers.
@@ -238,8 +239,10 @@ pub(crate) fn replace(bytes: &mut Vec<u8>, range: std::ops::Range<usize>, added:
     let new_len = len - range.len() + added;
     if new_len > len {
         if new_len > bytes.capacity() {
-            // An eighth more than is needed, for what comes next.
-            bytes.reserve_exact(new_len + new_len / 8 - len);
+            // The rest of the present block comes first, because another block takes a copy of the whole document. That one gets an eighth
+            // more than is needed, for what comes next.
+            let block = alloc_size(bytes.capacity());
+            bytes.reserve_exact(if new_len <= block { block } else { new_len + new_len / 8 } - len);
         }
         bytes.resize(new_len, 0);
     }

@@ -319,7 +319,7 @@ impl<S: JsonText> JsonParser<S> {
             self.at -= 1;
             return self.fail(LONE);
         }
-        for expected in [b'\\', b'u'] {
+        for expected in *b"\\u" {
             match self.peek() {
                 None => return self.fail(END_IN_STRING),
                 Some(byte) if byte != expected => return self.fail("unexpected end of hex escape"),

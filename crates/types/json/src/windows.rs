@@ -5,6 +5,9 @@ use crate::parse::JsonText;
 use redoubt_datatype::alloc_size::reserve_announced;
 use std::borrow::Cow;
 
+/// The factor by which the room for a document exceeds its estimated size. Pages that stay untouched take no memory.
+const MARGIN: f64 = 1.03;
+
 /// A JSON text that arrives in pieces. Each window ends behind a comma outside of strings, or at the end of the text, so no token is cut.
 pub(crate) struct TextWindows<'n> {
     /// Appends the next piece. Returns false if there is none.
@@ -17,6 +20,8 @@ pub(crate) struct TextWindows<'n> {
     is_escaping: bool,
     /// The announced length of the text.
     len: usize,
+    /// The bytes of the windows before this one.
+    read: usize,
     /// True if a window had bytes that are not UTF-8, which were read as Latin-1.
     pub(crate) is_repaired: bool,
 }
@@ -31,8 +36,16 @@ impl<'n> TextWindows<'n> {
             is_in_string: false,
             is_escaping: false,
             len,
+            read: 0,
             is_repaired: false,
         }
+    }
+
+    /// Estimates the bytes of the packed document, of which the text so far has given `packed`. Most documents take fewer bytes than their
+    /// text. One of long strings takes a few more, and without a margin its buffer would be copied when it is almost full.
+    fn packed_len(&self, packed: usize) -> usize {
+        let ratio = (packed as f64 / self.read.max(1) as f64).max(1.0);
+        (self.len as f64 * ratio * MARGIN) as usize
     }
 
     /// Reads pieces until one has a comma between two tokens. Returns the length of `rest` up to the last such comma.
@@ -67,13 +80,13 @@ impl JsonText for &mut TextWindows<'_> {
         if end == 0 {
             return false;
         }
+        self.read += self.window.len();
         let rest = self.rest.split_off(end);
         self.window = std::mem::replace(&mut self.rest, rest);
         if let Cow::Owned(repaired) = as_utf8(&self.window) {
             (self.window, self.is_repaired) = (repaired, true);
         }
-        // Most documents take fewer bytes than their text.
-        reserve_announced(packed, self.window.len(), self.len);
+        reserve_announced(packed, self.window.len(), self.packed_len(packed.len()));
         true
     }
 }

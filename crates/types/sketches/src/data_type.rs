@@ -336,7 +336,7 @@ fn top_k(input: &mut impl RdbRead) -> RdbResult<TopK> {
     let offset = input.position();
     let (k, width, depth, decay) = (input.narrow()?, input.narrow()?, input.narrow()?, input.float()?);
     let (buckets, places) = (input.text()?, input.text()?);
-    let (mut heap, mut random) = (Vec::new(), None);
+    let (mut heap, mut random) = (Vec::with_capacity(places.len() / PLACE), None);
     for place in places.as_chunks::<PLACE>().0 {
         let word = |at: usize| u32::from_le_bytes([place[at], place[at + 1], place[at + 2], place[at + 3]]);
         let (fingerprint, count) = (word(0), word(16));

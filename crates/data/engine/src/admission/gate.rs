@@ -68,7 +68,7 @@ impl Gate {
     /// Clears some bits and sets others. Returns the state before.
     fn change(&self, clear: u64, set: u64) -> u64 {
         let changed = |state: u64| Some((state & !clear) | set);
-        self.state.fetch_update(AcqRel, Acquire, changed).unwrap_or_else(|state| state)
+        self.state.try_update(AcqRel, Acquire, changed).unwrap_or_else(|state| state)
     }
 
     fn has(&self, bits: u64, values: u64) -> bool {
@@ -95,7 +95,7 @@ impl Gate {
     /// Fences the server: commands executed from now on get no reply.
     pub fn fence(&self) {
         let fenced = |state: u64| Some((state & !(SERVES | EXPIRED)).wrapping_add(FENCE));
-        let _ = self.state.fetch_update(AcqRel, Acquire, fenced);
+        let _ = self.state.try_update(AcqRel, Acquire, fenced);
     }
 
     /// Sets whether new writes are allowed, held or refused while this node serves.

@@ -32,6 +32,7 @@ pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize,
         core.memory.note_exhausted(false);
         return false;
     }
+    core.memory.confirm_excess();
     let policy = Core::eviction_policy(values);
     if policy == EvictionPolicy::NoEviction {
         core.memory.note_exhausted(true);

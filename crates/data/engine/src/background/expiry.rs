@@ -28,7 +28,7 @@ pub fn sample_ttls(core: &Core) {
             if count > 0 {
                 let now = sum / count;
                 let average = |before| Some(if before == 0 { now } else { before / 50 * 49 + now / 50 });
-                let _ = core.average_ttl[db].fetch_update(Relaxed, Relaxed, average);
+                let _ = core.average_ttl[db].try_update(Relaxed, Relaxed, average);
                 is_sampled[db] = true;
             }
         }

@@ -279,8 +279,6 @@ pub struct Client {
     pub commands: AtomicU64,
     /// The call it is parked in.
     pub parked: Mutex<Option<Arc<dyn Blocked>>>,
-    /// The address of another node's client whose calls this session runs.
-    forwarded_addr: OnceLock<String>,
     /// True once the client is known to have closed its side.
     has_left: AtomicBool,
     /// True if it is closed for `client-output-buffer-limit` or `maxmemory-clients`.
@@ -291,6 +289,17 @@ pub struct Client {
     pub(crate) serving_period: OnceLock<u64>,
     /// 0 unless a request of this client holds its thread, and then one more than the checks that have found it running.
     request_age: AtomicU32,
+    /// The value of `active_ms` at which it was last found idle.
+    idle_since_ms: AtomicI64,
+    /// Boxed, because a client with a socket of its own has neither.
+    origin: OnceLock<Box<ClientOrigin>>,
+}
+
+/// The facts about a client that is not a connection of this server's ports.
+#[derive(Default)]
+struct ClientOrigin {
+    /// The address of another node's client whose calls this session runs.
+    forwarded_addr: OnceLock<String>,
     /// Callback that closes a connection that has no task of its own.
     cutter: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -299,12 +308,12 @@ impl Client {
     /// Has MONITOR and the logs show this address for a forwarded session.
     #[doc(hidden)]
     pub fn show_addr(&self, addr: String) {
-        self.forwarded_addr.get_or_init(|| addr);
+        self.origin.get_or_init(Box::default).forwarded_addr.get_or_init(|| addr);
     }
 
     /// Returns the address that MONITOR and the logs show.
     pub(crate) fn shown_addr(&self) -> &str {
-        self.forwarded_addr.get().unwrap_or(&self.addr)
+        self.origin.get().and_then(|origin| origin.forwarded_addr.get()).unwrap_or(&self.addr)
     }
 
     /// True if its calls are an application's, here or through another node, and not the deployment's own traffic.
@@ -313,6 +322,11 @@ impl Client {
         let own =
             flag::NODE | flag::PRIMARY | flag::REPLICA | flag::INTERNAL | flag::FILLS_SLOTS | flag::SENTINEL;
         self.has(flag::FORWARDED) || !self.has(own)
+    }
+
+    /// Notes that the client has been idle since this time. Returns true if that was not known.
+    pub(crate) fn note_idle(&self, since_ms: i64) -> bool {
+        self.idle_since_ms.swap(since_ms, Relaxed) != since_ms
     }
 
     /// A new connection.
@@ -348,13 +362,13 @@ impl Client {
             net_out: AtomicU64::new(0),
             commands: AtomicU64::new(0),
             parked: Mutex::default(),
-            forwarded_addr: OnceLock::new(),
             has_left: AtomicBool::new(false),
             is_over_limit: AtomicBool::new(false),
             is_killed: AtomicBool::new(false),
             serving_period: OnceLock::new(),
+            idle_since_ms: AtomicI64::new(now_ms),
             request_age: AtomicU32::new(0),
-            cutter: OnceLock::new(),
+            origin: OnceLock::new(),
         }
     }
 
@@ -389,7 +403,7 @@ impl Client {
     /// Counts a periodic check, and returns the number of those that have found the same request on its thread.
     pub(crate) fn check_request(&self) -> u32 {
         self.request_age
-            .fetch_update(Relaxed, Relaxed, |age| (age > 0).then(|| age.saturating_add(1)))
+            .try_update(Relaxed, Relaxed, |age| (age > 0).then(|| age.saturating_add(1)))
             .unwrap_or(0)
     }
 
@@ -410,7 +424,7 @@ impl Client {
 
     /// Sets the callback that closes the connection if no task reads its mailbox.
     pub fn set_cutter(&self, cut: impl Fn() + Send + Sync + 'static) {
-        let _ = self.cutter.set(Box::new(cut));
+        let _ = self.origin.get_or_init(Box::default).cutter.set(Box::new(cut));
     }
 
     /// Posts a message that ends the parked call. From now on no write serves that call, whenever the message is read.
@@ -421,7 +435,7 @@ impl Client {
 
     /// Ends the connection, if it has no task that reads its mail.
     pub fn cut(&self) {
-        if let Some(cut) = self.cutter.get() {
+        if let Some(cut) = self.origin.get().and_then(|origin| origin.cutter.get()) {
             cut();
         }
     }

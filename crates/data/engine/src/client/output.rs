@@ -254,6 +254,10 @@ impl Output {
                 break;
             }
             self.front.pop_front();
+            if self.front.is_empty() {
+                // Few replies have chunks, and the client may stay idle for long.
+                self.front = VecDeque::new();
+            }
         }
         n
     }

@@ -600,7 +600,7 @@ impl Core {
         };
     }
 
-    /// Asks connections that are idle to free their buffers.
+    /// Asks each connection that has become idle to free its buffers. One that only receives messages is asked again while it has much.
     pub fn shrink_idle(&self) {
         /// Time without a request after which a connection is idle, milliseconds.
         const IDLE_MS: i64 = 1000;
@@ -608,7 +608,9 @@ impl Core {
         const BUSY_BYTES: usize = 40 * 1024;
         let before = unix_ms() - IDLE_MS;
         for client in &self.clients {
-            if client.memory.load(Relaxed) > BUSY_BYTES && client.active_ms.load(Relaxed) < before {
+            let active_ms = client.active_ms.load(Relaxed);
+            if active_ms < before && (client.note_idle(active_ms) || client.memory.load(Relaxed) > BUSY_BYTES)
+            {
                 client.mailbox.post(Mail::Shrink);
             }
         }

@@ -15,13 +15,13 @@ pub(crate) enum MessageKind {
     Event(usize),
 }
 
-/// The capacity that an empty list keeps, in bytes and in messages.
-const KEPT_BYTES: usize = 4096;
-const KEPT_MESSAGES: usize = 64;
-
-/// A list of messages in the order in which they were published.
+/// A list of messages in the order in which they were published. It is boxed, because most sessions never have one.
 #[derive(Debug, Default)]
-pub(crate) struct DeferredMessages {
+pub(crate) struct DeferredMessages(Option<Box<MessageList>>);
+
+/// The messages of a `DeferredMessages` that is not empty.
+#[derive(Debug, Default)]
+struct MessageList {
     /// Each has the lengths of its channel and of its text.
     messages: Vec<(MessageKind, usize, usize)>,
     texts: Vec<u8>,
@@ -30,18 +30,20 @@ pub(crate) struct DeferredMessages {
 impl DeferredMessages {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.messages.is_empty()
+        self.0.is_none()
     }
 
     /// Returns the memory that the messages take.
     pub(crate) fn bytes(&self) -> usize {
-        self.texts.len() + size_of_val(&self.messages[..])
+        self.0.as_ref().map_or(0, |list| list.texts.len() + size_of_val(&list.messages[..]))
     }
 
     pub(crate) fn push(&mut self, kind: MessageKind, channel: &[u8], text: &[u8]) {
-        self.messages.push((kind, channel.len(), text.len()));
-        self.texts.extend_from_slice(channel);
-        self.texts.extend_from_slice(text);
+        let list = self.0.get_or_insert_default();
+        list.messages.push((kind, channel.len(), text.len()));
+        list.texts.reserve(channel.len() + text.len());
+        list.texts.extend_from_slice(channel);
+        list.texts.extend_from_slice(text);
     }
 
     pub(crate) fn push_events<'e>(&mut self, events: impl Iterator<Item = RecordedEvent<'e>>) {
@@ -49,8 +51,9 @@ impl DeferredMessages {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (MessageKind, &[u8], &[u8])> {
-        let mut rest = &self.texts[..];
-        self.messages.iter().map(move |&(kind, channel_len, text_len)| {
+        let (messages, mut rest) =
+            self.0.as_ref().map(|list| (&list.messages[..], &list.texts[..])).unwrap_or_default();
+        messages.iter().map(move |&(kind, channel_len, text_len)| {
             let (channel, behind) = rest.split_at(channel_len);
             let text;
             (text, rest) = behind.split_at(text_len);
@@ -59,10 +62,7 @@ impl DeferredMessages {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.messages.clear();
-        self.texts.clear();
-        self.messages.shrink_to(KEPT_MESSAGES);
-        self.texts.shrink_to(KEPT_BYTES);
+        self.0 = None;
     }
 }
 

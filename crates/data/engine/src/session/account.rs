@@ -130,6 +130,8 @@ impl Session {
         let limit = batch.values.client_output_buffer_limit.normal.hard_bytes;
         if limit == 0 || batch.output.pending() as u64 <= limit || !batch.ctx.on_worker {
             self.core.memory.report_if_limited();
+        } else {
+            self.core.memory.forget_unreported();
         }
     }
 

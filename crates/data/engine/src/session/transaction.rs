@@ -104,10 +104,6 @@ pub(super) struct WatchedKeys {
     keys: HashSet<(usize, Box<[u8]>), FixedState>,
     /// Memory of the names, here and where they are watched, bytes.
     memory: usize,
-    /// Keys are watched on another node.
-    is_remote: bool,
-    /// Keys were watched where nobody looks after them any more: EXEC must not run.
-    lost: bool,
 }
 
 impl WatchedKeys {
@@ -126,29 +122,34 @@ impl WatchedKeys {
 /// One client's MULTI and WATCH state: its queued commands and watched keys.
 #[derive(Default)]
 pub struct Transaction {
-    multi: Option<Multi>,
-    watched: WatchedKeys,
+    // Both are boxed, because most connections have neither.
+    multi: Option<Box<Multi>>,
+    watched: Option<Box<WatchedKeys>>,
+    /// Keys are watched on another node.
+    is_remote: bool,
+    /// Keys were watched where nobody looks after them any more: EXEC must not run.
+    lost: bool,
 }
 
 impl Transaction {
     /// The open MULTI.
     #[inline]
     pub(super) fn multi(&self) -> Option<&Multi> {
-        self.multi.as_ref()
+        self.multi.as_deref()
     }
 
     /// Makes `multi` the client's open transaction: a new one for MULTI, or one that was taken out before.
     pub(super) fn open(&mut self, multi: Multi, client: &Client) {
         client.set(flag::MULTI, true);
         client.multi.store(multi.queue.len() as i64, Relaxed);
-        self.multi = Some(multi);
+        self.multi = Some(Box::new(multi));
     }
 
     /// Ends the open MULTI and returns it, if there is one.
     pub(super) fn end(&mut self, client: &Client) -> Option<Multi> {
         client.set(flag::MULTI, false);
         client.multi.store(-1, Relaxed);
-        self.multi.take()
+        self.multi.take().map(|multi| *multi)
     }
 
     /// Marks the open MULTI as failed because a command was refused, so that EXEC aborts.
@@ -175,29 +176,33 @@ impl Transaction {
 
     /// Returns the bytes used by the queued commands, and those used by the names of watched keys.
     pub(super) fn memory(&self) -> (usize, usize) {
-        (self.multi.as_ref().map_or(0, |multi| multi.memory), self.watched.memory)
+        (
+            self.multi.as_ref().map_or(0, |multi| multi.memory),
+            self.watched.as_ref().map_or(0, |watched| watched.memory),
+        )
     }
 
     /// Watches a key from now on, unless it is watched already. Its partition is held.
     pub(super) fn watch(&mut self, txn: &mut Txn<'_>, name: &[u8], client: &Client) {
-        if !self.watched.keys.insert((txn.db(), Box::from(name))) {
+        let watched = self.watched.get_or_insert_default();
+        if !watched.keys.insert((txn.db(), Box::from(name))) {
             return;
         }
         let key = txn.key(name);
-        txn.watch(&key, &self.watched.mark);
-        self.watched.memory += 2 * (size_of::<(usize, Box<[u8]>)>() + name.len());
-        client.watch.store(self.watched.keys.len(), Relaxed);
+        txn.watch(&key, &watched.mark);
+        watched.memory += 2 * (size_of::<(usize, Box<[u8]>)>() + name.len());
+        client.watch.store(watched.keys.len(), Relaxed);
     }
 
     /// True if any key is watched on this node.
     pub fn has_watches(&self) -> bool {
-        !self.watched.keys.is_empty()
+        self.watched.is_some()
     }
 
     /// Returns the hash slots of the keys that are watched on this node.
     #[doc(hidden)]
     pub fn watched_slots(&self) -> impl Iterator<Item = u16> {
-        self.watched.keys.iter().map(|(_, key)| slot_of(key))
+        self.watched.iter().flat_map(|watched| &watched.keys).map(|(_, key)| slot_of(key))
     }
 
     /// Partitions of the keys that are watched here.
@@ -210,7 +215,8 @@ impl Transaction {
     /// True if a watched key has changed, or another shard may have changed it. The check expires keys that are due, which counts as a
     /// change.
     pub(super) fn has_changed(&self, core: &Core, txn: &mut Txn<'_>) -> bool {
-        for (db, bytes) in &self.watched.keys {
+        let Some(watched) = &self.watched else { return false };
+        for (db, bytes) in &watched.keys {
             let key = txn.key(bytes);
             if core.may_have_left(key.slot) {
                 return true;
@@ -219,45 +225,44 @@ impl Transaction {
             txn.contains(&key);
             txn.set_db(before);
         }
-        self.watched.mark.load(Acquire)
+        watched.mark.load(Acquire)
     }
 
     /// Forgets the keys watched here, whose partitions are held.
     pub(super) fn unwatch(&mut self, txn: &mut Txn<'_>, client: &Client) {
-        self.take_watched(client).forget(txn);
+        self.take_watched(client).into_iter().for_each(|watched| watched.forget(txn));
     }
 
     /// Removes and returns the keys watched on this node. The caller must still call `WatchedKeys::forget` on them.
-    pub(super) fn take_watched(&mut self, client: &Client) -> WatchedKeys {
+    pub(super) fn take_watched(&mut self, client: &Client) -> Option<Box<WatchedKeys>> {
         client.watch.store(0, Relaxed);
-        let WatchedKeys { is_remote, lost, .. } = self.watched;
-        // With a fresh mark: a late writer may still hold the old one.
-        std::mem::replace(&mut self.watched, WatchedKeys { is_remote, lost, ..WatchedKeys::default() })
+        // The next WATCH gets a fresh mark: a late writer may still hold this one.
+        self.watched.take()
     }
 
     /// True if another node watches keys for the client.
     pub fn has_remote_watches(&self) -> bool {
-        self.watched.is_remote
+        self.is_remote
     }
 
     /// Records that another node watches keys for the client.
     pub(super) fn watch_remotely(&mut self) {
-        self.watched.is_remote = true;
+        self.is_remote = true;
     }
 
     /// Clears the flags that say that another node watches keys for the client and that watches were lost.
     pub(super) fn forget_remote_watches(&mut self) {
-        self.watched.is_remote = false;
-        self.watched.lost = false;
+        self.is_remote = false;
+        self.lost = false;
     }
 
     /// Marks the watches as lost: changes of the keys can no longer be detected.
     pub(super) fn lose_watches(&mut self) {
-        self.watched.lost = true;
+        self.lost = true;
     }
 
     /// True if the watches were lost, so that EXEC must abort.
     pub fn has_lost_watches(&self) -> bool {
-        self.watched.lost
+        self.lost
     }
 }

@@ -1,7 +1,7 @@
 //! Index, by time, of hashes with expiring fields and sets with expiring members.
 
 use crate::key::Key;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// The hashes and sets of one partition that have expiring fields or members, by time.
 #[derive(Default)]
@@ -12,7 +12,7 @@ pub(crate) struct FieldExpiryIndex {
 
 impl FieldExpiryIndex {
     pub(crate) fn len(&self) -> usize {
-        self.hashes.len + self.sets.len
+        self.hashes.0.len() + self.sets.0.len()
     }
 
     /// Removes from the index and returns the key of a hash or set that is registered as due at or before `now_ms`.
@@ -21,43 +21,27 @@ impl FieldExpiryIndex {
     }
 }
 
-/// The names of hashes or sets, ordered by the time at which their fields or members are due to expire. Indexed by
-/// (time, hash of the key), with nearly always one key each.
+/// The names of hashes or sets, ordered by the time at which their fields or members are due to expire.
 #[derive(Default)]
-pub(crate) struct DueKeys {
-    by_time: BTreeMap<(i64, u64), Vec<Box<[u8]>>>,
-    len: usize,
-}
+pub(crate) struct DueKeys(BTreeSet<(i64, Box<[u8]>)>);
 
 impl DueKeys {
     pub(crate) fn add(&mut self, at: i64, key: &Key<'_>) {
-        self.by_time.entry((at, key.hash)).or_default().push(key.bytes.into());
-        self.len += 1;
+        self.0.insert((at, key.bytes.into()));
     }
 
     pub(crate) fn remove(&mut self, at: i64, key: &Key<'_>) {
-        let Some(keys) = self.by_time.get_mut(&(at, key.hash)) else { return };
-        let before = keys.len();
-        keys.retain(|other| **other != *key.bytes);
-        self.len -= before - keys.len();
-        if keys.is_empty() {
-            self.by_time.remove(&(at, key.hash));
-        }
+        self.0.remove(&(at, key.bytes.into()));
     }
 
     /// The key whose time comes first.
     pub(crate) fn first(&self) -> Option<Box<[u8]>> {
-        self.by_time.first_key_value().and_then(|(_, keys)| keys.first().cloned())
+        self.0.first().map(|(_, key)| key.clone())
     }
 
     /// Removes and returns the key with the earliest time, if that is not after `now_ms`.
     fn pop_due(&mut self, now_ms: i64) -> Option<Box<[u8]>> {
-        let mut first = self.by_time.first_entry().filter(|first| first.key().0 <= now_ms)?;
-        let key = first.get_mut().pop();
-        if first.get().is_empty() {
-            first.remove();
-        }
-        self.len -= usize::from(key.is_some());
-        key
+        self.0.first().filter(|(at, _)| *at <= now_ms)?;
+        self.0.pop_first().map(|(_, key)| key)
     }
 }

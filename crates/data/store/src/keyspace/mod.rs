@@ -315,7 +315,7 @@ impl Keyspace {
         let changed = Class::Changed.bit();
         let kept = |events: u32| Some((classes & !changed) | (events & changed));
         // It always gives something.
-        let _ = self.events.fetch_update(Relaxed, Relaxed, kept);
+        let _ = self.events.try_update(Relaxed, Relaxed, kept);
     }
 
     /// Sets whether transactions record every change of a key as an event of the class `Changed`.

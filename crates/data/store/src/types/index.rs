@@ -29,7 +29,7 @@ struct Segment {
 #[derive(Clone)]
 pub(crate) struct IdIndex {
     /// Segment number for each value of the leading `depth` bits of a hash.
-    directory: Vec<u32>,
+    directory: Box<[u32]>,
     segments: Vec<Segment>,
     depth: u8,
 }
@@ -66,7 +66,7 @@ impl Segment {
 impl IdIndex {
     /// An empty index.
     pub(crate) fn new() -> IdIndex {
-        IdIndex { directory: vec![0], segments: vec![Segment::new(1, 0)], depth: 0 }
+        IdIndex { directory: Box::new([0]), segments: vec![Segment::new(1, 0)], depth: 0 }
     }
 
     #[inline]
@@ -166,7 +166,7 @@ impl IdIndex {
     pub(crate) fn shrink(&mut self, hash: u64, hash_of: impl Fn(u32) -> u64) {
         let segment = self.segment_mut(hash);
         let buckets = segment.buckets.all.len();
-        if buckets > 1 && (segment.len as usize) < buckets * FILL_MAX / 8 {
+        if buckets > 1 && (segment.len as usize) < buckets * FILL_MAX / 5 {
             *segment = segment.resized(buckets / 2, hash_of);
         }
     }
@@ -175,13 +175,13 @@ impl IdIndex {
     pub(crate) fn mem_usage(&self, samples: usize) -> usize {
         let buckets =
             sampled_sum(self.segments.len(), samples, |at| size_of_val(&*self.segments[at].buckets.all));
-        buckets + self.segments.capacity() * size_of::<Segment>() + self.directory.capacity() * 4
+        buckets + self.segments.capacity() * size_of::<Segment>() + size_of_val(&*self.directory)
     }
 
     /// Moves the allocations of the part with this number where that defragments memory. False if no part follows.
     pub(crate) fn defragment(&mut self, part: usize, mover: &mut Mover) -> bool {
         if part == 0 {
-            mover.vec(&mut self.directory);
+            mover.slice(&mut self.directory);
             mover.vec(&mut self.segments);
         }
         self.segments.get_mut(part).map(|segment| mover.slice(&mut segment.buckets.all)).is_some()

@@ -1,6 +1,6 @@
 //! Sorted integers, each in as many bytes as the widest needs: what small sets of integers are made of.
 
-use crate::buffer::{Buffer, SPARE_BYTES};
+use crate::buffer::Buffer;
 use redoubt_datatype::alloc_size::alloc_size;
 use redoubt_datatype::mover::Mover;
 
@@ -119,12 +119,17 @@ impl IntSet {
     pub(crate) fn remove(&mut self, value: i64) -> bool {
         let Ok(at) = self.search(value) else { return false };
         let width = self.width();
-        let bytes = self.bytes.to_mut();
-        bytes.drain(at * width..(at + 1) * width);
-        if bytes.capacity() > SPARE_BYTES && bytes.len() < bytes.capacity() / 4 {
-            bytes.shrink_to(bytes.len() * 2);
+        self.bytes.to_mut().drain(at * width..(at + 1) * width);
+        if self.bytes.is_too_large_for(self.bytes.len()) {
+            self.shrink();
         }
         true
+    }
+
+    /// Releases spare capacity.
+    pub(crate) fn shrink(&mut self) {
+        let size = alloc_size(self.bytes.len());
+        self.bytes.to_mut().shrink_to(size);
     }
 
     /// Iterates over the integers in ascending order.

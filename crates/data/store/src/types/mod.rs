@@ -11,6 +11,7 @@ mod index;
 pub(crate) mod intset;
 pub mod list;
 mod numbered;
+pub(crate) mod run_map;
 pub mod set;
 pub mod sorted_set;
 pub mod stream;

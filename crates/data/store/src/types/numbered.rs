@@ -14,12 +14,14 @@ use redoubt_datatype::mover::Mover;
 use smallvec::SmallVec;
 use std::ptr;
 
-/// Ids of a page. A page is one allocation, so growing copies at most one page.
+/// Ids of a page. A page is one allocation, so growing copies at most one page. The first grows with its members.
 const PAGE_LEN: usize = 256;
 /// More ids than this for each member, and `condense` takes some away. A hole takes its place and its number.
 const IDS_PER_MEMBER: usize = 3;
 /// So many ids may all be holes.
-const IDS_FREE: usize = PAGE_LEN;
+const IDS_FREE: usize = UNINDEXED_MAX / 2;
+/// Up to so many ids there need be no index, which would take more memory than short members do.
+const UNINDEXED_MAX: usize = 8;
 /// Ids that `condense` takes away at once: more than the `IDS_PER_MEMBER` that a removal may leave over, and few enough not
 /// to keep the caller waiting.
 const CONDENSED_AT_ONCE: usize = 8;
@@ -39,14 +41,15 @@ pub(crate) struct NumberedMembers<M> {
     len: usize,
     /// Free ids, reused last first. May also contain stale ids that are no longer below `ids`.
     holes: Vec<u32>,
-    index: IdIndex,
+    /// `None` while there are so few ids that a search looks at each.
+    index: Option<IdIndex>,
 }
 
 impl<M: Member> NumberedMembers<M> {
     /// No members.
     pub(crate) fn new() -> NumberedMembers<M> {
         const { assert!(size_of::<Option<M>>() == size_of::<M>(), "a hole takes more than a member") };
-        NumberedMembers { pages: Vec::new(), ids: 0, len: 0, holes: Vec::new(), index: IdIndex::new() }
+        NumberedMembers { pages: Vec::new(), ids: 0, len: 0, holes: Vec::new(), index: None }
     }
 
     /// Number of members. Where no id was vacated, all ids are below it.
@@ -80,7 +83,15 @@ impl<M: Member> NumberedMembers<M> {
 
     #[inline]
     fn find_hashed(&self, hash: u64, bytes: &[u8]) -> Option<u32> {
-        self.index.find(hash, |id| self.get(id).key() == bytes)
+        match &self.index {
+            Some(index) => index.find(hash, |id| self.get(id).key() == bytes),
+            None => self.of_first_page().find(|(_, member)| member.key() == bytes).map(|(id, _)| id),
+        }
+    }
+
+    fn of_first_page(&self) -> impl Iterator<Item = (u32, &M)> {
+        let slots = self.pages.first().into_iter().flatten();
+        (0..).zip(slots).filter_map(|(id, slot)| Some((id, slot.as_ref()?)))
     }
 
     /// Returns the id of the member with these bytes, adding the result of `make` if there is none, and true if it was
@@ -96,10 +107,10 @@ impl<M: Member> NumberedMembers<M> {
 
     /// Prefetches the memory needed to look up these members, one stage at a time for all of them.
     pub(crate) fn look_ahead(&self, members: &[&[u8]]) {
+        let Some(index) = &self.index else { return };
         let hashes: SmallVec<[u64; 32]> = members.iter().map(|member| member_hash(member)).collect();
-        hashes.iter().for_each(|hash| self.index.prefetch::<SOON>(*hash));
-        let found: SmallVec<[u32; 32]> =
-            hashes.iter().filter_map(|hash| self.index.candidate(*hash)).collect();
+        hashes.iter().for_each(|hash| index.prefetch::<SOON>(*hash));
+        let found: SmallVec<[u32; 32]> = hashes.iter().filter_map(|hash| index.candidate(*hash)).collect();
         found.iter().for_each(|id| prefetch::<SOON>(ptr::from_ref(self.get(*id)).cast()));
         found.iter().for_each(|id| prefetch::<SOON>(self.get(*id).key_address()));
     }
@@ -122,7 +133,9 @@ impl<M: Member> NumberedMembers<M> {
     /// Asks for the place of a member in the index.
     #[inline]
     pub(crate) fn prefetch_index(&self, id: u32) {
-        self.index.prefetch::<NOW>(member_hash(self.get(id).key()));
+        if let Some(index) = &self.index {
+            index.prefetch::<NOW>(member_hash(self.get(id).key()));
+        }
     }
 
     /// Adds a member that is not there. At most 2^32 - 1 members fit.
@@ -140,20 +153,35 @@ impl<M: Member> NumberedMembers<M> {
         };
         self.len += 1;
         let pages = &self.pages;
-        self.index.insert(hash, id, |other| hash_of(pages, other));
+        match &mut self.index {
+            Some(index) => index.insert(hash, id, |other| hash_of(pages, other)),
+            None if self.ids > UNINDEXED_MAX => self.build_index(),
+            None => {}
+        }
         id
+    }
+
+    #[cold]
+    fn build_index(&mut self) {
+        let mut index = IdIndex::new();
+        for (id, member) in self.of_first_page() {
+            index.insert(member_hash(member.key()), id, |other| hash_of(&self.pages, other));
+        }
+        self.index = Some(index);
     }
 
     fn append(&mut self, member: M) -> u32 {
         let id = u32::try_from(self.ids).expect("ids of members fit 32 bits");
-        match self.pages.last_mut() {
-            Some(page) if page.len() < PAGE_LEN => page.push(Some(member)),
-            _ => {
-                let mut page = Vec::with_capacity(PAGE_LEN);
-                page.push(Some(member));
-                self.pages.push(page);
-            }
+        if self.pages.is_empty() {
+            self.pages = vec![Vec::new()];
+        } else if self.ids.is_multiple_of(PAGE_LEN) {
+            self.pages.push(Vec::with_capacity(PAGE_LEN));
         }
+        let page = &mut self.pages[self.ids / PAGE_LEN];
+        if page.len() == page.capacity() {
+            page.reserve_exact(page_capacity::<M>(page.len() + 1) - page.len());
+        }
+        page.push(Some(member));
         self.ids += 1;
         id
     }
@@ -173,8 +201,16 @@ impl<M: Member> NumberedMembers<M> {
         let last = page.pop().expect("the last page is not empty");
         if page.is_empty() {
             self.pages.pop();
+            if self.pages.len() <= self.pages.capacity() / 4 {
+                self.pages.shrink_to_fit();
+            }
+        } else if self.ids <= page.capacity() / 2 {
+            page.shrink_to(page_capacity::<M>(page.len()));
         }
         self.ids -= 1;
+        if self.ids <= IDS_FREE {
+            self.index = None;
+        }
         last
     }
 
@@ -186,12 +222,14 @@ impl<M: Member> NumberedMembers<M> {
         prefetch::<NOW>(self.get(id).key_address());
         prefetch::<NOW>(self.get(last).key_address());
         let hash = member_hash(self.get(id).key());
-        self.index.prefetch::<NOW>(hash);
-        let moved = member_hash(self.get(last).key());
-        self.index.prefetch::<NOW>(moved);
-        self.index.remove(hash, id);
-        if id != last {
-            self.index.replace(moved, last, id);
+        if let Some(index) = &mut self.index {
+            index.prefetch::<NOW>(hash);
+            let moved = hash_of(&self.pages, last);
+            index.prefetch::<NOW>(moved);
+            index.remove(hash, id);
+            if id != last {
+                index.replace(moved, last, id);
+            }
         }
         let member = self.take_last().expect(IN_USE);
         self.len -= 1;
@@ -204,7 +242,7 @@ impl<M: Member> NumberedMembers<M> {
     pub(crate) fn vacate(&mut self, id: u32) -> M {
         let removed = self.slot(id).take().expect(IN_USE);
         let hash = member_hash(removed.key());
-        self.index.remove(hash, id);
+        self.index.iter_mut().for_each(|index| index.remove(hash, id));
         self.len -= 1;
         self.holes.push(id);
         self.shrink_index(hash);
@@ -222,7 +260,7 @@ impl<M: Member> NumberedMembers<M> {
             if self.slot(last).is_some() {
                 let hole = self.take_hole().expect("most ids are holes");
                 moves(self, last, hole);
-                self.index.replace(member_hash(self.get(last).key()), last, hole);
+                self.index.iter_mut().for_each(|index| index.replace(hash_of(&self.pages, last), last, hole));
                 let member = self.take_last();
                 *self.slot(hole) = member;
             } else {
@@ -237,7 +275,7 @@ impl<M: Member> NumberedMembers<M> {
 
     fn shrink_index(&mut self, hash: u64) {
         let pages = &self.pages;
-        self.index.shrink(hash, |other| hash_of(pages, other));
+        self.index.iter_mut().for_each(|index| index.shrink(hash, |other| hash_of(pages, other)));
     }
 
     /// Visits up to `count` members below `cursor` (0 begins) and returns the next cursor, 0 at the end. Fewer, where there
@@ -266,7 +304,7 @@ impl<M: Member> NumberedMembers<M> {
             alloc_size(self.pages[at].capacity() * size_of::<M>())
         });
         let lists = self.pages.capacity() * size_of::<Vec<M>>() + self.holes.capacity() * size_of::<u32>();
-        members + pages + lists + self.index.mem_usage(samples)
+        members + pages + lists + self.index.as_ref().map_or(0, |index| index.mem_usage(samples))
     }
 
     /// Moves the allocations of the part with this number where that defragments memory; `member` moves those of a member. False if no
@@ -285,8 +323,13 @@ impl<M: Member> NumberedMembers<M> {
             mover.vec(page);
             page.iter_mut().flatten().for_each(|one| member(one, mover));
         }
-        self.index.defragment(part, mover) || part < self.pages.len()
+        self.index.as_mut().is_some_and(|index| index.defragment(part, mover)) || part < self.pages.len()
     }
+}
+
+/// Returns the number of members that fit the allocation for so many. The size classes lie up to a quarter apart, and include a full page.
+fn page_capacity<M>(len: usize) -> usize {
+    alloc_size(len * size_of::<M>()) / size_of::<M>()
 }
 
 #[inline]

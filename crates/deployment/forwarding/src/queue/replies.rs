@@ -100,7 +100,7 @@ impl ForwardQueue {
     #[inline]
     fn take_reply(&mut self, reply: &[u8], out: &mut Output) -> ReplyDisposition {
         // The client has the start of a reply that is streamed, so its first byte here says nothing.
-        let kind = Some(reply[0]).filter(|_| !self.cursor.is_streaming());
+        let kind = (!self.cursor.is_streaming()).then_some(reply[0]);
         if kind == Some(b'>') {
             self.note_push(reply);
             return ReplyDisposition::Swallow;

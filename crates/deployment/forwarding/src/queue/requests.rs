@@ -1,11 +1,13 @@
 //! The bytes of a client's unanswered requests, and how many of them have been sent.
 
-use redoubt_engine::client::output::{self, Output};
+use redoubt_engine::client::output::Output;
 use redoubt_resp::Reply;
 use std::collections::VecDeque;
 
 /// Answered requests up to this size may stay in front of the buffer, bytes.
 const ANSWERED_BYTES_KEPT: usize = 64 * 1024;
+/// Empty buffers up to this size are kept for the next request, bytes.
+const IDLE_BYTES_KEPT: usize = 512;
 
 /// Properties of a request that matter for forwarding: which of its replies are dropped, and whether it only reads or
 /// may block.
@@ -135,11 +137,11 @@ impl UnansweredRequests {
     }
 
     /// Moves whole requests here from the front of `input`; `requests` has the length and traits of each. Copies nothing if there are no
-    /// others and they are all of `input`.
+    /// others, and they are long and all of `input`.
     #[inline]
     pub(super) fn push_run(&mut self, input: &mut Vec<u8>, requests: &[(usize, RequestTraits)]) {
         let end = requests.iter().map(|(len, _)| len).sum();
-        if self.bytes.is_empty() && end == input.len() {
+        if self.bytes.is_empty() && end == input.len() && end > IDLE_BYTES_KEPT {
             std::mem::swap(&mut self.bytes, input);
         } else {
             self.bytes.extend_from_slice(&input[..end]);
@@ -201,7 +203,8 @@ impl UnansweredRequests {
         self.front += entry.len;
         self.sent = self.sent.max(self.front);
         if self.front == self.bytes.len() {
-            output::empty(&mut self.bytes);
+            self.bytes.clear();
+            self.give_back();
         } else if self.front >= ANSWERED_BYTES_KEPT && self.front * 2 >= self.bytes.len() {
             self.bytes.drain(..self.front);
         } else {
@@ -211,6 +214,15 @@ impl UnansweredRequests {
         self.sent -= front;
         self.withheld_from.iter_mut().for_each(|from| *from -= front);
         Some(entry)
+    }
+
+    /// Frees the empty buffers unless they are small, because the client may stay idle for long.
+    #[inline]
+    fn give_back(&mut self) {
+        if self.bytes.capacity() > IDLE_BYTES_KEPT {
+            self.bytes = Vec::new();
+        }
+        self.entries.shrink_to(IDLE_BYTES_KEPT / size_of::<ForwardedRequest>());
     }
 
     /// Replaces the oldest request by what `change` makes of its bytes.

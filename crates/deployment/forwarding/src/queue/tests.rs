@@ -68,10 +68,10 @@ fn requests_for_another_shard_wait_until_those_before_are_answered() {
 }
 
 #[test]
-fn replies_go_through_without_a_copy() {
+fn long_requests_and_their_replies_go_through_without_a_copy() {
     let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
     ready(&mut machine);
-    let mut input = [request(1), request(2)].concat();
+    let mut input = format!("*2\r\n$4\r\nINCR\r\n$600\r\n{:0600}\r\n", 1).repeat(2).into_bytes();
     let (address, len) = (input.as_ptr(), input.len());
     machine.push_run(&mut input, &[plain(len / 2), plain(len / 2)]);
     assert!(input.is_empty());

@@ -32,7 +32,7 @@ pub struct ReplicaState {
     /// Set if the client is a replica of this server.
     pub feed: Option<Arc<Feed>>,
     /// The call of WAIT or WAITAOF that the client waits in.
-    pub(crate) waiting: Option<PendingWait>,
+    pub(crate) waiting: Option<Box<PendingWait>>,
 }
 
 impl ReplicaState {

@@ -92,7 +92,7 @@ impl ReplicaState {
             return WaitOutcome::Answered;
         }
         session.await_notification(waiting.deadline_ms);
-        self.waiting = Some(waiting);
+        self.waiting = Some(Box::new(waiting));
         shared.replication.enter(session.client());
         shared.replication.ask_acks(shared);
         // An acknowledgement may have come between the look and the entry.

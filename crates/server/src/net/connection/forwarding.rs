@@ -3,9 +3,9 @@
 //! Such calls go to its `Forwarder`, as many as come. Any other runs here when nothing is under way any more, so that replies keep
 //! their order and the state of the connection has one owner: the session.
 
-use super::reading::ParsedRequest;
 use super::{ClientConnection, ClientInput};
 use crate::ha::Route;
+use crate::net::worker_state::ParsedRequest;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;

@@ -2,6 +2,7 @@
 
 use super::super::ahead::ReadAhead;
 use super::transport::ClientTransport;
+use crate::net::worker_state::{ParsedRequest, SpareInput};
 use bytes::Bytes;
 use redoubt_engine::client::output;
 use redoubt_engine::session::local::BATCH;
@@ -9,6 +10,7 @@ use redoubt_os::socket::poll_fill;
 use redoubt_resp::{ParseStatus, ProtocolError, RequestLimits, RequestParser, WordSpan, write_request};
 use std::cell::Cell;
 use std::io;
+use std::mem::take;
 use std::task::{Context, Poll};
 
 /// Bytes asked for in one read, at first.
@@ -21,15 +23,6 @@ const LONG_REQUEST_BYTES: usize = 1 << 20;
 
 /// Largest buffer that is left to others, bytes: a connection whose reads are longer goes on with its own.
 const LENT_BYTES_MAX: usize = 64 * 1024;
-
-/// The location of one parsed request in the `RequestBuffer`: the range of its words in `spans`, and its end in the input.
-#[derive(Clone, Copy)]
-pub(super) struct ParsedRequest {
-    first: usize,
-    pub(super) count: usize,
-    /// Position after it.
-    pub(super) end: usize,
-}
 
 /// Input buffer and parser for a client's requests that have not run yet.
 pub(super) struct RequestBuffer {
@@ -65,11 +58,11 @@ impl RequestBuffer {
         &mut self,
         cx: &mut Context<'_>,
         socket: &mut ClientTransport,
-        spare: &Cell<Vec<u8>>,
+        spare: &Cell<SpareInput>,
         memory: impl FnOnce() -> u64,
     ) -> Poll<io::Result<usize>> {
         if self.input.capacity() == 0 {
-            self.input = spare.take();
+            SpareInput { bytes: self.input, spans: self.spans, batch: self.batch } = spare.take();
         }
         // For the end of a big word there is room since its beginning: more would make the buffer twice as large.
         let wanted = self.parser.wanted().map(|end| end.saturating_sub(self.input.len()));
@@ -82,11 +75,14 @@ impl RequestBuffer {
         filled
     }
 
-    /// Moves the read buffer to `spare` if it is empty and not too large, for reuse by the connection of this worker that
+    /// Moves the buffers to `spare` if the input is empty and not too large, for reuse by the connection of this worker that
     /// reads next.
-    fn lend_empty(&mut self, spare: &Cell<Vec<u8>>) {
+    fn lend_empty(&mut self, spare: &Cell<SpareInput>) {
         if self.input.is_empty() && (1..=LENT_BYTES_MAX).contains(&self.input.capacity()) {
-            spare.set(std::mem::take(&mut self.input));
+            self.spans.clear();
+            self.batch.clear();
+            let (bytes, spans, batch) = (take(&mut self.input), take(&mut self.spans), take(&mut self.batch));
+            spare.set(SpareInput { bytes, spans, batch });
         }
     }
 
@@ -145,12 +141,13 @@ impl RequestBuffer {
     pub(super) fn shrink(&mut self) {
         self.read_bytes = READ_BYTES;
         if self.input.is_empty() {
-            self.input = Vec::new();
+            (self.input, self.spans, self.batch) = Default::default();
+            self.rewind();
         }
     }
 
     /// Frees the memory used for the words of an unusually long request, and moves an empty read buffer to `spare`.
-    pub(super) fn give_back(&mut self, spare: &Cell<Vec<u8>>) {
+    pub(super) fn give_back(&mut self, spare: &Cell<SpareInput>) {
         output::empty(&mut self.spans);
         self.lend_empty(spare);
     }
@@ -249,7 +246,7 @@ impl RequestBuffer {
             && self.batch.len() == 1
             && self.batch[0].end == self.input.len();
         // Without its spare room, which the value would keep too.
-        is_long.then(|| Bytes::from(std::mem::take(&mut self.input).into_boxed_slice()))
+        is_long.then(|| Bytes::from(take(&mut self.input).into_boxed_slice()))
     }
 
     /// Ends `lend`: drops the lent buffer and its request if that `has_run`, and otherwise makes it the input again.

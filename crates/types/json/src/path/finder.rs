@@ -89,7 +89,10 @@ impl<'d> PathFinder<'d> {
         };
         let make = || {
             let mut members = object.iter();
-            let next = || Some(members.at as u32).filter(|_| members.next().is_some());
+            let next = || {
+                let at = members.at as u32;
+                members.next().map(|_| at)
+            };
             let mut offsets: Vec<u32> = std::iter::from_fn(next).collect();
             offsets.sort_unstable_by_key(|at| member(at).0);
             offsets

@@ -57,13 +57,14 @@ impl Bloom {
     ///
     /// # Errors
     /// Names what is wrong with it.
-    pub fn from_layers(layers: Vec<Layer>, expansion: u32, options: u32) -> Result<Bloom, &'static str> {
+    pub fn from_layers(mut layers: Vec<Layer>, expansion: u32, options: u32) -> Result<Bloom, &'static str> {
         if options & WIDE_HASHES == 0 {
             return Err("a Bloom filter with hashes of 32 bits, which old versions wrote");
         }
         if layers.is_empty() || !layers.iter().all(Layer::is_sound) {
             return Err("a Bloom filter with invalid layers");
         }
+        layers.shrink_to_fit();
         Ok(Bloom { layers, expansion, options, valkey: None })
     }
 

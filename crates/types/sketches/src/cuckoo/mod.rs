@@ -180,7 +180,9 @@ impl Cuckoo {
         }
         let layer =
             |(_, slots): (u64, Vec<u8>)| CuckooLayer::new(slots.into_boxed_slice(), shape.bucket_size);
-        Ok(Cuckoo { shape, items, deleted, layers: layers.into_iter().map(layer).collect() })
+        let mut layers = Vec::from_iter(layers.into_iter().map(layer));
+        layers.shrink_to_fit();
+        Ok(Cuckoo { shape, items, deleted, layers })
     }
 
     /// Returns the filter's parameters.

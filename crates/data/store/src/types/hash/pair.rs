@@ -5,7 +5,7 @@ use crate::packed::PackedValue;
 use crate::thin::ThinBytes;
 use redoubt_datatype::mover::Mover;
 
-/// A field's expiry time, with a number that makes it unique among equal times.
+/// A field's expiry time, with a number that orders the fields of equal times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ExpiryKey {
     /// Unix time, milliseconds.

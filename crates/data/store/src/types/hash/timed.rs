@@ -1,12 +1,12 @@
 //! Hashes whose fields may expire: packed triples while small, a table with an index of expiries beyond.
 
 use super::pair::{ExpiryKey, FieldPair};
+use crate::buckets::HASH_BITS;
 use crate::encoding::EncodingLimits;
 use crate::member_table::{Member, MemberTable, member_hash};
 use crate::packed::{ForwardPacked, Packed, PackedValue, Pos};
+use crate::types::run_map::RunMap;
 use redoubt_datatype::mover::Mover;
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 /// Expiry of a field that has none: later than any.
 pub(super) const NEVER: i64 = i64::MAX;
@@ -159,7 +159,7 @@ impl Triples {
         let fate = decide(before);
         match fate {
             ExpiryAction::Stay => {}
-            ExpiryAction::Remove => self.0.remove_at(pos, 3),
+            ExpiryAction::Remove => self.remove_at(pos),
             ExpiryAction::Expire(at) => self.set_expiry(pos, next, before, at),
         }
         Some(fate)
@@ -182,11 +182,15 @@ impl Triples {
     }
 
     fn remove(&mut self, field: &[u8]) -> bool {
-        let pos = self.find(field);
-        if let Some(pos) = pos {
-            self.0.remove_at(pos, 3);
+        self.find(field).map(|pos| self.remove_at(pos)).is_some()
+    }
+
+    /// Removes a triple, and the room that it took. Triples never go back into their entry, as other small collections do.
+    fn remove_at(&mut self, pos: Pos) {
+        self.0.remove_at(pos, 3);
+        if self.0.byte_len() < self.0.mem_usage() * 3 / 4 {
+            self.0.shrink();
         }
-        pos.is_some()
     }
 
     fn first(&self) -> Option<Triple<'_>> {
@@ -198,20 +202,38 @@ impl Triples {
 #[derive(Clone, Debug, Default)]
 pub(super) struct TimedTable {
     pub(super) pairs: MemberTable<FieldPair>,
-    /// Hash of the field of each ticket: with it the pair is found that has the ticket.
-    due: BTreeMap<ExpiryKey, u64>,
+    due: DueFields,
+}
+
+/// The expiring fields of a table by time. Each item has a field's time, and then the number of its ticket above those bits of its
+/// hash by which the table finds it.
+#[derive(Clone, Debug, Default)]
+struct DueFields {
+    items: RunMap<(i64, u64), ()>,
     next_number: u32,
 }
 
-/// Inserts a field's `hash` into `due` under a new, unique ticket for the time `at`, and returns the ticket.
-fn ticket(due: &mut BTreeMap<ExpiryKey, u64>, next_number: &mut u32, at: i64, hash: u64) -> ExpiryKey {
-    loop {
-        *next_number = next_number.wrapping_add(1);
-        let ticket = ExpiryKey { at, number: *next_number };
-        // The counter may have gone round.
-        if let Entry::Vacant(entry) = due.entry(ticket) {
-            entry.insert(hash);
-            return ticket;
+impl DueFields {
+    fn item(ticket: ExpiryKey, field: &[u8]) -> (i64, u64) {
+        (ticket.at, u64::from(ticket.number) << HASH_BITS | member_hash(field) & ((1 << HASH_BITS) - 1))
+    }
+
+    /// Adds a field for the time `at`, and returns its ticket.
+    fn add(&mut self, field: &[u8], at: i64) -> ExpiryKey {
+        loop {
+            self.next_number = (self.next_number + 1) % (1 << (u64::BITS - HASH_BITS));
+            let ticket = ExpiryKey { at, number: self.next_number };
+            // The counter may have gone round.
+            if self.items.insert(DueFields::item(ticket, field), ()).is_none() {
+                return ticket;
+            }
+        }
+    }
+
+    /// Removes the field of a pair, if that has an expiry.
+    fn remove(&mut self, pair: &FieldPair) {
+        if let Some(ticket) = pair.ticket() {
+            self.items.remove(DueFields::item(ticket, pair.key())).expect("each ticket has its item");
         }
     }
 }
@@ -224,10 +246,8 @@ impl TimedTable {
     fn set(&mut self, field: &[u8], value: &[u8], keep: KeepTtl) -> bool {
         match self.pairs.get_mut(field) {
             Some(pair) => {
-                if let Some(ticket) = pair.ticket()
-                    && keep == KeepTtl::No
-                {
-                    self.due.remove(&ticket);
+                if pair.ticket().is_some() && keep == KeepTtl::No {
+                    self.due.remove(pair);
                     *pair = FieldPair::new(field, value);
                 } else {
                     pair.set_value(value);
@@ -244,16 +264,12 @@ impl TimedTable {
     /// Passes the field's expiry to `decide` and applies the returned action.
     fn change(&mut self, field: &[u8], decide: impl FnOnce(i64) -> ExpiryAction) -> Option<ExpiryAction> {
         let pair = self.pairs.get_mut(field)?;
-        let old = pair.ticket();
-        let fate = decide(old.map_or(NEVER, |old| old.at));
+        let before = expiry_of(pair);
+        let fate = decide(before);
         match fate {
-            ExpiryAction::Expire(at) if old.map_or(NEVER, |old| old.at) != at => {
-                if let Some(old) = old {
-                    self.due.remove(&old);
-                }
-                let hash = member_hash(field);
-                let ticket = (at != NEVER).then(|| ticket(&mut self.due, &mut self.next_number, at, hash));
-                pair.set_ticket(ticket);
+            ExpiryAction::Expire(at) if at != before => {
+                self.due.remove(pair);
+                pair.set_ticket((at != NEVER).then(|| self.due.add(field, at)));
             }
             ExpiryAction::Stay | ExpiryAction::Expire(_) => {}
             ExpiryAction::Remove => drop(self.remove(field)),
@@ -262,23 +278,20 @@ impl TimedTable {
     }
 
     fn remove(&mut self, field: &[u8]) -> bool {
-        let removed = self.pairs.remove(field);
-        if let Some(ticket) = removed.as_ref().and_then(FieldPair::ticket) {
-            self.due.remove(&ticket);
-        }
-        removed.is_some()
+        self.pairs.remove(field).map(|pair| self.due.remove(&pair)).is_some()
     }
 
     fn pop_due(&mut self, now_ms: i64) -> Option<FieldPair> {
-        let entry = self.due.first_entry().filter(|entry| entry.key().at <= now_ms)?;
-        let (ticket, hash) = entry.remove_entry();
-        self.pairs.remove_where(hash, |pair| pair.ticket() == Some(ticket))
+        let item = self.due.items.first().filter(|(at, _)| *at <= now_ms)?;
+        self.due.items.remove(item);
+        let is_its_pair = |pair: &FieldPair| {
+            pair.ticket().is_some_and(|ticket| DueFields::item(ticket, pair.key()) == item)
+        };
+        self.pairs.remove_where(item.1, is_its_pair)
     }
 
     fn mem_usage(&self) -> usize {
-        // A B-tree's nodes are two thirds full on average, and name their children.
-        const INDEX_BYTES: usize = (size_of::<ExpiryKey>() + size_of::<u64>()) * 3 / 2 + 2;
-        size_of::<TimedTable>() + self.pairs.mem_usage() + self.due.len() * INDEX_BYTES
+        size_of::<TimedTable>() + self.pairs.mem_usage() + self.due.items.mem_usage()
     }
 }
 
@@ -362,8 +375,7 @@ impl TimedHash {
         let (mut a, mut b) = (itoa::Buffer::new(), itoa::Buffer::new());
         for (field, value, at) in triples.iter() {
             let field = field.as_bytes(&mut a);
-            let hash = member_hash(field);
-            let ticket = (at != NEVER).then(|| ticket(&mut table.due, &mut table.next_number, at, hash));
+            let ticket = (at != NEVER).then(|| table.due.add(field, at));
             table.pairs.insert(FieldPair::with_ticket(field, value.as_bytes(&mut b), ticket));
         }
         self.fields = TimedHashRepr::Table(table);
@@ -394,7 +406,7 @@ impl TimedHash {
     pub(super) fn next_expiry(&self) -> i64 {
         match &self.fields {
             TimedHashRepr::Packed(triples) => triples.first().map_or(NEVER, |(_, _, at)| at),
-            TimedHashRepr::Table(table) => table.due.first_key_value().map_or(NEVER, |(ticket, _)| ticket.at),
+            TimedHashRepr::Table(table) => table.due.items.first().map_or(NEVER, |(at, _)| at),
         }
     }
 
@@ -402,7 +414,9 @@ impl TimedHash {
     pub(super) fn due(&self, now_ms: i64) -> usize {
         match &self.fields {
             TimedHashRepr::Packed(triples) => triples.iter().take_while(|(_, _, at)| *at <= now_ms).count(),
-            TimedHashRepr::Table(table) => table.due.keys().take_while(|ticket| ticket.at <= now_ms).count(),
+            TimedHashRepr::Table(table) => {
+                table.due.items.iter().take_while(|((at, _), ())| *at <= now_ms).count()
+            }
         }
     }
 
@@ -411,7 +425,7 @@ impl TimedHash {
         match &mut self.fields {
             TimedHashRepr::Packed(triples) => {
                 let field = triples.first().filter(|(_, _, at)| *at <= now_ms)?.0.to_vec();
-                triples.0.remove_at(triples.0.first(), 3);
+                triples.remove_at(triples.0.first());
                 Some(field)
             }
             TimedHashRepr::Table(table) => {

@@ -71,6 +71,15 @@ impl Nodes {
         if let Some(cursor) = cursor.get() {
             range.clone().zip(removed).for_each(|(at, node)| cursor.take_removed(at, node));
             cursor.close_gaps(|at| if at < range.start { 0 } else { range.len() });
+        } else {
+            drop(removed);
+        }
+        self.shrink_index();
+    }
+
+    fn shrink_index(&mut self) {
+        if self.nodes.len() < self.nodes.capacity() / 4 {
+            self.nodes.shrink_to(self.nodes.len() * 2);
         }
     }
 
@@ -252,6 +261,7 @@ impl Nodes {
             cursor.close_gaps(|at| empty.partition_point(|other| *other < at));
         }
         self.nodes.retain(|node| !node.is_empty());
+        self.shrink_index();
     }
 
     pub(super) fn range(&self, start: usize, count: usize) -> Iter<'_> {

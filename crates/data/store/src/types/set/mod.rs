@@ -96,6 +96,16 @@ impl Set {
         }
     }
 
+    /// Releases the spare capacity of a flat encoding.
+    pub(crate) fn shrink(&mut self) {
+        match &mut self.repr {
+            SetRepr::Ints(ints) => ints.shrink(),
+            SetRepr::Packed(packed) => packed.shrink(),
+            SetRepr::Timed(timed) => timed.members.shrink(),
+            SetRepr::Table(..) => {}
+        }
+    }
+
     /// True if the members are in a hash table.
     pub(crate) fn is_table(&self) -> bool {
         match &self.repr {

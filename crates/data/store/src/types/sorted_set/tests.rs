@@ -126,7 +126,8 @@ fn inserts_in_order_fill_the_leaves() {
         set.mem_usage() / 100_000
     };
     let (up, down) = (of(&mut (0..100_000)), of(&mut (0..100_000).rev()));
-    assert!(up < 56 && down < 56, "{up} and {down} bytes");
+    // Half-full leaves would take 13 bytes more.
+    assert!(up < 57 && down < 57, "{up} and {down} bytes");
 }
 
 /// The newest member goes and another comes with its score, whatever number of nodes there is at the time.

@@ -8,8 +8,8 @@ use redoubt_datatype::alloc_size::alloc_size;
 use redoubt_datatype::mover::Mover;
 use std::cmp::Ordering;
 
-/// Entries of a leaf: 62 scores, 62 ids and the header fill a 768-byte allocation.
-const LEAF_LEN: usize = 62;
+/// Entries of a leaf: 31 scores, 31 ids and the header fill 384 bytes, which even a tree of one member takes.
+const LEAF_LEN: usize = 31;
 /// Children of an inner node: 1280 bytes.
 const INNER_LEN: usize = 63;
 /// A node with fewer entries is joined with a neighbour or filled from it.

@@ -41,7 +41,7 @@ pub(super) struct StreamBlock {
     /// The first live entry.
     start: u32,
     data: Vec<u8>,
-    /// Places of every `MARK_EVERY`th stored entry.
+    /// Places of every `MARK_EVERY`th stored entry after the first.
     marks: Vec<u32>,
 }
 
@@ -224,7 +224,7 @@ impl StreamBlock {
     /// Appends an entry; its id is above all others.
     pub(super) fn push(&mut self, id: StreamId, pairs: &[&[u8]]) {
         let position = self.data.len();
-        if self.stored.is_multiple_of(MARK_EVERY) {
+        if self.is_mark_due() {
             self.marks.push(position as u32);
         }
         let same = self.has_names(pairs);
@@ -254,6 +254,10 @@ impl StreamBlock {
         self.last = id;
         self.live += 1;
         self.stored += 1;
+    }
+
+    fn is_mark_due(&self) -> bool {
+        self.stored > 0 && self.stored.is_multiple_of(MARK_EVERY)
     }
 
     /// Returns an upper bound on the size of a new entry's header, in bytes. A text never takes more than its own bytes
@@ -340,7 +344,7 @@ impl StreamBlock {
         while position < self.data.len() {
             let head = self.head(position);
             if head.is_live() {
-                if self.stored.is_multiple_of(MARK_EVERY) {
+                if self.is_mark_due() {
                     self.marks.push(data.len() as u32);
                 }
                 data.extend_from_slice(&self.data[position..head.next]);

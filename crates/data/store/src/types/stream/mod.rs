@@ -8,7 +8,6 @@ mod block;
 mod cursor;
 mod group;
 mod id;
-mod id_map;
 mod producers;
 mod range;
 #[cfg(test)]
@@ -166,6 +165,11 @@ impl Stream {
         let producers =
             inner.producers.as_ref().map_or(0, |known| size_of::<Producers>() + known.mem_usage());
         alloc_size(size_of::<StreamInner>()) + older + tail + groups + producers
+    }
+
+    /// Releases the room for further entries.
+    pub(crate) fn shrink(&mut self) {
+        self.inner.tail.iter_mut().for_each(|tail| tail.seal());
     }
 
     /// Returns the remembered messages of idempotent producers; `None` if there never were any.

@@ -39,8 +39,10 @@ const WINDOW: usize = 1024 * 1024;
 const FRAME_BYTES: usize = 64 * 1024;
 /// Bytes of one read, and the unsent bytes from which on large writes wait their turn.
 const BUFFER_BYTES: usize = 256 * 1024;
-/// Writes up to this size never wait for other sessions, and an idle session keeps a buffer of it.
+/// Writes up to this size never wait for other sessions.
 const SMALL_BYTES: usize = 8 * 1024;
+/// An idle session keeps buffers up to this size.
+const KEPT_BYTES: usize = 512;
 /// Most parts of one write.
 const PARTS_MAX: usize = 64;
 /// Any value would do, since no frame waits for the log.
@@ -444,6 +446,8 @@ impl LinkSession {
                     debug_assert!(buffers.input.is_empty(), "the start of a reply is in one place");
                     std::mem::swap(to, &mut buffers.input);
                     buffers.read = buffers.input.len();
+                } else if to.capacity() > KEPT_BYTES {
+                    *to = Vec::new();
                 }
                 return buffers.wait(cx);
             }
@@ -457,7 +461,7 @@ impl LinkSession {
 
     #[inline]
     fn credit(&self, buffers: &mut SessionBuffers, count: usize) {
-        if buffers.input.is_empty() && buffers.input.capacity() > SMALL_BYTES {
+        if buffers.input.is_empty() && buffers.input.capacity() > KEPT_BYTES {
             buffers.input = Vec::new();
         }
         buffers.owed += count;

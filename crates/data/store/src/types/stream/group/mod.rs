@@ -5,8 +5,8 @@ mod cursor;
 pub(super) use cursor::{GroupCursor, GroupItem};
 
 use super::id::StreamId;
-use super::id_map::IdMap;
 use crate::types::cursor_slot::CursorSlot;
+use crate::types::run_map::RunMap;
 use redoubt_datatype::alloc_size::alloc_size;
 use std::collections::BTreeSet;
 
@@ -57,7 +57,7 @@ pub struct Consumer {
     pub seen_ms: i64,
     /// Time at which the consumer last got entries, Unix milliseconds.
     pub active_ms: Option<i64>,
-    pending: IdMap<()>,
+    pending: RunMap<StreamId, ()>,
 }
 
 impl Consumer {
@@ -88,7 +88,7 @@ pub struct Group {
     name: Box<[u8]>,
     last_id: StreamId,
     entries_read: Option<u64>,
-    pending: IdMap<Pending>,
+    pending: RunMap<StreamId, Pending>,
     /// Times of delivery and ids of the pending entries, once somebody has asked for them in this order.
     by_delivery: Option<BTreeSet<(i64, StreamId)>>,
     /// Places of `consumers`, sorted by name.
@@ -107,7 +107,8 @@ impl Group {
 
     /// Returns a copy with the consumers, but without pending entries.
     pub(super) fn without_pending(&self) -> Group {
-        let outline = |one: &Consumer| Consumer { name: one.name.clone(), pending: IdMap::default(), ..*one };
+        let outline =
+            |one: &Consumer| Consumer { name: one.name.clone(), pending: RunMap::default(), ..*one };
         Group {
             order: self.order.clone(),
             consumers: self.consumers.iter().map(|one| one.as_ref().map(outline)).collect(),
@@ -212,10 +213,13 @@ impl Group {
             Err(at) => at,
         };
         let index = self.gaps.pop().unwrap_or_else(|| {
+            // Many groups have a single consumer.
+            self.consumers.reserve_exact(usize::from(self.consumers.is_empty()));
+            self.order.reserve_exact(usize::from(self.order.is_empty()));
             self.consumers.push(None);
             self.consumers.len() - 1
         });
-        let pending = IdMap::default();
+        let pending = RunMap::default();
         self.consumers[index] =
             Some(Consumer { name: name.into(), seen_ms: now_ms, active_ms: None, pending });
         self.order.insert(at, index as u32);
