@@ -2,6 +2,7 @@
 #   docker compose -f docker/compose.yaml up --build --detach
 #   docker compose -f docker/compose.yaml run --rm client redis-cli -h node-1 INFO ha
 # Only this machine reaches the ports. The password is "secret", unless REDOUBT_PASSWORD says another.
+# The nodes admit each other by a password of their own. Set NODE_SECRET, or whoever knows the clients' password can guess it.
 # Applications in other containers connect to port 6380 of any node, where each shows itself as the primary.
 x-node: &node
   image: redoubt
@@ -10,6 +11,7 @@ x-node: &node
   restart: unless-stopped
   environment:
     REDOUBT_PASSWORD: ${REDOUBT_PASSWORD:-secret}
+    REDOUBT_NODE_PASSWORD: ${REDOUBT_PASSWORD:-secret}-${NODE_SECRET:-of-nodes}
   command:
     - --ha-enabled
     - "yes"

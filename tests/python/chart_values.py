@@ -286,6 +286,13 @@ def labels():
     assert job["activeDeadlineSeconds"] == 21600
 
 
+def single_restore():
+    """Argo CD runs every hook of Helm after each sync, so the job must be none. It must also stay, or it would be made again."""
+    job = render(PASSWORD | {"restore": {"enabled": True, "claim": "c", "merge": True}})["Job demo-redoubt-restore"]
+    assert job["metadata"]["annotations"] == {"argocd.argoproj.io/sync-wave": "1"}
+    assert "ttlSecondsAfterFinished" not in job["spec"]
+
+
 def outside():
     objects = render(PASSWORD | {"external": {"enabled": True, "domain": "x", "replicas": 4}, "statefulSet": {"ordinals": {"start": 5}}})
     assert [name[-1] for name in objects if name[-1].isdigit()] == list("5678")
@@ -304,6 +311,7 @@ labels()
 node_passwords()
 large_numbers()
 outside()
+single_restore()
 removed_values()
 for test in [passwords, sizes, rights, backups, merged, platforms, draining, service_port, mixed_pods, manifests, inside_another]:
     test()

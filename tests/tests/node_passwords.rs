@@ -243,3 +243,50 @@ fn released_nodes_get_through_an_upgrade_and_back() {
     assert_eq!(admin(&all.nodes[0]).unwrap().line("GET count").text(), "45");
     assert_refused(&mut all, 3, &[0, 1, 2]);
 }
+
+#[test]
+fn the_nodes_follow_their_own_password_file() {
+    let mut all = prepare("clients");
+    let write = |node: &TestNode, password| std::fs::write(node.dir.join("of-nodes"), password).unwrap();
+    for node in &mut all.nodes {
+        node.unset("masterauth");
+        node.environment.push(("REDOUBT_NODE_PASSWORD_FILE", node.dir.join("of-nodes")));
+        write(node, "former");
+    }
+    all.nodes[..3].iter_mut().for_each(TestNode::start);
+    add_admin(&all, "clients");
+    until("the file is recorded", || all.nodes[0].dir.join("node-passwords-read").exists());
+    write(&all.nodes[0], "present");
+    until("a late file is named", || {
+        field(&all.nodes[1], "ha_files_differ").as_deref() == Some("masterauth")
+    });
+    [1, 2, 4].into_iter().for_each(|number| write(&all.nodes[number], "present"));
+    until("all have read it", || {
+        all.nodes[..3].iter().all(|node| node.log().contains("password of nodes has changed"))
+    });
+    wait_followed(&all, &[0, 1, 2]);
+    assert_refused(&mut all, 3, &[0, 1, 2]);
+    all.nodes[4].start();
+    until("the node with the present password joins", || {
+        field(&all.nodes[0], "ha_members").as_deref() == Some("4")
+    });
+}
+
+#[test]
+fn cluster_meet_works_with_a_separate_password_of_nodes_and_names_a_wrong_one() {
+    let mut all = TestDeployment::new(3, &[("cluster-enabled", "yes"), ("requirepass", "clients")]);
+    for (node, password) in all.nodes.iter_mut().zip(["nodes", "nodes", "other"]) {
+        ["ha-peers", "ha-bootstrap-expect"].into_iter().for_each(|name| node.unset(name));
+        node.set("masterauth", password);
+        node.start();
+    }
+    let meet = |number: usize| {
+        let mut client =
+            until_some("the node answers", || TestClient::connect(all.nodes[number].address()).ok());
+        client.run("AUTH clients");
+        client.line(&format!("CLUSTER MEET {} {}", all.nodes[0].ip, all.nodes[0].address().port()))
+    };
+    until("the first node answers", || all.nodes[0].ask("AUTH clients").is_some());
+    assert_eq!(meet(1), ok());
+    assert!(meet(2).to_string().contains("'masterauth'"));
+}

@@ -359,7 +359,7 @@ fn nodes_do_not_need_the_names_that_outside_clients_use() {
 }
 
 #[test]
-fn a_new_pod_deletes_the_users_whose_lines_are_gone() {
+fn a_new_pod_whose_file_lacks_a_user_names_it_and_deletes_nobody() {
     let Some(mut pods) = TestPods::new(2, true, &[]) else { return };
     for (number, lines) in ["user app on >a\n", ""].into_iter().enumerate() {
         pods.put(&format!("users{number}"), lines);
@@ -377,8 +377,10 @@ fn a_new_pod_deletes_the_users_whose_lines_are_gone() {
     }
     client.run("ACL SETUSER by-hand");
     pods.grow(2);
-    until("the user is deleted", || client.run("ACL GETUSER app").is_nil());
-    assert!(!client.run("ACL GETUSER by-hand").is_nil());
+    until("the users are named", || {
+        pods.all.nodes[1].field("ha", "ha_files_differ") == "user app, user third"
+    });
+    assert!(["app", "by-hand"].iter().all(|name| !client.run(&format!("ACL GETUSER {name}")).is_nil()));
 }
 
 #[test]

@@ -195,15 +195,22 @@ fn a_rolling_restart_switches_a_deployment_over() {
     let mut all = TestDeployment::on_localhost(&Vec::from_iter(
         settings.iter().map(|(name, value)| (*name, value.as_str())),
     ));
-    for number in 0..3 {
-        all.nodes[number].stop();
-        all.nodes[number].set("tls-cluster", "yes");
-        all.nodes[number].start();
-        all.settle();
-        all.nodes.iter().for_each(|node| drop(node.client().run("INCR n")));
+    // As the chart does it, there and back, with and without persistence.
+    for (is_on, is_new) in [(true, false), (false, true), (true, true), (false, false)] {
+        for number in 0..3 {
+            let node = &mut all.nodes[number];
+            node.stop();
+            is_new.then(|| node.empty());
+            for name in ["tls-cluster", "tls-replication"] {
+                if is_on { node.set(name, "yes") } else { node.unset(name) }
+            }
+            node.start();
+            all.settle();
+            all.nodes.iter().for_each(|node| drop(node.client().run("INCR n")));
+        }
+        await_links(&all, u8::from(is_on));
     }
-    await_links(&all, 1);
-    assert_eq!(all.other().client().line("GET n").text(), "9");
+    assert_eq!(all.other().client().line("GET n").text(), "36");
 }
 
 /// Encryption is switched on while the nodes run, one after the other, and off again.
@@ -371,4 +378,48 @@ fn the_service_port_takes_tls_and_stays_open_when_other_ports_change() {
     all.nodes[replica].client().run(&format!("CONFIG SET tls-port {}", free_port()));
     assert!(printed(&cli(&files, port, &[], &["ROLE"])).starts_with("master"));
     assert_eq!(printed(&cli(&files, port, &[], &["INCR", "n"])), "1");
+}
+
+/// The replaced node has the certificates, and no line that asks for TLS. Its first link to the primary may race with the agreed setting.
+#[test]
+fn a_new_node_encrypts_as_the_others_do() {
+    let Some(files) = TestCertificates::new() else { return };
+    let settings = of_nodes(&files);
+    for by_line in [None, Some("tls-cluster"), Some("tls-replication")] {
+        let mut options = Vec::from_iter(settings.iter().map(|(name, value)| (*name, value.as_str())));
+        options.extend(by_line.map(|name| (name, "yes")));
+        let mut all = TestDeployment::on_localhost(&options);
+        all.wait_newest_format();
+        if by_line.is_none() {
+            all.nodes[0].client().run("CONFIG SET tls-cluster yes");
+        }
+        await_links(&all, 1);
+        let replica = (all.primary() + 1) % 3;
+        all.nodes[replica].client().run("ACL DELUSER nobody");
+        all.nodes[replica].kill();
+        all.nodes[replica].empty();
+        by_line.inspect(|name| all.nodes[replica].unset(name));
+        all.nodes[replica].start();
+        await_links(&all, 1);
+        assert_eq!(all.nodes[replica].field("ha", "ha_relay_tls"), "1", "{by_line:?}");
+    }
+}
+
+#[test]
+fn a_connection_of_tls_1_2_ends_between_two_calls_before_its_key_is_used_up() {
+    let (Some(files), Some(_)) = (TestCertificates::new(), ServerKind::Redis7.program()) else { return };
+    for (version, ends) in [("TLSv1.2", true), ("TLSv1.3", false)] {
+        let (mut server, port) = start(&files, &[("tls-protocols", version), ("tls-auth-clients", "no")]);
+        server.kill();
+        server.environment.push(("REDOUBT_TLS_RECORDS", "200".into()));
+        server.start();
+        until("the server answers", || server.ask("PING").is_some());
+        // redis-cli ends with its connection, or connects again. No call may have run without a reply.
+        let output = cli(&files, port, &["-r", "3000"], &["INCR", "n"]);
+        let replies = String::from_utf8_lossy(&output.stdout).into_owned();
+        let answered = replies.lines().filter(|line| line.parse::<u32>().is_ok()).count();
+        assert_eq!(server.client().line("GET n").text(), answered.to_string(), "{output:?}");
+        until("it is closed", || server.log().contains("Closing 1 clients: TLS 1.2") == ends);
+        until("the log says why", || server.log().contains("nearly used up its key") == ends);
+    }
 }

@@ -162,7 +162,7 @@ impl Orchestrator for StatefulSet {
             founders: usize::try_from(founders).unwrap_or(usize::MAX),
             keeps_disks: keeps_disk(&spec["template"]["spec"]),
         };
-        Ok(Some(workload).filter(|_| self.last["metadata"]["deletionTimestamp"].is_null()))
+        Ok(self.last["metadata"]["deletionTimestamp"].is_null().then_some(workload))
     }
 
     fn is_revoked(&self) -> bool {

@@ -85,10 +85,15 @@ fn open(config: &Config, founders: Founders, signals: &process::Signals) -> Resu
     const TRY_EVERY: Duration = Duration::from_millis(250);
     const LOG_EVERY: Duration = Duration::from_secs(30);
     let (values, mut logs_at) = (config.values(), Instant::now());
+    let node_password = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
     loop {
         let builder = Server::builder().whole_process().config(config.clone()).founders(founders);
         let builder =
             builder.external_password(redoubt_tools::password::read(|name| std::env::var(name).ok())?);
+        let builder = builder.node_password(
+            node_password("REDOUBT_NODE_PASSWORD"),
+            node_password("REDOUBT_NODE_PASSWORD_FILE").map(Into::into),
+        );
         let error = match builder.secret_files(redoubt_tools::password::files()).open() {
             Err(StartError::Listen(error))
                 if values.ha.enabled && error.kind() == ErrorKind::AddrNotAvailable =>
@@ -222,7 +227,7 @@ fn handle_signals(
 }
 
 /// Lowers `maxclients` to what the process may open.
-fn fit_open_files(config: Config, clients: u64) -> Result<Config, String> {
+fn fit_open_files(mut config: Config, clients: u64) -> Result<Config, String> {
     let is_node = config.values().ha.enabled;
     let reserved = process::files_reserved(is_node);
     let wanted = clients + reserved;
@@ -241,7 +246,8 @@ fn fit_open_files(config: Config, clients: u64) -> Result<Config, String> {
     tracing::warn!(
         "maxclients is lowered to {clients}: this process may open {open} files, 'ulimit -n' raises that"
     );
-    config.with("maxclients", &clients.to_string()).map_err(|error| error.to_string())
+    config.note("maxclients", &clients.to_string());
+    Ok(config)
 }
 
 /// Switches on or off the allocator's background threads, which return memory in place of the serving threads. Threads

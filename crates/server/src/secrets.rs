@@ -6,7 +6,7 @@ use crate::state::Shared;
 use redoubt_clock::unix_ms;
 use redoubt_config::{Config, decode_text};
 use redoubt_failover::files::{self, FileContents, ListedUsers};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -17,17 +17,58 @@ const EVERY: Duration = Duration::from_secs(1);
 /// Paths of the files with the password and the ACL users. The server reloads them when they change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecretFiles {
-    /// The password of clients and nodes. The settings `requirepass` and `masterauth` follow it if they have it at the start.
+    /// The password of clients and nodes. The settings `requirepass` and `masterauth` follow it, unless the configuration has other passwords.
     pub password: Option<PathBuf>,
     /// Users: lines as in `redis.conf`, `user name rules`.
     pub users: Option<PathBuf>,
 }
 
+/// The settings whose passwords can come from outside of the configuration.
+const PASSWORDS: [&str; 2] = ["requirepass", "masterauth"];
+
+/// A password file, or a password of the environment, which is like a file that changes only between two starts.
+#[derive(Default)]
+pub(crate) struct PasswordSource {
+    file: Option<PathBuf>,
+    /// The last password. It is empty for a file that has never had one.
+    password: Option<String>,
+}
+
+impl PasswordSource {
+    pub(crate) fn new(of_environment: Option<String>, file: Option<PathBuf>) -> PasswordSource {
+        let password = of_environment.map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
+        PasswordSource { password: if file.is_some() { Some(String::new()) } else { password }, file }
+    }
+
+    /// Reads the file, and returns its password unless somebody is writing that or it has not changed since the last call.
+    fn read_change(&mut self) -> Option<&str> {
+        let path = self.file.as_ref()?;
+        let text = decode_text(&std::fs::read(path).ok()?);
+        let password = text.trim_end_matches(['\r', '\n']);
+        if password.trim().is_empty() || self.password.as_deref() == Some(password) {
+            return None;
+        }
+        if password.trim() != password || password.contains(['\r', '\n']) {
+            tracing::warn!(
+                "The password in {} has spaces around it or line breaks within: they count as part of it",
+                path.display()
+            );
+        }
+        Some(self.password.insert(password.into()))
+    }
+
+    fn lacks_file(&self) -> bool {
+        let has_password =
+            |path| std::fs::read(path).is_ok_and(|bytes| !decode_text(&bytes).trim().is_empty());
+        !self.file.iter().all(has_password)
+    }
+}
+
 /// State of the thread that reloads the secret files.
 pub(crate) struct SecretsWatcher {
-    files: SecretFiles,
-    /// The last password in its file.
-    password: Option<String>,
+    /// The sources of the `PASSWORDS`.
+    passwords: [PasswordSource; 2],
+    users_file: Option<PathBuf>,
     /// The last contents of the users file, or why it could not be used.
     users: Option<Result<Vec<u8>, String>>,
 }
@@ -44,16 +85,21 @@ impl SecretsWatcher {
     /// # Errors
     /// If the server would start without the users of a file. A node that has read the users file before has them from its deployment.
     pub(crate) fn read(
-        files: SecretFiles,
-        external_password: Option<String>,
+        passwords: [PasswordSource; 2],
+        users_file: Option<PathBuf>,
         config: &Config,
     ) -> Result<(SecretsWatcher, FileContents), String> {
-        let (mut watcher, values) = (SecretsWatcher { files, password: None, users: None }, config.values());
-        let password = watcher.files.password.is_some().then(|| watcher.read_password().unwrap_or_default());
-        // It counts as a password file that changes only between two starts. Without a file to save it in, it needs no record.
-        let password =
-            password.or(external_password.filter(|_| config.file().is_some() || config.acl_file().is_some()));
-        let mut contents = FileContents::read(config, password.as_deref(), watcher.files.users.is_some())?;
+        let (mut watcher, values) = (SecretsWatcher { passwords, users_file, users: None }, config.values());
+        // A single server without a file to save in begins anew at each start. A password of the environment needs no record there, and
+        // counts like one of the command line.
+        let has_history = values.ha.enabled || config.file().is_some() || config.acl_file().is_some();
+        let passwords = watcher.passwords.each_mut().map(|source| {
+            source.read_change();
+            source.password.clone().filter(|_| has_history || source.file.is_some())
+        });
+        let grace_until_ms = watcher.passwords[0].file.as_ref().map(|_| unix_ms() + grace_ms());
+        let mut contents =
+            FileContents::read_all(config, passwords, grace_until_ms, watcher.users_file.is_some())?;
         match watcher.read_users(config) {
             Err(why) if values.ha.enabled && files::has_read_users_file(&values.dir) => {
                 tracing::warn!("{why}. The users are unchanged");
@@ -65,7 +111,7 @@ impl SecretsWatcher {
 
     /// Starts the thread that looks at the files. It ends with the server.
     pub(crate) fn follow(mut self, shared: &Arc<Shared>) -> std::io::Result<()> {
-        if self.files == SecretFiles::default() {
+        if self.users_file.is_none() && self.passwords.iter().all(|source| source.file.is_none()) {
             return Ok(());
         }
         let shared = Arc::clone(shared);
@@ -79,16 +125,22 @@ impl SecretsWatcher {
     }
 
     fn poll(&mut self, shared: &Shared) {
-        if let Some(password) = self.read_password() {
-            shared.files.set_password(&password, unix_ms() + grace_ms());
-            let minutes = grace_ms() / 60_000;
-            tracing::info!(
-                "The password has changed in its file. The former one is accepted for up to {minutes} minutes"
-            );
+        for (setting, source) in PASSWORDS.into_iter().zip(&mut self.passwords) {
+            let Some(password) = source.read_change() else { continue };
+            if setting == PASSWORDS[0] {
+                shared.files.set_password(password, unix_ms() + grace_ms());
+                let minutes = grace_ms() / 60_000;
+                tracing::info!(
+                    "The password has changed in its file. The former one is accepted for up to {minutes} minutes"
+                );
+            } else {
+                shared.files.set_node_password(password);
+                tracing::info!(
+                    "The password of nodes has changed in its file. The former one admits no node"
+                );
+            }
         }
-        let has_password =
-            |path| std::fs::read(path).is_ok_and(|bytes| !decode_text(&bytes).trim().is_empty());
-        shared.lacks_password_file.store(!self.files.password.iter().all(has_password), Relaxed);
+        shared.lacks_password_file.store(self.passwords.iter().any(PasswordSource::lacks_file), Relaxed);
         shared.files.end_grace_if_due();
         let config = shared.config.read().clone();
         match self.read_users(&config) {
@@ -98,26 +150,9 @@ impl SecretsWatcher {
         shared.has_refused_users_file.store(matches!(self.users, Some(Err(_))), Relaxed);
     }
 
-    /// Returns the password in its file, unless somebody is writing that or it has not changed since the last call.
-    fn read_password(&mut self) -> Option<String> {
-        let path: &Path = self.files.password.as_ref()?;
-        let text = decode_text(&std::fs::read(path).ok()?);
-        let password = text.trim_end_matches(['\r', '\n']);
-        if password.trim().is_empty() || self.password.as_deref() == Some(password) {
-            return None;
-        }
-        if password.trim() != password || password.contains(['\r', '\n']) {
-            tracing::warn!(
-                "The password in {} has spaces around it or line breaks within: they count as part of it",
-                path.display()
-            );
-        }
-        Some(self.password.insert(password.into()).clone())
-    }
-
     /// Returns the users of the users file, unless it is missing or has not changed since the last call.
     fn read_users(&mut self, config: &Config) -> Result<Option<ListedUsers>, String> {
-        let Some(path) = &self.files.users else { return Ok(None) };
+        let Some(path) = &self.users_file else { return Ok(None) };
         let read = match std::fs::read(path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 self.users.take_if(|last| last.is_err());

@@ -7,7 +7,7 @@ use crate::handle::{Handle, StartError};
 use crate::http;
 use crate::net::workers::Workers;
 use crate::net::{accept, bind_watch, worker};
-use crate::secrets::{SecretFiles, SecretsWatcher};
+use crate::secrets::{PasswordSource, SecretFiles, SecretsWatcher};
 use crate::state::Shared;
 use redoubt_config::Config;
 use redoubt_engine::client::flag;
@@ -31,6 +31,7 @@ pub struct Builder {
     disk: Option<Arc<dyn Folder>>,
     secrets: SecretFiles,
     external_password: Option<String>,
+    node_password: PasswordSource,
     founders: ha::Founders,
     is_whole_process: bool,
 }
@@ -59,6 +60,13 @@ impl Builder {
     /// or ACL SAVE has written it there, a start with another such password still replaces it.
     pub fn external_password(mut self, password: Option<String>) -> Builder {
         self.external_password = password;
+        self
+    }
+
+    /// Names the source of a separate `masterauth` outside of the configuration: a `file` that the server follows, or else a `password`
+    /// of the environment. It counts unless the configuration has another one.
+    pub fn node_password(mut self, password: Option<String>, file: Option<std::path::PathBuf>) -> Builder {
+        self.node_password = PasswordSource::new(password, file);
         self
     }
 
@@ -105,8 +113,10 @@ impl Builder {
         // Before the other steps, because a caller may try again until the addresses are there.
         let mut listeners = listen::open(&self.config.values()).map_err(StartError::Listen)?;
         let refused = |why| StartError::Listen(std::io::Error::other(why));
+        let passwords =
+            [PasswordSource::new(self.external_password, self.secrets.password), self.node_password];
         let (secrets, contents) =
-            SecretsWatcher::read(self.secrets, self.external_password, &self.config).map_err(refused)?;
+            SecretsWatcher::read(passwords, self.secrets.users, &self.config).map_err(refused)?;
         ha::choose_persistence(&mut self.config).map_err(StartError::Ha)?;
         settings::restore_tls(&mut self.config).map_err(StartError::Ha)?;
         let values = self.config.values();

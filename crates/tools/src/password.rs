@@ -14,8 +14,13 @@ pub fn files() -> SecretFiles {
 /// # Errors
 /// When that file cannot be read.
 pub fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Option<String>, String> {
-    let password = read_file("REDOUBT_PASSWORD_FILE", &variable)?
-        .or_else(|| variable("REDOUBT_PASSWORD").map(without_line_end));
+    read_either("REDOUBT_PASSWORD", variable)
+}
+
+/// Returns the password in the file that the variable `name` with `_FILE` names, or else that of the variable itself.
+fn read_either(name: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Option<String>, String> {
+    let password =
+        read_file(&format!("{name}_FILE"), &variable)?.or_else(|| variable(name).map(without_line_end));
     Ok(password.filter(|password| !password.is_empty()))
 }
 
@@ -33,18 +38,24 @@ fn without_line_end(text: String) -> String {
     text.trim_end_matches(['\r', '\n']).to_owned()
 }
 
-/// Returns the configuration with this password in a setting, if that is empty.
-fn fill(config: Config, name: &str, password: &str) -> Result<Config, String> {
-    if config.get(&[name]).iter().any(|(_, value)| !value.is_empty()) {
-        return Ok(config);
+/// Returns the configuration with this password in a setting, if that is empty. It counts as no line of the configuration.
+fn fill(mut config: Config, name: &str, password: &str) -> Result<Config, String> {
+    if config.get(&[name]).iter().all(|(_, value)| value.is_empty()) {
+        Config::new()
+            .with(name, password)
+            .map_err(|error| format!("the password cannot be used: {error}"))?;
+        config.note(name, password);
     }
-    config.with(name, password).map_err(|error| format!("the password cannot be used: {error}"))
+    Ok(config)
 }
 
 /// Returns the configuration with the environment's password, if any, as `requirepass` and `masterauth` where these are
-/// empty. `REDOUBT_NODE_PASSWORD_FILE` names a file with a separate `masterauth`. Fails if the line of the default user would leave the server open all the same.
+/// empty. `REDOUBT_NODE_PASSWORD`, or the file that `REDOUBT_NODE_PASSWORD_FILE` names, has a separate `masterauth`.
+///
+/// # Errors
+/// If a file cannot be read, or the line of the default user would leave the server open all the same.
 pub fn add(mut config: Config, variable: impl Fn(&str) -> Option<String>) -> Result<Config, String> {
-    if let Some(password) = read_file("REDOUBT_NODE_PASSWORD_FILE", &variable)? {
+    if let Some(password) = read_either("REDOUBT_NODE_PASSWORD", &variable)? {
         config = fill(config, "masterauth", &password)?;
     }
     let Some(password) = read(variable)? else { return Ok(config) };

@@ -38,7 +38,8 @@ auth:
   existingSecret: ""
   existingSecretKey: password
   # A separate password for the nodes (masterauth), so that the clients' password admits no node. Give it, or name a Secret that
-  # has it. A node reads it at its start.
+  # has it. Empty: 'helm install' makes one, and upgrades keep it. With 'helm template' and Argo CD that is not possible: set one.
+  # The nodes take over a changed one without a restart.
   nodePassword: ""
   existingNodeSecret: ""
   existingNodeSecretKey: password

@@ -111,6 +111,12 @@ fn short(release: &HelmRelease<'_>) -> Result<()> {
         field_in(&release.info(0, "server")?, "availability_zone") == Some("north"),
         "the zone is not named"
     );
+    let password =
+        |name| release.call_pod(0, &format!("CONFIG GET {name}")).map(|reply| reply.replace(name, ""));
+    ensure!(
+        password("masterauth")? != password("requirepass")?,
+        "a new release has no separate password for nodes"
+    );
     check_service_port(release)?;
     release.under_writer("Rollout without persistence, and 3 to 1 replicas", || {
         roll(release, 3)?;

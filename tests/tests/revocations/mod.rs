@@ -174,6 +174,19 @@ fn a_node_that_has_stood_still_closes_the_clients_of_withdrawn_logins() {
     }
 }
 
+#[test]
+fn a_forgotten_node_that_joins_again_closes_the_clients_of_withdrawn_logins() {
+    let all = UserSource::Configuration.start(3, "requirepass first\nmasterauth nodes\n");
+    let (away, other) = (&all.nodes[2], &all.nodes[0]);
+    let (mut client, id) = (log_in(away, "first").unwrap(), field(away, "ha_node_id").unwrap());
+    away.signal("STOP");
+    run(other, &format!("CLUSTER FORGET {id}"));
+    run(other, "CONFIG SET requirepass second");
+    away.signal("CONT");
+    expect_logins(&all.nodes, &["second"], &["first"]);
+    until("the client is closed", || client.try_call(&["PING"]).is_err());
+}
+
 fn an_edit_applies_and_an_unchanged_line_undoes_no_command(source: UserSource) {
     let mut all =
         source.start(3, "user app on >leaked\nuser leaver on >p\nuser same on >p\nuser dropped on >p\n");
@@ -277,6 +290,18 @@ fn settings_follow_the_rule() {
 }
 
 #[test]
+fn a_default_that_config_rewrite_has_not_written_is_no_removed_line() {
+    let mut all = UserSource::Configuration.start(1, "");
+    let node = &mut all.nodes[0];
+    ["CONFIG SET min-replicas-to-write 0", "CONFIG REWRITE"]
+        .into_iter()
+        .for_each(|line| drop(run(node, line)));
+    restart(node);
+    run(node, "ACL DELUSER nobody");
+    assert!(run(node, "CONFIG GET min-replicas-to-write").contains("\"0\""));
+}
+
+#[test]
 fn a_file_that_a_command_has_written_is_no_edit() {
     for (source, save) in [(UserSource::Configuration, "CONFIG REWRITE"), (UserSource::AclFile, "ACL SAVE")] {
         let mut all = TestDeployment::new(1, &[("timeout", "600")]);
@@ -320,7 +345,7 @@ fn a_new_password_in_its_file_applies_after_config_set() {
     node.kill();
     std::fs::write(node.dir.join(file), "fourth\n").unwrap();
     node.start();
-    expect_logins(&all.nodes, &["fourth"], &["first", "second", "third"]);
+    expect_logins(&all.nodes, &["fourth", "third"], &["first", "second"]);
     assert!(!all.nodes[0].log().contains("count as part of it"));
     all.nodes[0].kill();
     std::fs::write(all.nodes[0].dir.join(file), " fifth \n").unwrap();
@@ -362,6 +387,15 @@ fn all_files_of_users_are_read_alike() {
             );
         }
     }
+}
+
+#[test]
+fn the_password_of_the_environment_closes_a_server_without_any_file() {
+    let mut server = TestServer::ours(&[]);
+    server.kill();
+    server.environment.push(("REDOUBT_PASSWORD", "secret".into()));
+    server.start();
+    expect_logins(std::slice::from_ref(&server), &["secret"], &["default other"]);
 }
 
 #[test]

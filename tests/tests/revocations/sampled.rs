@@ -1,5 +1,8 @@
-//! A sample of the histories that the model of `redoubt-agreement` checks, on real processes. Each node must admit the same logins as there.
+//! A sample of the histories that the model of `redoubt-agreement` checks, on real processes. Each node must have the logins and
+//! settings that the operator expects there.
 
+#[path = "../../../crates/control/agreement/tests/model/expectations.rs"]
+mod expectations;
 #[allow(dead_code, reason = "the model's own checks use the rest")]
 #[path = "../../../crates/control/agreement/tests/model/world.rs"]
 mod world;
@@ -11,13 +14,20 @@ use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::until;
 use std::path::{Path, PathBuf};
-use world::{FIRST, FileSetup, HistoryStep, ModelWorld, OF_NODES, SETUPS};
+use world::{FileSetup, HistoryStep, ModelDisk, ModelReleases, ModelWorld, SETUPS, timeout};
+
+/// The files of the operator in a node's folder.
+const FILES: [&str; 4] = ["redis.conf", "password", "node-password", "apps"];
 
 /// Three real nodes, and the model of them.
 struct SampledWorld {
     all: TestDeployment,
     setup: FileSetup,
     model: ModelWorld,
+    /// The program of the nodes that run an earlier release.
+    earlier: Option<PathBuf>,
+    /// True if each grace ends right after its step. Otherwise none ends by itself.
+    has_short_graces: bool,
 }
 
 /// Replaces the lines of a file that begin with `start`.
@@ -33,34 +43,54 @@ fn text(node: &TestNode, name: &str) -> String {
     std::fs::read_to_string(node.dir.join(name)).unwrap_or_default()
 }
 
+/// Waits until a node has recorded a password as the present one of its file.
+fn await_password(node: &TestNode, record: &str, password: &str) {
+    until("the password is read", || {
+        text(node, record).contains(&format!("{} {}", digest(password), i64::MAX))
+    });
+}
+
 impl SampledWorld {
-    /// Starts the nodes. The third, which never acts, may run another program.
-    fn start(setup: FileSetup, third: Option<&Path>) -> SampledWorld {
+    fn start(
+        setup: FileSetup,
+        (releases, earlier): (ModelReleases, Option<&Path>),
+        has_short_graces: bool,
+    ) -> SampledWorld {
+        let (all, model) = (TestDeployment::new(3, &[]), ModelWorld::new(setup, releases, None));
         let mut world =
-            SampledWorld { all: TestDeployment::new(3, &[]), setup, model: ModelWorld::new(setup, None) };
+            SampledWorld { all, setup, model, earlier: earlier.map(Path::to_owned), has_short_graces };
         for at in 0..3 {
             let acl_file = world.acl_file(at);
-            std::fs::write(&acl_file, ADMIN).unwrap();
             let node = &mut world.all.nodes[at];
             node.keep_settings();
-            node.set("aclfile", acl_file.to_str().unwrap());
-            if setup == FileSetup::Followed {
-                node.environment.push(("REDOUBT_PASSWORD_FILE", node.dir.join("password")));
-                node.environment.push(("REDOUBT_USERS_FILE", node.dir.join("apps")));
-                node.environment.push(("REDOUBT_PASSWORD_GRACE_MS", "500".into()));
-            } else {
-                edit(&node.dir.join("redis.conf"), "masterauth ", Some(OF_NODES));
+            let files = [
+                ("REDOUBT_PASSWORD_FILE", "password", setup.follows_files()),
+                ("REDOUBT_USERS_FILE", "apps", setup.follows_files()),
+                ("REDOUBT_NODE_PASSWORD_FILE", "node-password", setup == FileSetup::Chart),
+            ];
+            node.environment
+                .extend(files.into_iter().filter(|file| file.2).map(|file| (file.0, node.dir.join(file.1))));
+            node.environment.extend(has_short_graces.then(|| ("REDOUBT_PASSWORD_GRACE_MS", "500".into())));
+            if setup != FileSetup::Chart {
+                node.set("aclfile", acl_file.to_str().unwrap());
             }
-            world.write_password(at, FIRST);
-            world.write_app(at, Some(FIRST));
+            world.write_new_files(at);
         }
-        world.all.nodes[..2].iter_mut().for_each(TestNode::start);
-        match third {
-            Some(program) => world.all.nodes[2].start_program(program),
-            None => world.all.nodes[2].start(),
-        }
+        (0..3).for_each(|at| world.start_node(at));
         (0..3).for_each(|at| world.wait_committed(at));
         world
+    }
+
+    fn start_node(&mut self, at: usize) {
+        let (node, model) = (&mut self.all.nodes[at], &self.model.nodes[at]);
+        if self.setup == FileSetup::Environment {
+            node.environment.retain(|(name, _)| *name != "REDOUBT_PASSWORD");
+            node.environment.push(("REDOUBT_PASSWORD", model.disk.written.password.clone().into()));
+        }
+        match self.earlier.as_ref().filter(|_| at == 2 || model.is_released) {
+            Some(program) => node.start_program(program),
+            None => node.start(),
+        }
     }
 
     fn acl_file(&self, at: usize) -> PathBuf {
@@ -68,21 +98,32 @@ impl SampledWorld {
         self.all.nodes[if self.setup == FileSetup::Shared { 0 } else { at }].dir.with_extension("acl")
     }
 
-    fn write_password(&self, at: usize, password: &str) {
-        let dir = &self.all.nodes[at].dir;
-        match self.setup {
-            FileSetup::Followed => edit(&dir.join("password"), "", Some(password)),
-            _ => edit(&dir.join("redis.conf"), "requirepass ", Some(password)),
+    /// Replaces all files of a node by those that the model's node has, which no server has saved.
+    fn write_new_files(&self, at: usize) {
+        let (dir, disk) = (&self.all.nodes[at].dir, &self.model.nodes[at].disk);
+        let mut settings =
+            String::from_iter(disk.settings.iter().map(|(item, value)| format!("{item} {value}\n")));
+        if self.setup == FileSetup::Chart {
+            settings += &format!("{ADMIN}include {}\n", dir.join("apps").display());
         }
+        std::fs::write(dir.join("redis.conf"), settings).unwrap();
+        std::fs::write(dir.join("password"), &disk.written.password).unwrap();
+        std::fs::write(dir.join("node-password"), &self.model.node_password).unwrap();
+        std::fs::write(self.acl_file(at), ADMIN).unwrap();
+        self.write_app(at);
     }
 
-    fn write_app(&self, at: usize, password: Option<&str>) {
-        let path = if self.setup == FileSetup::Followed {
-            self.all.nodes[at].dir.join("apps")
-        } else {
-            self.acl_file(at)
-        };
+    fn write_app(&self, at: usize) {
+        let path =
+            if self.setup.follows_files() { self.all.nodes[at].dir.join("apps") } else { self.acl_file(at) };
+        let password = self.model.nodes[at].disk.written.app.as_ref();
         edit(&path, "user app ", password.map(|password| format!("on >{password}")).as_deref());
+    }
+
+    /// Gives a node's configuration the line that the model's node has for a setting.
+    fn write_setting(&self, at: usize, item: &redoubt_agreement::AgreedItem) {
+        let value = self.model.nodes[at].disk.settings.get(item).map(String::as_str);
+        edit(&self.all.nodes[at].dir.join("redis.conf"), &format!("{item} "), value);
     }
 
     /// Waits until a node that has started has committed its files.
@@ -101,95 +142,141 @@ impl SampledWorld {
     fn restart(&mut self, at: usize, meanwhile: impl FnOnce(&SampledWorld)) {
         self.all.nodes[at].stop();
         meanwhile(self);
-        self.all.nodes[at].start();
+        self.start_node(at);
         self.wait_committed(at);
     }
 
-    /// Makes the edits that the model's node has got in this step.
-    fn edit_files(&mut self, at: usize, step: HistoryStep, before: &(String, Option<String>)) {
-        let (password, app) = self.model.nodes[at].disk.edited.clone();
-        let (users_read, edits_app) =
-            (text(&self.all.nodes[at], "users-read"), app != before.1 || step == HistoryStep::RemoveApp(at));
+    /// Lets a node with an empty folder take the place of this one. It gets the same files, and then the changes of `edit`.
+    fn replace(&mut self, at: usize, edit: impl FnOnce(&SampledWorld)) {
+        self.restart(at, |world| {
+            let node = &world.all.nodes[at];
+            let files = FILES.map(|name| (name, text(node, name)));
+            node.empty();
+            files.into_iter().for_each(|(name, text)| std::fs::write(node.dir.join(name), text).unwrap());
+            edit(world);
+        });
+    }
+
+    /// Makes the edits of logins that the model's node has got in this step.
+    fn edit_logins(&mut self, at: usize, step: HistoryStep, before: &ModelDisk) {
+        let (written, requirepass) =
+            (self.model.nodes[at].disk.written.clone(), redoubt_agreement::AgreedItem::requirepass());
+        let edits_app = written.app != before.written.app || step == HistoryStep::RemoveApp(at);
+        let edits_line =
+            self.model.nodes[at].disk.settings.get(&requirepass) != before.settings.get(&requirepass);
+        let users_read = text(&self.all.nodes[at], "users-read");
         let write = |world: &SampledWorld| {
-            (password != before.0).then(|| world.write_password(at, &password));
-            edits_app.then(|| world.write_app(at, app.as_deref()));
+            edit(&world.all.nodes[at].dir.join("password"), "", Some(&written.password));
+            edits_line.then(|| world.write_setting(at, &requirepass));
+            edits_app.then(|| world.write_app(at));
         };
-        if self.setup != FileSetup::Followed || step == HistoryStep::EditPasswordStopped(at) {
+        if !self.setup.follows_files() || step == HistoryStep::EditPasswordStopped(at) {
             return self.restart(at, write);
         }
         write(self);
-        let (node, present) = (&self.all.nodes[at], format!("{} {}", digest(&password), i64::MAX));
-        until("the files are read", || {
-            text(node, "passwords-read").contains(&present)
-                && (!edits_app || text(node, "users-read") != users_read)
-        });
+        await_password(&self.all.nodes[at], "passwords-read", &written.password);
+        until("the users are read", || !edits_app || text(&self.all.nodes[at], "users-read") != users_read);
     }
 
     fn take(&mut self, step: HistoryStep) {
         use HistoryStep::*;
-        let (before, new) = (self.model.clone(), self.model.new_password());
+        let (before, (new, new_timeout)) = (self.model.clone(), self.model.new_values());
         self.model.take(step);
         let command = |line: &str| drop(run(&self.all.nodes[0], line));
         match step {
-            EditPassword(at) | EditPasswordStopped(at) | EditApp(at) | RemoveApp(at) | CatchUp(at) => {
-                self.edit_files(at, step, &before.nodes[at].disk.edited)
+            EditPassword(at)
+            | EditPasswordStopped(at)
+            | ReturnPassword(at)
+            | DropPasswordLine(at)
+            | RestorePasswordLine(at)
+            | EditApp(at)
+            | RemoveApp(at)
+            | ReturnApp(at)
+            | CatchUp(at) => self.edit_logins(at, step, &before.nodes[at].disk),
+            EditNodePassword => {
+                self.all.nodes.iter().for_each(|node| edit(&node.dir.join("node-password"), "", Some(&new)));
+                self.all.nodes.iter().for_each(|node| await_password(node, "node-passwords-read", &new));
             }
-            DropPasswordLine(at) => self
-                .restart(at, |world| edit(&world.all.nodes[at].dir.join("redis.conf"), "requirepass ", None)),
+            EditTimeout(at) | RemoveTimeout(at) => {
+                self.restart(at, |world| world.write_setting(at, &timeout()))
+            }
             ConfigSetRequirepass => command(&format!("CONFIG SET requirepass {new}")),
             ConfigSetMasterauth => command(&format!("CONFIG SET masterauth {new}")),
+            ConfigSetTimeout => command(&format!("CONFIG SET timeout {new_timeout}")),
             AddDefaultPassword => command(&format!("ACL SETUSER default >{new}")),
             SetApp => command(&format!("ACL SETUSER app on resetpass >{new}")),
             DeleteApp => command("ACL DELUSER app"),
             Save(at) => ["CONFIG REWRITE", "ACL SAVE"]
                 .into_iter()
                 .for_each(|line| drop(run(&self.all.nodes[at], line))),
-            Restart(at) => self.restart(at, |_| {}),
-            Replace(at) | ReplaceByOpen(at) => self.restart(at, |world| {
-                let node = &world.all.nodes[at];
-                let files = ["redis.conf", "password", "apps"].map(|name| (name, text(node, name)));
-                node.empty();
-                files.into_iter().for_each(|(name, text)| std::fs::write(node.dir.join(name), text).unwrap());
-                for user in ["user default ", "user guest "].into_iter().filter(|_| step == ReplaceByOpen(at))
-                {
+            Restart(at) | Upgrade(at) | RollBack(at) => self.restart(at, |_| {}),
+            Replace(at) => self.replace(at, |_| {}),
+            ReplaceByOpen(at) => self.replace(at, |world| {
+                for user in ["user default ", "user guest "] {
                     edit(&world.acl_file(at), user, Some("on nopass ~* &* +@all"));
                 }
             }),
+            RollOutApp | RollOutWithoutApp => {
+                (0..3).for_each(|at| self.replace(at, |world| world.write_new_files(at)))
+            }
             GracePasses => {}
         }
     }
 
-    /// Takes a step, lets the graces pass, and compares the nodes with the model.
+    /// Takes a step, and compares the nodes with what the operator expects.
     fn take_and_check(&mut self, step: HistoryStep) {
         println!("{:?}: {step:?}", self.setup);
         self.take(step);
-        self.model.take(HistoryStep::GracePasses);
-        let logins = self.model.logins();
-        let (valid, others): (Vec<_>, Vec<_>) =
-            logins.iter().map(String::as_str).partition(|login| self.model.nodes[0].admits(login));
-        expect_logins(&self.all.nodes, &valid, &others);
-        for password in self.model.separate_masterauth.iter() {
-            assert!(self.all.nodes.iter().all(|node| run(node, "CONFIG GET masterauth").contains(password)));
+        if self.has_short_graces {
+            self.model.take(HistoryStep::GracePasses);
+        }
+        let (valid, refused) = (
+            Vec::from_iter(self.model.expected.valid.iter().map(String::as_str)),
+            self.model.refused_logins(),
+        );
+        expect_logins(&self.all.nodes, &valid, &Vec::from_iter(refused.iter().map(String::as_str)));
+        for (at, node) in self.all.nodes.iter().enumerate() {
+            for (item, value) in self.model.expected_settings(at) {
+                until(&format!("node {at} has {item} {value}"), || {
+                    run(node, &format!("CONFIG GET {item}")).contains(&format!("\"{value}\""))
+                });
+            }
         }
     }
 }
 
-/// Runs the history of a seed. The third node may run another program.
-fn run_history(seed: u64, third: Option<&Path>, deck: &mut EventDeck) {
-    let mut world = SampledWorld::start(SETUPS[seed as usize % 3], third);
+/// Runs the history of a seed. Some nodes may run an earlier program.
+fn run_history(seed: u64, releases: (ModelReleases, Option<&Path>), deck: &mut EventDeck) {
+    // Earlier releases give no grace at a start, and need not be asked for one.
+    let has_short_graces = seed.is_multiple_of(3) || releases.0 == ModelReleases::ThirdIsEarlier;
+    // df047ffd has no password file for nodes, which the chart's set-up needs.
+    let setups = SETUPS.len() - usize::from(releases.0 == ModelReleases::ThirdIsEarlier);
+    let mut world = SampledWorld::start(SETUPS[seed as usize % setups], releases, has_short_graces);
     let mut rng = fastrand::Rng::with_seed(seed);
-    for _ in 0..6 {
-        let step = deck.draw(&mut rng, &world.model.next_steps());
+    for _ in 0..7 {
+        let mut steps = world.model.next_steps();
+        steps.retain(|step| *step != HistoryStep::GracePasses);
+        let step = deck.draw(&mut rng, &steps);
         world.take_and_check(step);
-        deck.record(step.name());
+        // A line returns only after it was dropped, so the deck goes on dealing drops until one has returned.
+        match step {
+            HistoryStep::DropPasswordLine(_) => {}
+            HistoryStep::RestorePasswordLine(node) => {
+                deck.record(HistoryStep::DropPasswordLine(node).name());
+                deck.record(step.name());
+            }
+            _ => deck.record(step.name()),
+        }
     }
 }
 
 #[test]
 fn random_histories_end_as_in_the_model() {
-    // The graces pass after each step.
-    let deck = EventDeck::new(HistoryStep::NAMES).except("HistoryStep::GracePasses");
-    deck.run_sample(3, 20, |seed, deck| run_history(seed, None, deck));
+    let deck = EventDeck::new(HistoryStep::NAMES);
+    let deck = ["HistoryStep::GracePasses", "HistoryStep::Upgrade", "HistoryStep::RollBack"]
+        .into_iter()
+        .fold(deck, EventDeck::except);
+    deck.run_sample(3, 20, |seed, deck| run_history(seed, (ModelReleases::Newest, None), deck));
 }
 
 #[test]
@@ -199,25 +286,30 @@ fn random_histories_beside_a_released_node() {
     else {
         return;
     };
-    for seed in redoubt_effort::seeds(1).map(|seed| seed + 2) {
-        run_history(seed, Some(&released.program), &mut EventDeck::new(&[]));
+    // df047ffd has faults of its own when it acts.
+    let releases =
+        if released.is_up_to("df047ffd") { ModelReleases::ThirdIsEarlier } else { ModelReleases::Switching };
+    for seed in redoubt_effort::seeds(1).map(|seed| seed + 3) {
+        let mut deck = EventDeck::new(&["HistoryStep::Upgrade", "HistoryStep::RollBack"]);
+        run_history(seed, (releases, Some(&released.program)), &mut deck);
     }
 }
 
-/// Histories in which df047ffd opens a node, or loses a change.
+/// Histories in which an earlier release opens a node, loses a change or ends a grace.
 #[test]
 fn histories_that_have_failed() {
     use HistoryStep::*;
-    let histories: [(FileSetup, &[HistoryStep]); 3] = [
+    let histories: [(FileSetup, &[HistoryStep]); 4] = [
         (FileSetup::Own, &[DropPasswordLine(0), ReplaceByOpen(1)]),
         (FileSetup::Shared, &[SetApp, Save(0), DeleteApp, Restart(1)]),
         (
             FileSetup::Followed,
             &[ConfigSetRequirepass, AddDefaultPassword, Save(0), ConfigSetMasterauth, EditPasswordStopped(0)],
         ),
+        (FileSetup::Chart, &[RemoveApp(0), EditApp(1), Restart(0)]),
     ];
     for (setup, steps) in histories {
-        let mut world = SampledWorld::start(setup, None);
+        let mut world = SampledWorld::start(setup, (ModelReleases::Newest, None), false);
         steps.iter().for_each(|step| world.take_and_check(*step));
     }
 }

@@ -1,23 +1,30 @@
 //! The default user of nodes that have not agreed on one: at the founding, and during the upgrade of a deployment that never has.
 //!
-//! Each node stores the one that it has, and keeps it whatever becomes of its lines. It is agreed when all members have stored the
-//! same. If they differ, each keeps its own until a command or an edit decides.
+//! Each node stores the one that it has, so that it outlasts its lines. It is agreed when all members have stored the same. If they
+//! differ, each keeps its own until a command or an edit decides.
 
+use crate::files::LineId;
 use crate::passwords::{self, OPEN, digest};
 use crate::reconcile::{AgreementRule, NodeArrival, Reconciler};
-use crate::state::{ABSENT, AgreedItem};
+use crate::state::AgreedItem;
 
 impl Reconciler<'_> {
     /// Returns the rules of the default user on this node.
     pub(crate) fn default_user(&self) -> String {
-        let stored = &self.next.own_defaults;
-        let of_member = || stored.values().next().filter(|_| self.at.membership == NodeArrival::Newcomer);
-        let agreed = self.next.values.get(&AgreedItem::default_user()).filter(|rules| !rules.is_empty());
-        agreed
-            .or_else(|| stored.get(&self.at.node))
-            .or_else(of_member)
-            .cloned()
-            .unwrap_or_else(|| self.default_by_files())
+        if let Some(agreed) =
+            self.next.values.get(&AgreedItem::default_user()).filter(|rules| !rules.is_empty())
+        {
+            return agreed.clone();
+        }
+        let (stored, by_files) = (&self.next.own_defaults, self.default_by_files());
+        let kept = match self.at.membership {
+            NodeArrival::Newcomer => stored.get(&self.at.node).or(stored.values().next()),
+            // After a rollback, an earlier release may have read other passwords in the files.
+            _ => stored
+                .get(&self.at.node)
+                .filter(|rules| by_files == OPEN || passwords::of(rules) == passwords::of(&by_files)),
+        };
+        kept.cloned().unwrap_or(by_files)
     }
 
     fn default_by_files(&self) -> String {
@@ -28,9 +35,8 @@ impl Reconciler<'_> {
             // Earlier releases have agreed on `requirepass` alone.
             (Some(agreed), _) if Some(agreed) != values.get(&item) => digest(agreed),
             // The line is gone before the node could store its user.
-            (None, id)
-                if id != ABSENT
-                    && rules == OPEN
+            (None, LineId::Digest(id))
+                if rules == OPEN
                     && !file.lines.contains_key(&item)
                     && self.has_rule(AgreementRule::DefaultIsAgreed) =>
             {

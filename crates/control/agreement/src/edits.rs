@@ -1,180 +1,109 @@
-//! Tells the edits in a node's files from the lines that are unchanged, known to the deployment, or a newcomer's.
+//! Reads a node's lines one by one, and tells the edits from those that are unchanged, copies, or seen for the first time.
 
 use crate::REQUIREPASS;
-use crate::files::{FileLine, FileLines, is_id_of};
-use crate::passwords::{self, digest};
-use crate::reconcile::{AgreementRule, NodeArrival, Reconciler};
-use crate::state::{ABSENT, AgreedItem, LineSource};
+use crate::files::{FileLine, LineId};
+use crate::history::LineVersion;
+use crate::reconcile::{AgreementRule, Reconciler};
+use crate::state::{AgreedItem, LineSource};
 use std::collections::BTreeSet;
 
-/// True for an item that lets a client log in.
-fn is_login(item: &AgreedItem) -> bool {
-    item.is_user() || item.is_setting(REQUIREPASS)
+/// The line that one source of this node has for one item, and the line that it had.
+pub(crate) struct SourceLine<'s> {
+    pub(crate) source: LineSource,
+    pub(crate) item: &'s AgreedItem,
+    pub(crate) line: Option<&'s FileLine>,
+    /// The ids of the line that the node has last read. Empty if it sees this source for the first time.
+    pub(crate) former: Vec<LineId<'s>>,
 }
 
 impl Reconciler<'_> {
-    /// Applies the edits, and makes the node's lines known.
     pub(crate) fn read_lines(&mut self) {
-        let (files, node) = (self.at.files, self.at.node);
-        let offered = BTreeSet::from_iter(
-            self.next.offers.extract_if(.., |(owner, ..)| *owner == node).map(|(_, item, _)| item),
-        );
-        for (source, file) in files.sources() {
-            // A file that is new to a node with a record was added on a member, unless the node is new itself.
-            let is_member = files.configuration.read.is_some() && self.at.membership != NodeArrival::Newcomer;
-            let has_record = file.read.is_some() || is_member;
-            for item in file.items() {
-                match file.lines.get(item) {
-                    // The node cannot have edited a line of a file that it has never read.
-                    Some(line) if is_member && file.read.is_none() && self.is_known(source, item, line) => {}
-                    _ if has_record && !file.is_unchanged(item) => self.read_changed(source, file, item),
-                    Some(line) if is_login(item) => {
-                        self.read_unchanged(source, item, line, !has_record || offered.contains(item))
-                    }
-                    _ => {}
+        // Offers are made anew in each decision, so they end with their reason.
+        let own_offers = self.next.offers.extract_if(.., |(node, ..)| *node == self.at.node);
+        let offered = BTreeSet::from_iter(own_offers.map(|(_, item, _)| item));
+        for (source, file) in self.at.files.sources() {
+            // A new node may lack a line that the others have.
+            let known = self.at.agreed.lines.keys().filter(|item| item.is_user() || item.is_encryption());
+            let lacking = known.filter(|item| file.read.is_none() || offered.contains(item));
+            for item in file.items().into_iter().chain(lacking).collect::<BTreeSet<_>>() {
+                let mut former = file.former(item);
+                // A password file is never empty, so no record means that it was never read.
+                if file.read.is_none() || (source == LineSource::PasswordFile && former == [LineId::Absent]) {
+                    former.clear();
+                }
+                let read = SourceLine { source, item, line: file.lines.get(item), former };
+                if !read.former.is_empty() && !file.is_unchanged(item) {
+                    self.read_changed(&read);
+                } else if (read.former.is_empty() || offered.contains(item)) && self.is_worth_offering(&read)
+                {
+                    self.offer(&read);
+                } else {
+                    self.note_baseline(&read, LineId::of(read.line));
                 }
             }
-            if source == LineSource::UsersFile && !has_record && self.at.membership != NodeArrival::Founder {
-                self.remove_missing_users(file);
-            }
         }
     }
 
-    fn is_known(&self, source: LineSource, item: &AgreedItem, line: &FileLine) -> bool {
-        self.next.version(item, source, |id| line.has_id(id)).is_some()
-    }
-
-    fn read_changed(&mut self, source: LineSource, file: &FileLines, item: &AgreedItem) {
-        let (line, former) = (file.lines.get(item), file.former(item));
-        let is_in_other_file =
-            line.is_none() && self.at.files.line_of(item).is_some() && source == LineSource::Configuration;
-        if is_in_other_file
-            || (self.is_late_copy(source, item, line, &former)
-                && self.has_rule(AgreementRule::KnownLineIsNoEdit))
+    fn read_changed(&mut self, read: &SourceLine<'_>) {
+        if self.is_left_to_users_file(read)
+            || (self.is_copy(read) && self.has_rule(AgreementRule::KnownLineIsNoEdit))
         {
-            // The line is no news, but that it has taken the place of the configuration's own password is.
-            let is_replaced = self.own_password().is_some_and(|own| former.contains(&own));
-            if let Some(line) = line.filter(|line| {
-                item.is_setting(REQUIREPASS) && is_replaced && self.was_in_password_file(&line.id)
-            }) {
-                self.next.add_latest(item, (source, 0), &line.id);
-            }
             return;
         }
-        let is_unknown = |id: &&&str| {
-            is_login(item)
-                && **id != ABSENT
-                && self.next.version(item, source, |known| known == **id).is_none()
-        };
-        let unknown = Vec::from_iter(former.iter().filter(is_unknown));
-        self.edit(source, item, line, &former);
+        self.edit(read);
         // Another node may still have the former line, or come with it.
-        unknown.into_iter().for_each(|id| self.next.add_first(item, source, id));
+        read.former.iter().for_each(|id| self.note_baseline(read, *id));
     }
 
-    /// True if the deployment has had this line since the node read the one with these ids.
-    fn is_late_copy(
-        &self,
-        source: LineSource,
-        item: &AgreedItem,
-        line: Option<&FileLine>,
-        former: &[&str],
-    ) -> bool {
-        let is_of_password_file = |id: &str| {
-            source == LineSource::Configuration
-                && item.is_setting(REQUIREPASS)
-                && self.was_in_password_file(id)
-        };
-        if line.is_some_and(|line| is_of_password_file(&line.id))
-            && former.iter().all(|id| is_of_password_file(id))
-        {
-            // Both stand for that file's present password. df047ffd records that one, whichever the configuration has.
-            return true;
-        }
-        let Some(version) = self.next.version(item, source, |id| is_id_of(line, id)) else { return false };
-        let known = || self.next.known(item, source);
-        // That another node has saved the former line too does not tell when this one read it.
-        let read_at = |id: &&str| {
-            let ranked = known()
-                .filter(|known| known.id == *id)
-                .map(|known| ([0, self.at.node].contains(&known.saver), known.version));
-            ranked.max().map_or(0, |(_, version)| version)
-        };
-        if line.is_none() && known().any(|known| known.version > version && known.source != LineSource::Saved)
-        {
-            // A removal that may be late is safer to apply than to ignore, and the next edit of that file undoes it.
+    /// True if the configuration only repeats the users file, which it may include: it has that file's line, or has lost one that is or
+    /// was there.
+    fn is_left_to_users_file(&self, read: &SourceLine<'_>) -> bool {
+        let Some(file) =
+            self.at.files.users_file.as_ref().filter(|_| read.source == LineSource::Configuration)
+        else {
             return false;
+        };
+        let history = self.next.history(read.item).written_in(LineSource::UsersFile);
+        match file.lines.get(read.item) {
+            Some(line) => read.line.is_none_or(|own| own == line),
+            None => read.line.is_none() && read.former.iter().all(|id| history.has(*id)),
         }
-        // The removal of these lines changes nothing, so their return only closes a deployment that is open.
-        let is_back = former == [ABSENT] && (item.is_default_user() || item.is_setting(REQUIREPASS));
-        if is_back && version <= read_at(&ABSENT) {
-            return !passwords::admit(&self.default_user(), passwords::NONE);
-        }
-        former.iter().any(|id| read_at(id) < version)
     }
 
-    /// Makes a line known, or offers it if the node has come with it (`is_brought`) and it would change a login.
-    fn read_unchanged(&mut self, source: LineSource, item: &AgreedItem, line: &FileLine, is_brought: bool) {
-        let is_known = self.is_known(source, item, line);
-        let of_source = || {
-            self.next
-                .known(item, source)
-                .filter(|known| known.source == source)
-                .map(|known| (known.version, line.has_id(&known.id)))
-        };
-        let is_former =
-            of_source().any(|(_, is_same)| is_same) && of_source().max().is_some_and(|(_, is_same)| !is_same);
-        let is_offered = is_brought
-            && self.at.membership != NodeArrival::Founder
-            && (!is_known || (is_former && self.latest_in_effect(item).is_some()))
-            && self.is_news(item, line);
-        if !is_offered {
-            if !is_known {
-                self.next.add_first(item, source, &line.id);
+    /// True if the deployment has had this line since the node read its former one.
+    ///
+    /// For example, a file changes from `a` to `b` and back to `a`. A node that last read `a` and now finds `b` has a copy, because
+    /// `b` came after `a`. Once one node has gone back to `a`, that is the latest line, and a copy for the nodes that last read `b`.
+    fn is_copy(&self, read: &SourceLine<'_>) -> bool {
+        let history = self.next.history(read.item).copyable_to(read.source);
+        let version = history.version_of(read.line);
+        // That another node has saved the former line too does not tell when this one read it.
+        let own = history.clone().without_saves_of_others(self.at.node);
+        let read_at =
+            |former: LineId<'_>| if own.has(former) { &own } else { &history }.version(|id| id == former);
+        let is_removal_outdated = history.clone().unsaved().version(|_| true) > history.version_of(None);
+        match (read.line, &read.former[..]) {
+            // The line has come back since it was removed. A removal that may be late is safer to apply than to ignore.
+            (None, _) if is_removal_outdated => false,
+            // Only the removal of a working password is known, and that may have been another node's, long ago.
+            (Some(_), [LineId::Absent]) if is_removal_outdated && read.item.is_setting(REQUIREPASS) => {
+                version > LineVersion::Unknown
             }
-            return;
-        }
-        let offer = |node: u64| (node, item.clone(), line.id.clone());
-        let has_offered = |node: &u64| *node == self.at.node || self.next.offers.contains(&offer(*node));
-        if self.at.members.iter().all(has_offered) || !self.has_rule(AgreementRule::NewcomerOnlyOffers) {
-            self.edit(source, item, Some(line), &[]);
-        } else {
-            self.next.offers.insert(offer(self.at.node));
+            _ => read.former.iter().any(|former| read_at(*former) < version),
         }
     }
 
-    /// Returns the id of a login's latest line, unless a command has changed the login since.
-    pub(crate) fn latest_in_effect(&self, item: &AgreedItem) -> Option<&str> {
-        let id = &*self.next.lines.get(item)?.last()?.id;
-        let holds = match self.next.values.get(item) {
-            _ if !item.is_user() => passwords::of(&self.default_user()).iter().any(|password| password == id),
-            Some(rules) if !rules.is_empty() => id.split('+').any(|part| part == digest(rules)),
-            _ => id == ABSENT,
+    /// Makes a line known that new nodes could offer, unless it is known.
+    fn note_baseline(&mut self, read: &SourceLine<'_>, id: LineId<'_>) {
+        let history = match read.source {
+            LineSource::Configuration => self.next.history(read.item),
+            source => self.next.history(read.item).written_in(source),
         };
-        holds.then_some(id)
-    }
-
-    /// True if a line says something else than the deployment, and cannot be the one that a command has overridden.
-    fn is_news(&self, item: &AgreedItem, line: &FileLine) -> bool {
-        let has_lines = self.next.lines.contains_key(item);
-        match self.next.values.get(item) {
-            _ if !item.is_user() => {
-                has_lines && !passwords::of(&self.default_user()).contains(&digest(&line.value))
-            }
-            Some(rules) => has_lines && *rules != line.value,
-            None => !item.is_default_user(),
-        }
-    }
-
-    /// Deletes the users that a newcomer's users file no longer has. The nodes that have read its former version may all be gone.
-    fn remove_missing_users(&mut self, file: &FileLines) {
-        let is_listed = |item: &&AgreedItem| {
-            let version =
-                |is_absent| self.next.version(item, LineSource::UsersFile, |id| (id == ABSENT) == is_absent);
-            !item.is_default_user() && !file.lines.contains_key(item) && version(false) > version(true)
-        };
-        for item in Vec::from_iter(self.next.lines.keys().filter(is_listed).cloned()) {
-            self.edit(LineSource::UsersFile, &item, None, &[]);
+        let is_known =
+            history.has(id) || (id.names(read.line) && history.version_of(read.line) > LineVersion::Unknown);
+        let is_login = read.item.is_user() || read.item.is_password();
+        if id != LineId::Absent && !is_known && (is_login || read.item.is_encryption()) {
+            self.next.add_baseline(read.item, read.source, id);
         }
     }
 }

@@ -9,7 +9,8 @@
 //! | `line <version> <source> <saver> <id> <item>` | [`LoginFact::Line`] |
 //! | `offer <node> <id> <item>` | [`LoginFact::Offer`] |
 
-use crate::state::{ABSENT, AgreedItem, Agreement, AgreementChange, KnownLine, LineSource};
+use crate::files::LineId;
+use crate::state::{AgreedItem, Agreement, AgreementChange, KnownLine, LineSource};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
@@ -145,7 +146,7 @@ impl Agreement {
     /// Marks each user as deleted who has known lines and no value. A deployment stores no value for a deleted user, and the
     /// decision must not take such a user for one that has yet to be created.
     pub fn mark_deleted_users(&mut self) {
-        for item in self.lines.keys().filter(|item| item.is_user() && !item.is_default_user()) {
+        for item in self.lines.keys().filter(|item| item.is_other_user()) {
             if !self.values.contains_key(item) {
                 self.values.insert(item.clone(), String::new());
             }
@@ -155,11 +156,11 @@ impl Agreement {
     /// Forgets the users that are deleted and whose line is gone too, except for the `kept` whose line went last. A user whose deletion
     /// is not in `agreed` yet stays, because no step would delete one that is forgotten.
     pub(crate) fn forget_removed_users(&mut self, agreed: &Agreement, kept: usize) -> bool {
-        let removed = self.lines.iter().filter_map(|(item, lines)| {
+        let removed = self.lines.keys().filter_map(|item| {
             let is_deleted =
                 [&*self, agreed].iter().all(|state| state.values.get(item).is_none_or(String::is_empty));
-            let removal = lines.last().filter(|latest| latest.id == ABSENT)?;
-            (item.is_user() && !item.is_default_user() && is_deleted).then_some((removal.version, item))
+            let removal = self.history(item).latest().filter(|latest| latest.id == LineId::Absent)?;
+            (item.is_other_user() && is_deleted).then_some((removal.version, item))
         });
         let mut removed = Vec::from_iter(removed);
         removed.sort_unstable();

@@ -27,9 +27,35 @@ impl FileLine {
     }
 }
 
-/// True if `id` names this line, or its absence.
-pub(crate) fn is_id_of(line: Option<&FileLine>, id: &str) -> bool {
-    line.map_or(id == ABSENT, |line| line.has_id(id))
+/// The identity of a line, or of its absence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LineId<'a> {
+    Absent,
+    /// A `FileLine::id`. For a password it is the digest that the rules of a user have.
+    Digest(&'a str),
+}
+
+impl<'a> LineId<'a> {
+    pub(crate) fn of(line: Option<&'a FileLine>) -> LineId<'a> {
+        line.map_or(LineId::Absent, |line| LineId::Digest(&line.id))
+    }
+
+    pub(crate) fn parse(stored: &'a str) -> LineId<'a> {
+        if stored == ABSENT { LineId::Absent } else { LineId::Digest(stored) }
+    }
+
+    pub(crate) fn stored(self) -> String {
+        self.digest().unwrap_or(ABSENT).to_owned()
+    }
+
+    pub(crate) fn digest(self) -> Option<&'a str> {
+        if let LineId::Digest(digest) = self { Some(digest) } else { None }
+    }
+
+    /// True if this is the id of that line, or of its absence.
+    pub(crate) fn names(self, line: Option<&FileLine>) -> bool {
+        self.digest().map_or(line.is_none(), |id| line.is_some_and(|line| line.has_id(id)))
+    }
 }
 
 /// The lines of one source.
@@ -48,13 +74,13 @@ impl FileLines {
     }
 
     /// Returns the ids of an item's last line.
-    pub(crate) fn former(&self, item: &AgreedItem) -> Vec<&str> {
+    pub(crate) fn former(&self, item: &AgreedItem) -> Vec<LineId<'_>> {
         let ids = self.read.as_ref().and_then(|read| read.get(item));
-        ids.map_or_else(|| vec![ABSENT], |ids| ids.iter().map(String::as_str).collect())
+        ids.map_or_else(|| vec![LineId::Absent], |ids| ids.iter().map(|id| LineId::parse(id)).collect())
     }
 
     pub(crate) fn is_unchanged(&self, item: &AgreedItem) -> bool {
-        self.former(item).into_iter().any(|id| is_id_of(self.lines.get(item), id))
+        self.former(item).into_iter().any(|id| id.names(self.lines.get(item)))
     }
 
     /// True if the record has all present lines and no others.
@@ -96,17 +122,17 @@ pub struct FormerValues {
 /// All that one node has to say about users and settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct NodeLines {
-    /// The configuration file, the `aclfile`, the command line and the environment.
+    /// The configuration file, the `aclfile` and the command line.
     pub configuration: FileLines,
     /// True if there is an `aclfile`, so that a user without a line is a difference.
     pub has_acl_file: bool,
     /// The users file, once it could be read.
     pub users_file: Option<FileLines>,
-    /// The password file, as a line of `requirepass`.
+    /// The password files: that of clients as a line of `requirepass`, and that of nodes as one of `masterauth`.
     pub password_file: Option<FileLines>,
-    /// The digests of all passwords that the node has read there.
+    /// The digests of all passwords that the node has read in the clients' file.
     pub passwords_read: BTreeSet<String>,
-    /// The end of the former password's grace in Unix milliseconds, if the password file has changed while the node ran.
+    /// The end of the former password's grace in Unix milliseconds, if the clients' password comes from a file.
     pub grace_until_ms: Option<i64>,
     /// The ids of lines that the node has saved, until the deployment knows them.
     pub saved: BTreeMap<AgreedItem, String>,
@@ -132,7 +158,7 @@ impl NodeLines {
         self.users_file.iter().chain([&self.configuration]).find_map(|file| file.lines.get(item))
     }
 
-    /// Returns the line of the password file.
+    /// Returns the line of the clients' password file.
     #[must_use]
     pub fn password(&self) -> Option<&FileLine> {
         self.password_file.as_ref()?.lines.get(&AgreedItem::requirepass())
@@ -150,9 +176,9 @@ impl NodeLines {
         let all = lines.keys().chain(file.lines.keys()).chain(agreed.lines.keys());
         for item in BTreeSet::from_iter(all.filter(|item| is_written(item)).cloned()) {
             let (line, is_edit) = (lines.get(&item), file.read.is_some() && !file.is_unchanged(&item));
-            let id = line.map_or(ABSENT, |line| &line.id).to_owned();
-            let has_changed = !is_id_of(file.lines.get(&item), &id);
-            let first = file.former(&item)[0].to_owned();
+            let id = LineId::of(line).stored();
+            let has_changed = !LineId::of(line).names(file.lines.get(&item));
+            let first = file.former(&item)[0].stored();
             match line {
                 Some(line) => file.lines.insert(item.clone(), line.clone()),
                 None => file.lines.remove(&item),

@@ -1,8 +1,9 @@
 //! The decision, step by step.
 
-use crate::files::NodeLines;
-use crate::passwords::{self, OPEN, digest};
-use crate::state::{AgreedItem, Agreement, AgreementChange, LineSource};
+use crate::files::{LineId, NodeLines};
+use crate::history::LineAuthor;
+use crate::passwords::{self, OPEN};
+use crate::state::{AgreedItem, Agreement, AgreementChange};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The way in which a node has come to its deployment.
@@ -111,28 +112,19 @@ pub fn reconcile(at: NodeSituation<'_>) -> Reconciliation {
     step.note_saved_lines();
     step.read_lines();
     if at.membership == NodeArrival::Founder {
-        let users = step.by_files().into_iter().filter(|(item, _)| item.is_user() && !item.is_default_user());
+        let users = step.by_files().into_iter().filter(|(item, _)| item.is_other_user());
         users.for_each(|(item, rules)| _ = step.next.values.entry(item).or_insert(rules));
     }
     step.agree_on_default();
     step.end_graces();
     step.forget_former_members();
     let holds = step.holds();
-    assert!(
-        holds.get(&AgreedItem::default_user()).is_some_and(|rules| !rules.is_empty()),
-        "a node has a default user"
-    );
     let (differences, by_files) = (step.differences(&holds), step.by_files());
     let Reconciler { next, edited, kept, .. } = step;
-    Reconciliation {
-        holds,
-        proposals: at.agreed.changes_to(&next),
-        next,
-        by_files,
-        edited,
-        kept,
-        differences,
-    }
+    let proposals = at.agreed.changes_to(&next);
+    let decided = Reconciliation { holds, proposals, next, by_files, edited, kept, differences };
+    decided.assert_invariants(&at);
+    decided
 }
 
 impl Reconciler<'_> {
@@ -156,7 +148,10 @@ impl Reconciler<'_> {
                 !self.next.values.contains_key(item)
             };
             let own = self.at.files.line_of(item).filter(|_| item.is_user());
-            if is_free || own.zip(self.latest_in_effect(item)).is_some_and(|(own, id)| own.has_id(id)) {
+            let latest = self.next.history(item).latest().map(|line| line.id);
+            if is_free
+                || (own.is_some() && latest.is_some_and(|id| id.names(own) && self.is_in_effect(item, id)))
+            {
                 self.next.values.insert(item.clone(), value.clone());
             }
         }
@@ -165,35 +160,11 @@ impl Reconciler<'_> {
     /// Makes each saved line the latest of its item. That of the default user must also be later than the passwords.
     fn note_saved_lines(&mut self) {
         for (item, id) in &self.at.files.saved {
-            let version = |item: &AgreedItem, is_wanted: &dyn Fn(&str) -> bool| {
-                self.next.version(item, LineSource::Configuration, is_wanted)
-            };
-            let passwords = version(&AgreedItem::requirepass(), &|_| item.is_default_user());
-            if version(item, &|known| known == id) <= version(item, &|known| known != id).max(passwords) {
-                self.next.add_latest(item, (LineSource::Saved, self.at.node), id);
+            let (id, history) = (LineId::parse(id), self.next.history(item));
+            let passwords = self.next.history(&AgreedItem::requirepass()).version(|_| item.is_default_user());
+            if history.version(|known| known == id) <= history.version(|known| known != id).max(passwords) {
+                self.next.add_change(item, LineAuthor::Server { node: Some(self.at.node) }, id);
             }
-        }
-    }
-
-    /// Withdraws the former passwords whose grace is over, except one that has become the only one or the present one again.
-    fn end_graces(&mut self) {
-        let over = self.next.graces.iter().filter(|(_, until_ms)| *until_ms <= self.at.now_ms);
-        let over = BTreeSet::from_iter(over.map(|(former, _)| former.clone()));
-        self.next.graces.retain(|(former, _)| !over.contains(former));
-        let item = AgreedItem::requirepass();
-        let of_file = || {
-            self.next
-                .known(&item, LineSource::PasswordFile)
-                .max()
-                .filter(|line| line.version > 0)
-                .map(|line| line.id.clone())
-        };
-        let present = self.next.values.get(&item).map(|password| digest(password)).or_else(of_file);
-        let Some(rules) = self.next.values.get_mut(&AgreedItem::default_user()) else { return };
-        let mut left = passwords::of(rules);
-        left.retain(|password| !over.contains(password) || present.as_ref() == Some(password));
-        if !over.is_empty() && !left.is_empty() {
-            *rules = passwords::replaced(rules, &left);
         }
     }
 
@@ -210,7 +181,7 @@ impl Reconciler<'_> {
         let mut holds = self.next.values.clone();
         holds.insert(AgreedItem::default_user(), self.default_user());
         // A password that is not agreed stays out of the Raft log, since its file may be kept off the disk on purpose.
-        for item in [AgreedItem::requirepass(), AgreedItem::masterauth()] {
+        for item in AgreedItem::passwords() {
             if let Some(line) = self.followed_password(&item) {
                 holds.entry(item).or_insert_with(|| line.value.clone());
             }

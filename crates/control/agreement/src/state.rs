@@ -5,10 +5,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 
-/// The id of a line that is not there.
+/// The stored id of a line that is not there.
 pub const ABSENT: &str = "-";
-/// Most lines that are known of one item from one source. A file that is further behind counts as edited.
-const LINES_MAX: usize = 32;
 
 /// A setting or a user, by its name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -62,6 +60,24 @@ impl AgreedItem {
         self.is_user() && self.name() == "default"
     }
 
+    /// True for each user but the default one, which cannot be deleted.
+    pub(crate) fn is_other_user(&self) -> bool {
+        self.is_user() && !self.is_default_user()
+    }
+
+    pub(crate) fn passwords() -> [AgreedItem; 2] {
+        [AgreedItem::requirepass(), AgreedItem::masterauth()]
+    }
+
+    pub(crate) fn is_password(&self) -> bool {
+        self.is_setting(REQUIREPASS) || self.is_setting(MASTERAUTH)
+    }
+
+    /// True for a setting that makes the nodes encrypt. Like a login, it follows the lines of new nodes once all members have the same.
+    pub(crate) fn is_encryption(&self) -> bool {
+        self.is_setting("tls-cluster") || self.is_setting("tls-replication")
+    }
+
     pub(crate) fn is_setting(&self, name: &str) -> bool {
         !self.is_user() && self.name() == name
     }
@@ -76,11 +92,11 @@ impl Display for AgreedItem {
 /// The origin of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LineSource {
-    /// The password file.
+    /// The password file of clients or of nodes, or a password of the environment.
     PasswordFile,
     /// The users file.
     UsersFile,
-    /// The configuration file, the `aclfile`, the command line or the environment.
+    /// The configuration file, the `aclfile` or the command line.
     Configuration,
     /// CONFIG REWRITE or ACL SAVE.
     Saved,
@@ -106,7 +122,7 @@ pub struct Agreement {
     pub values: BTreeMap<AgreedItem, String>,
     /// The known lines of each item.
     pub lines: BTreeMap<AgreedItem, BTreeSet<KnownLine>>,
-    /// The lines with which nodes have joined: node, item and id.
+    /// The lines that nodes have found in a source that was new to them, and that differ from what holds: node, item and id.
     pub offers: BTreeSet<(u64, AgreedItem, String)>,
     /// The default user of each node that has one of its own.
     pub own_defaults: BTreeMap<u64, String>,
@@ -130,51 +146,5 @@ impl Agreement {
     #[must_use]
     pub fn has_grace(&self, digest: &str) -> bool {
         self.graces.iter().any(|(former, _)| former == digest)
-    }
-
-    /// Returns the known lines of an item that a line in a file of this source can be a copy of. No server writes the password file
-    /// or the users file, but the configuration may have lines from anywhere.
-    pub(crate) fn known(&self, item: &AgreedItem, source: LineSource) -> impl Iterator<Item = &KnownLine> {
-        let all = self.lines.get(item).into_iter().flatten();
-        all.filter(move |line| line.source == source || source == LineSource::Configuration)
-    }
-
-    /// Returns the latest version of the known lines whose id `is_wanted`.
-    pub(crate) fn version(
-        &self,
-        item: &AgreedItem,
-        source: LineSource,
-        is_wanted: impl Fn(&str) -> bool,
-    ) -> Option<u64> {
-        self.known(item, source).filter(|line| is_wanted(&line.id)).map(|line| line.version).max()
-    }
-
-    /// Makes a line known, as the latest of all.
-    pub(crate) fn add_latest(&mut self, item: &AgreedItem, (source, saver): (LineSource, u64), id: &str) {
-        let version =
-            self.lines.values().filter_map(BTreeSet::last).map(|line| line.version).max().unwrap_or(0) + 1;
-        let lines = self.lines.entry(item.clone()).or_default();
-        lines.retain(|line| (line.source, line.saver, &*line.id) != (source, saver, id));
-        lines.insert(KnownLine { version, source, saver, id: id.into() });
-        // A line of version 0 would be made known again by each node that still has it.
-        let oldest = Vec::from_iter(
-            lines
-                .iter()
-                .filter(|line| line.source == source && line.version > 0)
-                .rev()
-                .skip(LINES_MAX)
-                .cloned(),
-        );
-        lines.retain(|line| !oldest.contains(line));
-    }
-
-    /// Makes a line known that no change has brought.
-    pub(crate) fn add_first(&mut self, item: &AgreedItem, source: LineSource, id: &str) {
-        self.lines.entry(item.clone()).or_default().insert(KnownLine {
-            version: 0,
-            source,
-            saver: 0,
-            id: id.into(),
-        });
     }
 }

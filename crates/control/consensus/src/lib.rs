@@ -46,6 +46,8 @@ pub use driver::{Driver, Inbox};
 #[doc(hidden)]
 pub use format::{decode_node_message, encode_node_message};
 pub use group::GroupError;
+#[doc(hidden)]
+pub use network::is_own_ip;
 pub use network::{
     Connection, Connections, Encryption, MemberKeys, NameAnswer, NameCache, OwnAddress, Peer, PeerAddresses,
     PeerAnswer, Plain, PublicKey, Secret, Stream, Traffic,

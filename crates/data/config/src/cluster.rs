@@ -52,6 +52,13 @@ impl ClusterValues {
         usize::try_from(self.replicas_per_shard).unwrap_or(usize::MAX).saturating_add(1)
     }
 
+    /// Like `rebalances`, in a cluster that has begun with so many shards. One that was made by hand has begun with none, and there `ha-peers`
+    /// in a node's file is no request to move slots.
+    #[must_use]
+    pub fn rebalances_in(&self, first_shards: u64) -> bool {
+        self.rebalances && (first_shards > 0 || self.shards == 0)
+    }
+
     /// True if the operator manages the cluster's nodes and slots manually.
     #[must_use]
     pub fn is_by_hand(&self) -> bool {

@@ -31,7 +31,8 @@ stay that node's own.
 
 Every setting of Redis 8.8 and Valkey 9.1 is known. Those marked *no effect* are accepted, kept and printed by CONFIG GET, so that
 existing files work, but nothing here reads them: one line of the log names those that were given another value than their
-default. Where that would mislead, other values than the default are refused.
+default. A few settings, such as `rdma-port`, accept only their default, because ignoring another value would mislead you. They
+are marked *other values are refused*.
 
 ";
 

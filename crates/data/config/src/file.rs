@@ -207,6 +207,8 @@ impl Reader<'_> {
             let requirepass = self.config.text("requirepass");
             if let Some(password) = password.as_ref().filter(|_| requirepass.is_empty()) {
                 self.config.note("requirepass", password);
+                // The file itself has this password, in the line of the default user.
+                table::find("requirepass").inspect(|(index, _)| self.config.note_share(*index, password));
             }
             let line = self.config.user_lines().find(|user| user.name() == DEFAULT);
             if let Some(reason) = line.and_then(|user| user::contradiction(user, &requirepass)) {

@@ -58,6 +58,8 @@ pub struct Config {
     named: Vec<bool>,
     /// For each setting, true if the command line or the program has given it a value, which counts more than the file's.
     overridden: Vec<bool>,
+    /// For each setting that `note` has changed, what `deployment_values` told of it before.
+    before_notes: BTreeMap<usize, (String, bool)>,
     /// The users of the command line, each as `user NAME`.
     outside_users: Vec<String>,
     /// The shares of the memory, such as `75%`, that settings were given as, by index. They mean other bytes on another machine.
@@ -123,6 +125,7 @@ impl Default for Config {
             values,
             named: vec![false; SETTINGS.len()],
             overridden: vec![false; SETTINGS.len()],
+            before_notes: BTreeMap::new(),
             outside_users: Vec::new(),
             shares: BTreeMap::new(),
             file: None,
@@ -193,6 +196,7 @@ impl Config {
 
     /// Notes the text that a setting has just been given.
     fn note_share(&mut self, index: usize, text: &str) {
+        self.before_notes.remove(&index);
         match matches!(SETTINGS[index].kind, ValueKind::Memory { .. }) && text.ends_with('%') {
             true => self.shares.insert(index, text.into()),
             false => self.shares.remove(&index),
@@ -219,14 +223,20 @@ impl Config {
             || self.outside_users.iter().any(|user| user == name)
     }
 
-    /// Returns the deployment-wide settings, printed as `of_deployment` does, each with true if it was given a value.
+    /// Returns the deployment-wide settings, printed as `of_deployment` does, each with true if it was given a value. Each is as
+    /// it was given, without what the server has put in its place by `note`.
     #[doc(hidden)]
     pub fn deployment_values(&self) -> impl Iterator<Item = (&'static str, String, bool)> {
         let shared = SETTINGS.iter().enumerate().filter(|(_, setting)| setting.scope == Scope::Deployment);
         shared.map(|(index, setting)| {
-            let value = &self.values[index];
-            (setting.name, self.shared_text(index), self.named[index] || *value != default_value(setting))
+            let (text, is_given) = self.given(index);
+            (setting.name, text, is_given)
         })
+    }
+
+    fn given(&self, index: usize) -> (String, bool) {
+        let is_given = || self.named[index] || self.values[index] != default_value(SETTINGS[index]);
+        self.before_notes.get(&index).cloned().unwrap_or_else(|| (self.shared_text(index), is_given()))
     }
 
     /// True if a file, the command line, the program or CONFIG SET has given this setting a value.
@@ -381,13 +391,14 @@ impl Config {
         explained.collect()
     }
 
-    /// Sets a setting after a command other than CONFIG SET (REPLICAOF) has changed it. Ignores an unknown name or
-    /// invalid text.
+    /// Sets a setting to a value that no line has: that of a command such as REPLICAOF, of the environment, or of a limit of the
+    /// machine. Ignores an unknown name or invalid text.
     #[doc(hidden)]
     pub fn note(&mut self, name: &str, text: &str) {
         if let Some((index, _)) = table::find(name)
             && let Ok(value) = self.parse_text(index, text)
         {
+            self.before_notes.insert(index, self.given(index));
             self.values[index] = value;
         }
     }

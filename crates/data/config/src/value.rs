@@ -396,7 +396,7 @@ fn save(words: &[&str], before: Option<&Value>) -> Result<Value, String> {
     if !words.len().is_multiple_of(2) {
         return Err(BAD.into());
     }
-    for pair in words.chunks_exact(2) {
+    for pair in words.as_chunks::<2>().0 {
         let seconds = integer(pair[0]).filter(|seconds| *seconds >= 1).ok_or(BAD)?;
         let changes = integer(pair[1]).filter(|changes| *changes >= 0).ok_or(BAD)?;
         pairs.push((seconds, changes));
@@ -413,7 +413,7 @@ fn output_limits(words: &[&str], before: Option<&Value>) -> Result<Value, String
     if words.is_empty() || !words.len().is_multiple_of(4) {
         return Err("Wrong number of arguments in buffer limit configuration.".into());
     }
-    for class in words.chunks_exact(4) {
+    for class in words.as_chunks::<4>().0 {
         let index = match class[0].to_ascii_lowercase().as_str() {
             "normal" => 0,
             "slave" | "replica" => 1,

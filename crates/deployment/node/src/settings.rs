@@ -62,9 +62,20 @@ pub fn check(shared: &Storage, pairs: &[(&str, &str)]) -> Result<(), ConfigError
             ConfigError::refused("appendonly", format!("its folder cannot be written: {}", os_reason(&error)))
         })?;
     }
+    check_encryption(&values, &changed)?;
     match changed.names().find(|name| name.starts_with("tls-")) {
         Some(name) if values.tls.is_on() || shared.tls.for_clients().is_some() => {
             redoubt_os::tls::check(&values).map_err(|why| ConfigError::refused(name, why))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Fails if a node would dial in clear text while its only port takes none.
+fn check_encryption(values: &Values, changed: &Changed) -> Result<(), ConfigError> {
+    match ["tls-cluster", "tls-replication"].into_iter().find(|name| changed.has(name)) {
+        Some(name) if values.ha.enabled && values.port == 0 && !values.tls.nodes => {
+            Err(ConfigError::refused(name, "with 'port 0' nodes reach each other only with TLS"))
         }
         _ => Ok(()),
     }
@@ -98,10 +109,11 @@ fn apply(
     }
     if changed.names().any(|name| name.starts_with("tls-")) {
         let name = changed.names().find(|name| name.starts_with("tls-")).unwrap_or_default();
+        check_encryption(&values, changed)?;
         shared.tls.configure(&values.tls).map_err(|why| ConfigError::refused(name, why))?;
         if shared.gate.is_some()
-            && values.tls.nodes != shared.values().tls.nodes
-            && let Err(error) = mark_tls(&values)
+            && changed.has("tls-cluster")
+            && let Err(error) = mark_tls(&values, config.holds("tls-cluster", "yes"))
         {
             tracing::warn!("The change of tls-cluster will be lost at a restart: {error}");
         }
@@ -132,12 +144,12 @@ fn apply(
     Ok(())
 }
 
-/// An empty file in the folder of a node on which CONFIG SET has switched TLS between the nodes on.
+/// An empty file in the folder of a node that has switched TLS between the nodes on without a line for it. It then never starts in clear text.
 const TLS_MARK: &str = "tls-cluster.on";
 
-fn mark_tls(values: &Values) -> std::io::Result<()> {
+fn mark_tls(values: &Values, is_on: bool) -> std::io::Result<()> {
     let mark = values.dir.join(TLS_MARK);
-    if values.tls.nodes {
+    if is_on {
         std::fs::File::create(mark)?;
     } else if mark.try_exists()? {
         std::fs::remove_file(mark)?;
@@ -145,7 +157,7 @@ fn mark_tls(values: &Values) -> std::io::Result<()> {
     redoubt_fsync::sync_folder(&values.dir)
 }
 
-/// Switches TLS between the nodes on at a start, if CONFIG SET has done so before. Once the settings say so themselves, they alone count.
+/// Switches TLS between the nodes on at a start, if the deployment has done so before. Once the settings say so themselves, they alone count.
 ///
 /// # Errors
 /// A text for the operator, if the node would have to go back to clear text.

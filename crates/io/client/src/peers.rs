@@ -104,11 +104,22 @@ impl PeerClient {
         let mut client =
             Client::over(self.dialer.dial(address, "", TIMEOUT)?, self.dialer.tls.to_nodes(), TIMEOUT)?;
         client.renames.clone_from(&self.core.renamed);
-        if let Some(login) = self.login_request(node) {
+        // A stranger takes this node for a client, and a separate `masterauth` logs no client in.
+        let values = self.core.values();
+        let as_client = Some(&values.requirepass)
+            .filter(|password| {
+                node.is_none() && !password.is_empty() && values.replication.masteruser.is_empty()
+            })
+            .map(|password| self.request(&[b"AUTH", b"default", password.as_bytes()]));
+        let mut outcome = Ok(());
+        for login in as_client.into_iter().chain(self.login_request(node)) {
             client.send_calls(&login)?;
-            client.receive_result()?;
+            outcome = client.receive_result().map(drop);
+            if !matches!(outcome, Err(PeerError::Reply(_))) {
+                break;
+            }
         }
-        Ok(client)
+        outcome.map(|()| client)
     }
 
     /// Connects to a member, logs in, and runs the request `first`. Also returns the bytes that came after the replies.

@@ -63,7 +63,8 @@ fn set(call: &mut ServerCall<'_, '_>, words: &[&[u8]]) -> OpResult {
         return Err(CommandError::Syntax);
     }
     let texts: Vec<String> = words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
-    let pairs: Vec<(&str, &str)> = texts.chunks_exact(2).map(|pair| (&*pair[0], &*pair[1])).collect();
+    let pairs: Vec<(&str, &str)> =
+        texts.as_chunks::<2>().0.iter().map(|pair| (&*pair[0], &*pair[1])).collect();
     if shared.is_loading() && pairs.iter().any(|(name, _)| Config::is_of_data(name)) {
         return Err(LOADING);
     }
@@ -106,7 +107,7 @@ fn set(call: &mut ServerCall<'_, '_>, words: &[&[u8]]) -> OpResult {
 /// Checks for another node that this one could take these settings, which are names and values in turn.
 pub(super) fn check_for_node(shared: &crate::state::Shared, words: &[&[u8]]) -> Result<(), CommandError> {
     let texts = Vec::from_iter(words.iter().map(|word| String::from_utf8_lossy(word)));
-    let pairs = Vec::from_iter(texts.chunks_exact(2).map(|pair| (&*pair[0], &*pair[1])));
+    let pairs = Vec::from_iter(texts.as_chunks::<2>().0.iter().map(|pair| (&*pair[0], &*pair[1])));
     if pairs.is_empty() { Ok(()) } else { check(shared, &pairs).map_err(in_words) }
 }
 

@@ -5,6 +5,7 @@ use crate::ha::PORT_QUESTION;
 use crate::info::mode;
 use crate::role::reported_role;
 use crate::role::shows_sole_primary;
+use crate::state::Shared;
 use redoubt_acl::DenialContext;
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::ConnectionOp;
@@ -18,6 +19,9 @@ use std::time::Duration;
 
 const WRONGPASS: CommandError =
     CommandError::text("WRONGPASS invalid username-password pair or user is disabled.");
+const NODE_WITHOUT_TLS: CommandError = CommandError::text(
+    "ERR the nodes of this deployment have agreed on TLS, and this connection is not encrypted",
+);
 const NO_PASSWORD: CommandError = CommandError::text(
     "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
 );
@@ -87,6 +91,10 @@ fn auth(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
 fn log_in(call: &mut ServerCall<'_, '_>, name: &[u8], password: &[u8]) -> Result<(), CommandError> {
     let shared = call.shared;
     if shared.ha.is_some() && shared.peers.logins().log_in(call.client().id, name, password) {
+        if !call.client().has(flag::TLS) && has_agreed_on_tls(shared) {
+            shared.peers.logins().leave(call.client().id);
+            return Err(NODE_WITHOUT_TLS);
+        }
         become_node(call);
         return Ok(());
     }
@@ -109,6 +117,14 @@ fn log_in(call: &mut ServerCall<'_, '_>, name: &[u8], password: &[u8]) -> Result
     call.batch.ctx.reads_all = true;
     call.forwarding.is_node = false;
     Ok(())
+}
+
+/// True if the nodes have agreed to encrypt, and this one does. A node that has yet to learn of that gets no data in clear text.
+fn has_agreed_on_tls(shared: &Shared) -> bool {
+    let is_agreed = |name| {
+        shared.ha.iter().any(|ha| ha.view().topology.settings.get(name).is_some_and(|value| value == "yes"))
+    };
+    shared.peers.encrypts() && (is_agreed("tls-cluster") || is_agreed("tls-replication"))
 }
 
 /// Gives the connection the rights of a node.

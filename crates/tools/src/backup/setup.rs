@@ -13,7 +13,9 @@ use std::collections::BTreeMap;
 pub(crate) const SETUP_FIELD: &[u8] = b"redoubt-setup";
 const VERSION: u64 = 1;
 /// Settings that describe the state of one deployment or serve a test, and would harm another.
-const STATE: [&str; 10] = [
+const STATE: [&str; 12] = [
+    "tls-cluster",
+    "tls-replication",
     "ha-follow-nodes",
     "ha-follow-copied",
     "ha-control-format",

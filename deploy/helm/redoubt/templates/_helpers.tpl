@@ -67,10 +67,23 @@ helm.sh/chart: {{ include "redoubt.labelValue" (printf "%s-%s" .Chart.Name .Char
 {{- tpl .Values.auth.existingSecret . | default (include "redoubt.name" .) -}}
 {{- end }}
 
-{{- /* The Secret with the separate password of the nodes, if there is one. */}}
+{{- /* Not empty if Helm can read the cluster, which it cannot in 'helm template' and under Argo CD. */}}
+{{- define "redoubt.seesCluster" -}}
+{{- if hasKey (lookup "v1" "Secret" .Release.Namespace "" | default dict) "items" }}true{{ end -}}
+{{- end }}
+
+{{- /*
+The Secret with the separate password of the nodes, if there is one. A new release gets one, and keeps it. That needs a cluster to ask:
+without one, each rendering would make another password. A release that began without one goes on with the clients' password.
+*/}}
 {{- define "redoubt.nodeSecret" -}}
 {{- if .Values.auth.existingNodeSecret }}{{ tpl .Values.auth.existingNodeSecret . }}
-{{- else if .Values.auth.nodePassword }}{{ include "redoubt.name" . }}-nodes{{ end -}}
+{{- else }}
+{{- $name := printf "%s-nodes" (include "redoubt.name" .) }}
+{{- $isNew := and .Release.IsInstall .Values.auth.enabled (ne .Values.mode "standalone") }}
+{{- $owner := dig "metadata" "annotations" "meta.helm.sh/release-name" "" (lookup "v1" "Secret" .Release.Namespace $name | default dict) }}
+{{- if or .Values.auth.nodePassword (and $isNew (include "redoubt.seesCluster" .)) (eq $owner .Release.Name) }}{{ $name }}{{ end }}
+{{- end -}}
 {{- end }}
 
 {{- define "redoubt.secretKey" -}}

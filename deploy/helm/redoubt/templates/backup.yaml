@@ -103,8 +103,13 @@ metadata:
   name: {{ $name }}-restore
   labels: {{- include "redoubt.labels" . | nindent 4 }}
   annotations:
+    {{- if include "redoubt.seesCluster" . }}
     helm.sh/hook: post-install
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- else }}
+    # Argo CD would run a hook after every sync, and so bring deleted keys back. A plain Job runs once, here when the nodes are ready.
+    argocd.argoproj.io/sync-wave: "1"
+    {{- end }}
 spec:
   backoffLimit: {{ $restore.merge | default false | ternary 3 0 }}
   template:

@@ -6,7 +6,7 @@
 {{- end }}
 {{- if not $password }}
 {{- /* Without a cluster to ask, each rendering would make another password. A list is there in every cluster, be it empty. */}}
-{{- if not (hasKey (lookup "v1" "Secret" .Release.Namespace "" | default dict) "items") }}
+{{- if not (include "redoubt.seesCluster" .) }}
 {{- fail "set auth.existingSecret or auth.password: Helm does not see the cluster ('helm template', Argo CD), and would make another password each time" }}
 {{- end }}
 {{- $password = randAlphaNum 32 | b64enc }}
@@ -33,7 +33,8 @@ type: Opaque
 data:
   username: {{ "default" | b64enc }}
 {{- end }}
-{{- if and .Values.auth.nodePassword (not .Values.auth.existingNodeSecret) }}
+{{- if and (include "redoubt.nodeSecret" .) (not .Values.auth.existingNodeSecret) }}
+{{- $kept := dig "data" "password" "" (lookup "v1" "Secret" .Release.Namespace (printf "%s-nodes" $name) | default dict) }}
 ---
 # Apart from the clients' password, so that applications can mount that.
 apiVersion: v1
@@ -43,7 +44,7 @@ metadata:
   labels: {{- include "redoubt.labels" . | nindent 4 }}
 type: Opaque
 data:
-  password: {{ b64enc .Values.auth.nodePassword }}
+  password: {{ .Values.auth.nodePassword | b64enc | default $kept | default (randAlphaNum 32 | b64enc) }}
 {{- end }}
 {{- if include "redoubt.hasUsersFile" . }}
 ---

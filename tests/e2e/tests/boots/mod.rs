@@ -182,3 +182,34 @@ fn a_node_says_what_it_waits_for() {
     until("it names the network", || site.nodes[0].log().contains("it has no route to any other node"));
     assert!(!site.nodes[0].log().contains("Clients reach this node"));
 }
+
+/// Beside keepalived, `bind` succeeds for any address. The founders must not take the node that joins later for themselves.
+#[test]
+fn a_deployment_forms_on_machines_that_may_bind_any_address() {
+    for (wiring, later) in [(Wiring::Plain, "192.0.2.9:6379"), (Wiring::Ipv6, "[fd77::ffff]:6379")] {
+        let Some(mut site) = Site::new(wiring, false) else { return };
+        for machine in 0..MACHINES {
+            site.run(machine, "for v in ipv4 ipv6; do echo 1 > /proc/sys/net/$v/ip_nonlocal_bind; done");
+            site.get_address(machine);
+            site.set_names(machine, true);
+            let peers = format!("a.example:6379,b.example:6379,c.example:6379,{later}");
+            site.nodes[machine].set_all(&[("ha-peers", &peers), ("ha-joining", later)]);
+            site.nodes[machine].start();
+        }
+        await_writes(&site);
+    }
+}
+
+#[test]
+fn a_name_in_bind_takes_clients_of_both_families() {
+    for bind in ["localhost", "localhost ::1", "127.0.0.1 localhost ::*"] {
+        let Some(mut site) = Site::new(Wiring::Plain, false) else { return };
+        site.nodes[0].set("ha-enabled", "no");
+        site.nodes[0].set("bind", bind);
+        site.nodes[0].start();
+        until("the server listens", || site.nodes[0].log().contains("Ready to accept"));
+        for host in ["127.0.0.1", "::1"] {
+            site.run(0, &format!("{} ping -h {host}", our_program().display()));
+        }
+    }
+}

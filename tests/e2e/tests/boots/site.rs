@@ -97,7 +97,7 @@ impl Site {
             .concat()
     }
 
-    fn run(&self, machine: usize, script: &str) {
+    pub(super) fn run(&self, machine: usize, script: &str) {
         let words = self.network.launcher(machine);
         let output =
             Command::new(&words[0]).args(&words[1..]).args(["sh", "-ec", script]).output().expect("ip runs");
@@ -124,7 +124,7 @@ impl Site {
             _ => format!("{} {}\n", self.address(other), NAMES[other]),
         };
         let lines = String::from_iter((0..MACHINES).map(line));
-        self.folder.file(&format!("hosts{machine}"), format!("127.0.0.1 localhost\n{lines}"));
+        self.folder.file(&format!("hosts{machine}"), format!("127.0.0.1 localhost\n::1 localhost\n{lines}"));
     }
 
     pub(super) fn lose_address(&self, machine: usize) {

@@ -1,6 +1,7 @@
 //! All short histories of the users and passwords of three nodes (docs/decisions/0052-files-and-commands.md).
 
 mod arrivals;
+mod expectations;
 mod removals;
 mod returns;
 mod world;
@@ -8,7 +9,9 @@ mod world;
 use redoubt_agreement::AgreementRule;
 use redoubt_effort::{EventDeck, EventKinds};
 use stateright::{Checker, HasDiscoveries, Model, Property};
-use world::{FileSetup, HistoryStep, ModelWorld, SETUPS};
+use world::{FileSetup, HistoryStep, ModelReleases, ModelWorld, SETUPS};
+
+const RELEASES: [ModelReleases; 2] = [ModelReleases::Newest, ModelReleases::Switching];
 
 /// The histories of these set-ups with up to so many steps.
 struct LoginModel {
@@ -22,7 +25,9 @@ impl Model for LoginModel {
     type Action = HistoryStep;
 
     fn init_states(&self) -> Vec<ModelWorld> {
-        self.setups.iter().map(|setup| ModelWorld::new(*setup, self.without)).collect()
+        let worlds =
+            |setup: &FileSetup| RELEASES.map(|releases| ModelWorld::new(*setup, releases, self.without));
+        self.setups.iter().flat_map(worlds).collect()
     }
 
     fn actions(&self, world: &ModelWorld, actions: &mut Vec<HistoryStep>) {
@@ -41,7 +46,7 @@ impl Model for LoginModel {
         vec![
             Property::always("no other login works", |_, world: &ModelWorld| world.is_closed()),
             Property::always("the last change holds", |_, world: &ModelWorld| world.admits_the_valid()),
-            Property::always("a separate masterauth stays", |_, world: &ModelWorld| world.keeps_masterauth()),
+            Property::always("the settings are right", |_, world: &ModelWorld| world.has_the_settings()),
         ]
     }
 }
@@ -65,16 +70,17 @@ fn only_commands_and_edits_change_the_logins() {
 fn longer_histories_by_chance() {
     EventDeck::new(HistoryStep::NAMES).run_sample(90, 90, |seed, deck| {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let (setup, mut steps) = (SETUPS[seed as usize % 3], Vec::new());
-        let mut world = ModelWorld::new(setup, None);
+        let (setup, mut steps) = (SETUPS[seed as usize % SETUPS.len()], Vec::new());
+        let releases = RELEASES[usize::from(seed % 3 == 0)];
+        let mut world = ModelWorld::new(setup, releases, None);
         for _ in 0..12 {
             let step = deck.draw(&mut rng, &world.next_steps());
             steps.push(step);
             world.take(step);
             deck.record(step.name());
             assert!(
-                world.is_closed() && world.admits_the_valid() && world.keeps_masterauth(),
-                "{setup:?}: {steps:?}"
+                world.is_closed() && world.admits_the_valid() && world.has_the_settings(),
+                "{setup:?}, {releases:?}: {steps:?}"
             );
         }
     });
@@ -94,5 +100,16 @@ fn each_rule_prevents_a_fault() {
     for (rule, setup, steps_max) in cases {
         let fault = first_fault(LoginModel { setups: vec![setup], steps_max, without: Some(rule) });
         println!("without {rule:?}: {:?}", fault.unwrap_or_else(|| panic!("{rule:?} is not needed")));
+    }
+}
+
+/// The configuration includes the users file, and a node whose users file is late restarts.
+#[test]
+fn histories_that_have_failed() {
+    use HistoryStep::*;
+    let mut world = ModelWorld::new(FileSetup::Chart, ModelReleases::Newest, None);
+    for step in [RollOutWithoutApp, ReturnApp(0), EditApp(1), RemoveApp(0), Restart(1)] {
+        world.take(step);
+        assert!(world.is_closed() && world.admits_the_valid(), "{step:?}");
     }
 }

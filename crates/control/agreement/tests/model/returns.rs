@@ -1,4 +1,4 @@
-//! Lines that go back to an earlier password, which the steps of `world` never do.
+//! Lines that go back to an earlier password, in ways that the steps of `world` do not draw.
 
 use crate::arrivals::{commit, with_password};
 use redoubt_agreement::passwords::{self, digest};
@@ -64,11 +64,12 @@ fn an_edit_may_go_back_to_what_the_node_has_saved_before() {
 }
 
 #[test]
-fn a_password_line_that_returns_only_closes_an_open_deployment() {
-    for (by_command, after) in [("", "first"), ("second", "second")] {
+fn a_password_line_that_returns_is_an_edit_unless_a_command_had_replaced_it_before_its_removal() {
+    for (is_command_first, after) in [(false, "first"), (true, "second")] {
         let mut node = FirstNode::start("first", None);
+        is_command_first.then(|| node.config_set("second"));
         node.edit("");
-        node.config_set(by_command);
+        node.config_set("second");
         node.edit("first");
         node.has_only(after);
     }
@@ -208,4 +209,43 @@ fn a_node_that_brings_slots_keeps_its_commands_against_the_same_lines() {
     commit(&mut agreed, (0, NodeArrival::Founder), &files, None);
     files.former = Some(FormerValues { values: [(item.clone(), String::new())].into(), brings_slots: true });
     assert_eq!(commit(&mut agreed, (1, NodeArrival::Newcomer), &files, None).holds[&item], "");
+}
+
+#[test]
+fn a_password_file_that_all_members_get_closes_an_open_deployment() {
+    let mut node = FirstNode::start("", None);
+    node.agreed.values.insert(AgreedItem::default_user(), passwords::OPEN.replace("+@all", "+get"));
+    node.files.password_file.get_or_insert_default().replace(line("first"));
+    for id in 0..3 {
+        node.has_only("");
+        let named = commit(&mut node.agreed, (id, NodeArrival::Member), &node.files, None).differences;
+        assert_eq!(named.contains(&AgreedItem::requirepass()), id < 2);
+    }
+    node.has_only("first");
+}
+
+#[test]
+fn new_nodes_without_a_line_keep_a_user_that_a_command_has_made_anew() {
+    let (item, mut node) = (AgreedItem::User("bob".into()), FirstNode::start("first", None));
+    node.files.configuration.lines.insert(item.clone(), FileLine::new("on nopass"));
+    node.settle();
+    node.agreed.values.insert(item.clone(), String::new());
+    node.save("first");
+    node.agreed.values.insert(item.clone(), "on".into());
+    (0..3).for_each(|id| {
+        drop(commit(&mut node.agreed, (id, NodeArrival::Newcomer), &with_password("first"), None))
+    });
+    assert_eq!(node.agreed.values[&item], "on");
+}
+
+#[test]
+fn a_password_file_for_nodes_that_all_members_get_replaces_the_password_of_a_command() {
+    let (item, mut node) = (AgreedItem::masterauth(), FirstNode::start("", Some("first")));
+    node.agreed.values.insert(item.clone(), "second".into());
+    node.files.password_file.as_mut().unwrap().lines.insert(item.clone(), FileLine::new("of-nodes"));
+    for id in 0..3 {
+        assert_eq!(node.agreed.values[&item], "second");
+        commit(&mut node.agreed, (id, NodeArrival::Member), &node.files, None);
+    }
+    assert_eq!(node.agreed.values[&item], "of-nodes");
 }

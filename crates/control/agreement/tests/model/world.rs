@@ -1,66 +1,119 @@
-//! Three nodes with their files, the steps of a history, and the logins that must work after each. Each node runs the decision that
-//! ships. `tests/tests/revocations/sampled.rs` takes the same steps on real processes.
+//! Three nodes with their files, and the steps of a history. Each node runs the decision that ships.
+//! `tests/tests/revocations/sampled.rs` takes the same steps on real processes.
 
+use super::expectations::Expectations;
 use redoubt_agreement::passwords::{self, digest};
 use redoubt_agreement::{
     AgreedItem, Agreement, AgreementRule, FileLine, FileLines, NodeArrival, NodeLines, NodeSituation,
     Reconciliation, reconcile,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The password of the default user and of `app` at the beginning.
-pub(crate) const FIRST: &str = "p0";
-/// The password of nodes, unless that is in the password file.
-pub(crate) const OF_NODES: &str = "nodes";
+const FIRST: &str = "p0";
+/// The first password of nodes, where they have a separate one.
+const OF_NODES: &str = "nodes";
 
-/// The places where the nodes find their logins. Each has an `aclfile`.
+/// The places where the nodes find their logins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum FileSetup {
-    /// `requirepass` in the configuration, and `app` in the `aclfile`.
+    /// `requirepass` and `masterauth` in the configuration, and `app` in the `aclfile`.
     Own,
     /// The same, with one `aclfile` for all.
     Shared,
-    /// The password file and the users file.
+    /// The password file and the users file, beside an `aclfile` to save in.
     Followed,
+    /// `REDOUBT_PASSWORD`, and `app` in the `aclfile`.
+    Environment,
+    /// Both password files and the users file, which the configuration includes. Nothing can be saved.
+    Chart,
 }
 
-pub(crate) const SETUPS: [FileSetup; 3] = [FileSetup::Own, FileSetup::Shared, FileSetup::Followed];
+pub(crate) const SETUPS: [FileSetup; 5] =
+    [FileSetup::Own, FileSetup::Shared, FileSetup::Followed, FileSetup::Environment, FileSetup::Chart];
+
+impl FileSetup {
+    /// True if the nodes follow a password file and a users file while they run.
+    pub(crate) fn follows_files(self) -> bool {
+        matches!(self, FileSetup::Followed | FileSetup::Chart)
+    }
+
+    pub(crate) fn has_password_line(self) -> bool {
+        matches!(self, FileSetup::Own | FileSetup::Shared)
+    }
+}
+
+/// The programs that the nodes run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum ModelReleases {
+    Newest,
+    /// The third node, which never acts, runs an earlier release.
+    #[allow(dead_code, reason = "only real processes can differ in this")]
+    ThirdIsEarlier,
+    /// All begin with f2bb01f8, and the first two are upgraded and rolled back. The model has the lines and records of that release,
+    /// in which the passwords of the environment are lines of the configuration. Only the real processes have its rules too.
+    Switching,
+}
 
 redoubt_effort::event_kinds! {
-    /// One step of a history. Each brings a new password where it needs one. A node restarts to read a file that it does not follow.
+    /// One step of a history. Each brings a new value where it needs one. A node restarts to read a file that it does not follow.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
     pub(crate) enum HistoryStep {
         EditPassword(usize),
         /// The password file changes while the node is stopped.
         EditPasswordStopped(usize),
+        /// The last edit of the password is taken back.
+        ReturnPassword(usize),
         DropPasswordLine(usize),
+        RestorePasswordLine(usize),
+        /// The password file of nodes changes on all of them.
+        EditNodePassword,
         EditApp(usize),
         RemoveApp(usize),
-        /// The node gets the edits that the others have got before.
+        /// The line that was removed comes back.
+        ReturnApp(usize),
+        EditTimeout(usize),
+        RemoveTimeout(usize),
+        /// The node gets the edits of logins that the others have got before.
         CatchUp(usize),
         ConfigSetRequirepass,
         ConfigSetMasterauth,
+        ConfigSetTimeout,
         AddDefaultPassword,
         SetApp,
         DeleteApp,
         /// CONFIG REWRITE and ACL SAVE.
         Save(usize),
         Restart(usize),
+        Upgrade(usize),
+        RollBack(usize),
         /// A node with an empty folder and the same files takes the place of this one.
         Replace(usize),
         /// The same, with an `aclfile` that lets everybody in as `default` and as `guest`.
         ReplaceByOpen(usize),
+        /// New nodes take the place of all, with the latest files and a new password for `app`.
+        RollOutApp,
+        /// The same, without a line for `app`.
+        RollOutWithoutApp,
         GracePasses,
     }
 }
 
+/// The logins that the operator has last written on a node.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct WrittenLogins {
+    pub(crate) password: String,
+    pub(crate) app: Option<String>,
+}
+
 /// The files of one node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ModelDisk {
-    settings: BTreeMap<AgreedItem, String>,
+    pub(crate) settings: BTreeMap<AgreedItem, String>,
     acl_file: BTreeMap<AgreedItem, String>,
-    /// The last edits that the operator has made there: the clients' password, and that of `app`.
-    pub(crate) edited: (String, Option<String>),
+    pub(crate) written: WrittenLogins,
+    /// Set while the line of `requirepass` is dropped: true if its password worked then, and no edit has come since.
+    dropped: Option<bool>,
     has_saved: bool,
 }
 
@@ -68,6 +121,7 @@ pub(crate) struct ModelDisk {
 pub(crate) struct ModelNode {
     id: u64,
     membership: NodeArrival,
+    pub(crate) is_released: bool,
     pub(crate) disk: ModelDisk,
     lines: NodeLines,
     holds: BTreeMap<AgreedItem, String>,
@@ -77,18 +131,19 @@ pub(crate) struct ModelNode {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ModelWorld {
     setup: FileSetup,
+    releases: ModelReleases,
     without: Option<AgreementRule>,
     pub(crate) nodes: Vec<ModelNode>,
+    /// The contents of the password file of nodes.
+    pub(crate) node_password: String,
     agreed: Agreement,
     now_ms: i64,
     pub(crate) steps: usize,
-    /// The last edits on any node.
-    latest: (String, Option<String>),
-    /// The logins that must work, as the words of AUTH.
-    valid: BTreeSet<String>,
-    /// The logins that may work: former passwords in their grace, and `app` where the rule cannot tell its removal from a saved one.
-    tolerated: BTreeSet<String>,
-    pub(crate) separate_masterauth: Option<String>,
+    /// The last edits on any node, and the lines that those have replaced.
+    latest: WrittenLogins,
+    former: WrittenLogins,
+    pub(crate) expected: Expectations,
+    has_saved: bool,
     has_saved_without_app: bool,
 }
 
@@ -103,72 +158,81 @@ fn app() -> AgreedItem {
     AgreedItem::User("app".into())
 }
 
-fn app_rules(password: &str) -> String {
-    format!("on sanitize-payload #{} resetchannels -@all", digest(password))
+pub(crate) fn timeout() -> AgreedItem {
+    AgreedItem::Setting("timeout".into())
 }
 
-fn lines_of<'v>(
-    values: impl IntoIterator<Item = (&'v AgreedItem, &'v String)>,
-) -> BTreeMap<AgreedItem, FileLine> {
-    values.into_iter().map(|(item, value)| (item.clone(), FileLine::new(value))).collect()
+fn app_line(password: Option<&String>) -> Option<(AgreedItem, String)> {
+    password.map(|password| (app(), format!("on sanitize-payload #{} resetchannels -@all", digest(password))))
+}
+
+fn lines_of(values: impl IntoIterator<Item = (AgreedItem, String)>) -> BTreeMap<AgreedItem, FileLine> {
+    values.into_iter().map(|(item, value)| (item, FileLine::new(&value))).collect()
+}
+
+impl ModelDisk {
+    /// Returns the files as the operator writes them.
+    fn new(setup: FileSetup, written: &WrittenLogins) -> ModelDisk {
+        let passwords = [
+            (AgreedItem::requirepass(), written.password.clone()),
+            (AgreedItem::masterauth(), OF_NODES.into()),
+        ];
+        let passwords = passwords.into_iter().filter(|_| setup.has_password_line());
+        ModelDisk {
+            settings: passwords.chain([(timeout(), "100".into())]).collect(),
+            acl_file: app_line(written.app.as_ref()).filter(|_| !setup.follows_files()).into_iter().collect(),
+            written: written.clone(),
+            dropped: None,
+            has_saved: false,
+        }
+    }
 }
 
 impl ModelNode {
-    /// Returns the value of `requirepass` or `masterauth`.
+    /// Returns the value of a setting, or the empty text if it has its default.
     fn setting(&self, item: &AgreedItem) -> &str {
-        self.holds
-            .get(item)
-            .or(self.lines.configuration.lines.get(item).map(|line| &line.value))
-            .map_or("", |value| value)
+        let line = self.lines.configuration.lines.get(item).map(|line| &line.value);
+        self.holds.get(item).or(line).map_or("", |value| value)
     }
 
     /// True if AUTH with these words succeeds.
-    pub(crate) fn admits(&self, login: &str) -> bool {
+    fn admits(&self, login: &str) -> bool {
         let (user, password) = login.split_once(' ').expect("a user and a password");
         self.holds
             .get(&AgreedItem::User(user.into()))
             .is_some_and(|rules| passwords::admit(rules, &digest(password)))
     }
-
-    fn read_followed_files(&mut self) {
-        let (password, of_app) = &self.disk.edited;
-        let of_app = of_app.iter().map(|password| (app(), FileLine::new(&app_rules(password))));
-        self.lines
-            .password_file
-            .get_or_insert_default()
-            .replace([(AgreedItem::requirepass(), FileLine::new(password))].into());
-        self.lines.users_file.get_or_insert_default().replace(of_app.collect());
-    }
 }
 
 impl ModelWorld {
-    pub(crate) fn new(setup: FileSetup, without: Option<AgreementRule>) -> ModelWorld {
-        let latest = (FIRST.to_owned(), Some(FIRST.to_owned()));
-        let mut disk = ModelDisk { edited: latest.clone(), ..ModelDisk::default() };
-        if setup != FileSetup::Followed {
-            disk.settings =
-                [(AgreedItem::requirepass(), FIRST.into()), (AgreedItem::masterauth(), OF_NODES.into())]
-                    .into();
-            disk.acl_file.insert(app(), app_rules(FIRST));
-        }
+    pub(crate) fn new(
+        setup: FileSetup,
+        releases: ModelReleases,
+        without: Option<AgreementRule>,
+    ) -> ModelWorld {
+        let latest = WrittenLogins { password: FIRST.into(), app: Some(FIRST.into()) };
         let node = |id| ModelNode {
             id,
             membership: NodeArrival::Founder,
-            disk: disk.clone(),
+            is_released: releases == ModelReleases::Switching,
+            disk: ModelDisk::new(setup, &latest),
             lines: NodeLines::default(),
             holds: BTreeMap::new(),
         };
+        let has_node_password = setup.has_password_line() || setup == FileSetup::Chart;
         let mut world = ModelWorld {
             setup,
+            releases,
             without,
             nodes: (1..=3).map(node).collect(),
+            node_password: OF_NODES.into(),
             agreed: Agreement::default(),
             now_ms: 0,
             steps: 0,
+            former: latest.clone(),
             latest,
-            valid: ["default", "app"].map(|user| format!("{user} {FIRST}")).into(),
-            tolerated: BTreeSet::new(),
-            separate_masterauth: (setup != FileSetup::Followed).then(|| OF_NODES.into()),
+            expected: Expectations::new(FIRST, has_node_password.then(|| OF_NODES.into())),
+            has_saved: false,
             has_saved_without_app: false,
         };
         (0..3).for_each(|node| world.start(node, NodeArrival::Founder));
@@ -176,151 +240,181 @@ impl ModelWorld {
         world
     }
 
-    /// Returns the password that the next step brings.
-    pub(crate) fn new_password(&self) -> String {
-        format!("p{}", self.steps + 1)
+    /// Returns the password and the `timeout` that the next step brings.
+    pub(crate) fn new_values(&self) -> (String, String) {
+        (format!("p{}", self.steps + 1), (200 + self.steps).to_string())
     }
 
-    /// Returns all logins that a step may have made, and some that none has.
-    pub(crate) fn logins(&self) -> Vec<String> {
-        let passwords =
-            (0..=self.steps).flat_map(|step| ["default", "app"].map(|user| format!("{user} p{step}")));
-        passwords.chain(["default wrong".into(), "guest wrong".into()]).collect()
+    /// Returns the logins that must not work: those that a step has withdrawn, and some that none has made.
+    pub(crate) fn refused_logins(&self) -> Vec<String> {
+        let made = (0..=self.steps).flat_map(|step| ["default", "app"].map(|user| format!("{user} p{step}")));
+        let all = made.chain(["default wrong".into(), "guest wrong".into()]);
+        all.filter(|login| !self.expected.valid.contains(login) && !self.expected.tolerated.contains(login))
+            .collect()
     }
 
-    /// True if no node admits a login that was withdrawn, or never given.
     pub(crate) fn is_closed(&self) -> bool {
-        let others = self
-            .logins()
-            .into_iter()
-            .filter(|login| !self.valid.contains(login) && !self.tolerated.contains(login));
-        others.into_iter().all(|login| self.nodes.iter().all(|node| !node.admits(&login)))
+        self.refused_logins().iter().all(|login| self.nodes.iter().all(|node| !node.admits(login)))
     }
 
-    /// True if the last command or edit holds on all nodes.
+    /// True if the last command or edit holds on all nodes, and so does a grace.
     pub(crate) fn admits_the_valid(&self) -> bool {
-        self.nodes.iter().all(|node| self.valid.iter().all(|login| node.admits(login)))
+        self.nodes.iter().all(|node| self.expected.valid.iter().all(|login| node.admits(login)))
     }
 
-    pub(crate) fn keeps_masterauth(&self) -> bool {
-        self.separate_masterauth
-            .iter()
-            .all(|password| self.nodes.iter().all(|node| node.setting(&AgreedItem::masterauth()) == password))
+    /// Returns the values that a node must have for `timeout` and for a separate `masterauth`.
+    pub(crate) fn expected_settings(&self, at: usize) -> Vec<(AgreedItem, String)> {
+        let (agreed, own) = (self.expected.timeout.as_ref(), self.nodes[at].disk.settings.get(&timeout()));
+        let of_timeout = agreed.map(|(value, _)| value).or(own).map_or("0", |value| value);
+        let masterauth =
+            self.expected.separate_masterauth.clone().map(|value| (AgreedItem::masterauth(), value));
+        masterauth.into_iter().chain([(timeout(), of_timeout.into())]).collect()
+    }
+
+    pub(crate) fn has_the_settings(&self) -> bool {
+        let holds = |at: usize, (item, value): (AgreedItem, String)| match self.nodes[at].setting(&item) {
+            "" => value == "0",
+            found => found == value,
+        };
+        (0..3).all(|at| self.expected_settings(at).into_iter().all(|setting| holds(at, setting)))
+    }
+
+    /// True if a new node with these files has the present password for nodes.
+    fn may_join(&self, disk: &ModelDisk) -> bool {
+        match &self.expected.separate_masterauth {
+            Some(password) if self.setup == FileSetup::Chart => *password == self.node_password,
+            Some(_) => self.setup.has_password_line(),
+            None => {
+                let is_present = self.expected.has_password(&disk.written.password)
+                    && self.expected.in_grace.as_ref() != Some(&disk.written.password);
+                disk.written == self.latest && !disk.has_saved && is_present
+            }
+        }
     }
 
     /// Returns the steps that can come next. The nodes are alike, so two of them are enough to act.
     pub(crate) fn next_steps(&self) -> Vec<HistoryStep> {
         use HistoryStep::*;
-        let is_followed = self.setup == FileSetup::Followed;
-        let mut steps = vec![ConfigSetRequirepass, AddDefaultPassword, SetApp, DeleteApp];
-        steps.extend([ConfigSetMasterauth].into_iter().filter(|_| is_followed));
-        steps.extend([GracePasses].into_iter().filter(|_| !self.agreed.graces.is_empty()));
+        let may_roll_out = self.releases == ModelReleases::Newest
+            && self.may_join(&ModelDisk::new(self.setup, &self.latest))
+            && self.nodes.iter().all(|node| node.disk.dropped.is_none());
+        let mut steps = Vec::from(
+            [ConfigSetRequirepass, ConfigSetTimeout, AddDefaultPassword, SetApp, DeleteApp]
+                .map(|step| (step, true)),
+        );
+        steps.extend([
+            (ConfigSetMasterauth, !self.setup.has_password_line()),
+            (EditNodePassword, self.setup == FileSetup::Chart && self.releases == ModelReleases::Newest),
+            (RollOutApp, may_roll_out),
+            (RollOutWithoutApp, may_roll_out && self.latest.app.is_some()),
+            (GracePasses, self.expected.in_grace.is_some()),
+        ]);
         for (at, node) in self.nodes.iter().enumerate().take(if self.steps == 0 { 1 } else { 2 }) {
-            let is_current = node.disk.edited == self.latest;
-            let has_app = if is_followed {
-                node.disk.edited.1.is_some()
-            } else {
-                node.disk.acl_file.contains_key(&app()) && node.lines.configuration.lines.contains_key(&app())
-            };
-            // A new node needs the present password for nodes.
-            let may_join = !is_followed
-                || (is_current
-                    && !node.disk.has_saved
-                    && self.separate_masterauth.is_none()
-                    && self.valid.contains(&format!("default {}", self.latest.0)));
-            let choices = [
-                (EditPassword(at), true),
-                (EditPasswordStopped(at), is_followed),
-                (
-                    DropPasswordLine(at),
-                    !is_followed && node.disk.settings.contains_key(&AgreedItem::requirepass()),
-                ),
-                (EditApp(at), true),
-                (RemoveApp(at), has_app && self.latest.1.is_some()),
-                (
-                    CatchUp(at),
-                    !is_current && (is_followed || !self.nodes.iter().any(|node| node.disk.has_saved)),
-                ),
-                (Save(at), true),
+            steps.extend([
+                (Save(at), self.setup != FileSetup::Chart),
                 (Restart(at), true),
-                (Replace(at), may_join),
-                (ReplaceByOpen(at), self.setup == FileSetup::Own),
-            ];
-            steps.extend(choices.into_iter().filter(|(_, is_possible)| *is_possible).map(|(step, _)| step));
+                (Upgrade(at), node.is_released),
+                (RollBack(at), !node.is_released && self.releases == ModelReleases::Switching),
+            ]);
+            steps.extend(self.edits_of(at).into_iter().filter(|_| !node.is_released));
         }
-        steps
+        steps.into_iter().filter(|(_, is_possible)| *is_possible).map(|(step, _)| step).collect()
+    }
+
+    /// Returns the steps that change the files of a node, each with true if it is possible. A line that a server has saved is no edit,
+    /// so no step goes back to one.
+    fn edits_of(&self, at: usize) -> [(HistoryStep, bool); 13] {
+        use HistoryStep::*;
+        let (setup, ModelNode { disk, lines, .. }) = (self.setup, &self.nodes[at]);
+        let is_current = disk.written == self.latest;
+        let has_app = match setup.follows_files() {
+            true => disk.written.app.is_some(),
+            false => disk.acl_file.contains_key(&app()) && lines.configuration.lines.contains_key(&app()),
+        };
+        let dropped = self.nodes.iter().filter(|node| node.disk.dropped.is_some()).count();
+        let may_repeat = setup.follows_files() || !self.has_saved;
+        [
+            (EditPassword(at), true),
+            (EditPasswordStopped(at), setup.follows_files()),
+            (
+                ReturnPassword(at),
+                is_current && may_repeat && dropped == 0 && self.former.password != self.latest.password,
+            ),
+            (DropPasswordLine(at), setup.has_password_line() && disk.dropped.is_none()),
+            (RestorePasswordLine(at), disk.dropped.is_some() && dropped == 1 && !self.has_saved),
+            (EditApp(at), true),
+            (RemoveApp(at), has_app && self.latest.app.is_some()),
+            (
+                ReturnApp(at),
+                is_current
+                    && may_repeat
+                    && self.latest.app.is_none()
+                    && self.former.app.is_some()
+                    && setup != FileSetup::Shared,
+            ),
+            (EditTimeout(at), true),
+            (RemoveTimeout(at), disk.settings.contains_key(&timeout())),
+            (CatchUp(at), !is_current && may_repeat && dropped == 0),
+            (Replace(at), self.may_join(disk)),
+            (ReplaceByOpen(at), setup == FileSetup::Own),
+        ]
     }
 
     pub(crate) fn take(&mut self, step: HistoryStep) {
         use HistoryStep::*;
-        let new = self.new_password();
-        self.expect(step, &new);
+        let (new, new_timeout) = self.new_values();
         match step {
-            EditPassword(at) | EditPasswordStopped(at) => {
-                self.edit(at, (new, self.nodes[at].disk.edited.1.clone()), step)
+            EditPassword(at) | EditPasswordStopped(at) => self.edit_password(at, new, step),
+            ReturnPassword(at) => self.edit_password(at, self.former.password.clone(), step),
+            RestorePasswordLine(at) if self.nodes[at].disk.dropped == Some(true) => {
+                self.edit_password(at, self.nodes[at].disk.written.password.clone(), step);
             }
-            EditApp(at) => self.edit(at, (self.nodes[at].disk.edited.0.clone(), Some(new)), step),
-            RemoveApp(at) => self.edit(at, (self.nodes[at].disk.edited.0.clone(), None), step),
-            CatchUp(at) => self.edit(at, self.latest.clone(), step),
+            RestorePasswordLine(at) => self.write(at, self.nodes[at].disk.written.clone(), step),
             DropPasswordLine(at) => {
-                self.nodes[at].disk.settings.remove(&AgreedItem::requirepass());
+                let disk = &mut self.nodes[at].disk;
+                let line = disk.settings.remove(&AgreedItem::requirepass());
+                disk.dropped = Some(line.is_some_and(|password| self.expected.has_password(&password)));
                 self.start(at, NodeArrival::Member);
             }
+            EditNodePassword => {
+                (self.expected.separate_masterauth, self.node_password) = (Some(new.clone()), new);
+                (0..3).for_each(|at| self.read_followed_files(at));
+            }
+            EditApp(at) => self.edit_app(at, Some(new), step),
+            RemoveApp(at) => self.edit_app(at, None, step),
+            ReturnApp(at) => self.edit_app(at, self.former.app.clone(), step),
+            EditTimeout(at) => self.edit_timeout(at, Some(new_timeout)),
+            RemoveTimeout(at) => self.edit_timeout(at, None),
+            CatchUp(at) => self.write(at, self.latest.clone(), step),
             Save(at) => self.save(at),
             Restart(at) => self.start(at, NodeArrival::Member),
-            Replace(at) | ReplaceByOpen(at) => {
-                let node = &mut self.nodes[at];
-                if step == ReplaceByOpen(at) {
-                    let open = [AgreedItem::default_user(), AgreedItem::User("guest".into())];
-                    node.disk.acl_file.extend(open.map(|user| (user, passwords::OPEN.to_owned())));
-                }
-                (node.id, node.lines) = (self.steps as u64 + 4, NodeLines::default());
-                self.start(at, NodeArrival::Newcomer);
+            Upgrade(at) | RollBack(at) => {
+                self.nodes[at].is_released = step == RollBack(at);
+                self.start(at, NodeArrival::Member);
             }
-            GracePasses => self.now_ms += 1,
-            _ => self.run_command(step, &new),
+            Replace(at) => self.replace(at),
+            ReplaceByOpen(at) => {
+                let open = [AgreedItem::default_user(), AgreedItem::User("guest".into())];
+                self.nodes[at].disk.acl_file.extend(open.map(|user| (user, passwords::OPEN.to_owned())));
+                self.replace(at);
+            }
+            RollOutApp | RollOutWithoutApp => self.roll_out((step == RollOutApp).then_some(new)),
+            GracePasses => {
+                self.now_ms += 1;
+                self.expected.end_grace();
+            }
+            _ => self.run_command(step, &new, new_timeout),
         }
         self.steps += 1;
         self.settle();
     }
 
-    /// Notes what the operator expects of a step. This knows nothing of the decision.
-    fn expect(&mut self, step: HistoryStep, new: &str) {
-        use HistoryStep::*;
-        let user = match step {
-            EditPassword(_) | EditPasswordStopped(_) | ConfigSetRequirepass | AddDefaultPassword => {
-                "default "
-            }
-            EditApp(_) | RemoveApp(_) | SetApp | DeleteApp => "app ",
-            ConfigSetMasterauth => return self.separate_masterauth = Some(new.into()),
-            GracePasses => return self.tolerated.retain(|login| login.starts_with("app ")),
-            _ => return,
-        };
-        if step != AddDefaultPassword {
-            let former = Vec::from_iter(self.valid.extract_if(.., |login| login.starts_with(user)));
-            self.tolerated.retain(|login| !login.starts_with(user));
-            let is_tolerated = match step {
-                EditPassword(_) => self.setup == FileSetup::Followed,
-                RemoveApp(_) => self.setup != FileSetup::Followed && self.has_saved_without_app,
-                _ => false,
-            };
-            self.tolerated.extend(former.into_iter().filter(|_| is_tolerated));
-        }
-        match step {
-            RemoveApp(_) => return self.latest.1 = None,
-            DeleteApp => return,
-            EditApp(_) => self.latest.1 = Some(new.into()),
-            EditPassword(_) | EditPasswordStopped(_) => self.latest.0 = new.into(),
-            _ => {}
-        }
-        self.valid.insert(format!("{user}{new}"));
-    }
-
-    fn run_command(&mut self, step: HistoryStep, new: &str) {
-        let (node, values) = (&self.nodes[0], &mut self.agreed.values);
+    fn run_command(&mut self, step: HistoryStep, new: &str, new_timeout: String) {
+        let (node, values, expected) = (&self.nodes[0], &mut self.agreed.values, &mut self.expected);
         let default = &node.holds[&AgreedItem::default_user()];
         match step {
             HistoryStep::ConfigSetRequirepass => {
+                expected.change_password(new, false);
                 values.insert(AgreedItem::default_user(), passwords::replaced(default, &[digest(new)]));
                 values.insert(AgreedItem::requirepass(), new.into());
                 if node.setting(&AgreedItem::masterauth()) == node.setting(&AgreedItem::requirepass()) {
@@ -328,85 +422,163 @@ impl ModelWorld {
                 }
             }
             HistoryStep::AddDefaultPassword => {
+                expected.valid.insert(format!("default {new}"));
                 let all = [passwords::of(default), vec![digest(new)]].concat();
                 values.insert(AgreedItem::default_user(), passwords::replaced(default, &all));
             }
-            HistoryStep::ConfigSetMasterauth => _ = values.insert(AgreedItem::masterauth(), new.into()),
-            HistoryStep::SetApp => _ = values.insert(app(), app_rules(new)),
-            _ => _ = values.insert(app(), String::new()),
+            HistoryStep::ConfigSetMasterauth => {
+                expected.separate_masterauth = Some(new.into());
+                values.insert(AgreedItem::masterauth(), new.into());
+            }
+            HistoryStep::ConfigSetTimeout => {
+                expected.timeout = Some((new_timeout.clone(), false));
+                values.insert(timeout(), new_timeout);
+            }
+            _ => {
+                let password = (step == HistoryStep::SetApp).then(|| new.to_owned());
+                expected.change_app(password.as_deref(), false);
+                values.extend([app_line(password.as_ref()).unwrap_or((app(), String::new()))]);
+            }
         }
     }
 
-    fn edit(&mut self, at: usize, edited: (String, Option<String>), step: HistoryStep) {
-        let node = &mut self.nodes[at];
-        let former = std::mem::replace(&mut node.disk.edited, edited.clone());
-        if self.setup == FileSetup::Followed && step != HistoryStep::EditPasswordStopped(at) {
-            node.lines.grace_until_ms = Some(self.now_ms + 1);
-            return node.read_followed_files();
-        }
-        if self.setup != FileSetup::Followed {
-            if former.0 != edited.0 {
-                node.disk.settings.insert(AgreedItem::requirepass(), edited.0);
-            }
-            if former.1 != edited.1 || step == HistoryStep::RemoveApp(at) {
-                node.disk.acl_file.remove(&app());
-                node.disk.acl_file.extend(edited.1.map(|password| (app(), app_rules(&password))));
-                self.share_acl_file(at);
-            }
-        }
+    fn edit_password(&mut self, at: usize, password: String, step: HistoryStep) {
+        self.expected.change_password(&password, self.setup.follows_files());
+        self.nodes.iter_mut().filter_map(|node| node.disk.dropped.as_mut()).for_each(|works| *works = false);
+        self.former.password = std::mem::replace(&mut self.latest.password, password.clone());
+        self.write(at, WrittenLogins { password, ..self.nodes[at].disk.written.clone() }, step);
+    }
+
+    fn note_latest_app(&mut self, app: Option<String>, is_doubtful: bool) {
+        self.expected.change_app(app.as_deref(), is_doubtful);
+        self.former.app = std::mem::replace(&mut self.latest.app, app);
+    }
+
+    fn edit_app(&mut self, at: usize, app: Option<String>, step: HistoryStep) {
+        self.note_latest_app(
+            app.clone(),
+            app.is_none() && !self.setup.follows_files() && self.has_saved_without_app,
+        );
+        self.write(at, WrittenLogins { app, ..self.nodes[at].disk.written.clone() }, step);
+    }
+
+    fn edit_timeout(&mut self, at: usize, line: Option<String>) {
+        self.expected.edit_timeout(line.as_deref());
+        self.nodes[at].disk.settings.remove(&timeout());
+        self.nodes[at].disk.settings.extend(line.map(|value| (timeout(), value)));
         self.start(at, NodeArrival::Member);
     }
 
+    /// Writes these logins into the files of a node, and lets it read them.
+    fn write(&mut self, at: usize, written: WrittenLogins, step: HistoryStep) {
+        let disk = &mut self.nodes[at].disk;
+        let before = std::mem::replace(&mut disk.written, written.clone());
+        if self.setup.has_password_line()
+            && (before.password != written.password || step == HistoryStep::RestorePasswordLine(at))
+        {
+            disk.settings.insert(AgreedItem::requirepass(), written.password);
+            disk.dropped = None;
+        }
+        if !self.setup.follows_files() && (before.app != written.app || step == HistoryStep::RemoveApp(at)) {
+            disk.acl_file.remove(&app());
+            disk.acl_file.extend(app_line(written.app.as_ref()));
+            self.share_acl_file(at);
+        }
+        match self.setup.follows_files() && step != HistoryStep::EditPasswordStopped(at) {
+            true => self.read_followed_files(at),
+            false => self.start(at, NodeArrival::Member),
+        }
+    }
+
     fn share_acl_file(&mut self, at: usize) {
-        let ModelDisk { acl_file, edited, .. } = self.nodes[at].disk.clone();
+        let ModelDisk { acl_file, written, .. } = self.nodes[at].disk.clone();
         for node in self.nodes.iter_mut().filter(|_| self.setup == FileSetup::Shared) {
-            (node.disk.acl_file, node.disk.edited.1) = (acl_file.clone(), edited.1.clone());
+            (node.disk.acl_file, node.disk.written.app) = (acl_file.clone(), written.app.clone());
+        }
+    }
+
+    fn replace(&mut self, at: usize) {
+        self.nodes[at].id = self.nodes.iter().map(|node| node.id).max().unwrap_or(0) + 1;
+        self.nodes[at].lines = NodeLines::default();
+        self.start(at, NodeArrival::Newcomer);
+    }
+
+    fn roll_out(&mut self, app: Option<String>) {
+        self.note_latest_app(app.clone(), app.is_none() && self.has_saved_without_app);
+        // A line whose removal may have changed nothing may also return without effect.
+        self.former.app.take_if(|_| !self.expected.tolerated.is_empty());
+        for at in 0..3 {
+            self.nodes[at].disk = ModelDisk::new(self.setup, &self.latest);
+            self.replace(at);
+            self.settle();
         }
     }
 
     fn save(&mut self, at: usize) {
         let node = &mut self.nodes[at];
-        let settings = [AgreedItem::requirepass(), AgreedItem::masterauth()]
-            .map(|item| (node.setting(&item).to_owned(), item));
-        node.disk.settings = settings
-            .into_iter()
-            .filter(|(value, _)| !value.is_empty())
-            .map(|(value, item)| (item, value))
-            .collect();
-        node.disk.acl_file = node
-            .holds
-            .clone()
-            .into_iter()
-            .filter(|(item, rules)| item.is_user() && !rules.is_empty())
-            .collect();
+        // A default is written only in place of a line.
+        let has_timeout = node.disk.settings.contains_key(&timeout());
+        let settings = [AgreedItem::requirepass(), AgreedItem::masterauth(), timeout()]
+            .map(|item| (item.clone(), node.setting(&item).to_owned()));
+        let is_written =
+            |(_, value): &(AgreedItem, String)| !value.is_empty() && (has_timeout || value != "0");
+        node.disk.settings = settings.into_iter().filter(is_written).collect();
+        node.disk.acl_file = node.holds.clone();
+        node.disk.acl_file.retain(|item, rules| item.is_user() && !rules.is_empty());
         let default = node.disk.acl_file.get_mut(&AgreedItem::default_user()).expect("it is always there");
         let lasting = Vec::from_iter(
             passwords::of(default).into_iter().filter(|password| !self.agreed.has_grace(password)),
         );
         *default = passwords::replaced(default, &lasting);
-        let is_from_environment = |item: &AgreedItem| !item.is_user() && self.setup == FileSetup::Followed;
+        let is_filled = node.is_released && !self.setup.has_password_line();
         node.lines.note_saved(
             &self.agreed,
-            &lines_of(node.disk.settings.iter().chain(&node.disk.acl_file)),
-            (|_| true, is_from_environment),
+            &lines_of(node.disk.settings.clone().into_iter().chain(node.disk.acl_file.clone())),
+            (|_| true, |item: &AgreedItem| is_filled && !item.is_user() && *item != timeout()),
         );
-        node.disk.has_saved = true;
+        (node.disk.has_saved, self.has_saved) = (true, true);
         self.has_saved_without_app |= !node.disk.acl_file.contains_key(&app());
         self.share_acl_file(at);
     }
 
+    fn read_followed_files(&mut self, at: usize) {
+        let ModelNode { disk, lines, is_released, .. } = &mut self.nodes[at];
+        let of_nodes = (self.setup == FileSetup::Chart && !*is_released)
+            .then(|| (AgreedItem::masterauth(), self.node_password.clone()));
+        let passwords =
+            of_nodes.into_iter().chain([(AgreedItem::requirepass(), disk.written.password.clone())]);
+        let file = lines.password_file.get_or_insert_default();
+        file.lines = lines_of(passwords);
+        file.read.iter_mut().for_each(|read| read.retain(|item, _| file.lines.contains_key(item)));
+        if self.setup.follows_files() {
+            lines.users_file.get_or_insert_default().replace(lines_of(app_line(disk.written.app.as_ref())));
+            lines.grace_until_ms = Some(self.now_ms + 1);
+        }
+    }
+
     /// Reads the files anew. Only the records outlast a start.
     fn start(&mut self, at: usize, membership: NodeArrival) {
-        let node = &mut self.nodes[at];
-        let mut lines = lines_of(node.disk.settings.iter().chain(&node.disk.acl_file));
-        if self.setup == FileSetup::Followed {
-            for item in [AgreedItem::requirepass(), AgreedItem::masterauth()] {
-                lines.entry(item).or_insert_with(|| FileLine::new(&node.disk.edited.0));
-            }
-            node.read_followed_files();
+        if !self.setup.has_password_line() {
+            self.read_followed_files(at);
         }
-        node.lines.configuration = FileLines { lines, read: node.lines.configuration.read.take() };
-        (node.membership, node.lines.has_acl_file, node.lines.grace_until_ms) = (membership, true, None);
+        let (node, is_chart) = (&mut self.nodes[at], self.setup == FileSetup::Chart);
+        let included = app_line(node.disk.written.app.as_ref()).filter(|_| is_chart);
+        let mut lines = lines_of(
+            node.disk.settings.clone().into_iter().chain(node.disk.acl_file.clone()).chain(included),
+        );
+        let mut read = node.lines.configuration.read.take();
+        if node.is_released && !self.setup.has_password_line() {
+            let clients = &node.disk.written.password;
+            let nodes = if is_chart { &self.node_password } else { clients };
+            for (item, password) in [(AgreedItem::requirepass(), clients), (AgreedItem::masterauth(), nodes)]
+            {
+                lines.entry(item.clone()).or_insert_with(|| FileLine::new(password));
+                read.iter_mut()
+                    .for_each(|read| _ = read.entry(item.clone()).or_insert_with(|| vec![digest(password)]));
+            }
+        }
+        node.lines.configuration = FileLines { lines, read };
+        (node.membership, node.lines.has_acl_file) = (membership, !is_chart);
     }
 
     fn decide(&self, node: &ModelNode) -> Reconciliation {
@@ -417,7 +589,7 @@ impl ModelWorld {
             members: &self.nodes.iter().map(|node| node.id).collect(),
             membership: node.membership,
             keeps_records: true,
-            defaults: &BTreeMap::new(),
+            defaults: &[("timeout".into(), "0".into())].into(),
             now_ms: self.now_ms,
             without: self.without,
         })

@@ -18,8 +18,27 @@ const ATTEMPTS: usize = 3;
 const ATTEMPT: Duration = Duration::from_millis(150);
 
 /// True if this machine has the address.
+///
+/// A successful `bind` is no proof: with `ip_nonlocal_bind`, as beside keepalived, it takes any address. But Linux finds no route from an
+/// IPv4 address that it lacks, and it sends to an IPv6 address from that same address only if it has it. Nothing is sent.
+///
+/// # Errors
+/// If no socket of that family can be opened.
+#[doc(hidden)]
+pub fn is_own_ip(ip: IpAddr) -> std::io::Result<bool> {
+    let (ip, port) = (ip.to_canonical(), 9);
+    match UdpSocket::bind((ip, 0)) {
+        Err(error) if error.kind() == std::io::ErrorKind::AddrNotAvailable => Ok(false),
+        Err(error) => Err(error),
+        Ok(_) if ip.is_unspecified() || ip.is_loopback() => Ok(true),
+        Ok(socket) if ip.is_ipv4() => Ok(socket.connect((ip, port)).is_ok()),
+        Ok(_) => Ok(route_source((ip, port).into()) == Some(ip)),
+    }
+}
+
+/// Like `is_own_ip`. A node that is out of descriptors has not lost its address.
 fn has_ip(ip: IpAddr) -> bool {
-    !UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable)
+    is_own_ip(ip).unwrap_or(true)
 }
 
 /// Returns the address from which this machine would send to `to`. Nothing is sent.
@@ -137,8 +156,8 @@ impl RaftTransport {
             // A caller's port says nothing, and neither does the loopback address of a sidecar.
             let found = match other.is_caller {
                 true => offered.map(|at| (seen.ip(), at.port()).into()).filter(|_| !seen.ip().is_loopback()),
-                false => Some(seen)
-                    .filter(|_| !seen.ip().is_loopback() || offered.is_none_or(|at| at.ip().is_loopback())),
+                false => (!seen.ip().is_loopback() || offered.is_none_or(|at| at.ip().is_loopback()))
+                    .then_some(seen),
             };
             if let Some(found) = found.filter(|found| Some(*found) != offered) {
                 while self.correct(node, offered, found).await || awaits_call.load(Relaxed) {

@@ -24,6 +24,7 @@ mod trust;
 mod wire;
 
 pub use addresses::PeerAddresses;
+pub use call_back::is_own_ip;
 pub(super) use client::RaftClientFactory;
 pub use connections::{Connection, Connections, Traffic};
 pub use encryption::{Encryption, Plain, Stream};

@@ -39,8 +39,10 @@ const ROWS: &[Setting] = &[
         "ids of nodes that are to leave, and give their slots away first: [cluster](cluster.md#fewer-nodes)",
     ),
     Setting::new("cluster-auto-rebalance", ValueKind::Choice(&["auto", "yes", "no"]), "auto").about(
-        "whether slots move by themselves until all shards have equally many; auto: if there are `ha-peers`",
+        "whether slots move by themselves until all shards have equally many; auto: if there are `ha-peers`, and the cluster was not made by hand",
     ),
+    Setting::new("cluster-moves-may-evict", ValueKind::Bool, "no")
+        .about("whether slots may move by themselves to a cache that has to evict keys for them"),
     Setting::new("cluster-require-full-coverage", ValueKind::Bool, "yes")
         .about("all nodes refuse commands while some slots have no live copy"),
     Setting::new("cluster-allow-reads-when-down", ValueKind::Bool, "no")

@@ -18,7 +18,7 @@ const ROWS: &[Setting] = &[
         .about("the nodes, as `host:port` of their client ports, or one name that resolves to all"),
     Setting::new("ha-bootstrap-expect", int(1, 1000), "3")
         .at_start()
-        .about("nodes that must be there before a deployment begins; from 3 on, at least a majority of `ha-peers`"),
+        .about("nodes that must be running before a deployment begins. A value of 3 or more is raised to a majority of `ha-peers` if it is less than that"),
     Setting::new("ha-joining", ValueKind::Text, "")
         .at_start()
         .about("nodes of `ha-peers` that never begin a deployment, but join one"),
@@ -49,7 +49,7 @@ const ROWS: &[Setting] = &[
         .about("milliseconds of silence after which a node counts as dead"),
     Setting::new("ha-replica-timeout", int(0, 600_000), "0")
         .at_start()
-        .about("milliseconds that writes wait for a replica that lags; 0: twice `ha-node-timeout`, or [less](failures.md#a-slow-replica) if it can be spared"),
+        .about("milliseconds that writes wait for a replica that lags; 0: twice `ha-node-timeout`, or [less](failures.md#a-slow-replica) if the shard can do without that replica"),
     Setting::new("ha-stall-timeout", int(0, 3_600_000), "0")
         .at_start()
         .about("milliseconds that the threads for clients may hang; 0: 20 times `ha-node-timeout`"),

@@ -50,7 +50,6 @@ const ROWS: &[Setting] = &[
     Setting::new("tls-session-cache-timeout", int(0, I32), "300")
         .about("how long a session is kept, seconds"),
     Setting::new("tls-replication", ValueKind::Bool, "no")
-        .of_node()
         .about("a replica connects to its primary with TLS; with failover, all nodes talk with TLS"),
-    Setting::new("tls-cluster", ValueKind::Bool, "no").of_node().about("all traffic between nodes uses TLS"),
+    Setting::new("tls-cluster", ValueKind::Bool, "no").about("all traffic between nodes uses TLS"),
 ];

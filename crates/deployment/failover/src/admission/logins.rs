@@ -4,6 +4,8 @@ use crate::FailoverContext;
 use crate::admission::key::valid_keys;
 use crate::admission::password::passwords;
 use crate::network::peers::HaRaftGroup;
+use redoubt_acl::User;
+use redoubt_agreement::LoginFact;
 use redoubt_consensus::PublicKey;
 use redoubt_consensus::{MemberKeys, Secret};
 use redoubt_ha::NodeId;
@@ -31,12 +33,25 @@ async fn derive(context: &FailoverContext, passwords: Vec<String>) -> Vec<Secret
     context.server.in_background("passwords", work.clone()).await.unwrap_or_else(|_| work())
 }
 
+/// Returns the default user without the passwords whose grace runs. So a node whose password file is late admits a new node by the
+/// present password, and none by the former one.
+fn without_graces(user: &User, node: &HaNode) -> User {
+    let mut lasting = user.clone();
+    for fact in node.facts().logins.iter() {
+        // Graces sort first, so this does not grow with the users.
+        let LoginFact::Grace { digest, .. } = fact else { break };
+        // The user need not have that password any more.
+        let _ = lasting.apply(format!("!{digest}").as_bytes());
+    }
+    lasting
+}
+
 impl NodeLogins {
     /// Follows changes of settings, users and members.
     pub(crate) async fn follow(&mut self, context: &FailoverContext, group: &HaRaftGroup, node: &HaNode) {
         self.follow_member_keys(context, group, node);
         self.follow_shared_key(context, group, node.topology().shared_key.as_ref()).await;
-        self.follow_passwords(context, group).await;
+        self.follow_passwords(context, group, node).await;
     }
 
     fn follow_member_keys(&mut self, context: &FailoverContext, group: &HaRaftGroup, node: &HaNode) {
@@ -76,10 +91,11 @@ impl NodeLogins {
         }
     }
 
-    async fn follow_passwords(&mut self, context: &FailoverContext, group: &HaRaftGroup) {
+    async fn follow_passwords(&mut self, context: &FailoverContext, group: &HaRaftGroup, node: &HaNode) {
         let values = context.server.values();
         let has_key = self.members.get(&group.me().node.0) == Some(&group.public_key());
-        let mut present = passwords(&values, context.server.acl.users().default_user(), has_key);
+        let mut present =
+            passwords(&values, &without_graces(context.server.acl.users().default_user(), node), has_key);
         if has_key {
             self.joined_with.clear();
         } else if group.cluster().is_none() || self.joined_with.is_empty() {

@@ -18,7 +18,7 @@ pub(crate) fn passwords(values: &Values, default_user: &User, is_member: bool) -
     if *password == values.requirepass && !digests.is_empty() && !digests.contains(&digest) {
         return digests.into_iter().take(PASSWORDS_MAX).collect();
     }
-    let offered = Some(digest).filter(|_| !is_member && !password.is_empty());
+    let offered = (!is_member && !password.is_empty()).then_some(digest);
     std::iter::once(password.clone()).chain(offered).collect()
 }
 

@@ -54,7 +54,7 @@ pub(crate) struct AgreedState {
     offered: watch::Sender<OfferedState>,
     /// Locked while a state is applied.
     applied: Mutex<AppliedValues>,
-    /// True once a current state has been in effect.
+    /// True once a current state has been in effect since the node has last begun its Raft group.
     has_caught_up: watch::Sender<bool>,
     admits_logins: watch::Sender<bool>,
     /// The last index that was offered after a loss of contact with the leader. The changes up to there may not have waited for this node.
@@ -103,8 +103,9 @@ pub async fn logins_admitted(context: &FailoverContext) {
 /// Starts the task that follows the states that are offered from now on.
 pub(crate) fn start_following(context: &Arc<FailoverContext>, group: &HaRaftGroup) -> JoinHandle<()> {
     context.files.set_due();
-    // Resets the Raft index of late entries: the node may have joined another deployment, with another Raft log.
+    // The node may have been forgotten, or have joined another deployment with another Raft log. It catches up as after a start.
     context.agreed.note_late(0);
+    context.agreed.has_caught_up.send_replace(false);
     let offers = context.agreed.offered.subscribe();
     let last = OfferedState { is_current: false, ..offers.borrow().clone() };
     tokio::spawn(follow(Arc::clone(context), group.clone(), offers, last))
@@ -149,7 +150,8 @@ async fn follow(
 /// Switched on afterwards, that file would keep no write until the end of a rewrite.
 pub(crate) fn apply_before_load(context: &FailoverContext, stored: &DeploymentFacts) {
     apply(context);
-    let holds = proposals::decide(context, &context.files.lines(), stored).holds;
+    let (lines, defaults) = context.files.lines();
+    let holds = proposals::decide(context, (&lines, &defaults), stored).holds;
     if holds.get(&AgreedItem::Setting("appendonly".into())).is_some_and(|value| value == "yes")
         && !context.server.values().ha.is_witness
     {
@@ -167,8 +169,8 @@ pub(crate) fn apply_with_data(context: &FailoverContext) {
 pub(crate) fn apply(context: &FailoverContext) {
     let (server, mut applied) = (&context.server, context.agreed.applied.lock());
     let OfferedState { facts, is_current, .. } = context.agreed.offered.borrow().clone();
-    let lines = context.files.lines();
-    let decided = proposals::decide(context, &lines, &facts);
+    let (lines, defaults) = context.files.lines();
+    let decided = proposals::decide(context, (&lines, &defaults), &facts);
     let [users, mut settings] = [true, false].map(|of_users| {
         let values = decided.holds.iter().filter(|(item, _)| item.is_user() == of_users);
         BTreeMap::from_iter(values.map(|(item, value)| (item.name().to_owned(), value.clone())))

@@ -33,7 +33,7 @@ pub(super) fn of_folder(dir: &Path, files: &NodeLines) -> Agreement {
             add(&mut known, &item, (2, LineSource::Saved, &line.id));
         }
     }
-    if let (Some(present), former) = records::passwords(dir)
+    if let (Some(present), former) = records::passwords(&dir.join(records::PASSWORDS_READ))
         && !former.is_empty()
     {
         let (item, default) = (AgreedItem::requirepass(), AgreedItem::default_user());

@@ -4,24 +4,27 @@ use crate::agreement::settings::{COPIED_USERS, FOLLOWED_NODES};
 use crate::users::{self, UserChange};
 use redoubt_acl::User;
 use redoubt_agreement::passwords::{self, digest};
-use redoubt_agreement::{AgreedItem, FileLine};
+use redoubt_agreement::{AgreedItem, FileLine, MASTERAUTH, REQUIREPASS};
 use redoubt_config::Config;
 use redoubt_ha::topology::MIN_REPLICAS;
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
+pub(super) const MAXCLIENTS: &str = "maxclients";
 /// The settings that decide what is on the disk. They change only once the data are loaded, and never because a line is gone.
 pub(crate) const DURABILITY: [&str; 5] =
     ["appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save", "rdb-version"];
 
-/// The defaults of the settings that get them back when their line is removed. Those of the others would open the deployment or cost it data.
-pub(super) static DEFAULTS: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
-    let config = Config::new();
-    let all = config
-        .deployment_values()
-        .filter(|(name, ..)| !Config::is_secret(name) && !DURABILITY.contains(name));
-    all.map(|(name, default, _)| (name.to_owned(), as_agreed(name, &default).to_owned())).collect()
-});
+/// Returns the values that the settings without a line have on this server, if the removal of a line brings them back. That of a
+/// password or of persistence would open the deployment or cost it data.
+pub(super) fn defaults(config: &Config) -> BTreeMap<String, String> {
+    let names = config.deployment_values().filter(|(_, _, is_given)| !is_given).map(|(name, ..)| name);
+    let mut plain = Config::new();
+    // The default of `activedefrag` follows this setting.
+    plain.note("maxmemory", &config.values().maxmemory.to_string());
+    let default =
+        |name: &str| Some((name.to_owned(), as_agreed(name, &plain.get(&[name]).pop()?.1).to_owned()));
+    names.filter(|name| !Config::is_secret(name) && !DURABILITY.contains(name)).filter_map(default).collect()
+}
 
 /// Lines by their item.
 pub(super) type LinesByItem = BTreeMap<AgreedItem, FileLine>;
@@ -38,6 +41,31 @@ pub(super) fn of_settings(config: &Config) -> LinesByItem {
         .filter(|(name, _, is_given)| *is_given && ![FOLLOWED_NODES, COPIED_USERS].contains(name));
     let line = |name, value: &str| FileLine { value: as_agreed(name, value).into(), id: digest(value) };
     given.map(|(name, value, _)| (AgreedItem::Setting(name.into()), line(name, &value))).collect()
+}
+
+/// Returns a line for each password that the configuration has got from elsewhere, if the caller names no `sources` for it. Without
+/// a line or a source the server would be open.
+pub(super) fn of_unclaimed_passwords(
+    config: &Config,
+    [of_clients, of_nodes]: &[Option<String>; 2],
+) -> LinesByItem {
+    // In `Values`, a node without a `masterauth` has its `requirepass` there.
+    let value = |name| config.get(&[name]).pop().map(|(_, value)| value).unwrap_or_default();
+    let (clients, nodes) = (&value(REQUIREPASS), &value(MASTERAUTH));
+    let has_source = [of_clients.is_some(), of_nodes.is_some() || (of_clients.is_some() && nodes == clients)];
+    let all =
+        [(AgreedItem::requirepass(), clients), (AgreedItem::masterauth(), nodes)].into_iter().zip(has_source);
+    let lines = of_settings(config);
+    let has_line = |item: &AgreedItem| lines.get(item).is_some_and(|line| !line.value.is_empty());
+    all.filter(|((item, password), has_source)| !has_source && !password.is_empty() && !has_line(item))
+        .map(|((item, password), _)| (item, FileLine::new(password)))
+        .collect()
+}
+
+/// Returns the digest of `maxclients`, if the limit of open files has lowered it.
+pub(super) fn lowered_maxclients(config: &Config) -> Option<String> {
+    let (_, given, _) = config.deployment_values().find(|(name, ..)| *name == MAXCLIENTS)?;
+    Some(config.values().maxclients.to_string()).filter(|value| *value != given).map(|value| digest(&value))
 }
 
 pub(crate) fn rules_of(user: &User) -> String {
@@ -127,6 +155,33 @@ mod tests {
             rules_of(Users::new("p").default_user()),
             passwords::replaced(passwords::OPEN, &[digest("p")])
         );
+    }
+
+    #[test]
+    fn each_node_can_take_each_default() {
+        for maxmemory in ["0", "1gb"] {
+            let mut config = Config::new().with("maxmemory", maxmemory).unwrap();
+            let all = defaults(&config);
+            assert_eq!(all["activedefrag"] == "yes", maxmemory != "0");
+            for (name, value) in all {
+                config = config.with(&name, &value).unwrap();
+                assert!(config.holds(&name, &value), "{name} {value}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_value_of_the_environment_or_a_limit_is_no_line() {
+        let mut config = Config::new().with("maxclients", "5000").unwrap();
+        let lines = of_settings(&config);
+        [("maxclients", "900"), ("requirepass", "p")]
+            .into_iter()
+            .for_each(|(name, value)| config.note(name, value));
+        assert_eq!(of_settings(&config), lines);
+        assert_eq!(lowered_maxclients(&config), Some(digest("900")));
+        let unclaimed =
+            |source: Option<&str>| of_unclaimed_passwords(&config, &[source.map(Into::into), None]).len();
+        assert_eq!((unclaimed(None), unclaimed(Some("p"))), (1, 0));
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 pub(crate) mod agreed_state;
 pub(crate) mod earlier;
+pub(crate) mod encryption;
 pub(crate) mod format_limit;
 pub(crate) mod leader_contact;
 pub(crate) mod lines;
@@ -38,6 +39,10 @@ pub struct FileContents {
     users: [Vec<User>; 2],
     /// True if the server has a password file or a users file, even a missing one.
     follows_files: bool,
+    /// The values that settings get back when their line is removed.
+    defaults: Arc<BTreeMap<String, String>>,
+    /// The id of `maxclients` as a limit of the machine has lowered it. Earlier releases take that for its line.
+    lowered_maxclients: Option<String>,
     /// On a single server, the facts that a deployment has in its Raft log.
     known: Agreement,
 }
@@ -52,40 +57,61 @@ impl FileContents {
         password: Option<&str>,
         has_users_file: bool,
     ) -> Result<FileContents, String> {
-        FileContents::of(config, ListedUsers::read(config)?, password, has_users_file)
+        FileContents::read_all(config, [password.map(str::to_owned), None], None, has_users_file)
+    }
+
+    /// Like `read`, with the passwords of clients and of nodes. If the first has changed since the last start, the former one stays valid
+    /// until `grace_until_ms`, a Unix time.
+    ///
+    /// # Errors
+    /// As `read`.
+    pub fn read_all(
+        config: &Config,
+        passwords: [Option<String>; 2],
+        grace_until_ms: Option<i64>,
+        has_users_file: bool,
+    ) -> Result<FileContents, String> {
+        let mut contents = FileContents::of(config, ListedUsers::read(config)?, passwords, has_users_file)?;
+        contents.lines.grace_until_ms = grace_until_ms;
+        Ok(contents)
     }
 
     pub(crate) fn of(
         config: &Config,
         listed: ListedUsers,
-        password: Option<&str>,
+        passwords: [Option<String>; 2],
         has_users_file: bool,
     ) -> Result<FileContents, String> {
-        let (values, follows_files) = (config.values(), password.is_some() || has_users_file);
+        let (values, follows_files) =
+            (config.values(), passwords.iter().any(Option::is_some) || has_users_file);
         let (dir, is_new) = (&values.dir, values.ha.enabled && !redoubt_consensus::has_record(&values.dir));
         let mut files = NodeLines { has_acl_file: config.acl_file().is_some(), ..NodeLines::default() };
-        files.configuration.lines = lines::of_settings(config).into_iter().chain(listed.lines).collect();
-        files.password_file = password.map(|password| {
-            let read = records::passwords(dir)
-                .0
-                .filter(|_| !is_new)
-                .map(|id| [(AgreedItem::requirepass(), vec![id])].into());
-            FileLines { lines: [(AgreedItem::requirepass(), FileLine::new(password))].into(), read }
-        });
+        let unclaimed = lines::of_unclaimed_passwords(config, &passwords);
+        files.configuration.lines =
+            lines::of_settings(config).into_iter().chain(unclaimed).chain(listed.lines).collect();
+        let lowered_maxclients = lines::lowered_maxclients(config);
+        for (item, password) in
+            [AgreedItem::requirepass(), AgreedItem::masterauth()].into_iter().zip(passwords)
+        {
+            if let Some(password) = password {
+                files.password_file.get_or_insert_default().lines.insert(item, FileLine::new(&password));
+            }
+        }
         if follows_files || values.ha.enabled {
-            let (present, former) = records::passwords(dir);
-            files.passwords_read = present.into_iter().chain(former).collect();
+            records::open_passwords(dir, &mut files, is_new);
             files.earlier = earlier::of_folder(dir, &files);
             if is_new {
                 records::discard(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
             }
-            records::open_configuration(dir, &mut files.configuration);
+            records::open_configuration(dir, &mut files.configuration, lowered_maxclients.as_deref());
             files.former = records::former_values(dir).filter(|_| values.ha.enabled);
         }
         Ok(FileContents {
             lines: files,
             users: [listed.users, Vec::new()],
             follows_files,
+            defaults: Arc::new(lines::defaults(config)),
+            lowered_maxclients,
             known: Agreement::default(),
         })
     }
@@ -100,6 +126,10 @@ impl FileContents {
             ),
         }
         (self.users[1], self.follows_files) = (listed.users, true);
+    }
+
+    fn set_password(&mut self, item: AgreedItem, password: &str) {
+        self.lines.password_file.get_or_insert_default().lines.insert(item, FileLine::new(password));
     }
 
     fn set_acl_file(&mut self, listed: &ListedUsers) {
@@ -163,9 +193,13 @@ impl ServerFiles {
     pub fn set_password(&self, password: &str, grace_until_ms: i64) {
         self.change(|contents| {
             contents.lines.grace_until_ms = Some(grace_until_ms);
-            let file = contents.lines.password_file.get_or_insert_default();
-            file.replace([(AgreedItem::requirepass(), FileLine::new(password))].into());
+            contents.set_password(AgreedItem::requirepass(), password);
         });
+    }
+
+    /// Takes a new password of the nodes' password file.
+    pub fn set_node_password(&self, password: &str) {
+        self.change(|contents| contents.set_password(AgreedItem::masterauth(), password));
     }
 
     /// Takes the present users of the users file.
@@ -175,7 +209,9 @@ impl ServerFiles {
 
     fn decide(&self, contents: &FileContents) -> Reconciliation {
         match &self.node {
-            Some(node) => proposals::decide(node, &contents.lines, &node.agreed.offered_facts()),
+            Some(node) => {
+                proposals::decide(node, (&contents.lines, &contents.defaults), &node.agreed.offered_facts())
+            }
             None => single::decide(&self.server, contents),
         }
     }
@@ -237,32 +273,40 @@ impl ServerFiles {
     }
 
     pub(crate) fn note_rewritten(&self, contents: &mut FileContents, config: &Config) {
-        // Lines that still held have stayed as they were written.
+        // Only the file tells what the next start will find. Lines that still held have stayed as they were written, and defaults have none.
         let mut written = Config::new();
-        config.file().inspect(|path| drop(written.reader().in_parts().file(path)));
+        config.file().inspect(|path| drop(written.reader().file(path)));
         written.note(
             "acl-pubsub-default",
             if config.all_channels_by_default() { "allchannels" } else { "resetchannels" },
         );
         self.note_saved(
             contents,
-            Some(config),
+            Some((config, &written)),
             config.acl_file().is_none().then(|| ListedUsers::read(&written).ok()).flatten(),
         );
     }
 
-    fn note_saved(&self, contents: &mut FileContents, config: Option<&Config>, listed: Option<ListedUsers>) {
-        let (agreed, mut lines) =
-            (self.decide(contents).next, config.map(lines::of_settings).unwrap_or_default());
+    /// Records a save. `config` has the running configuration and that of the rewritten file, and `listed` the saved users.
+    fn note_saved(
+        &self,
+        contents: &mut FileContents,
+        config: Option<(&Config, &Config)>,
+        listed: Option<ListedUsers>,
+    ) {
+        let (agreed, mut lines) = (
+            self.decide(contents).next,
+            config.map(|(_, written)| lines::of_settings(written)).unwrap_or_default(),
+        );
         lines.extend(listed.iter().flat_map(|listed| listed.lines.clone()));
         let is_written = |item: &AgreedItem| if item.is_user() { listed.is_some() } else { config.is_some() };
         let is_overridden =
-            |item: &AgreedItem| config.is_some_and(|config| config.is_overridden(&item.to_string()));
+            |item: &AgreedItem| config.is_some_and(|(running, _)| running.is_overridden(&item.to_string()));
         contents.lines.note_saved(&agreed, &lines, (is_written, is_overridden));
         listed.into_iter().for_each(|listed| contents.users[0] = listed.users);
         match &self.node {
             Some(node) => {
-                records::store(&self.server.values().dir, &contents.lines);
+                records::store(&self.server.values().dir, contents);
                 node.files.set_due();
             }
             None => single::reconcile(&self.server, contents),

@@ -1,8 +1,8 @@
 //! Makes the decision for a node from its deployment's facts, and commits what it proposes.
 
 use super::format_limit::{self, FORMAT_LIMIT};
-use super::lines::{DEFAULTS, rules_of};
-use super::{FileContents, earlier, listed, records};
+use super::lines::rules_of;
+use super::{FileContents, earlier, encryption, listed, records};
 use crate::FailoverContext;
 use crate::agreement::settings::FOLLOW;
 use crate::users::commit;
@@ -42,8 +42,10 @@ impl NodeFiles {
         self.due_ms.store(0, Relaxed);
     }
 
-    pub(crate) fn lines(&self) -> NodeLines {
-        self.contents.lock().lines.clone()
+    /// Returns the node's lines, and the values of the settings that have none.
+    pub(crate) fn lines(&self) -> (NodeLines, Arc<BTreeMap<String, String>>) {
+        let contents = self.contents.lock();
+        (contents.lines.clone(), Arc::clone(&contents.defaults))
     }
 }
 
@@ -86,7 +88,7 @@ fn arrival(context: &FailoverContext, lines: &NodeLines, topology: &Topology) ->
 /// Decides for this node with these lines.
 pub(crate) fn decide(
     context: &FailoverContext,
-    lines: &NodeLines,
+    (lines, defaults): (&NodeLines, &BTreeMap<String, String>),
     facts: &DeploymentFacts,
 ) -> Reconciliation {
     let (topology, agreed, mut files) = (&*facts.topology, agreement(facts), lines.clone());
@@ -99,12 +101,13 @@ pub(crate) fn decide(
         membership: arrival(context, lines, topology),
         // A founder cannot tell that all are there before the deployment has a primary.
         keeps_records: keeps_records(topology) && !topology.shards.is_empty(),
-        defaults: &DEFAULTS,
+        defaults,
         now_ms: redoubt_clock::unix_ms(),
         without: None,
     });
     if facts.is_typed() {
         decided.forget_removed_users(&agreed, Reconciliation::REMOVED_USERS_KEPT);
+        encryption::agree_if_used(&context.server.values().tls, lines, &mut decided);
     }
     decided
 }
@@ -124,12 +127,14 @@ fn entries(facts: &DeploymentFacts, next: &Agreement) -> Vec<DeploymentEntry> {
         }
         AgreedItem::User(name) => TopologyEntry::User { name, rules: Some(value) }.into(),
     };
-    let mut all = Vec::from_iter(steps.graces.into_iter().map(DeploymentEntry::AddLogin));
+    let mut all = Vec::from_iter(steps.graces.iter().cloned().map(DeploymentEntry::AddLogin));
     // The deletions go last, because each makes the creations void that were decided before it.
     let (deletions, others): (Vec<_>, Vec<_>) =
         steps.values.into_iter().partition(|(item, value)| item.is_user() && value.is_empty());
     all.extend(others.into_iter().chain(deletions).map(value));
-    all.extend(steps.added.into_iter().map(DeploymentEntry::AddLogin));
+    // A grace may run out between these entries, and another node may remove it while its password still looks like the present one.
+    // That password would then never end, so the grace comes once more.
+    all.extend(steps.added.into_iter().chain(steps.graces).map(DeploymentEntry::AddLogin));
     for fact in steps.removed {
         // Nodes of df047ffd store a grace in a field of its own.
         if let LoginFact::Grace { digest, .. } = &fact
@@ -161,6 +166,8 @@ fn told_lines(
 /// True if an entry would change nothing. Nodes with the same files propose the same at the same time.
 fn is_in_effect(entry: &DeploymentEntry, facts: &DeploymentFacts) -> bool {
     match entry {
+        // Its removal may be on the way.
+        DeploymentEntry::AddLogin(LoginFact::Grace { .. }) => false,
         DeploymentEntry::AddLogin(fact) => facts.logins.contains(fact),
         DeploymentEntry::RemoveLogin(fact) => !facts.logins.contains(fact),
         DeploymentEntry::Topology(
@@ -177,13 +184,21 @@ fn is_in_effect(entry: &DeploymentEntry, facts: &DeploymentFacts) -> bool {
 
 /// Commits what the files have to tell the deployment, and records that they were read. Returns false if there was nothing to do.
 pub(crate) fn commit_all(context: &FailoverContext) -> Result<bool, String> {
-    let (facts, lines) = (context.agreed.offered_facts(), context.files.lines());
-    let decided = decide(context, &lines, &facts);
+    let (facts, (lines, defaults)) = (context.agreed.offered_facts(), context.files.lines());
+    let decided = decide(context, (&lines, &defaults), &facts);
     if decided.proposals.is_empty() && lines.is_recorded(keeps_records(&facts.topology)) {
         return Ok(false);
     }
     for entry in entries(&facts, &decided.next).into_iter().chain(told_lines(&lines, &decided, &facts)) {
-        if !is_in_effect(&entry, &context.ha.agreed().facts()) {
+        let latest = context.ha.agreed().facts();
+        // The edit that has begun a grace may have gone on since this decision. Only the grace would end the former password then.
+        let default = AgreedItem::default_user();
+        if matches!(entry, DeploymentEntry::RemoveLogin(LoginFact::Grace { .. }))
+            && latest.topology.users.get(default.name()) != decided.next.values.get(&default)
+        {
+            continue;
+        }
+        if !is_in_effect(&entry, &latest) {
             context.ha.agreed().commit_blocking(entry)?;
         }
     }
@@ -195,7 +210,7 @@ pub(crate) fn commit_all(context: &FailoverContext) -> Result<bool, String> {
     log(&decided);
     let mut contents = context.files.contents.lock();
     contents.lines.mark_committed(&lines, keeps_records(&facts.topology));
-    records::store(&context.server.values().dir, &contents.lines);
+    records::store(&context.server.values().dir, &contents);
     Ok(true)
 }
 
@@ -225,7 +240,7 @@ pub(crate) fn keep_values(context: &FailoverContext, brings_slots: bool) -> std:
     let (facts, mut contents) = (context.agreed.offered_facts(), context.files.contents.lock());
     // Nothing more is committed on the ground of that state.
     context.agreed.offer(0, &facts, false);
-    let mut values = decide(context, &contents.lines, &facts).next.values;
+    let mut values = decide(context, (&contents.lines, &contents.defaults), &facts).next.values;
     values.retain(|item, _| item.is_user() || !is_state(item.name()));
     let default =
         Some(rules_of(context.server.acl.users().default_user())).filter(|rules| rules != passwords::OPEN);

@@ -3,12 +3,14 @@
 //! | File | Each line |
 //! |---|---|
 //! | `settings-read`, `acl-read`, `users-read` | a name, and the ids of its line in the configuration, the `aclfile` or the users file |
-//! | `passwords-read` | the digest of a password of the password file, and whether it is the present one |
+//! | `passwords-read`, `node-passwords-read` | the digest of a password of the clients' or the nodes' password file, and whether it is the present one |
 //! | `lines-known` | on a single server, the facts that a deployment keeps in its Raft log |
 //! | `values-brought` | a user or a setting of the deployment that the node has left, until the next one has it |
 
+use super::FileContents;
+use super::lines::MAXCLIENTS;
 use crate::admission::key::hex;
-use redoubt_agreement::{AgreedItem, Agreement, FileLines, FormerValues, NodeLines};
+use redoubt_agreement::{ABSENT, AgreedItem, Agreement, FileLines, FormerValues, NodeLines, passwords};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -18,6 +20,7 @@ pub(crate) const SETTINGS_READ: &str = "settings-read";
 pub(crate) const ACL_READ: &str = "acl-read";
 pub(crate) const USERS_READ: &str = "users-read";
 pub(crate) const PASSWORDS_READ: &str = "passwords-read";
+const NODE_PASSWORDS_READ: &str = "node-passwords-read";
 const LINES_KNOWN: &str = "lines-known";
 const VALUES_BROUGHT: &str = "values-brought";
 /// The first line of that file if the node brings slots.
@@ -82,15 +85,26 @@ fn open(dir: &Path, file: &mut FileLines, records: &[(&str, ItemKind)]) {
         for (name, ids) in record {
             let (item, ids) = (kind(name), Vec::from_iter(ids.split(',').map(str::to_owned)));
             // Of several ids that a start might have found, only the one that it has found counts from now on.
-            let found = file.lines.get(&item).filter(|line| ids.iter().any(|id| line.has_id(id)));
-            all.insert(item, found.map_or(ids, |line| vec![line.id.clone()]));
+            match file.lines.get(&item) {
+                Some(line) if ids.iter().any(|id| line.has_id(id)) => all.insert(item, vec![line.id.clone()]),
+                None if ids.iter().any(|id| id == ABSENT) => None,
+                _ => all.insert(item, ids),
+            };
         }
     }
     file.read = Some(all);
 }
 
-pub(super) fn open_configuration(dir: &Path, file: &mut FileLines) {
+/// Gives the configuration its records. An earlier release has recorded `lowered_maxclients` in place of that setting's line.
+pub(super) fn open_configuration(dir: &Path, file: &mut FileLines, lowered_maxclients: Option<&str>) {
     open(dir, file, &[(SETTINGS_READ, AgreedItem::Setting), (ACL_READ, AgreedItem::User)]);
+    let item = AgreedItem::Setting(MAXCLIENTS.into());
+    if let Some((read, lowered)) = file.read.as_mut().zip(lowered_maxclients)
+        && read.get(&item).is_some_and(|ids| *ids == [lowered])
+    {
+        read.remove(&item);
+        read.extend(file.lines.get(&item).map(|line| (item, vec![line.id.clone()])));
+    }
 }
 
 pub(super) fn open_users_file(dir: &Path, file: &mut FileLines) {
@@ -105,9 +119,26 @@ pub(super) fn open_users_file(dir: &Path, file: &mut FileLines) {
     }
 }
 
-/// Returns the digest of the password that was last read from the password file, and those of the earlier ones.
-pub(super) fn passwords(dir: &Path) -> (Option<String>, Vec<String>) {
-    let record = read(&dir.join(PASSWORDS_READ)).unwrap_or_default();
+/// Returns the settings that can have a password file, each with the name of its record.
+fn password_records() -> [(AgreedItem, &'static str); 2] {
+    [(AgreedItem::requirepass(), PASSWORDS_READ), (AgreedItem::masterauth(), NODE_PASSWORDS_READ)]
+}
+
+/// Gives the password files their records. A node that `is_new` has never read them, but its configuration may have their former passwords.
+pub(super) fn open_passwords(dir: &Path, files: &mut NodeLines, is_new: bool) {
+    for (item, name) in password_records() {
+        let (present, former) = passwords(&dir.join(name));
+        files.passwords_read.extend(present.iter().cloned().chain(former).filter(|_| name == PASSWORDS_READ));
+        let file = files.password_file.as_mut().filter(|file| !is_new && file.lines.contains_key(&item));
+        if let Some((file, id)) = file.zip(present) {
+            file.read.get_or_insert_default().insert(item, vec![id]);
+        }
+    }
+}
+
+/// Returns the digest of the password that was last read from a password file, and those of the earlier ones.
+pub(super) fn passwords(record: &Path) -> (Option<String>, Vec<String>) {
+    let record = read(record).unwrap_or_default();
     let (present, former): (ByName, ByName) =
         record.into_iter().partition(|(_, time)| time.parse() == Ok(PRESENT));
     (present.into_keys().next(), former.into_keys().collect())
@@ -123,29 +154,54 @@ pub(super) fn discard(dir: &Path) -> std::io::Result<()> {
 }
 
 /// Writes the records of these files. That of the settings is the last, since it tells that the node has the others.
-pub(super) fn store(dir: &Path, files: &NodeLines) {
+pub(super) fn store(dir: &Path, contents: &FileContents) {
+    let files = &contents.lines;
     let record = |file: &FileLines, of_users: bool| {
         let read = file.read.as_ref()?.iter().filter(|(item, _)| item.is_user() == of_users);
         Some(ByName::from_iter(read.map(|(item, ids)| (item.name().to_owned(), ids.join(",")))))
     };
-    for present in
-        files.password_file.iter().filter_map(|file| record(file, false)).flat_map(ByName::into_values)
-    {
-        let mut all = read(&dir.join(PASSWORDS_READ)).unwrap_or_default();
-        all.values_mut().filter(|time| time.parse() == Ok(PRESENT)).for_each(|time| *time = "0".into());
-        all.insert(present, PRESENT.to_string());
-        write(&dir.join(PASSWORDS_READ), &all);
+    let mut settings = record(&files.configuration, false);
+    let (passwords, mut present) = (files.password_file.as_ref().and_then(|file| record(file, false)), None);
+    for (item, name) in password_records() {
+        let own = passwords.as_ref().and_then(|read| read.get(item.name()));
+        own.inspect(|id| store_password(&dir.join(name), id));
+        present = own.or(present);
+        // Earlier releases take that password for a line of the configuration, unless that has one. After a rollback it must be no edit.
+        if let Some((settings, id)) = settings.as_mut().zip(present) {
+            let has_line = |ids: &String| ids.split(',').all(|id| id != ABSENT && id != passwords::NONE);
+            if !settings.get(item.name()).is_some_and(has_line) {
+                add_id(settings, item.name(), id);
+            }
+        }
     }
-    let own = Some(&files.configuration);
-    for (name, file, of_users) in
-        [(USERS_READ, files.users_file.as_ref(), true), (ACL_READ, own, true), (SETTINGS_READ, own, false)]
+    if let Some((settings, id)) = settings.as_mut().zip(contents.lowered_maxclients.as_ref()) {
+        add_id(settings, MAXCLIENTS, id);
+    }
+    let users = files.users_file.as_ref().and_then(|file| record(file, true));
+    for (name, record) in
+        [(USERS_READ, users), (ACL_READ, record(&files.configuration, true)), (SETTINGS_READ, settings)]
     {
-        file.and_then(|file| record(file, of_users)).inspect(|record| write(&dir.join(name), record));
+        record.inspect(|record| write(&dir.join(name), record));
     }
     if files.former.is_none() && std::fs::remove_file(dir.join(VALUES_BROUGHT)).is_ok() {
         // If it returned after a crash, it would only fill what is still not agreed.
         drop(redoubt_fsync::sync_folder(dir));
     }
+}
+
+/// Lets a record name a further line that a start may find.
+fn add_id(record: &mut ByName, name: &str, id: &str) {
+    let ids = record.entry(name.to_owned()).or_insert_with(|| ABSENT.to_owned());
+    if !ids.contains(id) {
+        *ids = format!("{ids},{id}");
+    }
+}
+
+fn store_password(record: &Path, present: &str) {
+    let mut all = read(record).unwrap_or_default();
+    all.values_mut().filter(|time| time.parse() == Ok(PRESENT)).for_each(|time| *time = "0".into());
+    all.insert(present.to_owned(), PRESENT.to_string());
+    write(record, &all);
 }
 
 pub(super) fn known_lines(dir: &Path) -> Agreement {

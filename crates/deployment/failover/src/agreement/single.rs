@@ -1,7 +1,7 @@
 //! Carries the decision out on a single server, which is a deployment of one. Its agreed values are those that hold, and they last only
 //! as far as they are saved. It keeps records only if it follows a file, because otherwise no line can outdate another.
 
-use super::lines::{DEFAULTS, change_to, item_of, rules_of};
+use super::lines::{change_to, item_of, rules_of};
 use super::{FileContents, listed, records};
 use redoubt_agreement::{
     AgreedItem, Agreement, AgreementChange, MASTERAUTH, NodeArrival, NodeSituation, REQUIREPASS,
@@ -18,7 +18,7 @@ fn decide_with(contents: &FileContents, agreed: &Agreement) -> Reconciliation {
         members: &[0].into(),
         membership: NodeArrival::Founder,
         keeps_records: true,
-        defaults: &DEFAULTS,
+        defaults: &contents.defaults,
         now_ms: redoubt_clock::unix_ms(),
         without: None,
     });
@@ -29,17 +29,16 @@ fn decide_with(contents: &FileContents, agreed: &Agreement) -> Reconciliation {
 /// Decides for a server that runs.
 pub(super) fn decide(core: &Core, contents: &FileContents) -> Reconciliation {
     let (users, config) = (core.acl.users(), core.config.read().clone());
-    // A user of a line who is not there was deleted.
-    let mut values =
-        BTreeMap::from_iter(contents.users.iter().flatten().map(|user| (item_of(user), String::new())));
-    values.extend(users.iter().map(|user| (item_of(user), rules_of(user))));
+    let mut values = BTreeMap::from_iter(users.iter().map(|user| (item_of(user), rules_of(user))));
     values.extend(
         config
             .get(&[REQUIREPASS, MASTERAUTH])
             .into_iter()
             .map(|(name, value)| (AgreedItem::Setting(name), value)),
     );
-    decide_with(contents, &Agreement { values, ..contents.known.clone() })
+    let mut agreed = Agreement { values, ..contents.known.clone() };
+    agreed.mark_deleted_users();
+    decide_with(contents, &agreed)
 }
 
 /// Gives a server that has not started the users and passwords of its files.
@@ -75,7 +74,7 @@ fn carry_out(
     if contents.follows_files {
         // The facts come first. A record without them would make an outdated line the latest.
         records::store_known_lines(&core.values().dir, &contents.known);
-        records::store(&core.values().dir, &contents.lines);
+        records::store(&core.values().dir, contents);
     }
     for (item, password) in values
         .iter()

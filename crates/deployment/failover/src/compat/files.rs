@@ -20,7 +20,7 @@ impl FileContents {
     /// Takes the settings of a start and the users that have a line there, and reads their records.
     #[deprecated(note = "use `FileContents::read`")]
     pub fn open(config: &Config, users: &[User]) -> FileContents {
-        FileContents::of(config, ListedUsers::as_shown(users), None, false).unwrap_or_default()
+        FileContents::of(config, ListedUsers::as_shown(users), [None, None], false).unwrap_or_default()
     }
 }
 

@@ -4,7 +4,7 @@ use redoubt_config::{Values, host_and_port};
 use redoubt_ha::topology::Topology;
 use redoubt_os::listen::look_up;
 use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 /// True if this address is this node's own.
 pub(crate) fn is_own(values: &Values, peer: &(String, u16)) -> bool {
@@ -17,8 +17,9 @@ pub(crate) fn is_own(values: &Values, peer: &(String, u16)) -> bool {
     // Another server on this machine may have the same port at another address.
     let bound: Vec<IpAddr> = look_up(values, 0).into_iter().flatten().map(|address| address.ip()).collect();
     let has_all = bound.is_empty() || bound.iter().any(IpAddr::is_unspecified);
-    let is_here =
-        |at: SocketAddr| (has_all || bound.contains(&at.ip())) && UdpSocket::bind((at.ip(), 0)).is_ok();
+    let is_here = |at: SocketAddr| {
+        (has_all || bound.contains(&at.ip())) && redoubt_consensus::is_own_ip(at.ip()).unwrap_or(false)
+    };
     addresses(peer).any(is_here)
 }
 

@@ -164,15 +164,24 @@ pub fn look_up(values: &Values, port: u16) -> io::Result<Vec<BindAddress>> {
 }
 
 fn look_up_names(names: &[String], port: u16) -> io::Result<Vec<BindAddress>> {
-    let address = |bind: &String| {
-        let (name, optional) = match bind.strip_prefix('-') {
-            Some(name) => (name, true),
-            None => (bind.as_str(), false),
+    let mut all: Vec<BindAddress> = Vec::new();
+    for bind in names {
+        let (name, optional) = bind.strip_prefix('-').map_or((bind.as_str(), false), |name| (name, true));
+        let mut ips = addresses_of(name).map_err(|error| unbound(name, port, &error))?;
+        // As in `bind localhost ::1`, another entry may have one of the addresses of a name.
+        let is_covered = |ip: &IpAddr| {
+            let mut others = names.iter().filter_map(|other| literal_address(other.trim_start_matches('-')));
+            others.any(|other| other == *ip || (other.is_unspecified() && other.is_ipv4() == ip.is_ipv4()))
+                || all.iter().any(|known| known.ip() == *ip)
         };
-        let ip = address_of(name, port).map_err(|error| unbound(name, port, &error))?;
-        Ok(BindAddress { name: name.to_owned(), at: (ip, port).into(), optional })
-    };
-    names.iter().map(address).collect()
+        ips.retain(|ip| literal_address(name).is_some() || !is_covered(ip));
+        all.extend(ips.into_iter().map(|ip| BindAddress {
+            name: name.to_owned(),
+            at: (ip, port).into(),
+            optional,
+        }));
+    }
+    Ok(all)
 }
 
 /// Listens on these addresses, on all or none. Where the first port is 0, all get the one that the system chooses for it.
@@ -205,16 +214,27 @@ fn is_unavailable(error: &io::Error) -> bool {
     )
 }
 
-fn address_of(name: &str, port: u16) -> io::Result<IpAddr> {
+fn literal_address(name: &str) -> Option<IpAddr> {
     match name {
-        "*" => Ok(IpAddr::from([0, 0, 0, 0])),
-        "::*" => Ok(IpAddr::from([0u16; 8])),
-        _ => name.parse().or_else(|_| {
-            let found = std::net::ToSocketAddrs::to_socket_addrs(&(name, port));
-            let mut found = found.map_err(|error| io::Error::new(io::ErrorKind::AddrNotAvailable, error))?;
-            Ok(found.next().ok_or(io::ErrorKind::AddrNotAvailable)?.ip())
-        }),
+        "*" => Some(IpAddr::from([0, 0, 0, 0])),
+        "::*" => Some(IpAddr::from([0u16; 8])),
+        _ => name.parse().ok(),
     }
+}
+
+/// Returns the addresses to listen on for an entry of `bind`. A host name stands for its first address, and for its first one of IPv4,
+/// which is the one that Redis takes. Of those two, one may be missing on this machine.
+fn addresses_of(name: &str) -> io::Result<Vec<IpAddr>> {
+    if let Some(ip) = literal_address(name) {
+        return Ok(vec![ip]);
+    }
+    let found = std::net::ToSocketAddrs::to_socket_addrs(&(name, 0));
+    let found = found.map_err(|error| io::Error::new(io::ErrorKind::AddrNotAvailable, error))?;
+    let found = Vec::from_iter(found.map(|address| address.ip()));
+    let first = *found.first().ok_or(io::ErrorKind::AddrNotAvailable)?;
+    let wanted = [first].into_iter().chain(found.into_iter().find(IpAddr::is_ipv4).filter(|ip| *ip != first));
+    let present = Vec::from_iter(wanted.filter(|ip| UdpSocket::bind((*ip, 0)).is_ok()));
+    Ok(if present.is_empty() { vec![first] } else { present })
 }
 
 fn listen(ip: IpAddr, port: u16, backlog: i32) -> io::Result<std::net::TcpListener> {

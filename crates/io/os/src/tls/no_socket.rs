@@ -32,6 +32,10 @@ impl NoTlsSocket {
         match *config {}
     }
 
+    pub fn has_worn_out_key(&mut self) -> bool {
+        match *self {}
+    }
+
     pub(crate) fn certificate(&self) -> Option<&[u8]> {
         match *self {}
     }

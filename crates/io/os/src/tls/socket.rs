@@ -2,7 +2,7 @@
 
 use redoubt_locks::Mutex;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, ServerConfig, Stream};
+use rustls::{ClientConfig, ClientConnection, ServerConfig, Stream, SupportedCipherSuite};
 use std::future::Future;
 use std::io::{self, IoSlice, Read, Write};
 use std::net::{IpAddr, SocketAddr};
@@ -18,6 +18,21 @@ pub struct TlsSocket {
     state: TlsPhase,
     /// Bytes that were taken, and have yet to leave: only then are they reported as written.
     taken: Option<usize>,
+    /// The records that may still be sent before `has_worn_out_key` tells of it. `None` without a limit, and afterwards.
+    records_left: Option<u64>,
+}
+
+/// Most bytes of one TLS record.
+const RECORD_BYTES: usize = 16 * 1024;
+
+/// Returns the number of records after which a connection should end. rustls closes one of TLS 1.2 at the limit of its cipher, which is
+/// 2^24 for AES-GCM. The last eighth is left for the replies that are under way. TLS 1.3 renews its keys.
+fn records_allowed(stream: &TlsStream<TcpStream>) -> Option<u64> {
+    let SupportedCipherSuite::Tls12(suite) = stream.get_ref().1.negotiated_cipher_suite()? else {
+        return None;
+    };
+    let of_tests = cfg!(debug_assertions).then(|| std::env::var("REDOUBT_TLS_RECORDS").ok()?.parse().ok());
+    of_tests.flatten().or(Some(suite.common.confidentiality_limit / 8 * 7))
 }
 
 /// The stream of a `TlsSocket`: in the handshake as the server or as the client, or established.
@@ -30,7 +45,11 @@ enum TlsPhase {
 impl TlsSocket {
     /// Wraps an accepted connection as a TLS server.
     pub(crate) fn accept(stream: TcpStream, config: Arc<ServerConfig>) -> TlsSocket {
-        TlsSocket { state: TlsPhase::Accepting(TlsAcceptor::from(config).accept(stream)), taken: None }
+        TlsSocket {
+            state: TlsPhase::Accepting(TlsAcceptor::from(config).accept(stream)),
+            taken: None,
+            records_left: None,
+        }
     }
 
     /// Wraps an outgoing connection as a TLS client.
@@ -39,7 +58,21 @@ impl TlsSocket {
         Ok(TlsSocket {
             state: TlsPhase::Connecting(TlsConnector::from(config).connect(name, stream)),
             taken: None,
+            records_left: None,
         })
+    }
+
+    /// True, and only once, when an accepted connection has nearly sent as much as its key allows. The caller should close it.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_worn_out_key(&mut self) -> bool {
+        let is_worn = self.records_left.take_if(|left| *left == 0).is_some();
+        if let Some(Ok(peer)) = self.socket().filter(|_| is_worn).map(TcpStream::peer_addr) {
+            tracing::info!(
+                "The connection of {peer} must end: it has nearly used up its key, which only TLS 1.3 can renew"
+            );
+        }
+        is_worn
     }
 
     /// The certificate that the other end has shown.
@@ -65,7 +98,8 @@ impl TlsSocket {
             TlsPhase::Accepting(accept) => {
                 let peer = accept.get_ref().and_then(|stream| stream.peer_addr().ok());
                 let accepted = ready!(Pin::new(accept).poll(cx));
-                self.state = TlsPhase::Open(accepted.inspect_err(|error| log_refused(peer, error))?.into());
+                let stream = accepted.inspect_err(|error| log_refused(peer, error))?.into();
+                (self.records_left, self.state) = (records_allowed(&stream), TlsPhase::Open(stream));
             }
             TlsPhase::Connecting(connect) => {
                 self.state = TlsPhase::Open(ready!(Pin::new(connect).poll(cx))?.into());
@@ -96,6 +130,9 @@ impl TlsSocket {
         };
         let flushed = Pin::new(stream).poll_flush(cx)?;
         self.taken = flushed.is_pending().then_some(count);
+        if let Some(left) = self.records_left.as_mut().filter(|_| taken.is_none()) {
+            *left = left.saturating_sub(count.div_ceil(RECORD_BYTES) as u64);
+        }
         flushed.map(|()| Ok(count))
     }
 

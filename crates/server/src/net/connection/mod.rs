@@ -169,6 +169,7 @@ impl ClientConnection {
                 Box::pin(self.withdraw_forwarded()).await;
                 return None;
             }
+            self.close_if_key_is_worn();
             if self.drain_limits.is_some() {
                 Box::pin(self.drain()).await;
                 return None;
@@ -429,6 +430,7 @@ impl ClientConnection {
     /// must end at once.
     #[inline]
     async fn finish_work(&mut self, held_up: bool, requests: usize) -> bool {
+        self.requests.give_back(&self.worker.spare_input);
         // Limits hold for what a batch produced, not for what the socket did not take at once. Written right here:
         // waiting for the next poll would cost a pass through the scheduler.
         if !held_up && self.replies.output.pending() > 0 {
@@ -453,7 +455,6 @@ impl ClientConnection {
         if self.pending_unblock.is_some() {
             self.unblock_returned();
         }
-        self.requests.give_back(&self.worker.spare_input);
         self.publish();
         let within = self.check_limits();
         self.set_timer();

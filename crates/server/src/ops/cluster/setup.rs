@@ -400,6 +400,16 @@ impl RemoteClusterInfo {
         {
             return Err(other(&format!("'cluster-databases' is {own} here and {theirs} there")));
         }
+        let mut setting = |name| match client.call(&["CONFIG", "GET", name]) {
+            Ok(OwnedFrame::Array(pair)) => pair.get(1).map(remote::text),
+            _ => None,
+        };
+        let values = shared.values();
+        if let Some((clients, nodes)) = setting("requirepass").zip(setting("masterauth"))
+            && refuse_each_other([(&values.requirepass, &values.replication.masterauth), (&clients, &nodes)])
+        {
+            return Err(other("the password of nodes ('masterauth') is not the same here and there"));
+        }
         let lines: Vec<Vec<&str>> = nodes.lines().map(|line| line.split(' ').collect()).collect();
         let own = lines.iter().find(|words| words.get(2).is_some_and(|flags| flags.contains("myself")));
         let said = own.and_then(|words| words[1].rsplit_once('@')?.1.parse().ok());
@@ -412,6 +422,13 @@ impl RemoteClusterInfo {
             slots: slots.filter_map(|range| range_of(range)).collect(),
         })
     }
+}
+
+/// True if two nodes, each with its `requirepass` and `masterauth`, have different passwords for nodes. If neither has a separate one,
+/// the passwords of the default user admit a node, which the login has checked.
+fn refuse_each_other(nodes: [(&str, &str); 2]) -> bool {
+    let [one, other] = nodes.map(|(clients, nodes)| if nodes.is_empty() { clients } else { nodes });
+    one != other && (one != nodes[0].0 || other != nodes[1].0)
 }
 
 /// Parses `5` or `5-9` into the first and last slot.
