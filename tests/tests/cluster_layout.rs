@@ -22,6 +22,18 @@ fn leaving_slots(node: &TestNode) -> u64 {
     number(node, "ha", "ha_slots_leaving") as u64
 }
 
+/// Starts two shards, neither of which has room for the keys of the other.
+fn start_half_full() -> TestDeployment {
+    let cluster = TestDeployment::start_cluster(2, 1, &[("maxmemory", "25mb")]);
+    for (slot, tag) in [(3300, "b"), (SLOT, "a")] {
+        let (mut client, value) = (cluster.nodes[cluster.primary_of(slot)].client(), "x".repeat(100_000));
+        (0..130).for_each(|key| {
+            assert_eq!(client.call(&["SET", &format!("{{{tag}}}{key}"), &value]).text(), "OK")
+        });
+    }
+    cluster
+}
+
 #[test]
 fn a_cancelled_drain_stops_and_a_target_that_refuses_writes_gets_no_slots() {
     let options = [("cluster-auto-rebalance", "no"), ("save", "3600 1")];
@@ -48,37 +60,54 @@ fn a_cancelled_drain_stops_and_a_target_that_refuses_writes_gets_no_slots() {
 }
 
 #[test]
-fn the_removal_of_a_dead_replica_leaves_no_slot_with_one_copy() {
+fn the_removal_of_a_dead_replica_moves_no_slot() {
     let mut cluster = TestDeployment::start_cluster(2, 1, &[]);
     let filling = SpreadKeys::write(&cluster);
     let (primary, dead) = (cluster.primary_of(0), cluster.replica_of(0));
     let asked = cluster.nodes[primary].ip;
     cluster.nodes[dead].kill();
     until("the node is missed", || tool(&format!("status -h {asked}")).1.contains("does not answer"));
-    assert_tool(&format!("remove-node -h {asked} {}", cluster.nodes[dead].ip), 0, "gives its slots away");
-    assert_eq!(cluster.slot_counts(), [16384]);
-    until("the former primary is a copy", || cluster.nodes[primary].field("ha", "ha_in_sync") == "3");
+    assert_tool(&format!("remove-node -h {asked} {}", cluster.nodes[dead].ip), 0, "is removed");
+    until("status names the lack", || {
+        tool(&format!("status -h {asked}")).1.contains("has 1 of 2 copies, and waits for a new node")
+    });
+    assert_eq!(cluster.slot_counts(), [8192, 8192]);
     filling.check(&cluster);
 }
 
 #[test]
 fn remove_node_names_a_lack_of_memory_and_takes_no_last_replica_for_it() {
-    let cluster = TestDeployment::start_cluster(2, 1, &[("maxmemory", "25mb")]);
-    for (slot, tag) in [(3300, "b"), (SLOT, "a")] {
-        let (mut client, value) = (cluster.nodes[cluster.primary_of(slot)].client(), "x".repeat(100_000));
-        (0..120).for_each(|key| {
-            assert_eq!(client.call(&["SET", &format!("{{{tag}}}{key}"), &value]).text(), "OK")
-        });
-    }
+    let cluster = start_half_full();
     let (asked, leaving) = (&cluster.nodes[cluster.primary_of(0)], &cluster.nodes[cluster.replica_of(0)]);
     let line = format!("remove-node -h {} {}", asked.ip, leaving.ip);
-    assert_tool(&line, 1, "has 1 of 2 copies, because fewer shards would lack memory");
-    until("the drain is forgotten", || {
-        cluster.nodes.iter().all(|node| node.field("ha", "ha_layout_plan").is_empty())
-    });
+    let assert_refused = |why: &str| {
+        let drains = || leaving.field("commandstats", "cmdstat_config|set");
+        let before = drains();
+        assert_tool(&line, 1, why);
+        assert_eq!(drains(), before, "no drain has begun");
+    };
+    leaving.client().run("CONFIG SET maxmemory-policy noeviction");
+    assert_refused("has 1 of 2 copies, because fewer shards would lack memory");
     asked.client().run("CONFIG SET min-replicas-to-write 1");
-    assert_tool(&line, 1, " lack ");
+    assert_refused(" lack ");
     assert_eq!(number(asked, "ha", "ha_members"), 4);
+}
+
+#[test]
+fn a_drain_evicts_keys_only_with_consent() {
+    let cluster = start_half_full();
+    let (asked, leaving) = (&cluster.nodes[cluster.primary_of(0)], &cluster.nodes[cluster.replica_of(0)]);
+    asked.client().run("CONFIG SET maxmemory-policy allkeys-lru");
+    drain(&cluster, 0, &id_of(leaving));
+    until("the slots wait", || {
+        cluster.nodes.iter().any(|node| node.log().contains("set cluster-moves-may-evict to yes"))
+    });
+    drain(&cluster, 0, "");
+    let line = format!("remove-node -h {} {}", asked.ip, leaving.ip);
+    assert_tool(&line, 1, "bytes of keys. Add a node first, or give --force");
+    assert!(cluster.nodes.iter().all(|node| number(node, "stats", "evicted_keys") == 0));
+    assert_tool(&format!("{line} --force"), 0, "is removed");
+    assert_eq!(asked.client().run("CONFIG GET cluster-moves-may-evict").list()[1].text(), "no");
 }
 
 #[test]

@@ -20,7 +20,7 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
             "rewind" => format!("redoubt-branch:{}:0 1 key", "0".repeat(40)),
             "member" => format!("{deployment} 0 1 2 1"),
             "relay" | "messages" | "channels" | "subscribers" | "in-effect" | "sentinel-port" | "verify"
-            | "room" | "workload" | "link" | "committed" => deployment.into(),
+            | "room" | "workload" | "link" | "committed" | "removal" => deployment.into(),
             "has-reported" => format!("{deployment} 1"),
             "store" => format!("{deployment} 0 1"),
             "redirect" => format!("{deployment} 1 find"),

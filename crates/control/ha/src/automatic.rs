@@ -4,7 +4,6 @@
 //! The rule is checked when the entry is applied, by comparing the topologies before and after it
 //! (docs/decisions/0049-automatic-steps.md).
 
-use crate::draining::DrainPlan;
 use crate::entry::{TopologyChange, TopologyEntry, VoidReason};
 use crate::ids::{NodeId, SetVersion, ShardId};
 use crate::rules::{SafetyRule, SafetyRules};
@@ -57,17 +56,26 @@ impl Topology {
                 *self = after;
                 Ok(change)
             }
-            // The source holds its clients until no repetition of the entry can count. With another version none can.
             (
                 Err(VoidReason::CostsCopy | VoidReason::StopsWrites | VoidReason::Pinned),
-                AutomaticStep::MoveSlots(plan, _),
-            ) => {
-                let source = self.shard_mut(plan.from.0);
-                source.version = source.version.next();
-                Ok(TopologyChange::Set(plan.from.0))
-            }
+                AutomaticStep::MoveSlots(plan, versions),
+            ) => self.refuse_move(plan, *versions),
             (Err(why), _) => Err(why),
         }
+    }
+
+    /// Refuses a move of slots for good. Its source holds its clients until no repetition of the entry can count, and with another version
+    /// of the in-sync set none can.
+    pub(crate) fn refuse_move(
+        &mut self,
+        plan: &SlotMove,
+        versions: [SetVersion; 2],
+    ) -> Result<TopologyChange, VoidReason> {
+        let is_current = self.versions_of(plan) == versions;
+        let source =
+            self.shards.get_mut(&plan.from.0).filter(|_| is_current).ok_or(VoidReason::OldVersion)?;
+        source.version = source.version.next();
+        Ok(TopologyChange::Set(plan.from.0))
     }
 
     /// Returns the versions of the in-sync sets of a move's source and target.
@@ -110,7 +118,7 @@ impl Topology {
                 self.shard_of(process.node).map_or(Ok(()), |(id, _)| self.check_shard(after, id, copies))
             }
             // The move may have begun before the drain, and its target's nodes may have been told that they can stop.
-            AutomaticStep::MoveSlots(plan, _) if DrainPlan::new(self, copies).shards.contains(&plan.to.0) => {
+            AutomaticStep::MoveSlots(plan, _) if self.is_given_up(plan.to.0, copies) => {
                 Err(VoidReason::CostsCopy)
             }
             AutomaticStep::MoveSlots(plan, _) => self.check_target(plan.from.0, plan.to.0, copies),
@@ -134,6 +142,15 @@ impl Topology {
                 is_proved.then_some(()).ok_or(VoidReason::CostsCopy)
             }
         }
+    }
+
+    /// True for a shard that a drain does without: it has no slots, or no node that stays.
+    fn is_given_up(&self, id: ShardId, copies: usize) -> bool {
+        if self.format < ControlFormat::V4 {
+            return crate::compat::ends_in_format_3(self, id, copies);
+        }
+        let leaving = self.draining();
+        !leaving.is_empty() && (!self.has_slots(id) || self.shards[&id].replicas.is_subset(&leaving))
     }
 
     fn moves_pinned(&self, step: &AutomaticStep) -> bool {

@@ -3,6 +3,7 @@
 //! The released [`Topology`] and [`TopologyEntry`] can gain no field and no variant. So [`DeploymentFacts`] holds the topology and the
 //! later facts beside it, and [`DeploymentEntry`] has their entries (docs/decisions/0028-node-protocol.md).
 
+use crate::agreed_layout::{AgreedLayout, LayoutInputs, LayoutSettings};
 use crate::ancestry::EpochAncestry;
 use crate::entry::{TopologyChange, TopologyEntry, VoidReason};
 use crate::event::FailoverCause;
@@ -11,6 +12,7 @@ use crate::ids::{Epoch, NodeId, ShardId, ShardPosition};
 use crate::quorum_loss::Survivors;
 use crate::record::record;
 use crate::rules::SafetyRules;
+use crate::steps::AutomaticStep;
 use crate::topology::{ControlFormat, Topology};
 use redoubt_agreement::LoginFact;
 use serde::{Deserialize, Serialize};
@@ -34,9 +36,11 @@ pub struct DeploymentFacts {
     pub databases: BTreeMap<NodeId, usize>,
     /// The number of users that were ever deleted, from format 4 on.
     pub user_deletions: u64,
+    /// The inputs of a cluster's plan, from format 4 on.
+    pub(crate) layout: Option<Arc<AgreedLayout>>,
 }
 
-record!(DeploymentFacts { required: 1 topology; optional: 2 logins, 3 limit_setters, 4 epochs, 5 databases, 6 user_deletions });
+record!(DeploymentFacts { required: 1 topology; optional: 2 logins, 3 limit_setters, 4 epochs, 5 databases, 6 user_deletions, 7 layout });
 
 /// An entry of the Raft log. The position of a variant is its number in files, so new ones go last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +61,8 @@ pub enum DeploymentEntry {
     /// Creates a user with this name and these rules, for an edit of a file. Void unless `user_deletions` is still this number: another
     /// node may have read the same edit, and a command may have deleted the user since.
     CreateUser(String, String, u64),
+    /// Replaces the inputs of a cluster's plan.
+    Layout(AgreedLayout),
 }
 
 impl From<TopologyEntry> for DeploymentEntry {
@@ -120,12 +126,27 @@ impl DeploymentFacts {
                 };
                 return self.change_topology(&entry, rules);
             }
+            DeploymentEntry::Layout(layout) => self.layout = Some(Arc::new(layout.clone())),
             DeploymentEntry::Databases(node, _) if !self.topology.members.contains_key(node) => {
                 return Err(VoidReason::Unknown);
             }
             DeploymentEntry::Databases(node, count) => _ = self.databases.insert(*node, *count),
         }
         Ok(TopologyChange::Settings)
+    }
+
+    /// Returns the inputs of the plan for a topology. This node's `own` settings and `is_live` count only until the nodes have agreed on theirs.
+    #[must_use]
+    pub fn layout_inputs(
+        &self,
+        topology: &Arc<Topology>,
+        own: LayoutSettings,
+        is_live: impl Fn(NodeId) -> bool,
+    ) -> LayoutInputs {
+        match &self.layout {
+            Some(agreed) => LayoutInputs::agreed(topology, agreed, own),
+            None => LayoutInputs::observed(topology, own.resolved(topology, None), is_live),
+        }
     }
 
     /// True from format 4 on. An earlier format cannot store the further facts, so no node may derive them.
@@ -143,6 +164,11 @@ impl DeploymentFacts {
             return Ok(TopologyChange::Settings);
         }
         let topology = Arc::make_mut(&mut self.topology);
+        if let TopologyEntry::Automatic { step: AutomaticStep::MoveSlots(plan, versions), .. } = entry
+            && self.layout.as_ref().is_some_and(|layout| !layout.assigns(plan.slots, plan.to.0))
+        {
+            return topology.refuse_move(plan, *versions);
+        }
         let users = topology.users.len();
         let change = topology.apply(entry, rules)?;
         if topology.format < ControlFormat::V4 {

@@ -308,7 +308,10 @@ impl Topology {
             }
             TopologyEntry::Fact(fact) => self.set_fact(fact).map(|()| TopologyChange::Settings),
             TopologyEntry::Set { name, value } => {
-                self.pins.release_for(name);
+                // Before format 4 every value has released them, and all nodes must apply an entry alike.
+                if value.as_deref() == Some("yes") || self.format < ControlFormat::V4 {
+                    self.pins.release_for(name);
+                }
                 set_or_remove(&mut self.settings, name.clone(), value.clone());
                 Ok(TopologyChange::Settings)
             }

@@ -31,6 +31,7 @@
 
 pub mod admission;
 pub mod agent;
+mod agreed_layout;
 mod ancestry;
 #[doc(hidden)]
 pub mod automatic;

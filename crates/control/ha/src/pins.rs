@@ -41,7 +41,7 @@ impl OperatorPins {
         self.primaries.remove(&node);
     }
 
-    /// Releases the pins that a setting is about, because an operator has set it again.
+    /// Releases the pins that a setting is about, because an operator has switched it on.
     pub(crate) fn release_for(&mut self, setting: &str) {
         match setting {
             REBALANCE => (self.slots, self.primaries) = Default::default(),

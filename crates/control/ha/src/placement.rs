@@ -25,6 +25,28 @@ pub type SlotTransfer = (Vec<(u16, u16)>, ShardId, ShardId);
 /// alone, because moves are costly. A slot that an operator has moved stays, and counts for the shard that it came from.
 #[must_use]
 pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<SlotTransfer> {
+    share_out(topology, leaving, ShareRules { is_exact: false, heeds_pins: true })
+}
+
+/// The choices of [`share_out`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ShareRules {
+    /// True if small differences cause moves too.
+    pub(crate) is_exact: bool,
+    /// True if a pinned slot counts for the shard that it came from. Where nothing evens the slots out, it counts where it is.
+    pub(crate) heeds_pins: bool,
+}
+
+/// Like [`even_out`], by these rules.
+///
+/// Whichever of these moves have been made, the next call returns exactly the rest. So sources that move at the same time agree on the
+/// final owner of each slot. That holds because sources and targets are paired in the order of their ids, which no move changes, and
+/// each source gives its last slots away.
+pub(crate) fn share_out(
+    topology: &Topology,
+    leaving: &BTreeSet<ShardId>,
+    rules: ShareRules,
+) -> Vec<SlotTransfer> {
     // The last node of a shard may have gone to another.
     let shards = topology.shards.iter().filter(|(_, shard)| !shard.replicas.is_empty());
     let mut counts: BTreeMap<ShardId, u64> = shards.map(|(id, _)| (*id, 0)).collect();
@@ -33,7 +55,7 @@ pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<SlotTra
     }
     let all = counts.values().sum::<u64>();
     let given_up: Vec<(ShardId, u64)> = counts.extract_if(.., |id, _| leaving.contains(id)).collect();
-    for (slot, origin) in &topology.pins.slots {
+    for (slot, origin) in topology.pins.slots.iter().filter(|_| rules.heeds_pins) {
         let owner = topology.owner_of(*slot).filter(|_| counts.contains_key(origin));
         if let Some(count) = owner.and_then(|owner| counts.get_mut(&owner)) {
             *count -= 1;
@@ -43,16 +65,18 @@ pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<SlotTra
     let shards = counts.len() as u64;
     let Some(share) = all.checked_div(shards) else { return Vec::new() };
     let is_even = |count: &u64| count.abs_diff(share) <= (share * UNEVEN_PERCENT / 100).max(1);
-    if given_up.iter().all(|(_, count)| *count == 0) && counts.values().all(is_even) {
+    if !rules.is_exact && given_up.iter().all(|(_, count)| *count == 0) && counts.values().all(is_even) {
         return Vec::new();
     }
-    // Who has most keeps what cannot be shared.
+    // Shards that are above their share keep what cannot be shared.
     let mut by_count: Vec<(ShardId, u64)> = counts.into_iter().collect();
-    by_count.sort_by_key(|(id, count)| (std::cmp::Reverse(*count), *id));
+    by_count.sort_by_key(|(id, count)| (*count <= share, *id));
     let aim = |rank: usize| share + u64::from((rank as u64) < all % shards);
     let aims = by_count.iter().enumerate().map(|(rank, (id, count))| (*id, *count, aim(rank)));
-    let aims = aims.chain(given_up.into_iter().map(|(id, count)| (id, count, 0)));
-    let (rich, poor): (Vec<_>, Vec<_>) = aims.partition(|(_, count, aim)| count > aim);
+    let aims = BTreeSet::from_iter(aims.chain(given_up.into_iter().map(|(id, count)| (id, count, 0))));
+    let (mut rich, poor): (Vec<_>, Vec<_>) = aims.into_iter().partition(|(_, count, aim)| count > aim);
+    // A drain moves only the slots of these, so they must not depend on the others.
+    rich.sort_by_key(|(id, ..)| !leaving.contains(id));
     let mut wanted = poor.into_iter().map(|(id, count, aim)| (id, aim - count)).filter(|(_, lack)| *lack > 0);
     let (mut transfers, mut next) = (Vec::new(), wanted.next());
     for (from, count, aim) in rich {
@@ -237,7 +261,7 @@ mod tests {
         assert_eq!(even_out(&topology, &BTreeSet::new()), []);
         create(&mut topology, ShardId(3), NodeId(4));
         let transfers = even_out(&topology, &BTreeSet::new());
-        assert_eq!(transfers[0], (vec![(9557, 10922)], ShardId(1), ShardId(3)));
+        assert_eq!(transfers[1], (vec![(9557, 10922)], ShardId(1), ShardId(3)));
         for (ranges, from, to) in &transfers {
             let entry = TopologyEntry::MoveSlots {
                 ranges: ranges.clone(),

@@ -19,10 +19,12 @@ pub struct NodeReport {
     pub used_databases: Option<usize>,
     /// The sender's verdict on its own fitness.
     pub verdict: Option<Verdict>,
+    /// The sender's own `cluster-auto-rebalance` and `cluster-allow-replica-migration`.
+    pub(crate) allowed_moves: Option<(bool, bool)>,
 }
 
 // These numbers go on from those of `Heartbeat`, because both are sent as one list of fields.
-record!(NodeReport { required: ; optional: 16 epoch_start, 17 memory_limit, 18 used_databases, 19 verdict });
+record!(NodeReport { required: ; optional: 16 epoch_start, 17 memory_limit, 18 used_databases, 19 verdict, 20 allowed_moves });
 
 /// A heartbeat with its report. An earlier program reads it as a heartbeat, and skips the report.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,6 +1,5 @@
 //! Slot migration between shards: the Raft entry that commits it, and its outcome.
 
-use crate::draining::DrainPlan;
 use crate::entry::{TopologyEntry, VoidReason};
 use crate::ids::{Epoch, ShardId};
 use crate::rules::SafetyRules;
@@ -98,14 +97,15 @@ impl MoveProposal {
         let entry = match cause {
             MoveCause::Operator => plan.entry(),
             MoveCause::Pinned => TopologyEntry::PinnedMove(plan),
+            MoveCause::Automatic(_)
+                if [plan.from.0, plan.to.0].iter().any(|id| !topology.shards.contains_key(id)) =>
+            {
+                return Err(VoidReason::Unknown);
+            }
             MoveCause::Automatic(wanted) => {
-                // The check of the entry derives from its number which shards end, and knows nothing of dead nodes and zones.
-                let keeps_target =
-                    |copies: &usize| !DrainPlan::new(topology, *copies).shards.contains(&plan.to.0);
-                let copies = (1..=wanted).rev().find(keeps_target).unwrap_or(wanted);
-                if copies < wanted {
-                    topology.check_target(plan.from.0, plan.to.0, wanted)?;
-                }
+                topology.check_target(plan.from.0, plan.to.0, wanted)?;
+                // In format 3 a higher number makes the check guess which shards end. The versions keep the check above true.
+                let copies = if topology.format < ControlFormat::V4 { 1 } else { wanted };
                 topology.entry_for(
                     AutomaticStep::MoveSlots(plan, topology.versions_of(&plan)),
                     copies,

@@ -97,6 +97,8 @@ pub enum NodeVerb {
     HasReported,
     /// `<deployment>`: a primary with a lease answers with the epoch and the offset after its last write, once that write is committed.
     Committed,
+    /// An operator's question, which is answered with what the removal of the receiver would cost.
+    Removal,
 }
 
 impl From<NodeCommand> for NodeVerb {
@@ -149,6 +151,7 @@ const VERBS: &[(NodeVerb, &str, VerbRight)] = &[
     (NodeVerb::Command(NodeCommand::Listen), "redoubt-listen", VerbRight::Node),
     (NodeVerb::HasReported, "redoubt-has-reported", VerbRight::Node),
     (NodeVerb::Committed, "redoubt-committed", VerbRight::Node),
+    (NodeVerb::Removal, "redoubt-removal", VerbRight::Operator),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.

@@ -31,7 +31,8 @@ pub use moving::Migrations;
 #[doc(hidden)]
 pub use moving::StoreRequest;
 pub use moving::{
-    ComparedKeys, MigrationPlan, VOID, clean, compare_import, new_name, rebalance, room_report, seal_import,
+    ComparedKeys, MigrationPlan, VOID, clean, compare_import, new_name, rebalance, removal_report,
+    room_report, seal_import,
 };
 pub use names::announce_name;
 pub use shard_calls::AllShards;

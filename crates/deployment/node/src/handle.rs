@@ -199,16 +199,21 @@ impl Ha {
         }))
     }
 
-    /// Returns the plan of the cluster's layout, with the nodes that `view` has heard as the live ones, unless they are stood down.
+    /// Returns the plan of the cluster's layout. Until its inputs are agreed, the live nodes are those that `view` has heard and that are not stood down.
     #[doc(hidden)]
     #[must_use]
     pub fn layout(&self, view: &View, values: &redoubt_config::Values) -> Arc<LayoutPlan> {
         let (cluster, now) = (&values.ha.cluster, redoubt_consensus::now());
-        let settings = LayoutSettings::new(cluster.copies(), cluster.rebalances, cluster.moves_replicas);
+        let own = LayoutSettings::new(
+            cluster.copies(),
+            cluster.rebalances_in(view.topology.shard_count()),
+            cluster.moves_replicas,
+        );
         let is_live = |node| !view.is_down(node, now) && !self.fitness(node).is_stood_down;
         let last = self.0.layout.lock().clone();
-        last.filter(|plan| plan.is_for(&view.topology, settings, is_live)).unwrap_or_else(|| {
-            let plan = Arc::new(LayoutPlan::new(&view.topology, settings, is_live));
+        let inputs = self.agreed().facts().layout_inputs(&view.topology, own, is_live);
+        last.filter(|plan| *plan.inputs() == inputs).unwrap_or_else(|| {
+            let plan = Arc::new(LayoutPlan::from(inputs));
             *self.0.layout.lock() = Some(Arc::clone(&plan));
             plan
         })

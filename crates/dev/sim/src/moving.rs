@@ -46,7 +46,7 @@ impl ActiveProcess<'_> {
         if !self.serves() || !self.running.moves.are_over() {
             return;
         }
-        let plan = LayoutPlan::new(&facts, settings, |_| true);
+        let plan = LayoutPlan::from(self.running.facts.layout_inputs(&facts, settings, |_| true));
         if let Some(to) = plan.successors(from).pop() {
             self.request(OperatorRequest::FailOver { to: Some(to), leaving: false });
         }

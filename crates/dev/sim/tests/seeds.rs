@@ -51,8 +51,8 @@ kinds! {
     outage: Outage, 20, [];
     branches: Branches, 10, [];
     elections: Elections, 20, [];
-    zones: Zones, 3, [];
-    changes: Changes, 12, [21, 836_430_579_105_796, 744_079_434_228];
+    zones: Zones, 3, [22];
+    changes: Changes, 12, [21, 222, 836_430_579_105_796, 744_079_434_228];
     firewalls: Firewalls, 16, [249_010_122, 17_017_223_172];
     sickness: Sickness, 12, [12_762_917_512];
 }
@@ -113,7 +113,7 @@ missed! {
     automatic_steps_keep_copies: KeepCopies in Changes 39..100;
     moved_keys_are_stored_first: StoreMoved in Changes 0..100;
     a_firewall_needs_the_verdict_on_pairs: Contact in Firewalls 0..100;
-    a_last_copy_is_set_aside: SetAside in Changes 76..300;
+    a_last_copy_is_set_aside: SetAside in Changes 222..300;
 }
 
 #[test]

@@ -152,6 +152,9 @@ fn run_later_verb(call: &mut ServerCall<'_, '_>, verb: NodeVerb, arguments: &[&[
             let shared = Arc::clone(call.shared);
             answer_later(call, "committed", move |_| super::backup::report_committed(&shared))
         })),
+        (NodeVerb::Removal, []) => {
+            Some(answer_later(call, "removal", |node| Ok(redoubt_cluster::removal_report(&node.cluster))))
+        }
         _ => None,
     }
 }

@@ -50,7 +50,10 @@ impl RefusalKind {
             "CROSSSLOT" => RefusalKind::CrossSlot,
             "BUSYKEY" => RefusalKind::KeyExists,
             // These share the code ERR.
-            _ if reply.contains("unknown command") || reply.contains("nknown subcommand") => {
+            _ if ["unknown command", "nknown subcommand", "unknown version or verb"]
+                .iter()
+                .any(|words| reply.contains(words)) =>
+            {
                 RefusalKind::UnknownCommand
             }
             _ if reply.contains("no such key") => RefusalKind::NoSuchKey,

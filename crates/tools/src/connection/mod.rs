@@ -277,7 +277,7 @@ impl RemoteServer {
     pub(crate) fn settings(&mut self, pattern: &str) -> Result<Vec<(String, String)>, RemoteError> {
         match self.call(&["CONFIG", "GET", pattern])? {
             Frame::Array(words) => {
-                Ok(words.chunks_exact(2).map(|pair| (text(&pair[0]), text(&pair[1]))).collect())
+                Ok(words.as_chunks::<2>().0.iter().map(|pair| (text(&pair[0]), text(&pair[1]))).collect())
             }
             other => Err(self.refused(b"CONFIG", text(&other))),
         }

@@ -1,15 +1,17 @@
 //! The part of `remove-node` that follows a drain. It shows the nodes' own plan, and ends with their reason if that cannot be carried out.
 
-use super::{DRAIN, POLL, REPLY_TIMEOUT, RemoveOptions, checks, counted_members, find};
-use crate::connection::{InfoFacts, RemoteError, RemoteServer};
+use super::{DRAIN, MAY_EVICT, POLL, REPLY_TIMEOUT, RemoveOptions, checks, counted_members, find};
+use crate::connection::{InfoFacts, RefusalKind, RemoteError, RemoteServer};
 use crate::error::ToolError;
 use crate::progress::ProgressLine;
+use redoubt_server::remote::text;
 use redoubt_status::{NodeStatus, ServerInfo};
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// Time for which an obstacle may last in a drain that has begun, as during a failover.
 const OBSTACLE_MAX: Duration = Duration::from_secs(15);
+/// Time after which the primaries have measured the memory for this drain. Until then they may show the figure of an earlier one.
+const MEASURED_AFTER: Duration = Duration::from_secs(3);
 
 /// The way in which a drain has ended.
 enum DrainEnd {
@@ -20,16 +22,91 @@ enum DrainEnd {
     Stuck(String),
 }
 
-/// Names a node in `cluster-drain`, and asks `connect` for the progress until `is_done`.
+fn needs_force(node: &NodeStatus, cost: &str) -> String {
+    format!("without {}, {cost}. Add a node first, or give --force", node.address)
+}
+
+/// Asks a running node what its removal would cost, which changes nothing. Returns true if keys are to be evicted for it, and
+/// `None` if the node does not answer that question.
+///
+/// # Errors
+/// When it cannot leave, or only with `--force`.
+pub(super) fn check_removal(
+    options: &RemoveOptions,
+    node: &NodeStatus,
+    is_repeated: bool,
+) -> Result<Option<bool>, ToolError> {
+    let mut connection = options.node.connect_to(node)?.with_timeout(REPLY_TIMEOUT)?;
+    let answer = match connection.run(&["REPLCONF", "redoubt", "1", "removal"]) {
+        Ok(answer) => ServerInfo::parse(&text(&answer)),
+        // An earlier version does not know the question, or the user may not ask it. The drain itself then shows its plan.
+        Err(error)
+            if matches!(error.refusal(), Some(RefusalKind::UnknownCommand | RefusalKind::Forbidden)) =>
+        {
+            return Ok(None);
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let evicted =
+        answer.number("evicted_bytes").map(|bytes| format!("the other shards evict {bytes} bytes of keys"));
+    let cost = answer.has("shortfall").then(|| answer.get("shortfall").to_owned()).or(evicted.clone());
+    let refusal = match cost {
+        _ if answer.has("obstacle") => answer.get("obstacle").to_owned(),
+        Some(cost) if !options.force => needs_force(node, &cost),
+        _ => return Ok(Some(evicted.is_some())),
+    };
+    if is_repeated {
+        say_drain_goes_on(node);
+        return Err(ToolError::Unhealthy(refusal));
+    }
+    Err(ToolError::Unhealthy(format!("{refusal}. The node stays")))
+}
+
+fn say_drain_goes_on(node: &NodeStatus) {
+    eprintln!(
+        "{} is not removed. Repeat the command, or keep the node with CONFIG SET {DRAIN} \"\".",
+        node.address
+    );
+}
+
+/// Changes `cluster-moves-may-evict` through the first running member that knows it. Returns true if it had the other value.
+///
+/// # Errors
+/// When a member refuses the change, or none answers.
+pub(super) fn allow_eviction(
+    options: &RemoveOptions,
+    members: &[NodeStatus],
+    is_allowed: bool,
+) -> Result<bool, ToolError> {
+    let (former, value) = if is_allowed { ("no", "yes") } else { ("yes", "no") };
+    let mut has_answer = false;
+    for member in members.iter().filter(|member| !member.down) {
+        // The leaving node may have stopped, and earlier versions evict without consent.
+        let Ok(connection) = options.node.connect_to(member) else { continue };
+        let mut connection = connection.with_timeout(REPLY_TIMEOUT)?;
+        let Ok(own) = connection.setting(MAY_EVICT) else { continue };
+        if own == former {
+            connection.run(&["CONFIG", "SET", MAY_EVICT, value])?;
+            return Ok(true);
+        }
+        has_answer = true;
+    }
+    let failure = || ToolError::Unhealthy(format!("no node answers. Send CONFIG SET {MAY_EVICT} {value}"));
+    has_answer.then_some(false).ok_or_else(failure)
+}
+
+/// Names a node in `cluster-drain`, and asks `connect` for the progress until `is_done`. Unless the drain `is_accepted`, its first plan
+/// decides whether it is.
 fn follow(
     options: &RemoveOptions,
     node: &NodeStatus,
+    is_accepted: bool,
     connect: impl Fn() -> Result<RemoteServer, ToolError>,
     is_done: impl Fn(&ServerInfo) -> Result<bool, ToolError>,
 ) -> Result<DrainEnd, ToolError> {
     connect()?.with_timeout(REPLY_TIMEOUT)?.run(&["CONFIG", "SET", DRAIN, &node.id])?;
     let (began, mut progress, mut last_clear, mut plan) =
-        (Instant::now(), ProgressLine::new(), None, String::new());
+        (Instant::now(), ProgressLine::new(), is_accepted.then(Instant::now), String::new());
     while began.elapsed() < options.wait {
         let mut connection = connect()?;
         if connection.setting(DRAIN)? != node.id {
@@ -42,11 +119,8 @@ fn follow(
         }
         // Later plans compare with layouts that are on their way. Only a lack of memory shows late.
         let is_short = !shortfall.is_empty() && (last_clear.is_none() || info.has("ha_layout_shards_min"));
-        if is_short && !options.force && !node.down {
-            return Ok(DrainEnd::Refused(format!(
-                "without {}, {shortfall}. Add a node first, or give --force",
-                node.address
-            )));
+        if is_short && !options.force {
+            return Ok(DrainEnd::Refused(needs_force(node, shortfall)));
         }
         if is_done(&info)? {
             return Ok(DrainEnd::Done);
@@ -60,9 +134,9 @@ fn follow(
         let infos = Vec::from_iter(
             primaries.filter_map(|primary| options.node.connect_to(&primary).ok()?.info("ha").ok()),
         );
-        if let Some(bytes) =
-            infos.iter().filter_map(|info| info.number("ha_slots_lacking_bytes")).find(|bytes| *bytes > 0)
-        {
+        let lacking =
+            infos.iter().filter_map(|info| info.number("ha_slots_lacking_bytes")).find(|bytes| *bytes > 0);
+        if let Some(bytes) = lacking.filter(|_| began.elapsed() > MEASURED_AFTER) {
             return Ok(DrainEnd::Stuck(format!("the other shards lack {bytes} bytes. Raise maxmemory")));
         }
         let obstacle =
@@ -80,12 +154,14 @@ fn follow(
     Err(ToolError::TimedOut(format!("the other nodes have taken over from {}{left}", node.address)))
 }
 
-/// Waits until nothing depends on a running node, and sends it SHUTDOWN. With `is_repeated` an earlier command has begun the drain.
+/// Waits until nothing depends on a running node, and sends it SHUTDOWN. With `is_repeated` an earlier command has begun the drain,
+/// and with `is_checked` `check_removal` has accepted it.
 pub(super) fn stop_when_drained(
     options: &RemoveOptions,
     node: &NodeStatus,
     is_cluster: bool,
     is_repeated: bool,
+    is_checked: bool,
 ) -> Result<(), ToolError> {
     let connect = || options.node.connect_to(node);
     let is_done = |info: &ServerInfo| {
@@ -104,7 +180,7 @@ pub(super) fn stop_when_drained(
         checks::removal_obstacle(&now, &members, is_cluster, None, options.force)
             .map_or(Ok(true), |why| Err(ToolError::Unhealthy(why)))
     };
-    let error = match follow(options, node, connect, is_done) {
+    let error = match follow(options, node, is_checked, connect, is_done) {
         Ok(DrainEnd::Done) => {
             // SHUTDOWN has no reply unless it fails. The caller waits until the others miss the node.
             return match connect()?.with_timeout(options.wait)?.run(&["SHUTDOWN"]) {
@@ -119,32 +195,20 @@ pub(super) fn stop_when_drained(
         Ok(DrainEnd::Refused(why) | DrainEnd::Stuck(why)) => ToolError::Unhealthy(why),
         Err(error) => error,
     };
-    eprintln!(
-        "{} is not removed. Repeat the command, or keep the node with CONFIG SET {DRAIN} \"\".",
-        node.address
-    );
+    say_drain_goes_on(node);
     Err(error)
 }
 
-/// Has a cluster that forms by itself restore the copy that a dead node held, as far as it can. One that returns meanwhile is stopped.
-pub(super) fn make_up_for(options: &RemoveOptions, node: &NodeStatus) -> Result<(), ToolError> {
-    let connect = || options.node.connect();
-    let info = connect()?.info("ha")?;
-    let members = info.members();
-    let build = |member: &NodeStatus| {
-        Some(options.node.connect_to(member).ok()?.info("server").ok()?.get("redis_build_id").to_owned())
-    };
-    // During an upgrade the Raft leader may not take the steps of the plan.
-    let builds = BTreeSet::from_iter(members.iter().filter(|member| !member.down).map(build));
-    if builds.len() > 1 || info.has("ha_layout_manual") {
-        return Ok(());
-    }
+/// Waits for the end of a drain whose node has died meanwhile. Slots would otherwise stay in a shard that has lost its copy.
+pub(super) fn finish_without(options: &RemoveOptions, node: &NodeStatus) -> Result<(), ToolError> {
     // Earlier versions have no plan, and may wait for a dead node for ever.
     let is_done = |info: &ServerInfo| Ok(info.get("ha_nodes_draining") == "0" || !info.has("ha_layout_plan"));
-    if let DrainEnd::Refused(why) | DrainEnd::Stuck(why) = follow(options, node, connect, is_done)? {
-        eprintln!("The copy that {} held is not restored: {why}.", node.address);
+    if let DrainEnd::Refused(why) | DrainEnd::Stuck(why) =
+        follow(options, node, true, || options.node.connect(), is_done)?
+    {
+        eprintln!("The drain of {} is not complete: {why}.", node.address);
     }
-    let members = connect()?.info("ha")?.members();
+    let members = options.node.connect()?.info("ha")?.members();
     let returned = members.iter().find(|member| member.id == node.id && !member.down);
-    returned.map_or(Ok(()), |node| stop_when_drained(options, node, true, true))
+    returned.map_or(Ok(()), |node| stop_when_drained(options, node, true, true, true))
 }

@@ -7,6 +7,7 @@ use crate::connection::{InfoFacts, NodeOptions, RefusalKind, RemoteServer, secon
 use crate::error::ToolError;
 use crate::progress::ProgressLine;
 use redoubt_server::config::host_and_port;
+use redoubt_server::remote::text;
 use redoubt_status::{NodeStatus, ServerInfo, verdict};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
@@ -17,6 +18,8 @@ const POLL: Duration = Duration::from_millis(100);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The setting that moves the votes and the slots of nodes away.
 const DRAIN: &str = "cluster-drain";
+/// The setting that lets those slots evict keys.
+const MAY_EVICT: &str = "cluster-moves-may-evict";
 
 /// Options of `failover`.
 #[derive(Debug, clap::Args)]
@@ -34,7 +37,7 @@ pub(crate) struct RemoveOptions {
     /// The node, by address or id, as status shows them
     #[arg(value_name = "NODE")]
     name: String,
-    /// Remove a running node although fewer than three are left or slots lose protection, and a dead one without moving anything
+    /// Remove a running node although fewer than three are left, slots lose protection, or a cache evicts keys
     #[arg(long)]
     force: bool,
     /// The time for each step, such as the move of the node's slots
@@ -175,18 +178,43 @@ fn counted_members(info: &ServerInfo) -> Vec<NodeStatus> {
         .collect()
 }
 
+/// True unless CLUSTER NODES shows that the primary of a node's shard has no slots.
+fn shard_has_slots(connection: &mut RemoteServer, node: &NodeStatus) -> Result<bool, ToolError> {
+    /// The place of a line's first range of slots.
+    const SLOTS: usize = 8;
+    let members = connection.info("ha")?.members();
+    let Some(primary) = members.iter().find(|other| other.shard == node.shard && other.leads) else {
+        return Ok(true);
+    };
+    let nodes = text(&connection.run(&["CLUSTER", "NODES"])?);
+    let line = nodes.lines().find(|line| line.starts_with(&primary.id) && line.contains("master"));
+    Ok(line.is_none_or(|line| line.split_whitespace().nth(SLOTS).is_some()))
+}
+
+/// True if a node's shard has no slots, and so no writes to lose. One node may not know yet that it has got its first ones, so all are asked.
+fn has_empty_shard(
+    options: &RemoveOptions,
+    node: &NodeStatus,
+    members: &[NodeStatus],
+) -> Result<bool, ToolError> {
+    for member in members.iter().filter(|member| !member.down) {
+        if shard_has_slots(&mut options.node.connect_to(member)?.with_timeout(REPLY_TIMEOUT)?, node)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
 pub(crate) fn remove_node(options: &RemoveOptions) -> Result<(), ToolError> {
     let (mut first, info) = open(&options.node)?;
     let (node, members) = (find(&info, &options.name)?, counted_members(&info));
     let is_cluster = first.is_cluster()?;
     let min_replicas = first.setting("min-replicas-to-write")?.parse().ok();
-    // A drained shard has no slots, and so no writes to lose.
-    let is_drained = |connection: &mut RemoteServer, node: &NodeStatus| -> Result<bool, ToolError> {
-        let may_be = is_cluster && node.down && node.leads && connection.setting(DRAIN)?.contains(&node.id);
-        Ok(may_be && connection.info("ha")?.get("ha_nodes_draining") == "0")
+    let is_drained = |node: &NodeStatus, members: &[NodeStatus]| -> Result<bool, ToolError> {
+        Ok(is_cluster && node.down && has_empty_shard(options, node, members)?)
     };
     if let Some(why) = checks::removal_obstacle(&node, &members, is_cluster, min_replicas, options.force)
-        && !is_drained(&mut first, &node)?
+        && !is_drained(&node, &members)?
     {
         return Err(ToolError::Unsafe(why));
     }
@@ -207,24 +235,31 @@ pub(crate) fn remove_node(options: &RemoveOptions) -> Result<(), ToolError> {
     if !node.down {
         // A node counts as down only after a timeout, so each has to answer now.
         members.iter().try_for_each(|member| options.node.connect_to(member).map(drop))?;
+        // A repeated command goes on with its drain, whose cost was accepted.
+        let is_repeated = draining == node.id;
+        let evicts = if options.force || !is_repeated {
+            drain::check_removal(options, &node, is_repeated)?
+        } else {
+            None
+        };
+        let needs_consent = options.force && is_cluster && evicts != Some(false);
+        let has_consented = needs_consent && drain::allow_eviction(options, &members, true)?;
         if node.leads && !is_cluster {
             hand_over(&options.node, first, &node.shard, None)?;
         }
-        drain::stop_when_drained(options, &node, is_cluster, draining == node.id)?;
-    } else if is_cluster
-        && !options.force
-        && others().count() + 1 == members.len()
-        && ["", &node.id].contains(&&*draining)
-    {
-        drain::make_up_for(options, &node)?;
+        let outcome = drain::stop_when_drained(options, &node, is_cluster, is_repeated, evicts.is_some());
+        // The consent was for this removal only.
+        let withdrawn = has_consented.then(|| drain::allow_eviction(options, &members, false));
+        outcome.and(withdrawn.transpose())?;
+    } else if is_cluster && draining == node.id && !options.force {
+        drain::finish_without(options, &node)?;
     }
     wait_until(&format!("{} has stopped", node.address), options.wait, || {
-        let mut connection = connect()?;
-        let members = connection.info("ha")?.members();
+        let members = connect()?.info("ha")?.members();
         let Some(now) = members.iter().find(|now| now.id == node.id) else { return Ok(Some(())) };
         // Another node may have failed meanwhile.
         let is_spare = now.down && checks::removal_obstacle(now, &members, is_cluster, None, true).is_none();
-        Ok((is_spare || is_drained(&mut connection, now)?).then_some(()))
+        Ok((is_spare || is_drained(now, &members)?).then_some(()))
     })?;
     let mut connection = connect()?;
     connection.run(&["CLUSTER", "FORGET", &node.id])?;

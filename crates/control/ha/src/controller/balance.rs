@@ -8,7 +8,7 @@ use crate::event::HaEvent;
 use crate::fact::Fact;
 use crate::fitness::Grade;
 use crate::ids::{NodeId, Process, ShardId};
-use crate::layout::{LayoutPlan, LayoutSettings, LayoutStep, MoveAim, replica_for_orphan};
+use crate::layout::{LayoutSettings, LayoutStep, MoveAim, replica_for_orphan};
 use crate::message::HandoverRequest;
 use crate::rules::SafetyRule;
 use crate::time::{Time, TimeSpan};
@@ -77,9 +77,15 @@ impl Controller {
         })
     }
 
+    /// Returns this node's own `cluster-auto-rebalance` and `cluster-allow-replica-migration`.
+    pub(crate) fn allowed_moves(&self) -> (bool, bool) {
+        (self.spare_settings().begins_shards, self.policy.moves_replicas)
+    }
+
     pub(super) fn layout_settings(&self) -> LayoutSettings {
         let SparePolicy { copies, begins_shards, .. } = self.spare_settings();
-        LayoutSettings::new(copies, begins_shards, self.policy.moves_replicas)
+        let own = LayoutSettings::new(copies, begins_shards, self.policy.moves_replicas);
+        own.resolved(&self.topology, self.facts.layout.as_deref())
     }
 
     /// Takes the next step towards the planned layout, when it is due.
@@ -88,11 +94,14 @@ impl Controller {
             return;
         }
         let (topology, policy) = (self.topology.clone(), self.spare_settings());
-        let is_live =
-            |node: NodeId| self.silent_for(now, node) <= self.timing.lease && !self.is_stood_down(now, node);
-        let plan = LayoutPlan::new(&topology, self.layout_settings(), is_live);
-        let (steps, copies) = if topology.shard_count() == 0 && !plan.drains() && self.policy.moves_replicas {
-            let choice = replica_for_orphan(&topology, &is_live, policy.barrier);
+        let Some(plan) = self.agreed_plan(now) else {
+            return self.planned.next_look = now.plus(self.timing.heartbeat);
+        };
+        let (steps, copies) = if topology.shard_count() == 0
+            && !plan.drains()
+            && plan.settings().moves_replicas
+        {
+            let choice = replica_for_orphan(&topology, &|node| plan.counts(node), policy.barrier);
             (
                 Vec::from_iter(choice.map(|(node, to)| LayoutStep::Move { node, to, aim: MoveAim::Copies })),
                 policy.barrier + 1,
@@ -104,12 +113,12 @@ impl Controller {
         if plan.awaited().is_some() && self.rules.hold(SafetyRule::KeepCopies) {
             return;
         }
+        // The driver does that while clients may still have old addresses.
+        let are_handovers_put_off = policy.begins_shards && !self.policy.moves_primaries;
         let (node, shard, aim, is_handover) = match steps.first() {
             Some(&LayoutStep::Move { node, to, aim }) => (node, to, aim, false),
             // In a drain the primary hands over by itself, as it does for a Raft leader of an earlier version.
-            Some(&LayoutStep::HandOver { shard, to, aim })
-                if !plan.drains() && self.policy.moves_primaries =>
-            {
+            Some(&LayoutStep::HandOver { shard, to, aim }) if !plan.drains() && !are_handovers_put_off => {
                 (to, shard, aim, true)
             }
             _ => return self.spreading.is_moving = false,

@@ -5,6 +5,7 @@ mod balance;
 mod contacts;
 mod epochs;
 mod fitness;
+mod layout_inputs;
 mod members;
 mod recovery;
 mod shards;
@@ -186,6 +187,7 @@ pub struct Controller {
     /// `None` outside of a cluster.
     pub(crate) spare_policy: Option<SparePolicy>,
     planned: balance::PlannedSteps,
+    syncing: layout_inputs::SyncingSince,
 }
 
 impl Controller {
@@ -232,6 +234,7 @@ impl Controller {
             spreading: Default::default(),
             spare_policy: None,
             planned: Default::default(),
+            syncing: BTreeMap::new(),
         }
     }
 
@@ -369,6 +372,7 @@ impl Controller {
     fn new_tenure(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         self.tenure += 1;
         self.moving.clear();
+        self.syncing.clear();
         self.proposed.clear();
         self.proposed_entries.clear();
         self.propose_mandate(now, effects);

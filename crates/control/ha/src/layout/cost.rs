@@ -2,78 +2,62 @@
 
 use super::MoveAim;
 use super::draft::{DraftShard, LayoutDraft};
-use super::protection::{COPY_MEASURES, MEASURES, Protection, SUCCESSOR};
+use super::protection::{COPY_MEASURES, MEASURES};
 
-/// The faults of a layout, or their change. The order of the fields is that of their importance.
+/// The lack of protection in a layout, or its change. The order of the fields is that of their importance.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct LayoutCost {
+pub(super) struct Deficits {
     /// Nodes that need a shard.
     pub(super) homeless: i64,
     /// Deficits with the leaving nodes. They count while slots have yet to move, whose targets must be ready.
     pub(super) present: [i64; MEASURES],
     /// Deficits without the leaving nodes.
     pub(super) lasting: [i64; MEASURES],
+}
+
+/// The faults of a layout, or their change. A lower cost is better.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LayoutCost {
+    pub(super) deficits: Deficits,
+    /// The shards whose spare node lets the loss of a zone stop their writes.
+    pub(super) harmful_spares: i64,
     /// The squares of the shards' sizes, and the pairs of copies in one zone.
     pub(super) unevenness: [i64; 2],
 }
 
 impl LayoutCost {
-    /// Adds the change from `old` to `new`.
+    /// Adds the change of one shard's cost from `old` to `new`.
     pub(super) fn changed(self, old: LayoutCost, new: LayoutCost) -> LayoutCost {
         fn each<const N: usize>([own, old, new]: [[i64; N]; 3]) -> [i64; N] {
             std::array::from_fn(|at| own[at] - old[at] + new[at])
         }
         let all = [self, old, new];
+        let [present, lasting] =
+            [each(all.map(|cost| cost.deficits.present)), each(all.map(|cost| cost.deficits.lasting))];
         LayoutCost {
-            homeless: self.homeless - old.homeless + new.homeless,
-            present: each(all.map(|cost| cost.present)),
-            lasting: each(all.map(|cost| cost.lasting)),
+            deficits: Deficits { homeless: self.deficits.homeless, present, lasting },
+            harmful_spares: self.harmful_spares - old.harmful_spares + new.harmful_spares,
             unevenness: each(all.map(|cost| cost.unevenness)),
         }
     }
 
-    /// True if it has more deficits than `other`.
-    pub(super) fn protects_less(self, other: LayoutCost) -> bool {
-        (self.present, self.lasting) > (other.present, other.lasting)
-    }
-
-    /// Returns the most important measure of protection that a change affects.
-    fn first_measure(self) -> Option<usize> {
-        let first = |deficits: [i64; MEASURES]| deficits.iter().position(|deficit| *deficit != 0);
-        first(self.present).or(first(self.lasting))
-    }
-
-    /// Returns the part of a shard's protection that it keeps in the middle of a chain with this gain. It may lend a node that its writes
-    /// would need after the loss of a zone, to a shard that lacks as much.
-    pub(super) fn kept_meanwhile(self, own: Protection) -> Protection {
-        let is_major = self.first_measure().is_some_and(|measure| measure < MEASURES - 1);
-        Protection { survives_zone: own.survives_zone && !is_major, ..own }
-    }
-
-    /// Returns the part of a shard's protection that this gain is not worth.
-    pub(super) fn untouchable(self, own: Protection) -> Protection {
-        let Protection { takes_writes, copies, .. } = own;
-        match self.first_measure() {
-            Some(..SUCCESSOR) => Protection::default(),
-            Some(SUCCESSOR) => Protection { takes_writes, copies, ..Protection::default() },
-            // A node without a shard has to go somewhere, also where it is a third copy.
-            gain if self.homeless < 0 || gain.is_some_and(|measure| measure < MEASURES - 1) => {
-                Protection { survives_zone: false, zones: own.zones.min(2), ..own }
-            }
-            _ => own,
-        }
+    /// Returns the most important measure of lasting protection that a change affects, or `MEASURES` if it affects none.
+    pub(super) fn first_measure(self) -> usize {
+        self.deficits.lasting.iter().take_while(|deficit| **deficit == 0).count()
     }
 
     /// Returns what a change achieves, unless it makes the layout no better.
     pub(super) fn aim(self) -> Option<MoveAim> {
-        let is_about_copies = self.homeless != 0
-            || self.present != [0; MEASURES]
-            || self.lasting[..COPY_MEASURES] != [0; COPY_MEASURES];
-        (self < LayoutCost::default()).then_some(match () {
-            () if is_about_copies => MoveAim::Copies,
-            () if self.lasting != [0; MEASURES] => MoveAim::Zones,
-            () => MoveAim::Evenness,
-        })
+        let Deficits { homeless, present, .. } = self.deficits;
+        if self >= LayoutCost::default() {
+            None
+        } else if homeless != 0 || present != [0; MEASURES] || self.first_measure() < COPY_MEASURES {
+            Some(MoveAim::Copies)
+        } else if self.first_measure() < MEASURES || self.harmful_spares != 0 {
+            Some(MoveAim::Zones)
+        } else {
+            Some(MoveAim::Evenness)
+        }
     }
 }
 
@@ -83,17 +67,20 @@ impl LayoutDraft {
         if shard.ends {
             return LayoutCost::default();
         }
-        let zones = shard.live.iter().map(|node| self.nodes[*node].kind).filter(|kind| kind.stays);
-        let zones = zones.map(|kind| kind.zone);
-        let pairs = zones
-            .clone()
-            .enumerate()
-            .map(|(at, zone)| zones.clone().take(at).filter(|one| *one == zone).count());
+        let staying = self.kinds(shard).filter(|kind| kind.stays);
+        let mut pairs = 0;
+        for (at, kind) in staying.clone().enumerate() {
+            pairs += staying.clone().take(at).filter(|earlier| earlier.zone == kind.zone).count();
+        }
+        let (present, lasting) = (moves_slots.then(|| self.offered(shard)), self.lasting(shard));
         LayoutCost {
-            homeless: 0,
-            present: if moves_slots { self.offered(shard).deficits(self.scale.full) } else { [0; MEASURES] },
-            lasting: self.lasting(shard).deficits(self.scale.full),
-            unevenness: [zones.clone().count().pow(2), pairs.sum()].map(|count| count as i64),
+            deficits: Deficits {
+                homeless: 0,
+                present: present.map_or([0; MEASURES], |present| present.deficits(self.scale.full)),
+                lasting: lasting.deficits(self.scale.full),
+            },
+            harmful_spares: (lasting.survives_zone && self.scale.has_harmful_spare(staying.clone())).into(),
+            unevenness: [staying.count().pow(2) as i64, pairs as i64],
         }
     }
 }

@@ -33,8 +33,19 @@ pub(super) struct DraftShard {
     pub(super) ends: bool,
     /// True if the plan begins it.
     pub(super) is_new: bool,
-    /// The least protection with which a move has left it.
-    pub(super) lowest: Option<Protection>,
+}
+
+/// Returns the number of zones of the members, without those that leave. That of a witness counts, because its vote outlasts the loss of another.
+pub(super) fn count_zones(topology: &Topology, leaving: &BTreeSet<NodeId>) -> usize {
+    let staying = topology.members.keys().filter(|node| !leaving.contains(node));
+    BTreeSet::from_iter(staying.map(|node| topology.zone_of(*node))).len()
+}
+
+impl DraftShard {
+    /// True if it has no slots yet, and can get some. One without a primary has only dead nodes or their replicas.
+    pub(super) fn is_being_built(&self) -> bool {
+        self.slots == 0 && self.primary.is_some()
+    }
 }
 
 /// A layout, with the steps that have led to it from the topology.
@@ -48,9 +59,13 @@ pub(super) struct LayoutDraft {
     pub(super) unplaced: Vec<usize>,
     /// The copies that a shard keeps when a replica leaves it.
     pub(super) copies_min: usize,
+    /// The shards that a drain has agreed to keep; empty until they are chosen.
+    pub(super) agreed_shards: BTreeSet<ShardId>,
     pub(super) steps: Vec<LayoutStep>,
     /// True if slots have to pass through a shard that is less spread than both their first and their last one.
     pub(super) has_weak_targets: bool,
+    /// True if a shard with slots has given up protection for the greater need of another.
+    pub(super) has_sacrifice: bool,
     /// The work that searches have spent on chains of several moves.
     pub(super) long_tries: usize,
 }
@@ -96,8 +111,7 @@ impl LayoutDraft {
         let min_replicas: Option<usize> =
             topology.settings.get(MIN_REPLICAS).and_then(|value| value.parse().ok());
         let copies = copies.max(min_replicas.unwrap_or(0) + 1);
-        let staying = nodes.iter().filter(|node| node.kind.stays);
-        let zones = BTreeSet::from_iter(staying.map(|node| node.kind.zone)).len();
+        let zones = count_zones(topology, leaving);
         // A shard that has lost its slots and its last node has ended.
         let exists = |shard: &DraftShard| shard.slots + shard.live.len() + shard.dead.len() > 0;
         let (scale, shards) = (
@@ -111,8 +125,10 @@ impl LayoutDraft {
             shards,
             unplaced,
             copies_min: copies,
+            agreed_shards: BTreeSet::new(),
             steps: Vec::new(),
             has_weak_targets: false,
+            has_sacrifice: false,
             long_tries: 0,
         }
     }
@@ -121,13 +137,30 @@ impl LayoutDraft {
         self.shards.iter().find(|shard| shard.id == id)
     }
 
-    /// Returns the slots that count for a shard. One that an operator has moved counts for the shard that it came from.
-    pub(super) fn share(&self, id: ShardId) -> usize {
-        let pins = self.topology.pins.slots.iter();
-        let pins = pins.filter(|(_, origin)| self.shard(**origin).is_some());
-        let received = pins.clone().filter(|(slot, _)| self.topology.owner_of(**slot) == Some(id)).count();
-        self.shard(id).map_or(0, |shard| shard.slots) + pins.filter(|(_, origin)| **origin == id).count()
-            - received
+    /// Returns the address by which operators know a member.
+    pub(super) fn name(&self, id: NodeId) -> String {
+        self.topology.members[&id].announcement.clients.clone()
+    }
+
+    pub(super) fn is_in_sync(&self, id: NodeId) -> bool {
+        self.nodes.iter().any(|node| node.id == id && node.is_in_sync)
+    }
+
+    /// Returns the live nodes of a shard.
+    pub(super) fn live<'d>(&'d self, shard: &'d DraftShard) -> impl Iterator<Item = &'d DraftNode> + Clone {
+        shard.live.iter().map(|node| &self.nodes[*node])
+    }
+
+    /// Returns the nodes of a shard, dead ones too.
+    pub(super) fn members<'d>(
+        &'d self,
+        shard: &'d DraftShard,
+    ) -> impl Iterator<Item = &'d DraftNode> + Clone {
+        shard.live.iter().chain(&shard.dead).map(|node| &self.nodes[*node])
+    }
+
+    pub(super) fn kinds<'d>(&'d self, shard: &'d DraftShard) -> impl Iterator<Item = NodeKind> + Clone {
+        self.live(shard).map(|node| node.kind)
     }
 
     /// Returns the shards of the final layout.
@@ -138,6 +171,10 @@ impl LayoutDraft {
     /// Returns the shards that have yet to give their slots away.
     pub(super) fn sources(&self) -> impl Iterator<Item = &DraftShard> {
         self.shards.iter().filter(|shard| shard.ends && shard.slots > 0)
+    }
+
+    pub(super) fn moves_slots(&self) -> bool {
+        self.sources().next().is_some()
     }
 
     /// Returns the members that stay, dead ones too.
@@ -151,8 +188,7 @@ impl LayoutDraft {
         shard: &DraftShard,
         is_chosen: impl Fn(&DraftNode) -> bool + Copy,
     ) -> Protection {
-        let nodes = shard.live.iter().map(|node| &self.nodes[*node]);
-        self.scale.measure(nodes.filter(move |node| is_chosen(node)).map(|node| node.kind))
+        self.scale.measure(self.live(shard).filter(move |node| is_chosen(node)).map(|node| node.kind))
     }
 
     /// Returns a shard's protection while the leaving nodes still run.
@@ -167,24 +203,18 @@ impl LayoutDraft {
 
     /// Returns the protection that a shard offers to slots. The check of an entry lets none go to a shard that all nodes leave.
     pub(super) fn offered(&self, shard: &DraftShard) -> Protection {
-        let stays = shard.live.iter().any(|node| self.nodes[*node].kind.stays);
+        let stays = self.kinds(shard).any(|kind| kind.stays);
         if stays && shard.primary.is_some() { self.present(shard) } else { Protection::default() }
     }
 
-    /// Returns the protection that all shards with slots have while the leaving nodes still run.
-    pub(super) fn weakest(&self) -> Protection {
+    /// Returns the protection that a new shard needs, which is that of the weakest one with slots. A failure must not lower it, so while a
+    /// node is dead it is the best that the members could give.
+    pub(super) fn due_to_new_shards(&self) -> Protection {
         let full = self.shards.iter().filter(|shard| shard.slots > 0);
+        if full.clone().any(|shard| !shard.dead.is_empty()) {
+            return self.scale.measure(self.nodes.iter().map(|node| node.kind));
+        }
         full.map(|shard| self.present(shard)).fold(self.scale.full, Protection::common)
-    }
-
-    /// True if a shard gives up something for another's greater need, and gets it back later on the way to `end`. Whether writes
-    /// survive a zone is left out, since they cannot while a shard passes through three copies.
-    pub(super) fn lends_on_the_way_to(&self, end: &LayoutDraft) -> bool {
-        end.kept().filter(|shard| shard.slots > 0).any(|last| {
-            let first = self.shard(last.id).map(|first| self.present(first)).unwrap_or_default();
-            let due = Protection { survives_zone: false, ..first.common(end.lasting(last)) };
-            last.lowest.is_some_and(|lowest| !lowest.covers(due))
-        })
     }
 
     /// Returns the nodes that a shard's primary can hand over to, the best first.

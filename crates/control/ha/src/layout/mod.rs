@@ -1,50 +1,44 @@
 //! The final layout of a cluster, and the steps towards it (docs/decisions/0061-layout-plan.md).
 //!
-//! [`LayoutPlan::new`] is a function of the topology, three settings and the live nodes. Each node derives it again
-//! when one of them has changed. The Raft leader moves the replicas, and each primary its own slots and role.
+//! A [`LayoutPlan`] is a function of its [`LayoutInputs`]. Each node derives it again when they have changed, and only its first step is
+//! taken. The Raft leader moves the replicas, and each primary its own slots and role.
+//!
+//! In the examples each word is a shard that is to have two copies, and each letter is the zone of a node. The first node is the primary, and
+//! a capital letter is a node that leaves.
+//!
+//! | Step | Example | Reason |
+//! |---|---|---|
+//! | a placement | `a b` and a new `b` become `ab b` | A new node goes where it adds most protection. |
+//! | `Move`, for copies | `aba a` becomes `aa ab` | The second shard has lost its replica, and the first has a spare. |
+//! | `Move`, for zones | `aab bb` becomes `ab bba` | The second shard is in one zone. |
+//! | `Move`, to a new shard | `abb aab` becomes `ab ab ba` | Two spares fill a shard. The slots are evened out when it is complete. |
+//! | `HandOver` | in `bac aa` the second node takes over | Its primary is the node that the other shard needs, and only a replica can move. |
+//! | `Empty` | `ab aB` becomes `aba` | Three nodes fill only one shard. The second gives its slots away, and then its node moves. |
+//!
+//! A shard with slots ends only in a drain. One that has lost a node takes a spare, or waits for one.
 
 mod cost;
 mod draft;
-mod improve;
+mod invariants;
 mod moves;
 mod orphans;
 mod protection;
 mod search;
 mod shards;
+mod slots;
 #[cfg(test)]
 mod tests;
 mod text;
 
+pub use crate::agreed_layout::{AgreedLayout, LayoutInputs, LayoutSettings};
 pub(crate) use orphans::replica_for_orphan;
 
 use crate::ids::{NodeId, ShardId};
-use crate::placement::{SlotTransfer, even_out};
-use crate::spread::primary_move;
 use crate::topology::Topology;
 use draft::{DraftShard, LayoutDraft};
 use shards::DrainObstacle;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// The settings of a layout that the topology does not have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct LayoutSettings {
-    /// `cluster-replicas-per-shard`, and the primary.
-    pub copies: usize,
-    /// `cluster-auto-rebalance`.
-    pub rebalances: bool,
-    /// `cluster-allow-replica-migration`.
-    pub moves_replicas: bool,
-}
-
-impl LayoutSettings {
-    /// Returns the settings, in the order of their fields.
-    #[must_use]
-    pub fn new(copies: usize, rebalances: bool, moves_replicas: bool) -> LayoutSettings {
-        LayoutSettings { copies, rebalances, moves_replicas }
-    }
-}
 
 /// The purpose of a step, from the least urgent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,69 +65,73 @@ pub(crate) enum LayoutStep {
 /// The final layout of a cluster with the steps that lead to it, or the reason why there is none.
 #[derive(Debug)]
 pub struct LayoutPlan {
-    settings: LayoutSettings,
+    inputs: LayoutInputs,
     leaving: BTreeSet<NodeId>,
     start: LayoutDraft,
     end: LayoutDraft,
     obstacle: Option<DrainObstacle>,
 }
 
+impl From<LayoutInputs> for LayoutPlan {
+    fn from(inputs: LayoutInputs) -> LayoutPlan {
+        let LayoutInputs { topology, settings, absent, .. } = &inputs;
+        let (leaving, drain) = (topology.draining(), inputs.drain());
+        let copies =
+            if drain.as_ref().is_some_and(|drain| !drain.has_replicas) { 1 } else { settings.copies };
+        let mut start = LayoutDraft::new(topology, &leaving, copies, &|node| !absent.contains(&node));
+        let has_formed = (1..=topology.shards.len() as u64).contains(&topology.shard_count());
+        let (end, obstacle) = if let Some(drain) = drain {
+            start.agreed_shards = drain.kept;
+            start.drained(topology.kept_shards as usize)
+        } else if has_formed {
+            (start.balanced(*settings), None)
+        } else {
+            (start.clone(), None)
+        };
+        let plan = LayoutPlan { inputs, leaving, start, end, obstacle };
+        // Debug builds only: every node derives the same plan, so all of them would end.
+        debug_assert_eq!(plan.violation(), None, "in {plan:?}");
+        plan
+    }
+}
+
 impl LayoutPlan {
-    /// Plans the layout.
+    /// Plans the layout from one node's settings, and from the nodes that it hears.
     #[must_use]
     pub fn new(
         topology: &Arc<Topology>,
         settings: LayoutSettings,
         is_live: impl Fn(NodeId) -> bool,
     ) -> LayoutPlan {
-        let (leaving, is_automatic) = (topology.draining(), topology.shard_count() > 0);
-        let drains = !leaving.is_empty() && !topology.slots.is_empty();
-        let copies = if drains && !has_replicas(topology, &leaving) { 1 } else { settings.copies };
-        let start = LayoutDraft::new(topology, &leaving, copies, &is_live);
-        let (end, obstacle) = if drains {
-            let aim = if is_automatic { MoveAim::Zones } else { MoveAim::Copies };
-            match start.drained(topology.kept_shards as usize, aim) {
-                Ok(end) => (end, None),
-                Err((obstacle, end)) => (*end, Some(obstacle)),
-            }
-        } else if is_automatic && topology.shards.len() as u64 >= topology.shard_count() {
-            let rebalances = settings.rebalances && topology.shard_count() > 1;
-            let mut end = start.grown(LayoutSettings { rebalances, ..settings });
-            if rebalances && end.steps.is_empty() && end.nodes.iter().all(|node| node.is_live) {
-                let handover = primary_move(topology, |node| !topology.wrong_clocks.contains(&node));
-                end.steps.extend(handover.map(|(to, shard)| LayoutStep::HandOver {
-                    shard,
-                    to,
-                    aim: MoveAim::Evenness,
-                }));
-            }
-            (end, None)
-        } else {
-            (start.clone(), None)
-        };
-        LayoutPlan { settings, leaving, start, end, obstacle }
+        LayoutInputs::observed(topology, settings, is_live).into()
     }
 
-    /// True if [`LayoutPlan::new`] would return this plan again.
-    pub fn is_for(
-        &self,
-        topology: &Arc<Topology>,
-        settings: LayoutSettings,
-        is_live: impl Fn(NodeId) -> bool,
-    ) -> bool {
-        Arc::ptr_eq(topology, &self.start.topology)
-            && settings == self.settings
-            && self.start.nodes.iter().all(|node| node.is_live == is_live(node.id))
+    /// Returns all that the plan was derived from.
+    #[must_use]
+    pub fn inputs(&self) -> &LayoutInputs {
+        &self.inputs
     }
 
-    /// True if some slots are for a while less protected than both now and in the end.
-    fn has_weak_phase(&self) -> bool {
-        self.end.has_weak_targets || self.start.lends_on_the_way_to(&self.end)
+    /// Returns the plan that would hold if this node were drained too, with at least so many shards. Nothing changes by that.
+    #[must_use]
+    pub fn with_drain_of(&self, node: NodeId, shards_min: usize) -> LayoutPlan {
+        self.inputs.with_drain_of(node, shards_min).into()
+    }
+
+    /// Returns the settings that hold for all nodes.
+    #[must_use]
+    pub fn settings(&self) -> LayoutSettings {
+        self.inputs.settings
     }
 
     /// Returns the topology from which the plan begins.
     pub(crate) fn topology(&self) -> &Topology {
         &self.start.topology
+    }
+
+    /// True if a member counts as a copy.
+    pub(crate) fn counts(&self, node: NodeId) -> bool {
+        !self.inputs.absent.contains(&node)
     }
 
     /// True if nodes are to leave.
@@ -156,8 +154,7 @@ impl LayoutPlan {
 
     /// Returns the shard for each live node that has none. These come before all other steps.
     pub(crate) fn placements(&self) -> Vec<(ShardId, NodeId)> {
-        let nodes =
-            self.end.kept().flat_map(|shard| shard.live.iter().map(|node| (shard.id, self.end.nodes[*node])));
+        let nodes = self.end.kept().flat_map(|shard| self.end.live(shard).map(|node| (shard.id, node)));
         nodes.filter(|(_, node)| node.is_new).map(|(shard, node)| (shard, node.id)).collect()
     }
 
@@ -168,33 +165,27 @@ impl LayoutPlan {
 
     /// Returns a node that has to be in sync before the first step.
     pub(crate) fn awaited(&self) -> Option<NodeId> {
-        let draft = &self.start;
         match *self.steps().first()? {
-            LayoutStep::Move { node, .. } => {
-                let is_home = |shard: &&DraftShard| shard.live.iter().any(|own| draft.nodes[*own].id == node);
-                let shard = draft.shards.iter().find(is_home).filter(|shard| shard.slots > 0)?;
-                // A node that has just moved goes on only with its data, so that a chain cannot outrun its syncs.
-                self.lagging(shard).filter(|_| {
-                    let in_sync = draft.measure(shard, |other| other.is_in_sync && other.id != node);
-                    !in_sync.covers(draft.measure(shard, |other| other.id != node))
-                        || draft.nodes.iter().any(|own| own.id == node && !own.is_in_sync && !self.drains())
-                })
-            }
-            LayoutStep::HandOver { to, .. } => {
-                draft.nodes.iter().any(|node| node.id == to && !node.is_in_sync).then_some(to)
-            }
+            LayoutStep::Move { node, .. } => self.awaited_for_move(node),
+            LayoutStep::HandOver { to, .. } => (!self.start.is_in_sync(to)).then_some(to),
             LayoutStep::Empty(_) => None,
         }
     }
 
+    /// A node stays until the others of its shard are in sync. One that has just moved also waits for its own sync, so that a chain cannot
+    /// outrun its syncs.
+    fn awaited_for_move(&self, node: NodeId) -> Option<NodeId> {
+        let draft = &self.start;
+        let shard = draft.shard(self.topology().shard_of(node)?.0).filter(|shard| shard.slots > 0)?;
+        let others = draft.measure(shard, |other| other.id != node);
+        let others_in_sync = draft.measure(shard, |other| other.id != node && other.is_in_sync);
+        let may_go = others_in_sync.covers(others) && (self.drains() || draft.is_in_sync(node));
+        if may_go { None } else { self.lagging(shard) }
+    }
+
     /// Returns a live node of a shard that is not in sync.
     fn lagging(&self, shard: &DraftShard) -> Option<NodeId> {
-        shard
-            .live
-            .iter()
-            .map(|node| self.start.nodes[*node])
-            .find(|node| !node.is_in_sync)
-            .map(|node| node.id)
+        self.start.live(shard).find(|node| !node.is_in_sync).map(|node| node.id)
     }
 
     /// Returns the nodes that a shard's primary should hand over to now because nodes leave, the best first.
@@ -208,65 +199,10 @@ impl LayoutPlan {
         }
         let leaves = shard.primary.is_some_and(|primary| !self.start.nodes[primary].kind.stays);
         let Some(end) = self.end.shard(id).filter(|end| leaves && !end.ends) else { return Vec::new() };
-        let remains = |id| end.live.iter().any(|node| self.end.nodes[*node].id == id);
+        let remains = |id| self.end.live(end).any(|node| node.id == id);
         let successors =
             self.start.successors(shard, |node| node.kind.stays && node.is_in_sync && remains(node.id));
         successors.into_iter().map(|node| self.start.nodes[node].id).collect()
-    }
-
-    /// Returns all moves of slots that are due, also those whose targets are not ready.
-    #[must_use]
-    pub fn transfers(&self) -> Vec<SlotTransfer> {
-        let ending =
-            BTreeSet::from_iter(self.end.shards.iter().filter(|shard| shard.ends).map(|shard| shard.id));
-        if !self.drains() && !self.settings.rebalances {
-            return Vec::new();
-        }
-        let mut all = even_out(&self.start.topology, &ending);
-        all.retain(|(_, from, _)| !self.drains() || ending.contains(from));
-        all
-    }
-
-    /// True if slots that are due to go from one shard to another may do so now.
-    fn is_ready_for(&self, from: ShardId, to: ShardId) -> bool {
-        let (Some(source), Some(target), Some(end)) =
-            (self.start.shard(from), self.start.shard(to), self.end.shard(to))
-        else {
-            return false;
-        };
-        let in_sync = self.start.measure(target, |node| node.is_in_sync);
-        let (offered, due) =
-            (self.start.offered(target), self.start.present(source).common(self.end.lasting(end)));
-        let is_next = matches!(self.steps().first(), Some(&LayoutStep::Empty(shard)) if shard == from);
-        let may_be_weak =
-            self.end.has_weak_targets && is_next && offered.copies >= due.copies.min(self.copies());
-        source.primary.is_some()
-            && in_sync.takes_writes
-            && offered.takes_writes
-            && in_sync.covers(self.start.present(source).common(offered))
-            && (may_be_weak || in_sync.covers(due))
-            && (self.drains() || in_sync.copies >= self.start.present(source).copies)
-            && self.start.topology.check_target(from, to, self.copies()).is_ok()
-    }
-
-    /// True if a move of slots that has begun is still wanted, and its target still ready. One that evens the slots out may go on below
-    /// the difference at which it would begin.
-    #[must_use]
-    pub fn goes_on(&self, from: ShardId, to: ShardId) -> bool {
-        let (Some(source), Some(target)) = (self.end.shard(from), self.end.shard(to)) else { return false };
-        let is_wanted = match self.drains() {
-            true => source.ends,
-            false => self.settings.rebalances && self.start.share(from) > self.start.share(to),
-        };
-        is_wanted && !target.ends && self.is_ready_for(from, to)
-    }
-
-    /// Returns the moves out of a shard whose targets are ready.
-    #[must_use]
-    pub fn transfers_from(&self, from: ShardId) -> Vec<SlotTransfer> {
-        let mut own = self.transfers();
-        own.retain(|(_, source, to)| *source == from && self.is_ready_for(from, *to));
-        own
     }
 
     /// Returns the number of shards with which a drain that lacks memory could go on, if it can keep one more.
@@ -274,7 +210,7 @@ impl LayoutPlan {
     pub fn one_more_shard(&self) -> Option<usize> {
         let count = self.end.kept().count() + 1;
         let is_possible = self.end.steps.iter().any(|step| matches!(step, LayoutStep::Empty(_)))
-            && self.start.drained(count, MoveAim::Copies).is_ok();
+            && self.start.drained(count).1.is_none();
         is_possible.then_some(count)
     }
 
@@ -286,32 +222,25 @@ impl LayoutPlan {
 
     /// True if a leaving node cannot be stopped yet. All are needed for as long as steps are left, since the drain ends with them.
     pub(crate) fn needs(&self, node: NodeId) -> bool {
-        let home = self.start.topology.shard_of(node);
-        let is_own_work_left = home.and_then(|(id, shard)| {
-            let (start, end) = (self.start.shard(id).filter(|start| start.slots > 0)?, self.end.shard(id)?);
-            let in_sync = self.start.measure(start, |other| other.is_in_sync && other.kind.stays);
-            let present = self.start.present(start);
-            Some(
-                shard.primary.node == node
-                    || start.primary.is_none()
-                    || !in_sync.covers(present.common(self.end.lasting(end)))
-                    || in_sync.copies < present.copies.min(self.copies())
-                    || (present.takes_writes && !in_sync.takes_writes),
-            )
-        });
-        !self.end.steps.is_empty() || !self.start.unplaced.is_empty() || is_own_work_left == Some(true)
+        !self.end.steps.is_empty() || !self.start.unplaced.is_empty() || self.is_needed_by_its_shard(node)
     }
-}
 
-/// False if a drain is not to merge shards for the sake of replicas, because the cluster runs without. In one that is made by hand a
-/// shard may have a second node only to replace the first. So a third of the shards need two that stay.
-fn has_replicas(topology: &Topology, leaving: &BTreeSet<NodeId>) -> bool {
-    if topology.shard_count() > 0 {
-        return topology.shards.values().any(|shard| topology.counted(shard).count() > 1);
+    /// True if a leaving node leads its shard, or if the nodes that stay there have yet to catch up.
+    fn is_needed_by_its_shard(&self, node: NodeId) -> bool {
+        let Some((id, shard)) = self.topology().shard_of(node) else { return false };
+        let (Some(start), Some(end)) =
+            (self.start.shard(id).filter(|start| start.slots > 0), self.end.shard(id))
+        else {
+            return false;
+        };
+        let present = self.start.present(start);
+        let left = self.start.measure(start, |other| other.is_in_sync && other.kind.stays);
+        shard.primary.node == node
+            || start.primary.is_none()
+            || !left.covers(present.common(self.end.lasting(end)))
+            || left.copies < present.copies.min(self.copies())
+            || (present.takes_writes && !left.takes_writes)
     }
-    let full = topology.shards.iter().filter(|(id, _)| topology.has_slots(**id));
-    let counts = full.map(|(_, shard)| shard.replicas.difference(leaving).count()).filter(|count| *count > 0);
-    3 * counts.clone().filter(|count| *count > 1).count() >= counts.count()
 }
 
 /// Chooses a shard for each of these new members, unless it comes with the shard that it belongs in.

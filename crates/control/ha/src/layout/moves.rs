@@ -41,7 +41,7 @@ impl LayoutDraft {
             return shard.primary != Some(node)
                 || (shard.live.iter().all(is_free) && !shard.dead.iter().any(is_pinned));
         }
-        if shard.live.len() <= self.copies_min || shard.primary.is_none() {
+        if shard.live.len() <= self.copies_min || shard.primary.is_none() || self.needs_last_replica(shard) {
             return false;
         }
         let may_hand_over = || {
@@ -53,7 +53,7 @@ impl LayoutDraft {
         let (before, after) = (self.present(shard), self.measure(shard, |other| other.id != id));
         let least = self.copies_min;
         // While slots have yet to move, any shard may still turn out to be one that ends.
-        let needed = match self.sources().next().is_some() {
+        let needed = match self.moves_slots() {
             true => before,
             false => before.common(Protection {
                 copies: least,
@@ -64,6 +64,19 @@ impl LayoutDraft {
             }),
         };
         after.covers(needed) && (shard.primary != Some(node) || may_hand_over())
+    }
+
+    /// True if a shard has one live replica, and would refuse writes without it. Dead members count for `min-replicas-to-write auto`. For
+    /// example, a primary with two dead replicas needs its third, even if shards are to have only one copy.
+    fn needs_last_replica(&self, shard: &DraftShard) -> bool {
+        let counted = self.members(shard).filter(|node| !self.topology.uncounted.contains(&node.id));
+        shard.slots > 0 && shard.live.len() == 2 && self.scale.min_replicas.is_none() && counted.count() > 3
+    }
+
+    /// True if a shard is as well protected without a node. One that has no slots has nothing to protect.
+    pub(super) fn can_spare(&self, node: usize, shard: &DraftShard) -> bool {
+        let id = self.nodes[node].id;
+        shard.slots == 0 || self.measure(shard, |other| other.id != id).covers(self.present(shard))
     }
 
     /// True if a node can become the primary so that the present one can move.
@@ -88,14 +101,12 @@ impl LayoutDraft {
 
     /// Makes a move, and records the steps that it takes.
     pub(super) fn carry_out(&mut self, DraftMove { node, from, to }: DraftMove, aim: MoveAim) {
+        self.has_sacrifice |=
+            !self.nodes[node].is_new && from.is_some_and(|from| !self.can_spare(node, &self.shards[from]));
         if let Some(from) = from.filter(|from| self.shards[*from].primary == Some(node)) {
             self.replace_primary(from, aim);
         }
         self.shift(node, from, Some(to));
-        if let Some(from) = from.filter(|_| !self.nodes[node].is_new) {
-            let (left, lowest) = (self.present(&self.shards[from]), &mut self.shards[from].lowest);
-            *lowest = Some(lowest.map_or(left, |lowest| lowest.common(left)));
-        }
         if self.shards[to].is_new {
             self.shards[to].primary.get_or_insert(node);
         }
@@ -105,7 +116,7 @@ impl LayoutDraft {
     }
 
     /// Frees a primary that is to move. Another node takes over if one can, and otherwise all others go first.
-    pub(super) fn replace_primary(&mut self, at: usize, aim: MoveAim) {
+    fn replace_primary(&mut self, at: usize, aim: MoveAim) {
         let shard = &self.shards[at];
         if let Some(&next) = self.successors(shard, |node| self.may_take_over(shard, node)).first() {
             self.steps.push(LayoutStep::HandOver { shard: shard.id, to: self.nodes[next].id, aim });
@@ -122,14 +133,12 @@ impl LayoutDraft {
 
     /// Moves a node that counts for nothing out of a shard that ends, to the shard where it does least harm.
     pub(super) fn clear_out(&mut self, node: usize, from: usize, aim: MoveAim) {
-        let harms = |shard: &DraftShard| {
-            let nodes = shard.live.iter().chain([&node]).map(|node| self.nodes[*node].kind);
-            !self.scale.measure(nodes).covers(self.present(shard))
-        };
         let targets =
             self.shards.iter().enumerate().filter(|(_, shard)| !shard.ends && !shard.live.is_empty());
-        let rank =
-            |shard: &DraftShard| (shard.primary.is_none(), harms(shard), shard.live.len() + shard.dead.len());
+        let harms = |shard: &DraftShard| {
+            self.scale.has_harmful_spare(self.kinds(shard).chain([self.nodes[node].kind]))
+        };
+        let rank = |shard: &DraftShard| (shard.primary.is_none(), harms(shard), self.members(shard).count());
         let Some((to, _)) = targets.min_by_key(|(_, shard)| rank(shard)) else { return };
         if self.nodes[node].is_live {
             self.shift(node, Some(from), Some(to));

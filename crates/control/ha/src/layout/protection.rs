@@ -28,8 +28,6 @@ pub(super) struct Protection {
 
 /// The number of respects in which a `Protection` can fall short.
 pub(super) const MEASURES: usize = 7;
-/// The index of the nodes that may lead among them.
-pub(super) const SUCCESSOR: usize = 2;
 /// The number of those that are not about zones.
 pub(super) const COPY_MEASURES: usize = 4;
 
@@ -83,17 +81,23 @@ impl ProtectionScale {
         ProtectionScale { full, min_replicas }
     }
 
-    /// Returns the protection that these nodes give when all are in sync.
+    /// True if the loss of a zone would stop writes only because of a spare. With `min-replicas-to-write auto`, a third node raises the
+    /// minimum to two copies. For example, `ab` survives the loss of either zone, and `aab` does not survive that of `a`.
+    pub(super) fn has_harmful_spare(&self, nodes: impl Iterator<Item = NodeKind> + Clone) -> bool {
+        let is_raised = self.min_replicas.is_none() && nodes.clone().count() >= 3;
+        is_raised && nodes.clone().any(|lost| nodes.clone().filter(|node| node.zone != lost.zone).count() < 2)
+    }
+
+    /// Returns the protection that these nodes give when all are in sync. A further node never lowers it.
     pub(super) fn measure(&self, nodes: impl Iterator<Item = NodeKind> + Clone) -> Protection {
-        let (mut copies, mut leaders, mut stored, mut staying) = (0, 0, 0, 0);
+        let (mut copies, mut leaders, mut stored) = (0, 0, 0);
         for node in nodes.clone() {
             copies += 1;
             leaders += usize::from(node.may_lead);
             stored += usize::from(node.stores);
-            staying += usize::from(node.stays);
         }
-        // A third copy that is about to leave raises the minimum too, but no order of steps could avoid that.
-        let min_replicas = self.min_replicas.unwrap_or(usize::from(staying >= 3));
+        // With `auto`, a complete shard of three or more needs a replica for its writes.
+        let min_replicas = self.min_replicas.unwrap_or(usize::from(self.full.copies >= 3));
         let (mut zones, mut survives_zone) = (0, copies > 0);
         for (at, NodeKind { zone, .. }) in nodes.clone().enumerate() {
             if nodes.clone().take(at).all(|earlier| earlier.zone != zone) {
@@ -104,7 +108,7 @@ impl ProtectionScale {
                     && others.any(|node| node.may_lead);
             }
         }
-        let takes_writes = leaders > 0 && copies > min_replicas;
+        let takes_writes = leaders > 0 && copies > self.min_replicas.unwrap_or(0);
         Protection { takes_writes, copies, leaders, stored, survives_zone, zones }.common(self.full)
     }
 }

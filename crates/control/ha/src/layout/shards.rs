@@ -5,147 +5,178 @@ use super::draft::{DraftShard, LayoutDraft};
 use super::moves::SearchLimits;
 use super::protection::Protection;
 use super::{LayoutSettings, LayoutStep, MoveAim};
-use crate::ids::{NodeId, ShardId};
+use crate::ids::ShardId;
+use crate::spread::primary_move;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
-/// Most shards that begin at a time. It bounds the time that a plan takes on the Raft leader's control thread.
+/// Most shards that one plan begins. It bounds the time that a plan takes on the Raft leader's control thread.
 const BEGUN_MAX: usize = 8;
 
 /// The reason why the leaving nodes cannot go.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, thiserror::Error)]
 pub(super) enum DrainObstacle {
-    /// Fewer nodes stay than this, which writes need.
+    #[error("no node would be left")]
+    NoNode,
+    #[error("min-replicas-to-write needs {0} nodes, and fewer would be left")]
     TooFewNodes(usize),
-    /// No node that stays may lead.
+    #[error("no node with a replica-priority above 0 would be left")]
     NoLeader,
-    /// This member stays, and is needed.
-    NodeDown(NodeId),
-    /// This shard has no primary, and the drain needs it.
+    #[error("{0} is down and is needed. Start it, or remove it too")]
+    NodeDown(String),
+    #[error("shard {0} has no primary")]
     NoPrimary(ShardId),
-    /// The data need so many shards, and the nodes that stay cannot form them.
+    #[error("fewer than {0} shards lack memory, and the remaining nodes cannot form so many")]
     Memory(usize),
-    /// No safe order of steps was found.
+    #[error(
+        "slots would have to go to a shard with too few copies, or too few with persistence. Add a node first"
+    )]
     NoSafeSteps,
 }
 
 impl LayoutDraft {
-    /// Returns the final layout of a cluster that keeps all its nodes.
-    pub(super) fn grown(&self, settings: LayoutSettings) -> LayoutDraft {
-        let aim = if self.nodes.iter().all(|node| node.is_live) { MoveAim::Evenness } else { MoveAim::Zones };
-        let aim = settings.moves_replicas.then_some(aim);
-        let limits = SearchLimits { aim, hands_over: settings.rebalances, keeps_pins: true };
-        let (full, copies) =
-            (self.shards.iter().filter(|shard| shard.slots > 0).count(), self.scale.full.copies);
-        let may_begin = settings.rebalances && settings.moves_replicas && self.unplaced.is_empty();
-        let possible = (self.nodes.iter().filter(|node| node.is_live).count() / copies).saturating_sub(full);
-        let most = possible.min((self.shards.len() - full).max(if may_begin { BEGUN_MAX } else { 0 }));
+    /// Returns the final layout of a cluster that keeps all its nodes. The primaries are spread over the zones last.
+    pub(super) fn balanced(&self, settings: LayoutSettings) -> LayoutDraft {
+        let rebalances = settings.rebalances && self.topology.shard_count() > 1;
+        let is_whole = self.nodes.iter().all(|node| node.is_live);
+        let aim =
+            settings.moves_replicas.then_some(if is_whole { MoveAim::Evenness } else { MoveAim::Zones });
+        let mut end = self.grown(SearchLimits { aim, hands_over: rebalances, keeps_pins: true });
+        if rebalances && is_whole && end.steps.is_empty() {
+            let step = |(to, shard)| LayoutStep::HandOver { shard, to, aim: MoveAim::Evenness };
+            let has_right_clock = |node| !self.topology.wrong_clocks.contains(&node);
+            end.steps.extend(primary_move(&self.topology, has_right_clock).map(step));
+        }
+        end
+    }
+
+    /// Returns the best layout with as many further shards as the spares fill.
+    fn grown(&self, limits: SearchLimits) -> LayoutDraft {
+        let live = self.nodes.iter().filter(|node| node.is_live).count();
+        let begun = self.shards.iter().filter(|shard| shard.is_being_built()).count();
+        let may_begin = limits.hands_over && limits.aim.is_some() && self.unplaced.is_empty();
+        let fillable = (live / self.scale.full.copies).saturating_sub(self.full_count());
+        let most = fillable.min(if may_begin { begun + BEGUN_MAX } else { begun });
         if most == 0 {
             return self.with_further_shards(0, limits);
         }
         // Spares mend the present shards before they begin another.
-        let mending = SearchLimits { aim: aim.and(Some(MoveAim::Zones)), ..limits };
-        let base = if self.shards.len() == full { &self.with_further_shards(0, mending) } else { self };
-        let needed = Protection { takes_writes: true, copies, ..base.weakest() };
-        let had = |shard: &DraftShard| {
-            base.shard(shard.id).filter(|own| own.slots > 0).map(|own| base.present(own)).unwrap_or_default()
+        let mending = SearchLimits { aim: limits.aim.and(Some(MoveAim::Zones)), ..limits };
+        let base = if begun == 0 { &self.with_further_shards(0, mending) } else { self };
+        let attempt = |further| {
+            Some(base.with_further_shards(further, limits)).filter(|end| end.is_no_worse_than(base))
         };
-        let attempt = |further: usize| {
-            let draft = base.with_further_shards(further, limits);
-            // A shard can gain by giving a spare away. The next plan compares with that, and would end the new shard again.
-            let next = Protection { takes_writes: true, copies, ..draft.weakest() };
-            let is_good = |shard: &DraftShard| match shard.primary {
-                Some(_) => {
-                    [needed, next, had(shard)].into_iter().all(|least| draft.lasting(shard).covers(least))
-                }
+        if let Some(end) = attempt(most) {
+            return end;
+        }
+        let fewer = Vec::from_iter(1..most).partition_point(|further| attempt(*further).is_some());
+        attempt(fewer).unwrap_or_else(|| base.with_further_shards(0, limits))
+    }
+
+    /// True if no shard has lost protection since `before`, and each new one is as well protected as the weakest with slots.
+    fn is_no_worse_than(&self, before: &LayoutDraft) -> bool {
+        // A shard can gain meanwhile. The next plan compares with that, and would end the new shard again.
+        let copies = self.scale.full.copies;
+        let least = [before, self].map(|draft| Protection {
+            takes_writes: true,
+            copies,
+            ..draft.due_to_new_shards()
+        });
+        self.kept().all(|shard| {
+            let had = before.shard(shard.id).filter(|own| own.slots > 0).map(|own| before.present(own));
+            match shard.primary {
+                Some(_) => least.into_iter().chain(had).all(|due| self.lasting(shard).covers(due)),
                 None => shard.slots > 0,
-            };
-            let are_good = draft.kept().all(is_good);
-            are_good.then_some(draft)
-        };
-        let fewer = || {
-            let counts = Vec::from_iter(1..most);
-            counts[..counts.partition_point(|count| attempt(*count).is_some())]
-                .last()
-                .copied()
-                .and_then(attempt)
-        };
-        attempt(most).or_else(fewer).unwrap_or_else(|| base.with_further_shards(0, limits))
+            }
+        })
+    }
+
+    /// Returns the number of shards that have slots.
+    fn full_count(&self) -> usize {
+        self.shards.iter().filter(|shard| shard.slots > 0).count()
     }
 
     /// Returns the best layout with so many shards beside those that have slots. The most complete ones without slots come first.
     fn with_further_shards(&self, count: usize, limits: SearchLimits) -> LayoutDraft {
         let mut draft = LayoutDraft { long_tries: 0, ..self.clone() };
-        let shards = count + self.shards.iter().filter(|shard| shard.slots > 0).count();
+        let shards = count + self.full_count();
         // If the members are too few for all copies, no shard keeps more than its share beside one that has a single copy.
         draft.copies_min = (self.nodes.len() / shards.max(1)).max(2).min(self.scale.full.copies);
-        let mut empty = Vec::from_iter(draft.shards.iter_mut().filter(|shard| shard.slots == 0));
-        empty.sort_by_key(|shard| (Reverse(self.present(shard)), shard.id));
-        empty.iter_mut().skip(count).for_each(|shard| shard.ends = true);
-        let (ids, missing) = (self.topology.next_shard().0.., count.saturating_sub(empty.len()));
+        draft.shards.iter_mut().for_each(|shard| shard.ends = shard.slots == 0);
+        let mut built = Vec::from_iter(draft.shards.iter_mut().filter(|shard| shard.is_being_built()));
+        built.sort_by_key(|shard| (Reverse(self.present(shard)), shard.id));
+        built.iter_mut().take(count).for_each(|shard| shard.ends = false);
+        let (ids, missing) = (self.topology.next_shard().0.., count.saturating_sub(built.len()));
         let begun = |id| DraftShard { id: ShardId(id), is_new: true, ..DraftShard::default() };
         draft.shards.extend(ids.take(missing).map(begun));
         draft.improve(limits);
         draft
     }
 
-    /// Returns the final layout of a cluster that nodes leave, with as many shards as the others can fill, and `least` for its data.
-    ///
-    /// # Errors
-    /// When there is none. The layout has the steps that can be taken meanwhile.
-    pub(super) fn drained(
-        &self,
-        least: usize,
-        aim: MoveAim,
-    ) -> Result<LayoutDraft, (DrainObstacle, Box<LayoutDraft>)> {
+    /// Returns the final layout of a cluster that nodes leave, with as many shards as the others can fill, and `least` for its data. If there
+    /// is none, returns the reason, and a layout with the steps that can be taken meanwhile.
+    pub(super) fn drained(&self, least: usize) -> (LayoutDraft, Option<DrainObstacle>) {
+        // An operator who has placed each node has also chosen its zone.
+        let aim = if self.topology.shard_count() > 0 { MoveAim::Zones } else { MoveAim::Copies };
         let limits = SearchLimits { aim: Some(aim), hands_over: true, keeps_pins: false };
-        let (staying, full) =
-            (self.staying().count(), self.shards.iter().filter(|shard| shard.slots > 0).count());
-        let (needed, least) = (self.scale.min_replicas.unwrap_or(0) + 1, least.clamp(1, full.max(1)));
-        let leaders = self.staying().filter(|node| node.kind.may_lead).count();
-        let is_untouched = |shard: &&DraftShard| {
-            shard.slots > 0 && shard.live.iter().chain(&shard.dead).all(|node| self.nodes[*node].kind.stays)
-        };
-        // An operator's own shards are not merged for the sake of copies, beyond those that nodes leave.
-        let untouched = self.shards.iter().filter(is_untouched).filter(|_| self.topology.shard_count() == 0);
-        let most =
-            (staying / self.scale.full.copies).max(untouched.count()).min(full).min(leaders).max(least);
-        // A large cluster does not try each number.
-        let counts =
-            std::iter::successors(Some(most), |count| (*count > least).then(|| (count * 3 / 4).max(least)));
-        let obstacle = match () {
-            () if staying < needed => DrainObstacle::TooFewNodes(needed),
-            () if leaders == 0 => DrainObstacle::NoLeader,
-            () if staying < least * needed => DrainObstacle::Memory(least),
-            () => {
-                for count in counts {
-                    let (draft, is_safe) = self.with_shards(count, limits);
-                    // A node that restarts must not cost a shard, so no smaller number is tried.
-                    if let Some(obstacle) = self.failure_in_the_way(&draft, is_safe) {
-                        return Err((obstacle, Box::new(draft)));
-                    } else if is_safe {
-                        return Ok(draft);
-                    }
-                }
-                if least > 1 { DrainObstacle::Memory(least) } else { DrainObstacle::NoSafeSteps }
+        let least = least.clamp(1, self.full_count().max(1));
+        let lack = self.lack_of_nodes(least);
+        let mut count = self.fillable_shards().max(least);
+        while lack.is_none() {
+            let (draft, is_safe) = self.with_shards(count, limits);
+            // A node that restarts must not cost a shard, so no smaller number is tried then.
+            let obstacle = self.failure_in_the_way(&draft, is_safe);
+            if is_safe || obstacle.is_some() {
+                return (draft, obstacle);
+            } else if count == least {
+                break;
             }
-        };
+            // A large cluster does not try each number.
+            count = (count * 3 / 4).max(least);
+        }
         let mut draft = self.clone();
         draft.improve(SearchLimits { aim: None, ..limits });
-        Err((obstacle, Box::new(draft)))
+        let otherwise = if least > 1 { DrainObstacle::Memory(least) } else { DrainObstacle::NoSafeSteps };
+        (draft, lack.or(Some(otherwise)))
+    }
+
+    /// Returns the reason why the nodes that stay cannot form so many shards that take writes.
+    fn lack_of_nodes(&self, shards: usize) -> Option<DrainObstacle> {
+        let (staying, needed) = (self.staying().count(), self.scale.min_replicas.unwrap_or(0) + 1);
+        if staying < needed {
+            Some(if needed == 1 { DrainObstacle::NoNode } else { DrainObstacle::TooFewNodes(needed) })
+        } else if !self.staying().any(|node| node.kind.may_lead) {
+            Some(DrainObstacle::NoLeader)
+        } else {
+            (staying < shards * needed).then_some(DrainObstacle::Memory(shards))
+        }
+    }
+
+    /// Returns the number of the present shards that the nodes which stay can fill.
+    fn fillable_shards(&self) -> usize {
+        let mut count = self.staying().count() / self.scale.full.copies;
+        if !self.agreed_shards.is_empty() {
+            count = self.agreed_shards.len();
+        } else if self.nodes.iter().all(|node| node.kind.stays || !node.is_live) {
+            // Nodes that are dead anyway cost no shard. Theirs take spares, or wait for new nodes.
+            count = self.full_count();
+        } else if self.topology.shard_count() == 0 {
+            // An operator's own shards are not merged for the sake of copies, beyond those that nodes leave.
+            let is_untouched =
+                |shard: &&DraftShard| shard.slots > 0 && self.members(shard).all(|node| node.kind.stays);
+            count = count.max(self.shards.iter().filter(is_untouched).count());
+        }
+        count.min(self.full_count()).min(self.staying().filter(|node| node.kind.may_lead).count())
     }
 
     /// Returns the dead node or the shard without a primary that keeps the cluster from reaching `end`.
     fn failure_in_the_way(&self, end: &LayoutDraft, is_safe: bool) -> Option<DrainObstacle> {
         let moves_slots = end.steps.iter().any(|step| matches!(step, LayoutStep::Empty(_)));
         let is_needed = |shard: &&DraftShard| {
-            let is_left = shard.live.iter().chain(&shard.dead).any(|node| !self.nodes[*node].kind.stays);
+            let is_left = self.members(shard).any(|node| !node.kind.stays);
             shard.slots > 0 && shard.primary.is_none() && (moves_slots || is_left)
         };
-        let dead = self
-            .staying()
-            .find(|node| !node.is_live && !is_safe)
-            .map(|node| DrainObstacle::NodeDown(node.id));
+        let dead = self.staying().find(|node| !node.is_live && !is_safe);
+        let dead = dead.map(|node| DrainObstacle::NodeDown(self.name(node.id)));
         self.shards.iter().find(is_needed).map(|shard| DrainObstacle::NoPrimary(shard.id)).or(dead)
     }
 
@@ -157,13 +188,14 @@ impl LayoutDraft {
         // Slots may only go to shards that are as safe. Once a shard has given some away it stays the first to end, also while a node
         // that stays restarts.
         ranked.sort_by_cached_key(|shard| {
-            let nodes = shard.live.iter().chain(&shard.dead).map(|node| self.nodes[*node]);
+            let nodes = self.members(shard);
             let staying = nodes.clone().filter(|node| node.kind.stays).count();
             let kinds = nodes.filter(|node| node.is_live || node.kind.stays).map(|node| node.kind);
             let protection = self.scale.measure(kinds);
             // The check of an entry insists on these, and not on a successor.
             let required = (staying > 0, protection.takes_writes, protection.copies, protection.stored);
-            Reverse((shard.slots > 0, required, protection, staying, shard.slots, shard.id))
+            let is_agreed = self.agreed_shards.contains(&shard.id);
+            Reverse((shard.slots > 0, is_agreed, required, protection, staying, shard.slots, shard.id))
         });
         for (rank, shard) in ranked.into_iter().enumerate() {
             shard.ends = rank >= count || shard.slots == 0;
@@ -182,13 +214,8 @@ impl LayoutDraft {
         let mut sources = Vec::from_iter(draft.sources().map(|shard| (draft.present(shard), shard.id)));
         // The nodes of the weakest sources may be needed to make the targets ready for the others.
         sources.sort_unstable();
-        // The check of an entry wants a copy at the target for each node of the source that stays, also a dead one.
-        let staying = |shard: &DraftShard| {
-            let nodes = shard.live.iter().chain(&shard.dead).map(|node| self.nodes[*node]);
-            let counted = nodes.filter(|node| node.kind.stays && !self.topology.uncounted.contains(&node.id));
-            self.scale.measure(counted.map(|node| node.kind))
-        };
-        let counted = BTreeMap::from_iter(draft.sources().map(|shard| (shard.id, staying(shard))));
+        let counted = Vec::from_iter(sources.iter().map(|(_, id)| draft.counted_protection(*id)));
+        // For each source, the protection that each target offers when that source's turn comes.
         let mut offers = Vec::new();
         for (_, id) in &sources {
             offers.push(Vec::from_iter(draft.kept().map(|shard| draft.offered(shard))));
@@ -196,26 +223,41 @@ impl LayoutDraft {
             draft.steps.push(LayoutStep::Empty(*id));
             draft.improve(limits);
         }
-        // A leaving primary cannot be forgotten beside a replica that stays.
-        for at in 0..draft.shards.len() {
-            let DraftShard { ends, live, dead, primary, .. } = draft.shards[at].clone();
-            let replicas =
-                live.into_iter().chain(dead).filter(|node| primary.is_some_and(|own| own != *node));
-            let left = replicas.filter(|node| ends && self.nodes[*node].kind.stays);
-            left.for_each(|node| draft.clear_out(node, at, MoveAim::Copies));
-        }
+        draft.clear_out_ended_shards();
         let least = Protection { takes_writes: true, copies: draft.copies_min, ..Protection::default() };
         let (mut is_safe, mut has_weak_targets) = (true, false);
         for (at, shard) in draft.kept().enumerate() {
             let (lasting, had) = (draft.lasting(shard), self.shard(shard.id).map(|own| self.present(own)));
             is_safe &= lasting.covers(had.unwrap_or_default().common(least));
-            for ((source, id), offers) in sources.iter().zip(&offers) {
-                is_safe &= offers[at].copies >= counted[id].copies.min(draft.copies_min);
-                is_safe &= offers[at].stored >= counted[id].stored.min(draft.copies_min);
+            for (((source, _), counted), offers) in sources.iter().zip(&counted).zip(&offers) {
+                is_safe &= offers[at].copies >= counted.copies.min(draft.copies_min);
+                is_safe &= offers[at].stored >= counted.stored.min(draft.copies_min);
                 is_safe &= offers[at].takes_writes && offers[at].common(lasting).covers(source.common(least));
                 has_weak_targets |= !offers[at].covers(source.common(lasting));
             }
         }
         (LayoutDraft { has_weak_targets, ..draft }, is_safe)
+    }
+
+    /// Returns the protection that the check of an entry demands for a shard's slots: a copy for each node that stays, also a dead one.
+    fn counted_protection(&self, id: ShardId) -> Protection {
+        let nodes = self.shard(id).into_iter().flat_map(|shard| self.members(shard));
+        let counted = nodes.filter(|node| node.kind.stays && !self.topology.uncounted.contains(&node.id));
+        self.scale.measure(counted.map(|node| node.kind))
+    }
+
+    /// Moves the replicas that stay out of the shards that end. A leaving primary cannot be forgotten beside one.
+    fn clear_out_ended_shards(&mut self) {
+        for at in 0..self.shards.len() {
+            let DraftShard { ends: true, live, dead, primary: Some(primary), .. } = self.shards[at].clone()
+            else {
+                continue;
+            };
+            for node in [live, dead].concat() {
+                if node != primary && self.nodes[node].kind.stays {
+                    self.clear_out(node, at, MoveAim::Copies);
+                }
+            }
+        }
     }
 }

@@ -77,6 +77,10 @@ impl Migrations {
     ) -> io::Result<()> {
         let ha = &context.ha;
         let source = ha.view().me.node;
+        if !is_gentle {
+            let refusal = |why| io::Error::new(io::ErrorKind::ResourceBusy, why);
+            plans.iter().try_for_each(|(_, target)| check_not_filling(context, *target)).map_err(refusal)?;
+        }
         let begin = |plan| {
             let name = name.clone().unwrap_or_else(new_name);
             self.remember(MigrationTask::new(name, MigrationDirection::Export, plan, source))
@@ -93,6 +97,7 @@ impl Migrations {
     /// Returns why they have not, or not all of them.
     pub(super) fn run(&self, context: &Arc<ClusterContext>, plan: MigrationPlan) -> Result<(), String> {
         let ha = &context.ha;
+        check_not_filling(context, plan.1)?;
         let task = self.remember(MigrationTask::new(
             new_name(),
             MigrationDirection::Export,
@@ -251,13 +256,30 @@ fn route_of(view: &View, task: &MigrationTask) -> Result<MigrationRoute, String>
     Ok(MigrationRoute { from, to: led(task.target).ok_or("the other node is not the primary any more")? })
 }
 
+/// Refuses an operator's move to a shard that gets its share by itself. The slots of both would add up there.
+fn check_not_filling(context: &ClusterContext, target: NodeId) -> Result<(), String> {
+    let view = context.ha.view();
+    let (plan, shard) = (context.ha.layout(&view, &context.core.values()), view.topology.shard_of(target));
+    match !plan.drains() && plan.transfers().iter().any(|(.., to)| Some(*to) == shard.map(|(id, _)| id)) {
+        true => Err(format!(
+            "the cluster moves slots to that shard by itself. Wait until it has done so, or set {REBALANCE} to no"
+        )),
+        false => Ok(()),
+    }
+}
+
 /// Returns the cause of an operator's move, for its entries. It is refused if the cluster would undo it.
 fn operators_cause(context: &ClusterContext) -> Result<MoveCause, String> {
-    let (ha, values) = (&context.ha, context.core.values());
+    let (ha, view) = (&context.ha, context.ha.view());
+    let rebalances = ha.layout(&view, &context.core.values()).settings().rebalances;
     // A new cluster switches its format a moment after it has formed.
     let can_pin = || ha.wait_for(ha.apply_timeout(), || ha.view().topology.format >= ControlFormat::V3);
     match () {
-        () if !values.ha.cluster.rebalances => Ok(MoveCause::Operator),
+        // The slots stay also after a time without rebalancing.
+        () if view.topology.shard_count() > 0 && view.topology.format >= ControlFormat::V3 => {
+            Ok(MoveCause::Pinned)
+        }
+        () if !rebalances => Ok(MoveCause::Operator),
         () if can_pin() => Ok(MoveCause::Pinned),
         () => Err(format!(
             "the cluster would move as many slots back: set {REBALANCE} to no, or finish the upgrade to control format 3"

@@ -28,6 +28,7 @@ pub(crate) mod imports;
 mod migrations;
 mod queue;
 mod rebalance;
+mod removal;
 mod room;
 mod seal;
 mod storing;
@@ -37,6 +38,7 @@ pub use digest::ComparedKeys;
 pub use imports::{VOID, clean};
 pub use migrations::Migrations;
 pub use rebalance::rebalance;
+pub use removal::removal_report;
 pub use room::room_report;
 pub use seal::{compare_import, seal_import};
 #[doc(hidden)]

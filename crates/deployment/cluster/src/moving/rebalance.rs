@@ -61,15 +61,16 @@ fn keep_shards(ha: &Ha, count: usize) {
 /// Starts the transfers whose targets have room. If a drain lacks room, it keeps one more shard, as far as its nodes suffice.
 fn start_if_room(context: &Arc<ClusterContext>, view: &View, mut own: Vec<SlotTransfer>) {
     let (topology, plan, mut lacking) = (&view.topology, context.ha.layout(view, &context.core.values()), 0);
-    let (all, mut refusal) = (plan.transfers(), None);
+    let mut refusal = None;
     own.retain(|(.., to)| {
-        let bytes = super::room::lacking(context, &all, *to).map_err(|why| refusal = Some(why));
+        let bytes = super::room::lacking(context, &plan, *to).map_err(|why| refusal = Some(why));
         bytes.inspect(|bytes| lacking += bytes) == Ok(0)
     });
     let (is_new, megabytes) =
         (context.migrations.lacking.swap(lacking, Relaxed) == 0, lacking.div_ceil(1 << 20));
     if lacking > 0
         && topology.format > ControlFormat::V1
+        && !super::room::is_cache(context)
         && let Some(count) = plan.one_more_shard()
     {
         tracing::warn!(
@@ -79,8 +80,10 @@ fn start_if_room(context: &Arc<ClusterContext>, view: &View, mut own: Vec<SlotTr
         return keep_shards(&context.ha, count);
     }
     if lacking > 0 && is_new {
+        let consent = format!(". To evict keys instead, set {} to yes", super::room::MAY_EVICT);
+        let consent = if super::room::is_cache(context) { &consent } else { "" };
         tracing::warn!(
-            "Slots do not move: their targets lack {megabytes} MB. Raise maxmemory, delete keys, or keep more nodes"
+            "Slots do not move: their targets lack {megabytes} MB. Raise maxmemory, delete keys, or keep more nodes{consent}"
         );
     }
     if let Some(why) = refusal

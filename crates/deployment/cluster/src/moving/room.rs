@@ -5,13 +5,18 @@ use redoubt_client::PeerError;
 use redoubt_clock::unix_ms;
 use redoubt_engine::admission::slots::SlotBounds;
 use redoubt_ha::ShardId;
-use redoubt_ha::placement::SlotTransfer;
+use redoubt_ha::layout::LayoutPlan;
+use redoubt_ha::topology::Departure;
 use redoubt_replication::NodeCommand;
 use redoubt_store::Txn;
 use std::time::{Duration, Instant};
 
-/// Moves fill a shard up to this share of `maxmemory`. The rest is for clients.
+/// The setting by which an operator lets moves evict keys.
+pub(super) const MAY_EVICT: &str = "cluster-moves-may-evict";
+/// Moves fill a shard up to this share of `maxmemory`. The rest is for clients, unless the shard is a cache and makes room for them.
 const FILLED_PERCENT: u64 = 90;
+/// A cache that has this share of `maxmemory` in use counts as full.
+const EVICTING_PERCENT: u64 = 98;
 /// Time after which a group of slots that was too large is measured again.
 const MEASURE_AGAIN: Duration = Duration::from_secs(20);
 /// Keys that are measured while their partition is locked.
@@ -35,13 +40,32 @@ struct ShardMemory {
 fn own_memory(context: &ClusterContext) -> ShardMemory {
     let (memory, values) = (&context.core.memory, context.core.values());
     let other = memory.startup().saturating_add(memory.buffers.bytes() as u64);
-    // A cache makes room by itself.
-    let is_bounded = values.maxmemory != 0 && !values.maxmemory_policy.starts_with("allkeys");
-    let limit = (values.maxmemory / 100 * FILLED_PERCENT + memory.not_counted()).saturating_sub(other);
+    let percent = if is_cache(context) { 100 } else { FILLED_PERCENT };
+    let limit = (values.maxmemory / 100 * percent + memory.not_counted()).saturating_sub(other);
     ShardMemory {
         data: memory.used().saturating_sub(other),
-        limit: if is_bounded { limit } else { u64::MAX },
+        limit: if values.maxmemory == 0 || may_evict(context) { u64::MAX } else { limit },
     }
+}
+
+/// True if this node evicts any key when it is full.
+pub(super) fn is_cache(context: &ClusterContext) -> bool {
+    context.core.values().maxmemory_policy.starts_with("allkeys")
+}
+
+/// True for a cache whose operator lets arriving slots evict keys.
+fn may_evict(context: &ClusterContext) -> bool {
+    // Kubernetes ends the pods of a scale-down in any case, and all their keys would be missing then.
+    let is_scaled_down = || context.ha.view().topology.departures().any(|(_, why)| why == Departure::Removed);
+    is_cache(context) && (context.core.config.read().holds(MAY_EVICT, "yes") || is_scaled_down())
+}
+
+/// True if this node is a cache that evicts already. An even share of the slots is no harder on a target of about its size.
+fn is_relieved_by(context: &ClusterContext, target: ShardMemory) -> bool {
+    let ShardMemory { data, limit } = own_memory(context);
+    is_cache(context)
+        && data >= limit / 100 * EVICTING_PERCENT
+        && target.limit >= limit / 100 * FILLED_PERCENT
 }
 
 /// Returns this node's answer to `NodeCommand::Room`.
@@ -80,8 +104,15 @@ fn report_of(context: &ClusterContext, shard: ShardId) -> Option<(ShardMemory, O
 }
 
 /// Returns the memory of a shard that is to get slots, or the reason why it gets none.
-fn target_memory(context: &ClusterContext, target: ShardId) -> Result<ShardMemory, String> {
+fn target_memory(
+    context: &ClusterContext,
+    plan: &LayoutPlan,
+    target: ShardId,
+) -> Result<ShardMemory, String> {
     match report_of(context, target) {
+        Some((memory, None)) if !plan.drains() && is_relieved_by(context, memory) => {
+            Ok(ShardMemory { limit: u64::MAX, ..memory })
+        }
         Some((memory, None)) => Ok(memory),
         Some((_, Some(refusal))) => Err(format!("their target, shard {target}, refuses writes: {refusal}")),
         None => Err(format!("their target, shard {target}, does not say how much memory it has")),
@@ -120,7 +151,8 @@ fn measure(context: &ClusterContext, (first, last): SlotBounds) -> Result<u64, S
 /// # Errors
 /// Returns why the group must stay.
 pub(super) fn check(context: &ClusterContext, slots: SlotBounds, target: ShardId) -> Result<(), String> {
-    let memory = target_memory(context, target)?;
+    let memory =
+        target_memory(context, &context.ha.layout(&context.ha.view(), &context.core.values()), target)?;
     let fits = |bytes: u64| memory.data.saturating_add(bytes) <= memory.limit;
     if fits(own_memory(context).data) {
         return Ok(());
@@ -135,14 +167,10 @@ pub(super) fn check(context: &ClusterContext, slots: SlotBounds, target: ShardId
 
 /// Returns the bytes that `target` lacks for all transfers to it, or another reason why it gets none. The slots of a shard count as equally
 /// full, unless `check` has found a larger group.
-pub(super) fn lacking(
-    context: &ClusterContext,
-    transfers: &[SlotTransfer],
-    target: ShardId,
-) -> Result<u64, String> {
-    let (view, ShardMemory { mut data, limit }) = (context.ha.view(), target_memory(context, target)?);
+pub(super) fn lacking(context: &ClusterContext, plan: &LayoutPlan, target: ShardId) -> Result<u64, String> {
+    let (view, ShardMemory { mut data, limit }) = (context.ha.view(), target_memory(context, plan, target)?);
     let refused = context.migrations.refused.lock().filter(|group| group.at.elapsed() < MEASURE_AGAIN);
-    for (ranges, from, _) in transfers.iter().filter(|(.., to)| *to == target && limit != u64::MAX) {
+    for (ranges, from, _) in plan.transfers().iter().filter(|(.., to)| *to == target && limit != u64::MAX) {
         let moved: u64 = ranges.iter().map(|(first, last)| u64::from(last - first) + 1).sum();
         let own = view.topology.slots.iter().filter(|range| range.shard == *from);
         let all: u64 = own.map(|range| u64::from(range.last - range.first) + 1).sum();

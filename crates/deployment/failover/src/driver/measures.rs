@@ -21,16 +21,17 @@ impl HaDriver {
         let values = self.context.server.values();
         self.node.set_max_format(ControlFormat(values.ha.control_format));
         let are_names_fresh = self.ha().last_arrival.lock().elapsed() >= values.ha.dns_cache;
+        let rebalances = values.ha.cluster.rebalances_in(self.ha().view().topology.shard_count());
         self.node.set_spread_policy(SpreadPolicy {
             moves_replicas: values.ha.cluster.moves_replicas,
-            moves_primaries: values.ha.cluster.rebalances && are_names_fresh,
+            moves_primaries: rebalances && are_names_fresh,
             may_leave_one: false,
         });
         let cluster = &values.ha.cluster;
         self.node.set_spare_policy(cluster.enabled.then(|| SparePolicy {
             copies: cluster.copies(),
             barrier: cluster.migration_barrier,
-            begins_shards: cluster.rebalances,
+            begins_shards: rebalances,
             patience: cluster.node_timeout,
         }));
         let persistence = match self.context.server.is_persistent() {

@@ -16,6 +16,12 @@ const RECENT: i64 = 24 * 3600;
 /// Returns the entry that records a loss, if one of these effects accepts one.
 pub(crate) fn record(effects: &[NodeEffect], topology: &Topology) -> Option<TopologyEntry> {
     let may_lose = |effect: &NodeEffect| match effect {
+        // A shard without slots has no writes.
+        NodeEffect::LogEvent(HaEvent::PossibleLoss { shard, .. } | HaEvent::FailingOver { shard, .. })
+            if topology.slots.iter().all(|range| range.shard != *shard) =>
+        {
+            false
+        }
         NodeEffect::LogEvent(HaEvent::PossibleLoss { .. }) => true,
         NodeEffect::LogEvent(HaEvent::FailingOver { cause, .. }) => {
             // A primary that hands over waits until its successor has all writes.

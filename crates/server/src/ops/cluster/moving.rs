@@ -25,8 +25,9 @@ fn is(args: &Args<'_>, at: usize, word: &str) -> bool {
     said.strip_suffix(b"\0").unwrap_or(said).eq_ignore_ascii_case(word.as_bytes())
 }
 
-fn no_thread(error: io::Error) -> CommandError {
-    CommandError::owned(format!("ERR could not start a thread: {error}"))
+fn not_started(error: io::Error) -> CommandError {
+    let cause = if error.kind() == io::ErrorKind::ResourceBusy { "" } else { "could not start a thread: " };
+    CommandError::owned(format!("ERR {cause}{error}"))
 }
 
 /// Runs CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [...]: starts the migrations and replies at
@@ -48,7 +49,7 @@ pub(super) fn begin(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), Co
     if slots().any(|slot| shared.jobs.queue().announced(slot).is_some()) {
         return Err(CommandError::text("ERR Slots are being manually migrated"));
     }
-    shared.jobs.start(&shared.node()?.cluster, plans, name, false).map_err(no_thread)?;
+    shared.jobs.start(&shared.node()?.cluster, plans, name, false).map_err(not_started)?;
     call.reply().ok();
     Ok(())
 }
@@ -125,7 +126,7 @@ pub(super) fn migration(call: &mut ServerCall<'_, '_>, view: &View) -> Result<()
     let (args, shared) = (call.args, Arc::clone(call.shared));
     if args.is(2, "IMPORT") {
         let (slots, source) = wanted(args, view)?;
-        let name = shared.jobs.fetch(&shared.node()?.cluster, slots, source).map_err(no_thread)?;
+        let name = shared.jobs.fetch(&shared.node()?.cluster, slots, source).map_err(not_started)?;
         call.reply().bulk(name.as_bytes());
         return Ok(());
     }

@@ -21,9 +21,11 @@ pub(super) struct NodeCase {
     pub(super) is_cache: bool,
     /// True if an operator has chosen its shard, or made it the primary.
     pub(super) is_pinned: bool,
+    /// True for a replica that runs, and never gets its shard's data.
+    pub(super) never_syncs: bool,
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct ClusterCase {
     /// The first node of each is its primary.
     pub(super) shards: Vec<Vec<NodeCase>>,
@@ -34,10 +36,36 @@ pub(super) struct ClusterCase {
     pub(super) shards_min: usize,
     /// True for a cluster that was made by hand.
     pub(super) is_manual: bool,
+    /// True if the last shard has no slots.
+    pub(super) has_lost_shard: bool,
+    /// `cluster-auto-rebalance`.
+    pub(super) rebalances: bool,
+    /// The control format. In format 3 the nodes agree on no inputs of the plan.
+    pub(super) format: u8,
+    /// Decides the order in which the nodes act.
+    pub(super) seed: u64,
+}
+
+impl Default for ClusterCase {
+    fn default() -> ClusterCase {
+        let (shards, joining) = (Vec::new(), Vec::new());
+        ClusterCase {
+            shards,
+            joining,
+            copies: 2,
+            min_replicas: None,
+            shards_min: 1,
+            is_manual: false,
+            has_lost_shard: false,
+            rebalances: true,
+            format: 4,
+            seed: 0,
+        }
+    }
 }
 
 impl std::fmt::Debug for ClusterCase {
-    /// A node is its zone, as a capital if it leaves. 0 is that priority, + dead, ~ without persistence and ! pinned.
+    /// A node is its zone, as a capital if it leaves. 0 is that priority, + dead, ~ without persistence, ! pinned, and ? never in sync.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let node = |node: &NodeCase| {
             let zone = char::from(if node.leaves { b'A' } else { b'a' } + node.zone);
@@ -47,15 +75,16 @@ impl std::fmt::Debug for ClusterCase {
                 (node.is_dead, '+'),
                 (node.is_cache, '~'),
                 (node.is_pinned, '!'),
+                (node.never_syncs, '?'),
             ];
             String::from_iter(marks.into_iter().filter_map(|(is, mark)| is.then_some(mark)))
         };
         let word = |nodes: &Vec<NodeCase>| String::from_iter(nodes.iter().map(node));
-        let ClusterCase { copies, min_replicas, shards_min, is_manual, .. } = self;
+        let ClusterCase { copies, min_replicas, shards_min, is_manual, rebalances, format, seed, .. } = self;
         let shards = Vec::from_iter(self.shards.iter().map(word)).join(" ");
         write!(
             f,
-            "[{shards}] + [{}], copies {copies}, min {min_replicas:?}, shards {shards_min}, manual {is_manual}",
+            "[{shards}] + [{}], copies {copies}, min {min_replicas:?}, shards {shards_min}, manual {is_manual}, rebalances {rebalances}, format {format}, seed {seed}",
             word(&self.joining)
         )
     }
@@ -189,7 +218,14 @@ impl ClusterCase {
             min_replicas,
             shards_min,
             joining: Vec::new(),
+            has_lost_shard: false,
+            rebalances: rng.u8(..8) > 0,
+            format: if rng.u8(..5) == 0 { 3 } else { 4 },
+            seed: rng.u64(..1000),
         };
+        let stuck = (case.format > 3 && rng.u8(..5) == 0).then(|| rng.usize(shards..=placed));
+        // Both nodes of a shard without slots have died.
+        let has_lost_shard = rng.u8(..20) == 0;
         for number in 0..nodes {
             let node = NodeCase {
                 zone: rng.u8(..zones),
@@ -198,16 +234,21 @@ impl ClusterCase {
                 is_dead: number < placed && dead == Some(number),
                 is_cache: rng.u8(..10) < caches,
                 is_pinned: number < placed && rng.u8(..10) < pins,
+                never_syncs: number < placed && stuck == Some(number),
             };
             let shard = if is_even || number < shards { number % shards } else { rng.usize(..shards) };
             if number < placed { &mut case.shards[shard] } else { &mut case.joining }.push(node);
+        }
+        if has_lost_shard {
+            case.shards.push(vec![NodeCase { is_dead: true, ..NodeCase::default() }; 2]);
+            case.has_lost_shard = true;
         }
         case
     }
 
     pub(super) fn topology(&self) -> Topology {
         let (mut topology, incarnation) =
-            (Topology { format: ControlFormat::V3, ..Topology::default() }, Incarnation(1));
+            (Topology { format: ControlFormat(self.format), ..Topology::default() }, Incarnation(1));
         for (id, node) in (0..).map(NodeId).zip(self.nodes()) {
             let (zone, priority) = (node.zone.to_string(), if node.never_leads { 0 } else { 100 });
             let announcement =
@@ -225,7 +266,12 @@ impl ClusterCase {
                 epoch: Epoch(1),
                 version: SetVersion(1),
                 primary: Process { node: nodes[0], incarnation },
-                in_sync: nodes.iter().map(|node| (*node, incarnation)).collect(),
+                in_sync: nodes
+                    .iter()
+                    .zip(cases)
+                    .filter(|(_, case)| !case.never_syncs)
+                    .map(|(node, _)| (*node, incarnation))
+                    .collect(),
                 replicas: nodes.into_iter().collect(),
                 cause: crate::event::FailoverCause::First,
                 recoveries: 0,
@@ -237,6 +283,7 @@ impl ClusterCase {
                 shard: ShardId(number.into()),
             });
         }
+        topology.slots.truncate(self.shards.len() - usize::from(self.has_lost_shard));
         let leaving = (0u64..).zip(self.nodes()).filter(|(_, node)| node.leaves);
         topology
             .settings

@@ -3,19 +3,29 @@
 mod cases;
 mod oracle;
 mod run;
+mod survival;
 
 use super::{LayoutPlan, LayoutSettings, LayoutStep};
 use crate::ids::{NodeId, ShardId};
 use crate::topology::{SHARDS, Topology};
 use cases::{ClusterCase, NodeCase};
-use run::{ClusterRun, Interruption};
+use run::{AT_REST, ClusterRun, Interruption};
 
-/// Checks a case as it is, and with each interruption after each step.
-fn check_with_interruptions(case: &ClusterCase) {
-    let steps = ClusterRun::check(case, None);
-    let crashes = (0..case.nodes().count()).map(Interruption::Crash);
-    for interruption in crashes.chain([Interruption::Cancel]) {
-        (1..steps).for_each(|after| _ = ClusterRun::check(case, Some((after, interruption))));
+/// Checks a case as it is, and with each kind of interruption after a few drawn steps.
+fn check_with_interruptions(case: &ClusterCase, rng: &mut fastrand::Rng) {
+    let (steps, nodes) = (ClusterRun::check(case, None), case.nodes().count());
+    (0..nodes).for_each(|node| _ = ClusterRun::check(case, Some((AT_REST, Interruption::Crash(node)))));
+    for _ in 0..steps.min(4) + 1 {
+        let interruptions = [
+            Interruption::Crash(rng.usize(..nodes)),
+            Interruption::Forget(rng.usize(..nodes)),
+            Interruption::Cancel,
+            Interruption::Copies(rng.usize(1..=3)),
+            Interruption::Rebalance(!case.rebalances),
+        ];
+        interruptions
+            .into_iter()
+            .for_each(|event| _ = ClusterRun::check(case, Some((rng.usize(..=steps), event))));
     }
 }
 
@@ -54,10 +64,44 @@ fn drawn_clusters_reach_their_best_layout() {
 }
 
 #[test]
-fn drawn_clusters_survive_a_crash_or_a_cancellation_after_any_step() {
-    for seed in redoubt_effort::seeds(15) {
+fn drawn_clusters_keep_their_promises_after_an_interruption() {
+    for seed in redoubt_effort::seeds(60) {
         let mut rng = fastrand::Rng::with_seed(seed);
-        check_with_interruptions(&ClusterCase::draw(rng.usize(4..=9), &mut rng));
+        check_with_interruptions(&ClusterCase::draw(rng.usize(4..=9), &mut rng), &mut rng);
+    }
+}
+
+#[test]
+fn a_shard_begins_although_another_needs_its_spare_for_writes() {
+    let node = NodeCase::default();
+    let (dead, unsynced) = (NodeCase { is_dead: true, ..node }, NodeCase { never_syncs: true, ..node });
+    let shards = vec![vec![node, dead, unsynced, node], vec![node, node]];
+    ClusterRun::check(&ClusterCase { shards, copies: 1, seed: 32, ..ClusterCase::default() }, None);
+}
+
+#[test]
+fn slots_do_not_go_to_a_shard_whose_only_disk_is_that_of_a_dead_node() {
+    let (node, cache) = (NodeCase::default(), NodeCase { is_cache: true, ..NodeCase::default() });
+    let unsynced = NodeCase { never_leads: true, never_syncs: true, ..cache };
+    let shards = vec![
+        vec![NodeCase { is_dead: true, ..node }, cache, unsynced],
+        vec![node, NodeCase { leaves: true, ..node }],
+        vec![node, node],
+    ];
+    let case = ClusterCase { shards, seed: 827, ..ClusterCase::default() };
+    (0..4).for_each(|after| _ = ClusterRun::check(&case, Some((after, Interruption::Forget(5)))));
+}
+
+#[test]
+fn slots_do_not_lose_copies_because_members_of_their_target_are_dead() {
+    let node = NodeCase::default();
+    let (dead, leaving) = (NodeCase { is_dead: true, ..node }, NodeCase { leaves: true, ..node });
+    let shards = vec![vec![leaving; 5], vec![node, dead, dead, dead]];
+    for seed in 0..8 {
+        ClusterRun::check(
+            &ClusterCase { shards: shards.clone(), copies: 3, seed, ..ClusterCase::default() },
+            None,
+        );
     }
 }
 
@@ -69,15 +113,33 @@ fn drawn_large_clusters_come_to_rest() {
     }
 }
 
+#[test]
+fn a_chain_of_moves_does_not_hand_over_back_and_forth() {
+    let mut case = ClusterCase { min_replicas: Some(1), seed: 751, ..case_of("cc CB aB cC aa") };
+    (case.rebalances, case.has_lost_shard, case.shards[2][1].never_leads) = (false, true, true);
+    case.shards[4].iter_mut().for_each(|node| node.is_dead = true);
+    ClusterRun::check(&case, None);
+}
+
+#[test]
+fn after_a_cancelled_drain_spares_begin_their_shard_before_the_slots_are_evened_out() {
+    let case = ClusterCase { seed: 667, ..case_of("bB Bb Ab") };
+    (0..12).for_each(|after| _ = ClusterRun::check(&case, Some((after, Interruption::Cancel))));
+}
+
 /// Returns a cluster whose shards are words. Each node is the letter of its zone, a capital one if it leaves.
-fn topology_of(shards: &str) -> Topology {
+fn case_of(shards: &str) -> ClusterCase {
     let node = |letter: u8| NodeCase {
         zone: letter.to_ascii_lowercase() - b'a',
         leaves: letter.is_ascii_uppercase(),
         ..NodeCase::default()
     };
     let shards = shards.split(' ').map(|word| word.bytes().map(node).collect()).collect();
-    ClusterCase { shards, copies: 2, ..ClusterCase::default() }.topology()
+    ClusterCase { shards, ..ClusterCase::default() }
+}
+
+fn topology_of(shards: &str) -> Topology {
+    case_of(shards).topology()
 }
 
 fn steps_of(shards: &str) -> Vec<LayoutStep> {
@@ -105,6 +167,16 @@ fn a_plan_changes_as_little_as_it_can() {
     }
 }
 
+/// The planner of f2bb01f8 left these clusters at rest, so an upgrade must move nothing in them.
+#[test]
+fn a_lack_of_copies_is_not_passed_on_for_the_sake_of_zones() {
+    for shards in ["acb ab aa", "ab aa bab", "cba aa abc"] {
+        let plan = LayoutPlan::new(&topology_of(shards).into(), LayoutSettings::new(3, true, true), |_| true);
+        let moves = plan.steps().iter().any(|step| matches!(step, LayoutStep::Move { .. }));
+        assert!(!moves, "{shards}: {:?}", plan.steps());
+    }
+}
+
 #[test]
 fn a_loss_of_protection_is_named_although_another_shard_is_weak_already() {
     let shortfall = |shards| {
@@ -112,6 +184,27 @@ fn a_loss_of_protection_is_named_although_another_shard_is_weak_already() {
     };
     assert!(shortfall("aa ab aaB").is_some_and(|text| text.contains("zones")));
     assert_eq!(shortfall("aa ab abB"), None);
+}
+
+#[test]
+fn the_zone_of_a_witness_counts_for_the_majority() {
+    for (shard, is_short) in [("abCc", false), ("aabbC", true)] {
+        let mut topology = topology_of(shard);
+        let witness = *topology.members.keys().last().unwrap();
+        topology.remove_replica(witness);
+        topology.members.get_mut(&witness).unwrap().announcement.witness = true;
+        let plan = LayoutPlan::new(&topology.into(), LayoutSettings::new(2, true, true), |_| true);
+        assert_eq!(plan.shortfall().is_some(), is_short, "{shard}");
+    }
+}
+
+#[test]
+fn without_rebalancing_a_drain_counts_pinned_slots_where_they_are() {
+    let mut topology = topology_of("aa aa AA");
+    (topology.slots[0].last, topology.slots[1].first) = (5, 6);
+    topology.pins.pin_slots((6, 11), ShardId(0), ShardId(1));
+    let plan = LayoutPlan::new(&topology.into(), LayoutSettings::new(2, false, true), |_| true);
+    assert_eq!(plan.transfers(), [(vec![(24, 35)], ShardId(2), ShardId(0))]);
 }
 
 #[test]
