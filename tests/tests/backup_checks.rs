@@ -44,13 +44,21 @@ pub(crate) fn load_library(server: &TestNode, version: u32) {
 
 /// Starts a proxy that changes the first letter of each of these words in the server's replies. Returns its URL.
 pub(crate) fn garbling_proxy(server: SocketAddr, words: &'static [&str]) -> String {
-    let pass = |mut from: TcpStream, mut to: TcpStream, words: &'static [&str]| {
+    editing_proxy(server, move |bytes| {
+        for at in 0..bytes.len() {
+            bytes[at] ^= u8::from(words.iter().any(|word| bytes[at..].starts_with(word.as_bytes())));
+        }
+    })
+}
+
+/// Starts a proxy that lets `edit` change the server's replies. Returns its URL.
+pub(crate) fn editing_proxy(server: SocketAddr, edit: impl Fn(&mut [u8]) + Copy + Send + 'static) -> String {
+    let pass = move |mut from: TcpStream, mut to: TcpStream, edits: bool| {
         std::thread::spawn(move || {
             let mut buffer = vec![0; 1 << 16];
             while let Ok(count @ 1..) = from.read(&mut buffer) {
-                for at in 0..count {
-                    buffer[at] ^=
-                        u8::from(words.iter().any(|word| buffer[at..count].starts_with(word.as_bytes())));
+                if edits {
+                    edit(&mut buffer[..count]);
                 }
                 let _ = to.write_all(&buffer[..count]);
             }
@@ -62,8 +70,8 @@ pub(crate) fn garbling_proxy(server: SocketAddr, words: &'static [&str]) -> Stri
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let Ok(onwards) = TcpStream::connect(server) else { return };
-            pass(client.try_clone().unwrap(), onwards.try_clone().unwrap(), &[]);
-            pass(onwards, client, words);
+            pass(client.try_clone().unwrap(), onwards.try_clone().unwrap(), false);
+            pass(onwards, client, true);
         }
     });
     format!("redis://{address}")

@@ -1,6 +1,6 @@
 //! The request for a backup: what a node proves before it sends one, and what the backup costs that node.
 
-use crate::backup_checks::{assert_fails, garbling_proxy, tool, url};
+use crate::backup_checks::{assert_fails, editing_proxy, garbling_proxy, tool, url};
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
@@ -47,7 +47,7 @@ fn a_slow_backup_keeps_no_stream_and_gives_way_to_a_node_that_needs_a_full_sync(
     all.nodes[replica].kill();
     all.nodes[replica].empty();
     all.nodes[replica].start();
-    all.settle();
+    all.wait_ready();
     assert!(read_rest(&mut client).is_some_and(|error| error.contains("more urgent work")));
 }
 
@@ -122,5 +122,46 @@ fn large_values_are_compared_by_their_content_and_may_have_expired() {
     until("the fields have expired", || client.run("HLEN all").int() == 0);
     let target = TestServer::ours(&[]);
     restore(&url(&target)).unwrap();
-    assert_eq!((target.client().run("DBSIZE").int(), target.client().run("HLEN some").int()), (2, 25));
+    // HLEN counts a field that has arrived expired until the server has removed it.
+    let fields = target.client().run("HKEYS some").list().len();
+    assert_eq!((target.client().run("DBSIZE").int(), fields), (2, 25));
+}
+
+/// Makes `INFO memory` say that the server's container has 20 MB.
+fn shrink_container(reply: &mut [u8]) {
+    let field = b"redoubt_memory_limit:";
+    let Some(at) = reply.windows(field.len()).position(|bytes| bytes == field) else { return };
+    let value = &mut reply[at + field.len()..];
+    let digits = value.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    value[..digits].copy_from_slice(format!("{:0digits$}", 20_000_000).as_bytes());
+}
+
+#[test]
+fn a_value_that_is_sent_in_one_call_is_refused_if_the_container_has_no_room_for_its_copies() {
+    let (source, folder) = (TestServer::ours(&[]), TestDir::empty());
+    let (mut client, file) = (source.client(), format!("{}/b.rdb", folder.path()));
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut text = || String::from_iter((0..100_000).map(|_| rng.alphanumeric()));
+    for (add, is_one_call) in [
+        (r#"JSON.SET k $.f# '"{}"'"#, true),
+        (r#"VADD k VALUES 2 1 # e# SETATTR '{"a":"{}"}'"#, true),
+        ("RPUSH k {}", false),
+    ] {
+        client.run_all(&["FLUSHALL", "SET small 1"]);
+        if add.starts_with("JSON") {
+            client.run("JSON.SET k $ {}");
+        }
+        (0..80)
+            .for_each(|number| _ = client.run(&add.replace('#', &number.to_string()).replace("{}", &text())));
+        tool(&format!("backup --from {} {file}", url(&source)), b"").unwrap();
+        let target = TestServer::ours(&[]);
+        let small = editing_proxy(target.address(), shrink_container);
+        let outcome = tool(&format!("restore --to {small} {file}"), b"");
+        if is_one_call {
+            assert_fails(outcome, "is sent in one call");
+            assert_eq!(target.client().run("DBSIZE").int(), 0, "{add}");
+            tool(&format!("restore --to {} {file}", url(&target)), b"").unwrap();
+        }
+        assert_eq!(target.client().run("DBSIZE").int(), 2, "{add}");
+    }
 }

@@ -254,7 +254,7 @@ fn copy(
     let (mut copiers, version) = (Vec::new(), payload_version(&mut to.reopened())?);
     for (source, _) in &mut sources {
         // The mark of an earlier takeover would vouch for a target that this copy is about to change.
-        if is_fenced(source) {
+        if is_fenced(source)? {
             fence(source, CopyMark::Stopped.with(&to))?;
             source.keep_settings()?;
         }
@@ -353,15 +353,16 @@ impl EarlierCopy {
     pub(super) fn read(from: &Source, to: &Source) -> Result<EarlierCopy, String> {
         let (mut from, mut to) = (RemoteServer::primary_of(from), RemoteServer::new(to));
         let (mut sources, mut targets) = (primaries(&mut from)?, primaries(&mut to)?);
-        if CopyMark::Unfinished.is_on_all(&mut targets, &from) {
+        if CopyMark::Unfinished.is_on_all(&mut targets, &from)? {
             return Ok(EarlierCopy::Unfinished);
         }
         let keys = |side: &[RemoteServer]| side.iter().map(RemoteServer::stored_keys).sum::<Result<u64, _>>();
         // A target that has lost all its data gets them again.
-        if !CopyMark::Finished.is_on_all(&mut sources, &to) || (keys(&targets)? == 0 && keys(&sources)? > 0) {
+        if !CopyMark::Finished.is_on_all(&mut sources, &to)? || (keys(&targets)? == 0 && keys(&sources)? > 0)
+        {
             return Ok(EarlierCopy::None);
         }
-        if targets.iter_mut().any(is_fenced) {
+        if targets.iter_mut().map(is_fenced).collect::<Result<Vec<_>, _>>()?.contains(&true) {
             let (from, to) = (from.shown(), to.shown());
             return Err(format!(
                 "{to} has taken over from {from} earlier, and has the fence of a later migration: finish that one"

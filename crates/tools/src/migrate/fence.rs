@@ -29,25 +29,36 @@ impl CopyMark {
     }
 
     /// True if all these servers have the mark of a copy with this other side.
-    pub(super) fn is_on_all(self, servers: &mut [RemoteServer], other: &RemoteServer) -> bool {
-        servers.iter_mut().all(|server| mark_of(server) == Some(self.with(other)))
+    pub(super) fn is_on_all(
+        self,
+        servers: &mut [RemoteServer],
+        other: &RemoteServer,
+    ) -> Result<bool, String> {
+        let marks = servers.iter_mut().map(mark_of).collect::<Result<Vec<_>, _>>()?;
+        Ok(marks.iter().all(|mark| *mark == Some(self.with(other))))
     }
 
     /// True if the server has this mark, whatever the other side was.
-    pub(super) fn is_on(self, server: &mut RemoteServer) -> bool {
-        mark_of(server).is_some_and(|mark| mark / FENCES == self as u32)
+    pub(super) fn is_on(self, server: &mut RemoteServer) -> Result<bool, String> {
+        Ok(mark_of(server)?.is_some_and(|mark| mark / FENCES == self as u32))
     }
 }
 
-/// Returns the mark of a server's fence. One that forbids CONFIG has none.
-fn mark_of(server: &mut RemoteServer) -> Option<u32> {
-    server.setting(MIN_REPLICAS).ok()?.parse().ok().filter(|count| *count >= FENCES)
+/// Returns the mark of a server's fence. One that forbids CONFIG has none. One that is silent or busy may have one, so that is an error.
+fn mark_of(server: &mut RemoteServer) -> Result<Option<u32>, String> {
+    match server.setting(MIN_REPLICAS) {
+        Ok(count) => Ok(count.parse().ok().filter(|count| *count >= FENCES)),
+        Err(error) => match error.refusal() {
+            Some(RefusalKind::Forbidden | RefusalKind::UnknownCommand | RefusalKind::Other) => Ok(None),
+            _ => Err(error.into()),
+        },
+    }
 }
 
 /// True if the old server is in the last step of a move by replication to the address of `to`.
-pub(super) fn is_fenced_for(from: &mut RemoteServer, to: &RemoteServer) -> bool {
-    mark_of(from)
-        .is_some_and(|mark| mark % FENCES == hash(&to.shown()) % FENCES && is_takeover(&mark.to_string()))
+pub(super) fn is_fenced_for(from: &mut RemoteServer, to: &RemoteServer) -> Result<bool, String> {
+    let is_for = |mark: u32| mark % FENCES == hash(&to.shown()) % FENCES && is_takeover(&mark.to_string());
+    Ok(mark_of(from)?.is_some_and(is_for))
 }
 
 /// Settings that a migration has changed, with their earlier values.
@@ -113,8 +124,8 @@ pub(super) fn fence(from: &mut RemoteServer, mark: u32) -> Result<(), RemoteErro
 }
 
 /// True if the server has a fence. One that forbids CONFIG has none.
-pub(super) fn is_fenced(server: &mut RemoteServer) -> bool {
-    mark_of(server).is_some()
+pub(super) fn is_fenced(server: &mut RemoteServer) -> Result<bool, String> {
+    Ok(mark_of(server)?.is_some())
 }
 
 /// Waits for the writes that the old server admitted before the fence. Redoubt answers a pause only when they have

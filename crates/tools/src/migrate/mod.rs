@@ -96,22 +96,31 @@ pub(crate) fn run(mut options: MigrateOptions) -> Result<(), ToolError> {
     migrate(&options).map_err(ToolError::Transfer)
 }
 
+/// Returns the error of a check, which comes before all changes.
+fn unchanged(why: impl std::fmt::Display) -> String {
+    format!("{why}. Nothing was changed")
+}
+
 fn migrate(options: &MigrateOptions) -> Result<(), String> {
-    let mut options = MigrateOptions { from: source_address(options)?, ..options.clone() };
+    let mut options = MigrateOptions { from: source_address(options).map_err(unchanged)?, ..options.clone() };
     let mut profile = profile::inspect(&options.from).map_err(|why| match options.from.sentinel {
         Some(_) => format!("{why}\nIf an earlier run has dismissed the Sentinels, give the address of the old primary as --from."),
         None => why,
     })?;
     let mut own = profile::defaults();
     if let Some(to) = &options.to {
-        if steps::has_moved(&options.from, to, &profile)? {
+        if steps::has_moved(&options.from, to, &profile).map_err(unchanged)? {
             if !options.check {
                 steps::complete_move(&options.from, to)?;
             }
             println!("{} follows {} already: nothing is left to do.", options.from.shown(), to.shown());
             return Ok(());
         }
-        match if options.copies { EarlierCopy::read(&options.from, to)? } else { EarlierCopy::None } {
+        match if options.copies {
+            EarlierCopy::read(&options.from, to).map_err(unchanged)?
+        } else {
+            EarlierCopy::None
+        } {
             EarlierCopy::None => {}
             EarlierCopy::Unfinished => options.replaces = true,
             EarlierCopy::Finished => {
@@ -125,13 +134,14 @@ fn migrate(options: &MigrateOptions) -> Result<(), String> {
         }
         let mut to = RemoteServer::new(to);
         profile.lacking =
-            profile::TargetGaps::find(&profile, &RemoteServer::primary_of(&options.from), &mut to)?;
-        own = profile::settings(&mut to)?;
-        profile::drop_present_users(&mut profile, &mut to)?;
+            profile::TargetGaps::find(&profile, &RemoteServer::primary_of(&options.from), &mut to)
+                .map_err(unchanged)?;
+        own = profile::settings(&mut to).map_err(unchanged)?;
+        profile::drop_present_users(&mut profile, &mut to).map_err(unchanged)?;
     }
     let options = &options;
     let mut findings = report::findings(&profile, options, &own);
-    findings.extend(probes::findings(options)?);
+    findings.extend(probes::findings(options).map_err(unchanged)?);
     println!("{}", report::summary(&options.from.shown(), &profile));
     judge(findings, options)?;
     let used = profile.info.number("used_memory").unwrap_or(0);
@@ -139,7 +149,7 @@ fn migrate(options: &MigrateOptions) -> Result<(), String> {
         let plan = CheckedMigration::check(options, to, used)?;
         if options.copies { Ok(plan) } else { ServerMigration::check(&plan).map(|_| plan) }
     });
-    match plan.transpose().map_err(|why| format!("{why}. Nothing was changed"))? {
+    match plan.transpose().map_err(unchanged)? {
         Some(plan) if options.copies && !options.check => copy_to(plan).map_err(|error| {
             format!("{error}\nThe old server has all data. The same command begins the copy again. It needs --replace unless the new server has been fenced.")
         }),

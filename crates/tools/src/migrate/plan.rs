@@ -71,7 +71,7 @@ impl<'o> CheckedMigration<'o> {
 
     /// Lifts the fence of a primary of the target, if it has one. The fence returns unless the copy takes over.
     fn lift(&mut self, mut target: RemoteServer) -> Result<(), String> {
-        if is_fenced(&mut target) {
+        if is_fenced(&mut target)? {
             let mark = target.setting(MIN_REPLICAS)?;
             self.guard.watch(&target, &mark)?;
             lift_fence(&mut target, &[])?;
@@ -98,6 +98,11 @@ impl<'o> CheckedMigration<'o> {
         }
         for target in &mut self.lifted {
             target.keep_settings()?;
+            // A target that has restarted meanwhile has the fence of its configuration file again, and has just saved it.
+            while is_fenced(target)? {
+                lift_fence(target, &[])?;
+                target.keep_settings()?;
+            }
             replicas::lift_fences(target)?;
         }
         self.guard.release()
@@ -200,7 +205,7 @@ fn check_copy(
         is_emptied: options.replaces,
         ignores_maxmemory: options.forced,
         skips_unknown: options.skips_unknown,
-        may_be_fenced: options.check && is_fenced(to),
+        may_be_fenced: options.check && is_fenced(to)?,
     };
     primaries(to)?.iter_mut().try_for_each(|target| rules.check_target(target, options.skips_unknown))?;
     requirements.check(exemptions)

@@ -185,7 +185,7 @@ fn about_sentinels(
 /// Returns the findings about the fences of a primary of the old side, and about those that its replicas are to get.
 fn about_fences(old: &mut RemoteServer, fences_replicas: bool) -> Result<Vec<MigrationFinding>, String> {
     let mut findings = Vec::new();
-    if CopyMark::Unfinished.is_on(old) {
+    if CopyMark::Unfinished.is_on(old)? {
         let text =
             format!("{} is the target of a copy that has not finished, and may lack data.", old.shown());
         findings.push(MigrationFinding::new(FindingWeight::Risk, text));

@@ -105,7 +105,7 @@ pub(super) fn inspect(from: &Source) -> Result<ServerProfile, String> {
 
 fn ask(client: &mut RemoteServer, profile: &mut ServerProfile) -> Result<(), RemoteError> {
     if let OwnedFrame::Array(pairs) = client.call(&["CONFIG", "GET", "*"])? {
-        let pairs = pairs.chunks_exact(2).map(|pair| (text(&pair[0]), text(&pair[1])));
+        let pairs = pairs.as_chunks::<2>().0.iter().map(|pair| (text(&pair[0]), text(&pair[1])));
         profile.settings = Some(pairs.collect());
     }
     if let OwnedFrame::Array(modules) = client.call(&["MODULE", "LIST"])? {

@@ -63,7 +63,7 @@ pub(super) fn lift_fences(server: &mut RemoteServer) -> Result<(), String> {
     for replica in list(server)? {
         match replica {
             Ok(mut replica) => {
-                if is_fenced(&mut replica) {
+                if is_fenced(&mut replica)? {
                     lift_fence(&mut replica, &[])?;
                     replica.keep_settings()?;
                 }

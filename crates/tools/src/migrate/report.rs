@@ -165,7 +165,7 @@ fn about_replays(profile: &ServerProfile) -> Option<String> {
         |name: &&str| ["json.del", "sort", "xnack"].iter().any(|own| own.eq_ignore_ascii_case(name));
     let names = Vec::from_iter(called(profile).filter(differs).map(shown_name)).join(", ");
     (!names.is_empty() && !profile.info.has("redoubt_version")).then(|| {
-        format!("Some forms of {names} give other data in a replica that is Redoubt: see Known faults in the manual. --copy avoids that.")
+        format!("Some forms of {names} give other data in a replica that is Redoubt (docs/migration.md#commands-that-replicate-differently). --copy avoids that.")
     })
 }
 

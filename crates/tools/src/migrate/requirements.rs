@@ -127,10 +127,9 @@ impl ShardRequirements {
         }
         let (memory, copies) = (server.info("memory")?, if server.is_deployment()? { 5 } else { 3 });
         let peak = self.bytes + copies * bytes;
-        match memory
-            .number("total_system_memory")
-            .filter(|machine| (1..peak).contains(machine) && self.bytes < *machine)
-        {
+        // In a container, `total_system_memory` is that of the host.
+        let machine = memory.number("redoubt_memory_limit").or_else(|| memory.number("total_system_memory"));
+        match machine.filter(|machine| (1..peak).contains(machine) && self.bytes < *machine) {
             Some(machine) => Err(format!(
                 "'{key}' has {bytes} bytes and is sent in one call, for which {} needs about {peak} bytes. Its machine has {machine}. \
                  Give it more memory, or start it from a snapshot that has the key",

@@ -87,9 +87,9 @@ pub(super) fn dismissed_primary(options: &MigrateOptions) -> Option<Source> {
         let mut other = Source { user: None, password: None, ..own.address.clone() };
         options.login.complete(&mut other);
         [own.address, other].into_iter().find(|address| {
-            RemoteServer::new(address)
-                .open()
-                .is_ok_and(|mut old| is_fenced_for(&mut old, &to) || old.is_set_to_follow(&to) == Ok(true))
+            RemoteServer::new(address).open().is_ok_and(|mut old| {
+                is_fenced_for(&mut old, &to) == Ok(true) || old.is_set_to_follow(&to) == Ok(true)
+            })
         })
     })
 }
@@ -251,7 +251,7 @@ fn address_in(description: &OwnedFrame) -> Option<(String, u16)> {
 /// Returns a field of a Sentinel's description of a server, which is a list of alternating names and values.
 fn field(description: &OwnedFrame, name: &str) -> Option<String> {
     let OwnedFrame::Array(fields) = description else { return None };
-    fields.chunks_exact(2).find(|pair| text(&pair[0]) == name).map(|pair| text(&pair[1]))
+    fields.as_chunks::<2>().0.iter().find(|pair| text(&pair[0]) == name).map(|pair| text(&pair[1]))
 }
 
 /// The process that the Sentinels agree on as their primary. After a failover the former primary reports `role:master` for some

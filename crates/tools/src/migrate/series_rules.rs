@@ -19,7 +19,7 @@ pub(super) fn read(from: &mut RemoteServer, key: &[u8]) -> Result<Vec<OwnedCall>
     else {
         return Ok(Vec::new());
     };
-    let rules = fields.chunks_exact(2).find(|pair| text(&pair[0]) == "rules").map(|pair| &pair[1]);
+    let rules = fields.as_chunks::<2>().0.iter().find(|pair| text(&pair[0]) == "rules").map(|pair| &pair[1]);
     let Some(Frame::Array(rules)) = rules else { return Ok(Vec::new()) };
     let call = |rule: &Frame| {
         let Frame::Array(rule) = rule else { return None };

@@ -51,7 +51,7 @@ pub(super) fn has_moved(from: &Source, to: &Source, facts: &ServerProfile) -> Re
 pub(super) fn complete_move(from: &Source, to: &Source) -> Result<(), String> {
     let mut old = RemoteServer::primary_of(from);
     old.make_read_only()?;
-    if is_fenced(&mut old) {
+    if is_fenced(&mut old)? {
         lift_fence(&mut old, &[])?;
     }
     // Nothing is paused there if this is refused.
@@ -176,7 +176,7 @@ impl ServerMigration {
             all.to.order(&["REPLICAOF", "NO", "ONE"])?;
         }
         // This cannot wait for the takeover: after a full sync the new server does not list its replicas for a while.
-        if is_fenced(&mut all.to) {
+        if is_fenced(&mut all.to)? {
             replicas::lift_fences(&mut all.to)?;
         }
         all.prepare_target(plan.options().skips_unknown)?;

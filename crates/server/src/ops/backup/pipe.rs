@@ -18,8 +18,10 @@ const PART_BYTES: usize = 256 * 1024;
 const PARTS_AHEAD: usize = 16;
 /// Time between two looks whether a snapshot that waits for its client has to give way.
 const LOOK: Duration = Duration::from_millis(50);
-/// Time in all for which writes may wait for the memory of a snapshot that itself waits for its client.
-const WRITES_HELD_MAX: Duration = Duration::from_millis(300);
+/// Bytes per second that a client must read while writes wait for the memory of its snapshot.
+const READ_RATE_MIN: f64 = 40e6;
+/// Time by which such a client may fall behind that rate.
+const LAG_MAX: Duration = Duration::from_millis(400);
 /// Time for which a client may ask for nothing. Meanwhile the server can save no other snapshot.
 const IDLE_MAX: Duration = Duration::from_secs(600);
 
@@ -82,17 +84,38 @@ impl BackupPipe {
     }
 }
 
+/// The time for which a client has held up writes, less the time that its bytes would have taken at `READ_RATE_MIN`.
+///
+/// On a node that is nearly full, writes wait for the snapshot, and the snapshot waits for its client. Even a quick client holds up
+/// writes for a moment with each part, so the sum of those moments says only that the backup is large. A client that reads
+/// 50 MB a second never lags here. One that reads 20 MB a second is too slow after 0.8 s.
+#[derive(Default)]
+struct ReaderLag(Duration);
+
+impl ReaderLag {
+    fn note_writes_held(&mut self, time: Duration) {
+        self.0 += time;
+    }
+
+    fn note_read(&mut self, bytes: usize) {
+        self.0 = self.0.saturating_sub(Duration::from_secs_f64(bytes as f64 / READ_RATE_MIN));
+    }
+
+    fn is_too_slow(&self) -> bool {
+        self.0 > LAG_MAX
+    }
+}
+
 /// The snapshot's end of a `BackupPipe`.
 pub(super) struct BackupTarget {
     shared: Arc<Shared>,
     pipe: Arc<BackupPipe>,
-    /// The time for which the client has held up writes.
-    writes_held: Duration,
+    lag: ReaderLag,
 }
 
 impl BackupTarget {
     pub(super) fn new(shared: &Arc<Shared>, pipe: &Arc<BackupPipe>) -> BackupTarget {
-        BackupTarget { shared: Arc::clone(shared), pipe: Arc::clone(pipe), writes_held: Duration::ZERO }
+        BackupTarget { shared: Arc::clone(shared), pipe: Arc::clone(pipe), lag: ReaderLag::default() }
     }
 
     /// Queues a part, when there is room for it.
@@ -102,9 +125,12 @@ impl BackupTarget {
         loop {
             if state.is_closed {
                 return Err("its client has gone");
-            } else if self.shared.snapshots.is_turn_wanted() || self.writes_held > WRITES_HELD_MAX {
+            } else if self.shared.snapshots.is_turn_wanted() {
                 return Err("this node needs its snapshot or its memory for more urgent work");
+            } else if self.lag.is_too_slow() {
+                return Err("writes wait for its memory, and its client reads less than 40 MB a second");
             } else if state.parts.len() < PARTS_AHEAD {
+                self.lag.note_read(bytes.len());
                 state.parts.push_back(part);
                 state.wake_reader();
                 return Ok(());
@@ -114,7 +140,7 @@ impl BackupTarget {
             let waited = Instant::now();
             self.pipe.room.wait_for(&mut state, LOOK);
             if self.shared.memory.is_snapshot_awaited() {
-                self.writes_held += waited.elapsed();
+                self.lag.note_writes_held(waited.elapsed());
             }
         }
     }
@@ -143,5 +169,26 @@ impl Target for BackupTarget {
         }
         state.outcome = Some(outcome);
         state.wake_reader();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the number of parts after which a client that holds up writes for `millis` with each is too slow.
+    fn parts_until_too_slow(millis: u64) -> Option<usize> {
+        let mut lag = ReaderLag::default();
+        (1..100_000).find(|_| {
+            lag.note_read(PART_BYTES);
+            lag.note_writes_held(Duration::from_millis(millis));
+            lag.is_too_slow()
+        })
+    }
+
+    #[test]
+    fn a_quick_client_may_read_a_backup_of_any_size_and_a_slow_one_gives_way() {
+        assert_eq!(parts_until_too_slow(5), None);
+        assert_eq!(parts_until_too_slow(13), Some(62));
     }
 }
