@@ -5,6 +5,7 @@ use anyhow::{Context, Result, ensure};
 use redoubt_tests::needs::{self, TestNeed};
 use std::fs;
 use std::io::{ErrorKind, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -26,12 +27,20 @@ impl SmallDisk {
             .map(|()| SmallDisk { dir: dir.to_owned() })
     }
 
+    /// Returns the folder, if the disk is mounted there. Otherwise a fault would hit the file system of the computer that runs the test.
+    fn mount_point(&self) -> Result<&Path> {
+        let (own, parent) = (fs::metadata(&self.dir)?, fs::metadata(self.dir.join(".."))?);
+        ensure!(own.dev() != parent.dev(), "no disk is mounted at {}", self.dir.display());
+        Ok(&self.dir)
+    }
+
     /// Fills the disk. Concurrent writers may free some space again, so repeat until the node notices.
     ///
     /// # Errors
     /// When something else than the lack of space keeps it from writing.
     pub fn fill(&self) -> Result<()> {
-        let mut ballast = fs::File::options().create(true).append(true).open(self.dir.join(BALLAST))?;
+        let mut ballast =
+            fs::File::options().create(true).append(true).open(self.mount_point()?.join(BALLAST))?;
         let zeros = vec![0; 1 << 20];
         let mut size = zeros.len();
         while size > 0 {
@@ -60,7 +69,7 @@ impl SmallDisk {
     /// # Errors
     /// When it cannot be frozen.
     pub fn freeze(&self) -> Result<()> {
-        run(Command::new("fsfreeze").arg("-f").arg(&self.dir))
+        run(Command::new("fsfreeze").arg("-f").arg(self.mount_point()?))
     }
 
     /// Makes the disk permanently read-only, as after a file system error.

@@ -59,7 +59,12 @@ fn a_forwarded_write_that_waits_at_the_barrier_does_not_run_after_its_client_has
     until("the barrier is up", || witness.call_within(&["GET", "warm"], Duration::from_millis(300)).is_err());
     client.send(&["SET", "key", "old"]).unwrap();
     client.stream().shutdown(Shutdown::Write).unwrap();
-    until("the primary has the write", || old.client().run("CLIENT LIST").text().contains(" cmd=set "));
+    // Outside of a transaction, CLIENT LIST would wait for the paused node until that leaves the in-sync set.
+    until("the write is forwarded", || {
+        let mut admin = third.client();
+        admin.run_all(&["MULTI", "CLIENT LIST"]);
+        admin.run("EXEC").list()[0].text().contains(" cmd=set ")
+    });
     successor.signal("CONT");
     let reply = client.read().unwrap();
     assert!(reply.to_string().contains("has not run"), "{reply}");

@@ -265,8 +265,10 @@ fn the_shard_that_ran_a_call_answers_for_it_after_its_slot_has_moved() {
     let mut worker = own.client();
     worker.send_raw(&encode_lines(&["BLPOP {b}jobs 0", "INCR {b}n", "BLPOP {b}jobs 0"])).unwrap();
     until("the pop waits", || number(source, "clients", "blocked_clients") == 1);
+    // The push must arrive before the source gives up its link to the paused node.
+    let mut pusher = source.client();
     own.signal("STOP");
-    source.client().run_all(&["RPUSH {b}jobs a"]);
+    pusher.run("RPUSH {b}jobs a");
     until("the calls have run", || source.client().line("EXISTS {b}n").int() == 1);
     let line = format!(
         "CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}",

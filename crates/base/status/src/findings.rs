@@ -101,7 +101,7 @@ pub fn findings_of_all(
     if found.is_empty() {
         found.push((HealthLevel::Good, no_fault(status, &members, &writes)));
     }
-    found.extend(Some((HealthLevel::Good, verdict)).filter(|_| status.get("ha_majority") == "1"));
+    found.extend((status.get("ha_majority") == "1").then_some((HealthLevel::Good, verdict)));
     found.extend(of_layout(status));
     found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
     found

@@ -87,6 +87,7 @@ const VERDICTS: [VerdictRow; 13] = [
         number: 1,
         name: "no-descriptors",
         can_follow: false,
+        commits: true,
         problem: "It can open no file and no connection. Raise its limit on open files.",
         ..UNFIT
     },

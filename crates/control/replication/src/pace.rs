@@ -48,6 +48,8 @@ struct PaceSample {
     /// The end of the log when it began to catch up, and half of what it has taken since. A member that returns may lack more than the
     /// limit, and writes then go on up to here.
     earned: u64,
+    /// True if it has acknowledged a part of the stream in its present stage.
+    has_advanced: bool,
     /// True if writes do not wait for it.
     is_exempt: bool,
 }
@@ -88,6 +90,7 @@ impl WritePacer {
                     since_ms: now_ms,
                     speed: limit / 64,
                     earned: end,
+                    has_advanced: false,
                     is_exempt,
                 },
             };
@@ -120,6 +123,7 @@ impl PaceSample {
             since_ms: if follower == self.follower { self.since_ms } else { now_ms },
             speed,
             earned,
+            has_advanced: follower.stage == self.follower.stage && (self.has_advanced || moved > 0),
             ..self
         }
     }
@@ -137,6 +141,8 @@ impl PaceSample {
         match stage {
             CatchUpStage::Copies(done, all) => Some(place + limit / 8 + share(limit / 8 * 5, done, all)),
             CatchUpStage::CatchesUp if end.saturating_sub(place) <= NOTHING_BYTES.max(self.speed / 2) => None,
+            // Its speed is not known yet, and it may not be running at all. Only the memory for its backlog limits the writes.
+            CatchUpStage::CatchesUp if !self.has_advanced => Some(most.max(self.earned)),
             CatchUpStage::CatchesUp => Some(most.max(self.earned).min(end + self.speed / 2)),
             // The less room is left, the slower it is used, so that writes never stop.
             CatchUpStage::Loads => {
@@ -190,6 +196,20 @@ mod tests {
         assert_eq!(pacer.ceiling_without(0, 2 * limit, limit, &[], &stuck), None);
         assert!(pacer.has_stopped(0, 1));
         assert_eq!(pacer.ceiling(2000, 3 * limit, limit, &stuck), None);
+    }
+
+    /// A long read has filled the replica's buffer. Slower writes would not help it to catch up.
+    #[test]
+    fn a_replica_that_leaves_the_set_and_stands_still_does_not_slow_the_writes() {
+        let mut pacer = WritePacer::default();
+        let replica = |place, stage| [PacedReplica { id: 1, place, sent: 0, stage }];
+        pacer.ceiling(0, LIMIT / 2, LIMIT, &replica(0, CatchUpStage::InSync));
+        for now_ms in (50..=1000).step_by(50) {
+            let ceiling = pacer.ceiling(now_ms, LIMIT / 2, LIMIT, &replica(0, CatchUpStage::CatchesUp));
+            assert_eq!(ceiling, Some(LIMIT), "after {now_ms} ms");
+        }
+        let ceiling = pacer.ceiling(1050, LIMIT / 2, LIMIT, &replica(1 << 20, CatchUpStage::CatchesUp));
+        assert!(ceiling.is_some_and(|ceiling| ceiling < LIMIT / 2 + (1 << 20)), "its progress does");
     }
 
     #[test]

@@ -23,9 +23,11 @@ impl Core {
     /// Returns the conditions that hold for the calls of all clients.
     #[inline(always)]
     pub(crate) fn admission_conditions(&self, values: &Values) -> Situation {
+        // First: a replica gets its role just before its load ends. In the other order a call could see neither, and write.
+        let is_loading = self.loading.is_on();
         let mut now = self.conditions();
         now.add_if(self.refusal.is_on(), Situation::DISK_REFUSES);
-        now.add_if(self.loading.is_on(), Situation::LOADING);
+        now.add_if(is_loading, Situation::LOADING);
         now.add_if(self.memory.limit.load(Relaxed) != 0 && self.is_full(values), Situation::FULL);
         now
     }

@@ -67,16 +67,17 @@ impl DiskFolder {
     }
 }
 
-/// An open file of the real file system, behind the file traits of `persistence`.
-struct DiskFile(fs::File);
+/// An open file of the real file system, behind the file traits of `persistence`. It shares its descriptor with the thread that syncs it,
+/// so a process that has no free descriptor goes on writing its open files.
+struct DiskFile(Arc<fs::File>);
 
 impl Write for DiskFile {
     fn write(&mut self, buf: &[u8]) -> Result<usize> {
-        self.0.write(buf)
+        (&*self.0).write(buf)
     }
 
     fn write_vectored(&mut self, slices: &[std::io::IoSlice<'_>]) -> Result<usize> {
-        self.0.write_vectored(slices)
+        (&*self.0).write_vectored(slices)
     }
 
     fn flush(&mut self) -> Result<()> {
@@ -92,11 +93,11 @@ impl File for DiskFile {
     fn truncate(&mut self, len: u64) -> Result<()> {
         self.0.set_len(len)?;
         // One that was not opened to append goes on where it stood.
-        std::io::Seek::seek(&mut self.0, std::io::SeekFrom::Start(len)).map(drop)
+        std::io::Seek::seek(&mut &*self.0, std::io::SeekFrom::Start(len)).map(drop)
     }
 
     fn syncer(&self) -> Result<Box<dyn Syncer>> {
-        Ok(Box::new(DiskFile(self.0.try_clone()?)))
+        Ok(Box::new(DiskFile(Arc::clone(&self.0))))
     }
 
     fn overwrite(&mut self, bytes: &[u8]) -> Result<()> {
@@ -134,12 +135,12 @@ impl Folder for DiskFolder {
     }
 
     fn create(&self, name: &str) -> Result<Box<dyn File>> {
-        Ok(Box::new(DiskFile(fs::File::create(self.file(name))?)))
+        Ok(Box::new(DiskFile(fs::File::create(self.file(name))?.into())))
     }
 
     fn append(&self, name: &str) -> Result<Box<dyn File>> {
         let file = OpenOptions::new().append(true).create(true).open(self.file(name))?;
-        Ok(Box::new(DiskFile(file)))
+        Ok(Box::new(DiskFile(file.into())))
     }
 
     #[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
@@ -149,7 +150,7 @@ impl Folder for DiskFolder {
         #[cfg(target_os = "linux")]
         let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, reserved);
         file.sync_all()?;
-        Ok(Box::new(DiskFile(file)))
+        Ok(Box::new(DiskFile(file.into())))
     }
 
     fn identity(&self, name: &str) -> Result<(u64, u64, u64)> {

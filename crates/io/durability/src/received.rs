@@ -54,6 +54,7 @@ pub struct ReceivedSnapshot {
     keeps_replaced: bool,
     /// Tells other servers in the same folder that the file is no leftover.
     _lock: Box<dyn Send + Sync>,
+    _arrival: Arc<()>,
 }
 
 impl ReceivedSnapshot {
@@ -78,6 +79,7 @@ impl ReceivedSnapshot {
             syncing: None,
             keeps_replaced: false,
             _lock,
+            _arrival: Arc::clone(&shared.aof.arrivals),
         })
     }
 

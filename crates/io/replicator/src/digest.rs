@@ -45,7 +45,9 @@ impl Digest {
     fn bytes(self) -> [u8; 24] {
         let mut bytes = [0; 24];
         bytes
-            .chunks_exact_mut(8)
+            .as_chunks_mut::<8>()
+            .0
+            .iter_mut()
             .zip(self.0)
             .for_each(|(chunk, lane)| chunk.copy_from_slice(&lane.to_le_bytes()));
         bytes

@@ -212,15 +212,15 @@ pub(super) const OWN_GAUGES: &[(&str, &str, f64)] = &[
 pub(super) const ABOUT: &[(&str, &str)] = &[
     (
         "redoubt_writes_stopped",
-        "1 on a primary that refuses writes or makes them wait, with the labels cause and remedy, else 0",
+        "1 on a primary that refuses writes or makes them wait, else 0; the labels `cause` and `remedy` say why, and what to do",
     ),
-    ("redoubt_job_failed", "1 while the last run of the background job in the label task has failed, else 0"),
+    (
+        "redoubt_job_failed",
+        "1 while the last run of a background job has failed, else 0; the label `task` names the job",
+    ),
     ("redoubt_ha_recent_loss", "1 for a day after acknowledged writes may have been lost"),
     ("redoubt_ha_serving", "1 on a node that is the primary and takes commands, else 0"),
-    (
-        "redoubt_ha_majority",
-        "1 while a majority of the nodes can be reached, else 0: nothing can be agreed on",
-    ),
+    ("redoubt_ha_majority", "1 while a majority of the nodes can be reached, else 0"),
     ("redoubt_ha_zones", "Number of zones that the members are in"),
     ("redoubt_ha_survives_zone_loss", "1 if all shards would take writes after the loss of any zone"),
     ("redoubt_ha_survives_node_loss", "1 if all shards would take writes after the loss of any node"),
@@ -228,7 +228,7 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
     ("redoubt_ha_follow_lag_seconds", "On a standby: seconds for which writes of its source may be missing"),
     ("redoubt_ha_follow_lag_bytes", "On a standby: bytes of its source's stream that this node lacks"),
     ("redoubt_log_lines_dropped_total", "Lines that were lost because the log did not take them"),
-    ("redoubt_ha_fit", "1 while this node's verdict on itself is that it can do all its work"),
+    ("redoubt_ha_fit", "1 while this node finds that it can do all its work"),
     ("redoubt_ha_clock_wrong", "1 while this node's time of day is far from that of the majority"),
     ("redoubt_ha_copy_lost", "1 while this node has no data because its files are damaged"),
     (
@@ -243,27 +243,27 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
         "Seconds for which the primary may still answer without hearing from the others",
     ),
     ("redoubt_ha_nodes", "Nodes of the deployment"),
-    ("redoubt_ha_shard_nodes", "Nodes that hold a copy of the node's shard, or are to"),
-    ("redoubt_ha_in_sync_nodes", "Those of them that have every acknowledged write"),
+    ("redoubt_ha_shard_nodes", "Nodes that belong to this node's shard, whether or not they have a copy yet"),
+    ("redoubt_ha_in_sync_nodes", "Nodes of this node's shard that have every acknowledged write"),
     ("redoubt_ha_failovers_total", "Changes of a primary that this node has seen, planned ones included"),
-    ("redoubt_ha_unplanned_failovers_total", "Those that nobody had asked for"),
+    ("redoubt_ha_unplanned_failovers_total", "Changes of a primary that nobody had asked for"),
     (
         "redoubt_ha_last_failover_seconds",
         "Seconds for which writes waited at the last change of the primary; on the node that took over",
     ),
     (
         "redoubt_ha_recoveries_total",
-        "Times that all nodes of the shard had restarted, and the best copy went on",
+        "Recoveries of the shard from its best copy, after all of its nodes had restarted",
     ),
     (
         "redoubt_ha_commit_latency_seconds",
-        "Seconds until the last write that was looked at was on all nodes in sync",
+        "Seconds that a recent write took to reach all nodes of the in-sync set",
     ),
     ("redoubt_ha_relayed_clients", "Clients of this node that are forwarded to a primary now"),
     ("redoubt_ha_relayed_commands_total", "Commands that were forwarded to a primary"),
     (
         "redoubt_ha_relayed_unknown_outcomes_total",
-        "Those whose primary failed before it answered: clients were told that the outcome is unknown",
+        "Forwarded commands whose primary failed before it answered, and whose outcome is unknown",
     ),
     (
         "redoubt_ha_relayed_resolved_outcomes_total",

@@ -161,7 +161,7 @@ fn empty(shared: &Replicated) -> Vec<Signal> {
     }
     let signals = std::mem::take(&mut txn.signalled);
     txn.release();
-    let garbage: Vec<Garbage> = txn.garbage.drain(..).collect();
+    let garbage: Vec<Garbage> = std::mem::take(&mut txn.garbage);
     garbage.into_iter().for_each(|garbage| shared.free_lazily(garbage));
     signals
 }

@@ -2,12 +2,12 @@
 
 use super::calls::{self, KINDS};
 use super::{SteppedSnapshot, assert_contents, contents, start};
-use crate::common::{connect, eventually};
+use crate::common::{LOCAL, config_of, connect, eventually};
 use redoubt_persistence::rdb::Options;
-use redoubt_server::Handle;
 use redoubt_server::apply::{Applier, Origin};
 use redoubt_server::log::frame;
 use redoubt_server::snapshot::{Format, Purpose, SnapshotError};
+use redoubt_server::{Handle, Server};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -124,6 +124,30 @@ fn a_write_waits_for_a_value_whose_copy_has_no_room() {
         assert_eq!(other.line("JSON.ARRLEN json:0").int(), 40_002);
         assert_contents(&snapshot.load().expect("it has made progress"), &expected, &format!("{lines:?}"));
     }
+}
+
+/// The call is admitted while no snapshot runs, and locks its partitions only after the cut.
+#[test]
+fn a_write_that_was_admitted_before_the_snapshot_began_waits_too() {
+    let config = config_of(&[LOCAL]).with("enable-debug-command", "yes").unwrap();
+    let (server, folder) =
+        (Server::builder().config(config).start().unwrap(), redoubt_tests::data::TestDir::empty());
+    let (mut client, document) =
+        (connect(&server), format!("[{}0]", format!("\"{}\",", calls::element(1)).repeat(40_000)));
+    client.call(&["JSON.SET", "json:0", "$", &document]);
+    let expected = contents(&server);
+    client.run(&format!("DEBUG HOLD-CALLS {}", folder.path()));
+    let listener = std::os::unix::net::UnixListener::bind(folder.0.join("Admitted-json.arrinsert")).unwrap();
+    let writer = std::thread::spawn(move || client.line("JSON.ARRINSERT json:0 $ 0 1"));
+    let hold = listener.accept().unwrap();
+    let mut snapshot = SteppedSnapshot::begin(&server, Format::Commands);
+    use_up_room(&server);
+    let (steps, most) = step_while_awaited(&server, &mut snapshot, || {
+        drop(hold);
+        assert!(!writer.join().unwrap().is_error());
+    });
+    assert!(steps > 0 && most < LEAST_ROOM, "{steps} steps, and {most} of 6 MB were kept");
+    assert_contents(&snapshot.load().expect("it has made progress"), &expected, "after the write");
 }
 
 #[test]

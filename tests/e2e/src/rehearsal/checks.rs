@@ -1,6 +1,6 @@
 //! The seven checks. Each is a function of a scene's observations, and holds for every event.
 
-use super::observations::{ClientRecord, NodeUsage, Observations};
+use super::observations::{ClientRecord, NodeUsage, Observations, now};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -96,24 +96,40 @@ fn service(seen: &Observations) -> Vec<Finding> {
         };
         let error = client.errors.iter().find(|(time, _)| is_served(time));
         let error = error.map(|(_, text)| format!("a client of node {node} got an error: {text}"));
-        let slow =
-            worst_percent(seen, client).filter(|percent| *percent < 50 && seen.timeline.released.is_empty());
-        let slow = slow.map(|percent| format!("a client of node {node} fell to {percent}% of its rate"));
+        let slow = worst_window(seen, client)
+            .filter(|(percent, _)| *percent < 50 && seen.timeline.released.is_empty());
+        let slow = slow.map(|(percent, start)| {
+            format!("at {}, a client of node {node} fell to {percent}% of its rate", time_of_day(start))
+        });
         let texts = error.into_iter().chain(slow);
         findings.extend(texts.map(|text| Finding { check: Check::Service, node: Some(node), text }));
     }
     findings
 }
 
-/// Returns a client's lowest rate while it had to be served, in percent of its usual one.
+/// Returns a time of the record as the logs of the nodes have it, in UTC.
+fn time_of_day(time: Duration) -> String {
+    let unix = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(now().saturating_sub(time));
+    let seconds = unix.as_secs();
+    format!(
+        "{:02}:{:02}:{:02}.{:03}",
+        seconds / 3600 % 24,
+        seconds / 60 % 60,
+        seconds % 60,
+        unix.subsec_millis()
+    )
+}
+
+/// Returns a client's lowest rate while it had to be served, in percent of its usual one, and the start of that window.
 ///
 /// All machines share the processors of one computer, also with other programs. So the time in which a node has waited for a
 /// processor does not count, up to three quarters of a window.
-pub fn worst_percent(seen: &Observations, client: &ClientRecord) -> Option<u32> {
+pub fn worst_window(seen: &Observations, client: &ClientRecord) -> Option<(u32, Duration)> {
     let percent = |(window, replies): (Range<Duration>, usize)| {
         let waited = seen.nodes.iter().map(|node| node.processor_wait(&window)).max().unwrap_or_default();
         let time = WINDOW.saturating_sub(waited).max(WINDOW / 4);
-        (replies as f64 * 100.0 / (f64::from(client.usual_rate) * time.as_secs_f64())).min(100.0) as u32
+        let percent = replies as f64 * 100.0 / (f64::from(client.usual_rate) * time.as_secs_f64());
+        (percent.min(100.0) as u32, window.start)
     };
     let spans = seen.timeline.served_spans(client.node);
     spans.iter().flat_map(|span| windows(&client.acknowledged, span)).map(percent).min()

@@ -19,7 +19,7 @@ const KNOWN_FAILURES: &[KnownFailure] = &[KnownFailure {
     check: Check::Service,
     condition: |seen, finding| {
         let is_waiting = is_slowness(finding) || finding.text.contains("NOREPLICAS");
-        is_waiting && has_large_value(seen) && has_snapshot(seen) && !seen.events.contains(&"full-disk")
+        is_waiting && has_large_value(seen) && has_snapshot(seen)
     },
     reason: "writes wait while a snapshot copies a large value that has no cursor, or has no room for it",
 }];

@@ -26,7 +26,7 @@ pub mod values;
 pub mod writer;
 
 use anyhow::{Context, Result, ensure};
-use checks::{judge, worst_percent};
+use checks::{judge, worst_window};
 use observations::{NodeUsage, Observations, now};
 use plan::{Act, Scene};
 use redoubt_tests::needs;
@@ -131,9 +131,10 @@ fn released_program() -> Option<PathBuf> {
 fn figures(seen: &Observations) -> String {
     let each =
         |figure: fn(&NodeUsage) -> u64| seen.nodes.each_ref().map(|node| figure(node).to_string()).join("/");
-    let worst = seen.clients.iter().filter_map(|client| worst_percent(seen, client)).min();
+    let worst = seen.clients.iter().filter_map(|client| Some(worst_window(seen, client)?.0)).min();
     format!(
-        "peak {} MB, disk {} MB, worst rate {}%, log {} lines{}",
+        "{} transactions, peak {} MB, disk {} MB, worst rate {}%, log {} lines{}",
+        seen.clients.iter().map(|client| client.acknowledged.len()).sum::<usize>(),
         each(|node| node.peak_bytes >> 20),
         each(|node| node.disk_peak_bytes >> 20),
         worst.map_or("-".into(), |percent| percent.to_string()),

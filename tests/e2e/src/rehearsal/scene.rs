@@ -31,6 +31,15 @@ pub fn play(stage: &mut Stage, scene: &Scene) -> Result<Observations> {
     let (mut running, mut backup) = (Vec::new(), scene.backup);
     let is_backup_early = stage.rng.bool();
     for (event, role) in &scene.parts {
+        if event.name == "long-read" {
+            // A handover could make the chosen replica the primary before the read begins. It would hold up all clients there, as in Redis.
+            stage.until("the handover has ended", |stage| {
+                stage
+                    .tools
+                    .iter_mut()
+                    .all(|tool| !tool.line.starts_with("failover") || tool.outcome().is_some())
+            })?;
+        }
         let node =
             stage.within(PATIENCE, |stage| find(stage, *role)).context("no healthy node has the role")?;
         if let Some(pace) = backup.take_if(|_| is_backup_early || event.effect == Effect::RunsAlone) {
@@ -78,7 +87,10 @@ pub fn play(stage: &mut Stage, scene: &Scene) -> Result<Observations> {
 
 /// Returns a healthy node with this role. Another replica stands in for one that leads the Raft group, and the reverse.
 fn find(stage: &mut Stage, role: Role) -> Option<usize> {
-    let primary = stage.primary()?;
+    // A primary whose log nobody reads keeps its role.
+    let is_serving = |node: &usize| stage.machines.info(*node, "ha").is_serving();
+    let may_be_sick = stage.seen.events.contains(&"blocked-log");
+    let primary = stage.primary().or_else(|| (0..NODES).filter(|_| may_be_sick).find(is_serving))?;
     let leads = |node: &usize| stage.machines.info(*node, "ha").get("ha_raft_role") == "leader";
     let mut nodes = stage.healthy();
     stage.rng.shuffle(&mut nodes);

@@ -58,9 +58,14 @@ pub struct Writer {
     addresses: Vec<SocketAddr>,
     /// The connection to its own node, on which the tally is watched.
     link: Option<TestClient>,
+    /// The time for which it waits for a reply.
+    timeout: Duration,
     journal: Arc<Mutex<Journal>>,
     is_over: Arc<AtomicBool>,
 }
+
+/// The time for which a client waits at another node than its own.
+const DETOUR_TIMEOUT: Duration = Duration::from_millis(300);
 
 impl Writer {
     /// Returns a client of the first of these addresses, which gives up once `is_over` is set.
@@ -70,7 +75,15 @@ impl Writer {
         journal: Arc<Mutex<Journal>>,
         is_over: Arc<AtomicBool>,
     ) -> Writer {
-        Writer { tally: format!("tally:{name}"), tallied: 0..=0, addresses, link: None, journal, is_over }
+        Writer {
+            tally: format!("tally:{name}"),
+            tallied: 0..=0,
+            addresses,
+            link: None,
+            timeout: CLIENT_TIMEOUT,
+            journal,
+            is_over,
+        }
     }
 
     /// True once the client is to give up.
@@ -139,7 +152,7 @@ impl Writer {
         link.send_raw(&Vec::from_iter(calls.iter().chain(&tail).map(|call| encode(call))).concat())?;
         let mut replies = Vec::new();
         for _ in 0..calls.len() + tail.len() {
-            match link.read_unless(CLIENT_TIMEOUT, || self.is_over())? {
+            match link.read_unless(self.timeout, || self.is_over())? {
                 TestReply::Error(text) => bail!("{text}"),
                 reply => replies.push(reply),
             }
@@ -159,10 +172,14 @@ impl Writer {
     /// Returns the series' counter once no earlier transaction can change it, through whichever node answers.
     fn settle(&mut self, series: &Series) -> Option<u64> {
         for address in self.addresses.clone().into_iter().cycle() {
-            let read = |mut link: TestClient| {
-                number(&link.call_within(&["GET", &series.counter()], CLIENT_TIMEOUT)?)
-            };
-            match self.open(address).and_then(read) {
+            // A client that waits at a sick node would seem not to be served by its own.
+            self.timeout = if address == self.addresses[0] { CLIENT_TIMEOUT } else { DETOUR_TIMEOUT };
+            let timeout = self.timeout;
+            let read =
+                |mut link: TestClient| number(&link.call_within(&["GET", &series.counter()], timeout)?);
+            let outcome = self.open(address).and_then(read);
+            self.timeout = CLIENT_TIMEOUT;
+            match outcome {
                 Ok(found) => return Some(found),
                 Err(_) if self.is_over() => break,
                 Err(_) => std::thread::sleep(Duration::from_millis(20)),

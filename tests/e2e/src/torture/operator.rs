@@ -9,6 +9,7 @@ pub(super) fn move_slot(client: &mut AppClient) -> Result<(), AppCallError> {
     let tag = TAGS[client.rng.usize(0..TAGS.len())];
     let slot: u16 = client.call(cmd("CLUSTER").arg("KEYSLOT").arg(tag))?;
     client.call::<String>(cmd("CLUSTER").arg("MIGRATION").arg("IMPORT").arg(slot).arg(slot))?;
-    client.work(100);
+    // A primary moves slots one request after the other. On a busy machine quicker requests would queue up without end.
+    client.work(1000);
     Ok(())
 }

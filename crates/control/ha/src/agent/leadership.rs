@@ -62,6 +62,8 @@ pub(super) struct Leadership {
     /// True if the lease has expired and replies wait for the next one.
     pub(super) is_expired: bool,
     pub(super) handover: Option<HandoverState>,
+    /// The named successor of the last handover, if it was in the in-sync set when that began.
+    pub(super) named_successor: Option<NodeId>,
     pub(super) told_writes: Option<WriteAdmission>,
 }
 
@@ -90,6 +92,7 @@ impl Leadership {
             serving: false,
             is_expired: false,
             handover: None,
+            named_successor: None,
             told_writes: None,
         }
     }

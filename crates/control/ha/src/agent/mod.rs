@@ -377,7 +377,12 @@ impl Agent {
             has_news |= leadership.judge_slow(now, &self.topology, &self.timing);
             leadership.offer(now, &self.topology, self.position, (&self.timing, self.round_trip));
             self.last_rule = leadership.last_rule;
-            if leadership.handover.is_some_and(|handover| handover.is_overdue(now, &self.timing)) {
+            // A successor that has left the in-sync set stands still, so holding the writes does not help it to catch up.
+            let has_lost_successor = matches!(leadership.handover, Some(HandoverState::Draining { .. }))
+                && leadership.named_successor.is_some_and(|node| !is_in_sync_set(&self.topology, node));
+            if has_lost_successor
+                || leadership.handover.is_some_and(|handover| handover.is_overdue(now, &self.timing))
+            {
                 leadership.handover = None;
                 // What was granted for heartbeats before this one may be shared with a successor.
                 leadership.lease_from = now;
@@ -552,7 +557,11 @@ impl Agent {
 
     fn hand_over(&mut self, now: Time, to: Option<NodeId>, leaving: bool, effects: &mut Vec<AgentEffect>) {
         let AgentRole::Primary(leadership) = &mut self.role else { return };
-        if leadership.serving && leadership.handover.is_none() {
+        // Requests are repeated. One for a successor that has dropped out of its handover waits until that is in sync again.
+        let in_sync = to.filter(|node| is_in_sync_set(&self.topology, *node));
+        let has_dropped_out = to.is_some() && in_sync.is_none() && to == leadership.named_successor;
+        if leadership.serving && leadership.handover.is_none() && !has_dropped_out {
+            leadership.named_successor = in_sync;
             leadership.handover = Some(HandoverState::Draining { to, leaving, since: now });
             self.lead(now, effects);
         }
@@ -621,4 +630,9 @@ impl Agent {
             effects.push(AgentEffect::Discard);
         }
     }
+}
+
+/// True if a node is in the in-sync set of its shard.
+fn is_in_sync_set(topology: &Topology, node: NodeId) -> bool {
+    topology.shard_of(node).is_some_and(|(_, shard)| shard.in_sync.contains_key(&node))
 }

@@ -408,6 +408,25 @@ fn a_handover_waits_for_the_successor_although_writes_wait_for_no_replica() {
 }
 
 #[test]
+fn a_handover_is_given_up_when_its_successor_leaves_the_in_sync_set() {
+    let mut fixture = AgentFixture::leading();
+    fixture.holds(10);
+    fixture.acked(3, 10);
+    let request = || AgentInput::HandOver { to: Some(NodeId(2)), leaving: false };
+    let held = AgentEffect::AdmitWrites(WriteAdmission::Held);
+    assert!(fixture.step(request()).contains(&held));
+    let (version, member) = (fixture.topology.shards[&ONLY_SHARD].version, process(2, 1));
+    fixture.change(ShardChange::Shrink { version, member, why: LeaveReason::Silent });
+    let effects = [fixture.tell(), fixture.after(1)].concat();
+    assert!(effects.contains(&AgentEffect::LogEvent(HaEvent::HandoverFailed)));
+    assert!(!fixture.step(request()).contains(&held), "a repeated request holds no writes");
+    let version = fixture.topology.shards[&ONLY_SHARD].version;
+    fixture.change(ShardChange::Grow { version, member });
+    fixture.tell();
+    assert!(fixture.step(request()).contains(&held));
+}
+
+#[test]
 fn a_handover_that_nobody_answers_is_given_up() {
     let mut fixture = AgentFixture::leading();
     fixture.holds(10);

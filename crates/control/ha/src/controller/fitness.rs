@@ -125,7 +125,11 @@ impl Controller {
     fn handover_due_for(&self, now: Time, shard: &Shard) -> Option<TimeSpan> {
         let (id, _) = self.topology.shard_of(shard.primary.node)?;
         let (_, since) = self.outranked.get(&id).filter(|(epoch, _)| *epoch == shard.epoch)?;
-        let due = since.plus(self.verdict_of(now, shard.primary.node).patience(&self.timing));
+        let verdict = self.verdict_of(now, shard.primary.node);
+        // A lack of descriptors can make the node refuse writes too. That is urgent, but a verdict names only the first cause.
+        let is_urgent =
+            verdict == Verdict::NoDescriptors && !self.seen.get(&shard.primary.node)?.heartbeat.writable;
+        let due = if is_urgent { *since } else { since.plus(verdict.patience(&self.timing)) };
         (now >= due).then(|| now.since(due))
     }
 

@@ -89,8 +89,10 @@ impl Controller {
         // A primary that hangs before it has learned of its role sends no report.
         let report = self.report(shard);
         if let Some(surrender) = report.and_then(|report| report.surrender) {
-            let cause =
-                if seen.heartbeat.writable { FailoverCause::Planned } else { FailoverCause::Unwritable };
+            // The verdict also names a disk that has refused another file, before any write of a client has failed.
+            let can_write =
+                seen.heartbeat.writable && self.verdict_of(now, primary.node) != Verdict::DiskRefuses;
+            let cause = if can_write { FailoverCause::Planned } else { FailoverCause::Unwritable };
             // The primary may have withdrawn this request, and got a new lease from the previous controller.
             let may_be_withdrawn = self.former_leases_may_run(now) && primary.node != self.me.node;
             let mut planned = PrimaryFailure::new(cause, may_be_withdrawn);

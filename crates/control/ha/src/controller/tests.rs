@@ -143,7 +143,7 @@ impl ControllerFixture {
                 priority: if self.readers.contains(&node) { 0 } else { 100 },
                 ..announcement(node)
             },
-            position: Some(position).filter(|_| !self.empty.contains(&node)),
+            position: (!self.empty.contains(&node)).then_some(position),
             stalled_for: if stalled { TimeSpan::millis(60_000) } else { TimeSpan(0) },
             writable: !self.unwritable.contains(&node),
             leading,
@@ -452,6 +452,17 @@ fn a_primary_whose_disk_is_full_is_asked_to_hand_over_to_one_that_can_write() {
     fixture.unwritable = vec![1, 2, 3];
     fixture.pass(3000);
     assert!(fixture.orders.is_empty() && fixture.promotions().is_empty(), "nobody could do better");
+}
+
+#[test]
+fn a_handover_names_the_disk_although_no_write_of_a_client_has_failed_yet() {
+    let mut fixture = ControllerFixture::new();
+    let report = NodeReport { verdict: Some(crate::fitness::Verdict::DiskRefuses), ..NodeReport::default() };
+    fixture.controller.reports.insert(NodeId(1), ((Incarnation(1), 0), report));
+    fixture.pass(100);
+    fixture.surrender = Some(PromotionRequest { to: process(3, 1), leaving: false });
+    fixture.pass(50);
+    assert_eq!(fixture.promotions()[0], (process(3, 1), FailoverCause::Unwritable));
 }
 
 #[test]

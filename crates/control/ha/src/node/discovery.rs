@@ -309,7 +309,7 @@ impl HaNode {
             return self.changes.let_in(process, address);
         }
         // What came from somebody else goes no further, or it might go in a circle.
-        let message = Some(ControlMessage::Join(process, address)).filter(|_| from == process.node);
+        let message = (from == process.node).then_some(ControlMessage::Join(process, address));
         match self.standing.leader.filter(|_| !self.is_lonely()) {
             Some(leader) => effects.extend(message.map(|message| HaNode::tell(leader, message))),
             // Voters that find each other choose one.

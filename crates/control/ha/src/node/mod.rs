@@ -439,12 +439,14 @@ impl HaNode {
     /// Sets the moves that this node makes as the Raft leader.
     pub fn set_spread_policy(&mut self, policy: controller::SpreadPolicy) {
         self.controller.policy = policy;
+        self.report.allowed_moves = Some(self.controller.allowed_moves());
     }
 
     /// Sets how this node, as the Raft leader of a cluster, uses spare replicas.
     #[doc(hidden)]
     pub fn set_spare_policy(&mut self, policy: Option<controller::SparePolicy>) {
         self.controller.spare_policy = policy;
+        self.report.allowed_moves = Some(self.controller.allowed_moves());
     }
 
     /// Returns the durations, as `set_latency` has left them.
@@ -635,6 +637,10 @@ impl HaNode {
     }
 
     fn on_data_report(&mut self, report: DataReport, effects: &mut Vec<NodeEffect>) {
+        // A full sync may have restarted the log between this node's promotion and the change of its role.
+        if self.leading.is_some_and(|leading| self.done < leading.order && leading.order <= report.done) {
+            self.told.log_has_begun();
+        }
         self.done = self.done.max(report.done);
         if report.resync.is_some() && report.resync == self.agent.follows().map(|(_, epoch)| epoch) {
             self.agent_input(agent::AgentInput::ResyncNeeded);

@@ -12,7 +12,7 @@ use crate::time::Time;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PrimaryEpoch {
     /// The order to the data plane.
-    order: u64,
+    pub(super) order: u64,
     epoch: Epoch,
     /// The end of the lease, once there is one.
     lease: Option<Time>,

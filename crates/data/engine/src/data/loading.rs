@@ -3,7 +3,10 @@
 use crate::scripting::functions::Functions;
 use redoubt_clock::unix_ms;
 use redoubt_locks::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{
+    AtomicBool, AtomicI64, AtomicU64,
+    Ordering::{Acquire, Relaxed, Release},
+};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -119,7 +122,7 @@ impl Loading {
     /// True while data is being loaded, so that data commands cannot run.
     #[inline]
     pub fn is_on(&self) -> bool {
-        self.on.load(Relaxed)
+        self.on.load(Acquire)
     }
 
     /// Marks the start of loading `total` bytes.
@@ -129,7 +132,7 @@ impl Loading {
         self.loaded.store(0, Relaxed);
         self.used_mem.store(0, Relaxed);
         *self.told.lock() = Some(Instant::now());
-        self.on.store(true, Relaxed);
+        self.on.store(true, Release);
         self.told_on.send_replace(true);
     }
 
@@ -140,7 +143,7 @@ impl Loading {
 
     /// Marks the end of loading.
     pub fn end(&self) {
-        self.on.store(false, Relaxed);
+        self.on.store(false, Release);
         self.told_on.send_replace(false);
     }
 

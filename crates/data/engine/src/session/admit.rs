@@ -58,9 +58,7 @@ impl Session {
         batch: &mut Batch<'_>,
     ) -> Result<Permit, RunStatus> {
         match self.judge(command, plan, batch) {
-            Ok(Ok(_))
-                if self.core.keyspace.has_cut() && self.waits_for_snapshot(command, &plan.args, batch) =>
-            {
+            Ok(Ok(_)) if self.core.keyspace.has_cut() && self.waits_for_snapshot(command, batch) => {
                 Err(RunStatus::NotYet)
             }
             Ok(Ok(permit)) => Ok(permit),

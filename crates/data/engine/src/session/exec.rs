@@ -205,7 +205,7 @@ impl Session {
     pub(super) fn lock_to_write<K: AsRef<[u8]>, L: AsRef<[K]>>(
         &mut self,
         partitions: PartitionSet,
-        written: impl FnOnce(&Session) -> L,
+        written: impl Fn(&Session) -> L,
         batch: &mut Batch<'_>,
     ) -> Option<RunStatus> {
         let txn = &mut batch.ctx.txn;
@@ -221,7 +221,8 @@ impl Session {
             return Some(self.wait_turn(wanted));
         }
         batch.take_time();
-        None
+        (self.core.keyspace.has_cut() && self.waits_for_keys(written(self).as_ref(), batch))
+            .then_some(RunStatus::NotYet)
     }
 
     /// Returns the keys of the writes in the open MULTI.
@@ -389,11 +390,8 @@ impl Session {
     /// Forgets all WATCHed keys. Nothing may be held.
     pub fn unwatch_all(&mut self) {
         self.transaction.forget_remote_watches();
-        if !self.transaction.has_watches() {
-            return;
-        }
         let partitions = self.transaction.watched_partitions(&self.core.keyspace);
-        let watched = self.transaction.take_watched(&self.client);
+        let Some(watched) = self.transaction.take_watched(&self.client) else { return };
         self.core.with_locked(partitions, move |txn| watched.forget(txn));
     }
 

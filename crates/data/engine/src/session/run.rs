@@ -342,6 +342,11 @@ impl Session {
                 self.run_search(command, plan, &mut permit, batch)
             }
             Run::Data(_) => match self.lock_for_call(command, plan, batch) {
+                Ok(())
+                    if self.core.keyspace.has_cut() && self.waits_for_keys_of(command, &plan.args, batch) =>
+                {
+                    RunStatus::NotYet
+                }
                 Ok(()) => {
                     batch.ctx.txn.prime(plan.key.as_ref());
                     self.run_data(command, &plan.args, &permit, batch)

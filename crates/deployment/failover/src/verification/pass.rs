@@ -81,8 +81,11 @@ impl<'c> VerifyPass<'c> {
         }
         self.check()?;
         let ((keys, skipped), repair) = (walk.counts(), self.found.repair(&self.copies));
-        let (time, slots, text) =
-            (redoubt_clock::unix_ms() / 1000, self.found.slots().len(), self.describe(keys, repair.as_ref()));
+        let (time, slots) = (redoubt_clock::unix_ms() / 1000, self.found.slots().len());
+        let mut text = self.describe(keys, repair.as_ref());
+        if is_requested && skipped > 0 {
+            text += &format!("; the content of {skipped} keys was left out, because they are too large");
+        }
         let report = VerifyReport { time, keys, skipped, slots, text };
         if let Err(why) =
             self.tell(&CompareRequest::Report(report.clone(), repair.as_ref().map(|repair| repair.wrong)))

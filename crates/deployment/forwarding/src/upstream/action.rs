@@ -18,6 +18,8 @@ pub(super) struct ForwardInputs<'a> {
     pub(super) upstream: Option<&'a Endpoint>,
     /// True if the connection is ready for requests.
     pub(super) is_ready: bool,
+    /// True if the disk of the upstream hangs.
+    pub(super) has_hung_disk: bool,
     /// True if part of an unanswered request was sent on the connection.
     pub(super) in_flight: bool,
     /// True if any request is unanswered.
@@ -90,6 +92,9 @@ pub(super) fn next_action(inputs: &ForwardInputs<'_>) -> ForwardAction {
 fn with_upstream(inputs: &ForwardInputs<'_>, upstream: &Endpoint) -> ForwardAction {
     let stays = match inputs.route {
         Route::To(primary) if primary == upstream => inputs.is_ready || inputs.waited < inputs.max_wait,
+        // A former primary whose disk hangs cannot store the Raft entry that names its successor. It would hold the requests until its
+        // handover times out, so the forwarder leaves it and asks the successor which of them have run.
+        Route::To(_) | Route::Local if inputs.has_hung_disk => false,
         // A former primary still answers or refuses the requests in flight, unless its link ends first.
         _ if inputs.in_flight => inputs.strayed < inputs.max_wait,
         // It may well lead again.
@@ -126,6 +131,7 @@ mod tests {
             route,
             upstream,
             is_ready: true,
+            has_hung_disk: false,
             in_flight: false,
             unanswered: true,
             waited: Duration::ZERO,
@@ -159,6 +165,17 @@ mod tests {
         assert_eq!(next_action(&inputs(&to, Some(&one))), ForwardAction::Keep);
         let slow = ForwardInputs { is_ready: false, waited: MAX_WAIT, ..inputs(&to, Some(&one)) };
         assert_eq!(next_action(&slow), ForwardAction::Disconnect);
+    }
+
+    #[test]
+    fn a_former_primary_whose_disk_hangs_is_left_once_it_has_a_successor() {
+        let (former, kept) = (node(1), ForwardAction::Keep);
+        let left = [Route::To(node(2)), Route::Local].map(|route| (route, ForwardAction::Disconnect));
+        for (route, action) in left.into_iter().chain([(Route::Wait, kept)]) {
+            let hung =
+                ForwardInputs { in_flight: true, has_hung_disk: true, ..inputs(&route, Some(&former)) };
+            assert_eq!(next_action(&hung), action);
+        }
     }
 
     #[test]

@@ -31,6 +31,7 @@ use open_sessions::OpenSessions;
 use pending_inquiry::{InquiryAnswer, PendingInquiry};
 use redoubt_engine::client::output::Output;
 use redoubt_engine::session::Session;
+use redoubt_ha::Verdict;
 use redoubt_node::{Endpoint, Route, View};
 use session::UpstreamSession;
 use std::rc::Rc;
@@ -199,7 +200,11 @@ impl Upstreams {
             self.context.figures.waits.fetch_add(1, Relaxed);
         }
         let [waited, strayed] = self.wait.lengths();
+        let former = session
+            .filter(|_| !is_on_primary)
+            .map(|session| self.context.ha.fitness(session.endpoint().node));
         next_action(&ForwardInputs {
+            has_hung_disk: former.is_some_and(|fitness| fitness.verdict == Verdict::DiskHangs),
             route,
             upstream: session.map(UpstreamSession::endpoint),
             is_ready: queue.is_ready(),

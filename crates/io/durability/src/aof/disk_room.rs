@@ -36,6 +36,12 @@ impl DiskUse {
     pub(super) fn has_gained_room(&self, free_then: u64) -> bool {
         self.free >= free_then.saturating_add(GROWTH_MIN.max(self.next_base() / 4))
     }
+
+    /// True if the next rewrite must not wait either, because soon none would fit. The last one may have failed for a cause that has
+    /// passed, such as a lack of threads. This allows four attempts while the disk is tight.
+    pub(super) fn is_running_out(&self, free_then: u64) -> bool {
+        self.is_tight() && self.free.saturating_add(GROWTH_MIN.max(self.next_base() / 8)) <= free_then
+    }
 }
 
 #[cfg(test)]
@@ -80,5 +86,23 @@ mod tests {
         // Data that compress well need no more room than their files have.
         assert!(!DiskUse { data: mb(1000), free: mb(240), ..tight }.is_tight());
         assert!(tight.has_gained_room(mb(100)) && !tight.has_gained_room(mb(130)));
+    }
+
+    #[test]
+    fn a_failed_rewrite_is_tried_again_a_few_times_before_the_disk_is_too_full_for_it() {
+        let (mut free_then, mut attempts) = (400 << 20, Vec::new());
+        for free in (0..400u64).rev() {
+            let disk = DiskUse {
+                size: (500 - free) << 20,
+                rewritten_size: 100 << 20,
+                data: 100 << 20,
+                free: free << 20,
+            };
+            if disk.is_running_out(free_then) {
+                free_then = disk.free;
+                attempts.push(free);
+            }
+        }
+        assert_eq!(attempts, [149, 136, 123, 110]);
     }
 }

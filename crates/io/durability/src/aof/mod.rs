@@ -126,6 +126,8 @@ pub struct Aof {
     /// The free bytes when the last rewrite began.
     free_at_start: AtomicU64,
     resuming: Mutex<()>,
+    /// Each snapshot that is arriving on the disk has a clone of this.
+    pub(crate) arrivals: Arc<()>,
     /// True on a primary of a deployment without replicas in sync.
     is_only_copy: AtomicBool,
     /// The `dir` in which this server has locked the files, and the lock.

@@ -151,10 +151,12 @@ pub fn look(shared: &Arc<Storage>) {
     look_at_disk(shared);
     let disk = disk_use(shared);
     // The files go on growing while a rewrite waits, and would take the space that has been freed for it.
-    let has_gained_room = disk.is_some_and(|disk| disk.has_gained_room(aof.free_at_start.load(Relaxed)));
+    let free_then = aof.free_at_start.load(Relaxed);
+    let cannot_wait =
+        disk.is_some_and(|disk| disk.has_gained_room(free_then) || disk.is_running_out(free_then));
     let limited = aof.figures.failures.load(Relaxed) >= FAILURES_LIMIT
         && steady_ms() < aof.not_before_ms.load(Relaxed)
-        && !has_gained_room;
+        && !cannot_wait;
     if limited || shared.is_loading() {
         return;
     }
@@ -172,7 +174,9 @@ pub fn look(shared: &Arc<Storage>) {
     }
     let values = shared.values();
     let size = aof.figures.size();
-    if values.auto_aof_rewrite_percentage == 0 || !aof.is_on() {
+    // The snapshot of a full sync is about to replace these files, and a rewrite would take the space that it needs.
+    let is_receiving = Arc::strong_count(&aof.arrivals) > 1;
+    if values.auto_aof_rewrite_percentage == 0 || !aof.is_on() || is_receiving {
         return;
     }
     if let Some(DiskUse { free, .. }) = disk.filter(DiskUse::is_tight) {

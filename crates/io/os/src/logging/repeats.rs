@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 /// The time for which repetitions are counted together.
 const WINDOW: Duration = Duration::from_secs(10);
 /// The most copies of one warning in a window. Notices, such as that of a finished save, repeat for good reasons and may come more often.
-const WARNINGS_MAX: u64 = 20;
+const WARNINGS_MAX: u64 = 5;
 const NOTICES_MAX: u64 = 200;
 /// The most different lines that a window counts, and the most bytes of each that are compared.
 const TEXTS_MAX: usize = 1000;
@@ -60,10 +60,10 @@ mod tests {
     #[test]
     fn a_repeated_warning_is_counted_and_hides_no_other() {
         let (mut lines, start) = (RepeatedLines::default(), Instant::now());
-        assert_eq!((0..500).filter(|_| lines.admit(start, "again".into(), true)).count(), 20);
+        assert_eq!((0..500).filter(|_| lines.admit(start, "again".into(), true)).count(), 5);
         assert!(lines.admit(start, "another".into(), true));
         assert_eq!(lines.take_report(start), (Vec::new(), Some(WINDOW)));
         assert!(lines.admit(start + WINDOW, "again".into(), true));
-        assert_eq!(lines.take_report(start + 2 * WINDOW), (vec![("again".into(), 480)], None));
+        assert_eq!(lines.take_report(start + 2 * WINDOW), (vec![("again".into(), 495)], None));
     }
 }

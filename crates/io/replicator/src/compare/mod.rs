@@ -50,7 +50,8 @@ fn lock(shared: &Replicated, slot: u16) -> Option<Txn<'_>> {
 
 /// Returns the walk's next sample, which may be empty; `None` if it has to wait.
 pub fn next_sample(shared: &Replicated, walk: &mut SampleWalk, is_thorough: bool) -> Option<DataSample> {
-    lock(shared, walk.next_slot()).map(|mut txn| walk.next(&mut txn, is_thorough))
+    let room = is_thorough.then(|| shared.memory.room().unwrap_or(0));
+    lock(shared, walk.next_slot()).map(|mut txn| walk.next(&mut txn, room))
 }
 
 /// On a primary, returns the digests and marks their offset; `None` if that is not possible now.

@@ -10,6 +10,8 @@ const KEY_WORK: usize = 3000;
 const ELEMENT_WORK: usize = 1000;
 /// The work for each byte of a value that is serialised first.
 const DUMP_WORK: usize = 16;
+/// Serialising a value takes up to so many times its memory, on all nodes at the same moment.
+const DUMP_MEMORY: u64 = 7;
 const HYPERLOGLOG_WORK: usize = 150_000;
 /// Keys and members with longer names are only counted.
 const NAME_BYTES_MAX: usize = 256 << 10;
@@ -54,9 +56,9 @@ impl SampleWalk {
         self.slot as u16
     }
 
-    /// Returns the next sample. The partition of `next_slot` is held. With `is_thorough`, large values that cannot be divided are
-    /// compared too.
-    pub(super) fn next(&mut self, txn: &mut Txn<'_>, is_thorough: bool) -> DataSample {
+    /// Returns the next sample. The partition of `next_slot` is held. Large values that cannot be divided are left out, unless
+    /// the pass may take `room` bytes for them and that is enough.
+    pub(super) fn next(&mut self, txn: &mut Txn<'_>, room: Option<u64>) -> DataSample {
         let (space, used) = (txn.keyspace(), used_databases(txn));
         let (mut sample, mut work, end) =
             (DataSample::default(), 0, space.slots_of(space.partition_of(self.slot as u16)).end);
@@ -69,7 +71,7 @@ impl SampleWalk {
             }
             if let Some((db, name)) = self.found.pop() {
                 txn.set_db(db);
-                let (part, cost) = self.next_part(txn, &name, is_thorough);
+                let (part, cost) = self.next_part(txn, &name, room);
                 work += KEY_WORK + name.len() + cost;
                 self.found.extend(self.within.is_some().then(|| (db, name.clone())));
                 self.keys += u64::from(self.within.is_none());
@@ -95,7 +97,7 @@ impl SampleWalk {
     }
 
     /// Returns the next part of a key and its work. Leaves `within` set if more follow.
-    fn next_part(&mut self, txn: &mut Txn<'_>, name: &[u8], is_thorough: bool) -> (ValuePart, usize) {
+    fn next_part(&mut self, txn: &mut Txn<'_>, name: &[u8], room: Option<u64>) -> (ValuePart, usize) {
         let (key, within) = (txn.key(name), self.within.take());
         let (bytes, elements) = (txn.memory_usage(&key).unwrap_or(0), txn.elements(&key).max(1));
         let Some(value) = txn.peek(&key) else { return (ValuePart::Nothing, 0) };
@@ -105,7 +107,8 @@ impl SampleWalk {
             ValueRef::Extension(_) => (bytes * DUMP_WORK, 1),
             _ => (bytes + elements * ELEMENT_WORK, elements),
         };
-        if work / units.max(1) > 2 * SAMPLE_WORK && !is_thorough {
+        let needed = if matches!(value, ValueRef::Extension(_)) { bytes as u64 * DUMP_MEMORY } else { 0 };
+        if work / units.max(1) > 2 * SAMPLE_WORK && room.is_none_or(|room| room < needed) {
             self.skipped += 1;
             return (ValuePart::Nothing, 0);
         }

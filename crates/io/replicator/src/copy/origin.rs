@@ -68,7 +68,7 @@ impl Origin {
 
     /// Takes the replication id and offset that a primary has named for its snapshot. They count more than its fields.
     pub(crate) fn resume_at(&mut self, (id, offset): (ReplId, u64)) {
-        let stated = Some(self.trace.position()).filter(|_| self.stream() == Some((id, offset)));
+        let stated = (self.stream() == Some((id, offset))).then_some(self.trace.position());
         self.trace.go_on(Some(id), offset, stated, 0);
     }
 

@@ -249,7 +249,8 @@ impl Replication {
     pub(crate) fn leave(&self, shared: &Replicated, feed: &Arc<Feed>) {
         let name = feed.name();
         tracing::info!("Connection with replica {name} lost.");
-        match feed.refused_format() {
+        // A member reads every format, so it has given a snapshot up for another reason.
+        match feed.refused_format().filter(|_| feed.peer().member.is_none()) {
             Some(true) if self.primary.refusals.note(&name) => {
                 tracing::warn!("Replica {name}: {}", incompatible::REASON)
             }

@@ -37,10 +37,8 @@ pub(super) const EVENTS: &[Event] = &[
     Event {
         name: "verify",
         is_heavy: true,
-        cause: |stage, node| {
-            stage.start_tool(&format!("verify {}", options_for(stage.machines.nodes[node].address())))
-        },
-        end: |stage, _| await_procedure(stage, "verify"),
+        cause: begin_comparison,
+        end: await_comparison,
         ..Event::PROCEDURE
     },
     Event {
@@ -83,6 +81,21 @@ fn await_saved(stage: &mut Stage, node: usize) -> Result<()> {
 
 fn await_procedure(stage: &mut Stage, name: &str) -> Result<()> {
     stage.await_procedure(name);
+    Ok(())
+}
+
+fn begin_comparison(stage: &mut Stage, node: usize) -> Result<()> {
+    stage.start_tool(&format!("verify {}", options_for(stage.machines.nodes[node].address())))
+}
+
+/// Waits for `verify`. A handover ends a comparison without a result, and the operator then runs the command again, which must succeed.
+fn await_comparison(stage: &mut Stage, node: usize) -> Result<()> {
+    let (has_succeeded, output) = stage.await_tool("verify");
+    if stage.seen.events.contains(&"handover") && output.contains("not compared: the primary has changed") {
+        begin_comparison(stage, node)?;
+        return await_procedure(stage, "verify");
+    }
+    stage.seen.failed_procedures.extend((!has_succeeded).then(|| format!("verify has failed: {output}")));
     Ok(())
 }
 
