@@ -13,7 +13,7 @@ use std::io::Write;
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// A source or destination of packets: a node or the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -196,18 +196,27 @@ pub struct Namespaces {
 
 impl Namespaces {
     fn create(nodes: usize, delays: bool) -> Result<Namespaces> {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Relaxed) % 100;
-        let name = format!("rd{}x{number}", std::process::id() % 100_000);
-        let net = (fastrand::u8(100..250), fastrand::u8(..));
-        let spaces = Namespaces {
-            name,
-            net,
-            nodes,
-            round_trip: delays.then(|| (0..nodes).map(|_| Arc::default()).collect()),
-        };
-        spaces.build()?;
-        Ok(spaces)
+        let drawn = std::iter::repeat_with(|| (fastrand::u8(100..250), fastrand::u8(..)));
+        Namespaces::create_in(drawn.take(20), nodes, delays)
+    }
+
+    /// Makes the network in the first subnet `10.a.b.0/24` that is free, of those with these `a` and `b`.
+    ///
+    /// # Errors
+    /// When none is free, or the namespaces cannot be made.
+    pub fn create_in(subnets: impl Iterator<Item = (u8, u8)>, nodes: usize, delays: bool) -> Result<Namespaces> {
+        let mut refusals = Vec::new();
+        for net in subnets {
+            match reserve_subnet(net) {
+                Ok(name) => {
+                    let round_trip = delays.then(|| (0..nodes).map(|_| Arc::default()).collect());
+                    let spaces = Namespaces { name, net, nodes, round_trip };
+                    return spaces.build().map(|()| spaces);
+                }
+                Err(error) => refusals.push(format!("{error:#}")),
+            }
+        }
+        anyhow::bail!("no subnet is free: {}", refusals.join("; "))
     }
 
     fn build(&self) -> Result<()> {
@@ -215,11 +224,7 @@ impl Namespaces {
         for node in 0..self.nodes {
             ip(&["netns", "add", &self.space(node)])?;
         }
-        let mut lines = format!(
-            "link add {bridge} type bridge\nlink set {bridge} address {}\naddr add {host}/24 dev {bridge}\n\
-             link set {bridge} up\n",
-            hardware(NetworkSite::Clients)
-        );
+        let mut lines = format!("addr add {host}/24 dev {bridge} noprefixroute\n");
         for node in 0..self.nodes {
             let (space, port) = (self.space(node), format!("{bridge}p{node}"));
             let address = hardware(NetworkSite::Node(node));
@@ -310,6 +315,19 @@ impl Drop for Namespaces {
         }
         let _ = ip(&["link", "del", &self.name]);
     }
+}
+
+/// Makes the bridge of the subnet `10.a.b.0/24` and the route to it, and returns the bridge's name.
+///
+/// Fails if the subnet is taken: by a test that runs beside this one, by the bridge that a killed test has left, or by a network of the
+/// machine. Linux would accept the same address on a second bridge, but send the packets of all clients to the first. It accepts neither a
+/// name nor a route twice.
+fn reserve_subnet((a, b): (u8, u8)) -> Result<String> {
+    let (bridge, address) = (format!("rd{a:02x}{b:02x}"), hardware(NetworkSite::Clients));
+    ip(&["link", "add", &bridge, "address", &address, "up", "type", "bridge"])?;
+    ip(&["route", "add", &format!("10.{a}.{b}.0/24"), "dev", &bridge])
+        .inspect_err(|_| _ = ip(&["link", "del", &bridge]))?;
+    Ok(bridge)
 }
 
 fn hardware(place: NetworkSite) -> String {

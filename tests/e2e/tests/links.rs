@@ -2,7 +2,7 @@
 //! are told is true, and writes go on.
 
 use redoubt_e2e::deployment::PATIENCE;
-use redoubt_e2e::network::{NetworkSite, PortGroup};
+use redoubt_e2e::network::{E2eNetwork, Namespaces, NetworkSite, PortGroup};
 use redoubt_e2e::outage::NodeOutage;
 use redoubt_e2e::scenario::{others_go_on, under_load};
 use redoubt_e2e::waiting::{WaitingWriters, missing};
@@ -28,6 +28,21 @@ fn keeps_its_word(deployment: &mut E2eDeployment, waiting: WaitingWriters) {
     let address = deployment.nodes[primary].address();
     let missing = missing(address, waiting.told(PATIENCE)).expect("the primary answers");
     assert!(missing.is_empty(), "{} acknowledged writes are lost\n{}", missing.len(), deployment.state());
+}
+
+/// Clients reach only one of two networks with the same subnet.
+#[test]
+fn a_test_network_does_not_take_the_subnet_of_another() {
+    let Some(first) = E2eNetwork::namespaces(1, false) else { return };
+    let [_, a, b, _] = first.address(0).0.octets();
+    let subnets = (0..20).map(|step| (a, b.wrapping_add(step)));
+    let second = E2eNetwork::Namespaces(Namespaces::create_in(subnets, 1, false).expect("a subnet is free"));
+    assert_ne!(first.address(0), second.address(0));
+    for network in [first, second] {
+        // Nothing listens there, so only a namespace that is reached refuses the connection.
+        let refusal = std::net::TcpStream::connect_timeout(&network.address(0).into(), PATIENCE).unwrap_err();
+        assert_eq!(refusal.kind(), std::io::ErrorKind::ConnectionRefused);
+    }
 }
 
 /// The primary's streams vanish, one after the other and both at once, towards the replicas and back. Everything else arrives.
