@@ -2,7 +2,7 @@
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::TestDeployment;
-use redoubt_tests::manual::blocks;
+use redoubt_tests::manual::{blocks, root};
 use redoubt_tests::ports::{demo_port, free_port};
 use redoubt_tests::process::signal;
 use redoubt_tests::server::our_program;
@@ -53,11 +53,28 @@ fn the_demo_goes_on_after_the_kill_that_it_suggests() {
 }
 
 #[test]
+fn each_copy_of_the_recommended_configuration_is_the_same() {
+    let of_page = |page| blocks(page).into_iter().find(|block| block.text.contains("ha-peers")).unwrap().text;
+    let shown = of_page("README.md");
+    assert!(shown.contains("http-port"), "a balancer needs /readyz");
+    for page in ["docs/getting-started.md", "docs/production.md"] {
+        assert_eq!(of_page(page), shown, "{page}");
+    }
+    let packaged = fs::read_to_string(root().join("deploy/debian/redoubt.conf")).unwrap();
+    let commented = packaged.lines().skip_while(|line| *line != "# bind *").skip(1);
+    assert_eq!(
+        Vec::from_iter(commented.map(|line| line.trim_start_matches("# "))),
+        Vec::from_iter(shown.lines())
+    );
+}
+
+#[test]
 fn the_configuration_of_three_nodes_makes_a_deployment_with_a_password() {
     let shown = blocks("README.md").into_iter().find(|block| block.language == "conf").unwrap().text;
     let settings = shown.lines().filter_map(|line| line.split_once(' '));
-    // The harness names the peers.
-    let mut all = TestDeployment::new(3, &Vec::from_iter(settings.filter(|(name, _)| *name != "ha-peers")));
+    // The harness names the peers, and gives each node an address of its own.
+    let settings = settings.filter(|(name, _)| !["ha-peers", "http-bind"].contains(name));
+    let mut all = TestDeployment::new(3, &Vec::from_iter(settings));
     all.nodes.iter_mut().for_each(|node| node.start());
     for node in &all.nodes {
         until("the node takes a write", || {

@@ -12,8 +12,8 @@ macro_rules! pages {
         /// A page with code that has no test is not looked at.
         #[test]
         fn every_page_with_code_is_here() {
-            // procedures.rs follows the first.
-            let followed = ["docs/standby.md", $($page),*];
+            // procedures.rs follows the first, and outputs.rs the second.
+            let followed = ["docs/standby.md", "docs/output.md", $($page),*];
             for page in pages().into_iter().filter(|page| !blocks(page).is_empty()) {
                 assert!(followed.contains(&page.as_str()), "{page}: tests/tests/manual.rs does not name this page");
             }
@@ -33,11 +33,11 @@ pages! {
     embedding: "docs/embedding.md";
     failover: "docs/failover.md";
     getting_started: "docs/getting-started.md";
+    guarantees: "docs/guarantees.md";
     json: "docs/json.md";
     limits: "docs/limits.md";
     migration: "docs/migration.md";
     monitoring: "docs/monitoring.md";
-    one_server: "docs/one-server.md";
     performance: "docs/performance.md";
     production: "docs/production.md";
     recovery: "docs/recovery.md";

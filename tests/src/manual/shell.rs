@@ -204,8 +204,9 @@ impl PageRunner {
         if script.contains("--cluster create") {
             return TestDeployment::start_apart(6, &[]);
         }
-        let is_own =
-            |name: &str| !["ha-enabled", "ha-peers", "bind", "requirepass", "masterauth"].contains(&name);
+        let is_own = |name: &str| {
+            !["ha-enabled", "ha-peers", "bind", "http-bind", "requirepass", "masterauth"].contains(&name)
+        };
         let is_cluster = self.settings.contains("cluster-enabled yes") || script.contains("--cluster ");
         let settings = self.settings.lines().filter_map(|line| line.split_once(' '));
         let settings: Vec<(&str, &str)> =
