@@ -204,7 +204,11 @@ impl Namespaces {
     ///
     /// # Errors
     /// When none is free, or the namespaces cannot be made.
-    pub fn create_in(subnets: impl Iterator<Item = (u8, u8)>, nodes: usize, delays: bool) -> Result<Namespaces> {
+    pub fn create_in(
+        subnets: impl Iterator<Item = (u8, u8)>,
+        nodes: usize,
+        delays: bool,
+    ) -> Result<Namespaces> {
         let mut refusals = Vec::new();
         for net in subnets {
             match reserve_subnet(net) {
