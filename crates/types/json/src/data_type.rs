@@ -15,6 +15,8 @@ use redoubt_datatype::{BYTES_EACH, DataType};
 const TEXT_VERSION: u64 = 3;
 /// Documents from here on are written in parts, of so many bytes of text.
 const LONG: usize = 64 * 1024;
+/// The size from which a loaded document keeps room to grow, bytes.
+const KEEPS_ROOM_FROM: usize = 4 << 20;
 
 /// Progress of saving a long document in parts. Its text is never in memory as a whole.
 #[derive(Debug)]
@@ -58,8 +60,11 @@ impl DataType for Document {
         alloc_size(self.capacity())
     }
 
+    /// A large document keeps a little of its spare room. The allocator gives it only whole pages, so the first write after a load would
+    /// otherwise copy all of it.
     fn shrink_to_fit(&mut self) {
-        self.shrink();
+        let len = self.bytes.len();
+        self.bytes.shrink_to(if len < KEEPS_ROOM_FROM { len } else { len + len / 64 });
     }
 
     fn defragment(&mut self, _cursor: u64, mover: &mut Mover) -> Option<u64> {

@@ -239,7 +239,7 @@ pub(crate) fn replace(bytes: &mut Vec<u8>, range: std::ops::Range<usize>, added:
     let new_len = len - range.len() + added;
     if new_len > len {
         if new_len > bytes.capacity() {
-            // The rest of the present block comes first, because another block takes a copy of the whole document. That one gets an eighth
+            // The rest of the present size class comes first, which costs a small document nothing. Beyond that, the document gets an eighth
             // more than is needed, for what comes next.
             let block = alloc_size(bytes.capacity());
             bytes.reserve_exact(if new_len <= block { block } else { new_len + new_len / 8 } - len);

@@ -106,6 +106,16 @@ mod tests {
     }
 
     #[test]
+    fn a_large_document_keeps_room_for_the_first_writes_after_a_load() {
+        let member = |number: usize| format!(r#""{number}":"{}""#, "x".repeat(8000));
+        let text = format!("{{{}}}", Vec::from_iter((0..1000).map(member)).join(","));
+        let mut document = Document::from_bytes(in_pieces(text.as_bytes(), 1 << 16).unwrap().0);
+        redoubt_datatype::DataType::shrink_to_fit(&mut document);
+        let spare = document.capacity() - document.bytes.len();
+        assert!((80_000..160_000).contains(&spare), "{spare}");
+    }
+
+    #[test]
     fn a_text_reads_the_same_however_it_is_cut() {
         let texts: [&[u8]; 7] = [
             r#" {"a,": [1, -2.5e3 , "x\",\\", "\ud83d\ude00,é"], "b" : {"c":null,"c":true}, "": [[],{}]} "#
