@@ -17,8 +17,8 @@ const FULL_PERCENT: u64 = 90;
 const LIGHT_PERCENT: u64 = 12;
 /// The word in the name of a scene that tests the verdict.
 const VERDICT: &str = "verdict";
-/// The number of scenes in a round of the soak.
-const SOAK_SCENES: u32 = 10;
+/// The number of scenes in a round of the soak. A scene can take a minute, and the runner ends a test after seven.
+const SOAK_SCENES: u32 = 6;
 
 /// One deployment with its data, and the scenes that are played on it.
 #[derive(Clone, Debug)]

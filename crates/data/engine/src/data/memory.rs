@@ -478,6 +478,14 @@ impl Memory {
         ceiling.checked_sub(self.used().max(self.buffers.bytes() as u64))
     }
 
+    /// True if the bytes in use are nearer to the size of the machine than to the `ceiling`. The append-only queue and the backlog may each
+    /// take their part even when a snapshot has filled the room, and the two parts together are all that the machine has left.
+    #[doc(hidden)]
+    pub fn is_running_out(&self) -> bool {
+        let available = self.available.load(Relaxed);
+        self.used() > ceiling(self.limit.load(Relaxed), available).midpoint(available)
+    }
+
     /// Returns the allocator's unused pages to the system if they take half of the room below the ceiling. The allocator keeps them
     /// for ten seconds, and in that time a start or a replica that catches up replays the writes of hours. For example, a document that
     /// grows to 25 MB leaves 200 MB of outgrown buffers behind.

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 /// Time without progress after which a transfer is given up if writes wait for it, milliseconds. The pacing of writes gives up on a
 /// replica after the same time.
 const TRANSFER_STALL_MS: i64 = 1000;
-/// The same for a file. A busy disk can take seconds for one sync, and without rewrites the disk would fill.
+/// The same for a file, unless memory is running out. A busy disk can take seconds for one sync, and without rewrites the disk would fill.
 const FILE_STALL_MS: i64 = 5000;
 /// Time without any write after which a transfer is given up although it makes progress, milliseconds. A snapshot can free the keys that
 /// wait behind a large value only at the end of that value, which a slow reader may take minutes for. Clients time out after 5 s.
@@ -62,8 +62,12 @@ impl Snapshots {
             Purpose::Copy if stopped_ms >= TRANSFER_STOP_MS => {
                 Some(format!("no write has run for {stopped_ms} ms"))
             }
-            Purpose::Copy if stalled_ms < TRANSFER_STALL_MS => None,
-            Purpose::Save | Purpose::Rewrite if stalled_ms < FILE_STALL_MS => None,
+            _ if stalled_ms < TRANSFER_STALL_MS => None,
+            Purpose::Save | Purpose::Rewrite
+                if stalled_ms < FILE_STALL_MS && !shared.memory.is_running_out() =>
+            {
+                None
+            }
             _ => Some(format!("it has made no progress for {stalled_ms} ms")),
         });
     }

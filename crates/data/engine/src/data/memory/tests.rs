@@ -105,6 +105,23 @@ fn a_snapshot_has_the_room_that_data_and_other_work_leave() {
 }
 
 #[test]
+fn memory_runs_out_halfway_between_the_ceiling_and_the_machine() {
+    for (available, limit, used, runs_out) in [
+        (256, 192, 240, false),
+        (256, 192, 241, true),
+        (256, 0, 241, true),
+        (256, 240, 250, false),
+        (0, 192, 999, false),
+    ] {
+        let memory = Memory::default();
+        memory.available.store(available << 20, Relaxed);
+        memory.limit.store(limit << 20, Relaxed);
+        memory.used.store(used << 20, Relaxed);
+        assert_eq!(memory.is_running_out(), runs_out, "{used} of {available}, with a limit of {limit}");
+    }
+}
+
+#[test]
 fn a_small_limit_leaves_room_for_data() {
     let memory = Memory::default();
     memory.used.store(3 << 20, Relaxed);
