@@ -365,7 +365,7 @@ fn accept_on(tasks: &mut JoinSet<()>, sockets: ClientListeners, workers: &Worker
             ClientPort::Sentinel => flag::SENTINEL,
             ClientPort::Service => flag::SERVICE,
         };
-        match tokio::net::TcpListener::from_std(socket) {
+        match accept::register(socket) {
             Ok(listener) => {
                 tasks.spawn(accept::accept_tcp(listener, flags, workers.clone()));
             }

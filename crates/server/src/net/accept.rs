@@ -6,17 +6,27 @@ use redoubt_engine::client::flag;
 use redoubt_os::socket::{UnregisteredSocket, tune};
 use redoubt_os::tls::ListenerTls;
 use std::io::{self, Write};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsRawFd;
-use tokio::net::{TcpListener, UnixListener};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::net::UnixListener;
+
+/// Registers a listener with the runtime of this thread. Tokio's own listener would also register each connection here, although a
+/// worker serves it.
+#[allow(unsafe_code)]
+pub(crate) fn register(listener: TcpListener) -> io::Result<AsyncFd<TcpListener>> {
+    // SAFETY: the listener owns its descriptor, and nothing replaces it in the `AsyncFd`.
+    Ok(unsafe { AsyncFd::register_with_interest(listener, Interest::READABLE) }?)
+}
 
 /// Accepts TCP connections until the server stops; clients get these flags.
-pub(crate) async fn accept_tcp(listener: TcpListener, flags: u32, entrance: Workers) {
+pub(crate) async fn accept_tcp(listener: AsyncFd<TcpListener>, flags: u32, entrance: Workers) {
     // Some clients connect for each request. On Linux they inherit the options of the listener, which saves five system calls.
     let keepalive = entrance.shared().values().tcp_keepalive;
     tune(&listener, keepalive);
     loop {
-        match listener.accept().await {
+        match listener.async_io(Interest::READABLE, TcpListener::accept).await {
             Ok((stream, peer)) => {
                 // A connection that was waiting before the listener got its options has none.
                 let has_inherited = cfg!(target_os = "linux") && stream.nodelay().unwrap_or(false);
@@ -62,14 +72,9 @@ async fn back_off(error: &io::Error) {
     tokio::time::sleep(std::time::Duration::from_millis(50)).await;
 }
 
-fn admit_tcp(
-    stream: tokio::net::TcpStream,
-    peer: SocketAddr,
-    flags: u32,
-    entrance: &Workers,
-) -> io::Result<()> {
+fn admit_tcp(stream: TcpStream, peer: SocketAddr, flags: u32, entrance: &Workers) -> io::Result<()> {
     let local = stream.local_addr()?;
-    let stream = stream.into_std()?;
+    stream.set_nonblocking(true)?;
     let values = entrance.shared().values();
     // Without a port for plain text the service port and the Sentinel port take none either.
     let requires_tls = values.port == 0;

@@ -5,6 +5,7 @@ mod ahead;
 pub(crate) mod bind_watch;
 mod connection;
 mod drain_plan;
+mod scheduling;
 mod turn;
 pub(crate) mod worker;
 mod worker_state;

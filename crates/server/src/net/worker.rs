@@ -30,6 +30,7 @@ fn start_one(
     let (barrier, barriers) = mpsc::unbounded_channel();
     shared.add_worker(barrier);
     redoubt_os::runtime::start(&format!("worker-{index}"), &shared.core(), move || {
+        super::scheduling::share_cores(handles.len());
         let activity = Arc::new(WorkerActivity::new(tokio::runtime::Handle::current().metrics()));
         shared.activities.add(Arc::clone(&activity));
         let worker = Rc::new(WorkerState::new(index, &shared, activity));

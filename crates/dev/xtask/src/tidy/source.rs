@@ -21,6 +21,8 @@ const UNSAFE_ALLOWED: &[&str] = &[
     "tests/e2e/src/delay.rs",
     "crates/redoubt/src/allocator.rs",
     "crates/server/src/arenas.rs",
+    "crates/server/src/net/accept.rs",
+    "crates/server/src/net/scheduling.rs",
     "crates/data/script/src/readonly.rs",
     "crates/data/script/src/host.rs",
     "crates/data/script/src/send.rs",
