@@ -2,6 +2,7 @@
 
 use super::{ADMIN, UserSource, expect_logins, field, log_in, run};
 use fastrand::Rng;
+use redoubt_agreement::passwords::digest;
 use redoubt_effort::{EventDeck, EventKinds};
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::TestNode;
@@ -324,6 +325,31 @@ fn a_new_password_in_its_file_gives_no_grace_to_one_that_a_command_has_withdrawn
         run(&world.all.nodes[0], "ACL SETUSER default resetpass >other");
         world.change_password();
         assert!(world.all.nodes.iter().all(|node| log_in(node, "first").is_none()));
+    }
+}
+
+#[test]
+fn a_password_that_a_command_gives_back_during_its_grace_has_no_grace_any_more() {
+    for count in [1, 3] {
+        let mut world = LoginWorld::prepare(count, 0);
+        for node in &mut world.all.nodes {
+            node.environment.push(("REDOUBT_PASSWORD_GRACE_MS", "600000".into()));
+            node.start();
+        }
+        world.wait_ready();
+        world.change_password();
+        let node = &world.all.nodes[0];
+        // A save leaves out a password whose grace runs.
+        let is_saved = || {
+            world.save(node);
+            let files = std::fs::read_dir(&node.dir).unwrap().map(|file| file.unwrap().path());
+            let mut saved =
+                files.filter(|path| path.extension().is_some_and(|end| end == "conf" || end == "acl"));
+            saved.any(|path| std::fs::read_to_string(path).unwrap().contains(&digest("first")))
+        };
+        assert!(!is_saved());
+        run(node, "ACL SETUSER default >first");
+        until("the password lasts", is_saved);
     }
 }
 

@@ -216,7 +216,7 @@ impl SampledWorld {
                     edit(&world.acl_file(at), user, Some("on nopass ~* &* +@all"));
                 }
             }),
-            RollOutApp | RollOutWithoutApp => {
+            RollOutApp | RollOutWithoutApp | RollOutCommand => {
                 (0..3).for_each(|at| self.replace(at, |world| world.write_new_files(at)))
             }
             GracePasses => {}

@@ -2,8 +2,8 @@
 
 use crate::REQUIREPASS;
 use crate::files::{FileLine, LineId};
-use crate::history::LineVersion;
-use crate::reconcile::{AgreementRule, Reconciler};
+use crate::history::{LineAuthor, LineVersion};
+use crate::reconcile::{AgreementRule, NodeArrival, Reconciler};
 use crate::state::{AgreedItem, LineSource};
 use std::collections::BTreeSet;
 
@@ -32,11 +32,14 @@ impl Reconciler<'_> {
                     former.clear();
                 }
                 let read = SourceLine { source, item, line: file.lines.get(item), former };
+                let is_new = self.at.membership != NodeArrival::Founder
+                    && (read.former.is_empty() || offered.contains(item));
                 if !read.former.is_empty() && !file.is_unchanged(item) {
                     self.read_changed(&read);
-                } else if (read.former.is_empty() || offered.contains(item)) && self.is_worth_offering(&read)
-                {
+                } else if is_new && self.is_worth_offering(&read) {
                     self.offer(&read);
+                } else if is_new && self.is_later_and_in_effect(&read) {
+                    self.next.add_change(item, LineAuthor::Operator(source), LineId::of(read.line));
                 } else {
                     self.note_baseline(&read, LineId::of(read.line));
                 }
@@ -91,6 +94,21 @@ impl Reconciler<'_> {
             }
             _ => read.former.iter().any(|former| read_at(*former) < version),
         }
+    }
+
+    /// True if a line says what holds already, and the deployment has only had other lines. For example, an operator has copied the
+    /// effect of a command into the files of new nodes. As a baseline that line would count as the earliest, and a return to any other
+    /// line as a late copy.
+    fn is_later_and_in_effect(&self, read: &SourceLine<'_>) -> bool {
+        let (item, history, Some(line)) = (read.item, self.next.history(read.item), read.line) else {
+            return false;
+        };
+        let holds = if item.is_user() || item.is_setting(REQUIREPASS) {
+            self.is_in_effect(item, LineId::of(read.line))
+        } else {
+            self.next.values.get(item).is_none_or(|agreed| *agreed == line.value)
+        };
+        holds && history.latest().is_some() && history.version_of(read.line) == LineVersion::Unknown
     }
 
     /// Makes a line known that new nodes could offer, unless it is known.

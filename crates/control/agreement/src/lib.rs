@@ -9,6 +9,7 @@
 //! |---|---|---|---|
 //! | unchanged | ACL DELUSER has deleted `bob`, and a node restarts with his line. | None. The difference is named. | `edits` |
 //! | seen for the first time | A new node has another password for `bob`, or no line for him. | None, until all members offer the same. | `offers` |
+//! | seen for the first time, and in effect | A new node has the password that ACL SETUSER has given to `bob`. | None, but it counts as the latest line. | `edits` |
 //! | changed, and a copy | The second node of a rolling restart reads the edit that the first has applied. | None. | `edits` |
 //! | changed, and new | `user bob on >a` becomes `user bob on >b`. | It holds on all nodes. | `apply` |
 //! | removed | `user bob` is gone. | The user is deleted; a setting gets its default. | `apply` |

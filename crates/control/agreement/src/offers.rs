@@ -7,7 +7,7 @@ use crate::edits::SourceLine;
 use crate::files::LineId;
 use crate::history::{LineAuthor, LineVersion};
 use crate::passwords::{self, digest};
-use crate::reconcile::{AgreementRule, NodeArrival, Reconciler};
+use crate::reconcile::{AgreementRule, Reconciler};
 use crate::state::{AgreedItem, LineSource};
 use crate::{MASTERAUTH, REQUIREPASS};
 
@@ -15,7 +15,7 @@ impl Reconciler<'_> {
     /// True if a line, or its absence, would change a login, and cannot be the line that a command has overridden.
     pub(crate) fn is_worth_offering(&self, read: &SourceLine<'_>) -> bool {
         let (item, history) = (read.item, self.next.history(read.item));
-        if self.at.membership == NodeArrival::Founder || !self.changes_login(read) {
+        if !self.changes_login(read) {
             return false;
         }
         if read.line.is_none() {
@@ -31,8 +31,9 @@ impl Reconciler<'_> {
             return self.is_surely_new(read)
                 || (!self.at.agreed.lines.is_empty() && !item.is_setting(MASTERAUTH));
         }
-        // The new nodes go back to an earlier line, and no command has come since the latest.
-        let is_unchallenged = history.latest().is_some_and(|line| self.is_in_effect(item, line.id));
+        // The new nodes go back to an earlier line, and no command has come since the latest. Baselines have no order among them.
+        let latest = history.latest().filter(|line| line.version > LineVersion::Baseline);
+        let is_unchallenged = latest.is_some_and(|line| self.is_in_effect(item, line.id));
         let written = history.written_in(read.source);
         let version = written.version_of(read.line);
         is_unchallenged
@@ -48,7 +49,11 @@ impl Reconciler<'_> {
             return item.is_encryption() || (item.is_other_user() && !self.next.values.contains_key(item));
         }
         let is_no_rival = |id: LineId<'_>| !id.names(read.line) && !self.is_other_password(id);
-        configuration.read.is_some() && configuration.former(item).into_iter().all(is_no_rival)
+        // A separate password that CONFIG SET has given to the nodes stays.
+        let is_separate = self.next.values.get(item) != self.next.values.get(&AgreedItem::requirepass());
+        !is_separate
+            && configuration.read.is_some()
+            && configuration.former(item).into_iter().all(is_no_rival)
     }
 
     fn changes_login(&self, read: &SourceLine<'_>) -> bool {

@@ -1,6 +1,6 @@
 //! Nodes that come to a deployment with logins of their own: by an upgrade, by a rollout with empty folders, or by CLUSTER MEET.
 
-use redoubt_agreement::passwords::{OPEN, admit, digest};
+use redoubt_agreement::passwords::{OPEN, admit, digest, replaced};
 use redoubt_agreement::{
     AgreedItem, Agreement, AgreementRule, FileLine, FormerValues, NodeArrival, NodeLines, NodeSituation,
     Reconciliation, reconcile,
@@ -83,6 +83,61 @@ fn a_line_of_new_nodes_applies_once_all_have_it() {
         let admitted =
             ["old", "new"].map(|password| admit(&holds[&AgreedItem::default_user()], &digest(password)));
         assert_eq!(admitted, [node < 2, node == 2]);
+    }
+}
+
+/// Returns the files of a node that has one line.
+fn with_line(item: &AgreedItem, value: &str) -> NodeLines {
+    let mut files = NodeLines::default();
+    files.configuration.lines.insert(item.clone(), FileLine::new(value));
+    files
+}
+
+#[test]
+fn new_nodes_can_go_back_to_an_earlier_line_of_a_setting() {
+    let (item, mut agreed) = (AgreedItem::Setting("maxmemory".into()), Agreement::default());
+    let edit = |agreed: &mut Agreement, former, value| {
+        let mut files = with_line(&item, value);
+        files.mark_committed(&with_line(&item, former), true);
+        commit(agreed, (0, NodeArrival::Member), &files, None);
+    };
+    edit(&mut agreed, "100", "200");
+    (0..3).for_each(|node| {
+        drop(commit(&mut agreed, (node, NodeArrival::Newcomer), &with_line(&item, "300"), None))
+    });
+    agreed.values.insert(item.clone(), "300".into());
+    edit(&mut agreed, "300", "200");
+    assert_eq!(agreed.values[&item], "200");
+}
+
+/// The digest of one of these passwords sorts before that of the old one, and that of another after it.
+#[test]
+fn the_order_of_digests_decides_nothing() {
+    let outcomes = (0..20).map(|number| {
+        let (mut agreed, new) = (Agreement::default(), format!("new{number}"));
+        let start = |agreed: &mut Agreement, node, arrival, password: &str| {
+            commit(agreed, (node, arrival), &with_password(password), None);
+        };
+        (0..3).for_each(|node| start(&mut agreed, node, NodeArrival::Founder, "old"));
+        agreed.values.insert(AgreedItem::default_user(), replaced(OPEN, &[digest(&new)]));
+        (0..3).for_each(|node| start(&mut agreed, node, NodeArrival::Newcomer, &new));
+        (0..3).for_each(|node| start(&mut agreed, node, NodeArrival::Newcomer, "old"));
+        admit(&agreed.values[&AgreedItem::default_user()], &digest("old"))
+    });
+    assert_eq!(Vec::from_iter(outcomes), [true; 20], "the last rollout goes back to the old line");
+}
+
+#[test]
+fn a_first_password_file_of_nodes_replaces_only_a_masterauth_that_repeats_requirepass() {
+    for (of_command, expected) in [("separate", "separate"), ("clients", "of-file")] {
+        let values =
+            [(AgreedItem::requirepass(), "clients".into()), (AgreedItem::masterauth(), of_command.into())];
+        let mut agreed = Agreement { values: values.into(), ..Agreement::default() };
+        let mut files = NodeLines::default();
+        files.mark_committed(&NodeLines::default(), true);
+        files.password_file = Some(with_line(&AgreedItem::masterauth(), "of-file").configuration);
+        (0..3).for_each(|node| drop(commit(&mut agreed, (node, NodeArrival::Member), &files, None)));
+        assert_eq!(agreed.values[&AgreedItem::masterauth()], expected);
     }
 }
 

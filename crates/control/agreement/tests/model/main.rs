@@ -103,13 +103,20 @@ fn each_rule_prevents_a_fault() {
     }
 }
 
-/// The configuration includes the users file, and a node whose users file is late restarts.
 #[test]
 fn histories_that_have_failed() {
     use HistoryStep::*;
-    let mut world = ModelWorld::new(FileSetup::Chart, ModelReleases::Newest, None);
-    for step in [RollOutWithoutApp, ReturnApp(0), EditApp(1), RemoveApp(0), Restart(1)] {
-        world.take(step);
-        assert!(world.is_closed() && world.admits_the_valid(), "{step:?}");
+    let histories: [(FileSetup, &[HistoryStep]); 2] = [
+        // The configuration includes the users file, and a node whose users file is late restarts.
+        (FileSetup::Chart, &[RollOutWithoutApp, ReturnApp(0), EditApp(1), RemoveApp(0), Restart(1)]),
+        // The line of the new nodes must count as later than the first removal.
+        (FileSetup::Own, &[RemoveApp(0), SetApp, RollOutCommand, RemoveApp(0)]),
+    ];
+    for (setup, steps) in histories {
+        let mut world = ModelWorld::new(setup, ModelReleases::Newest, None);
+        for step in steps {
+            world.take(*step);
+            assert!(world.is_closed() && world.admits_the_valid(), "{setup:?}: {step:?} of {steps:?}");
+        }
     }
 }

@@ -239,13 +239,16 @@ fn new_nodes_without_a_line_keep_a_user_that_a_command_has_made_anew() {
 }
 
 #[test]
-fn a_password_file_for_nodes_that_all_members_get_replaces_the_password_of_a_command() {
-    let (item, mut node) = (AgreedItem::masterauth(), FirstNode::start("", Some("first")));
-    node.agreed.values.insert(item.clone(), "second".into());
-    node.files.password_file.as_mut().unwrap().lines.insert(item.clone(), FileLine::new("of-nodes"));
-    for id in 0..3 {
-        assert_eq!(node.agreed.values[&item], "second");
-        commit(&mut node.agreed, (id, NodeArrival::Member), &node.files, None);
+fn a_first_password_file_for_nodes_replaces_only_the_password_that_clients_have_too() {
+    for (of_clients, expected) in [("second", "of-nodes"), ("other", "second")] {
+        let (item, mut node) = (AgreedItem::masterauth(), FirstNode::start("", Some("first")));
+        node.agreed.values.insert(AgreedItem::requirepass(), of_clients.into());
+        node.agreed.values.insert(item.clone(), "second".into());
+        node.files.password_file.as_mut().unwrap().lines.insert(item.clone(), FileLine::new("of-nodes"));
+        for id in 0..3 {
+            assert_eq!(node.agreed.values[&item], "second");
+            commit(&mut node.agreed, (id, NodeArrival::Member), &node.files, None);
+        }
+        assert_eq!(node.agreed.values[&item], expected);
     }
-    assert_eq!(node.agreed.values[&item], "of-nodes");
 }

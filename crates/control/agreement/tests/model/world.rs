@@ -95,6 +95,8 @@ redoubt_effort::event_kinds! {
         RollOutApp,
         /// The same, without a line for `app`.
         RollOutWithoutApp,
+        /// The same, with the password that ACL SETUSER has given to `app`.
+        RollOutCommand,
         GracePasses,
     }
 }
@@ -292,6 +294,12 @@ impl ModelWorld {
         }
     }
 
+    /// Returns the present password of `app`, if a command has set it.
+    fn app_of_command(&self) -> Option<String> {
+        let password = self.expected.valid.iter().find_map(|login| login.strip_prefix("app "))?;
+        (self.latest.app.as_deref() != Some(password)).then(|| password.to_owned())
+    }
+
     /// Returns the steps that can come next. The nodes are alike, so two of them are enough to act.
     pub(crate) fn next_steps(&self) -> Vec<HistoryStep> {
         use HistoryStep::*;
@@ -307,6 +315,7 @@ impl ModelWorld {
             (EditNodePassword, self.setup == FileSetup::Chart && self.releases == ModelReleases::Newest),
             (RollOutApp, may_roll_out),
             (RollOutWithoutApp, may_roll_out && self.latest.app.is_some()),
+            (RollOutCommand, may_roll_out && self.app_of_command().is_some()),
             (GracePasses, self.expected.in_grace.is_some()),
         ]);
         for (at, node) in self.nodes.iter().enumerate().take(if self.steps == 0 { 1 } else { 2 }) {
@@ -399,6 +408,7 @@ impl ModelWorld {
                 self.replace(at);
             }
             RollOutApp | RollOutWithoutApp => self.roll_out((step == RollOutApp).then_some(new)),
+            RollOutCommand => self.roll_out(self.app_of_command()),
             GracePasses => {
                 self.now_ms += 1;
                 self.expected.end_grace();

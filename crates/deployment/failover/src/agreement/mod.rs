@@ -20,8 +20,11 @@ use crate::FailoverContext;
 use crate::users::UserChange;
 use lines::{change_to, item_of};
 use redoubt_acl::{DEFAULT, User, Users};
-use redoubt_agreement::{AgreedItem, Agreement, FileLine, FileLines, NodeLines, Reconciliation, passwords};
+use redoubt_agreement::{
+    AgreedItem, Agreement, FileLine, FileLines, LoginFact, NodeLines, Reconciliation, passwords,
+};
 use redoubt_config::Config;
+use redoubt_ha::DeploymentEntry;
 use redoubt_locks::Mutex;
 use redoubt_replicator::Replicated;
 use std::collections::{BTreeMap, BTreeSet};
@@ -187,6 +190,27 @@ impl ServerFiles {
         {
             self.reconcile();
         }
+    }
+
+    /// Cancels the graces of the passwords with these digests, which a command has just given to the default user. They then stay valid.
+    ///
+    /// # Errors
+    /// Returns why the deployment has not agreed on that.
+    pub fn keep_passwords(&self, digests: &[String]) -> Result<(), String> {
+        if digests.is_empty() {
+            return Ok(());
+        }
+        let Some(node) = &self.node else {
+            self.contents.lock().known.graces.retain(|(former, _)| !digests.contains(former));
+            return Ok(());
+        };
+        let facts = node.ha.agreed().facts();
+        for fact in facts.logins.iter() {
+            if matches!(fact, LoginFact::Grace { digest, .. } if digests.contains(digest)) {
+                node.ha.agreed().commit_blocking(DeploymentEntry::RemoveLogin(fact.clone()))?;
+            }
+        }
+        Ok(())
     }
 
     /// Takes a new password of the password file, beside which the former one is valid until that Unix time in milliseconds.

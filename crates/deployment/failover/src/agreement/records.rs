@@ -161,16 +161,18 @@ pub(super) fn store(dir: &Path, contents: &FileContents) {
         Some(ByName::from_iter(read.map(|(item, ids)| (item.name().to_owned(), ids.join(",")))))
     };
     let mut settings = record(&files.configuration, false);
-    let (passwords, mut present) = (files.password_file.as_ref().and_then(|file| record(file, false)), None);
+    let passwords = files.password_file.as_ref().and_then(|file| record(file, false));
+    let mut present = Vec::new();
     for (item, name) in password_records() {
         let own = passwords.as_ref().and_then(|read| read.get(item.name()));
         own.inspect(|id| store_password(&dir.join(name), id));
-        present = own.or(present);
+        present.extend(own);
         // Earlier releases take that password for a line of the configuration, unless that has one. After a rollback it must be no edit.
-        if let Some((settings, id)) = settings.as_mut().zip(present) {
+        // They do not know `REDOUBT_NODE_PASSWORD`, so their `masterauth` may be either of the two passwords.
+        if let Some(settings) = settings.as_mut() {
             let has_line = |ids: &String| ids.split(',').all(|id| id != ABSENT && id != passwords::NONE);
             if !settings.get(item.name()).is_some_and(has_line) {
-                add_id(settings, item.name(), id);
+                present.iter().for_each(|id| add_id(settings, item.name(), id));
             }
         }
     }
