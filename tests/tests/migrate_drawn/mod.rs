@@ -16,6 +16,7 @@ use redoubt_tests::process::{StopGuard, printed};
 use redoubt_tests::random::state;
 use redoubt_tests::random::template::CallWords;
 use redoubt_tests::replication::random_calls;
+use redoubt_tests::wait::until;
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use sides::{Side, SideData};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -150,6 +151,10 @@ impl<'c> DrawnMigration<'c> {
             assert_eq!(self.new.followed_port(), Some(self.old.port()), "the balancer is bypassed: {said}");
         }
         self.write();
+        if victim == Victim::Old && self.draw.old.kind == ServerKind::Redis7 {
+            // The commands in its append-only file lack `entries-read` too, so only a new base keeps that through the restart.
+            self.old.clients().iter_mut().for_each(rewrite_files);
+        }
         let (data, mut clients) = (self.old.data(), self.old.clients());
         let (is_over, first) = (AtomicBool::new(self.draw.stays_open()), self.rng.u64(..1 << 60));
         std::thread::scope(|scope| {
@@ -300,6 +305,15 @@ impl<'c> DrawnMigration<'c> {
             "an acknowledged write is lost"
         );
     }
+}
+
+/// Rewrites the append-only file of a server, and waits for the end of that.
+fn rewrite_files(client: &mut TestClient) {
+    until("the rewrite begins", || !client.line("BGREWRITEAOF").is_error());
+    until("the rewrite has ended", || {
+        let info = client.run("INFO persistence").text();
+        info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
+    });
 }
 
 /// Writes a small or a large hash with a field that expires, and a copy of it by RESTORE.
