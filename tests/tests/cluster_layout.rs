@@ -22,12 +22,12 @@ fn leaving_slots(node: &TestNode) -> u64 {
     number(node, "ha", "ha_slots_leaving") as u64
 }
 
-/// Starts two shards, neither of which has room for the keys of the other.
-fn start_half_full() -> TestDeployment {
-    let cluster = TestDeployment::start_cluster(2, 1, &[("maxmemory", "25mb")]);
-    for (slot, tag) in [(3300, "b"), (SLOT, "a")] {
+/// Starts a shard for each of these slots, with so many values of 100 kB under the slot's tag. No shard has room for those of another.
+fn start_half_full(tags: &[(i64, &str)], maxmemory: &str, keys: usize) -> TestDeployment {
+    let cluster = TestDeployment::start_cluster(tags.len() as u8, 1, &[("maxmemory", maxmemory)]);
+    for &(slot, tag) in tags {
         let (mut client, value) = (cluster.nodes[cluster.primary_of(slot)].client(), "x".repeat(100_000));
-        (0..130).for_each(|key| {
+        (0..keys).for_each(|key| {
             assert_eq!(client.call(&["SET", &format!("{{{tag}}}{key}"), &value]).text(), "OK")
         });
     }
@@ -77,7 +77,8 @@ fn the_removal_of_a_dead_replica_moves_no_slot() {
 
 #[test]
 fn remove_node_names_a_lack_of_memory_and_takes_no_last_replica_for_it() {
-    let cluster = start_half_full();
+    // Each of two shards has room for half of the third one's data, but those are all in one slot.
+    let cluster = start_half_full(&[(3300, "b"), (7365, "c"), (SLOT, "a")], "60mb", 270);
     let (asked, leaving) = (&cluster.nodes[cluster.primary_of(0)], &cluster.nodes[cluster.replica_of(0)]);
     let line = format!("remove-node -h {} {}", asked.ip, leaving.ip);
     let assert_refused = |why: &str| {
@@ -90,14 +91,17 @@ fn remove_node_names_a_lack_of_memory_and_takes_no_last_replica_for_it() {
     assert_refused("has 1 of 2 copies, because fewer shards would lack memory");
     asked.client().run("CONFIG SET min-replicas-to-write 1");
     assert_refused(" lack ");
-    assert_eq!(number(asked, "ha", "ha_members"), 4);
+    assert_eq!(number(asked, "ha", "ha_members"), 6);
 }
 
 #[test]
 fn a_drain_evicts_keys_only_with_consent() {
-    let cluster = start_half_full();
+    let cluster = start_half_full(&[(3300, "b"), (SLOT, "a")], "25mb", 130);
     let (asked, leaving) = (&cluster.nodes[cluster.primary_of(0)], &cluster.nodes[cluster.replica_of(0)]);
     asked.client().run("CONFIG SET maxmemory-policy allkeys-lru");
+    assert!(asked.client().line("CONFIG SET cluster-moves-may-evict maybe").is_error());
+    // A `remove-node --force` of another node was killed, and has left its consent.
+    asked.client().run(&format!("CONFIG SET cluster-moves-may-evict {}", id_of(asked)));
     drain(&cluster, 0, &id_of(leaving));
     until("the slots wait", || {
         cluster.nodes.iter().any(|node| node.log().contains("set cluster-moves-may-evict to yes"))
@@ -108,6 +112,26 @@ fn a_drain_evicts_keys_only_with_consent() {
     assert!(cluster.nodes.iter().all(|node| number(node, "stats", "evicted_keys") == 0));
     assert_tool(&format!("{line} --force"), 0, "is removed");
     assert_eq!(asked.client().run("CONFIG GET cluster-moves-may-evict").list()[1].text(), "no");
+}
+
+#[test]
+fn slots_that_are_moved_to_a_new_shard_by_hand_count_towards_its_share() {
+    let cluster = TestDeployment::start_cluster(2, 1, &[("cluster-auto-rebalance", "no")]);
+    cluster.wait_newest_format();
+    let new = cluster.replica_of(0);
+    cluster.nodes[new]
+        .client()
+        .run_all(&["CONFIG SET cluster-replicas-per-shard 0", "CLUSTER REPLICATE NO ONE"]);
+    until("the new shard has slots", || {
+        migrate(&cluster, (0, 1999), new).is_some_and(|end| end == "success")
+    });
+    cluster.nodes[new].client().run("CONFIG SET cluster-auto-rebalance auto");
+    // The other replica is a spare now, and begins a fourth shard.
+    until("the slots rest in even shares", || {
+        cluster.nodes.iter().all(|node| {
+            leaving_slots(node) == 0 && !node.client().run("INFO ha").text().contains("ha_layout_plan")
+        }) && cluster.slot_counts() == [4096; 4]
+    });
 }
 
 #[test]

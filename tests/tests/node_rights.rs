@@ -22,6 +22,7 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
             "relay" | "messages" | "channels" | "subscribers" | "in-effect" | "sentinel-port" | "verify"
             | "room" | "workload" | "link" | "committed" | "removal" => deployment.into(),
             "has-reported" => format!("{deployment} 1"),
+            "weight" => format!("{deployment} 0-99"),
             "store" => format!("{deployment} 0 1"),
             "redirect" => format!("{deployment} 1 find"),
             "gap" => format!("{deployment} 0"),

@@ -99,6 +99,8 @@ pub enum NodeVerb {
     Committed,
     /// An operator's question, which is answered with what the removal of the receiver would cost.
     Removal,
+    /// `<deployment> <first>-<last>,...`: answered with the part of the receiver's data that these slots have, from 0 to 1.
+    Weight,
 }
 
 impl From<NodeCommand> for NodeVerb {
@@ -152,6 +154,7 @@ const VERBS: &[(NodeVerb, &str, VerbRight)] = &[
     (NodeVerb::HasReported, "redoubt-has-reported", VerbRight::Node),
     (NodeVerb::Committed, "redoubt-committed", VerbRight::Node),
     (NodeVerb::Removal, "redoubt-removal", VerbRight::Operator),
+    (NodeVerb::Weight, "redoubt-weight", VerbRight::Node),
 ];
 
 /// Error for a command between nodes whose version or verb this program does not know.

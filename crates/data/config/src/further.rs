@@ -11,6 +11,8 @@ pub struct FurtherValues {
     pub busy_reply_threshold: Duration,
     /// `ha-follow-users`.
     pub follows_users: bool,
+    /// True if `cluster-auto-rebalance` is `yes`, which also holds in a cluster that was made by hand.
+    pub always_rebalances: bool,
 }
 
 impl Config {
@@ -21,6 +23,7 @@ impl Config {
         FurtherValues {
             busy_reply_threshold: Duration::from_millis(self.number("busy-reply-threshold")),
             follows_users: self.flag("ha-follow-users"),
+            always_rebalances: self.choice("cluster-auto-rebalance") == "yes",
         }
     }
 }

@@ -32,7 +32,7 @@ pub use moving::Migrations;
 pub use moving::StoreRequest;
 pub use moving::{
     ComparedKeys, MigrationPlan, VOID, clean, compare_import, new_name, rebalance, removal_report,
-    room_report, seal_import,
+    room_report, seal_import, weight_report,
 };
 pub use names::announce_name;
 pub use shard_calls::AllShards;

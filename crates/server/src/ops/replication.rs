@@ -152,6 +152,13 @@ fn run_later_verb(call: &mut ServerCall<'_, '_>, verb: NodeVerb, arguments: &[&[
             let shared = Arc::clone(call.shared);
             answer_later(call, "committed", move |_| super::backup::report_committed(&shared))
         })),
+        (NodeVerb::Weight, [deployment, ranges]) => Some(check_deployment(call, deployment).and_then(|()| {
+            let ranges = String::from_utf8_lossy(ranges).into_owned();
+            answer_later(call, "weight", move |node| {
+                redoubt_cluster::weight_report(&node.cluster, &ranges)
+                    .map_err(|why| CommandError::owned(format!("ERR {why}")))
+            })
+        })),
         (NodeVerb::Removal, []) => {
             Some(answer_later(call, "removal", |node| Ok(redoubt_cluster::removal_report(&node.cluster))))
         }

@@ -26,8 +26,7 @@ fn needs_force(node: &NodeStatus, cost: &str) -> String {
     format!("without {}, {cost}. Add a node first, or give --force", node.address)
 }
 
-/// Asks a running node what its removal would cost, which changes nothing. Returns true if keys are to be evicted for it, and
-/// `None` if the node does not answer that question.
+/// Asks a running node what its removal would cost, which changes nothing. Returns false if the node does not know that question.
 ///
 /// # Errors
 /// When it cannot leave, or only with `--force`.
@@ -35,7 +34,7 @@ pub(super) fn check_removal(
     options: &RemoveOptions,
     node: &NodeStatus,
     is_repeated: bool,
-) -> Result<Option<bool>, ToolError> {
+) -> Result<bool, ToolError> {
     let mut connection = options.node.connect_to(node)?.with_timeout(REPLY_TIMEOUT)?;
     let answer = match connection.run(&["REPLCONF", "redoubt", "1", "removal"]) {
         Ok(answer) => ServerInfo::parse(&text(&answer)),
@@ -43,17 +42,18 @@ pub(super) fn check_removal(
         Err(error)
             if matches!(error.refusal(), Some(RefusalKind::UnknownCommand | RefusalKind::Forbidden)) =>
         {
-            return Ok(None);
+            return Ok(false);
         }
         Err(error) => return Err(error.into()),
     };
-    let evicted =
-        answer.number("evicted_bytes").map(|bytes| format!("the other shards evict {bytes} bytes of keys"));
-    let cost = answer.has("shortfall").then(|| answer.get("shortfall").to_owned()).or(evicted.clone());
+    let evicted = answer
+        .number("evicted_bytes")
+        .map(|bytes| format!("the other shards may evict up to {bytes} bytes of keys"));
+    let cost = answer.has("shortfall").then(|| answer.get("shortfall").to_owned()).or(evicted);
     let refusal = match cost {
         _ if answer.has("obstacle") => answer.get("obstacle").to_owned(),
         Some(cost) if !options.force => needs_force(node, &cost),
-        _ => return Ok(Some(evicted.is_some())),
+        _ => return Ok(true),
     };
     if is_repeated {
         say_drain_goes_on(node);
@@ -69,30 +69,31 @@ fn say_drain_goes_on(node: &NodeStatus) {
     );
 }
 
-/// Changes `cluster-moves-may-evict` through the first running member that knows it. Returns true if it had the other value.
+/// Lets the drain of a node evict keys, or withdraws that consent, through the first running member that knows the setting. A consent
+/// for all moves stays as it is. This one names the node, so it counts for no other drain if this command is killed.
 ///
 /// # Errors
 /// When a member refuses the change, or none answers.
 pub(super) fn allow_eviction(
     options: &RemoveOptions,
+    node: &NodeStatus,
     members: &[NodeStatus],
     is_allowed: bool,
-) -> Result<bool, ToolError> {
-    let (former, value) = if is_allowed { ("no", "yes") } else { ("yes", "no") };
-    let mut has_answer = false;
+) -> Result<(), ToolError> {
+    let (value, mut has_answer) = (if is_allowed { &node.id } else { "no" }, false);
     for member in members.iter().filter(|member| !member.down) {
         // The leaving node may have stopped, and earlier versions evict without consent.
         let Ok(connection) = options.node.connect_to(member) else { continue };
         let mut connection = connection.with_timeout(REPLY_TIMEOUT)?;
         let Ok(own) = connection.setting(MAY_EVICT) else { continue };
-        if own == former {
+        if !(own.is_empty() || own.eq_ignore_ascii_case("yes")) {
             connection.run(&["CONFIG", "SET", MAY_EVICT, value])?;
-            return Ok(true);
+            return Ok(());
         }
         has_answer = true;
     }
     let failure = || ToolError::Unhealthy(format!("no node answers. Send CONFIG SET {MAY_EVICT} {value}"));
-    has_answer.then_some(false).ok_or_else(failure)
+    has_answer.then_some(()).ok_or_else(failure)
 }
 
 /// Names a node in `cluster-drain`, and asks `connect` for the progress until `is_done`. Unless the drain `is_accepted`, its first plan

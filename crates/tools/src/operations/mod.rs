@@ -237,19 +237,17 @@ pub(crate) fn remove_node(options: &RemoveOptions) -> Result<(), ToolError> {
         members.iter().try_for_each(|member| options.node.connect_to(member).map(drop))?;
         // A repeated command goes on with its drain, whose cost was accepted.
         let is_repeated = draining == node.id;
-        let evicts = if options.force || !is_repeated {
-            drain::check_removal(options, &node, is_repeated)?
-        } else {
-            None
-        };
-        let needs_consent = options.force && is_cluster && evicts != Some(false);
-        let has_consented = needs_consent && drain::allow_eviction(options, &members, true)?;
+        let is_checked =
+            (options.force || !is_repeated) && drain::check_removal(options, &node, is_repeated)?;
+        // The estimate may have missed the need for it.
+        let needs_consent = options.force && is_cluster;
+        needs_consent.then(|| drain::allow_eviction(options, &node, &members, true)).transpose()?;
         if node.leads && !is_cluster {
             hand_over(&options.node, first, &node.shard, None)?;
         }
-        let outcome = drain::stop_when_drained(options, &node, is_cluster, is_repeated, evicts.is_some());
+        let outcome = drain::stop_when_drained(options, &node, is_cluster, is_repeated, is_checked);
         // The consent was for this removal only.
-        let withdrawn = has_consented.then(|| drain::allow_eviction(options, &members, false));
+        let withdrawn = needs_consent.then(|| drain::allow_eviction(options, &node, &members, false));
         outcome.and(withdrawn.transpose())?;
     } else if is_cluster && draining == node.id && !options.force {
         drain::finish_without(options, &node)?;

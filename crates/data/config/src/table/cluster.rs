@@ -27,6 +27,12 @@ fn node_ids(value: &str) -> Result<(), String> {
         .ok_or_else(|| "it takes ids of nodes, as CLUSTER NODES and CLUSTER MYID tell them".into())
 }
 
+fn consent(value: &str) -> Result<(), String> {
+    let is_word = ["yes", "no"].iter().any(|word| value.eq_ignore_ascii_case(word));
+    let is_id = redoubt_ha::draining::named(value).is_some_and(|nodes| nodes.len() == 1);
+    (is_word || is_id).then_some(()).ok_or_else(|| "argument must be 'yes', 'no' or the id of a node".into())
+}
+
 const ROWS: &[Setting] = &[
     Setting::new("cluster-enabled", ValueKind::Bool, "no")
         .at_start()
@@ -41,8 +47,9 @@ const ROWS: &[Setting] = &[
     Setting::new("cluster-auto-rebalance", ValueKind::Choice(&["auto", "yes", "no"]), "auto").about(
         "whether slots move by themselves until all shards have equally many; auto: if there are `ha-peers`, and the cluster was not made by hand",
     ),
-    Setting::new("cluster-moves-may-evict", ValueKind::Bool, "no")
-        .about("whether slots may move by themselves to a cache that has to evict keys for them"),
+    Setting::new("cluster-moves-may-evict", ValueKind::Text, "no").verified(consent).about(
+        "whether slots may move by themselves to a cache that has to evict keys for them: `yes`, `no`, or the id of a node to allow that only while this node is drained",
+    ),
     Setting::new("cluster-require-full-coverage", ValueKind::Bool, "yes")
         .about("all nodes refuse commands while some slots have no live copy"),
     Setting::new("cluster-allow-reads-when-down", ValueKind::Bool, "no")

@@ -9,13 +9,14 @@ use crate::ClusterContext;
 use crate::slot_stream::SlotStream;
 use redoubt_engine::admission::slots::{OwnedSlots, SlotBounds};
 use redoubt_ha::pins::REBALANCE;
+use redoubt_ha::placement::even_out;
 use redoubt_ha::slot_move::MoveCause;
-use redoubt_ha::{ControlFormat, NodeId};
+use redoubt_ha::{ControlFormat, NodeId, ShardId};
 use redoubt_locks::Mutex;
 use redoubt_node::run_id;
 use redoubt_node::{Ha, View};
 use redoubt_resp::Reply;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -42,6 +43,7 @@ pub struct Migrations {
     pub(super) logged_plan: Mutex<[Option<String>; 3]>,
     /// The last group of slots that its target had no room for.
     pub(super) refused: Mutex<Option<super::room::RefusedGroup>>,
+    pub(super) weights: super::weights::SlotWeights,
     queue: SlotMoveQueue,
     imports: SlotImports,
 }
@@ -269,13 +271,16 @@ fn check_not_filling(context: &ClusterContext, target: NodeId) -> Result<(), Str
 }
 
 /// Returns the cause of an operator's move, for its entries. It is refused if the cluster would undo it.
-fn operators_cause(context: &ClusterContext) -> Result<MoveCause, String> {
+fn operators_cause(context: &ClusterContext, target: ShardId) -> Result<MoveCause, String> {
     let (ha, view) = (&context.ha, context.ha.view());
     let rebalances = ha.layout(&view, &context.core.values()).settings().rebalances;
     // A new cluster switches its format a moment after it has formed.
     let can_pin = || ha.wait_for(ha.apply_timeout(), || ha.view().topology.format >= ControlFormat::V3);
+    let lacks_share = || even_out(&view.topology, &BTreeSet::new()).iter().any(|(.., to)| *to == target);
     match () {
-        // The slots stay also after a time without rebalancing.
+        // A pinned slot counts for the shard that it came from, so this target would later get its whole share on top.
+        () if !rebalances && lacks_share() => Ok(MoveCause::Operator),
+        // Other slots stay also after a time without rebalancing.
         () if view.topology.shard_count() > 0 && view.topology.format >= ControlFormat::V3 => {
             Ok(MoveCause::Pinned)
         }
@@ -328,7 +333,7 @@ fn move_all(
                 super::room::check(context, (slot, end), route.to.0)?;
                 MoveCause::Automatic(copies)
             } else {
-                operators_cause(context)?
+                operators_cause(context, route.to.0)?
             };
             GroupMigration { context, ha, task, route, slots: (slot, end), cause, offered: &offered }
                 .run(&mut link)?;

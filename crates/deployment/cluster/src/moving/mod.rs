@@ -5,7 +5,7 @@
 //!
 //! - `migrations`: what was asked for, and how far it is.
 //! - `queue`: slots that tools move one by one.
-//! - `rebalance`: moves that nobody asked for. `room`: whether their targets have the memory.
+//! - `rebalance`: moves that nobody asked for. `room`: whether their targets have the memory. `weights`: how much each slot has.
 //! - `task`: one move that was asked for.
 //! - `group`: one group of slots, from the first key to the new owner.
 //! - `copy`: its keys, in pieces between which clients go on.
@@ -33,6 +33,7 @@ mod room;
 mod seal;
 mod storing;
 pub(crate) mod task;
+mod weights;
 
 pub use digest::ComparedKeys;
 pub use imports::{VOID, clean};
@@ -44,3 +45,4 @@ pub use seal::{compare_import, seal_import};
 #[doc(hidden)]
 pub use storing::StoreRequest;
 pub use task::{MigrationPlan, new_name};
+pub use weights::weight_report;

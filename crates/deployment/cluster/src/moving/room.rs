@@ -1,22 +1,23 @@
 //! Checks that the targets of automatic slot moves take writes, and have the memory for them.
 
+use super::weights::part_of_data;
 use crate::ClusterContext;
 use redoubt_client::PeerError;
 use redoubt_clock::unix_ms;
 use redoubt_engine::admission::slots::SlotBounds;
-use redoubt_ha::ShardId;
 use redoubt_ha::layout::LayoutPlan;
 use redoubt_ha::topology::Departure;
+use redoubt_ha::{ShardId, draining};
 use redoubt_replication::NodeCommand;
 use redoubt_store::Txn;
 use std::time::{Duration, Instant};
 
 /// The setting by which an operator lets moves evict keys.
 pub(super) const MAY_EVICT: &str = "cluster-moves-may-evict";
-/// Moves fill a shard up to this share of `maxmemory`. The rest is for clients, unless the shard is a cache and makes room for them.
+/// Moves fill a shard up to this share of `maxmemory`. The rest is for clients.
 const FILLED_PERCENT: u64 = 90;
-/// A cache that has this share of `maxmemory` in use counts as full.
-const EVICTING_PERCENT: u64 = 98;
+/// The same for a cache, which makes room for its clients. The rest is for the buffers of the move, which would evict keys too.
+const CACHE_FILLED_PERCENT: u64 = 95;
 /// Time after which a group of slots that was too large is measured again.
 const MEASURE_AGAIN: Duration = Duration::from_secs(20);
 /// Keys that are measured while their partition is locked.
@@ -40,7 +41,7 @@ struct ShardMemory {
 fn own_memory(context: &ClusterContext) -> ShardMemory {
     let (memory, values) = (&context.core.memory, context.core.values());
     let other = memory.startup().saturating_add(memory.buffers.bytes() as u64);
-    let percent = if is_cache(context) { 100 } else { FILLED_PERCENT };
+    let percent = if is_cache(context) { CACHE_FILLED_PERCENT } else { FILLED_PERCENT };
     let limit = (values.maxmemory / 100 * percent + memory.not_counted()).saturating_sub(other);
     ShardMemory {
         data: memory.used().saturating_sub(other),
@@ -53,19 +54,24 @@ pub(super) fn is_cache(context: &ClusterContext) -> bool {
     context.core.values().maxmemory_policy.starts_with("allkeys")
 }
 
-/// True for a cache whose operator lets arriving slots evict keys.
+/// True for a cache whose operator lets arriving slots evict keys: always, or while a certain node is drained.
 fn may_evict(context: &ClusterContext) -> bool {
+    if !is_cache(context) {
+        return false;
+    }
+    let value = |name| context.core.config.read().get(&[name]).pop().unwrap_or_default().1;
+    let (consent, view) = (value(MAY_EVICT), context.ha.view());
+    let nodes = draining::named(&consent).zip(draining::named(&value(draining::DRAIN)));
+    let is_drained = nodes.is_some_and(|(allowed, drained)| !allowed.is_disjoint(&drained));
     // Kubernetes ends the pods of a scale-down in any case, and all their keys would be missing then.
-    let is_scaled_down = || context.ha.view().topology.departures().any(|(_, why)| why == Departure::Removed);
-    is_cache(context) && (context.core.config.read().holds(MAY_EVICT, "yes") || is_scaled_down())
+    let is_scaled_down = view.topology.departures().any(|(_, why)| why == Departure::Removed);
+    consent.eq_ignore_ascii_case("yes") || is_drained || is_scaled_down
 }
 
-/// True if this node is a cache that evicts already. An even share of the slots is no harder on a target of about its size.
+/// True if this node is a cache that is full already. An even share of the slots is no harder on a target of about its size.
 fn is_relieved_by(context: &ClusterContext, target: ShardMemory) -> bool {
     let ShardMemory { data, limit } = own_memory(context);
-    is_cache(context)
-        && data >= limit / 100 * EVICTING_PERCENT
-        && target.limit >= limit / 100 * FILLED_PERCENT
+    is_cache(context) && data >= limit && target.limit >= limit / 100 * FILLED_PERCENT
 }
 
 /// Returns this node's answer to `NodeCommand::Room`.
@@ -165,17 +171,20 @@ pub(super) fn check(context: &ClusterContext, slots: SlotBounds, target: ShardId
     Err(format!("their target has no room for the {bytes} bytes of slots {} to {}", slots.0, slots.1))
 }
 
-/// Returns the bytes that `target` lacks for all transfers to it, or another reason why it gets none. The slots of a shard count as equally
-/// full, unless `check` has found a larger group.
+/// Returns the bytes that `target` lacks for all transfers to it, or another reason why it gets none. Their size is estimated, unless
+/// `check` has found a larger group.
 pub(super) fn lacking(context: &ClusterContext, plan: &LayoutPlan, target: ShardId) -> Result<u64, String> {
-    let (view, ShardMemory { mut data, limit }) = (context.ha.view(), target_memory(context, plan, target)?);
+    let ShardMemory { mut data, limit } = target_memory(context, plan, target)?;
+    let transfers = plan.transfers().into_iter().filter(|(.., to)| *to == target && limit != u64::MAX);
+    // A source that is down sends nothing, and checks for itself when it is back.
+    let data_of = |shard| report_of(context, shard).map_or(0, |(source, _)| source.data);
+    let sources = Vec::from_iter(transfers.map(|(ranges, from, _)| (ranges, from, data_of(from))));
+    if data + sources.iter().map(|(.., bytes)| bytes).sum::<u64>() <= limit {
+        return Ok(0);
+    }
     let refused = context.migrations.refused.lock().filter(|group| group.at.elapsed() < MEASURE_AGAIN);
-    for (ranges, from, _) in plan.transfers().iter().filter(|(.., to)| *to == target && limit != u64::MAX) {
-        let moved: u64 = ranges.iter().map(|(first, last)| u64::from(last - first) + 1).sum();
-        let own = view.topology.slots.iter().filter(|range| range.shard == *from);
-        let all: u64 = own.map(|range| u64::from(range.last - range.first) + 1).sum();
-        // A source that is down sends nothing, and checks for itself when it is back.
-        let share = report_of(context, *from).map_or(0, |(source, _)| source.data) * moved / all.max(1);
+    for (ranges, from, bytes) in sources {
+        let share = (bytes as f64 * part_of_data(context, from, &ranges)) as u64;
         let is_moved =
             |group: &RefusedGroup| ranges.iter().any(|(first, last)| (*first..=*last).contains(&group.slot));
         data += share.max(refused.filter(is_moved).map_or(0, |group| group.bytes));

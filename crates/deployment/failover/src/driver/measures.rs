@@ -21,7 +21,8 @@ impl HaDriver {
         let values = self.context.server.values();
         self.node.set_max_format(ControlFormat(values.ha.control_format));
         let are_names_fresh = self.ha().last_arrival.lock().elapsed() >= values.ha.dns_cache;
-        let rebalances = values.ha.cluster.rebalances_in(self.ha().view().topology.shard_count());
+        let rebalances = self.context.server.further_values().always_rebalances
+            || values.ha.cluster.rebalances_in(self.ha().view().topology.shard_count());
         self.node.set_spread_policy(SpreadPolicy {
             moves_replicas: values.ha.cluster.moves_replicas,
             moves_primaries: rebalances && are_names_fresh,
