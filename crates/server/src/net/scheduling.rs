@@ -38,7 +38,7 @@ mod tests {
             // SAFETY: the call has no conditions.
             unsafe { libc::sched_getscheduler(0) }
         };
-        redoubt_threads::spawn("worker", worker).unwrap().join().unwrap()
+        redoubt_threads::spawn("worker", worker).expect("a thread starts").join().expect("it does not panic")
     }
 
     #[test]
