@@ -95,8 +95,7 @@ impl SourceWriteStop {
     /// Records at the old servers that the copy has finished, at the primaries last. Nothing is undone from here on.
     pub(super) fn finish(self, to: &RemoteServer) -> Result<(), String> {
         for (mut source, _, before) in self.fenced.into_iter().rev() {
-            fence(&mut source, CopyMark::Finished.with(to))?;
-            source.keep_settings()?;
+            record_finished(&mut source, to)?;
             let undo = String::from_iter(before.iter().map(|(name, value)| format!(" {name} {value}")));
             let undo = if undo.is_empty() { undo } else { format!(" CONFIG SET{undo} ends that.") };
             println!("{} refuses writes now.{undo}", source.shown());
@@ -114,4 +113,17 @@ impl SourceWriteStop {
         }
         self.unpause();
     }
+}
+
+/// Gives an old server the mark of a finished copy, and saves it. A restart between the two steps brings back the former mark, so they are
+/// repeated then. Without the mark, the next run would ask for `--replace`, and that would cost the writes of the new server.
+fn record_finished(source: &mut RemoteServer, to: &RemoteServer) -> Result<(), String> {
+    for _ in 0..3 {
+        fence(source, CopyMark::Finished.with(to))?;
+        source.keep_settings()?;
+        if CopyMark::Finished.is_on(source)? {
+            return Ok(());
+        }
+    }
+    Err(format!("{} does not keep the setting {MIN_REPLICAS}", source.shown()))
 }
