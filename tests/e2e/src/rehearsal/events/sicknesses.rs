@@ -3,7 +3,7 @@
 use super::failures::{OUTLASTING_BUFFERS, PARTIAL_CUT, start};
 use super::{Effect, Event, MEASURED, Role};
 use crate::rehearsal::machines::{CLIENT_TIMEOUT, log_in};
-use crate::rehearsal::observations::NODES;
+use crate::rehearsal::observations::{NODES, now};
 use crate::rehearsal::stage::{PATIENCE, Stage};
 use anyhow::{Result, ensure};
 use std::process::Command;
@@ -22,7 +22,11 @@ pub(super) const EVENTS: &[Event] = &[
         lasts: OUTLASTING_BUFFERS..=Duration::from_secs(30),
         cause: |stage, node| {
             stage.seen.timeline.filled_disks.push(node);
-            stage.machines.disks[node].fill()
+            // On a busy computer, filling takes longer than a failover, and the node can find the disk full before it has ended.
+            let began = now();
+            stage.machines.disks[node].fill()?;
+            stage.seen.timeline.pauses.push(began..now());
+            Ok(())
         },
         // The node frees space when it deletes a file.
         keep_up: |stage, node| drop(stage.machines.disks[node].fill()),
