@@ -315,7 +315,8 @@ impl ModelWorld {
             (EditNodePassword, self.setup == FileSetup::Chart && self.releases == ModelReleases::Newest),
             (RollOutApp, may_roll_out),
             (RollOutWithoutApp, may_roll_out && self.latest.app.is_some()),
-            (RollOutCommand, may_roll_out && self.app_of_command().is_some()),
+            // After a save, that line could be a copy of the saved one, which is no edit.
+            (RollOutCommand, may_roll_out && self.app_of_command().is_some() && !self.has_saved),
             (GracePasses, self.expected.in_grace.is_some()),
         ]);
         for (at, node) in self.nodes.iter().enumerate().take(if self.steps == 0 { 1 } else { 2 }) {
