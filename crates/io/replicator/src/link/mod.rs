@@ -1,10 +1,12 @@
 //! The link to a primary, inside or outside of the deployment: its state, its socket, and the transfer of a snapshot.
 
 pub(crate) mod catch_up;
+mod recent_lines;
 pub(crate) mod transfer;
 pub(crate) mod wire;
 
 use crate::Replicated;
+use recent_lines::RecentLines;
 use redoubt_clock::steady_ms;
 use redoubt_config::{Source, Values};
 use redoubt_ha::contact::Severed;
@@ -72,6 +74,8 @@ pub(crate) struct PrimaryLinkState {
     pub(crate) down_ms: AtomicI64,
     /// Reason why the last session ended.
     pub(crate) down_reason: Mutex<String>,
+    /// The attempts that have been logged lately.
+    pub(crate) recent_lines: Mutex<RecentLines>,
     /// Bytes of the stream read, in offsets.
     pub(crate) read: AtomicU64,
     /// Size of the snapshot, -1 where unknown, and bytes of it read.
@@ -90,6 +94,23 @@ pub(crate) struct PrimaryLinkState {
 }
 
 impl PrimaryLinkState {
+    /// Logs an attempt to connect, unless one to this address has just been logged.
+    pub(crate) fn log_attempt(&self, host: &str, port: u16) {
+        let is_new = self.recent_lines.lock().is_new(format!("{host}:{port}"), Instant::now());
+        if is_new {
+            tracing::info!("Connecting to MASTER {host}:{port}");
+        }
+    }
+
+    /// Logs the end of a session, unless the same end has just been logged.
+    pub(crate) fn log_failure(&self, error: &impl std::fmt::Display) {
+        let (host, port) = self.address();
+        let is_new = self.recent_lines.lock().is_new(format!("{host}:{port} {error}"), Instant::now());
+        if is_new {
+            tracing::warn!("The link to the primary {host}:{port} is down: {error}");
+        }
+    }
+
     /// Creates the state of a link that starts at log offset `end`.
     pub(crate) fn new(address: PrimaryAddress, end: u64) -> PrimaryLinkState {
         let at = match &address {
@@ -111,6 +132,7 @@ impl PrimaryLinkState {
             heard_ms: AtomicI64::new(0),
             down_ms: AtomicI64::new(steady_ms()),
             down_reason: Mutex::default(),
+            recent_lines: Mutex::default(),
             read: AtomicU64::new(end),
             sync_total: AtomicI64::new(-1),
             sync_read: AtomicU64::new(0),

@@ -17,20 +17,6 @@ const RETRY_MOST: Duration = Duration::from_secs(1);
 const REFUSED_FIRST: Duration = Duration::from_secs(1);
 const REFUSED_MOST: Duration = Duration::from_secs(60);
 
-/// The subjects of the lines that attempts have logged lately. Quick attempts that go alike are logged once in `RETRY_MOST`.
-#[derive(Default)]
-pub(super) struct RecentLines(Vec<(String, Instant)>);
-
-impl RecentLines {
-    /// True if a line about this subject is due, which then counts as logged.
-    pub(super) fn is_new(&mut self, subject: String, now: Instant) -> bool {
-        self.0.retain(|(_, logged)| now - *logged < RETRY_MOST);
-        let is_new = self.0.iter().all(|(known, _)| *known != subject);
-        self.0.extend(is_new.then_some((subject, now)));
-        is_new
-    }
-}
-
 impl PrimaryLink {
     /// Begins to follow.
     pub(crate) fn start(shared: &Arc<Replicated>, address: PrimaryAddress) -> std::io::Result<PrimaryLink> {
@@ -39,7 +25,7 @@ impl PrimaryLink {
         let (shared, own) = (Arc::downgrade(shared), Arc::clone(&state));
         redoubt_threads::spawn("replica-link", move || {
             let _vital = vital;
-            let (mut retry, mut refused, mut lines) = (RETRY_FIRST, REFUSED_FIRST, RecentLines::default());
+            let (mut retry, mut refused) = (RETRY_FIRST, REFUSED_FIRST);
             if let Some(shared) = shared.upgrade() {
                 shared.replication.take_foreign(&shared, &own);
                 if own.outside().is_some() {
@@ -57,7 +43,7 @@ impl PrimaryLink {
                     continue;
                 }
                 let begun = Instant::now();
-                let outcome = session::run(&shared, &own, &mut lines);
+                let outcome = session::run(&shared, &own);
                 if own.phase() == PrimaryLinkPhase::Connected && begun.elapsed() >= retry {
                     retry = RETRY_FIRST;
                 }
@@ -66,10 +52,7 @@ impl PrimaryLink {
                 if let Err(error) = outcome
                     && !own.is_over()
                 {
-                    let (host, port) = own.address();
-                    if lines.is_new(format!("{host}:{port} {error}"), Instant::now()) {
-                        tracing::warn!("The link to the primary {host}:{port} is down: {error}");
-                    }
+                    own.log_failure(&error);
                     *own.down_reason.lock() = error.to_string().replace(['\r', '\n'], " ");
                     if error.is_lasting() {
                         if begun.elapsed() > REFUSED_MOST {
@@ -85,19 +68,5 @@ impl PrimaryLink {
             }
         })?;
         Ok(PrimaryLink { state })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn attempts_that_go_alike_are_logged_once_a_second() {
-        let (mut lines, start) = (RecentLines::default(), Instant::now());
-        let attempts = [(0, "a"), (20, "a"), (60, "b"), (999, "a"), (1000, "a"), (1020, "b")];
-        let logged =
-            attempts.map(|(ms, subject)| lines.is_new(subject.into(), start + Duration::from_millis(ms)));
-        assert_eq!(logged, [true, false, true, false, true, false]);
     }
 }

@@ -2,7 +2,6 @@
 
 use super::full_sync::FullSync;
 use super::read_ahead::StreamReadAhead;
-use super::reconnect::RecentLines;
 use super::rewind::Rewind;
 use crate::Replicated;
 use crate::apply::{Applier, Origin, Relay};
@@ -90,13 +89,9 @@ impl Drop for LinkRegistration<'_> {
 }
 
 /// Runs a session until it ends, one way or another.
-pub(super) fn run(
-    shared: &Arc<Replicated>,
-    state: &Arc<PrimaryLinkState>,
-    lines: &mut RecentLines,
-) -> Result<(), SessionError> {
+pub(super) fn run(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(), SessionError> {
     let is_member = shared.replication.deployment.follower().is_some();
-    run_once(shared, state, lines).inspect_err(|error| {
+    run_once(shared, state).inspect_err(|error| {
         if matches!(error, SessionError::SourceRebuilt(_)) {
             let _busy = state.busy.lock();
             if !state.is_over() {
@@ -127,11 +122,7 @@ fn dial(
     shared.peers.dialer().dial((&host, port), &values.replication.bind_source_addr, timeout)
 }
 
-fn run_once(
-    shared: &Arc<Replicated>,
-    state: &Arc<PrimaryLinkState>,
-    lines: &mut RecentLines,
-) -> Result<(), SessionError> {
+fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(), SessionError> {
     let values = shared.values();
     state.set_phase(PrimaryLinkPhase::Connecting);
     let outside = state.outside().map(|source| Remote::of_server(source, &shared.tls)).transpose()?;
@@ -141,9 +132,7 @@ fn run_once(
         *state.at.lock() = address;
     }
     let (host, port) = state.address();
-    if lines.is_new(format!("{host}:{port}"), Instant::now()) {
-        tracing::info!("Connecting to MASTER {host}:{port}");
-    }
+    state.log_attempt(&host, port);
     let tls = match &outside {
         Some(remote) => remote.tls(),
         None if shared.gate.is_some() => shared.tls.to_nodes(),
