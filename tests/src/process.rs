@@ -61,18 +61,24 @@ pub fn signal(pid: u32, name: &str) {
     };
     let process = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a process id");
     kill_process(process, signal).expect("a child takes signals until it is waited for");
-    while signal == Signal::STOP && has_running_thread(pid) {
+    // A thread that waits for a disk stops before it runs the program's code again.
+    while signal == Signal::STOP && has_thread_in_state(pid, ['R', 'S']) {
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
-/// True if a thread of the process runs or sleeps. One that waits for a disk stops before it runs the program's code again.
-fn has_running_thread(pid: u32) -> bool {
+/// True if no thread of the process runs, waits for a processor or waits for a disk.
+pub(crate) fn is_idle(pid: u32) -> bool {
+    !has_thread_in_state(pid, ['R', 'D'])
+}
+
+/// True if a thread of the process is in one of these states, which are the letters of proc(5).
+fn has_thread_in_state(pid: u32, states: [char; 2]) -> bool {
     let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
     threads.flatten().any(|thread| {
         let status = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
         // The state comes after the name, which may hold anything.
-        status.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with(['R', 'S']))
+        status.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with(states))
     })
 }
 

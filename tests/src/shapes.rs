@@ -2,6 +2,7 @@
 
 use crate::TestClient;
 use crate::client::encode_lines;
+use crate::process::is_idle;
 use crate::wait::{info_field, until};
 use std::fmt;
 
@@ -137,7 +138,12 @@ impl ValueShape {
 }
 
 /// Returns `used_memory` once the server has freed what was removed, and the figure has stopped falling.
+///
+/// The threads of a DEBUG RELOAD end after its reply is sent, and each holds about 32 kB until then. On a busy machine they can wait for a
+/// processor while the server answers several calls, so two equal figures do not show that they have ended.
 fn used_memory(client: &mut TestClient) -> i64 {
+    let pid = info_field(client, "server", "process_id").parse().expect("it is a number");
+    until("all threads of the server are idle", || is_idle(pid));
     until("removed values are freed", || info_field(client, "memory", "lazyfree_pending_objects") == "0");
     let mut last = i64::MAX;
     loop {
