@@ -15,7 +15,16 @@ if KIND == "Sentinel":
 else:
     client = getattr(redis, KIND)(HOST, 6379, **options)
 keys = [f"py:{KIND}:{time.time()}:{number}" for number in range(8)]
-client.ping()
+# The nodes look each other up before all pods have an address, so DNS may deny a pod's name for 30 s after an installation.
+deadline = time.monotonic() + 60
+while True:
+    try:
+        client.ping()
+        break
+    except redis.ConnectionError:
+        if time.monotonic() > deadline:
+            raise
+        time.sleep(0.2)
 print("writing", flush=True)
 acknowledged, errors, pause, last, number = [], collections.Counter(), (0, 0), time.time(), 0
 while not select.select([sys.stdin], [], [], 0.02)[0]:
